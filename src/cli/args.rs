@@ -15,6 +15,14 @@ use crate::model::{ClientUrl, parse_duration};
 
 use super::output::Format;
 
+fn parse_ssh_timeout(text: &str) -> Result<Duration, String> {
+    let timeout = parse_duration(text).map_err(|error| error.to_string())?;
+    match (2..=3600).contains(&timeout.as_secs()) {
+        true => Ok(timeout),
+        false => Err("expected 2s to 1h".to_owned()),
+    }
+}
+
 /// What every command understands.
 #[derive(Args, Debug)]
 pub struct GlobalArgs {
@@ -63,6 +71,11 @@ pub struct GlobalArgs {
     /// Accept hosts that ssh does not know yet; one whose key has changed is still refused
     #[arg(long, global = true, help_heading = "Every command")]
     pub accept_new: bool,
+
+    /// Give up an ssh connection that is silent for this long
+    #[arg(long, global = true, value_name = "TIME", default_value = "20s",
+        value_parser = parse_ssh_timeout, help_heading = "Every command")]
+    pub ssh_timeout: Duration,
 
     /// Colour the output: auto, always or never; auto honours NO_COLOR
     #[arg(

@@ -6,7 +6,7 @@ use crate::model::{
     ClusterSpec, Mistake, NodeName, PkiSpec, Severity, SpecError, is_ssh_destination,
 };
 use crate::ops::cluster_file::{ClusterFile, ClusterFileError, PLACES, load_cluster_file};
-use crate::ops::ssh_hosts::{self, SshError, Wish};
+use crate::ops::ssh_hosts::{self, SshError, Tried, Wish};
 
 use super::args::GlobalArgs;
 use super::change::look_begins_there;
@@ -29,7 +29,9 @@ pub(super) fn load_if_there(global: &GlobalArgs) -> Result<Option<ClusterSpec>, 
 /// Reaches the hosts that the file wants reached by ssh. Who needs one that can't be reached is refused later.
 fn reach(spec: &mut ClusterSpec, global: &GlobalArgs) {
     let output = Output::new(global.output, global.quiet, global.color);
-    for (host, error) in ssh_hosts::reach(spec, global.accept_new) {
+    let tried = ssh_hosts::reach(spec, &wish(spec.ssh.command.clone(), global));
+    tell_of_copies(&tried, &output);
+    for (host, error) in tried.failed {
         output.warn(format!("{host}: {}", clean(&error.to_string())));
     }
     look_begins_there();
@@ -53,16 +55,42 @@ pub(super) fn reach_host(name: &str, global: &GlobalArgs) -> Result<PathBuf, Cli
         return Err(CliError::usage(format!("{name:?} is no name of a host"))
             .expected("a name that ssh knows, or USER@ADDRESS"));
     }
-    let mut roots =
-        ssh_hosts::reach_named(&[name.to_owned()], &ssh_wish(global)).map_err(ssh_error)?;
-    Ok(roots.swap_remove(0))
+    Ok(reach_hosts(&[name.to_owned()], global)?.swap_remove(0))
+}
+
+/// The root directories of hosts that ssh knows by these names, in their order.
+///
+/// # Errors
+/// Every host that can't be reached.
+pub(super) fn reach_hosts(names: &[String], global: &GlobalArgs) -> Result<Vec<PathBuf>, CliError> {
+    let (roots, tried) = ssh_hosts::reach_named(names, &ssh_wish(global));
+    tell_of_copies(
+        &tried,
+        &Output::new(global.output, global.quiet, global.color),
+    );
+    let failed = tried.failed.into_iter().map(|(_, error)| ssh_error(error));
+    CliError::all(failed).map_or(Ok(roots), Err)
+}
+
+fn tell_of_copies(tried: &Tried, output: &Output) {
+    for (host, dir) in &tried.brought {
+        output.note(format!(
+            "{host}: copied etcdha to {}; `etcdha node clean` removes it",
+            clean(dir)
+        ));
+    }
 }
 
 /// What the operator has said about `ssh`, in the cluster file if there is one, and by flags.
 pub(super) fn ssh_wish(global: &GlobalArgs) -> Wish {
     let spec = declared(global).ok().flatten();
+    wish(spec.and_then(|spec| spec.ssh.command), global)
+}
+
+fn wish(command: Option<String>, global: &GlobalArgs) -> Wish {
     Wish {
-        command: spec.and_then(|spec| spec.ssh.command),
+        command,
+        timeout: global.ssh_timeout,
         accept_new: global.accept_new,
     }
 }

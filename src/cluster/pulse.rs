@@ -13,7 +13,7 @@ use super::access::ClusterAccess;
 use super::connection::Connection;
 
 /// Time between two reads. Pauses shorter than this are not seen.
-const INTERVAL: Duration = Duration::from_millis(20);
+const INTERVAL: Duration = Duration::from_millis(50);
 
 /// Longest wait for one read before another endpoint is tried.
 const PATIENCE: Duration = Duration::from_secs(1);

@@ -48,6 +48,12 @@ impl DataDirState {
     }
 }
 
+/// What the copy of a replaced file is called, by the SHA-256 of its contents.
+pub fn backup_name(path: &Path, hash: &str) -> String {
+    let name = path.file_name().unwrap_or_default().display();
+    format!("{name}.{}", hash.get(..16).unwrap_or(hash))
+}
+
 /// Where the host with this root directory has receipts.
 pub fn receipts_on(root: &Path) -> PathBuf {
     root.join(&HOST_STATE[1..]).join("receipts")
@@ -77,6 +83,19 @@ impl LocalNode {
             return files::read_optional(&self.local(host_path));
         }
         self.read_followed(host_path)
+    }
+
+    /// The names in a directory that a kubelet takes for static pods: every file's, whatever its extension, unless it begins with a
+    /// dot.
+    ///
+    /// # Errors
+    /// Where it can't be listed.
+    pub fn manifests(&self, directory: &Path) -> Result<Vec<String>, FileError> {
+        let mut names = files::list(&self.local(directory))?;
+        names.retain(|name| {
+            !name.starts_with('.') && !look::is_dir(&self.local(&directory.join(name)))
+        });
+        Ok(names)
     }
 
     /// Looks at a data directory without changing it.

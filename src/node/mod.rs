@@ -14,5 +14,5 @@ pub use account::{Account, find_account, find_group};
 pub use data_owner::DataOwner;
 pub use host_file::HostFile;
 pub use links::below;
-pub use local::{DataDirState, HOST_STATE, LocalNode, receipts_on};
+pub use local::{DataDirState, HOST_STATE, LocalNode, backup_name, receipts_on};
 pub use typed::{OnHost, follow_typed, links_below};

@@ -12,7 +12,7 @@ use crate::manifest::pod::{PathInPod, StaticPod, VolumeSource};
 use crate::model::{ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberSpec, Role};
 use crate::node::LocalNode;
 use crate::plan::{ApiserverTarget, CredentialFiles, EtcdUse};
-use crate::sys::files::{self, FileError};
+use crate::sys::files::FileError;
 use crate::sys::look;
 
 use super::node_files::{MANIFEST_DIR, MANIFEST_MODE, OPERATOR};
@@ -111,11 +111,8 @@ pub fn find_manifest_in(
     spec: &ClusterSpec,
 ) -> Result<FoundManifest, FileError> {
     let mut found = Vec::new();
-    for name in files::list(&node.local(directory))? {
+    for name in node.manifests(directory)? {
         let path = directory.join(&name);
-        if name.starts_with('.') || look::is_dir(&node.local(&path)) {
-            continue;
-        }
         let bytes = node.read(&path)?.unwrap_or_default();
         // Read loosely, it would be written back with other bytes than it has.
         let Ok(text) = String::from_utf8(bytes) else {

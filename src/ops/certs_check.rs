@@ -15,8 +15,8 @@ use crate::pki::check::{
 };
 use crate::pki::inspect::{self, CertificateFacts, InspectError};
 use crate::sys::files::{self, FileError};
-use crate::sys::look;
 use crate::sys::walk::{WalkedFile, read_one, walk};
+use crate::sys::{at_once, look};
 
 use super::Refusal;
 use super::certs_places::{Place, closed_to_etcd, places};
@@ -153,18 +153,21 @@ pub fn check_cluster(
             cluster.all_but_workers().collect()
         }
     };
-    let mut not_checked = Vec::new();
+    let (mut not_checked, mut seen) = (Vec::new(), Vec::new());
     for (member, place) in members.iter().zip(places(cluster, &members)?) {
-        let (Place::Host(dir) | Place::Folder(dir)) = place else {
-            not_checked.push(member.name.clone());
-            continue;
-        };
+        match place {
+            Place::Host(dir) | Place::Folder(dir) => seen.push((member, dir)),
+            Place::Elsewhere => not_checked.push(member.name.clone()),
+        }
+    }
+    let found = at_once(seen, |(member, dir)| {
         let mut tree = tree_of(cluster, member, &dir)?;
         if look::is_dir(&dir) {
             tree.files = read(&dir, &links_below(&dir, member.root.as_deref()))?;
         }
-        trees.push((dir, tree));
-    }
+        Ok((dir, tree))
+    });
+    trees.extend(found.into_iter().collect::<Result<Vec<_>, CheckError>>()?);
     let ca = Some(ca_files(&cluster.pki).cert).filter(|path| look::is_file(path));
     let trusted = trusted(options.trust.as_deref().or(ca.as_deref()))?;
     Ok(CheckReport {

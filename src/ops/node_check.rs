@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::thread;
 
 use crate::model::{
     ClusterSpec, LintSeverity, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Topology,
 };
 use crate::node::below;
 use crate::node::check::{Checked, Duties, Finding, Rule, facts, judge};
+use crate::sys::at_once;
 use crate::sys::files::FileError;
 use crate::sys::look;
 use crate::sys::probe::{self, Pace, Question};
@@ -111,15 +111,8 @@ pub fn look_at(
             false => looked.not_checked.push(member.name.clone()),
         }
     }
-    looked.checked = thread::scope(|scope| {
-        let asking: Vec<_> = asked
-            .iter()
-            .map(|member| scope.spawn(|| look(spec, member, measures)))
-            .collect();
-        let done = asking.into_iter().map(thread::ScopedJoinHandle::join);
-        done.map(|one| one.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect::<Result<Vec<_>, _>>()
-    })?;
+    let checked = at_once(asked, |member| look(spec, member, measures));
+    looked.checked = checked.into_iter().collect::<Result<_, _>>()?;
     Ok(looked)
 }
 

@@ -1,6 +1,8 @@
 //! The far end of a run on another machine: it does here what that run wants done.
 
+use std::fs::File;
 use std::io::{self, Write};
+use std::os::fd::AsFd;
 
 use crate::plan::Desk;
 use crate::sys::far;
@@ -12,10 +14,12 @@ use super::ssh_hosts::{MARK, SERVES};
 /// # Errors
 /// Nobody listens.
 pub fn serve() -> io::Result<()> {
-    let (from, mut to) = (io::stdin(), io::stdout());
+    // The standard library's own stdout would cut frames at their line ends.
+    let mut to = File::from(io::stdout().as_fd().try_clone_to_owned()?);
     // What login scripts have left unfinished ends here.
     writeln!(to, "\n{MARK} {SERVES}")?;
-    to.flush()?;
     let desk = Desk::default();
-    far::serve(from, to, env!("CARGO_PKG_VERSION"), &|job| desk.work(job))
+    far::serve(io::stdin(), to, env!("CARGO_PKG_VERSION"), &|job| {
+        desk.work(job)
+    })
 }

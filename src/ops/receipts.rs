@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::thread;
 
 use super::node_files::OPERATOR;
 use super::ssh_hosts;
 use crate::node::receipts_on;
 use crate::plan::{Receipt, ReceiptError, StepRecord};
+use crate::sys::at_once;
 use crate::sys::files::{self, FileError};
 use crate::sys::machine;
 use crate::sys::records::digests;
@@ -75,20 +75,14 @@ type Digests = BTreeMap<String, String>;
 pub fn on_hosts() -> BTreeMap<PathBuf, Digests> {
     let roots = ssh_hosts::roots();
     let places = roots.iter().map(|root| receipts_on(root));
-    thread::scope(|scope| {
-        let looking: Vec<_> = places
-            .map(|place| scope.spawn(move || (digests(&place), place)))
-            .collect();
-        let mut found = BTreeMap::new();
-        for one in looking {
-            match one.join() {
-                Ok((Ok(digests), place)) => drop(found.insert(place, digests)),
-                Ok((Err(error), _)) => tracing::warn!("{error}: {}", error.source),
-                Err(panic) => std::panic::resume_unwind(panic),
-            }
+    let mut found = BTreeMap::new();
+    for (digests, place) in at_once(places, |place| (digests(&place), place)) {
+        match digests {
+            Ok(digests) => drop(found.insert(place, digests)),
+            Err(error) => tracing::warn!("{error}: {}", error.source),
         }
-        found
-    })
+    }
+    found
 }
 
 /// Brings what others have done from their machines into a directory of receipts: hosts have copies of all. Returns the

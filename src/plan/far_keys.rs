@@ -115,7 +115,7 @@ mod tests {
             let desk = Desk::default();
             far::serve(from, far, "0.0.0", &|job| desk.work(job))
         });
-        let link = Link::begin(near.try_clone().unwrap(), near).unwrap();
+        let link = Link::begin(near.try_clone().unwrap(), near, far::SILENCE).unwrap();
         let root = Path::new("/run/etcdha/hosts").join(name);
         far::join(root.clone(), Vec::new(), Ok(link), None);
         use_remote_keys();
@@ -173,7 +173,7 @@ mod tests {
             .map(OsString::from)
             .chain([path.clone().into()]);
         let words: Vec<_> = words.collect();
-        run_connected(&openssl, &words, Duration::from_secs(10)).unwrap();
+        run_connected(&openssl, &words, &[], Duration::from_secs(10)).unwrap();
         let read = files::read(&root.join(path.strip_prefix("/").unwrap())).unwrap();
         let open = |passphrase| PrivateKey::from_pem(&read, passphrase).map(|key| signs(&key));
         open(Some("secret")).unwrap();

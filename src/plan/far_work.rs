@@ -123,6 +123,7 @@ impl World {
     ) -> Result<Outcome, StepError> {
         let none = || StepError::Missing(format!("{}: no host does that", step.action));
         let order = step.action.made_data().ok_or_else(none)?;
+        tracing::info!("{}: {}", host.name(), step.action);
         let snapshot = self.snapshot_of(order)?;
         let (order, name) = (order.clone(), name_of(order));
         let work = Work::Perform(Box::new(step.clone()), name.clone());

@@ -4,14 +4,13 @@
 //! that fills meanwhile never leaves a cluster between two states for want of a record.
 
 use std::path::{Path, PathBuf};
-use std::thread;
 
 use jiff::Timestamp;
 
 use super::receipt::{RECEIPT_MODE, Receipt, ReceiptError, StepState};
 use super::step::Step;
-use crate::sys::files;
 use crate::sys::reserved::ReservedFile;
+use crate::sys::{at_once, far, files};
 
 /// What the record of a step can grow by: two times, an outcome, and an error of [`LONGEST_ERROR`].
 const STEP_BYTES: usize = 2048;
@@ -130,22 +129,16 @@ impl Journal {
             files::write_atomic(&place.join(&name), &text, RECEIPT_MODE)
         };
         let copies = std::mem::take(&mut self.copies);
-        self.copies = thread::scope(|scope| {
-            let write = &write;
-            let writing: Vec<_> = copies
-                .into_iter()
-                .map(|place| scope.spawn(move || write(&place).map(|()| place)))
-                .collect();
-            let mut taken = Vec::new();
-            for one in writing {
-                match one.join() {
-                    Ok(Ok(place)) => taken.push(place),
-                    Ok(Err(error)) => tracing::warn!("no copy of the receipt: {error}"),
-                    Err(panic) => std::panic::resume_unwind(panic),
+        for written in at_once(copies, |place| write(&place).map(|()| place)) {
+            match written {
+                Ok(place) => self.copies.push(place),
+                Err(error) => {
+                    let host = far::host_of(&error.path).map(|(host, _)| host.name().to_string());
+                    let host = host.unwrap_or_default();
+                    tracing::warn!("{host} has no copy of the receipt: {}", error.source);
                 }
             }
-            taken
-        });
+        }
     }
 
     fn store(&mut self) -> Result<(), ReceiptError> {

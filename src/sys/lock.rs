@@ -145,9 +145,9 @@ fn take_there(host: &Arc<FarHost>, path: &Path, holder: &str) -> Result<RunLock,
     loop {
         match take_once(host, path, holder) {
             Err(LockError::Held { holder, .. })
-                if is_left_behind(&holder) && begin.elapsed() < far::LETTING_GO =>
+                if is_left_behind(&holder) && begin.elapsed() < host.letting_go() =>
             {
-                tracing::info!("{}: waiting for the end of {holder}", host.root().display());
+                tracing::info!("{}: waiting for the end of {holder}", host.name());
                 thread::sleep(INTERVAL * 10);
             }
             taken => return taken,

@@ -2,6 +2,7 @@
 //! through here.
 
 pub mod access;
+mod at_once;
 pub mod client_key;
 pub mod dial;
 pub mod far;
@@ -35,3 +36,5 @@ pub mod tls_probe;
 pub mod trust;
 pub mod walk;
 pub mod write_behind;
+
+pub use at_once::at_once;

@@ -75,31 +75,20 @@ impl Kept {
         Self::spawn(command, output).map_err(failed("start", program))
     }
 
-    /// Starts a program that connects to another machine: it has this run's environment, and is told to end (SIGTERM) when
-    /// this run ends, so that it can clean up.
-    ///
-    /// # Errors
-    /// As [`Kept::start`].
-    pub fn start_connected(
-        program: &Path,
-        words: &[OsString],
-        output: &File,
-    ) -> Result<Self, FileError> {
-        let command = kept(program, words, Signal::TERM);
-        Self::spawn(command, output).map_err(failed("start", program))
-    }
-
-    /// As [`Kept::start_connected`], where this run talks with the program; only its stderr goes to `output`.
+    /// Starts a program that connects to another machine, to talk with it; only its stderr goes to `output`. It has this run's
+    /// environment and these variables, but no terminal, and is told to end (SIGTERM) when this run ends, so that it can clean up.
     ///
     /// # Errors
     /// As [`Kept::start`].
     pub fn start_talking(
         program: &Path,
         words: &[OsString],
+        variables: &[(&str, OsString)],
         output: &File,
     ) -> Result<(Self, ChildStdin, ChildStdout), FileError> {
         let mut command = kept(program, words, Signal::TERM);
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.envs(variables.iter().cloned());
         let mut spawn = || {
             let mut child = command.stderr(output.try_clone()?).spawn()?;
             let streams = (child.stdin.take(), child.stdout.take());
@@ -189,24 +178,12 @@ pub struct Said {
     pub stderr: String,
 }
 
-/// Runs `ssh` to its end: with this run's environment, and on this run's terminal, where it asks for passwords. What it leaves
+/// Runs `ssh` to its end: with this run's environment and these variables, and on this run's terminal, where it asks for passwords. What it leaves
 /// in the background may keep its outputs, so they are files.
 ///
 /// # Errors
 /// Where it can't be started, or there is no room for what it says.
 pub fn run_connected(
-    program: &Path,
-    words: &[OsString],
-    patience: Duration,
-) -> Result<Said, FileError> {
-    run_connected_with(program, words, &[], patience)
-}
-
-/// As [`run_connected`], with some variables besides.
-///
-/// # Errors
-/// As there.
-pub fn run_connected_with(
     program: &Path,
     words: &[OsString],
     variables: &[(&str, OsString)],
@@ -273,16 +250,16 @@ fn settle(kept: &mut Kept) -> Option<i32> {
 fn kept(program: &Path, words: &[OsString], end: Signal) -> Command {
     let mut command = Command::new(SELF);
     command.arg(KEPT_COMMAND);
-    if end == Signal::TERM {
-        command.arg(GENTLY);
-    }
+    // Ctrl-C on the terminal is for etcdha, which ends the program. A gentle one leaves the terminal by itself.
+    match end == Signal::TERM {
+        true => command.arg(GENTLY),
+        false => command.process_group(0),
+    };
     command
         .arg(std::process::id().to_string())
         .arg("--")
         .arg(program)
         .args(words)
-        // Ctrl-C on the terminal is for etcdha, which ends the program.
-        .process_group(0)
         .stdin(Stdio::null());
     command
 }
@@ -335,6 +312,10 @@ pub fn become_program(
     )]
     let replace = || {
         set_parent_process_death_signal(Some(end))?;
+        if is_gentle {
+            // A question on the terminal, such as a jump host's, fails at once. In the background it would wait for ever.
+            rustix::process::setsid()?;
+        }
         // It may have died before that was heard.
         if getppid().map(Pid::as_raw_pid) != i32::try_from(parent).ok() {
             return Err(io::Error::other("the run that wanted it has ended"));
@@ -349,6 +330,16 @@ pub fn become_program(
     let result: io::Result<()> = replace();
     let error = result.err();
     failed("start", program)(error.unwrap_or_else(|| io::Error::other("it came back")))
+}
+
+/// Has a panic on any thread end this process at once: nothing here goes on after one. What it leaves on the disk, a kill leaves,
+/// too, and the next run sweeps it.
+pub fn end_at_a_panic() {
+    let tell = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        tell(panic);
+        std::process::abort();
+    }));
 }
 
 /// Lets this process leave no core file, whatever ends it: its memory may hold private keys.

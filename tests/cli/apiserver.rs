@@ -158,7 +158,7 @@ fn another_hosts_manifest_is_not_touched() {
     insta::assert_snapshot!(run.stderr, @r"
     refused [apiserver-manifest-foreign]: nothing was changed
       /etc/kubernetes/manifests/kube-apiserver.yaml under the root of m1 advertises 198.51.100.11
-    fix: name where each host's root is mounted: root: in the cluster file, or --member-root NAME=DIR; or name only the nodes that are here
+    fix: say how to reach each host: ssh: or root: in the cluster file, or --member-root NAME=DIR; or name only the nodes that are here
     ");
 }
 

@@ -136,6 +136,7 @@ const COMMANDS: &[(&str, Way)] = &[
         "member update",
         Passes("member update m2 --yes --endpoints URL --timeout 1s"),
     ),
+    ("node arrived", Here),
     ("node become-root", Here),
     ("node check", Refuses(&["node check", "node check m2"])),
     ("node clean", Here),

@@ -96,7 +96,7 @@ fn a_machine_that_is_the_member_is_believed() {
     refused [host-is-another]: nothing was changed
       this machine is not m1: [DIR]/host/pki/etcd/server.crt is the certificate of m2 at 203.0.113.2
       expected: m1 at 203.0.113.1
-    fix: run it on m1, or say where its root directory is mounted here: root: DIR at m1 in the cluster file (--member-root m1=DIR); if it is m1, move [DIR]/host/pki/etcd/server.crt away first
+    fix: run it on m1, or say how to reach it: ssh: HOST or root: DIR at m1 in the cluster file (--member-root m1=DIR); if it is m1, move [DIR]/host/pki/etcd/server.crt away first
     ");
     assert_eq!(sandbox.read("host/pki/etcd/server.crt"), server);
     expect(0, sandbox.run("certs renew m2 --yes"));
@@ -113,7 +113,7 @@ fn a_mounted_root_of_another_member_is_refused() {
     refused [host-is-another]: nothing was changed
       the host below m3 is not m3: /etc/kubernetes/manifests/etcd.yaml starts m1 at 203.0.113.1
       expected: m3 at 203.0.113.3
-    fix: correct root: at m3 in the cluster file; if it is m3, move /etc/kubernetes/manifests/etcd.yaml away first
+    fix: correct ssh: or root: at m3 in the cluster file; if it is m3, move /etc/kubernetes/manifests/etcd.yaml away first
     ");
     // Two names for one directory, whatever it is called.
     symlink("m3", sandbox.path().join("again")).unwrap();

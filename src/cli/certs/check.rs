@@ -101,8 +101,8 @@ impl Report for CheckDocument {
         if !self.0.not_checked.is_empty() {
             let names: Vec<_> = self.0.not_checked.iter().map(NodeName::as_str).collect();
             page.line(format!(
-                "Not checked: {}. Their certificates are on their hosts: run this there, or mount their \
-                 roots here (root: in the cluster file).",
+                "Not checked: {}. Their certificates are on their hosts: run this there, or say how to \
+                 reach them (ssh: or root: in the cluster file).",
                 names.join(", ")
             ));
         }

@@ -6,14 +6,13 @@ use clap::Args;
 
 use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::cluster_source::{ssh_error, ssh_wish};
+use crate::cli::cluster_source::reach_hosts;
 use crate::cli::error::Outcome;
 use crate::cli::init::{host_error, paths_for, told, write};
 use crate::cli::output::Output;
 use crate::model::is_ssh_destination;
 use crate::ops::cluster_file::PLACES;
 use crate::ops::init::read_hosts;
-use crate::ops::ssh_hosts;
 
 /// Read a kubeadm cluster's hosts into a cluster file
 ///
@@ -63,7 +62,7 @@ pub(super) fn run(args: &DiscoverArgs, global: &GlobalArgs, output: &Output) -> 
     let roots = match (args.hosts.as_slice(), args.root.as_slice()) {
         ([], []) => vec![Path::new("/").to_owned()],
         ([], roots) => roots.to_vec(),
-        (hosts, _) => ssh_hosts::reach_named(hosts, &ssh_wish(global)).map_err(ssh_error)?,
+        (hosts, _) => reach_hosts(hosts, global)?,
     };
     let (cluster, roots) = paths_for(&file, &args.cluster, &roots)?;
     let reading = read_hosts(&roots, &told(&cluster)).map_err(host_error)?;

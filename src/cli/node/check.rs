@@ -15,10 +15,10 @@ use crate::ops::node_check::{CheckedNode, NodeCheckReport, check};
 
 /// Check whether hosts are ready for etcd and Kubernetes
 ///
-/// Looks at swap, kernel modules and settings, ports, the disk as etcd feels it, clocks, names,
-/// kubelet and container runtime, firewalls between the nodes, and what an earlier member has left.
-/// All hosts at once: this machine and those with ssh: in the cluster file. Nothing is changed; the
-/// disk is measured with a file that vanishes by itself.
+/// Checks swap, kernel modules, sysctls, ports, fsync latency, clocks, name resolution, the kubelet,
+/// the container runtime, firewalls between the nodes, and data left by an earlier member. It checks
+/// this machine and all hosts with ssh: in parallel. Nothing is changed; the disk is measured with
+/// a temporary file.
 ///
 /// Examples:
 ///   $ etcdha node check

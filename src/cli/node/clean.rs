@@ -62,9 +62,7 @@ pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Out
     }
     let spec = declared(global)?;
     let (mut done, mut failed) = (Vec::new(), Vec::new());
-    for (name, cleaned) in
-        clean(spec.as_ref(), &args.hosts, &ssh_wish(global)).map_err(ssh_error)?
-    {
+    for (name, cleaned) in clean(spec.as_ref(), &args.hosts, &ssh_wish(global)) {
         match cleaned {
             Ok(removed) => done.push((name, removed)),
             Err(error) => failed.push(ssh_error(error)),

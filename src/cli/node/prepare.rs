@@ -17,9 +17,9 @@ use crate::plan::World;
 
 /// Prepare hosts for Kubernetes: kernel modules, settings, swap and names
 ///
-/// Mends what `etcdha node check` finds in the kernel and in /etc/hosts, now and for each start of
-/// the host. Hosts where no pods are to run keep their kernel as it is. Run it before kubeadm init
-/// or join. `etcdha undo` puts everything back.
+/// Fixes what `etcdha node check` finds in the kernel and in /etc/hosts. The changes persist across
+/// reboots. On hosts that run no pods, the kernel is left alone. Run it before kubeadm init or
+/// join. `etcdha undo` reverts everything.
 ///
 /// Examples:
 ///   $ etcdha node prepare --dry-run

@@ -13,21 +13,21 @@ crate::model::rules! {
     SwapReturns "N003" "swap-returns";
     /// A kernel module that pods or services need is not loaded.
     ModuleMissing "N004" "module-missing";
-    /// A kernel module is loaded, and is not when the host restarts.
+    /// A kernel module is loaded, but will not be after a reboot.
     ModuleNotKept "N005" "module-not-kept";
     /// A kernel setting is not what Kubernetes needs.
     SettingWrong "N006" "setting-wrong";
-    /// A kernel setting is right, and is not when the host restarts.
+    /// A kernel setting is correct, but will not be after a reboot.
     SettingNotKept "N007" "setting-not-kept";
     /// Another program listens on a port of etcd.
     PortTaken "N008" "port-taken";
     /// A node does not reach a port of another one: a firewall, or no route.
     PortClosed "N009" "port-closed";
-    /// A small write takes long to reach the disk, which makes etcd lose its leader.
+    /// fsync is slow, which causes leader elections in etcd.
     SlowDisk "N010" "slow-disk";
     /// A clock differs from those of the other nodes.
     ClockDiffers "N011" "clock-differs";
-    /// A node takes another one's name for a wrong address, or does not know it while others do.
+    /// A node resolves another node's name to a wrong address, or can't resolve it while others can.
     NameDiffers "N012" "name-differs";
     /// No kubelet runs where static pods are to run.
     NoKubelet "N013" "no-kubelet";

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use crate::apiserver::demand_ready;
 use crate::cluster::{self, ClusterAccess, ClusterError, ClusterView};
 use crate::model::{ClientUrl, ClusterId, MemberSpec};
-use crate::node::LocalNode;
+use crate::node::{LocalNode, backup_name};
 use crate::ops::Refusal;
 use crate::ops::apiserver_nodes::{
     ApiserverManifest, FoundManifest, LOOK_PATIENCE, ManifestSays, control_plane,
@@ -259,11 +259,7 @@ impl Look<'_> {
                 "point it where you want it instead: etcdha apiserver repoint --servers URL,…";
             return Ok(Some(Err(Refusal::new("manifest-changed", what, fix))));
         }
-        let file = current.path.file_name().unwrap_or_default().display();
-        let copy = format!(
-            "{file}.{}",
-            &last.old_sha256[..16.min(last.old_sha256.len())]
-        );
+        let copy = backup_name(&current.path, &last.old_sha256);
         let copy = node.backups(&self.request.backup_dir).join(copy);
         let Some(bytes) = node.read(&copy)? else {
             let what = format!(

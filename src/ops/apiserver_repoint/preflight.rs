@@ -67,7 +67,7 @@ fn manifest_is_one(node: &ObservedNode) -> Result<(), Refusal> {
                 "" => format!("whether {path} is the manifest of {name} can't be told"),
                 address => format!("{path} under the root of {name} advertises {address}"),
             };
-            let fix = "name where each host's root is mounted: root: in the cluster file, or \
+            let fix = "say how to reach each host: ssh: or root: in the cluster file, or \
                        --member-root NAME=DIR; or name only the nodes that are here";
             Err(Refusal::new("apiserver-manifest-foreign", what, fix))
         }

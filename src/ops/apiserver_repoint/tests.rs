@@ -385,7 +385,7 @@ fn each_refusal_says_what_was_found() {
     [apiserver-manifest-ambiguous] m2 has several kube-apiservers: /a.yaml, /b.bak
       the kubelet runs every file there: move all but one out of the directory
     [apiserver-manifest-foreign] /a.yaml under the root of m2 advertises 10.0.0.11
-      name where each host's root is mounted: root: in the cluster file, or --member-root NAME=DIR; or name only the nodes that are here
+      say how to reach each host: ssh: or root: in the cluster file, or --member-root NAME=DIR; or name only the nodes that are here
     [manifest-not-editable] /a.yaml on m2 can't be read: no pod
       correct it first: etcdha manifest lint shows its lines
     [manifest-changed] changed since

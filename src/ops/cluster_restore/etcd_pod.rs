@@ -8,8 +8,7 @@ use crate::node::LocalNode;
 use crate::ops::apiserver_nodes::NOT_UTF8;
 use crate::ops::node_files::{MANIFEST_DIR, MANIFEST_MODE};
 use crate::plan::SET_ASIDE;
-use crate::sys::files::{self, FileError};
-use crate::sys::look;
+use crate::sys::files::FileError;
 
 use super::observed::{EtcdPod, FoundEtcd};
 
@@ -42,14 +41,10 @@ pub(in crate::ops) fn find(node: &LocalNode, backup_dir: &Path) -> Result<FoundE
     )
 }
 
-/// The kubelet reads every file there, whatever its name, but for those that begin with a dot.
 fn find_in(node: &LocalNode, directory: &Path) -> Result<FoundEtcd, FileError> {
     let mut found: Vec<EtcdPod> = Vec::new();
-    for name in files::list(&node.local(directory))? {
+    for name in node.manifests(directory)? {
         let path = directory.join(&name);
-        if name.starts_with('.') || look::is_dir(&node.local(&path)) {
-            continue;
-        }
         let bytes = node.read(&path)?.unwrap_or_default();
         let is_named_so = name.contains("etcd");
         let read = String::from_utf8(bytes).map_err(|_| NOT_UTF8.to_owned());

@@ -65,7 +65,7 @@ fn own_roots(observed: &Observed) -> Result<(), Refusal> {
                 "{other} and {name} have one root directory: {}",
                 root.display()
             );
-            let fix = "say where each host's root is mounted here: root: DIR at each member";
+            let fix = "say how to reach each host: ssh: HOST or root: DIR at each member";
             return Err(Refusal::new("hosts-share-root", what, fix));
         }
         seen.push((name, root));

@@ -129,8 +129,8 @@ impl Case<'_> {
             format!("; if it is {name}, move {} away first", claim.moved_away())
         });
         let fix = match self.member.root {
-            None => format!("{}{stale}", self.where_mounted()),
-            Some(_) => format!("correct root: at {name} in the cluster file{stale}"),
+            None => format!("{}{stale}", self.how_reached()),
+            Some(_) => format!("correct ssh: or root: at {name} in the cluster file{stale}"),
         };
         Refusal::new("host-is-another", what, fix)
     }
@@ -164,15 +164,15 @@ impl Case<'_> {
         );
         let fix = format!(
             "{}; if it is {name} all the same: --member-root {name}=/",
-            self.where_mounted()
+            self.how_reached()
         );
         Refusal::new("host-unproven", what, fix)
     }
 
-    fn where_mounted(&self) -> String {
+    fn how_reached(&self) -> String {
         let name = &self.member.name;
         format!(
-            "run it on {name}, or say where its root directory is mounted here: root: DIR at {name} in the \
+            "run it on {name}, or say how to reach it: ssh: HOST or root: DIR at {name} in the \
              cluster file (--member-root {name}=DIR)"
         )
     }

@@ -12,7 +12,7 @@ use crate::model::{ClusterSpec, MemberSpec, PkiLayout};
 use crate::node::LocalNode;
 use crate::ops::node_files::{MANIFEST_DIR, local_node, pair_in};
 use crate::pki::{CertificateKind, inspect};
-use crate::sys::{files, machine};
+use crate::sys::machine;
 
 use super::RootId;
 use super::claims::{Claim, Source};
@@ -70,9 +70,9 @@ pub(super) fn on_links(spec: &ClusterSpec) -> Vec<IpAddr> {
 /// The static pods of etcd and of the apiserver, whatever their files are called.
 fn pods(node: &LocalNode) -> Vec<Claim> {
     let directory = Path::new(MANIFEST_DIR);
-    let names = files::list(&node.local(directory)).unwrap_or_default();
-    let visible = names.iter().filter(|name| !name.starts_with('.'));
-    visible
+    let names = node.manifests(directory).unwrap_or_default();
+    names
+        .iter()
         .filter_map(|name| {
             let path = directory.join(name);
             let pod = StaticPod::parse(&node.read(&path).ok()??).ok()?;

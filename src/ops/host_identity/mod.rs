@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use crate::model::{ClusterSpec, MemberSpec, NodeName};
 use crate::node::LocalNode;
-use crate::sys::{self, far, files, machine};
+use crate::sys::{self, at_once, far, files, machine};
 
 use super::Refusal;
 use super::node_files::local_node;
@@ -38,12 +38,10 @@ pub fn demand<'m>(
 ) -> Result<(), Refusal> {
     let members: Vec<_> = members.into_iter().collect();
     demand_distinct(&members)?;
-    members
-        .iter()
-        .try_for_each(|member| demand_mounted(member))?;
-    members
-        .into_iter()
-        .try_for_each(|member| judge::judge(spec, member, &look::look(spec, member)))
+    let mounted = at_once(&members, |member| demand_mounted(member));
+    mounted.into_iter().collect::<Result<(), _>>()?;
+    let judged = |member| judge::judge(spec, member, &look::look(spec, member));
+    at_once(members, judged).into_iter().collect()
 }
 
 /// As [`demand`], of members by their names; a name that the cluster file does not know is left out.
@@ -62,10 +60,8 @@ pub fn reachable<'m>(
     spec: &ClusterSpec,
     members: impl IntoIterator<Item = &'m MemberSpec>,
 ) -> Vec<LocalNode> {
-    let known = members
-        .into_iter()
-        .filter(|member| demand(spec, [*member]).is_ok());
-    known.map(local_node).collect()
+    let known = |member| demand(spec, [member]).is_ok().then(|| local_node(member));
+    at_once(members, known).into_iter().flatten().collect()
 }
 
 /// The members whose addresses links of this machine have: it is they.
@@ -193,7 +189,7 @@ fn one_root(first: &MemberSpec, second: &MemberSpec) -> Refusal {
             second.root().display()
         ),
     };
-    let fix = "say where each host's root directory is mounted here: root: DIR at each member; or name \
+    let fix = "say how to reach each host: ssh: HOST or root: DIR at each member; or name \
                only the member that is this machine";
     Refusal::new("hosts-share-root", what, fix)
 }

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use futures_util::future::join_all;
 use jiff::Timestamp;
 use tokio::task::JoinSet;
 
@@ -24,9 +25,9 @@ use crate::pki::inspect::{self, CertificateFacts};
 use crate::pki::{CertificateAuthority, Strictness};
 use crate::sys::files::{self, FileError};
 use crate::sys::http_get::{self, HttpTls};
-use crate::sys::look;
 use crate::sys::systemd;
 use crate::sys::tcp::{self, TcpAnswer};
+use crate::sys::{at_once, look};
 
 use super::MemberAddRequest;
 use super::observed::{CaFileState, Doubt, Observed, ObservedService, ObservedTarget, PortState};
@@ -95,16 +96,17 @@ pub async fn observe(
         .filter(|member| !votes(&view, request, member))
         .collect();
     host_identity::demand_running(spec, joins.iter().copied())?;
-    let mut targets = Vec::new();
-    for member in joins {
-        let standard = Standard {
-            spec,
-            trusted: &trusted,
-            now,
-            warn_days: 0,
-        };
-        targets.push(target(request, member, standard).await?);
-    }
+    let standard = Standard {
+        spec,
+        trusted: &trusted,
+        now,
+        warn_days: 0,
+    };
+    let ports = join_all(joins.iter().map(|member| ports(spec, member))).await;
+    let targets = at_once(joins.into_iter().zip(ports), |(member, ports)| {
+        target(request, member, standard, ports)
+    });
+    let targets = targets.into_iter().collect::<Result<_, _>>()?;
     let joining = request.names.iter().filter_map(|name| spec.member(name));
     access
         .endpoints
@@ -202,19 +204,20 @@ async fn clock(member: &MemberView, access: &ClusterAccess) -> Option<(String, i
     ))
 }
 
-async fn target(
+async fn ports(spec: &ClusterSpec, member: &MemberSpec) -> Vec<(u16, PortState)> {
+    let state = async |port| (port, port_state(member.address, port).await);
+    let (peer, client) = tokio::join!(state(spec.etcd.peer_port), state(spec.etcd.client_port));
+    vec![peer, client]
+}
+
+fn target(
     request: &MemberAddRequest,
     member: &MemberSpec,
     standard: Standard<'_>,
+    ports: Vec<(u16, PortState)>,
 ) -> Result<ObservedTarget, ObserveError> {
     let spec = &request.spec;
     let node = local_node(member);
-    let (peer, client) = (spec.etcd.peer_port, spec.etcd.client_port);
-    let (peer_state, client_state) = tokio::join!(
-        port_state(member.address, peer),
-        port_state(member.address, client)
-    );
-    let ports = vec![(peer, peer_state), (client, client_state)];
     let manifest = node.read(&starter(spec, member))?;
     let mut certificates = Vec::new();
     for kind in kinds_for(member) {
@@ -277,14 +280,13 @@ async fn port_state(ip: IpAddr, port: u16) -> PortState {
     }
 }
 
-/// The kubelet reads every file whose name does not begin with a dot, whatever its extension.
 fn other_etcd_manifests(node: &LocalNode) -> Result<Vec<String>, FileError> {
     let directory = Path::new(MANIFEST_DIR);
     let ours = etcd_manifest();
     let mut found = Vec::new();
-    for name in files::list(&node.local(directory))? {
+    for name in node.manifests(directory)? {
         let path = directory.join(&name);
-        if name.starts_with('.') || path == ours || look::is_dir(&node.local(&path)) {
+        if path == ours {
             continue;
         }
         let file = node.read(&path)?.unwrap_or_default();

@@ -1,241 +1,165 @@
 //! etcdha on the other end of a connection by ssh: brought there once, started for the run, gone with the connection.
 
-use std::collections::BTreeMap;
-use std::env;
-use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::path::{Path, PathBuf};
-use std::process::{ChildStdin, ChildStdout};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
+use std::process::ChildStdout;
 
-use flate2::Compression;
-use flate2::write::GzEncoder;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::connect::{SshError, last_line};
+use super::error::SshError;
+use super::login::{ANSWER, Login, Talk};
 use super::password::password;
-use crate::model::{Sha256, bytes};
-use crate::sys::far::{Link, PROTOCOL};
-use crate::sys::look;
-use crate::sys::process::{Kept, beginning};
+use super::program;
+use super::shell_lines::{self, MARK};
+use crate::sys::far::Link;
+use crate::sys::process::beginning;
 
-/// What every line of ours begins with: login scripts may say anything before.
-pub const MARK: &str = "etcdha-far-end";
-
-/// The word behind it with which frames begin.
+/// The word behind [`MARK`] with which frames begin.
 pub const SERVES: &str = "serves";
 
-/// This very program, also where its file was replaced meanwhile.
-const SELF: &str = "/proc/self/exe";
-
-/// Where a host keeps the program, best first: where files can be executed, and nobody else can put another one. `$u` is the
-/// user's number.
-pub(super) const PLACES: &str =
-    r#"/var/lib/etcdha/far "$HOME/.cache/etcdha" /var/tmp/etcdha-$u /tmp/etcdha-$u"#;
-
-/// A far end that is starting, and its ssh.
+/// A far end that serves.
 pub(super) struct FarEnd {
-    pub(super) ssh: Kept,
-    to: ChildStdin,
-    from: BufReader<ChildStdout>,
-    output: File,
-    destination: String,
+    pub(super) link: Link,
+    /// The directory that the program was copied to, where it was not there yet.
+    pub(super) brought: Option<String>,
 }
 
-fn here(error: &impl ToString) -> SshError {
-    SshError::Here(error.to_string())
-}
-
-impl FarEnd {
-    /// Starts it through the connection that is there.
-    pub(super) fn begin(ssh: &Path, control: &Path, destination: &str) -> Result<Self, SshError> {
-        let own = own_name().as_ref().map_err(here)?;
-        let mut words: Vec<OsString> = vec!["-T".into()];
-        for option in [
-            format!("ControlPath={}", control.display()),
-            "BatchMode=yes".to_owned(),
-            "ServerAliveInterval=15".to_owned(),
-        ] {
-            words.extend(["-o".into(), option.into()]);
+/// Starts the far end, and answers its questions until it serves.
+pub(super) fn start(login: &Login) -> Result<FarEnd, SshError> {
+    let name = program::name().map_err(SshError::Here)?;
+    let mut shell = Shell::start(login, &shell_lines::start(&name))?;
+    let (mut refused, mut skipped, mut brought) = (0, Vec::new(), None);
+    loop {
+        let said = shell.next_words()?;
+        match said.split_once(' ').unwrap_or((&said, "")) {
+            (SERVES, _) => break,
+            ("wants", processor) => shell.send_program(processor)?,
+            ("skips", place) => skipped.push(place.to_owned()),
+            ("brought", place) => brought = Some(place.to_owned()),
+            ("nowhere", _) => {
+                let why = format!(
+                    "no directory takes a copy of etcdha: {}",
+                    skipped.join(", ")
+                );
+                let fix = "make room in one of them, on a file system that allows programs";
+                return Err(shell.not_started(why, fix.to_owned()));
+            }
+            ("unfit", processor) => {
+                let why = format!(
+                    "the copy of etcdha for {processor} does not run there, or is of another release"
+                );
+                return Err(shell.not_started(why, fitting_build(processor)));
+            }
+            ("password", _) => {
+                shell.say(password(&login.destination, refused)?.as_bytes());
+                refused += 1;
+            }
+            ("no-root", _) => {
+                let destination = login.destination.clone();
+                return Err(SshError::NotRoot { destination });
+            }
+            _ => {}
         }
-        words.extend(["--".into(), destination.into(), start(own).into()]);
-        let output = tempfile::tempfile().map_err(|error| here(&error))?;
-        let started = Kept::start_talking(ssh, &words, &output);
-        let (ssh, to, from) = started.map_err(|error| here(&error))?;
+    }
+    let link = Link::begin(shell.from, shell.to, login.wish.timeout);
+    let link = link.map_err(|error| SshError::of_ssh(&login.destination, &error.to_string()))?;
+    Ok(FarEnd { link, brought })
+}
+
+/// Removes the program from a host. Returns how many copies there were.
+pub(super) fn remove(login: &Login) -> Result<usize, SshError> {
+    let said = Shell::start(login, &shell_lines::remove())?.next_words()?;
+    said.parse()
+        .map_err(|_| SshError::of_ssh(&login.destination, &said))
+}
+
+fn fitting_build(processor: &str) -> String {
+    match processor == std::env::consts::ARCH {
+        true => "use the static build of etcdha, as ./scripts/build makes it".to_owned(),
+        false => format!(
+            "put etcdha {} for {processor} here as {}",
+            env!("CARGO_PKG_VERSION"),
+            program::build_for(processor).display()
+        ),
+    }
+}
+
+/// One of our lines of shell, as it runs on a host.
+struct Shell<'a> {
+    login: &'a Login,
+    to: Talk,
+    from: BufReader<ChildStdout>,
+    /// What `ssh` says.
+    output: File,
+}
+
+impl<'a> Shell<'a> {
+    fn start(login: &'a Login, line: &str) -> Result<Self, SshError> {
+        let output = tempfile::tempfile().map_err(SshError::here)?;
+        let (to, from) = login.start(line, &output)?;
+        let from = BufReader::new(from);
         Ok(Self {
-            ssh,
+            login,
             to,
-            from: BufReader::new(from),
+            from,
             output,
-            destination: destination.to_owned(),
         })
     }
 
-    /// Answers its questions until it serves.
-    pub(super) fn greet(mut self) -> Result<(Kept, Link), SshError> {
-        let mut refused = 0;
-        loop {
-            let Some(said) = self.next_words() else {
-                let said = beginning(&mut self.output).unwrap_or_default();
-                return Err(self.failed(last_line(&said, "no answer")));
-            };
-            match said.split_once(' ').unwrap_or((&said, "")) {
-                (SERVES, _) => break,
-                ("wants", processor) => self.send(processor)?,
-                ("nowhere", _) => {
-                    return Err(self.failed(format!(
-                        "no directory where programs can be stored and executed; tried {PLACES}"
-                    )));
-                }
-                ("password", _) => {
-                    let password = password(&self.destination, refused)?;
-                    refused += 1;
-                    // How that went is told by the next words.
-                    let _ = self.to.write_all(password.as_bytes());
-                    let _ = self.to.flush();
-                }
-                ("no-root", _) => {
-                    return Err(SshError::NotRoot {
-                        destination: self.destination,
-                    });
-                }
-                _ => {}
+    /// What our side says there; what else is said is noise.
+    fn next_words(&mut self) -> Result<String, SshError> {
+        while let Some(line) = self.next_line() {
+            match line.trim_end().strip_prefix(MARK) {
+                Some(ours) => return Ok(ours.trim_start().to_owned()),
+                None => tracing::debug!("{}: {}", self.login.destination, line.trim_end()),
             }
         }
-        let Self { ssh, to, from, .. } = self;
-        let link = Link::begin(from, to);
-        let said = |said: String| SshError::Failed {
-            destination: self.destination.clone(),
-            said,
-        };
-        let link = link.map_err(|error| said(error.to_string()))?;
-        match link.hello.protocol {
-            PROTOCOL => Ok((ssh, link)),
-            other => Err(said(format!(
-                "it speaks protocol {other}, expected {PROTOCOL}"
-            ))),
-        }
+        let said = beginning(&mut self.output).unwrap_or_default();
+        Err(SshError::of_ssh(&self.login.destination, &said))
     }
 
-    /// What our side says there; what else is said is noise.
-    fn next_words(&mut self) -> Option<String> {
+    /// None where nothing comes any more. `ssh` ends when a host is silent, but not when a login script waits for ever.
+    fn next_line(&mut self) -> Option<String> {
+        const LONGEST: usize = 64 << 10;
+        let patience = Timespec::try_from(ANSWER.min(self.login.wish.timeout * 6)).ok()?;
         let mut line = Vec::new();
-        loop {
-            line.clear();
-            if self.from.read_until(b'\n', &mut line).ok()? == 0 {
+        while line.last() != Some(&b'\n') && line.len() < LONGEST {
+            let mut pipe = [PollFd::new(self.from.get_ref(), PollFlags::IN)];
+            if self.from.buffer().is_empty() && poll(&mut pipe, Some(&patience)) == Ok(0) {
                 return None;
             }
-            let text = String::from_utf8_lossy(&line);
-            match text.trim_end().strip_prefix(MARK) {
-                Some(ours) => return Some(ours.trim_start().to_owned()),
-                None => tracing::debug!("{}: {}", self.destination, text.trim_end()),
-            }
+            let there = self.from.fill_buf().ok()?.len() as u64;
+            let read = (&mut self.from).take(there).read_until(b'\n', &mut line);
+            read.ok().filter(|length| *length > 0)?;
         }
+        Some(String::from_utf8_lossy(&line).into_owned())
     }
 
-    fn send(&mut self, processor: &str) -> Result<(), SshError> {
-        let program = program_for(processor).map_err(|said| self.failed(said))?;
-        tracing::info!(
-            "{}: etcdha is brought there, {}",
-            self.destination,
-            bytes(program.len() as u64)
-        );
-        let length = format!("{}\n", program.len());
-        let sent = self.to.write_all(length.as_bytes());
-        // How that went is told by the next words.
-        let _ = sent.and_then(|()| self.to.write_all(&program));
-        let _ = self.to.flush();
+    fn send_program(&mut self, processor: &str) -> Result<(), SshError> {
+        let packed = program::packed(&program::build_for(processor));
+        let packed = packed.map_err(|error| match error.kind() {
+            ErrorKind::NotFound => {
+                let why = format!("it has another processor, {processor}");
+                self.not_started(why, fitting_build(processor))
+            }
+            _ => SshError::here(error),
+        })?;
+        self.say(format!("{} {}\n", packed.bytes.len(), packed.proof).as_bytes());
+        self.say(&packed.bytes);
         Ok(())
     }
 
-    fn failed(&self, said: String) -> SshError {
-        SshError::Failed {
-            destination: self.destination.clone(),
-            said,
+    fn say(&mut self, bytes: &[u8]) {
+        // How that went is told by the next words.
+        let _ = self.to.write_all(bytes);
+    }
+
+    fn not_started(&self, why: String, fix: String) -> SshError {
+        let destination = self.login.destination.clone();
+        SshError::NotStarted {
+            destination,
+            why,
+            fix,
         }
     }
-}
-
-/// The name of the file that this program has on hosts of its kind.
-fn own_name() -> &'static Result<String, String> {
-    static NAME: LazyLock<Result<String, String>> = LazyLock::new(|| {
-        let mut file = File::open(SELF).map_err(|error| error.to_string())?;
-        name_of(&mut file).map_err(|error| error.to_string())
-    });
-    &NAME
-}
-
-fn name_of(program: &mut impl Read) -> io::Result<String> {
-    let mut digest = Sha256::default();
-    let mut piece = vec![0; 1 << 20];
-    loop {
-        match program.read(&mut piece)? {
-            0 => break,
-            length => digest.update(&piece[..length]),
-        }
-    }
-    let digest = digest.finish();
-    let digest: String = digest.iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok(format!("etcdha-{}", &digest[..16]))
-}
-
-/// The program for a processor, as `uname -m` calls it, packed: this one, or another build beside it.
-fn program_for(processor: &str) -> Result<Arc<Vec<u8>>, String> {
-    static PACKED: Mutex<BTreeMap<String, Arc<Vec<u8>>>> = Mutex::new(BTreeMap::new());
-    // Held while it is packed: one time is enough, however many hosts want it.
-    let mut packed = PACKED.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(program) = packed.get(processor) {
-        return Ok(Arc::clone(program));
-    }
-    let path = match processor == env::consts::ARCH {
-        true => PathBuf::from(SELF),
-        false => {
-            let own = env::current_exe().unwrap_or_default();
-            let other = own.with_file_name(format!("etcdha-{processor}"));
-            if !look::is_file(&other) {
-                return Err(format!(
-                    "it has another processor, {processor}: put etcdha for that one here as {}",
-                    other.display()
-                ));
-            }
-            other
-        }
-    };
-    let program = Arc::new(pack(&path).map_err(|error| error.to_string())?);
-    packed.insert(processor.to_owned(), Arc::clone(&program));
-    Ok(program)
-}
-
-fn pack(path: &Path) -> io::Result<Vec<u8>> {
-    let mut packing = GzEncoder::new(Vec::new(), Compression::fast());
-    io::copy(&mut File::open(path)?, &mut packing)?;
-    packing.finish()
-}
-
-/// One line for any shell that a user may have: it looks for the program, asks for it where there is none, and becomes it.
-fn start(name: &str) -> String {
-    let lines = [
-        "umask 077".to_owned(),
-        "u=$(id -u)".to_owned(),
-        format!("say() {{ echo; echo {MARK} \"$@\"; }}"),
-        // In somebody else's directory the file could be another one a moment later.
-        format!(
-            "known() {{ for d in {PLACES}; do f=$d/{name}; \
-             [ -O \"$d\" ] && [ ! -L \"$d\" ] && [ -O \"$f\" ] && \"$f\" version >/dev/null 2>&1 && return 0; done; return 1; }}"
-        ),
-        // Nobody else may have made the directory, and a link could lead elsewhere a moment later.
-        "own() { mkdir -p \"$1\" 2>/dev/null && [ -O \"$1\" ] && [ ! -L \"$1\" ]; }".to_owned(),
-        format!(
-            "bring() {{ say wants $(uname -m); read -r length || return 1; \
-             for d in {PLACES}; do own \"$d\" && head -c \"$length\" | gzip -dc >\"$d/.new$$\" && break; done; new=$d/.new$$; \
-             for d in {PLACES}; do own \"$d\" && cp \"$new\" \"$d/.put$$\" 2>/dev/null && chmod 700 \"$d/.put$$\" && \
-             \"$d/.put$$\" version >/dev/null 2>&1 && mv \"$d/.put$$\" \"$d/{name}\" && break; rm -f \"$d/.put$$\"; done; \
-             rm -f \"$new\"; find \"$d\" -name \"etcdha-*\" -mtime +30 -exec rm -f {{}} +; known || say nowhere; }}"
-        ),
-        "known || bring || exit 1".to_owned(),
-        "[ $u = 0 ] && exec \"$f\" node serve".to_owned(),
-        "sudo -n true 2>/dev/null && exec sudo -n \"$f\" node serve".to_owned(),
-        "exec \"$f\" node become-root".to_owned(),
-    ];
-    format!("exec /bin/sh -c '{}'", lines.join("; "))
 }

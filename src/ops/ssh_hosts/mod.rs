@@ -7,41 +7,42 @@
 //! fails, and nobody takes this machine's files for the host's.
 
 mod clean;
-mod connect;
+mod error;
 mod far_end;
+mod login;
 mod password;
+mod program;
+mod shell_lines;
 
 use std::borrow::Cow;
 use std::env;
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
-use std::thread;
-use std::time::Duration;
-
-use tempfile::TempDir;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::model::{ClusterSpec, Host, MemberSpec, node_path};
 use crate::node::below;
 use crate::plan::use_remote_keys;
+use crate::sys::far;
 
 use super::host_identity;
-use crate::sys::far::{self, Link};
-use crate::sys::process::{Kept, run_connected};
-use crate::sys::{files, look};
-use connect::{Ssh, connect, find_ssh, has_terminal};
-use far_end::FarEnd;
+use login::{Login, on_all};
 
 pub use clean::{Cleaned, clean};
-pub use connect::{SshError, Wish};
-pub use far_end::{MARK, SERVES};
+pub use error::SshError;
+pub use far_end::SERVES;
+pub use login::Wish;
 pub use password::answer_to_ssh;
+pub use program::arrived;
+pub use shell_lines::MARK;
 
-/// What the places begin with where connections are shared.
-const PLACE: &str = "etcdha-ssh-";
-
-/// An empty place of this age belongs to no run any more: a person has five minutes to answer ssh.
-const ABANDONED: Duration = Duration::from_secs(3600);
+/// What the operator should hear of hosts that were tried, each with its name.
+#[derive(Debug, Default)]
+pub struct Tried {
+    /// Those that got a copy of etcdha, and its directory.
+    pub brought: Vec<(String, String)>,
+    /// Those that can't be reached.
+    pub failed: Vec<(String, SshError)>,
+}
 
 /// A host and how `ssh` calls it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,18 +58,9 @@ struct Target {
 struct Reached {
     target: Target,
     path: PathBuf,
-    /// Or why it can't be reached.
-    connection: Result<Connection, SshError>,
-}
-
-/// The connection to a host, shared by all that ssh does there.
-struct Connection {
-    ssh: Arc<Ssh>,
-    destination: String,
-    /// Holds the socket by which it is shared.
-    place: TempDir,
-    /// The one that the far end talks through.
-    talk: Kept,
+    login: Arc<Login>,
+    /// Why it can't be reached.
+    failure: Option<SshError>,
 }
 
 static REACHED: Mutex<Vec<Reached>> = Mutex::new(Vec::new());
@@ -78,8 +70,8 @@ fn reached() -> MutexGuard<'static, Vec<Reached>> {
 }
 
 /// Reaches all members with `ssh:`, and names their root directories in the cluster, also where the CA lies on one of
-/// them. This machine is reached as it is. Returns the members that can't be reached, and why: who needs one is refused later.
-pub fn reach(spec: &mut ClusterSpec, accept_new: bool) -> Vec<(String, SshError)> {
+/// them. This machine is reached as it is. Who needs a member that can't be reached is refused later.
+pub fn reach(spec: &mut ClusterSpec, wish: &Wish) -> Tried {
     if spec.members.iter().any(|member| member.ssh.is_some()) {
         let here = host_identity::on_this_machine(spec);
         for member in &mut spec.members {
@@ -95,11 +87,7 @@ pub fn reach(spec: &mut ClusterSpec, accept_new: bool) -> Vec<(String, SshError)
     let user = spec.ssh.user.clone();
     let target = |member: &MemberSpec| target_of(member, user.as_deref());
     let wanted: Vec<_> = spec.members.iter().filter_map(target).collect();
-    let wish = Wish {
-        command: spec.ssh.command.clone(),
-        accept_new,
-    };
-    let failed = reach_all(&wanted, &wish);
+    let tried = reach_all(&wanted, wish);
     for member in &mut spec.members {
         if let Some(target) = target(member) {
             (member.root, member.ssh) = (place_of(&target), None);
@@ -123,24 +111,19 @@ pub fn reach(spec: &mut ClusterSpec, accept_new: bool) -> Vec<(String, SshError)
             *path = below(root, on_host);
         }
     }
-    failed
+    tried
 }
 
 /// The root directories of hosts that a person named, in this order.
-///
-/// # Errors
-/// The first host that can't be reached.
-pub fn reach_named(names: &[String], wish: &Wish) -> Result<Vec<PathBuf>, SshError> {
+pub fn reach_named(names: &[String], wish: &Wish) -> (Vec<PathBuf>, Tried) {
     let target = |name: &String| Target {
         label: name.clone(),
         destination: name.clone(),
         names: Vec::new(),
     };
     let wanted: Vec<_> = names.iter().map(target).collect();
-    match reach_all(&wanted, wish).into_iter().next() {
-        Some((_, error)) => Err(error),
-        None => Ok(wanted.iter().filter_map(place_of).collect()),
-    }
+    let tried = reach_all(&wanted, wish);
+    (wanted.iter().filter_map(place_of).collect(), tried)
 }
 
 /// Why a member with `ssh:` can't be reached; none where it can, or nobody has tried.
@@ -148,13 +131,13 @@ pub fn why_unreached(member: &MemberSpec) -> Option<SshError> {
     let place = member.root.as_deref()?;
     let reached = reached();
     let found = reached.iter().find(|found| found.path == place)?;
-    found.connection.as_ref().err().cloned()
+    found.failure.clone()
 }
 
 /// Where the member of this name has its files here, if it is reached by ssh.
 pub fn root_of_member(name: &str) -> Option<PathBuf> {
     let reached = reached();
-    let mut connected = reached.iter().filter(|found| found.connection.is_ok());
+    let mut connected = reached.iter().filter(|found| found.failure.is_none());
     let found = connected.find(|found| found.target.label == name)?;
     Some(found.path.clone())
 }
@@ -162,67 +145,16 @@ pub fn root_of_member(name: &str) -> Option<PathBuf> {
 /// The root directories of all hosts that are connected.
 pub fn roots() -> Vec<PathBuf> {
     let reached = reached();
-    let connected = reached.iter().filter(|found| found.connection.is_ok());
+    let connected = reached.iter().filter(|found| found.failure.is_none());
     connected.map(|found| found.path.clone()).collect()
 }
 
 /// Ends all connections. Called at the end of a run.
 pub fn release() {
     far::part();
-    let held = std::mem::take(&mut *reached());
-    let held = held.into_iter().filter_map(|found| found.connection.ok());
-    let ending: Vec<_> = held.map(|one| thread::spawn(|| one.end())).collect();
-    for one in ending {
-        // One that panicked has told so.
-        let _ = one.join();
+    for host in std::mem::take(&mut *reached()) {
+        host.login.close();
     }
-}
-
-impl Connection {
-    /// Connects again and starts another far end, where nobody has to be asked.
-    fn again(&self) -> far::Again {
-        let (ssh, destination) = (Arc::clone(&self.ssh), self.destination.clone());
-        let control = control(&self.place);
-        Box::new(move || {
-            let (ssh, destination) = (Arc::clone(&ssh), destination.clone());
-            let (control, (tell, told)) = (control.clone(), mpsc::channel());
-            thread::spawn(move || {
-                let begun = connect(&ssh, &destination, &control, false)
-                    .and_then(|()| FarEnd::begin(&ssh.program, &control, &destination)?.greet());
-                let (mut talk, link) = match begun {
-                    Ok((talk, link)) => (Some(talk), Ok(link)),
-                    Err(error) => (None, Err(error.to_string())),
-                };
-                // Whoever wanted it waits for it.
-                let _ = tell.send(link);
-                // The program ends with the thread that has started it.
-                while talk
-                    .as_mut()
-                    .is_some_and(|talk| matches!(talk.ended(), Ok(None)))
-                {
-                    thread::sleep(Duration::from_secs(1));
-                }
-            });
-            told.recv().unwrap_or_else(|error| Err(error.to_string()))
-        })
-    }
-
-    fn end(self) {
-        self.talk.end();
-        let control = format!("ControlPath={}", control(&self.place).display());
-        let words = ["-O", "exit", "-o", &control, "--", &self.destination];
-        // It would end by itself, later.
-        let _ = run_connected(
-            &self.ssh.program,
-            &words.map(OsString::from),
-            Duration::from_secs(2),
-        );
-    }
-}
-
-/// Where a connection is shared.
-fn control(place: &TempDir) -> PathBuf {
-    place.path().join("ssh")
 }
 
 /// The text with paths of hosts as `m1:/etc/hosts`, not below the place where they are mounted.
@@ -347,8 +279,8 @@ fn root_of(destination: &str) -> PathBuf {
     directory.join(destination.chars().map(plain).collect::<String>())
 }
 
-/// Reaches all that nobody has reached yet. Returns those that can't be.
-fn reach_all(wanted: &[Target], wish: &Wish) -> Vec<(String, SshError)> {
+/// Reaches all that nobody has reached yet.
+fn reach_all(wanted: &[Target], wish: &Wish) -> Tried {
     let mut new: Vec<&Target> = Vec::new();
     for target in wanted {
         let is_known = |known: &Target| known.destination == target.destination;
@@ -356,154 +288,51 @@ fn reach_all(wanted: &[Target], wish: &Wish) -> Vec<(String, SshError)> {
             new.push(target);
         }
     }
-    if new.is_empty() {
-        return Vec::new();
+    let login = |target: &&Target| Login::new(&target.destination, wish);
+    let logins: Vec<_> = new.iter().map(login).collect();
+    let started = on_all(&logins, far_end::start);
+    let mut tried = Tried::default();
+    for ((target, login), started) in new.into_iter().zip(logins).zip(started) {
+        let label = target.label.clone();
+        match &started {
+            Ok(end) => tried
+                .brought
+                .extend(end.brought.clone().map(|dir| (label, dir))),
+            Err(error) => tried.failed.push((label, error.clone())),
+        }
+        join(target.clone(), login, started.map(|end| end.link));
     }
-    let found = match find_ssh(wish) {
-        Ok(ssh) => reach_new(&Arc::new(ssh), &new),
-        Err(error) => new.iter().map(|_| Err(error.clone())).collect(),
-    };
+    tried
+}
+
+/// Gives a host its root directory.
+fn join(target: Target, login: Login, link: Result<far::Link, SshError>) {
     use_remote_keys();
-    let mut failed = Vec::new();
-    for (target, found) in new.into_iter().zip(found) {
-        let mut path = root_of(&target.destination);
-        // Two names may differ in nothing but what a path can't hold.
-        while reached().iter().any(|known| known.path == path) {
-            path.as_mut_os_string().push("+");
-        }
-        let connection = match found {
-            Ok((connection, link)) => {
-                far::join(
-                    path.clone(),
-                    target.names.clone(),
-                    Ok(link),
-                    Some(connection.again()),
-                );
-                Ok(connection)
-            }
-            Err(error) => {
-                failed.push((target.label.clone(), error.clone()));
-                far::join(
-                    path.clone(),
-                    target.names.clone(),
-                    Err(error.to_string()),
-                    None,
-                );
-                Err(error)
-            }
-        };
-        reached().push(Reached {
-            target: target.clone(),
-            path,
-            connection,
-        });
+    let mut path = root_of(&target.destination);
+    // Two names may differ in nothing but what a path can't hold.
+    while reached().iter().any(|known| known.path == path) {
+        path.as_mut_os_string().push("+");
     }
-    failed
-}
-
-/// Removes the places that killed runs have left, once they are too old to be anybody's: with its socket gone, a place is empty.
-fn sweep(directory: &Path) {
-    let left = |path: &PathBuf| {
-        let found = look::at(path).ok().flatten();
-        let modified = found.and_then(|found| found.modified);
-        modified.is_some_and(|it| it.elapsed().is_ok_and(|age| age > ABANDONED))
-    };
-    let names = files::list(directory).unwrap_or_default().into_iter();
-    let places = names.filter(|name| name.starts_with(PLACE));
-    for path in places.map(|name| directory.join(name)).filter(left) {
-        // Best effort: another user's is not ours to remove.
-        let _ = files::remove_empty_dir(&path);
-    }
-}
-
-/// Connects to all: at once where nobody is asked, the others one after the other. Returns where each connection is shared.
-fn reach_quietly(ssh: &Ssh, new: &[&Target]) -> Vec<Result<TempDir, SshError>> {
-    let place = |_| {
-        let made = tempfile::Builder::new().prefix(PLACE).tempdir();
-        made.map_err(|error| SshError::Here(error.to_string()))
-    };
-    sweep(&env::temp_dir());
-    let places: Vec<Result<TempDir, SshError>> = new.iter().map(place).collect();
-    // Whoever can be reached without a question is; the others may ask, one after the other.
-    let quiet = at_once(new.iter().zip(&places), |(target, place)| {
-        let place = place.as_ref().map_err(Clone::clone)?;
-        connect(ssh, &target.destination, &control(place), false)
+    let (login, failure) = (Arc::new(login), link.as_ref().err().cloned());
+    let same = Arc::clone(&login);
+    let again: far::Again = Box::new(move || match far_end::start(&same) {
+        Ok(end) => Ok(end.link),
+        Err(error) => Err(error.to_string()),
     });
-    let ask = |((target, place), found): ((&&Target, Result<TempDir, _>), Result<(), _>)| {
-        let place = place?;
-        match found {
-            Err(error) if SshError::may_be_asked(&error) && has_terminal() => {
-                connect(ssh, &target.destination, &control(&place), true)?;
-            }
-            found => found?,
-        }
-        Ok(place)
-    };
-    new.iter().zip(places).zip(quiet).map(ask).collect()
-}
-
-/// Starts a far end on each.
-fn reach_new(ssh: &Arc<Ssh>, new: &[&Target]) -> Vec<Result<(Connection, Link), SshError>> {
-    let places = reach_quietly(ssh, new);
-    // On this thread: a program ends with the one that has started it.
-    let begin = |(target, place): (&&Target, Result<TempDir, _>)| {
-        let place = place?;
-        let far_end = FarEnd::begin(&ssh.program, &control(&place), &target.destination)?;
-        Ok((far_end, place))
-    };
-    let begun: Vec<_> = new.iter().zip(places).map(begin).collect();
-    at_once(new.iter().zip(begun), |(target, begun)| {
-        let (far_end, place) = begun?;
-        let (talk, link) = far_end.greet()?;
-        let connection = Connection {
-            ssh: Arc::clone(ssh),
-            destination: target.destination.clone(),
-            place,
-            talk,
-        };
-        Ok((connection, link))
-    })
-}
-
-/// Does something with all, at once.
-fn at_once<T: Send, R: Send>(all: impl Iterator<Item = T>, work: impl Fn(T) -> R + Sync) -> Vec<R> {
-    thread::scope(|scope| {
-        let work = &work;
-        let doing: Vec<_> = all.map(|one| scope.spawn(move || work(one))).collect();
-        let done = doing.into_iter().map(thread::ScopedJoinHandle::join);
-        done.map(|one| one.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
-            .collect()
-    })
+    let link = link.map_err(|error| error.to_string());
+    far::join(path.clone(), target.names.clone(), link, Some(again));
+    reached().push(Reached {
+        target,
+        path,
+        login,
+        failure,
+    });
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::model::Topology;
-
-    #[test]
-    fn only_places_that_nobody_uses_are_swept() {
-        let dir = tempfile::tempdir().unwrap();
-        let old = std::time::SystemTime::now() - ABANDONED * 2;
-        let make = |name: &str, socket: Option<&str>, is_old: bool| {
-            let place = dir.path().join(name);
-            files::ensure_dir(&place, 0o700).unwrap();
-            if let Some(socket) = socket {
-                files::write_new(&place.join(socket), b"", 0o600).unwrap();
-            }
-            if is_old {
-                let place = std::fs::File::open(place).unwrap();
-                place.set_modified(old).unwrap();
-            }
-        };
-        make("etcdha-ssh-left", None, true);
-        make("etcdha-ssh-new", None, false);
-        make("etcdha-ssh-used", Some("ssh"), true);
-        make("other", None, true);
-        sweep(dir.path());
-        let left = files::list(dir.path()).unwrap();
-        assert_eq!(left, ["etcdha-ssh-new", "etcdha-ssh-used", "other"]);
-    }
 
     #[test]
     fn a_path_is_told_by_its_own_host() {

@@ -11,9 +11,10 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
-use super::connect::SshError;
+use super::error::SshError;
 use crate::ops::operator_file::{read_secret, read_text};
 use crate::sys::look;
+use crate::sys::process::KEPT_COMMAND;
 
 /// Names the file.
 pub(super) const VARIABLE: &str = "ETCDHA_SUDO_PASSWORD_FILE";
@@ -87,6 +88,10 @@ pub(super) fn for_ssh() -> Result<Vec<(&'static str, OsString)>, SshError> {
 pub fn answer_to_ssh() -> Option<Option<Zeroizing<String>>> {
     let place = std::env::var_os(ANSWER)?;
     let question = std::env::args().nth(1).unwrap_or_default();
+    // On its way to become that ssh.
+    if question == KEPT_COMMAND {
+        return None;
+    }
     let is_password = question.to_lowercase().contains("password");
     let password = std::fs::read_to_string(place).ok().map(Zeroizing::new);
     Some(password.filter(|_| is_password))

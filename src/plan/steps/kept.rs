@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use zeroize::Zeroizing;
 
-use crate::node::LocalNode;
+use crate::node::{LocalNode, backup_name};
 use crate::plan::step::{CreatedFile, KeptFile, Outcome, ReplacedFile, StepError};
 use crate::plan::world::World;
 use crate::sys::files;
@@ -147,12 +147,13 @@ pub(super) fn put_back(
 
 /// A backup's name carries its content's hash, so that a rerun never overwrites another one.
 pub(super) fn backup_path(world: &World, node: &LocalNode, path: &Path, old: &[u8]) -> PathBuf {
-    let name = path
-        .file_name()
-        .map(|name| name.to_string_lossy().into_owned())
-        .unwrap_or_default();
+    backup_by_hash(world, node, path, &sha256(old))
+}
+
+/// The same, for who knows only the SHA-256 of the old contents.
+pub(super) fn backup_by_hash(world: &World, node: &LocalNode, path: &Path, hash: &str) -> PathBuf {
     node.backups(&world.backup_dir)
-        .join(format!("{name}.{}", &sha256(old)[..16]))
+        .join(backup_name(path, hash))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 //! Invariant: a pair is taken back as a whole or left as a whole. Where somebody has renewed one half since,
 //! the other half of the old pair would not fit it.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use zeroize::Zeroizing;
 
@@ -146,7 +146,7 @@ fn unrecorded(world: &World, leaf: &LeafIssue) -> Result<(), StepError> {
         return Ok(());
     }
     let kept = node.backups(&world.backup_dir);
-    let copy = copy_of(kept, &leaf.cert_path, hash);
+    let copy = kept::backup_by_hash(world, node, &leaf.cert_path, hash);
     let old = files::read_optional(&node.local(&copy))?;
     match old.filter(|_| leaf.keeps_key) {
         Some(old) => {
@@ -162,12 +162,6 @@ fn unrecorded(world: &World, leaf: &LeafIssue) -> Result<(), StepError> {
             ),
         }),
     }
-}
-
-fn copy_of(kept: &Path, path: &Path, hash: &str) -> PathBuf {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let short = hash.get(..16).unwrap_or(hash);
-    kept.join(format!("{name}.{short}"))
 }
 
 /// Takes back requests and their keys, but no key that has a certificate by now: without its key the

@@ -81,9 +81,7 @@ fn restore(world: &World, on: &str, file: &RemoveFile) -> Result<(), StepError> 
     if look::exists(&path) {
         return Ok(());
     }
-    let name = file.path.file_name().unwrap_or_default().to_string_lossy();
-    let name = format!("{name}.{}", &file.sha256[..16.min(file.sha256.len())]);
-    let copy = node.backups(&world.backup_dir).join(name);
+    let copy = super::kept::backup_by_hash(world, node, &file.path, &file.sha256);
     let old = files::read(&node.local(&copy))?;
     if let Some(parent) = path.parent() {
         files::ensure_dir(parent, 0o755)?;

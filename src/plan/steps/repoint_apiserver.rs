@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::cluster::Connection;
 use crate::node::LocalNode;
+use crate::node::backup_name;
 use crate::plan::apiserver::{ApiserverTarget, EtcdUse};
 use crate::plan::engine::Progress;
 use crate::plan::step::{Outcome, StepError, Undo};
@@ -112,11 +113,6 @@ async fn put_back(
         file: &file.path,
     };
     wait.run(world, seconds, &|_| {}).await.map(drop)
-}
-
-fn backup_name(path: &Path, hash: &str) -> String {
-    let name = path.file_name().unwrap_or_default().display();
-    format!("{name}.{}", &hash[..16.min(hash.len())])
 }
 
 /// Keeps a text that did not come up. The kubelet remembers how often a pod of this text crashed, so

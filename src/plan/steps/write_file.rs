@@ -15,7 +15,6 @@ use super::expectation::{FileExpectation, expect};
 use super::kept;
 use super::kept::{Written, backup_path, keep, take_back};
 use super::member_list::{JoinTarget, demand_no_vote};
-use super::words::file_name;
 
 /// A file to be.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,8 +114,7 @@ pub(in crate::plan) fn restore(
         Outcome::Plain if is_ours => match &file.expect {
             FileExpectation::Absent => Ok(files::remove(&path)?),
             FileExpectation::Sha256 { hash } => {
-                let name = format!("{}.{}", file_name(&file.path), &hash[..16.min(hash.len())]);
-                let copy = node.backups(&world.backup_dir).join(name);
+                let copy = kept::backup_by_hash(world, node, &file.path, hash);
                 let old = files::read(&node.local(&copy))?;
                 Ok(files::write_atomic(&path, &old, file.mode)?)
             }

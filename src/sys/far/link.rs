@@ -6,8 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
+use std::time::Duration;
 
-use super::wire::{Asked, BEAT, Hello, LastHeard, SILENCE, Said, Text, receive, send};
+use super::silence::{BEAT, LastHeard};
+use super::wire::{Asked, Hello, Said, Text, receive, send};
 
 /// Everyone who waits for an answer; nobody any more, and why, once the connection has ended.
 type Waiting = Arc<Mutex<Result<HashMap<u64, Sender<Heard>>, String>>>;
@@ -30,7 +32,7 @@ impl Answers {
     /// Waits for the next; fails once the connection has ended, or nothing at all comes through it any more.
     pub(super) fn next(&self) -> Result<Heard, RecvTimeoutError> {
         loop {
-            match self.answers.recv_timeout(SILENCE) {
+            match self.answers.recv_timeout(BEAT) {
                 Err(RecvTimeoutError::Timeout) if !self.last_heard.is_long_ago() => {}
                 heard => return heard,
             }
@@ -52,21 +54,24 @@ pub struct Link {
     to: Arc<Mutex<Box<dyn Write + Send>>>,
     waiting: Waiting,
     last_heard: LastHeard,
+    silence: Duration,
     next: AtomicU64,
     /// What the far end has told of itself.
     pub hello: Hello,
 }
 
 impl Link {
-    /// Waits for the far end's first words.
+    /// Waits for the far end's first words. Either end gives the other up after that `silence`.
     ///
     /// # Errors
     /// There are none, or they are of something else.
     pub fn begin(
         from: impl Read + Send + 'static,
         to: impl Write + Send + 'static,
+        silence: Duration,
     ) -> io::Result<Self> {
-        let (mut from, last_heard) = LastHeard::listen(from);
+        // Later than the far end, so that it takes no more orders once this end has gone on without it.
+        let (mut from, last_heard) = LastHeard::listen(from, silence + BEAT * 2);
         let hello = match receive(&mut from)? {
             Some((Said::Hello(hello), _)) => hello,
             Some(_) => return Err(io::Error::other("it does not say hello")),
@@ -86,13 +91,13 @@ impl Link {
             *hearing.lock().unwrap_or_else(PoisonError::into_inner) = Err(why);
         });
         let to: Arc<Mutex<Box<dyn Write + Send>>> = Arc::new(Mutex::new(Box::new(to)));
-        let beating = Arc::downgrade(&to);
+        let (beating, heard) = (Arc::downgrade(&to), last_heard.clone());
         thread::spawn(move || {
             let beat = |to: Arc<Mutex<Box<dyn Write + Send>>>| {
                 let mut to = to.lock().unwrap_or_else(PoisonError::into_inner);
-                send(&mut *to, &Asked::Alive, &[]).is_ok()
+                send(&mut *to, &Asked::Alive { silence }, &[]).is_ok()
             };
-            while beating.upgrade().is_some_and(beat) {
+            while !heard.is_long_ago() && beating.upgrade().is_some_and(beat) {
                 thread::sleep(BEAT);
             }
         });
@@ -100,6 +105,7 @@ impl Link {
             to,
             waiting,
             last_heard,
+            silence,
             next: AtomicU64::new(0),
             hello,
         })
@@ -124,7 +130,7 @@ impl Link {
                 Ok(heard) => heard,
                 Err(RecvTimeoutError::Disconnected) => return Err(self.lost()),
                 Err(RecvTimeoutError::Timeout) => {
-                    let why = format!("no sign of life for {} s", SILENCE.as_secs());
+                    let why = format!("no sign of life for {} s", self.silence.as_secs());
                     self.give_up(&why);
                     return Err(NoAnswer::Lost(why));
                 }
@@ -144,7 +150,13 @@ impl Link {
     /// True once nothing can be asked any more.
     pub fn has_ended(&self) -> bool {
         let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        waiting.is_err()
+        waiting.is_err() || self.last_heard.is_long_ago()
+    }
+
+    /// How long the far end of a lost connection may hold what the next one wants to hold: until it notices, and has taken back
+    /// what was under way.
+    pub(super) fn letting_go(&self) -> Duration {
+        self.silence + Duration::from_secs(10)
     }
 
     /// Gives more bytes to a job.

@@ -9,6 +9,7 @@ pub mod keys;
 mod link;
 mod order;
 mod serve;
+mod silence;
 #[cfg(test)]
 mod tests;
 mod tunnel;
@@ -32,7 +33,7 @@ pub use failure::Failure;
 pub use link::{Hold, Link, NoAnswer};
 pub use order::{Order, PairOrder};
 pub use serve::{Ended, Job, serve};
-use wire::SILENCE;
+pub use silence::SILENCE;
 pub use wire::{Hello, PROTOCOL, Text, decoded, encoded};
 
 /// Makes a connection anew, where that takes no question.
@@ -45,6 +46,8 @@ pub struct FarHost {
     /// What others call it.
     names: Vec<Host>,
     connection: Mutex<Connection>,
+    /// True while there is no connection. Told without the lock, which is held while one is made.
+    is_away: AtomicBool,
     again: Option<Again>,
 }
 
@@ -81,10 +84,6 @@ const WATCH: Duration = Duration::from_millis(500);
 
 /// How long a host that could not be reached again is left alone.
 const RESPITE: Duration = Duration::from_secs(10);
-
-/// How long the end of a lost connection may hold what the next one wants to hold: until it notices, and has taken back what was
-/// under way.
-pub const LETTING_GO: Duration = Duration::from_secs(SILENCE.as_secs() + 10);
 
 static HOSTS: RwLock<Vec<Arc<FarHost>>> = RwLock::new(Vec::new());
 
@@ -129,9 +128,13 @@ pub fn ways_to(server: &Host) -> Vec<Arc<FarHost>> {
         return Vec::new();
     }
     let hosts = HOSTS.read().unwrap_or_else(PoisonError::into_inner);
-    let live = hosts.iter().filter(|host| host.connection().link.is_ok());
-    let (own, others): (Vec<_>, Vec<_>) = live.partition(|host| host.names.contains(server));
-    own.into_iter().chain(others).take(2).cloned().collect()
+    let mut ways = hosts.clone();
+    ways.sort_by_cached_key(|host| {
+        let is_away = host.is_away.load(Ordering::Relaxed);
+        (is_away, !host.names.contains(server))
+    });
+    ways.truncate(2);
+    ways
 }
 
 /// The host that a path lies on, and the path there; none where it is this machine's.
@@ -186,6 +189,7 @@ impl FarHost {
         link: Result<Link, String>,
         again: Option<Again>,
     ) -> Self {
+        let is_away = AtomicBool::new(link.is_err());
         let connection = Mutex::new(Connection {
             link: link.map(Arc::new),
             held: BTreeMap::new(),
@@ -195,6 +199,7 @@ impl FarHost {
             root,
             names,
             connection,
+            is_away,
             again,
         }
     }
@@ -213,6 +218,10 @@ impl FarHost {
         order: &Order,
         bytes: &[u8],
     ) -> Result<(T, Vec<u8>), FileError> {
+        match order.change() {
+            Some(change) => tracing::info!("{}: {change}", self.name()),
+            None => tracing::debug!("{}: {order:?}", self.name()),
+        }
         let ask = || self.ask(serve::FILES, encoded(order), bytes, &mut |_| true);
         let answer = match ask() {
             Err(NoAnswer::Lost(_)) if order.is_repeatable() => ask(),
@@ -284,7 +293,8 @@ impl FarHost {
             {
                 return Err(why.clone());
             }
-            tracing::info!("{}: connecting again", self.root.display());
+            tracing::info!("{}: connecting again", self.name());
+            self.is_away.store(true, Ordering::Relaxed);
             let link = match again() {
                 Ok(link) => Arc::new(link),
                 Err(why) => {
@@ -300,6 +310,7 @@ impl FarHost {
                     *hold = hold_again(&link, job, order)?;
                     Ok(())
                 });
+            self.is_away.store(taken.is_err(), Ordering::Relaxed);
             connection.link = taken.map(|()| link);
         }
         connection.link.clone()
@@ -318,6 +329,16 @@ impl FarHost {
     /// Tells its machine from others, where that is known.
     pub fn machine(&self) -> Option<String> {
         self.link().ok()?.hello.machine.clone()
+    }
+
+    /// How long it may hold what a run held whose connection was lost.
+    pub(super) fn letting_go(&self) -> Duration {
+        self.link().map_or(Duration::ZERO, |link| link.letting_go())
+    }
+
+    /// What ssh calls it.
+    pub fn name(&self) -> impl std::fmt::Display {
+        self.root.file_name().unwrap_or_default().display()
     }
 
     /// Where its files are here.
@@ -341,7 +362,9 @@ fn hold_again(link: &Arc<Link>, job: &str, order: &Text) -> Result<Hold, String>
         match Arc::clone(link).hold(job, order.clone()) {
             Ok(hold) => return Ok(hold),
             Err(NoAnswer::Lost(why)) => return Err(why),
-            Err(NoAnswer::Failed(_)) if begin.elapsed() < LETTING_GO => thread::sleep(WATCH / 5),
+            Err(NoAnswer::Failed(_)) if begin.elapsed() < link.letting_go() => {
+                thread::sleep(WATCH / 5);
+            }
             Err(NoAnswer::Failed(_)) => {
                 return Err(format!(
                     "the connection was lost, and another run has the {job} by now"

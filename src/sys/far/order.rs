@@ -106,6 +106,29 @@ pub struct PairOrder {
 }
 
 impl Order {
+    /// What it changes or runs, for the log; none where it only looks.
+    pub(super) fn change(&self) -> Option<String> {
+        let (verb, path) = match self {
+            Self::Write(path, _) | Self::WriteNew(path, _) => ("write", path),
+            Self::Give(path, ..) => ("change the owner of", path),
+            Self::ChangeMode(path, _) => ("change the mode of", path),
+            Self::Remove(path) | Self::RemoveTree(path) | Self::RemoveEmptyDir(path) => {
+                ("remove", path)
+            }
+            Self::Rename(from, to) | Self::RenameNew(from, to) => {
+                return Some(format!("rename {} to {}", from.display(), to.display()));
+            }
+            Self::CommitPairs(pairs, _) => {
+                let paths = pairs.iter().map(|pair| pair.cert_path.to_string_lossy());
+                return Some(format!("install {}", Vec::from_iter(paths).join(", ")));
+            }
+            Self::Systemctl(words) => return Some(format!("systemctl {}", words.join(" "))),
+            Self::Kernel(change) => return Some(format!("change the kernel: {change:?}")),
+            _ => return None,
+        };
+        Some(format!("{verb} {}", path.display()))
+    }
+
     /// True where it may be done a second time, should the first answer get lost.
     pub(super) fn is_repeatable(&self) -> bool {
         !matches!(

@@ -9,10 +9,9 @@ use std::thread;
 
 use super::failure::Failure;
 use super::order::Order;
+use super::silence::{BEAT, LastHeard, SILENCE};
 use super::tunnel;
-use super::wire::{
-    Asked, BEAT, Hello, LastHeard, PROTOCOL, Said, Text, decoded, encoded, receive, send,
-};
+use super::wire::{Asked, Hello, PROTOCOL, Said, Text, decoded, encoded, receive, send};
 use crate::sys::{lock, machine};
 
 /// The job of [`Order`].
@@ -105,7 +104,7 @@ pub fn serve(
                 Err(RecvTimeoutError::Timeout) => continue,
             };
             match asked {
-                Asked::Alive => {}
+                Asked::Alive { silence } => last_heard.allow(silence),
                 Asked::End { id } => {
                     if let Some(job) = hold(&running).get_mut(&id) {
                         job.end();
@@ -160,7 +159,7 @@ pub fn serve(
 /// What is asked, frame by frame; closed once nothing is asked any more. Reading can't be ended from outside: what waits for the
 /// next frame then ends with the process.
 fn listen(from: impl Read + Send + 'static) -> (Receiver<Frame>, LastHeard) {
-    let (mut from, last_heard) = LastHeard::listen(from);
+    let (mut from, last_heard) = LastHeard::listen(from, SILENCE);
     let (give, frames) = mpsc::sync_channel(WAITING);
     thread::spawn(move || {
         while let Some(frame) = receive(&mut from).transpose() {

@@ -21,7 +21,7 @@ fn link(work: fn(&Job<'_>) -> Ended) -> Link {
     let (near, far) = UnixStream::pair().unwrap();
     let from = far.try_clone().unwrap();
     thread::spawn(move || serve(from, far, "0.0.0", &work));
-    Link::begin(near.try_clone().unwrap(), near).unwrap()
+    Link::begin(near.try_clone().unwrap(), near, SILENCE).unwrap()
 }
 
 fn nothing(job: &Job<'_>) -> Ended {
@@ -233,7 +233,7 @@ fn a_lost_connection_is_made_anew_or_told() {
         let (near, far) = UnixStream::pair().unwrap();
         let (from, to) = (far.try_clone().unwrap(), far.try_clone().unwrap());
         thread::spawn(move || serve(from, to, "0.0.0", &nothing));
-        let link = Link::begin(near.try_clone().unwrap(), near).unwrap();
+        let link = Link::begin(near.try_clone().unwrap(), near, SILENCE).unwrap();
         far.shutdown(std::net::Shutdown::Both).unwrap();
         link
     };
@@ -266,7 +266,7 @@ fn a_lock_outlives_the_connection_that_took_it() {
     let (near, far) = UnixStream::pair().unwrap();
     let (from, to) = (far.try_clone().unwrap(), far.try_clone().unwrap());
     thread::spawn(move || serve(from, to, "0.0.0", &nothing));
-    let first = Link::begin(near.try_clone().unwrap(), near).unwrap();
+    let first = Link::begin(near.try_clone().unwrap(), near, SILENCE).unwrap();
     join(
         root.clone(),
         Vec::new(),

@@ -3,14 +3,14 @@
 //! A frame begins with the lengths of both, four bytes each, the highest first.
 
 use std::io::{self, Read, Write};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
 
 /// The version of all this. A far end is the same program as ours, so it only tells of a mistake.
-pub const PROTOCOL: u32 = 2;
+pub const PROTOCOL: u32 = 3;
 
 /// An order or an answer, as JSON in a text of its own. Orders hold whole steps, which receipts hold as well: read and written
 /// in the same way, they need no code of their own.
@@ -28,49 +28,6 @@ pub fn encoded(value: &impl Serialize) -> Text {
 /// It is of something else.
 pub fn decoded<T: DeserializeOwned>(text: &str) -> serde_json::Result<T> {
     serde_json::from_slice(text.as_bytes())
-}
-
-/// Pause between two signs of life, which both ends give.
-pub(super) const BEAT: Duration = Duration::from_secs(2);
-
-/// After so long without a sign of life the other end is given up: a connection that is cut somewhere on its way is not closed for
-/// a quarter of an hour.
-pub(super) const SILENCE: Duration = Duration::from_secs(20);
-
-/// When the other end was last heard. One long frame can take longer than any silence.
-#[derive(Clone, Debug)]
-pub(super) struct LastHeard(Arc<Mutex<Instant>>);
-
-impl LastHeard {
-    /// Notes whatever comes from there.
-    pub(super) fn listen<R: Read>(from: R) -> (Ear<R>, Self) {
-        let heard = Self(Arc::new(Mutex::new(Instant::now())));
-        let ear = Ear {
-            from,
-            heard: heard.clone(),
-        };
-        (ear, heard)
-    }
-
-    /// True once the other end counts as gone.
-    pub(super) fn is_long_ago(&self) -> bool {
-        let heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.elapsed() >= SILENCE
-    }
-}
-
-/// What is read from the other end.
-pub(super) struct Ear<R> {
-    from: R,
-    heard: LastHeard,
-}
-
-impl<R: Read> Read for Ear<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let read = self.from.read(buffer)?;
-        *self.heard.0.lock().unwrap_or_else(PoisonError::into_inner) = Instant::now();
-        Ok(read)
-    }
 }
 
 /// Longest part of a frame. Files that are read whole are shorter.
@@ -99,7 +56,10 @@ pub(super) enum Asked {
         id: u64,
     },
     /// Nothing: whoever asks is still there.
-    Alive,
+    Alive {
+        /// After so long without a word he has given this connection up.
+        silence: Duration,
+    },
 }
 
 /// What a far end says.
@@ -156,10 +116,9 @@ pub(super) fn send(to: &mut impl Write, text: &impl Serialize, bytes: &[u8]) -> 
         Ok(length) if part.len() <= LONGEST => Ok(length.to_be_bytes()),
         _ => Err(io::Error::from(io::ErrorKind::FileTooLarge)),
     };
-    let lengths = [length(&text)?, length(bytes)?].concat();
-    for part in [&lengths, &text, bytes] {
-        to.write_all(part)?;
-    }
+    // In one piece: each write becomes a packet of its own, and wakes three processes.
+    let frame = [&length(&text)?[..], &length(bytes)?, &text, bytes].concat();
+    to.write_all(&Zeroizing::new(frame))?;
     to.flush()
 }
 
