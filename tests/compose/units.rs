@@ -286,17 +286,23 @@ fn the_front_end_is_started_and_taken_back(hosts: &Hosts) {
         let ask = |what| hosts.on(host, &["systemctl", what, "etcdha-frontend"]);
         format!("{} {}", ask("is-active"), ask("is-enabled"))
     };
+    let is_active = || {
+        wait::until_true("the unit to be active", PATIENCE, || {
+            state() == "active enabled"
+        })
+        .unwrap();
+    };
     let install = "--config frontend.yaml frontend install --nodes u3 --by unit --ca ca.crt --yes";
     let install: Vec<_> = install.split(' ').collect();
 
     hosts.etcdha(&install);
-    assert_eq!(state(), "active enabled");
+    is_active();
     let again = hosts.etcdha(&install);
     assert!(again.stderr.contains("Nothing to do"), "{again:?}");
     // What a run leaves that is killed before its last step.
     docker(&["exec", host, "systemctl", "stop", "etcdha-frontend"]);
     hosts.etcdha(&install);
-    assert_eq!(state(), "active enabled");
+    is_active();
     hosts.etcdha(&["--config", "frontend.yaml", "undo", "--yes"]);
     assert!(state().starts_with("inactive"), "{}", state());
 }

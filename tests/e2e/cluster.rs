@@ -1,16 +1,18 @@
 //! A kubeadm-shaped single member and hosts that wait to join it, with the cluster file that names
 //! them all: what the tests of growing start from.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use etcd_client::GetOptions;
 use etcdha::cluster::{ClusterAccess, TlsMaterial};
-use etcdha_testbed::etcd::{Acked, ClientTls, load};
-use etcdha_testbed::{Bed, EtcdRelease, Host, Output, Writer, WriterConfig, capture, verify};
+use etcdha_testbed::etcd::{Acked, ClientTls, connect, load};
+use etcdha_testbed::{Bed, EtcdRelease, Host, Output, Writer, WriterConfig, capture, verify, wait};
 
-use crate::operator::{self, Way};
-use crate::support::{Member, bed, start_kubelet};
+use crate::operator;
+use crate::support::{Member, PATIENCE, bed, start_kubelet};
 
 /// Hosts, the running member and the operator's directory.
 pub(crate) struct Cluster {
@@ -50,7 +52,6 @@ impl Cluster {
             start_kubelet(bed.host(name), release);
         }
         let dir = bed.scratch().unwrap();
-        Way::usual().open(&dir, bed.hosts());
         let cluster = Cluster {
             bed,
             tls: member.tls,
@@ -183,6 +184,39 @@ impl Cluster {
         verify::acked(&self.endpoints(names), Some(&self.tls), writes)
             .await
             .unwrap()
+    }
+
+    /// Every write is there, with the revision that its client was told: for a member whose history a restore has compacted.
+    pub(crate) async fn has_all(&self, name: &str, writes: &[Acked]) {
+        let endpoint = &self.endpoints(&[name])[0];
+        let client = connect(endpoint, Some(&self.tls), PATIENCE).await;
+        let mut client = client.unwrap();
+        let all = GetOptions::new().with_all_keys();
+        let found = client.get("", Some(all)).await.unwrap();
+        let found = found.kvs().iter().map(|pair| {
+            let key = pair.key_str().unwrap().to_owned();
+            (key, (pair.value().to_vec(), pair.mod_revision()))
+        });
+        let found: BTreeMap<_, _> = found.collect();
+        for write in writes {
+            let expected = (write.value.clone().into_bytes(), write.revision);
+            assert_eq!(
+                found.get(&write.key),
+                Some(&expected),
+                "{} on {name}",
+                write.key
+            );
+        }
+    }
+
+    /// Waits until `etcdha status` finds nothing wrong.
+    pub(crate) fn settled(&self) {
+        wait::until("a healthy cluster", PATIENCE, || {
+            let status = self.run(&["status"]);
+            anyhow::ensure!(status.status.success(), "{status:?}");
+            Ok(())
+        })
+        .unwrap();
     }
 
     /// The member list as JSON.

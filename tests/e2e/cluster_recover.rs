@@ -1,11 +1,9 @@
 //! The quorum is lost for good: all members are killed while clients write, and two of three disks are gone. What is left is
 //! recovered and grows again.
 
-use std::collections::BTreeMap;
 use std::fs;
 
-use etcd_client::GetOptions;
-use etcdha_testbed::etcd::{Acked, connect};
+use etcdha_testbed::etcd::Acked;
 use etcdha_testbed::{Binaries, EtcdRelease, Writer, WriterConfig};
 
 use crate::cluster::Cluster;
@@ -63,29 +61,6 @@ async fn disaster(cluster: &Cluster) -> Vec<Acked> {
     acked
 }
 
-/// Every write is there, with the revision that its client was told.
-async fn has_all(cluster: &Cluster, name: &str, writes: &[Acked]) {
-    let endpoint = &cluster.endpoints(&[name])[0];
-    let client = connect(endpoint, Some(&cluster.tls), PATIENCE).await;
-    let mut client = client.unwrap();
-    let all = GetOptions::new().with_prefix();
-    let found = client.get("/last-moments/", Some(all)).await.unwrap();
-    let found = found.kvs().iter().map(|pair| {
-        let key = pair.key_str().unwrap().to_owned();
-        (key, (pair.value().to_vec(), pair.mod_revision()))
-    });
-    let found: BTreeMap<_, _> = found.collect();
-    for write in writes {
-        let expected = (write.value.clone().into_bytes(), write.revision);
-        assert_eq!(
-            found.get(&write.key),
-            Some(&expected),
-            "{} on {name}",
-            write.key
-        );
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn one_disk_of_three_is_enough_to_go_on() {
     let cluster = Cluster::single(EtcdRelease::V3_5).await;
@@ -117,8 +92,8 @@ async fn one_disk_of_three_is_enough_to_go_on() {
         "--yes",
     ];
     cluster.run_expecting(0, &restore);
-    has_all(&cluster, "m1", &acked).await;
+    cluster.has_all("m1", &acked).await;
     cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
-    has_all(&cluster, "m3", &acked).await;
+    cluster.has_all("m3", &acked).await;
 }

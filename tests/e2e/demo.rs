@@ -9,13 +9,13 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 use etcdha_testbed::capture;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::PROGRAM;
+use crate::support::{BINARY, PROGRAM};
 
 const ON_3_5: &str = "--release=3.5";
 const ON_KUBERNETES: &str = "--kubernetes";
 
 fn demo(on: &str) -> Command {
-    let etcdha = env!("CARGO_BIN_EXE_etcdha");
+    let etcdha = BINARY;
     PROGRAM.command(["demo", on, "--etcdha", etcdha]).unwrap()
 }
 

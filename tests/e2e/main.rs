@@ -30,6 +30,7 @@ mod member_remove;
 mod member_update;
 mod mistakes;
 mod node_check;
+mod odd_hosts;
 mod operator;
 mod over_ssh;
 mod snapshot;

@@ -135,7 +135,7 @@ fn a_host_that_is_down_is_left_for_later(cluster: &Cluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_grows_to_five_and_shrinks_by_who_is_least_wanted() {
     let hosts = bed(["m1", "m2", "m3", "m4", "m5"]);
-    let cluster = Cluster::on(hosts, EtcdRelease::V3_5).await;
+    let cluster = Cluster::on(hosts, EtcdRelease::V3_5).await.by_ssh();
     let config = WriterConfig::new(cluster.all_endpoints(), Some(cluster.tls.clone()));
     let writer = Writer::start(config).await.unwrap();
     let refused = cluster.run_expecting(3, &["cluster", "grow", "--to", "7", "--yes"]);

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use etcdha_testbed::{EtcdRelease, Writer, WriterConfig, verify, wait};
+use etcdha_testbed::{EtcdRelease, Writer, WriterConfig, verify};
 
 use crate::cluster::Cluster;
 use crate::member_remove::killed_at_every_step;
@@ -32,12 +32,7 @@ fn one_that_the_others_do_not_reach_is_taken_back(cluster: &Cluster, new: &str) 
     assert_eq!(after, before);
     let open = m1.run(&["nft", "delete table inet wall"]).unwrap();
     assert!(open.status.success());
-    wait::until("the member to be back", PATIENCE, || {
-        let status = cluster.run(&["status"]);
-        anyhow::ensure!(status.status.success(), "{}", status.stdout);
-        Ok(())
-    })
-    .unwrap();
+    cluster.settled();
 }
 
 #[tokio::test(flavor = "multi_thread")]

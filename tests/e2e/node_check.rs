@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use etcdha_testbed::{Bed, BedConfig, Host, HostConfig};
 use serde_json::Value;
 
-use crate::operator::{self, Way};
+use crate::operator;
 use crate::support::PROGRAM;
 
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
@@ -20,7 +20,7 @@ fn scene() -> (Bed, PathBuf) {
     let config = BedConfig::new(PROGRAM).host(host("m1")).host(host("m2"));
     let bed = Bed::new(config).unwrap();
     let dir = bed.scratch().unwrap();
-    Way::Ssh.open(&dir, bed.hosts());
+    operator::go_by_ssh(&dir, bed.hosts());
     let mut text = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
                     etcd: {version: 3.5.16}\nmembers:\n"
         .to_owned();

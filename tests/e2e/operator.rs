@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
+use etcdha::model::{Sha256, hex};
 use etcdha_testbed::{Host, Output, capture, open_logins};
 
-/// Set to `yes`, every scene is one of a laptop that can.
-const ALL_BY_SSH: &str = "ETCDHA_E2E_SSH";
+use crate::support::BINARY;
 
 /// How etcdha gets to the files of hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,28 +20,18 @@ pub(crate) enum Way {
     Ssh,
 }
 
-impl Way {
-    /// Mounts, unless all is to go by ssh.
-    pub(crate) fn usual() -> Self {
-        match std::env::var_os(ALL_BY_SSH).is_some_and(|word| word == "yes") {
-            true => Self::Ssh,
-            false => Self::Mounts,
-        }
-    }
-
-    /// Makes the way from the operator's directory.
-    pub(crate) fn open(self, dir: &Path, hosts: &[Host]) {
-        let home = dir.join(HOME);
-        if self == Self::Ssh && !home.exists() {
-            fs::create_dir(&home).unwrap();
-            open_logins(&hosts.iter().collect::<Vec<_>>(), &home).unwrap();
-        }
-    }
-}
-
 /// From now on the hosts are reached by ssh, as from a laptop.
 pub(crate) fn go_by_ssh(dir: &Path, hosts: &[Host]) {
-    Way::Ssh.open(dir, hosts);
+    let home = dir.join(HOME);
+    fs::create_dir(&home).unwrap();
+    open_logins(&hosts.iter().collect::<Vec<_>>(), &home).unwrap();
+    // As an earlier run leaves them. To bring it takes seconds, and `over_ssh`, `odd_hosts` and the demos do that.
+    let digest = hex(&Sha256::digest(fs::read(BINARY).unwrap()));
+    for host in hosts {
+        let place = host.path("/var/lib/etcdha/far");
+        fs::create_dir_all(&place).unwrap();
+        fs::copy(BINARY, place.join(format!("etcdha-{}", &digest[..16]))).unwrap();
+    }
     if let Ok(text) = fs::read_to_string(dir.join("etcdha.yaml")) {
         declare(dir, hosts, &text);
     }
@@ -75,7 +65,7 @@ pub(crate) fn declare(dir: &Path, hosts: &[Host], text: &str) {
 
 /// etcdha in the operator's directory, with an environment of its own.
 pub(crate) fn etcdha(dir: &Path, arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdha"));
+    let mut command = Command::new(BINARY);
     let home = dir.join(HOME).display().to_string();
     command
         .args(arguments)

@@ -300,7 +300,7 @@ fn a_frozen_host_is_given_up(scene: &Scene) {
             scene.cluster.host("m2").run(&words).unwrap();
         }
     };
-    let command = scene.etcdha(&["member", "add", "m2", "m3", "--yes"]);
+    let command = scene.etcdha(&["member", "add", "m2", "m3", "--yes", "--ssh-timeout=6s"]);
     let mut growth = Run::of(command, PATIENCE);
     growth.wait_for(false, &["write the CA certificate"]);
     signal("-STOP");

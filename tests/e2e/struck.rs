@@ -1,9 +1,10 @@
-//! The laptop loses its hosts, or a host stands still, as any step begins. The run ends by itself, and the same command, run again,
-//! finishes the job.
+//! The laptop loses its hosts, a host stands still, or it restarts, as any step begins. The run goes on or ends by itself, and the
+//! same command, run again, finishes the job.
 
 use std::collections::BTreeSet;
 use std::process::Command;
-use std::time::Instant;
+use std::thread::{self, Scope, ScopedJoinHandle};
+use std::time::{Duration, Instant};
 
 use etcdha_testbed::{EtcdRelease, Host, require_tool, run};
 
@@ -11,13 +12,22 @@ use crate::cluster::Cluster;
 use crate::member_add::run::{Mark, Run};
 use crate::support::PATIENCE;
 
+const NAMES: [&str; 3] = ["m1", "m2", "m3"];
+
+const TIMEOUT: &str = "--ssh-timeout=2s";
+
+/// Long enough for both ends to give each other up.
+const SILENCE: Duration = Duration::from_millis(3600);
+
 /// What befalls a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
-    /// Every connection by ssh is reset, and none can be made.
+    /// Every connection by ssh is reset, and none can be made for a while.
     Cut,
-    /// Every process of the host stands still on which the step is.
+    /// Every process of the step's host stands still for a while.
     Frozen,
+    /// The step's host loses its power and starts again.
+    Restarted,
 }
 
 /// A firewall between the operator and the hosts, as long as it lives.
@@ -46,19 +56,34 @@ impl Drop for Cut {
 }
 
 impl Fault {
-    /// Lasts until the run has ended by itself.
-    fn strike(self, cluster: &Cluster, step: &str, run: Run) -> String {
-        let cut = (self == Fault::Cut).then(|| Cut::new(cluster));
-        let frozen = (self == Fault::Frozen).then(|| host_of(cluster, step));
-        if let Some(host) = frozen {
-            host.freeze().unwrap();
+    /// Has begun when it returns, and is over when the thread has ended.
+    fn strike<'s>(
+        self,
+        cluster: &'s Cluster,
+        step: &str,
+        scope: &'s Scope<'s, '_>,
+    ) -> ScopedJoinHandle<'s, ()> {
+        let host = host_of(cluster, step);
+        match self {
+            Fault::Cut => {
+                let cut = Cut::new(cluster);
+                scope.spawn(|| {
+                    thread::sleep(SILENCE / 3);
+                    drop(cut);
+                })
+            }
+            Fault::Frozen => {
+                host.freeze().unwrap();
+                scope.spawn(|| {
+                    thread::sleep(SILENCE);
+                    host.thaw().unwrap();
+                })
+            }
+            Fault::Restarted => {
+                host.kill_all();
+                scope.spawn(|| host.start().unwrap())
+            }
         }
-        let (status, said) = run.end();
-        if let Some(host) = frozen {
-            host.thaw().unwrap();
-        }
-        drop(cut);
-        format!("{status}\n{said}")
     }
 }
 
@@ -69,31 +94,50 @@ fn host_of<'c>(cluster: &'c Cluster, step: &str) -> &'c Host {
     named.or(hosts.last()).unwrap()
 }
 
-/// Strikes a command as each step begins, until a run comes to its end. Returns the steps.
+/// Strikes a command as each step begins, and runs it again until it ends well. Returns the steps.
 #[expect(
     clippy::print_stdout,
     reason = "the test runner shows it where a test fails"
 )]
-fn struck_at_every_step(cluster: &Cluster, words: &[&str], fault: Fault) -> BTreeSet<String> {
-    let mut struck = BTreeSet::new();
+fn struck_at_every_step(cluster: &Cluster, line: &str, fault: Fault) -> BTreeSet<String> {
+    let words: Vec<_> = line.split(' ').chain([TIMEOUT, "--yes"]).collect();
+    let (mut struck, mut last) = (BTreeSet::new(), Instant::now());
     loop {
-        let mut run = Run::of(cluster.etcdha(words), PATIENCE);
-        let new = loop {
-            match run.next() {
-                Some(Mark::Started(step)) if struck.insert(step.clone()) => break Some(step),
-                Some(_) => {}
-                None => break None,
+        let (mut run, begin) = (Run::of(cluster.etcdha(&words), PATIENCE), Instant::now());
+        thread::scope(|scope| {
+            let mut lasting: Option<ScopedJoinHandle<'_, ()>> = None;
+            while let Some(mark) = run.next() {
+                if let Mark::Started(step) = mark
+                    && struck.insert(step.clone())
+                {
+                    if let Some(fault) = lasting.take() {
+                        fault.join().unwrap();
+                    }
+                    lasting = Some(fault.strike(cluster, &step, scope));
+                    last = Instant::now();
+                }
             }
-        };
-        let Some(step) = new else {
-            let (status, said) = run.end();
-            assert_eq!(status.code(), Some(0), "{said}");
-            return struck;
-        };
-        let since = Instant::now();
-        let said = fault.strike(cluster, &step, run);
-        let took = since.elapsed().as_secs_f64();
-        println!("{took:>6.1} s  {fault:?} as it began: {step}\n{said}\n");
+        });
+        let (status, said) = run.end();
+        println!("{:.1?}, {status}\n{said}\n", begin.elapsed());
+        match status.code() {
+            Some(0) => return struck,
+            // While a member comes back, a run is rightly refused.
+            Some(1 | 3 | 4) if last.elapsed() < PATIENCE => {
+                thread::sleep(Duration::from_millis(300));
+            }
+            _ => panic!("{fault:?}: {line} is not finished\n{said}"),
+        }
+    }
+}
+
+/// Each of these words was in a step that was struck.
+fn all_among(struck: &BTreeSet<String>, words: &[&str]) {
+    for word in words {
+        assert!(
+            struck.iter().any(|step| step.contains(word)),
+            "{word}: {struck:#?}"
+        );
     }
 }
 
@@ -101,26 +145,29 @@ async fn everything_is_made_good(fault: Fault) {
     require_tool("nft", "nftables").unwrap();
     let cluster = Cluster::single(EtcdRelease::V3_5).await.by_ssh();
     let mut writes = cluster.load(200).await;
-    let grow = ["member", "add", "m2", "m3", "--wait=30s", "--yes"];
-    let struck = struck_at_every_step(&cluster, &grow, fault);
-    assert!(struck.len() > 10, "{struck:?}");
-    writes.extend(cluster.load(50).await);
-    cluster.prove(&["m1", "m2", "m3"], &writes).await;
+    cluster.run_expecting(0, &["member", "add", "m2", "--allow-two", "--yes"]);
+    let writer = cluster.writer().await;
+    let struck = struck_at_every_step(&cluster, "member add m3 --wait=30s", fault);
+    all_among(
+        &struck,
+        &["CA certificate", "add learner", "etcd.yaml", "promote"],
+    );
+    writer.wait_for(20, PATIENCE).await.unwrap();
+    writes.extend(writer.stop().acked);
+    cluster.settled();
+    cluster.prove(&NAMES, &writes).await;
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
 
     cluster.run_expecting(0, &["snapshot", "save", "etcd.db"]);
-    let restore = [
-        "snapshot",
-        "restore",
-        "--cluster",
-        "etcd.db",
-        "--replace-living",
-        "--yes",
-    ];
-    let struck = struck_at_every_step(&cluster, &restore, fault);
-    assert!(struck.len() > 5, "{struck:?}");
-    cluster.run_expecting(0, &["status"]);
-    cluster.prove(&["m1", "m2", "m3"], &writes).await;
+    let before = cluster.ids();
+    let restore = "snapshot restore --cluster etcd.db --replace-living --wait=30s";
+    let struck = struck_at_every_step(&cluster, restore, fault);
+    assert!(struck.len() >= 14, "{struck:#?}");
+    cluster.settled();
+    assert_ne!(cluster.ids(), before, "it is the restored cluster");
+    for name in NAMES {
+        cluster.has_all(name, &writes).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -131,4 +178,9 @@ async fn connections_cut_as_any_step_begins_are_made_good() {
 #[tokio::test(flavor = "multi_thread")]
 async fn hosts_frozen_as_any_step_begins_are_made_good() {
     everything_is_made_good(Fault::Frozen).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hosts_restarted_as_any_step_begins_are_made_good() {
+    everything_is_made_good(Fault::Restarted).await;
 }

@@ -16,6 +16,9 @@ pub(crate) const PROGRAM: Program = Program::Test("support::program");
 /// Longer than anything takes on a machine that is busy with compilers, and lends half of its processors to others.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
 
+/// The etcdha that is tested. With `scripts/test` it is the one that ships.
+pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_etcdha");
+
 #[test]
 fn program() {
     etcdha_testbed::entry("support::program");

@@ -29,7 +29,7 @@ pub(crate) const IN_FORCE: &str = "clock-in-force";
 
 /// How often a host without a skew looks whether it is to have one, and how often one with a skew
 /// looks for new processes.
-const IDLE: Duration = Duration::from_millis(100);
+const IDLE: Duration = Duration::from_millis(500);
 const BUSY: Duration = Duration::from_millis(2);
 
 /// The room for one function's replacement at the end of the vDSO.

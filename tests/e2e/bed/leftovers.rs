@@ -74,6 +74,8 @@ fn a_killed_run_takes_its_processes_along_and_the_next_one_sweeps_the_rest() {
         .args(["netns", "exec", &victim.netns, "sleep", "1000"])
         .spawn()
         .unwrap();
+    let name = || fs::read_to_string(format!("/proc/{}/comm", stray.id())).unwrap();
+    wait::until_true("it to be in there", PATIENCE, || name() == "sleep\n").unwrap();
     victim.child.kill().unwrap();
     victim.child.wait().unwrap();
     wait::until_true("the host's processes to die", PATIENCE, || {

@@ -4,7 +4,7 @@ use etcdha_testbed::wait;
 
 use super::programs::TLS_SERVER;
 use super::stage::Stage;
-use crate::support::PATIENCE;
+use crate::support::{BINARY, PATIENCE};
 
 #[test]
 fn care_takes_the_dead_out_and_back_repairs_reloads_and_leaves_the_rules() {
@@ -13,16 +13,7 @@ fn care_takes_the_dead_out_and_back_repairs_reloads_and_leaves_the_rules() {
     let file = stage.file("care", [1, 1, 1], "probe: {ca: /run/not-there-yet.crt}\n");
     let mut care = stage
         .worker()
-        .spawn(
-            "care",
-            &[
-                env!("CARGO_BIN_EXE_etcdha"),
-                "frontend",
-                "care",
-                "--config",
-                &file,
-            ],
-        )
+        .spawn("care", &[BINARY, "frontend", "care", "--config", &file])
         .unwrap();
     let told = |what: &str| {
         wait::until_true(what, PATIENCE, || stage.worker().log("care").contains(what)).unwrap();

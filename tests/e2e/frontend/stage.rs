@@ -5,7 +5,7 @@ use std::time::Duration;
 use etcdha_testbed::{Bed, Daemon, Host, Output, require_tool, wait};
 
 use super::programs::SERVER;
-use crate::support::{PATIENCE, bed};
+use crate::support::{BINARY, PATIENCE, bed};
 
 pub(crate) const VIP: &str = "169.254.247.1";
 /// Longest wait for a change; the interval of the probes is a second.
@@ -76,7 +76,7 @@ impl Stage {
     }
 
     pub(super) fn front_on(&self, name: &str, code: i32, arguments: &str) -> Output {
-        let mut command = vec![env!("CARGO_BIN_EXE_etcdha"), "frontend"];
+        let mut command = vec![BINARY, "frontend"];
         command.extend(arguments.split_whitespace());
         let output = self.host(name).run(&command).unwrap();
         let found = output.status.code();
@@ -162,15 +162,7 @@ impl Stage {
 
     /// How many masters the kernel gives connections to.
     pub(super) fn in_use(&self, file: &str) -> usize {
-        let command = [
-            env!("CARGO_BIN_EXE_etcdha"),
-            "frontend",
-            "status",
-            "--config",
-            file,
-            "-o",
-            "json",
-        ];
+        let command = [BINARY, "frontend", "status", "--config", file, "-o", "json"];
         let output = self.worker().run(&command).unwrap();
         output.stdout.matches("\"in use\"").count()
     }

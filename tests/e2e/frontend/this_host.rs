@@ -3,6 +3,7 @@
 use etcdha_testbed::Output;
 
 use super::stage::{EVEN, Stage, VIP};
+use crate::support::BINARY;
 
 /// A worker that is this very host: the plan sets its kernel up, too.
 struct Worker<'s> {
@@ -68,7 +69,7 @@ impl Worker<'_> {
 
     fn run(&self, command: &str) -> Output {
         let words = Self::words(command);
-        let program = [env!("CARGO_BIN_EXE_etcdha")].into_iter();
+        let program = [BINARY].into_iter();
         let argv: Vec<_> = program.chain(words.iter().map(String::as_str)).collect();
         let output = self.stage.worker().run(&argv).unwrap();
         assert!(output.status.success(), "{command}: {output:?}");
@@ -78,12 +79,7 @@ impl Worker<'_> {
     /// Kills the command after so many milliseconds.
     fn killed(&self, command: &str, millis: u32) {
         let (words, time) = (Self::words(command), format!("0.{millis:03}"));
-        let program = [
-            "timeout",
-            "--signal=KILL",
-            &time,
-            env!("CARGO_BIN_EXE_etcdha"),
-        ];
+        let program = ["timeout", "--signal=KILL", &time, BINARY];
         let argv: Vec<_> = program
             .into_iter()
             .chain(words.iter().map(String::as_str))

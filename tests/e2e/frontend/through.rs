@@ -5,6 +5,7 @@ use rustix::process::Signal;
 
 use super::programs::TLS_SERVER;
 use super::stage::{SOON, Stage, VIP};
+use crate::support::BINARY;
 
 /// The second master's network, which the node is in as well.
 const OWN: &str = "10.78.0.12";
@@ -91,7 +92,7 @@ fn clients_reach_servers_in_two_networks_and_who_takes_their_connections_is_name
     let stage = &scene.stage;
     scene.front(0, "once --yes");
     assert_eq!(scene.answers(), ["m1", "m2"]);
-    let program = env!("CARGO_BIN_EXE_etcdha");
+    let program = BINARY;
     let words = [program, "frontend", "care", "--config", &scene.file];
     let mut care = stage.worker().spawn("care", &words).unwrap();
     scene.told(&format!("server {OWN}:6443 was unknown, is ready"));

@@ -7,7 +7,7 @@ use etcdha_testbed::pki::Leaf;
 use etcdha_testbed::{Bed, Binaries, Daemon, Host, KubeadmPki, require_tool, wait};
 
 use super::books::Books;
-use crate::support::{PATIENCE, PROGRAM, bed};
+use crate::support::{BINARY, PATIENCE, PROGRAM, bed};
 
 /// The port of proxies on masters.
 pub(super) const PORT: u16 = 8443;
@@ -102,7 +102,7 @@ impl Stage {
     /// etcdha where keepalived trusts it, the users that packages make, and nginx's module.
     fn programs(&self) {
         let program = self.place("etcdha");
-        std::fs::copy(env!("CARGO_BIN_EXE_etcdha"), &program).unwrap();
+        std::fs::copy(BINARY, &program).unwrap();
         let module = Binaries::find().nginx_stream().unwrap();
         let script = format!(
             "set -e; mkdir -p /run/bin /etc/haproxy /etc/keepalived /etc/nginx/modules-enabled /var/lib/haproxy\n\

@@ -9,6 +9,7 @@ use std::time::Duration;
 use etcdha_testbed::{Daemon, Output, wait};
 
 use crate::frontend::{SOON, Stage, TLS_SERVER, VIP};
+use crate::support::BINARY;
 
 /// Where care of a host listens.
 const CARE: &str = "http://127.0.0.1:10269";
@@ -52,7 +53,7 @@ impl Cared {
             "frontend care --config {} --state-dir {}",
             self.file, self.state
         );
-        let mut command = vec![env!("CARGO_BIN_EXE_etcdha")];
+        let mut command = vec![BINARY];
         command.extend(words.split(' '));
         self.stage.worker().spawn(name, &command).unwrap()
     }

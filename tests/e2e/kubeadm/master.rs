@@ -11,6 +11,8 @@ use etcdha_testbed::{Output, capture};
 use serde_json::Value;
 use tempfile::TempDir;
 
+use crate::support::BINARY;
+
 /// A cluster file and the roots of its hosts.
 pub(super) struct Masters {
     dir: TempDir,
@@ -68,7 +70,7 @@ impl Masters {
     }
 
     fn run_etcdha(&self, words: &str) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_etcdha"));
+        let mut command = Command::new(BINARY);
         command
             .env_clear()
             .env("ETCDHA_STATE_DIR", self.path("state"))

@@ -11,7 +11,7 @@ use etcdha_testbed::{Bed, BedConfig, Binaries, Daemon, Host, Output, capture, wa
 
 use crate::member_add::run::Run;
 use crate::member_add::services::{PROGRAM_DIR, host_with_etcd, install};
-use crate::operator::{self, Way};
+use crate::operator;
 use crate::support::{PROGRAM, bed};
 
 /// An apiserver is there within 30 s; on a machine busy with compilers much later, and one crash of
@@ -26,9 +26,9 @@ pub(crate) struct Masters {
 
 impl Masters {
     /// `m1` is a single master; the other hosts have a kubelet, and certificates of the same
-    /// authorities.
+    /// authorities. All are reached by ssh.
     pub(crate) fn single<const N: usize>(names: [&str; N]) -> Masters {
-        Self::on(bed(names), &names)
+        Self::on(bed(names), &names).by_ssh()
     }
 
     /// `m1` is a single master, and the others are hosts on which etcd is installed.
@@ -45,7 +45,6 @@ impl Masters {
     /// Hosts on which nothing runs yet, and an operator's directory.
     pub(crate) fn none(bed: Bed) -> Masters {
         let dir = bed.scratch().unwrap();
-        Way::usual().open(&dir, bed.hosts());
         Masters { bed, dir }
     }
 

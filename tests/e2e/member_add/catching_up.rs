@@ -25,7 +25,9 @@ async fn load_mib(cluster: &Cluster, mib: usize) -> Vec<Acked> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_killed_while_it_catches_up_is_started_again_and_gets_its_vote() {
-    let cluster = Cluster::on(bed(["m1", "m2"]), EtcdRelease::V3_5).await;
+    let cluster = Cluster::on(bed(["m1", "m2"]), EtcdRelease::V3_5)
+        .await
+        .by_ssh();
     let mut writes = load_mib(&cluster, 200).await;
     let writer = cluster.writer().await;
     let m2 = cluster.host("m2");
@@ -75,7 +77,9 @@ async fn a_disk_that_fills_while_the_member_catches_up_is_undone_and_room_lets_i
     let disk = HostConfig::named("m2").disk(720 * MIB);
     let bed = BedConfig::new(PROGRAM).hosts(["m1"]).host(disk);
     let bed = Bed::new(bed.hosts(["m3"])).unwrap();
-    let cluster = Cluster::without_kubelet_on(bed, EtcdRelease::V3_5, &["m2"]).await;
+    let cluster = Cluster::without_kubelet_on(bed, EtcdRelease::V3_5, &["m2"])
+        .await
+        .by_ssh();
     let mut writes = load_mib(&cluster, 60).await;
     let writer = cluster.writer().await;
     let (m2, before) = (cluster.host("m2"), cluster.identities());

@@ -62,7 +62,7 @@ pub(crate) async fn single() -> (Cluster, Daemon) {
     wait_healthy(&cluster.endpoints(&["e1"])[0], Some(&cluster.tls), PATIENCE)
         .await
         .unwrap();
-    (cluster, daemon)
+    (cluster.by_ssh(), daemon)
 }
 
 /// The directory and everything in it.
@@ -176,7 +176,7 @@ async fn what_nobody_starts_never_touches_the_cluster() {
     wait::until_true("the unit to be gone", PATIENCE, || !e2.path(UNIT).exists()).unwrap();
     assert!(!e2.path("/etc/etcd/etcd.env").exists());
 
-    fs::remove_file(e2.path("/etc/passwd")).unwrap();
+    e2.run(&["sed", "-i", "/^etcd:/d", "/etc/passwd"]).unwrap();
     let refused = cluster.run_expecting(3, &["member", "add", "e2", "e3", "--yes"]);
     assert!(
         refused.stderr.contains("user-unknown"),

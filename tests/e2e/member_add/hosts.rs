@@ -8,8 +8,8 @@ use etcdha_testbed::{Binaries, Daemon, EtcdRelease, Host, wait};
 
 use crate::support::PATIENCE;
 
-/// Directories that `member add` writes to.
-const TOUCHED: [&str; 3] = ["/etc/kubernetes", "/var/lib/etcd", "/var/lib/etcdha"];
+/// Directories that `member add` writes to, besides the one for etcdha's own records.
+const TOUCHED: [&str; 2] = ["/etc/kubernetes", "/var/lib/etcd"];
 
 /// Every file that matters on these hosts, with its contents.
 pub(super) fn tree<'a>(hosts: impl IntoIterator<Item = &'a Host>) -> BTreeMap<String, Vec<u8>> {

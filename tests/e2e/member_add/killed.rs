@@ -171,7 +171,9 @@ async fn runs_killed_at_any_moment_are_finished_by_the_last() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn while_cas_are_exchanged_a_new_host_gets_both_and_a_killed_run_is_finished() {
-    let cluster = Cluster::on(bed(["m1", "m2"]), EtcdRelease::V3_5).await;
+    let cluster = Cluster::on(bed(["m1", "m2"]), EtcdRelease::V3_5)
+        .await
+        .by_ssh();
     let other = KubeadmPki::create(&cluster.dir.join("other")).unwrap();
     let bundle = cluster.dir.join("both.crt");
     let both = [&cluster.tls.ca, &other.ca()].map(|path| fs::read_to_string(path).unwrap());

@@ -9,7 +9,9 @@ use crate::support::{PATIENCE, bed, start_kubelet};
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_lost_between_two_votes_stops_the_growth_and_its_return_lets_it_finish() {
     let bed = bed(["m1", "m2", "m3"]);
-    let cluster = Cluster::without_kubelet_on(bed, EtcdRelease::V3_5, &["m3"]).await;
+    let cluster = Cluster::without_kubelet_on(bed, EtcdRelease::V3_5, &["m3"])
+        .await
+        .by_ssh();
     let mut writes = cluster.load(500).await;
     let writer = cluster.writer().await;
     let grow = [
@@ -52,7 +54,7 @@ async fn a_leader_lost_between_two_votes_stops_the_growth_and_its_return_lets_it
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promotion_whose_answer_is_lost_takes_nothing_from_the_member() {
-    let cluster = Cluster::single(EtcdRelease::V3_5).await;
+    let cluster = Cluster::single(EtcdRelease::V3_5).await.by_ssh();
     let mut writes = cluster.load(500).await;
     let writer = cluster.writer().await;
     let mut run = Run::start(
@@ -85,7 +87,9 @@ async fn a_promotion_whose_answer_is_lost_takes_nothing_from_the_member() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_host_that_never_starts_is_taken_back_and_the_first_keeps_its_vote() {
     let bed = bed(["m1", "m2", "m3"]);
-    let cluster = Cluster::without_kubelet_on(bed, EtcdRelease::V3_5, &["m3"]).await;
+    let cluster = Cluster::without_kubelet_on(bed, EtcdRelease::V3_5, &["m3"])
+        .await
+        .by_ssh();
     let writer = cluster.writer().await;
     let grow = ["member", "add", "m2", "m3", "--yes", "--wait=10s"];
 

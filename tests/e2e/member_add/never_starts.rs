@@ -30,7 +30,9 @@ async fn a_host_without_kubelet_is_taken_back_and_joins_once_it_has_one() {
 
 async fn joins_once_it_has_a_kubelet(release: EtcdRelease) {
     let bed = bed(["m1", "m2", "m3"]);
-    let cluster = Cluster::without_kubelet_on(bed, release, &["m2"]).await;
+    let cluster = Cluster::without_kubelet_on(bed, release, &["m2"])
+        .await
+        .by_ssh();
     let writer = cluster.writer().await;
     let before = cluster.identities();
 
@@ -50,7 +52,7 @@ async fn joins_once_it_has_a_kubelet(release: EtcdRelease) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_does_not_wait_for_the_back_off_of_the_member_that_crashed() {
-    let cluster = Cluster::single(EtcdRelease::V3_5).await;
+    let cluster = Cluster::single(EtcdRelease::V3_5).await.by_ssh();
     let m2 = cluster.host("m2");
     let before = cluster.identities();
     // etcd starts, writes its log, and ends for want of the port of its metrics.

@@ -19,7 +19,7 @@ async fn next_second() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_is_added_again_in_the_second_of_its_removal() {
     for release in EtcdRelease::ALL {
-        let cluster = Cluster::single(release).await;
+        let cluster = Cluster::single(release).await.by_ssh();
         let access = cluster.access();
         let membership = Membership::new(&access);
         let peer_url = "https://198.18.99.9:2380".parse().unwrap();

@@ -221,7 +221,9 @@ fn etcdctl(cluster: &Cluster, arguments: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrong_certificate_is_replaced_when_asked() {
-    let cluster = Cluster::on(bed(["m1", "m2"]), EtcdRelease::V3_5).await;
+    let cluster = Cluster::on(bed(["m1", "m2"]), EtcdRelease::V3_5)
+        .await
+        .by_ssh();
     copy_pair(cluster.host("m1"), cluster.host("m2"), "server");
     let add = ["member", "add", "m2", "--allow-two", "--yes", "--wait=120s"];
     let refused = cluster.run_expecting(3, &add);
@@ -237,7 +239,9 @@ async fn a_wrong_certificate_is_replaced_when_asked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_runs_at_once_do_not_meet() {
     let bed = bed(["m1", "m2", "m3"]);
-    let cluster = Cluster::without_kubelet_on(bed, EtcdRelease::V3_5, &["m2"]).await;
+    let cluster = Cluster::without_kubelet_on(bed, EtcdRelease::V3_5, &["m2"])
+        .await
+        .by_ssh();
     let mut first = Run::start(&cluster, &[&GROW[..], &["--wait=120s"]].concat());
     first.wait_for(true, &["wait until started", "m2"]);
     let second = cluster.run_expecting(3, &GROW);
@@ -253,7 +257,7 @@ async fn two_runs_at_once_do_not_meet() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_can_not_be_reached_must_be_repaired_first() {
     let bed = bed(["m1", "m2", "m3", "m4"]);
-    let cluster = Cluster::on(bed, EtcdRelease::V3_5).await;
+    let cluster = Cluster::on(bed, EtcdRelease::V3_5).await.by_ssh();
     cluster.run_expecting(0, &[&GROW[..], &["--wait=120s"]].concat());
     let (m2, m3, m4) = (cluster.host("m2"), cluster.host("m3"), cluster.host("m4"));
     let add = [
@@ -262,7 +266,8 @@ async fn a_member_that_can_not_be_reached_must_be_repaired_first() {
         "m4",
         "--yes",
         "--wait=120s",
-        "--timeout=1s",
+        "--timeout=3s",
+        "--ssh-timeout=8s",
     ];
 
     m3.cut().unwrap();

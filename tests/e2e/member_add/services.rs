@@ -26,5 +26,10 @@ pub(crate) fn install(host: &Host, release: EtcdRelease) {
     let etcd = Binaries::find().etcd(release).unwrap();
     let line = format!("root:x:0:0::/root:/bin/sh\netcd:x:{ETCD}:{ETCD}::/:/bin/false\n");
     fs::write(host.path("/etc/passwd"), line).unwrap();
+    // The host itself sees another /etc than who has its root mounted.
+    let user = format!(
+        "sed -i /^etcd:/d /etc/passwd; echo etcd:x:{ETCD}:{ETCD}::/:/bin/false >>/etc/passwd"
+    );
+    assert!(host.run(&["sh", "-ec", &user]).unwrap().status.success());
     fs::copy(&etcd, host.path(PROGRAM_DIR).join("etcd")).unwrap();
 }

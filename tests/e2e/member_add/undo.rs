@@ -14,7 +14,7 @@ fn kill_growth_at(cluster: &Cluster, step: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_growth_is_undone_or_resumed() {
-    let cluster = Cluster::single(EtcdRelease::V3_5).await;
+    let cluster = Cluster::single(EtcdRelease::V3_5).await.by_ssh();
     let writes = cluster.load(200).await;
 
     kill_growth_at(&cluster, "write etcd.yaml (existing, 2 members)");

@@ -36,7 +36,7 @@ pub(super) struct Scene {
 impl Scene {
     /// Grows a cluster, saves a snapshot, and changes more. m3 has a disk of its own.
     pub(super) async fn new(release: EtcdRelease) -> Scene {
-        Self::reached(release, Way::usual()).await
+        Self::reached(release, Way::Ssh).await
     }
 
     /// The same, with the hosts reached in this way.
@@ -45,10 +45,10 @@ impl Scene {
         let config = config.host(HostConfig::named("m3").disk(DISK));
         let bed = etcdha_testbed::Bed::new(config).unwrap();
         let mut cluster = Cluster::on(bed, release).await;
+        cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
         if way == Way::Ssh {
             cluster = cluster.by_ssh();
         }
-        cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
         let before = cluster.load(500).await;
         let saved = cluster.run_expecting(0, &["snapshot", "save", "etcd.db", "-o", "json"]);
         let saved: Value = serde_json::from_str(&saved.stdout).unwrap();
@@ -128,13 +128,7 @@ impl Scene {
         let endpoints = self.cluster.endpoints(names);
         for name in names {
             let mut client = self.client(name).await;
-            for write in &self.before {
-                let answer = client.get(write.key.as_str(), None).await.unwrap();
-                let found = answer.kvs().first();
-                let found = found.map(|pair| (pair.value(), pair.mod_revision()));
-                let expected = Some((write.value.as_bytes(), write.revision));
-                assert!(found == expected, "{} on {name}: {found:?}", write.key);
-            }
+            self.cluster.has_all(name, &self.before).await;
             let later = client.get(self.later[0].key.as_str(), None).await.unwrap();
             assert_eq!(later.count(), 0, "{name}");
             assert_eq!(
@@ -160,16 +154,16 @@ impl Scene {
         self.cluster.prove(&NAMES, &all).await;
         for name in NAMES {
             assert_eq!(self.beside(name), Vec::<PathBuf>::new(), "{name}");
-            let aside = self.cluster.host(name).root();
-            let aside = aside.join(self.state_dir()).join("backups/set-aside");
-            assert_eq!(etcdha::sys::files::list(&aside).unwrap(), [""; 0], "{name}");
+            // On a mounted root, and by ssh.
+            for state in [self.cluster.dir.join("state"), "/var/lib/etcdha".into()] {
+                let aside = self
+                    .cluster
+                    .host(name)
+                    .path(state)
+                    .join("backups/set-aside");
+                assert_eq!(etcdha::sys::files::list(&aside).unwrap(), [""; 0], "{name}");
+            }
         }
-    }
-
-    /// The state directory, as the path on every host.
-    fn state_dir(&self) -> PathBuf {
-        let state = self.cluster.dir.join("state");
-        state.strip_prefix("/").unwrap().to_owned()
     }
 
     /// What etcdha has put beside a member's data, or into its mount.

@@ -51,6 +51,14 @@ async fn all_data_is_lost_and_comes_back() {
 
     // One member that lost its data again is not given the snapshot's beside those that went on.
     scene.lose("m3");
+    // Its host is back, and its etcd is not.
+    let m3 = scene.cluster.host("m3");
+    fs::write(
+        m3.path("/etc/kubernetes/pki/etcd/peer.crt"),
+        "no certificate",
+    )
+    .unwrap();
+    m3.start().unwrap();
     let refused = scene.cluster.run_expecting(3, &scene.restore(&[]));
     assert!(
         refused.stderr.contains("[restored-before]"),
@@ -111,7 +119,7 @@ async fn a_cluster_that_lives_is_replaced_on_demand_only_and_its_data_is_kept() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn data_behind_a_link_is_swapped_where_it_lies() {
-    let scene = Scene::new(EtcdRelease::V3_5).await;
+    let scene = Scene::reached(EtcdRelease::V3_5, Way::Mounts).await;
     let [link, disk] = scene.link_data("m2");
     let host = scene.cluster.host("m2");
     let is_link = || fs::symlink_metadata(host.path(link)).unwrap().is_symlink();
@@ -283,7 +291,7 @@ async fn killed_at_every_step(scene: Scene, at_start: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_killed_as_any_step_begins_is_finished_by_the_next() {
-    killed_at_every_step(Scene::new(EtcdRelease::V3_5).await, true).await;
+    killed_at_every_step(Scene::reached(EtcdRelease::V3_5, Way::Mounts).await, true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -36,9 +36,11 @@ async fn a_person_stops_and_starts_the_service_of_a_member() {
     run.wait_for(true, &["wait until no etcd runs"]);
     // `systemctl stop` ends the program; the harness's service would start it again.
     e1.signal(rustix::process::Signal::KILL);
-    cluster.host("e1").kill_all();
     let _ = e1.wait();
-    cluster.host("e1").start().unwrap();
+    cluster
+        .host("e1")
+        .run(&["pkill", "-KILL", "--exact", "etcd"])
+        .unwrap();
     run.wait_for(true, &["wait until 1 member of the new cluster"]);
     let _e1 = cluster.host("e1").start_service(UNIT).unwrap();
     let (status, told) = run.end();

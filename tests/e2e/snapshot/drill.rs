@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 
 use super::restore::source;
 use super::stage::Stage;
-use crate::support::{PATIENCE, PROGRAM};
+use crate::support::{BINARY, PATIENCE, PROGRAM};
 
 /// A place to drill in, and what is drilled there.
 struct Drill {
@@ -43,7 +43,7 @@ impl Drill {
     }
 
     fn command(&self, release: EtcdRelease, more: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_etcdha"));
+        let mut command = Command::new(BINARY);
         command
             .args(["snapshot", "drill", "-o", "json"])
             .arg(&self.snapshot)

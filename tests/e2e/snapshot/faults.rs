@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 use super::save::remount;
 use crate::cluster::Cluster;
-use crate::support::{PATIENCE, PROGRAM};
+use crate::support::{BINARY, PATIENCE, PROGRAM};
 
 /// A snapshot of some 48 MB, so that a restore can be met in its midst.
 fn large_snapshot(path: &Path) {
@@ -78,7 +78,7 @@ impl Disk {
     }
 
     fn start(&self, words: &[&str]) -> Child {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_etcdha"));
+        let mut command = Command::new(BINARY);
         command
             .args(["snapshot", "restore", "s.db", "--yes"])
             .args(words)

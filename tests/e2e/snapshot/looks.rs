@@ -2,7 +2,7 @@
 //! what the server answers.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use etcd_client::{
@@ -13,7 +13,7 @@ use etcdha_testbed::etcd::connect;
 use etcdha_testbed::{Bed, Binaries, EtcdRelease, capture};
 
 use super::stage::Stage;
-use crate::support::{Member, PATIENCE, bed};
+use crate::support::{BINARY, Member, PATIENCE, bed};
 
 const ROUNDS: u64 = 6;
 const OPERATIONS: u64 = 60;
@@ -360,7 +360,7 @@ impl Look {
     }
 
     fn etcdha(&self, arguments: &[&str]) -> serde_json::Value {
-        let mut command = Command::new(Path::new(env!("CARGO_BIN_EXE_etcdha")));
+        let mut command = Command::new(BINARY);
         let (name, flags) = arguments.split_first().unwrap();
         command
             .args(["snapshot", name])

@@ -9,7 +9,7 @@ use etcdha_testbed::{
     Bed, BedConfig, Binaries, Daemon, EtcdRelease, Host, KubeadmPki, Output, capture, run,
 };
 
-use crate::support::{PATIENCE, PROGRAM};
+use crate::support::{BINARY, PATIENCE, PROGRAM};
 
 /// Hosts, certificates that all of them share, and the operator's directory.
 pub(super) struct Stage {
@@ -120,7 +120,7 @@ impl Stage {
 
     /// Runs `etcdha snapshot restore`.
     pub(super) fn restore(&self, snapshot: &Path, words: &[&str]) -> Output {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_etcdha"));
+        let mut command = Command::new(BINARY);
         command
             .args(["snapshot", "restore", "--yes"])
             .arg(snapshot)

@@ -13,7 +13,7 @@ use etcdha_testbed::{Bed, BedConfig, Host, HostConfig, Output, capture, run, wai
 
 use super::frontend_load::{Load, Moment, Since};
 use crate::kubernetes::masters::{ETCD, Masters, READY};
-use crate::support::PROGRAM;
+use crate::support::{BINARY, PROGRAM};
 
 const MASTERS: [&str; 3] = ["m1", "m2", "m3"];
 const VIP: &str = "169.254.247.1";
@@ -37,6 +37,7 @@ fn kubeadm<'a>(masters: &'a Masters, name: &str) -> Kubeadm<'a> {
         .unwrap()
         .endpoint(&format!("{NAME}:6443"))
         .cert_san(VIP)
+        .quick_keys()
 }
 
 fn declare(masters: &Masters, names: &[&str]) {
@@ -98,10 +99,7 @@ fn ca(masters: &Masters) -> String {
 
 /// etcdha on the worker.
 fn on_worker(masters: &Masters, words: &[&str]) -> Output {
-    let mut command = masters
-        .host("w1")
-        .command(env!("CARGO_BIN_EXE_etcdha"))
-        .unwrap();
+    let mut command = masters.host("w1").command(BINARY).unwrap();
     capture(command.args(words).args(["--config", CONFIG])).unwrap()
 }
 
@@ -110,7 +108,7 @@ fn image(masters: &Masters) -> std::path::PathBuf {
     let archive = masters.file("etcdha.tar");
     let root = env!("CARGO_MANIFEST_DIR");
     let mut script = Command::new(format!("{root}/scripts/image"));
-    let output = run(script.arg(env!("CARGO_BIN_EXE_etcdha")).arg(&archive)).unwrap();
+    let output = run(script.arg(BINARY).arg(&archive)).unwrap();
     assert!(output.stdout.contains("localhost/etcdha:"), "{output:?}");
     archive
 }
@@ -337,10 +335,7 @@ fn take_away(masters: &Masters) {
         Ok(())
     })
     .unwrap();
-    let mut clean = masters
-        .host("w1")
-        .command(env!("CARGO_BIN_EXE_etcdha"))
-        .unwrap();
+    let mut clean = masters.host("w1").command(BINARY).unwrap();
     let clean = capture(clean.args(["frontend", "clean", "--yes"])).unwrap();
     assert!(clean.status.success(), "{clean:?}");
     let table = masters.host("w1").run(&["nft", "list", "tables"]).unwrap();

@@ -12,7 +12,7 @@ const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
 #[test]
 fn apiservers_are_repointed_and_go_back_whatever_happens_on_the_way() {
-    repoint::play(&Masters::grown(NAMES).by_ssh());
+    repoint::play(&Masters::grown(NAMES));
 }
 
 #[tokio::test(flavor = "multi_thread")]

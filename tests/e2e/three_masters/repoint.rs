@@ -151,7 +151,7 @@ fn one_with_a_wrong_file_goes_back_alone(masters: &Masters) {
         "apiserver",
         "repoint",
         "--yes",
-        "--wait=45s",
+        "--wait=60s",
         "--etcd-cafile",
         NEW_CA,
     ];

@@ -8,7 +8,7 @@ use etcdha_testbed::{Bed, BedConfig, EtcdRelease, HostConfig, Output, capture, w
 
 use crate::cluster::Cluster;
 use crate::member_add::run::Run;
-use crate::support::{PATIENCE, PROGRAM};
+use crate::support::{BINARY, PATIENCE, PROGRAM};
 
 pub(super) const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
@@ -84,7 +84,7 @@ impl Scene {
     /// Starts a command at a terminal, and returns once it asks its question.
     pub(super) fn asked(&self, arguments: &str) -> Asked {
         let said = self.cluster.dir.join("terminal");
-        let line = format!("{} {arguments}", env!("CARGO_BIN_EXE_etcdha"));
+        let line = format!("{BINARY} {arguments}");
         // script(1) of util-linux gives it a terminal.
         let child = Command::new("script")
             .args(["--quiet", "--return", "--command", &line, "/dev/null"])

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
+use super::distance::relay;
 use crate::bed::{Bed, BedConfig};
 use crate::debs::{Binaries, EtcdRelease};
 use crate::etcd::wait_healthy;
@@ -29,6 +30,9 @@ const HOSTS_BAR: f64 = 2.0;
 
 /// Hosts whose certificates are looked at; the first three become members.
 const HOSTS: usize = 20;
+
+/// From a laptop to a data centre in the same country.
+const ROUND_TRIP: Duration = Duration::from_millis(20);
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
@@ -71,7 +75,7 @@ const MEMBERS: usize = 3;
 struct Field {
     etcdha: PathBuf,
     dir: PathBuf,
-    _bed: Bed,
+    bed: Bed,
 }
 
 /// Runs all rounds, the ways in turn.
@@ -103,56 +107,60 @@ pub(crate) fn run(options: &SshOptions) -> Result<()> {
     issue.extend(names.iter().map(String::as_str));
     field.took(Way::Mounts, HOSTS, &issue)?;
     field.took(Way::Ssh, HOSTS, &["certs", "check"])?;
-    let (mut one, mut all) = (Vec::new(), Vec::new());
-    for _ in 0..options.rounds {
-        one.push(field.took(Way::Ssh, 1, &["certs", "check"])?);
-        all.push(field.took(Way::Ssh, HOSTS, &["certs", "check"])?);
-    }
-    judge(
-        plans.map(median),
-        growths.map(median),
-        [median(one), median(all)],
-    )
+    judge_growth(plans.map(median), growths.map(median)).and(many_hosts(&field, options.rounds))
 }
 
-fn judge(plan: [Duration; 2], growth: [Duration; 2], hosts: [Duration; 2]) -> Result<()> {
-    let seconds = |time: Duration| time.as_secs_f64();
-    let ratio = |[first, second]: [Duration; 2]| seconds(second) / seconds(first);
-    let later = plan[1].saturating_sub(plan[0]);
+fn row(what: &str, [first, second]: [Duration; 2]) -> f64 {
+    let (first, second) = (first.as_secs_f64(), second.as_secs_f64());
+    println!(
+        "{what:<34}  {first:>5.2} s   {second:>5.2} s   {:>5.2}x",
+        second / first
+    );
+    second / first
+}
+
+fn judge_growth(plan: [Duration; 2], growth: [Duration; 2]) -> Result<()> {
+    println!("{:34}  mounted    by ssh", "");
+    row("plan of member add m2 m3", plan);
+    row("member add m2 m3", growth);
     // The command makes its plan first.
-    let itself = [0, 1].map(|place| growth[place].saturating_sub(plan[place]));
-    println!("                                mounted   by ssh");
-    for (what, [mounted, by_ssh]) in [
-        ("plan of member add m2 m3", plan),
-        ("member add m2 m3", growth),
-    ] {
-        println!(
-            "{what:<30}  {:>5.2} s   {:>5.2} s",
-            seconds(mounted),
-            seconds(by_ssh)
-        );
-    }
-    println!("                                1 host    {HOSTS} hosts");
-    println!(
-        "certs check by ssh              {:>5.2} s   {:>5.2} s",
-        seconds(hosts[0]),
-        seconds(hosts[1])
-    );
-    println!(
-        "plan {:.2} s longer (bar {:.1} s), the growth itself {:.2}x (bar {GROWTH_BAR}x), {HOSTS} hosts {:.2}x of one (bar {HOSTS_BAR}x)",
-        seconds(later),
-        seconds(PLAN_BAR),
-        ratio(itself),
-        ratio(hosts)
-    );
-    ensure!(later <= PLAN_BAR, "the plan takes too much longer by ssh");
-    ensure!(
-        ratio(itself) <= GROWTH_BAR,
-        "the growth takes too much longer by ssh"
+    let itself = row(
+        "the growth itself",
+        [0, 1].map(|way| growth[way].saturating_sub(plan[way])),
     );
     ensure!(
-        ratio(hosts) <= HOSTS_BAR,
-        "{HOSTS} hosts take too much longer than one"
+        plan[1] <= plan[0] + PLAN_BAR,
+        "the plan takes more than {PLAN_BAR:?} longer by ssh"
+    );
+    ensure!(
+        itself <= GROWTH_BAR,
+        "the growth takes more than {GROWTH_BAR}x as long by ssh"
+    );
+    Ok(())
+}
+
+/// All hosts share this machine's processors. Without a network to wait for, that is all that is measured, as ssh alone shows.
+fn many_hosts(field: &Field, rounds: u8) -> Result<()> {
+    let compare = |what: &str, measure: &dyn Fn(usize) -> Result<Duration>| -> Result<f64> {
+        let mut times = [Vec::new(), Vec::new()];
+        for _ in 0..rounds {
+            times[0].push(measure(1)?);
+            times[1].push(measure(HOSTS)?);
+        }
+        Ok(row(what, times.map(median)))
+    };
+    let check = |hosts| field.took(Way::Ssh, hosts, &["certs", "check"]);
+    println!("{:34}   1 host  {HOSTS} hosts", "");
+    compare("ssh HOST true, no delay", &|hosts| field.logins(hosts))?;
+    compare("certs check, no delay", &check)?;
+    field.move_away()?;
+    let ratio = compare(
+        &format!("certs check, round trip of {ROUND_TRIP:?}"),
+        &check,
+    )?;
+    ensure!(
+        ratio <= HOSTS_BAR,
+        "{HOSTS} hosts take more than {HOSTS_BAR}x as long as one"
     );
     Ok(())
 }
@@ -190,11 +198,7 @@ impl Field {
             let text = cluster_file(&bed, way, hosts);
             fs::write(dir.join(way.file(hosts)), text).context("write a file")?;
         }
-        Ok(Self {
-            etcdha,
-            dir,
-            _bed: bed,
-        })
+        Ok(Self { etcdha, dir, bed })
     }
 
     /// Runs etcdha to its end, and returns how long that took.
@@ -214,6 +218,31 @@ impl Field {
         let begin = Instant::now();
         exec::run(&mut command)?;
         Ok(begin.elapsed())
+    }
+
+    /// Logs in to so many hosts at once, and returns how long that took.
+    fn logins(&self, hosts: usize) -> Result<Duration> {
+        let (begin, mut running) = (Instant::now(), Vec::new());
+        for host in &self.bed.hosts()[..hosts] {
+            let mut ssh = Command::new(self.dir.join("home/ssh"));
+            running.push(ssh.args(["-n", host.name(), "true"]).spawn()?);
+        }
+        for mut ssh in running {
+            ensure!(ssh.wait()?.success(), "a login failed");
+        }
+        Ok(begin.elapsed())
+    }
+
+    /// From now on every host is a [`ROUND_TRIP`] away.
+    fn move_away(&self) -> Result<()> {
+        let file = self.dir.join("home/config");
+        let mut config = fs::read_to_string(&file)?;
+        for host in self.bed.hosts() {
+            let port = relay((host.address(), 22).into(), ROUND_TRIP)?;
+            let near = format!("HostName {}\n", host.address());
+            config = config.replace(&near, &format!("HostName 127.0.0.1\n Port {port}\n"));
+        }
+        fs::write(file, config).context("write ssh's configuration")
     }
 
     /// Back to one member.

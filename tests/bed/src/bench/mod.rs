@@ -2,6 +2,7 @@
 //! on one cluster with data and a writer.
 
 mod by_ssh;
+mod distance;
 mod field;
 mod options;
 mod report;

@@ -91,7 +91,7 @@ async fn declare<B>(stage: &Stage<B>) -> Result<()> {
         fs::create_dir_all(directory).context("make the directory of the front end's file")?;
     }
     fs::write(&file, text).context("write the front end's file")?;
-    stage.shell(&format!("cat hosts/{WORKER}{FILE}")).await
+    stage.shell(&format!("ssh {WORKER} cat {FILE}")).await
 }
 
 fn load(server_name: &str) -> Vec<String> {

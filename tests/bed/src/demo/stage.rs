@@ -3,7 +3,6 @@
 //! Invariant: what is shown as typed is what was run.
 
 use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -22,6 +21,9 @@ pub(super) const HOSTS: [&str; 3] = ["m1", "m2", "m3"];
 
 /// A host that only uses what runs on the others.
 pub(super) const WORKER: &str = "w1";
+
+/// The operator's machine. It has no path to the files of the others.
+const LAPTOP: &str = "laptop";
 
 /// What the scenes share, and the books of their play.
 #[derive(Debug)]
@@ -47,16 +49,24 @@ impl<B> Stage<B> {
         let bed = Bed::new(
             BedConfig::new(Program::current())
                 .hosts(HOSTS)
-                .host(HostConfig::named(WORKER).private("/etc/etcdha")),
+                .host(HostConfig::named(WORKER).private("/etc/etcdha"))
+                .hosts([LAPTOP]),
         )?;
         let dir = bed.scratch()?;
         let home = dir.join(".ssh");
         fs::create_dir(&home).context("make the operator's directory")?;
-        open_logins(&HOSTS.map(|name| bed.host(name)), &home)?;
-        fs::create_dir(dir.join("hosts")).context("make the directory of the hosts")?;
-        for host in bed.hosts() {
-            let place = dir.join("hosts").join(host.name());
-            symlink(host.root(), place).context("name a host's root directory")?;
+        let others: Vec<_> = bed
+            .hosts()
+            .iter()
+            .filter(|it| it.name() != LAPTOP)
+            .collect();
+        open_logins(&others, &home)?;
+        for host in others {
+            let mut hide = bed.host(LAPTOP).command("mount")?;
+            exec::run(
+                hide.args(["-t", "tmpfs", "-o", "ro", "tmpfs"])
+                    .arg(host.root()),
+            )?;
         }
         Ok(Stage {
             books,
@@ -79,7 +89,7 @@ impl<B> Stage<B> {
         let members: Vec<_> = HOSTS[1..].iter().map(member).collect();
         let words = format!("kubeadm discover m1 {}", members.join(" "));
         let typed = format!("etcdha {words} \\\n    {more}");
-        let mut command = self.etcdha_command(&format!("{words} {more}"));
+        let mut command = self.etcdha_command(&format!("{words} {more}"))?;
         self.run(0, &typed, &mut command).await?;
         self.show.say("Without its comments the file says:");
         let line = "grep -vE '^ *(#|$)' etcdha.yaml";
@@ -96,21 +106,29 @@ impl<B> Stage<B> {
     /// demands an exit code.
     pub(super) async fn etcdha(&self, code: i32, arguments: &str) -> Result<()> {
         let typed = format!("etcdha {arguments}");
-        self.run(code, &typed, &mut self.etcdha_command(arguments))
+        self.run(code, &typed, &mut self.etcdha_command(arguments)?)
             .await
     }
 
     /// Runs etcdha there, unseen, and returns what it left.
     pub(super) async fn ask_etcdha(&self, arguments: &str) -> Result<Output> {
-        let mut command = self.etcdha_command(arguments);
+        let mut command = self.etcdha_command(arguments)?;
         command.current_dir(&self.dir).stdin(Stdio::null());
         let output = command.kill_on_drop(true).output().await;
         let output = output.with_context(|| format!("run etcdha {arguments}"))?;
         Ok(Output::from(output))
     }
 
-    fn etcdha_command(&self, arguments: &str) -> Command {
-        let mut command = without_settings(std::process::Command::new(&self.etcdha));
+    fn etcdha_command(&self, arguments: &str) -> Result<Command> {
+        let mut command = self.on_laptop(&self.etcdha)?;
+        command.args(arguments.split(' '));
+        Ok(command)
+    }
+
+    /// A program on the operator's machine, in the operator's directory.
+    pub(super) fn on_laptop(&self, program: impl AsRef<Path>) -> Result<Command> {
+        let mut command = without_settings(self.host(LAPTOP).command("env")?);
+        command.arg("--chdir").arg(&self.dir).arg(program.as_ref());
         command.env("ETCDHA_STATE_DIR", "state");
         let path = std::env::var_os("PATH").unwrap_or_default();
         let path = std::env::split_paths(&path);
@@ -118,8 +136,7 @@ impl<B> Stage<B> {
         if let Ok(path) = std::env::join_paths([self.home.clone()].into_iter().chain(path)) {
             command.env("PATH", path);
         }
-        command.args(arguments.split(' '));
-        Command::from(command)
+        Ok(Command::from(command))
     }
 
     /// Runs etcdha on a host with the demo's own terminal, as it is typed there; it must succeed.
@@ -150,7 +167,7 @@ impl<B> Stage<B> {
 
     /// Runs a line of shell there, as it is typed; it must succeed.
     pub(super) async fn shell(&self, line: &str) -> Result<()> {
-        self.run(0, line, Command::new("sh").args(["-c", line]))
+        self.run(0, line, self.on_laptop("sh")?.args(["-c", line]))
             .await
     }
 

@@ -64,6 +64,8 @@ pub(crate) fn enter(spec: &Path) -> Result<()> {
         .arg0(name)
         .args(arguments)
         .env_clear()
+        // As an image may: how much of the machine a program in Go takes.
+        .envs(std::env::vars_os().filter(|(name, _)| name == "GOMAXPROCS" || name == "GOGC"))
         .envs(spec.env)
         .current_dir(&spec.directory)
         .exec();

@@ -16,7 +16,7 @@ use super::status::Status;
 use super::worker::Worker;
 
 /// How long a change may go unnoticed. The real kubelet is told by the kernel at once.
-const TICK: Duration = Duration::from_millis(20);
+const TICK: Duration = Duration::from_millis(50);
 
 /// What the stand-in is told on its command line.
 #[derive(Debug, Clone, clap::Args)]
@@ -56,6 +56,8 @@ fn parse_program(text: &str) -> Result<(String, PathBuf), String> {
 /// # Errors
 /// A directory cannot be made, or the status cannot be written.
 pub fn run(options: &Options) -> Result<()> {
+    // Linux divides the processors between sessions first: with one of its own, a host gets as much as one with a real kubelet.
+    let _ = rustix::process::setsid();
     for directory in [&options.log_dir, &options.state_dir] {
         fs::create_dir_all(directory).with_context(|| format!("make {}", directory.display()))?;
     }

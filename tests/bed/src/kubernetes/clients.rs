@@ -19,7 +19,7 @@ use crate::host::Host;
 use crate::wait;
 
 /// Pause between two writes, and between two watches.
-const PAUSE: Duration = Duration::from_millis(100);
+const PAUSE: Duration = Duration::from_millis(200);
 /// So often in a row the watch may be refused. An apiserver that has just started knows no events from
 /// before ("too old resource version"), and the next one is asked.
 const REFUSALS: u32 = 10;

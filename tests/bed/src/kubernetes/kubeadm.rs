@@ -40,6 +40,7 @@ pub struct Kubeadm<'a> {
     etcd_tag: String,
     endpoint: Option<String>,
     cert_sans: Vec<String>,
+    has_quick_keys: bool,
 }
 
 impl<'a> Kubeadm<'a> {
@@ -56,6 +57,7 @@ impl<'a> Kubeadm<'a> {
             kubernetes,
             endpoint: None,
             cert_sans: Vec::new(),
+            has_quick_keys: false,
         })
     }
 
@@ -63,6 +65,13 @@ impl<'a> Kubeadm<'a> {
     #[must_use]
     pub fn endpoint(mut self, endpoint: &str) -> Self {
         self.endpoint = Some(endpoint.to_owned());
+        self
+    }
+
+    /// Has it make ECDSA keys, where its release can: its usual RSA keys take three seconds a master.
+    #[must_use]
+    pub fn quick_keys(mut self) -> Self {
+        self.has_quick_keys = self.version.minor >= 31;
         self
     }
 
@@ -165,6 +174,9 @@ etcd:
         );
         if let Some(endpoint) = &self.endpoint {
             text += &format!("controlPlaneEndpoint: {endpoint}\n");
+        }
+        if self.has_quick_keys {
+            text += "encryptionAlgorithm: ECDSA-P256\n";
         }
         let sans = self.cert_sans.join(", ");
         text += &format!("apiServer:\n  certSANs: [{sans}]\n");

@@ -2,6 +2,7 @@
 //!
 //! Invariant: every question names its kubeconfig, so none of the machine's own is ever used.
 
+use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 use std::thread;
@@ -130,6 +131,9 @@ impl<'a> Kubectl<'a> {
     /// # Errors
     /// It says something else, or nothing within five seconds.
     pub fn is_ready(&self) -> Result<()> {
+        // Costs a thousandth of a kubectl.
+        let own = (self.host.address(), 6443).into();
+        TcpStream::connect_timeout(&own, Duration::from_secs(5)).context("connect to it")?;
         let output = self.capture(&["get", "--raw", "/readyz", ATTEMPT])?;
         ensure!(
             output.status.success() && output.stdout.trim() == "ok",

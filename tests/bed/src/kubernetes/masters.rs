@@ -42,7 +42,11 @@ pub fn single_master(
     parts: ControlPlane,
 ) -> Result<()> {
     first.start_kubernetes(KubernetesConfig::new(etcd).control_plane())?;
-    Kubeadm::new(first, etcd)?.init_with(parts)?;
+    let kubeadm = Kubeadm::new(first, etcd)?;
+    match parts {
+        ControlPlane::Whole => kubeadm.init_with(parts)?,
+        ControlPlane::Apiserver => kubeadm.quick_keys().init_with(parts)?,
+    }
     // Most of the time goes into unpacking images, beside which the first apiserver comes up.
     thread::scope(|scope| {
         let prepare = |host| scope.spawn(move || waiting_host(host, first, etcd));
@@ -57,7 +61,7 @@ pub fn single_master(
 fn waiting_host(host: &Host, first: &Host, etcd: EtcdRelease) -> Result<()> {
     let prepare = || {
         host.start_kubernetes(KubernetesConfig::new(etcd).control_plane())?;
-        let kubeadm = Kubeadm::new(host, etcd)?;
+        let kubeadm = Kubeadm::new(host, etcd)?.quick_keys();
         kubeadm.take_authorities(first)?;
         kubeadm.phase(&["certs", "all"])?;
         kubeadm.phase(&["kubeconfig", "all"])

@@ -7,6 +7,7 @@ use anyhow::Result;
 use super::books::{PATIENCE, Stage};
 use crate::debs::Binaries;
 use crate::demo::show;
+use crate::demo::stage::HOSTS;
 use crate::etcd::{load, wait_healthy};
 use crate::kubelet::KubeletConfig;
 use crate::manifest;
@@ -21,7 +22,7 @@ const VALUE_BYTES: usize = 100;
 pub(super) async fn single_member(stage: &mut Stage) -> Result<()> {
     stage.show.headline("One etcd member, as kubeadm leaves it");
     let etcd = Binaries::find().etcd(stage.books.release)?;
-    for host in stage.bed.hosts() {
+    for host in HOSTS.map(|name| stage.host(name)) {
         host.start_kubelet(KubeletConfig::new().program("etcd", &etcd))?;
     }
     stage.introduce_hosts();

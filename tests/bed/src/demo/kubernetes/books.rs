@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use tokio::process::Command;
 
 use crate::demo::stage::{self, HOSTS};
 use crate::host::Host;
@@ -86,8 +85,12 @@ impl Stage {
     /// Runs kubectl on the operator's machine with a master's own kubeconfig, as it is typed; it must
     /// succeed.
     pub(super) async fn kubectl(&self, name: &str, arguments: &str) -> Result<()> {
-        let arguments = format!("--kubeconfig hosts/{name}/etc/kubernetes/admin.conf {arguments}");
-        let mut command = Command::new(&self.books.kubectl);
+        self.shell(&format!(
+            "ssh {name} cat /etc/kubernetes/admin.conf >{name}.conf"
+        ))
+        .await?;
+        let arguments = format!("--kubeconfig {name}.conf {arguments}");
+        let mut command = self.on_laptop(&self.books.kubectl)?;
         // It writes what it learns about the API there.
         command
             .env("HOME", &self.dir)
