@@ -7,6 +7,7 @@ use etcdha::cli;
 
 fn main() -> ExitCode {
     etcdha::sys::process::leave_no_core();
+    etcdha::sys::process::end_at_a_panic();
     if let Some(answered) = cli::answer_to_ssh() {
         return answered;
     }

@@ -51,6 +51,9 @@ if ! compgen -G "$TARGET/debug/incremental/*" >/dev/null; then
     export CARGO_PROFILE_DEV_CODEGEN_UNITS
 fi
 
+# Named together each time, so that their dependencies get the same features and are built once.
+PACKAGES=(--package etcdha --package etcdha-testbed)
+
 need_cargo() {
     command -v cargo >/dev/null || die "cargo is missing: install it with rustup, https://rustup.rs"
     scripts/fetch build

@@ -45,7 +45,6 @@ apt_prepare() {
 			Dir::State::lists "$apt/lists";
 			Dir::State::status "$apt/status";
 			Dir::Cache "$apt/cache";
-			Dir::Cache::pkgcache "";
 			Dir::Cache::srcpkgcache "";
 			Dir::Etc::main "-";
 			Dir::Etc::parts "$apt/parts";

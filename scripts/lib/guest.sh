@@ -131,9 +131,10 @@ guest_boot() {
     local root=$1 seconds=$2 words=${3:-} work status
     work=$(mktemp -d)
     (cd "$root" && find . | cpio -o -H newc 2>/dev/null | gzip -1) >"$work/initramfs"
+    # At other addresses each time, a program would be translated anew whenever it starts.
     timeout -k 2 "$seconds" qemu-system-x86_64 -M microvm,acpi=off -accel tcg -cpu max -m 1024 -smp 2 \
         -kernel "$GUEST_KERNEL"/boot/vmlinuz-* -initrd "$work/initramfs" \
-        -append "console=ttyS0 quiet panic=-1 reboot=t $words" \
+        -append "console=ttyS0 quiet mitigations=off norandmaps panic=-1 reboot=t $words" \
         -nographic -no-reboot -nodefaults -serial stdio </dev/null | stdbuf -oL tr -d '\r' | tee "$work/console"
     status=$(sed -n 's/^RC=\([0-9]*\)$/\1/p' "$work/console" | tail -n 1)
     rm -rf "$work"

@@ -7,7 +7,7 @@ IMAGE_REGISTRY=registry.local
 
 # image_write TAR NAME:TAG TREE PROGRAM [VARIABLE=VALUE]
 # Makes an image whose files are those of TREE, all root's and with one fixed date. PROGRAM is what it runs
-# when it is not told otherwise, with one more variable in its environment.
+# when it is not told otherwise, with more variables in its environment, between commas.
 image_write() {
     local tar=$1 name=$2 tree=$3 program=$4 work hash arch
     case ${IMAGE_PROCESSOR:-$(uname -m)} in
@@ -22,7 +22,7 @@ image_write() {
     plain_tar "$work/layer.tar" "$tree" .
     hash=$(sha256sum "$work/layer.tar" | cut -d ' ' -f 1)
     printf '{"architecture":"%s","os":"linux","config":{"Entrypoint":["%s"],"Env":["PATH=%s"%s]},' \
-        "$arch" "$program" /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "${5:+,\"$5\"}" >"$work/config.json"
+        "$arch" "$program" /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin "${5:+,\"${5//,/\",\"}\"}" >"$work/config.json"
     printf '"rootfs":{"type":"layers","diff_ids":["sha256:%s"]},"history":[{"created_by":"scripts/%s"}]}\n' \
         "$hash" "$(basename "$0")" >>"$work/config.json"
     printf '[{"Config":"config.json","RepoTags":["%s/%s"],"Layers":["layer.tar"]}]\n' \
@@ -55,12 +55,13 @@ image_add() {
 # Makes the images of the control plane in BIN, and of what the test hosts need besides, in WORK/images.
 kubernetes_images() {
     local tree=$1/tree tars=$1/images version=$2 program release tag
+    # Dozens of them share the processors of a test.
+    local frugal=GOGC=400,GOMAXPROCS=1
     mkdir -p "$tars"
     for program in kube-apiserver kube-controller-manager kube-scheduler kube-proxy; do
         rm -rf "$tree"
         image_add "$tree" "$BIN/$program" "/usr/local/bin/$program"
-        # They collect their garbage less often, since up to nine of them share the processors of a test.
-        image_write "$tars/$program.tar" "$program:$version" "$tree" "/usr/local/bin/$program" GOGC=400
+        image_write "$tars/$program.tar" "$program:$version" "$tree" "/usr/local/bin/$program" "$frugal"
     done
     for release in "$DEBS"/etcd-*; do
         rm -rf "$tree"
@@ -68,7 +69,7 @@ kubernetes_images() {
             image_add "$tree" "$program" "/usr/local/bin/${program##*/}"
         done
         tag=$("$release/usr/bin/etcd" --version | sed -n 's/^etcd Version: //p')
-        image_write "$tars/${release##*/}.tar" "etcd:$tag" "$tree" /usr/local/bin/etcd
+        image_write "$tars/${release##*/}.tar" "etcd:$tag" "$tree" /usr/local/bin/etcd "$frugal"
         # The bed learns the tag here, which changes with Debian's package.
         echo "$tag" >"$tars/${release##*/}.tag"
     done

@@ -78,7 +78,7 @@ ensure_tools() {
 
 # Old package lists name versions that the mirror has dropped, so a failure is tried once more.
 install_packages() {
-    local install=(env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends "$@")
+    local install=(env DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -qy --no-install-recommends "$@")
     as_root "${install[@]}" >&2 && return
     as_root apt-get update -q >&2 && as_root "${install[@]}" >&2
 }
