@@ -130,7 +130,8 @@ guest_pki() {
 guest_boot() {
     local root=$1 seconds=$2 words=${3:-} work status
     work=$(mktemp -d)
-    (cd "$root" && find . | cpio -o -H newc 2>/dev/null | gzip -1) >"$work/initramfs"
+    # Not compressed: an emulated processor would have to unpack it.
+    (cd "$root" && find . | cpio -o -H newc 2>/dev/null) >"$work/initramfs"
     # At other addresses each time, a program would be translated anew whenever it starts.
     timeout -k 2 "$seconds" qemu-system-x86_64 -M microvm,acpi=off -accel tcg -cpu max -m 1024 -smp 2 \
         -kernel "$GUEST_KERNEL"/boot/vmlinuz-* -initrd "$work/initramfs" \
