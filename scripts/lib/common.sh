@@ -51,6 +51,15 @@ if ! compgen -G "$TARGET/debug/incremental/*" >/dev/null; then
     export CARGO_PROFILE_DEV_CODEGEN_UNITS
 fi
 
+# What cargo has finished so far in the part build, a line of JSON each.
+BUILT=$TARGET/built.json
+
+# runs_with PART: whether this run of scripts/test has that part.
+runs_with() { [[ " ${ETCDHA_PARTS:-} " == *" $1 "* ]]; }
+
+# Whether it builds with the settings of what ships.
+builds_release() { runs_with build && [ "${ETCDHA_BUILD:-}" != dev ]; }
+
 # Named together each time, so that their dependencies get the same features and are built once.
 PACKAGES=(--package etcdha --package etcdha-testbed)
 

@@ -133,7 +133,8 @@ guest_boot() {
     # Not compressed: an emulated processor would have to unpack it.
     (cd "$root" && find . | cpio -o -H newc 2>/dev/null) >"$work/initramfs"
     # At other addresses each time, a program would be translated anew whenever it starts.
-    timeout -k 2 "$seconds" qemu-system-x86_64 -M microvm,acpi=off -accel tcg -cpu max -m 1024 -smp 2 \
+    # Linux divides the processors between sessions first, so the guest gets its own.
+    timeout -k 2 "$seconds" setsid qemu-system-x86_64 -M microvm,acpi=off -accel tcg -cpu max -m 1024 -smp 2 \
         -kernel "$GUEST_KERNEL"/boot/vmlinuz-* -initrd "$work/initramfs" \
         -append "console=ttyS0 quiet mitigations=off norandmaps panic=-1 reboot=t $words" \
         -nographic -no-reboot -nodefaults -serial stdio </dev/null | stdbuf -oL tr -d '\r' | tee "$work/console"

@@ -33,7 +33,7 @@ pub(super) fn run(args: &ShowArgs, global: &GlobalArgs, output: &Output) -> Outc
         Format::Json => serde_json::to_string_pretty(&document)
             .map(|text| text + "\n")
             .map_err(|error| CliError::failed("write the cluster").cause(&error)),
-        _ => serde_saphyr::to_string(&document)
+        _ => serde_saphyr::to_string(&serde_json::to_value(&document)?)
             .map_err(|error| CliError::failed("write the cluster").cause(&error)),
     };
     output.raw(&text?)?;

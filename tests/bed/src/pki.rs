@@ -143,26 +143,23 @@ impl KubeadmPki {
             .organization
             .map(|name| format!("/O={name}"))
             .unwrap_or_default();
-        let request = tempfile::NamedTempFile::new().context("make a request file")?;
+        let extensions = extensions_of(leaf);
         exec::run(
             openssl()
-                .args(["req", "-new", "-sha256", "-config", "/dev/null", "-subj"])
+                .args([
+                    "req",
+                    "-new",
+                    "-sha256",
+                    "-days",
+                    "365",
+                    "-config",
+                    "/dev/null",
+                    "-subj",
+                ])
                 .arg(format!("{organization}/CN={}", leaf.common_name))
+                .args(extensions.lines().flat_map(|line| ["-addext", line]))
                 .arg("-key")
                 .arg(&key)
-                .arg("-out")
-                .arg(request.path()),
-        )?;
-        let extensions = tempfile::NamedTempFile::new().context("make an extension file")?;
-        fs::write(extensions.path(), extensions_of(leaf)).context("write an extension file")?;
-        exec::run(
-            openssl()
-                .args(["x509", "-req", "-sha256", "-days", "365", "-set_serial"])
-                .arg(format!("0x{}", random_serial()?))
-                .arg("-in")
-                .arg(request.path())
-                .arg("-extfile")
-                .arg(extensions.path())
                 .arg("-CA")
                 .arg(self.ca())
                 .arg("-CAkey")
@@ -257,10 +254,4 @@ fn extensions_of(leaf: &Leaf<'_>) -> String {
         lines.push(format!("subjectAltName={}", leaf.sans.join(",")));
     }
     lines.join("\n")
-}
-
-fn random_serial() -> Result<String> {
-    let output = exec::run(openssl().args(["rand", "-hex", "8"]))?;
-    // The first digit keeps the number positive and of full length.
-    Ok(format!("1{}", output.stdout.trim()))
 }

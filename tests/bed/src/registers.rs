@@ -16,7 +16,7 @@ use crate::etcd::{ClientTls, connect};
 const KEYS: usize = 20;
 
 /// Pause between two writes, and between two reads.
-const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(40);
 
 /// How long a call may take before it counts as failed.
 const CALL: Duration = Duration::from_secs(1);

@@ -36,7 +36,9 @@ async fn a_member_killed_while_it_catches_up_is_started_again_and_gets_its_vote(
     let mut run = Run::start(&cluster, &grow);
     run.wait_for(true, &["wait until started", "m2"]);
     wait::until_true("some of the data to be there", PATIENCE, || {
-        data_bytes(m2) > 10 * MIB
+        // The kubelet tells of a process a moment after it has started it.
+        let pod = m2.pod("etcd").unwrap();
+        data_bytes(m2) > 10 * MIB && pod.is_some_and(|pod| pod.containers[0].pid.is_some())
     })
     .unwrap();
     let caught = data_bytes(m2);

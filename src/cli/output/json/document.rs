@@ -17,24 +17,25 @@ struct Document<T: Serialize> {
     body: T,
 }
 
-fn document<R: Report>(report: &R) -> Document<impl Serialize> {
-    Document {
+/// As a value, so that the writers of JSON and YAML are in the program once, not once for each report.
+fn document<R: Report>(report: &R) -> serde_json::Result<serde_json::Value> {
+    serde_json::to_value(Document {
         api_version: API_VERSION,
         kind: R::KIND,
         body: report.document(),
-    }
+    })
 }
 
 /// The document as JSON, indented, with a line break at the end.
 pub(in crate::cli::output) fn to_json<R: Report>(report: &R) -> Result<String, CliError> {
-    let text = serde_json::to_string_pretty(&document(report));
+    let text = serde_json::to_string_pretty(&document(report)?);
     let text = text.map_err(|error| CliError::failed("write the result as JSON").cause(&error))?;
     Ok(text + "\n")
 }
 
 /// The document as YAML.
 pub(in crate::cli::output) fn to_yaml<R: Report>(report: &R) -> Result<String, CliError> {
-    serde_saphyr::to_string(&document(report))
+    serde_saphyr::to_string(&document(report)?)
         .map_err(|error| CliError::failed("write the result as YAML").cause(&error))
 }
 

@@ -18,8 +18,8 @@ use super::api::{Api, url};
 use crate::host::Host;
 use crate::wait;
 
-/// Pause between two writes, and between two watches.
-const PAUSE: Duration = Duration::from_millis(200);
+/// Pause between two writes, and between two watches. Each is a program and a handshake.
+const PAUSE: Duration = Duration::from_millis(400);
 /// So often in a row the watch may be refused. An apiserver that has just started knows no events from
 /// before ("too old resource version"), and the next one is asked.
 const REFUSALS: u32 = 10;
