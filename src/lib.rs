@@ -3,6 +3,9 @@
 //! The modules stand in the order of their dependencies, from the outside in. `ARCHITECTURE.md`
 //! tells what each may use; `tests/layering.rs` checks it.
 
+// The future of a command holds those of all steps, down to the connections that they open.
+#![recursion_limit = "256"]
+
 pub mod cli;
 
 pub mod ops;

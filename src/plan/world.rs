@@ -35,6 +35,8 @@ pub struct World {
     pub snapshot: Option<Arc<File>>,
     /// True after a restore of this run has failed.
     pub restore_left_nothing: bool,
+    /// Since when the learner that started last has surely been connected to its peers.
+    pub connected_since: Option<tokio::time::Instant>,
     /// The root directories of the nodes as the first step found them.
     pub roots: Mutex<BTreeMap<PathBuf, Directory>>,
 }

@@ -59,13 +59,22 @@ impl Work for WaitCaughtUp {
         _on: &str,
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
+        let connected = world.connected_since.take().unwrap_or_else(Instant::now);
         let access = world.access()?;
-        while_listed(access, &self.member, caught_up(access, self, progress)).await
+        while_listed(
+            access,
+            &self.member,
+            caught_up(access, self, connected, progress),
+        )
+        .await
     }
 }
 
 /// Pause between two looks at the cluster.
 const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Pause before the look that confirms the first good one: the leader has sent again by then.
+const HEARTBEAT: Duration = Duration::from_millis(100);
 
 /// How many looks in a row must find the learner close behind: one alone may be a lucky moment.
 const STEADY_LOOKS: u32 = 2;
@@ -74,6 +83,7 @@ const STEADY_LOOKS: u32 = 2;
 async fn caught_up(
     access: &ClusterAccess,
     wait: &WaitCaughtUp,
+    connected: Instant,
     progress: &dyn Fn(Progress),
 ) -> Result<Outcome, StepError> {
     let (member, settle) = (&wait.member, Duration::from_secs(wait.settle_seconds));
@@ -81,7 +91,6 @@ async fn caught_up(
     let limit = LagLimit {
         max_entries: wait.max_lag,
     };
-    let begun = Instant::now();
     let mut steady = 0;
     let mut best = 0;
     let mut moved = Instant::now();
@@ -101,7 +110,7 @@ async fn caught_up(
                 last.clone_from(why);
             }
         }
-        if steady >= STEADY_LOOKS && begun.elapsed() >= settle {
+        if steady >= STEADY_LOOKS && connected.elapsed() >= settle {
             return Ok(Outcome::Plain);
         }
         if steady == 0 && moved.elapsed() >= deadline {
@@ -115,7 +124,7 @@ async fn caught_up(
                 last,
             });
         }
-        sleep(INTERVAL).await;
+        sleep(if steady == 1 { HEARTBEAT } else { INTERVAL }).await;
     }
 }
 

@@ -4,12 +4,14 @@ use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::cluster::{ClusterAccess, Connection, MemberInfo, Membership};
+use crate::model::Host;
 use crate::plan::engine::Progress;
 use crate::plan::step::{Outcome, StepError, Undo};
 use crate::plan::world::World;
+use crate::sys::tcp::{self, TcpAnswer};
 
 use super::Work;
 use super::member_list::{JoinTarget, while_listed};
@@ -44,12 +46,37 @@ impl Work for WaitStarted {
     ) -> Result<Outcome, StepError> {
         let access = world.access()?;
         let wait = started(access, &self.member, self.deadline_seconds, progress);
-        while_listed(access, &self.member, wait).await
+        let mut wait = Box::pin(while_listed(access, &self.member, wait));
+        let (since, outcome) = tokio::select! {
+            outcome = &mut wait => (None, outcome),
+            since = connected(&self.member) => (Some(since), (&mut wait).await),
+        };
+        drop(wait);
+        world.connected_since = since;
+        outcome
     }
 }
 
 /// Pause between two looks at the cluster.
 const INTERVAL: Duration = Duration::from_millis(250);
+
+/// From the moment etcd listens until its peers have connected to it.
+const CONNECTING: Duration = Duration::from_secs(1);
+
+/// Ends when the member's peers have connected. With much data that is long before it answers clients.
+async fn connected(member: &JoinTarget) -> Instant {
+    let Host::Ip(ip) = member.peer_url.0.host else {
+        return std::future::pending().await;
+    };
+    while !matches!(
+        tcp::probe(ip, member.peer_url.0.port, CONNECTING).await,
+        TcpAnswer::Open
+    ) {
+        sleep(INTERVAL).await;
+    }
+    sleep(CONNECTING).await;
+    Instant::now()
+}
 
 /// Waits until the member list shows the member's name and it answers its clients.
 async fn started(
@@ -60,6 +87,8 @@ async fn started(
 ) -> Result<Outcome, StepError> {
     let begin = Instant::now();
     loop {
+        // A look at a member that is starting lasts until it serves, and the next one is due at once.
+        let next = Instant::now() + INTERVAL;
         let last = match look_for_start(access, member).await {
             Ok(()) => return Ok(Outcome::Plain),
             Err(last) => last,
@@ -77,7 +106,7 @@ async fn started(
             total: 0,
             message: last,
         });
-        sleep(INTERVAL).await;
+        sleep_until(next).await;
     }
 }
 
