@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use crate::cluster::{self, ClusterAccess, Connection};
 use crate::datadir::bolt::ReadAt;
 use crate::datadir::wal::{LogEnd, log_end};
-use crate::model::{ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName};
+use crate::model::{ClusterId, ClusterSpec, FORGOTTEN_PROMOTIONS, MemberId, MemberSpec, NodeName};
 use crate::node::{HostFile, LocalNode};
 use crate::ops::cluster_restore::members_in;
 use crate::ops::host_identity;
@@ -34,7 +34,7 @@ pub struct Survivor {
     pub end: LogEnd,
     /// Bytes of its database.
     pub db_size: u64,
-    /// Ids of the voting members that its database lists.
+    /// Ids of the members in its database of whom a majority has every acknowledged write.
     pub voters: Vec<u64>,
     /// True where members talk to each other without TLS.
     pub has_plain_peers: bool,
@@ -140,6 +140,9 @@ fn survivor(
         return Ok(Err(format!("the log of {place} holds nothing")));
     };
     let members = members_in(&database).unwrap_or_default();
+    // Some releases leave promoted members in the database as learners. They allow one real learner, and a majority of the voters
+    // and that one still meets every majority of the voters.
+    let may_all_vote = spec.etcd.version.has_fault(FORGOTTEN_PROMOTIONS);
     let mut urls = members.iter().flat_map(|member| &member.peer_urls);
     Ok(Ok(Survivor {
         node: member.name.clone(),
@@ -150,7 +153,7 @@ fn survivor(
         has_plain_peers: urls.any(|url| url.starts_with("http:")),
         voters: members
             .iter()
-            .filter(|it| !it.is_learner)
+            .filter(|it| !it.is_learner || may_all_vote)
             .map(|it| it.id)
             .collect(),
         runs: files::is_locked(&database)?,

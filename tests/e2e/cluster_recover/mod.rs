@@ -1,6 +1,9 @@
 //! The quorum is lost for good: all members are killed while clients write, and two of three disks are gone. What is left is
 //! recovered and grows again.
 
+mod variations;
+
+use std::collections::BTreeSet;
 use std::fs;
 
 use etcdha_testbed::etcd::Acked;
@@ -14,9 +17,23 @@ const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 /// Writers, so that some writes are always on their way.
 const WRITERS: usize = 4;
 
+pub(crate) fn etcd_flag() -> String {
+    format!(
+        "--etcd={}",
+        Binaries::find().etcd(EtcdRelease::V3_5).unwrap().display()
+    )
+}
+
+/// The writers' keys in a database or a log, found without etcdha's readers.
+pub(crate) fn keys_in(bytes: &[u8]) -> BTreeSet<String> {
+    let key = regex::bytes::Regex::new("/testbed/[a-z0-9-]+/[0-9]{8}").unwrap();
+    key.find_iter(bytes)
+        .map(|found| String::from_utf8_lossy(found.as_bytes()).into_owned())
+        .collect()
+}
+
 fn recover(cluster: &Cluster, code: i32, file: &str) -> String {
-    let etcd = Binaries::find().etcd(EtcdRelease::V3_5).unwrap();
-    let etcd = format!("--etcd={}", etcd.display());
+    let etcd = etcd_flag();
     let recovered = cluster.run_expecting(code, &["cluster", "recover", file, &etcd, "--yes"]);
     format!("{}{}", recovered.stdout, recovered.stderr)
 }
@@ -24,8 +41,7 @@ fn recover(cluster: &Cluster, code: i32, file: &str) -> String {
 /// The operator names a wrong CA: nobody answers him, and all members work.
 async fn a_cluster_that_can_not_be_asked_is_left_alone(cluster: &Cluster) {
     let writer = cluster.writer().await;
-    let etcd = Binaries::find().etcd(EtcdRelease::V3_5).unwrap();
-    let etcd = format!("--etcd={}", etcd.display());
+    let etcd = etcd_flag();
     let ca = format!("--cacert={}", cluster.tls.cert.display());
     let recover = ["cluster", "recover", "early.db", &etcd, &ca, "--yes"];
     let refused = cluster.run_expecting(3, &recover).stderr;
@@ -68,6 +84,7 @@ async fn one_disk_of_three_is_enough_to_go_on() {
     let refused = recover(&cluster, 3, "early.db");
     assert!(refused.contains("[quorum-lives]"), "{refused}");
     a_cluster_that_can_not_be_asked_is_left_alone(&cluster).await;
+    variations::play(&cluster).await;
     // A leader has every write before anybody hears that it was made.
     cluster.run_expecting(0, &["member", "move-leader", "m1", "--yes"]);
     let acked = disaster(&cluster).await;

@@ -1,0 +1,113 @@
+//! Twenty seeded ways to lose disks: members are behind by different amounts, logs are torn, and one disk or two are left.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::time::Duration;
+
+use etcdha::model::Sha256;
+use etcdha_testbed::{Host, Writer, WriterConfig};
+
+use super::{NAMES, keys_in, recover};
+use crate::cluster::Cluster;
+use crate::support::PATIENCE;
+
+/// A member's only segment, and its records.
+fn log(host: &Host) -> (File, Vec<u8>) {
+    let path = host.path("/var/lib/etcd/member/wal/0000000000000000-0000000000000000.wal");
+    let file = File::options().read(true).write(true).open(path).unwrap();
+    // etcd cuts a torn log off where it repairs it.
+    file.set_len(64_000_000).unwrap();
+    let mut bytes = vec![0; 4 << 20];
+    file.read_exact_at(&mut bytes, 0).unwrap();
+    let mut end = 0;
+    // A frame: seven bytes of length, one that tells the padding.
+    while let frame @ 1.. = usize::from_le_bytes(bytes[end..end + 8].try_into().unwrap()) {
+        end += 8 + (frame & ((1 << 56) - 1)) + (frame >> 56 & 7);
+    }
+    bytes.truncate(end);
+    (file, bytes)
+}
+
+/// The power failed when only the first sectors of a long record were on the disk.
+fn tear(file: &File, end: usize, sectors: u8) {
+    let mut torn = 4096u64.to_le_bytes().to_vec();
+    // Type entry, a checksum, and the length of its data.
+    torn.extend([0x08, 0x02, 0x10, 0x01, 0x1a, 0xf9, 0x1f]);
+    torn.resize(
+        (end + 16).next_multiple_of(512) + usize::from(sectors) * 512 - end,
+        0x55,
+    );
+    file.write_all_at(&torn, end as u64).unwrap();
+}
+
+/// The members die one after the other while a client writes. Returns the keys that were acknowledged.
+async fn die(cluster: &Cluster, order: [&str; 3], seed: u8, dice: &[u8]) -> Vec<String> {
+    let leader = order[1 + usize::from(dice[1] % 2)];
+    cluster.run_expecting(0, &["member", "move-leader", leader, "--yes"]);
+    let mut config = WriterConfig::new(cluster.endpoints(&[leader]), Some(cluster.tls.clone()));
+    (config.prefix, config.rate) = (format!("/testbed/seed-{seed}/"), 500);
+    let writer = Writer::start(config).await.unwrap();
+    cluster.host(order[0]).kill_all();
+    writer
+        .wait_for(5 + usize::from(dice[2]), PATIENCE)
+        .await
+        .unwrap();
+    cluster.host(order[1]).kill_all();
+    tokio::time::sleep(Duration::from_millis(dice[3].into())).await;
+    cluster.host(order[2]).kill_all();
+    writer
+        .stop()
+        .acked
+        .into_iter()
+        .map(|write| write.key)
+        .collect()
+}
+
+/// Recovers from these disks alone. Returns what etcdha said, and the keys in its snapshot.
+fn recover_from(cluster: &Cluster, left: &[&str], file: &str) -> (String, BTreeSet<String>) {
+    let move_lost = |from: &str, to: &str| {
+        for name in NAMES.into_iter().filter(|name| !left.contains(name)) {
+            fs::rename(cluster.host(name).path(from), cluster.host(name).path(to)).unwrap();
+        }
+    };
+    move_lost("/var/lib/etcd/member", "/lost");
+    let told = recover(cluster, 0, file);
+    move_lost("/lost", "/var/lib/etcd/member");
+    (told, keys_in(&fs::read(cluster.dir.join(file)).unwrap()))
+}
+
+pub(super) async fn play(cluster: &Cluster) {
+    let mut acked = BTreeSet::new();
+    for seed in 0..4 {
+        let dice = Sha256::digest([seed]);
+        let mut order = NAMES;
+        order.rotate_left(usize::from(dice[0] % 3));
+        acked.extend(die(cluster, order, seed, &dice).await);
+        let logs = order.map(|name| log(cluster.host(name)));
+        let (file, records) = &logs[usize::from(seed % 3)];
+        tear(file, records.len(), dice[4] % 4);
+        for (number, left) in [&[0][..], &[1], &[2], &[0, 1], &[0, 2]]
+            .into_iter()
+            .enumerate()
+        {
+            let names: Vec<_> = left.iter().map(|at| order[*at]).collect();
+            let (told, rescued) = recover_from(cluster, &names, &format!("{seed}-{number}.db"));
+            let case = format!("seed {seed}, {names:?} left: {told}");
+            let on_disks: BTreeSet<_> = left.iter().flat_map(|at| keys_in(&logs[*at].1)).collect();
+            assert!((&on_disks & &acked).is_subset(&rescued), "{case}");
+            // Only the first to die lacks writes, and from one disk nobody can tell that.
+            assert_eq!(acked.is_subset(&rescued), left != [0], "{case}");
+            assert_eq!(
+                told.contains("Every acknowledged write is in it"),
+                left.len() == 2,
+                "{case}"
+            );
+            assert_eq!(told.contains("may be missing"), left.len() == 1, "{case}");
+        }
+        for name in NAMES {
+            cluster.host(name).start().unwrap();
+        }
+        cluster.settled();
+    }
+}
