@@ -1,10 +1,11 @@
-# A TLS etcd cluster as containers on a private network: m1 runs, m2 and m3 wait to join, and etcdha runs in
+# A TLS etcd cluster as containers on a private network: m1 runs, m2 to m5 wait to join, and etcdha runs in
 # "ops". Everything the hosts hold is below ./compose-data, certificates from `etcdha certs gen`, and each member
 # is started with the very arguments of the static pod that etcdha wrote for it.
 #
 #   scripts/images                 makes the images from Debian's packages, where no registry is reachable
-#   docker-compose up -d           one member runs, two hosts wait
+#   docker-compose up -d           one member runs, four hosts wait
 #   docker-compose exec ops etcdha member add m2 m3 --yes
+#   docker-compose exec ops etcdha cluster grow --to 5 --yes
 #   docker-compose exec ops etcdha status
 #   docker-compose down -v         and compose-data is yours to remove
 #
@@ -80,6 +81,24 @@ services:
       - ${COMPOSE_DATA:-./compose-data}/hosts/m3/var/lib/etcd:/var/lib/etcd
       - bed:/opt/testbed:ro
     networks: {etcd: {ipv4_address: "${COMPOSE_NET:-172.30.254}.13"}}
+
+  m4:
+    <<: *host
+    hostname: m4
+    volumes:
+      - ${COMPOSE_DATA:-./compose-data}/hosts/m4/etc/kubernetes:/etc/kubernetes
+      - ${COMPOSE_DATA:-./compose-data}/hosts/m4/var/lib/etcd:/var/lib/etcd
+      - bed:/opt/testbed:ro
+    networks: {etcd: {ipv4_address: "${COMPOSE_NET:-172.30.254}.14"}}
+
+  m5:
+    <<: *host
+    hostname: m5
+    volumes:
+      - ${COMPOSE_DATA:-./compose-data}/hosts/m5/etc/kubernetes:/etc/kubernetes
+      - ${COMPOSE_DATA:-./compose-data}/hosts/m5/var/lib/etcd:/var/lib/etcd
+      - bed:/opt/testbed:ro
+    networks: {etcd: {ipv4_address: "${COMPOSE_NET:-172.30.254}.15"}}
 
 networks:
   etcd:

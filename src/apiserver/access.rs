@@ -3,10 +3,13 @@
 use std::fmt;
 use std::time::Duration;
 
+use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::model::ApiserverUrl;
 use crate::sys::http_get::{self, HttpAnswer, HttpError, HttpRequest, HttpTls};
+
+use super::error::ApiError;
 
 /// Whom to trust and who we are. `Debug` shows neither key nor token.
 #[derive(Clone)]
@@ -59,5 +62,29 @@ impl ApiAccess {
             ..request
         };
         http_get::send(&self.url.0, &request, Some(&tls), self.timeout).await
+    }
+
+    /// The same where only success will do.
+    pub(super) async fn demand(&self, request: HttpRequest<'_>) -> Result<HttpAnswer, ApiError> {
+        let asked = format!("{} {}{}", request.method, self.url, request.path);
+        let answer = self.send(request).await?;
+        match answer.status {
+            200..300 => Ok(answer),
+            _ => Err(ApiError::refused(&asked, &answer)),
+        }
+    }
+
+    /// Reads an object; none where there is no such thing.
+    pub(super) async fn object(&self, path: &str) -> Result<Option<Value>, ApiError> {
+        match self.demand(HttpRequest::get(path)).await {
+            Ok(answer) => {
+                serde_json::from_str(&answer.body).map_err(|error| ApiError::Unreadable {
+                    asked: format!("GET {path}"),
+                    reason: error.to_string(),
+                })
+            }
+            Err(error) if error.status() == Some(404) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 }

@@ -6,15 +6,19 @@
 mod access;
 mod error;
 mod health;
+mod kubeadm_config;
 mod kubeconfig;
 mod lease;
+mod nodes;
 mod objects;
 mod process;
 
 pub use access::{ApiAccess, Credentials};
 pub use error::ApiError;
 pub use health::{accepts, demand_ready, version};
+pub use kubeadm_config::KubeadmConfigMap;
 pub use kubeconfig::{Kubeconfig, KubeconfigError};
 pub use lease::{Lease, LeaseError};
+pub use nodes::NodeState;
 pub use objects::{ProbeObject, StoredForm};
 pub use process::{EtcdFlags, ProcessMark, RunningApiserver};

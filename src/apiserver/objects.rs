@@ -4,10 +4,9 @@
 //! found and removed by the next.
 
 use hyper::Method;
-use serde::Deserialize;
 use serde_json::json;
 
-use crate::sys::http_get::{HttpAnswer, HttpRequest};
+use crate::sys::http_get::HttpRequest;
 
 use super::access::ApiAccess;
 use super::error::ApiError;
@@ -33,17 +32,6 @@ pub enum StoredForm {
     Encrypted,
     /// The value is another.
     Other,
-}
-
-#[derive(Deserialize)]
-struct ConfigMap {
-    #[serde(default)]
-    data: Data,
-}
-
-#[derive(Default, Deserialize)]
-struct Data {
-    token: Option<String>,
 }
 
 impl ProbeObject {
@@ -101,7 +89,7 @@ impl ProbeObject {
             json: Some(object.to_string()),
             ..HttpRequest::get(COLLECTION)
         };
-        demand(access, request).await.map(drop)
+        access.demand(request).await.map(drop)
     }
 
     /// Reads its token through consensus; `None` where there is no such object.
@@ -109,18 +97,8 @@ impl ProbeObject {
     /// # Errors
     /// [`ApiError`].
     pub async fn read(&self, access: &ApiAccess) -> Result<Option<String>, ApiError> {
-        let path = self.path();
-        let answer = match demand(access, HttpRequest::get(&path)).await {
-            Ok(answer) => answer,
-            Err(error) if error.status() == Some(404) => return Ok(None),
-            Err(error) => return Err(error),
-        };
-        let object: ConfigMap =
-            serde_json::from_str(&answer.body).map_err(|error| ApiError::Unreadable {
-                asked: format!("GET {path}"),
-                reason: error.to_string(),
-            })?;
-        Ok(object.data.token)
+        let object = access.object(&self.path()).await?;
+        Ok(object.and_then(|object| object["data"][FIELD].as_str().map(str::to_owned)))
     }
 
     /// Removes it; that there is none is fine.
@@ -133,7 +111,7 @@ impl ProbeObject {
             method: Method::DELETE,
             ..HttpRequest::get(&path)
         };
-        match demand(access, request).await {
+        match access.demand(request).await {
             Err(error) if error.status() != Some(404) => Err(error),
             _ => Ok(()),
         }
@@ -141,15 +119,6 @@ impl ProbeObject {
 
     fn path(&self) -> String {
         format!("{COLLECTION}/{}", self.name)
-    }
-}
-
-async fn demand(access: &ApiAccess, request: HttpRequest<'_>) -> Result<HttpAnswer, ApiError> {
-    let asked = format!("{} {}{}", request.method, access.url, request.path);
-    let answer = access.send(request).await?;
-    match answer.status {
-        200..300 => Ok(answer),
-        _ => Err(ApiError::refused(&asked, &answer)),
     }
 }
 

@@ -103,6 +103,14 @@ pub struct ChangeArgs {
     pub dry_run: bool,
 }
 
+/// Who asks Kubernetes.
+#[derive(Args, Clone, Debug)]
+pub(super) struct KubeconfigArgs {
+    /// Kubeconfig of an administrator [default: the nodes' /etc/kubernetes/admin.conf]
+    #[arg(long, value_name = "FILE", value_parser = |path: &str| std::path::absolute(path), help_heading = "Target")]
+    pub(super) kubeconfig: Option<PathBuf>,
+}
+
 /// How long to wait for an answer.
 #[derive(Args, Clone, Copy, Debug)]
 #[command(next_help_heading = "Target")]

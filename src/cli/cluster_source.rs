@@ -168,7 +168,8 @@ pub(super) fn load_pki(global: &GlobalArgs, args: &CaArgs) -> Result<PkiSpec, Cl
     Ok(pki)
 }
 
-fn read(global: &GlobalArgs) -> Result<Option<ClusterFile>, CliError> {
+/// The cluster file as it is written, if there is one.
+pub(super) fn read(global: &GlobalArgs) -> Result<Option<ClusterFile>, CliError> {
     load_cluster_file(global.config.as_deref()).map_err(file_error)
 }
 

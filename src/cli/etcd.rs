@@ -1,17 +1,12 @@
 //! Reaching etcd from flags and the cluster file: shared by every command that talks to it.
 
-use jiff::Timestamp;
-
 use crate::cluster::{ClusterAccess, ClusterError};
 use crate::model::{ClientUrl, ClusterId, ClusterSpec};
 use crate::ops::cluster_access::{AccessError, AccessRequest, cluster_access};
-use crate::ops::cluster_status::ClusterStatus;
-use crate::ops::look::look;
 
-use super::args::{EtcdArgs, GlobalArgs};
+use super::args::EtcdArgs;
 use super::error::CliError;
 use super::etcdctl;
-use super::runtime::block_on;
 
 /// Resolves the flags into an access; without a cluster file, with etcdctl's variables behind them.
 ///
@@ -47,14 +42,6 @@ fn with_etcdctl(error: CliError) -> CliError {
         Some(advice) => error.fix(advice),
         None => error,
     }
-}
-
-/// Looks at the cluster.
-pub(super) fn status(args: &EtcdArgs, global: &GlobalArgs) -> Result<ClusterStatus, CliError> {
-    let spec = super::cluster_source::load_if_there(global)?;
-    let access = access(args, spec.as_ref())?;
-    let looking = look(&access, spec.as_ref(), Timestamp::now());
-    block_on(looking)?.map_err(|error| no_answer(&error))
 }
 
 /// Says why etcd can't be talked to, each endpoint on a line of its own; or that it must not be, since the

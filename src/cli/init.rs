@@ -275,6 +275,8 @@ pub(super) fn host_error(error: InitError) -> CliError {
             "run it on a control plane node, name its root (--root DIR), or name the members: \
              --member m1=10.0.0.11",
         ),
+        InitError::Removed { .. } => CliError::refused("member-removed", error.to_string())
+            .fix("read a host that is a member; this one joins again with etcdha member add"),
         InitError::NoPods { .. } => usage.fix("name the root of a control plane node: --root DIR"),
         InitError::NoEtcd => usage
             .fix("add the root of an etcd host: --root DIR")

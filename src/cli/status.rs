@@ -5,7 +5,8 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::apiserver::{apiserver_tables, json_apiserver, json_lease};
-use super::args::{EtcdArgs, GlobalArgs};
+use super::args::{EtcdArgs, GlobalArgs, KubeconfigArgs};
+use super::change::{dir_of_this_run, receipts};
 use super::cluster_source;
 use super::error::Outcome;
 use super::etcd;
@@ -32,6 +33,8 @@ use crate::ops::look::look;
 pub(super) struct StatusArgs {
     #[command(flatten)]
     etcd: EtcdArgs,
+    #[command(flatten)]
+    kubernetes: KubeconfigArgs,
 }
 
 struct StatusReport {
@@ -162,13 +165,15 @@ pub(super) fn run(args: &StatusArgs, global: &GlobalArgs, output: &Output) -> Ou
     let spec = cluster_source::load_if_there(global)?;
     let access = etcd::access(&args.etcd, spec.as_ref())?;
     let now = Timestamp::now();
+    let kubeconfig = args.kubernetes.kubeconfig.as_deref();
+    let receipts = receipts(&dir_of_this_run());
     let apiservers = async {
         let spec = spec.as_ref()?;
-        Some(apiserver_status::look(spec, &access, None, now).await)
+        Some(apiserver_status::look(spec, &access, kubeconfig, now).await)
     };
     // At once: what is cut off is waited for once.
     let (cluster, apiservers) = block_on(async {
-        let looking = look(&access, spec.as_ref(), now);
+        let looking = look(&access, spec.as_ref(), kubeconfig, &receipts, now);
         tokio::join!(looking, apiservers)
     })?;
     let cluster = cluster.map_err(|error| etcd::no_answer(&error))?;

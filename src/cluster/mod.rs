@@ -35,7 +35,7 @@ pub use member::{LEARNER_NOT_READY, Membership};
 pub use member_list::MemberInfo;
 pub use observe::{look_around, observe, observe_settled};
 pub use pulse::{Pulse, PulseReport};
-pub use quorum::{Danger, Quorum, Standing};
+pub use quorum::{Condition, Danger, Quorum, Shift, Standing};
 pub use reach::reach;
 pub use snapshot::{SnapshotPiece, SnapshotStream};
 pub use view::{Alarm, ClusterView, MemberView, OtherCluster};

@@ -51,6 +51,62 @@ pub enum Danger {
     EndsWrites,
     /// Writes would end with the next failure, and would not have before.
     NoneMayFail,
+    /// One of the two, once the members have failed that are about to.
+    AboutToFail,
+}
+
+/// How a voting member is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// It works.
+    Well,
+    /// It works, on a node that is cordoned or not ready: a reboot or a crash usually follows.
+    Shaky,
+    /// It does not work.
+    Down,
+}
+
+/// What happens to a voting member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shift {
+    /// It gets its vote.
+    Joins,
+    /// It is removed.
+    Leaves,
+    /// It is away for a moment, and still counts.
+    Restarts,
+}
+
+impl Shift {
+    /// Judges it for one member beside the other voters.
+    ///
+    /// A restart may use up the last failure that is tolerated: it ends by itself, and three members could never restart otherwise.
+    ///
+    /// # Errors
+    /// The worst that it would do.
+    pub fn judge(self, own: Condition, others: &[Condition]) -> Result<(), Danger> {
+        let verdict = |works: fn(Condition) -> bool| {
+            let absent = Standing {
+                voters: others.len(),
+                healthy: others.iter().filter(|other| works(**other)).count(),
+            };
+            let present = absent.with(works(own));
+            match self {
+                Self::Joins => absent.allows(present),
+                Self::Leaves => present.allows(absent),
+                Self::Restarts => match present.allows(absent.with(false)) {
+                    Err(Danger::NoneMayFail) => Ok(()),
+                    verdict => verdict,
+                },
+            }
+        };
+        verdict(|it| it != Condition::Down)?;
+        // To do without one that is about to fail anyway makes nothing worse.
+        match verdict(|it| it == Condition::Well) {
+            Err(_) if own == Condition::Well && self != Self::Joins => Err(Danger::AboutToFail),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Standing {
@@ -66,6 +122,14 @@ impl Standing {
         self.healthy.checked_sub(self.quorum().needed())
     }
 
+    /// With one voter more.
+    pub fn with(self, is_healthy: bool) -> Self {
+        Self {
+            voters: self.voters + 1,
+            healthy: self.healthy + usize::from(is_healthy),
+        }
+    }
+
     /// Once one voter is gone for good.
     pub fn without(self, is_healthy: bool) -> Self {
         Self {
@@ -79,7 +143,7 @@ impl Standing {
     ///
     /// # Errors
     /// What it would do.
-    pub fn allows(self, after: Self) -> Result<(), Danger> {
+    fn allows(self, after: Self) -> Result<(), Danger> {
         match (self.spare(), after.spare()) {
             (None, _) => Err(Danger::NoQuorum),
             _ if after.voters == 0 => Err(Danger::LastMember),
@@ -94,7 +158,27 @@ impl Standing {
 mod tests {
     use proptest::prelude::*;
 
+    use super::Condition::{Down, Shaky, Well};
     use super::*;
+
+    const CONDITIONS: [Condition; 6] = [Well, Well, Well, Well, Shaky, Down];
+
+    #[test]
+    fn a_member_that_is_about_to_fail_may_go_and_keeps_the_others_in_place() {
+        let about_to = Err(Danger::AboutToFail);
+        assert_eq!(Shift::Leaves.judge(Shaky, &[Well; 4]), Ok(()));
+        assert_eq!(Shift::Leaves.judge(Down, &[Shaky; 2]), Ok(()));
+        assert_eq!(
+            Shift::Leaves.judge(Well, &[Shaky, Well, Well, Well]),
+            about_to
+        );
+        assert_eq!(Shift::Restarts.judge(Shaky, &[Well; 2]), Ok(()));
+        assert_eq!(Shift::Restarts.judge(Well, &[Shaky, Well]), about_to);
+        assert_eq!(
+            Shift::Restarts.judge(Well, &[Shaky, Well, Well, Well]),
+            Ok(())
+        );
+    }
 
     /// True where a majority of these voters works.
     fn writes(voters: &[bool]) -> bool {
@@ -139,7 +223,37 @@ mod tests {
                 Err(Danger::NoneMayFail) => prop_assert!(bore_a_failure && !bears_a_failure),
                 Err(Danger::LastMember) => prop_assert!(left.is_empty()),
                 Err(Danger::NoQuorum) => prop_assert!(!writes(&voters)),
-                Err(Danger::EndsWrites) => prop_assert!(!writes(&left)),
+                Err(Danger::EndsWrites | Danger::AboutToFail) => prop_assert!(!writes(&left)),
+            }
+        }
+
+        #[test]
+        fn no_change_that_is_allowed_costs_the_quorum_whoever_fails_next(
+            others in prop::collection::vec(0..CONDITIONS.len(), 0..8),
+            own in 0..CONDITIONS.len(),
+            shift in prop::sample::select(&[Shift::Joins, Shift::Leaves, Shift::Restarts][..]),
+        ) {
+            let others: Vec<_> = others.into_iter().map(|it| CONDITIONS[it]).collect();
+            let own = CONDITIONS[own];
+            if shift.judge(own, &others).is_err() {
+                return Ok(());
+            }
+            for have_shaky_failed in [false, true] {
+                let works = |it| it == Well || (it == Shaky && !have_shaky_failed);
+                let absent: Vec<_> = others.iter().copied().map(works).collect();
+                let with = |own| [&absent[..], &[own]].concat();
+                let (before, after) = match shift {
+                    // A node that joins is often not ready yet.
+                    Shift::Joins => (absent.clone(), with(own != Down)),
+                    Shift::Leaves => (with(works(own)), absent.clone()),
+                    Shift::Restarts => (with(works(own)), with(false)),
+                };
+                if have_shaky_failed && shift == Shift::Joins && own == Down {
+                    continue;
+                }
+                let bears_one = |all: &[bool]| writes(all) && failures(all).all(|it| writes(&it));
+                prop_assert!(writes(&after) || (have_shaky_failed && !writes(&before)));
+                prop_assert!(bears_one(&after) || !bears_one(&before) || shift == Shift::Restarts);
             }
         }
     }

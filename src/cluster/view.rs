@@ -7,7 +7,7 @@ use crate::model::{ClientUrl, ClusterId, MemberId, Revision};
 use super::access::ClusterAccess;
 use super::connection::MemberStatus;
 use super::member_list::MemberInfo;
-use super::quorum::{Quorum, Standing};
+use super::quorum::{Condition, Danger, Quorum, Shift, Standing};
 
 /// What the cluster and each of its members say.
 #[derive(Clone, Debug)]
@@ -99,6 +99,33 @@ impl ClusterView {
             voters: self.voters().count(),
             healthy: self.voters().filter(|member| member.is_healthy()).count(),
         }
+    }
+
+    /// Judges what is to happen to a member. `shaky` are those that are about to fail.
+    ///
+    /// # Errors
+    /// What it would do to the cluster.
+    pub fn judge(
+        &self,
+        shift: Shift,
+        member: &MemberView,
+        shaky: &[MemberId],
+    ) -> Result<(), Danger> {
+        if member.info.is_learner && shift != Shift::Joins {
+            return self.standing().spare().map(drop).ok_or(Danger::NoQuorum);
+        }
+        let condition = |member: &MemberView| match member.is_healthy() {
+            false => Condition::Down,
+            true if shaky.contains(&member.info.id) => Condition::Shaky,
+            true => Condition::Well,
+        };
+        let others = self
+            .voters()
+            .filter(|other| other.info.id != member.info.id);
+        shift.judge(
+            condition(member),
+            &others.map(condition).collect::<Vec<_>>(),
+        )
     }
 
     /// The leader that the answering members follow.

@@ -1,10 +1,10 @@
-//! Gives the static pod of a member other addresses, and leaves everything else as it is.
+//! Gives the static pod or the unit of a member other addresses, and leaves everything else as it is.
 
 use super::ManifestError;
 use super::flags::{Flags, Program};
 use super::patch::{Edit, PatchError, patch};
 use super::pod::StaticPod;
-use crate::model::{ClientUrl, Host, PeerUrl};
+use crate::model::{ClientUrl, PeerUrl};
 
 /// Where kubeadm looks up a member's address.
 const ANNOTATION: &str = "kubeadm.kubernetes.io/etcd.advertise-client-urls";
@@ -31,6 +31,9 @@ pub enum AddressError {
     /// No container runs etcd.
     #[error("no container of it runs etcd")]
     NoEtcd,
+    /// A unit has its addresses elsewhere.
+    #[error("its environment file does not set the addresses, one variable a line")]
+    NoVariables,
     /// It is written in a way that can't be edited.
     #[error(transparent)]
     Patch(#[from] PatchError),
@@ -44,40 +47,13 @@ pub fn readdress(text: &str, to: &EtcdAddresses) -> Result<String, AddressError>
     let pod = StaticPod::parse(text.as_bytes())?;
     let container = Program::Etcd.container(&pod).ok_or(AddressError::NoEtcd)?;
     let flags = Flags::of(container, Program::Etcd.dialect());
-    let name = flags.value("name").unwrap_or_default();
-    let members = flags.value("initial-cluster").unwrap_or_default();
-    let members = members
-        .split(',')
-        .map(|member| match member.split_once('=') {
-            Some((known, _)) if known == name => format!("{name}={}", to.peer),
-            _ => member.to_owned(),
-        });
-    let members: Vec<_> = members.collect();
-    let wanted = [
-        ("listen-client-urls", shown(&to.listen_client)),
-        ("listen-peer-urls", shown(&to.listen_peer)),
-        ("advertise-client-urls", to.client.to_string()),
-        ("initial-advertise-peer-urls", to.peer.to_string()),
-        ("initial-cluster", members.join(",")),
-    ];
-    let mut edits = Vec::new();
-    for (flag, value) in wanted {
-        let found = flags.list(flag);
-        let is_everywhere = found
-            .iter()
-            .any(|url| url.contains("//0.0.0.0:") || url.contains("//[::]:"));
-        let (mut before, mut after) = (found.clone(), value.split(',').collect::<Vec<_>>());
-        before.sort_unstable();
-        after.sort_unstable();
-        if found.is_empty() || is_everywhere || before == after {
-            continue;
-        }
-        edits.push(Edit::SetFlag {
-            container: container.name.value.clone(),
-            name: flag.to_owned(),
-            value,
-        });
-    }
+    let changes = changes(&|flag| flags.list(flag).join(","), to).into_iter();
+    let edit = |(flag, value): (&str, String)| Edit::SetFlag {
+        container: container.name.value.clone(),
+        name: flag.to_owned(),
+        value,
+    };
+    let mut edits: Vec<_> = changes.map(edit).collect();
     if text.contains(ANNOTATION) {
         edits.push(Edit::SetAnnotation {
             key: ANNOTATION.to_owned(),
@@ -99,14 +75,91 @@ pub fn silenced(text: &str, to: &EtcdAddresses) -> Result<Vec<ClientUrl>, Addres
     let pod = StaticPod::parse(text.as_bytes())?;
     let container = Program::Etcd.container(&pod).ok_or(AddressError::NoEtcd)?;
     let flags = Flags::of(container, Program::Etcd.dialect());
-    let urls = flags.list("listen-client-urls").into_iter();
-    let urls: Vec<ClientUrl> = urls.filter_map(|url| url.parse().ok()).collect();
-    let is_everywhere = |url: &ClientUrl| matches!(url.0.host, Host::Ip(ip) if ip.is_unspecified());
-    if urls.iter().any(is_everywhere) {
-        return Ok(Vec::new());
+    Ok(dropped(&flags.list("listen-client-urls").join(","), to))
+}
+
+/// What [`readdress`] and [`silenced`] return, for the environment file of a unit.
+///
+/// # Errors
+/// The addresses are not set there.
+pub fn readdress_environment(
+    text: &str,
+    to: &EtcdAddresses,
+) -> Result<(String, Vec<ClientUrl>), AddressError> {
+    let variable = |flag: &str| format!("ETCD_{}=", flag.to_ascii_uppercase().replace('-', "_"));
+    let value = |flag: &str| {
+        // Of several lines systemd takes the last.
+        let mut lines = text.lines().rev();
+        let found = lines.find_map(|line| line.trim().strip_prefix(&variable(flag)));
+        found
+            .unwrap_or_default()
+            .trim_matches(['"', '\''])
+            .to_owned()
+    };
+    let needed = [
+        "listen-client-urls",
+        "listen-peer-urls",
+        "advertise-client-urls",
+    ];
+    if needed.into_iter().any(|flag| value(flag).is_empty())
+        || text.lines().any(|line| line.ends_with('\\'))
+    {
+        return Err(AddressError::NoVariables);
     }
-    let is_dropped = |url: &ClientUrl| !url.0.host.is_loopback() && !to.listen_client.contains(url);
-    Ok(urls.into_iter().filter(is_dropped).collect())
+    let changes = changes(&value, to);
+    let lines = text.split_inclusive('\n').map(|line| {
+        let mut changes = changes.iter();
+        match changes.find(|(flag, _)| line.trim_start().starts_with(&variable(flag))) {
+            Some((flag, value)) => format!(
+                "{}{value}{}",
+                variable(flag),
+                &line[line.trim_end().len()..]
+            ),
+            None => line.to_owned(),
+        }
+    });
+    Ok((lines.collect(), dropped(&value("listen-client-urls"), to)))
+}
+
+/// The flags that get another value. `value` gives the present one, empty where there is none.
+fn changes(value: &dyn Fn(&str) -> String, to: &EtcdAddresses) -> Vec<(&'static str, String)> {
+    let (name, members) = (value("name"), value("initial-cluster"));
+    let members = members
+        .split(',')
+        .map(|member| match member.split_once('=') {
+            Some((known, _)) if known == name => format!("{name}={}", to.peer),
+            _ => member.to_owned(),
+        });
+    let mut wanted = vec![
+        ("listen-client-urls", shown(&to.listen_client)),
+        ("listen-peer-urls", shown(&to.listen_peer)),
+        ("advertise-client-urls", to.client.to_string()),
+        ("initial-advertise-peer-urls", to.peer.to_string()),
+        ("initial-cluster", members.collect::<Vec<_>>().join(",")),
+    ];
+    let is_within = |one: &str, other: &str| {
+        one.split(',')
+            .all(|url| other.split(',').any(|it| it == url))
+    };
+    wanted.retain(|(flag, wanted)| {
+        let found = value(flag);
+        let is_same = is_within(&found, wanted) && is_within(wanted, &found);
+        !(found.is_empty() || is_everywhere(&found) || is_same)
+    });
+    wanted
+}
+
+fn is_everywhere(urls: &str) -> bool {
+    urls.contains("//0.0.0.0:") || urls.contains("//[::]:")
+}
+
+fn dropped(listens: &str, to: &EtcdAddresses) -> Vec<ClientUrl> {
+    if is_everywhere(listens) {
+        return Vec::new();
+    }
+    let urls = listens.split(',').filter_map(|url| url.parse().ok());
+    urls.filter(|url: &ClientUrl| !url.0.host.is_loopback() && !to.listen_client.contains(url))
+        .collect()
 }
 
 fn shown(urls: &[impl ToString]) -> String {
@@ -133,6 +186,24 @@ mod tests {
                 .collect(),
             listen_peer: addresses.iter().map(peer).collect(),
         }
+    }
+
+    #[test]
+    fn an_environment_file_keeps_what_is_no_address() {
+        let file = |client: &str, host: &str| {
+            format!(
+                "# ours\nETCD_NAME=m1\nETCD_LISTEN_PEER_URLS=\"https://0.0.0.0:2380\"\n\
+                 ETCD_LISTEN_CLIENT_URLS={client}\r\nETCD_ADVERTISE_CLIENT_URLS=https://{host}:2379"
+            )
+        };
+        let (old, to) = (
+            file("'https://10.9.0.9:2379'", "10.9.0.9"),
+            at(&["10.9.0.1"]),
+        );
+        let (new, gone) = readdress_environment(&old, &to).unwrap();
+        assert_eq!(new, file(&shown(&to.listen_client), "10.9.0.1"));
+        assert_eq!(shown(&gone), "https://10.9.0.9:2379");
+        assert!(readdress_environment("ETCD_NAME=m1\n", &to).is_err());
     }
 
     #[test]

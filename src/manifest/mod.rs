@@ -12,6 +12,8 @@ pub mod flags;
 pub mod frontend_job;
 pub mod kubeadm;
 pub mod lint;
+pub mod member_lists;
+pub mod node_address;
 pub mod patch;
 pub mod pod;
 pub mod proxy_pod;
@@ -20,7 +22,7 @@ mod systemd;
 mod yaml;
 
 pub use error::ManifestError;
-pub use etcd_address::{AddressError, EtcdAddresses, readdress, silenced};
+pub use etcd_address::{AddressError, EtcdAddresses, readdress, readdress_environment, silenced};
 pub use etcd_flags::names_a_file;
 pub use etcd_pod::{
     ATTEMPT_ANNOTATION, ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts,

@@ -9,16 +9,17 @@ use crate::apiserver::{EtcdFlags, ProcessMark, RunningApiserver, accepts};
 use crate::manifest::apiserver::{ServersOverride, etcd_of};
 use crate::manifest::flags::{Flags, Program};
 use crate::manifest::pod::{PathInPod, StaticPod, VolumeSource};
-use crate::model::{ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberSpec, Role};
+use crate::model::{ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, Role};
 use crate::node::LocalNode;
 use crate::plan::{ApiserverTarget, CredentialFiles, EtcdUse};
 use crate::sys::files::FileError;
 use crate::sys::look;
 
+use super::host_identity;
 use super::node_files::{MANIFEST_DIR, MANIFEST_MODE, OPERATOR};
 
 /// Where kubeadm puts the administrator's kubeconfig.
-const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
+pub(super) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
 
 /// Where an apiserver keeps its objects unless told otherwise.
 const DEFAULT_PREFIX: &str = "/registry";
@@ -33,6 +34,23 @@ pub(super) const LOOK_PATIENCE: Duration = Duration::from_secs(5);
 pub fn control_plane(spec: &ClusterSpec) -> impl Iterator<Item = &MemberSpec> {
     let members = spec.members.iter();
     members.filter(|member| member.roles.contains(&Role::ControlPlane))
+}
+
+/// The nodes within reach whose apiservers ask etcd at one of these URLs.
+///
+/// # Errors
+/// Where a manifest can't be read.
+pub fn users_of(spec: &ClusterSpec, urls: &[ClientUrl]) -> Result<Vec<NodeName>, FileError> {
+    let mut names = Vec::new();
+    for node in host_identity::reachable(spec, control_plane(spec)) {
+        if let Some(member) = spec.member(&node.name)
+            && let FoundManifest::One(manifest) = find_manifest(&node, member, spec)?
+            && manifest.says.etcd.dial.iter().any(|url| urls.contains(url))
+        {
+            names.push(node.name);
+        }
+    }
+    Ok(names)
 }
 
 /// What the manifest directory of a node holds.

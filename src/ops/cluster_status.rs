@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::apiserver::NodeState;
 use crate::cluster::{ClusterView, MemberView};
 use crate::model::{ClusterId, ClusterSpec, MemberId, Revision, counted};
 
 use super::declared_members::{Declared, OtherMembers};
+use super::member_remarks::Remark;
 use super::release_notes::release_notes;
 
 /// Certificates that end sooner than this are a problem, in days: a month is enough to notice,
@@ -73,6 +75,10 @@ pub struct MemberRow {
     pub certificate_days: Option<i64>,
     /// Why it is not healthy.
     pub complaint: Option<String>,
+    /// How its Node is, where Kubernetes was asked.
+    pub node: Option<NodeState>,
+    /// What is unusual about it.
+    pub remark: Option<Remark>,
 }
 
 /// What a member is to its cluster.
@@ -217,6 +223,8 @@ fn row(
         alarms,
         certificate_days,
         complaint: member.complaint(),
+        node: None,
+        remark: None,
     }
 }
 

@@ -191,7 +191,11 @@ pub fn leaf_issue(
         names: request.sans.iter().map(ToString::to_string).collect(),
         profile: profile.name.clone(),
         key_algorithm: template.key.unwrap_or_default(),
-        order: Order::new(LeafOrder { profile, request }),
+        order: Order::new(LeafOrder {
+            profile,
+            request,
+            authority: None,
+        }),
     })
 }
 

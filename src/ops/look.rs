@@ -1,6 +1,7 @@
 //! Looks at a living cluster for `status` and `member list`.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -12,6 +13,9 @@ use crate::pki::inspect::CertificateFacts;
 use crate::sys::tls_probe;
 
 use super::cluster_status::{ClusterStatus, cluster_status};
+use super::departures::Departures;
+use super::kubernetes_view::KubernetesView;
+use super::member_remarks::remark;
 
 /// Observes the cluster and its members' serving certificates, and judges both.
 ///
@@ -20,9 +24,14 @@ use super::cluster_status::{ClusterStatus, cluster_status};
 pub async fn look(
     access: &ClusterAccess,
     spec: Option<&ClusterSpec>,
+    kubeconfig: Option<&Path>,
+    receipts: &Path,
     now: Timestamp,
 ) -> Result<ClusterStatus, ClusterError> {
-    let view = look_around(access).await?;
+    let kubernetes = async { Some(KubernetesView::look(spec?, kubeconfig, access.timeout).await) };
+    // Kubernetes first: it reads files of hosts before it waits, and that must not count as etcd's time.
+    let (kubernetes, view) = tokio::join!(kubernetes, look_around(access));
+    let view = view?;
     let mut probing = JoinSet::new();
     for member in view.members.iter().filter(|member| member.status.is_ok()) {
         let (id, patience) = (member.info.id, access.timeout);
@@ -36,7 +45,12 @@ pub async fn look(
     let days: BTreeMap<MemberId, i64> = days
         .filter_map(|(member, days)| Some((member, days?)))
         .collect();
-    Ok(cluster_status(spec, &view, &days))
+    let mut status = cluster_status(spec, &view, &days);
+    if let Some((spec, kubernetes)) = spec.zip(kubernetes) {
+        let leaving = Departures::read(spec, receipts).leaving;
+        remark(&mut status, spec, &view, &kubernetes, &leaving);
+    }
+    Ok(status)
 }
 
 /// Days until the certificate that the member serves ends; none for clear text.

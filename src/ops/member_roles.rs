@@ -1,7 +1,7 @@
 //! `member move-leader` and `member promote`: what a listed member is to be. Pure, but for the look at the cluster, which is
 //! `cluster::observe`.
 
-use crate::cluster::{ClusterView, MemberView, Standing};
+use crate::cluster::{ClusterView, MemberView, Shift, Standing};
 use crate::model::{ClusterSpec, NodeName};
 use crate::plan::{
     Action, JoinTarget, MoveLeader, Plan, Promote, Step, VerifyMembers, VotersAfter, WaitCaughtUp,
@@ -198,10 +198,12 @@ pub fn promote(
         let fix = "start its etcd; or take it back: etcdha member remove";
         return Err(Refusal::new("not-started", what, fix));
     };
-    let after = Standing {
-        voters: standing.voters + 1,
-        healthy: standing.healthy + 1,
-    };
+    if view.judge(Shift::Joins, member, &[]).is_err() {
+        let why = member.complaint().unwrap_or_default();
+        let what = format!("the vote of {shown} would count, and it can't give it: {why}");
+        return Err(Refusal::new("member-unhealthy", what, "start its etcd"));
+    }
+    let after = standing.with(true);
     if after.voters == 2 && !wish.allow_two {
         let what = "the cluster would have two voting members: both must live for any write";
         let fix = "add two members at once: etcdha member add NAME NAME (or --allow-two)";

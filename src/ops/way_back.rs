@@ -178,9 +178,10 @@ fn taken_from(step: &Step, record: &StepRecord) -> BTreeSet<String> {
     let on = || BTreeSet::from([step.on.clone()]);
     match (&step.action, &record.outcome) {
         (_, Outcome::Unchanged) => BTreeSet::new(),
-        (Action::MakeLeaves(_) | Action::InstallCa(_), Outcome::Files { created, .. }) => {
-            created.iter().map(|file| file.on.clone()).collect()
-        }
+        (
+            Action::MakeLeaves(_) | Action::InstallCa(_) | Action::PlaceCertificates(_),
+            Outcome::Files { created, .. },
+        ) => created.iter().map(|file| file.on.clone()).collect(),
         (Action::MakeLeaves(MakeLeaves { leaves }), Outcome::CreatedFiles { paths, .. }) => {
             let created = leaves.iter().filter(|leaf| paths.contains(&leaf.cert_path));
             created.map(|leaf| leaf.on.clone()).collect()

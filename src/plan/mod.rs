@@ -27,11 +27,12 @@ pub use step::{
 pub use steps::{
     Action, AddLearner, CaIssue, CaTarget, ChangeKernel, CopyCrl, CrlOrder, CrlWrite, DataSwap,
     EmptyDir, FileExpectation, FoundingPeer, GiveFiles, InstallCa, JoinTarget, LeafIssue,
-    LeafOrder, MARK, MakeLeaves, MakeRequests, MoveLeader, OwnerIds, PlaceToBe, PrepareDataDir,
-    Promote, ProveRestored, ProveWriteThrough, RemoveDir, RemoveFile, RemoveMember, RemoveSnapshot,
-    RemoveUpload, Repoint, RequestIssue, RequestSign, RestoreDataDir, RestoreMark, RestoredCluster,
-    RestoredMember, RetireMember, SET_ASIDE, SetKernel, SetService, SignOrder, StageData, StartPod,
-    StartService, Starter, StopPod, StopService, SwapPlaces, UpdateMember, VerifyMembers,
+    LeafOrder, MARK, MakeLeaves, MakeRequests, MoveLeader, OwnerIds, PlaceCertificates, PlaceToBe,
+    PrepareDataDir, Promote, ProveRestored, ProveWriteThrough, REMOVED, ReadyPair, RemoveDir,
+    RemoveFile, RemoveMember, RemoveSnapshot, RemoveUpload, Repoint, RequestIssue, RequestSign,
+    RestartMember, RestoreDataDir, RestoreMark, RestoredCluster, RestoredMember, RetireMember,
+    SET_ASIDE, SetKernel, SetService, SignOrder, StageData, StartPod, StartService, Starter,
+    StopPod, StopService, SwapPlaces, UpdateKubeadmConfig, UpdateMember, VerifyMembers,
     WaitApiserver, WaitCaughtUp, WaitPublished, WaitRestored, WaitStarted, WaitStopped, WaitTried,
     WriteFile,
 };

@@ -215,6 +215,9 @@ pub enum StepError {
     /// etcd refused or did not answer.
     #[error(transparent)]
     Cluster(#[from] crate::cluster::ClusterError),
+    /// An apiserver refused or did not answer.
+    #[error(transparent)]
+    Api(#[from] crate::apiserver::ApiError),
     /// A key or certificate could not be made.
     #[error(transparent)]
     Pki(Box<dyn std::error::Error + Send + Sync>),

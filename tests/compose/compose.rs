@@ -17,7 +17,8 @@ static UP: Mutex<()> = Mutex::new(());
 const PROJECT: &str = "etcdha-test-";
 
 /// The members' names and the last numbers of their addresses, as the compose file has them.
-pub(crate) const MEMBERS: [(&str, u8); 3] = [("m1", 11), ("m2", 12), ("m3", 13)];
+pub(crate) const MEMBERS: [(&str, u8); 5] =
+    [("m1", 11), ("m2", 12), ("m3", 13), ("m4", 14), ("m5", 15)];
 
 /// A running compose project.
 pub(crate) struct Compose {
@@ -37,7 +38,7 @@ fn docker(arguments: &[&str]) -> Output {
 }
 
 impl Compose {
-    /// Takes down what killed runs left, and starts one member; two hosts wait.
+    /// Takes down what killed runs left, and starts one member; four hosts wait.
     pub(crate) async fn up(release: EtcdRelease) -> Compose {
         // Until its network is there, another test could choose the same.
         let turn = UP.lock().unwrap_or_else(PoisonError::into_inner);

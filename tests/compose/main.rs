@@ -17,7 +17,7 @@ mod units;
 
 use std::time::Duration;
 
-use etcdha_testbed::etcd::{Acked, connect};
+use etcdha_testbed::etcd::Acked;
 use etcdha_testbed::{EtcdRelease, Registers, Writer, WriterConfig, verify};
 
 use compose::Compose;
@@ -72,18 +72,49 @@ impl Busy {
     }
 }
 
-/// A dead member is taken from the list before its host comes back with nothing: what an operator
-/// does with etcdctl.
-async fn remove_member(cluster: &Compose, name: &str, via: &str) {
-    let members = cluster.members();
-    let member = members
-        .iter()
-        .find(|member| member["name"] == name)
-        .unwrap();
-    let id = u64::from_str_radix(member["id"].as_str().unwrap(), 16).unwrap();
-    let client = connect(&cluster.endpoint(via), Some(&cluster.tls), PATIENCE).await;
-    let mut client = client.unwrap().cluster_client();
-    client.member_remove(id).await.unwrap();
+async fn five_members_outlive_a_partition_and_their_leader(busy: &Busy) {
+    let cluster = &busy.cluster;
+    let five = compose::MEMBERS.map(|(name, _)| name);
+    busy.begin();
+    cluster.etcdha(0, &["cluster", "grow", "--to=5", "--yes"]);
+    busy.prove("grown from three to five", &five).await;
+
+    busy.begin();
+    let (majority, minority) = five.split_at(3);
+    for name in minority {
+        cluster.cut(name);
+    }
+    busy.prove("two of five cut off", majority).await;
+    let refused = cluster.etcdha(
+        3,
+        &[
+            "member",
+            "remove",
+            "m1",
+            "--allow-quorum-risk",
+            "--timeout=2s",
+            "--yes",
+        ],
+    );
+    assert!(
+        refused.stderr.contains("all writes would end"),
+        "{refused:?}"
+    );
+    for name in minority {
+        cluster.heal(name);
+    }
+    for name in minority {
+        cluster.healthy(name).await;
+    }
+    busy.prove("five healed", &five).await;
+
+    busy.begin();
+    let leader = cluster.leader();
+    cluster.etcdha(0, &["member", "remove", &leader, "--yes"]);
+    let others: Vec<_> = five.into_iter().filter(|name| *name != leader).collect();
+    busy.prove(&format!("the leader {leader} removed"), &others)
+        .await;
+    assert_eq!(cluster.members().len(), 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -123,11 +154,11 @@ async fn a_cluster_of_containers_grows_and_outlives_what_happens_to_them() {
     busy.begin();
     cluster.lose("m3");
     busy.prove("m3 lost with its data", &["m1", "m2"]).await;
-    remove_member(cluster, "m3", "m1").await;
     cluster.create("m3");
-    cluster.etcdha(0, &["member", "add", "m3", "--yes"]);
+    cluster.etcdha(0, &["member", "replace", "m3", "--yes"]);
     busy.prove("m3 joined again", &ALL).await;
     cluster.etcdha(0, &["status"]);
+    five_members_outlive_a_partition_and_their_leader(&busy).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -230,6 +230,25 @@ fn members_under_systemd_are_started_and_stopped_by_etcdha() {
     hosts.etcdha(&["status"]);
     the_front_end_is_started_and_taken_back(&hosts);
     a_timer_is_started_and_keeps_to_its_new_times(&hosts);
+    a_service_moves_to_another_address(&hosts);
+}
+
+fn a_service_moves_to_another_address(hosts: &Hosts) {
+    let (network, last) = hosts.addresses[1].rsplit_once('.').unwrap();
+    // Docker gives out addresses from the bottom.
+    let address = format!("{network}.{}", 254 - last.parse::<u8>().unwrap());
+    docker(&[
+        "exec",
+        &hosts.names[1],
+        "ip",
+        "addr",
+        "add",
+        &address,
+        "dev",
+        "eth0",
+    ]);
+    hosts.etcdha(&["member", "update", "u2", "--address", &address, "--yes"]);
+    assert!(hosts.etcdha(&["status"]).stdout.contains(&address));
 }
 
 /// On u3 itself, where the program has been put.

@@ -18,7 +18,7 @@ fn kept(host: &Host) -> Vec<String> {
     names.filter(|name| name.contains("-removed-")).collect()
 }
 
-fn is_retired(host: &Host) {
+pub(crate) fn is_retired(host: &Host) {
     assert!(!host.manifest_path("etcd.yaml").exists());
     assert!(!host.path("/var/lib/etcd/member").exists());
     let kept = kept(host);
@@ -102,6 +102,8 @@ fn a_lost_disk_is_replaced(cluster: &Cluster) {
     // With its manifest it would begin anew by itself.
     m3.remove_manifest("etcd.yaml").unwrap();
     m3.start().unwrap();
+    cluster.run_expecting(2, &["member", "replace", "m3", "--with=m33", "--yes"]);
+    assert_eq!(cluster.roles().len(), 3, "a slip removes nobody");
     cluster.run_expecting(0, &["member", "replace", "m3", "--yes"]);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
 }

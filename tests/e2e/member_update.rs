@@ -5,6 +5,7 @@ use std::fs;
 use etcdha_testbed::{EtcdRelease, Writer, WriterConfig, verify};
 
 use crate::cluster::Cluster;
+use crate::member_add::run::Run;
 use crate::member_remove::killed_at_every_step;
 use crate::support::PATIENCE;
 
@@ -35,6 +36,20 @@ fn one_that_the_others_do_not_reach_is_taken_back(cluster: &Cluster, new: &str) 
     cluster.settled();
 }
 
+/// m3 fails once the plan is made: a restart of m2 would leave one member of three.
+fn it_does_not_restart_while_another_is_down(cluster: &Cluster) {
+    let mut run = Run::of(cluster.etcdha(&UPDATE), PATIENCE);
+    run.wait_for(false, &["certificates"]);
+    cluster.host("m3").kill_all();
+    let (status, said) = run.end();
+    assert!(
+        status.code() == Some(1) && said.contains("a quorum while m2 restarts"),
+        "{said}"
+    );
+    cluster.host("m3").start().unwrap();
+    cluster.settled();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_moves_to_another_address_and_loses_nothing() {
     let cluster = Cluster::single(EtcdRelease::V3_5).await.by_ssh();
@@ -45,11 +60,14 @@ async fn a_member_moves_to_another_address_and_loses_nothing() {
 
     let m2 = cluster.host("m2");
     let old = m2.address().to_string();
-    let new = format!("{}.222", old.rsplit_once('.').unwrap().0);
-    let address = format!("{new}/24");
-    let added = m2.run(&["ip", "addr", "add", &address, "dev", "eth0"]);
-    assert!(added.unwrap().status.success());
+    let nobodys = format!("--address={}.222", old.rsplit_once('.').unwrap().0);
+    let refused = cluster.run_expecting(3, &[&UPDATE[..], &[&nobodys, "--timeout=2s"]].concat());
+    assert!(refused.stderr.contains("[host-unreachable]"), "{refused:?}");
+    let anothers = format!("--address={}", cluster.host("m3").address());
+    cluster.run_expecting(2, &[&UPDATE[..], &[&anothers]].concat());
+    let new = m2.add_address().unwrap().to_string();
     declare(&cluster, &old, &format!("{new}\n  extraAddresses: [{old}]"));
+    it_does_not_restart_while_another_is_down(&cluster);
     one_that_the_others_do_not_reach_is_taken_back(&cluster, &new);
     let killed_at = killed_at_every_step(&cluster, &UPDATE);
     assert!(killed_at.len() >= 4, "{killed_at:?}");

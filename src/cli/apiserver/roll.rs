@@ -155,6 +155,7 @@ pub(super) fn roll(
         wish,
         files,
         joining: Vec::new(),
+        moved: None,
         migrate: args.migrate,
         wait_seconds: args.wait.as_secs(),
         kubeconfig,

@@ -15,9 +15,9 @@ use crate::cli::output::{Output, Page, Report, elapsed};
 use crate::cli::runtime::block_on;
 use crate::cli::{cluster_source, etcd, secrets};
 use crate::cluster::{ClusterAccess, Pulse, PulseReport, Quorum, verify_consistency};
-use crate::model::{ClientUrl, ClusterSpec, NodeName, parse_duration};
-use crate::ops::member_add::{Looked, MemberAddRequest, ObserveError, observe, plan};
-use crate::ops::node_files::local_node;
+use crate::model::{ClientUrl, ClusterSpec, MemberSpec, NodeName, parse_duration};
+use crate::ops::member_add::{Looked, MemberAddRequest, ObserveError, observe, plan, tell_kubeadm};
+use crate::ops::node_files::{local_node, operator_node};
 use crate::plan::{Applied, Outcome as StepOutcome, Plan, World};
 
 use super::common::CommonArgs;
@@ -120,7 +120,10 @@ impl Report for GrowthReport {
             plural(self.quorum.tolerates(), "failure"),
         ));
         if self.added.is_empty() {
-            page.line("Nothing to do: every member named is a voting member already.");
+            page.line(match self.receipt {
+                Some(_) => "kubeadm knows of these members now.",
+                None => "Nothing to do: every member named is a voting member already.",
+            });
             return;
         }
         page.line(format!(
@@ -159,7 +162,9 @@ pub(super) fn run(args: &AddArgs, global: &GlobalArgs, output: &Output) -> Outco
                     error => CliError::from(error),
                 })?;
         checking.done();
-        let plan = plan(&request, &looked.observed).map_err(CliError::refusal)?;
+        let mut plan = plan(&request, &looked.observed).map_err(CliError::refusal)?;
+        let kubeconfig = args.common.kubernetes.kubeconfig.as_deref();
+        tell_kubeadm(&request, kubeconfig, access.timeout, &mut plan).await;
         grow(args, &request, looked, plan, output).await
     })?
 }
@@ -170,21 +175,28 @@ fn names(args: &AddArgs, spec: &ClusterSpec) -> Result<Vec<NodeName>, CliError> 
         let staying = spec.staying_members();
         return Ok(staying.map(|member| member.name.clone()).collect());
     }
-    let known: Vec<_> = spec
-        .etcd_members()
-        .map(|member| member.name.clone())
-        .collect();
-    match args.names.iter().find(|name| !known.contains(name)) {
-        None => Ok(args.names.clone()),
-        Some(unknown) => {
-            let names: Vec<_> = known.iter().map(ToString::to_string).collect();
-            Err(CliError::usage(format!(
-                "{unknown} is not an etcd member of the cluster file"
-            ))
-            .expected(format!("one of {}", names.join(", ")))
-            .fix("add it under members: with its name and address"))
-        }
+    for name in &args.names {
+        etcd_member(spec, name)?;
     }
+    Ok(args.names.clone())
+}
+
+/// The etcd member of the cluster file that the operator has named.
+pub(super) fn etcd_member<'s>(
+    spec: &'s ClusterSpec,
+    name: &NodeName,
+) -> Result<&'s MemberSpec, CliError> {
+    spec.etcd_members()
+        .find(|member| member.name == *name)
+        .ok_or_else(|| {
+            let names: Vec<_> = spec
+                .etcd_members()
+                .map(|member| member.name.as_str())
+                .collect();
+            CliError::usage(format!("{name} is not an etcd member of the cluster file"))
+                .expected(format!("one of {}", names.join(", ")))
+                .fix("add it under members: with its name and address")
+        })
 }
 
 async fn grow(
@@ -194,12 +206,15 @@ async fn grow(
     plan: Plan,
     output: &Output,
 ) -> Outcome {
+    let named = plan.nodes();
+    let is_needed = |name: &NodeName| request.names.contains(name) || named.contains(name.as_str());
     let members = request
-        .names
+        .spec
+        .members
         .iter()
-        .filter_map(|name| request.spec.member(name));
+        .filter(|member| is_needed(&member.name));
     let world = World {
-        nodes: members.map(local_node).collect(),
+        nodes: members.map(local_node).chain([operator_node()]).collect(),
         access: Some(looked.access.clone()),
         authority: looked.authority,
         ..World::default()

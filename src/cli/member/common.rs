@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::cli::args::{ChangeArgs, EtcdArgs};
+use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
 use crate::cli::change::StateArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::CliError;
@@ -13,13 +13,15 @@ use crate::model::ClusterSpec;
 
 /// The change itself, where it is recorded, and which cluster is meant.
 #[derive(Args, Clone, Debug)]
-pub(super) struct CommonArgs {
+pub(in crate::cli) struct CommonArgs {
     #[command(flatten)]
-    pub(super) change: ChangeArgs,
+    pub(in crate::cli) change: ChangeArgs,
     #[command(flatten)]
-    pub(super) state: StateArgs,
+    pub(in crate::cli) state: StateArgs,
     #[command(flatten)]
     pub(super) etcd: EtcdArgs,
+    #[command(flatten)]
+    pub(super) kubernetes: KubeconfigArgs,
     #[command(flatten)]
     pub(super) cluster: ClusterArgs,
 }

@@ -1,21 +1,28 @@
 //! `etcdha member list`.
 
 use clap::Args;
+use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::cli::args::{EtcdArgs, GlobalArgs};
+use crate::apiserver::NodeState;
+use crate::cli::args::{EtcdArgs, GlobalArgs, KubeconfigArgs};
+use crate::cli::change::{dir_of_this_run, receipts};
 use crate::cli::error::Outcome;
-use crate::cli::etcd;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table};
+use crate::cli::runtime::block_on;
+use crate::cli::{cluster_source, etcd};
 use crate::ops::cluster_status::ClusterStatus;
+use crate::ops::look::look;
+use crate::ops::member_remarks::Remark;
 
 use super::{address, json_member};
 
 /// List the members of the cluster
 ///
-/// If there is a quorum, the list is linearizable.
+/// If there is a quorum, the list is linearizable. NODE is what Kubernetes says of the host. REMARK
+/// marks members that are leaving, unknown learners, and voters without a host.
 ///
 /// Example:
 ///   $ etcdha member list -o wide
@@ -26,6 +33,8 @@ use super::{address, json_member};
 pub(super) struct ListArgs {
     #[command(flatten)]
     etcd: EtcdArgs,
+    #[command(flatten)]
+    kubernetes: KubeconfigArgs,
 }
 
 struct MemberList(ClusterStatus);
@@ -41,11 +50,10 @@ impl Report for MemberList {
     }
 
     fn page(&self, page: &mut Page) {
-        let mut table = Table::new(["MEMBER", "ADDRESS", "ROLE", "STARTED", "VERSION"]).wide([
-            "ID",
-            "PEER URLS",
-            "CLIENT URLS",
-        ]);
+        let mut table = Table::new([
+            "MEMBER", "ADDRESS", "ROLE", "STARTED", "VERSION", "NODE", "REMARK",
+        ])
+        .wide(["ID", "PEER URLS", "CLIENT URLS"]);
         for row in &self.0.members {
             let version = row.live.as_ref().map(|live| live.version.clone());
             table.row([
@@ -54,6 +62,8 @@ impl Report for MemberList {
                 row.role.as_str().to_owned(),
                 if row.started { "yes" } else { "no" }.to_owned(),
                 version.unwrap_or_default(),
+                row.node.map_or("", NodeState::as_str).to_owned(),
+                row.remark.map_or("", Remark::as_str).to_owned(),
                 row.id.to_string(),
                 row.peer_urls.join(","),
                 row.client_urls.join(","),
@@ -64,7 +74,20 @@ impl Report for MemberList {
 }
 
 pub(super) fn run(args: &ListArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let status = etcd::status(&args.etcd, global)?;
+    let spec = cluster_source::load_if_there(global)?;
+    let access = etcd::access(&args.etcd, spec.as_ref())?;
+    let (kubeconfig, receipts) = (
+        args.kubernetes.kubeconfig.as_deref(),
+        receipts(&dir_of_this_run()),
+    );
+    let looking = look(
+        &access,
+        spec.as_ref(),
+        kubeconfig,
+        &receipts,
+        Timestamp::now(),
+    );
+    let status = block_on(looking)?.map_err(|error| etcd::no_answer(&error))?;
     output.emit(&MemberList(status))?;
     Ok(ExitCode::Done)
 }

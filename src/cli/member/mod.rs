@@ -16,6 +16,8 @@ use super::args::GlobalArgs;
 use super::error::Outcome;
 use super::output::Output;
 
+pub(super) use common::CommonArgs;
+pub(super) use remove::clean_hosts;
 pub(super) use resize::{GrowArgs, ShrinkArgs, grow, shrink};
 pub(super) use row::{address, json_member};
 

@@ -1,6 +1,5 @@
 //! `etcdha member remove`.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -8,7 +7,7 @@ use serde::Serialize;
 
 use crate::cli::apiserver::{observe_error, parse_wait};
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::{Change, Changed, Scope, backups, learn, receipts};
+use crate::cli::change::{Change, Changed, Scope, backups, learn, look_again, receipts};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -17,12 +16,12 @@ use crate::cli::runtime::block_on;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 use crate::cluster::{Pulse, PulseReport, Quorum};
-use crate::model::counted;
+use crate::model::{ClusterSpec, NodeName, counted};
 use crate::ops::member_remove::{
     Host, Looked, MemberRemoveRequest, ObserveError, name_of, observe, plan,
 };
 use crate::ops::node_files::{local_node, operator_node};
-use crate::plan::{Plan, World};
+use crate::plan::World;
 
 use super::common::CommonArgs;
 
@@ -31,7 +30,7 @@ use super::common::CommonArgs;
 /// First, apiservers that use the member are pointed at the others, and leadership moves away from
 /// it. Then it leaves the cluster, its etcd is stopped, and its manifest and data are set aside on
 /// the host. Nothing is deleted. A removal after which the next failure would stop all writes is
-/// refused. If the host is down, run the command again once it is back.
+/// refused. If the host is down, run `etcdha node clean` once it is back.
 ///
 /// Example:
 ///   $ etcdha member remove m2 --dry-run
@@ -66,10 +65,6 @@ pub(super) struct HowArgs {
     #[arg(long, value_name = "DURATION", default_value = "3m", value_parser = parse_wait,
         help_heading = "Behaviour")]
     stop_wait: Duration,
-
-    /// Kubeconfig of an administrator [default: the nodes' /etc/kubernetes/admin.conf]
-    #[arg(long, value_name = "FILE", help_heading = "Target")]
-    kubeconfig: Option<PathBuf>,
 }
 
 /// What is true once a member was removed.
@@ -108,8 +103,12 @@ impl Report for RemovalReport {
             counted(self.quorum.tolerates(), "failure"),
         ));
         if !self.is_removed {
+            let host = match self.left {
+                Some(_) => "its host is out of reach",
+                None => "nothing of it is on its host",
+            };
             page.line(format!(
-                "Nothing to do: {} is no member, and nothing of it is on its host.",
+                "Nothing to do: {} is no member, and {host}.",
                 self.name
             ));
             return;
@@ -120,7 +119,7 @@ impl Report for RemovalReport {
         ));
         if self.left.is_some() {
             page.hint(format!(
-                "Once {0} is back: etcdha member remove {0}",
+                "Once {0} is back: etcdha node clean {0}",
                 self.name
             ));
         }
@@ -133,40 +132,75 @@ impl Report for RemovalReport {
 
 pub(super) fn run(args: &RemoveArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let spec = cluster_source::load(global, &args.common.cluster)?;
+    let (request, looked) = look(args, spec, output)?;
+    if let Some(report) = block_on(apply(args, &request, looked, output))?? {
+        output.emit(&report)?;
+    }
+    Ok(ExitCode::Done)
+}
+
+/// Stops and sets aside what removed members have left on these hosts. A host that is a member, or still down, is left alone.
+pub(in crate::cli) fn clean_hosts(
+    names: &[NodeName],
+    common: &CommonArgs,
+    global: &GlobalArgs,
+    output: &Output,
+) -> Result<(), CliError> {
+    for name in names {
+        let args = RemoveArgs {
+            who: name.to_string(),
+            how: HowArgs {
+                allow_quorum_risk: false,
+                keep_apiservers: false,
+                stop_wait: Duration::from_secs(180),
+            },
+            common: common.clone(),
+        };
+        let spec = cluster_source::load(global, &common.cluster)?;
+        let (request, looked) = look(&args, spec, output)?;
+        if looked.observed.listed.is_none() {
+            block_on(apply(&args, &request, looked, output))??;
+            look_again(&common.state.dir());
+        }
+    }
+    Ok(())
+}
+
+fn look(
+    args: &RemoveArgs,
+    spec: ClusterSpec,
+    output: &Output,
+) -> Result<(MemberRemoveRequest, Looked), CliError> {
     learn(&args.common.state.dir()).map_err(receipt_error)?;
     let access = etcd::access(&args.common.etcd, Some(&spec))?;
-    let kubeconfig = args.how.kubeconfig.as_ref();
     let request = MemberRemoveRequest {
         who: args.who.clone(),
         keep_apiservers: args.how.keep_apiservers,
         allow_quorum_risk: args.how.allow_quorum_risk,
         wait_seconds: args.how.stop_wait.as_secs(),
-        kubeconfig: kubeconfig.map(std::path::absolute).transpose()?,
+        kubeconfig: args.common.kubernetes.kubeconfig.clone(),
         receipts: receipts(&args.common.state.dir()),
         backup_dir: backups(&args.common.state.dir()),
         spec,
     };
-    block_on(async {
-        let checking = output.progress("checking the cluster, the host and the apiservers");
-        let looked = observe(&request, &access).await;
-        let looked = looked.map_err(|error| match error {
-            ObserveError::Cluster(error) => etcd::no_answer(&error),
-            ObserveError::Apiservers(error) => observe_error(error),
-            error @ ObserveError::File(_) => CliError::from(error),
-        })?;
-        checking.done();
-        let plan = plan(&request, &looked.observed).map_err(CliError::refusal)?;
-        apply(args, &request, looked, plan, output).await
-    })?
+    let checking = output.progress("checking the cluster, the host and the apiservers");
+    let looked = block_on(observe(&request, &access))?.map_err(|error| match error {
+        ObserveError::Cluster(error) => etcd::no_answer(&error),
+        ObserveError::Apiservers(error) => observe_error(error),
+        error @ ObserveError::File(_) => CliError::from(error),
+    })?;
+    checking.done();
+    Ok((request, looked))
 }
 
+/// Returns no report of a dry run.
 async fn apply(
     args: &RemoveArgs,
     request: &MemberRemoveRequest,
     looked: Looked,
-    plan: Plan,
     output: &Output,
-) -> Outcome {
+) -> Result<Option<RemovalReport>, CliError> {
+    let plan = plan(request, &looked.observed).map_err(CliError::refusal)?;
     let (spec, observed) = (&request.spec, &looked.observed);
     let name = name_of(request, observed);
     let voters = plan.steps.last().and_then(|step| step.voters);
@@ -197,12 +231,12 @@ async fn apply(
     let changed = change.run(world, output).await?;
     let pulse = pulse.finish().await;
     let receipt = match changed {
-        Changed::DryRun => return Ok(ExitCode::Done),
-        Changed::Nothing if args.common.change.dry_run => return Ok(ExitCode::Done),
+        Changed::DryRun => return Ok(None),
+        Changed::Nothing if args.common.change.dry_run => return Ok(None),
         Changed::Nothing => None,
         Changed::Applied(applied) => Some(applied.receipt_path.display().to_string()),
     };
-    output.emit(&RemovalReport {
+    Ok(Some(RemovalReport {
         cluster: spec.name.clone(),
         name,
         is_removed: receipt.is_some(),
@@ -210,6 +244,5 @@ async fn apply(
         left,
         pulse,
         receipt,
-    })?;
-    Ok(ExitCode::Done)
+    }))
 }

@@ -6,13 +6,14 @@ use clap::Args;
 
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::look_again;
+use crate::cli::change::{look_again, receipts};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::model::{ClusterSpec, NodeName};
-use crate::ops::Refusal;
+use crate::ops::departures::Departures;
+use crate::ops::{Refusal, host_identity};
 
 use super::add::{self, AddArgs};
 use super::common::CommonArgs;
@@ -56,36 +57,60 @@ pub(super) struct ReplaceArgs {
 enum Standing {
     Healthy,
     Failing,
+    Learning,
     Gone,
 }
 
 pub(super) fn run(args: &ReplaceArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let spec = cluster_source::load(global, &args.common.cluster)?;
+    let (who, with) = (&args.who, args.with.as_ref().unwrap_or(&args.who));
+    // Before anybody is removed: a slip in the successor's name would leave the cluster a member short.
+    let successor = add::etcd_member(&spec, with)?;
     let standing = look(args, &spec)?;
-    let with = args.with.as_ref().unwrap_or(&args.who);
-    let is_same = *with == args.who;
-    match (standing, is_same) {
-        (Standing::Healthy, true) => Err(CliError::refusal(lives(&args.who))),
-        (Standing::Gone, _) => add(args, with, global, output),
+    host_identity::demand_running(&spec, [successor]).map_err(CliError::refusal)?;
+    let earlier = Departures::read(&spec, &receipts(&args.common.state.dir()));
+    let (add, remove) = (
+        || add(args, with, global, output),
+        || remove(args, global, output),
+    );
+    match (standing, with == who) {
+        (Standing::Healthy, true) if earlier.replaced.as_ref() != Some(who) => {
+            Err(CliError::refusal(lives(who)))
+        }
+        (Standing::Healthy | Standing::Learning, true) => add(),
+        (Standing::Gone, _) => {
+            if earlier.uncleaned.contains(who) {
+                remove::clean_hosts(std::slice::from_ref(who), &args.common, global, output)?;
+            }
+            add()
+        }
         // While it votes, one failure more is borne.
-        (Standing::Healthy, false) => then(args, add(args, with, global, output)?, || {
-            remove(args, global, output)
-        }),
-        (Standing::Failing, _) => then(args, remove(args, global, output)?, || {
-            add(args, with, global, output)
-        }),
+        (Standing::Healthy, false) => {
+            then(args, add()?, &format!("{who} is removed"), output, remove)
+        }
+        (Standing::Failing | Standing::Learning, _) => {
+            then(args, remove()?, &format!("{with} joins"), output, add)
+        }
     }
 }
 
 /// What follows is planned from what is there by then.
-fn then(args: &ReplaceArgs, first: ExitCode, next: impl FnOnce() -> Outcome) -> Outcome {
-    match first {
-        ExitCode::Done if !args.common.change.dry_run => {
-            look_again(&args.common.state.dir());
-            next()
-        }
-        code => Ok(code),
+fn then(
+    args: &ReplaceArgs,
+    first: ExitCode,
+    what: &str,
+    output: &Output,
+    next: impl FnOnce() -> Outcome,
+) -> Outcome {
+    if first != ExitCode::Done {
+        return Ok(first);
     }
+    output.note(format!("Then {what}, by a plan of its own."));
+    if args.common.change.dry_run {
+        return Ok(first);
+    }
+    look_again(&args.common.state.dir());
+    next()
 }
 
 fn look(args: &ReplaceArgs, spec: &ClusterSpec) -> Result<Standing, CliError> {
@@ -99,7 +124,8 @@ fn look(args: &ReplaceArgs, spec: &ClusterSpec) -> Result<Standing, CliError> {
     let listed = members.find(|member| member.info.peer_urls.contains(&url));
     Ok(match listed {
         None => Standing::Gone,
-        Some(member) if member.is_healthy() && !member.info.is_learner => Standing::Healthy,
+        Some(member) if member.info.is_learner => Standing::Learning,
+        Some(member) if member.is_healthy() => Standing::Healthy,
         Some(_) => Standing::Failing,
     })
 }

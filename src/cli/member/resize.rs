@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::look_again;
+use crate::cli::change::{look_again, receipts};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -14,6 +14,7 @@ use crate::cli::output::Output;
 use crate::cluster::ClusterView;
 use crate::model::counted;
 use crate::ops::cluster_size::{joining, leaving};
+use crate::ops::departures::Departures;
 
 use super::add::{self, AddArgs};
 use super::common::CommonArgs;
@@ -104,6 +105,9 @@ pub(in crate::cli) fn grow(args: &GrowArgs, global: &GlobalArgs, output: &Output
 
 pub(in crate::cli) fn shrink(args: &ShrinkArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let spec = cluster_source::load(global, &args.common.cluster)?;
+    // A run may have ended between the member list and the host.
+    let begun = Departures::read(&spec, &receipts(&args.common.state.dir()));
+    remove::clean_hosts(&begun.uncleaned, &args.common, global, output)?;
     let view = args.common.look(&spec)?;
     let first = leaving(&spec, &view, args.to);
     if first.is_empty() {

@@ -1,7 +1,9 @@
 //! A member as a table row and as a document.
 
+use crate::apiserver::NodeState;
 use crate::cli::output::json::v1;
 use crate::ops::cluster_status::MemberRow;
+use crate::ops::member_remarks::Remark;
 
 /// The host part of the member's first peer URL.
 pub(in crate::cli) fn address(row: &MemberRow) -> String {
@@ -38,6 +40,8 @@ pub(in crate::cli) fn json_member(row: &MemberRow) -> v1::Member {
             .map(|read| read.as_secs_f64() * 1e3),
         certificate_days: row.certificate_days,
         alarms: row.alarms.clone(),
+        node: row.node.map(NodeState::as_str),
+        remark: row.remark.map(Remark::as_str),
     }
 }
 
@@ -60,6 +64,8 @@ mod tests {
             alarms: vec![],
             certificate_days: None,
             complaint: None,
+            node: None,
+            remark: None,
         };
         assert_eq!(address(&row("https://10.0.0.1:2380")), "10.0.0.1");
         assert_eq!(address(&row("https://[fd00::1]:2380")), "fd00::1");

@@ -1,32 +1,35 @@
 //! `etcdha member update`.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use clap::Args;
 
-use crate::cli::apiserver::parse_wait;
+use crate::cli::apiserver::{observe_error, parse_wait};
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::{Change, Changed, Scope, backups};
+use crate::cli::change::{Change, Changed, Scope, backups, learn, receipts};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
+use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd, secrets};
-use crate::model::{NodeName, Role};
-use crate::ops::member_update::{MemberUpdateRequest, ObserveError, observe, plan};
-use crate::ops::node_files::local_node;
+use crate::model::NodeName;
+use crate::ops::member_update::{MemberUpdateRequest, ObserveError, declare, moved, observe, plan};
+use crate::ops::node_files::{local_node, operator_node};
 use crate::plan::World;
 
+use super::add::etcd_member;
 use super::common::CommonArgs;
 
-/// Give a member the address that the cluster file says
+/// Move a member to another address, data in place
 ///
-/// Its data stays, and the cluster keeps its quorum. While the host has both addresses, put the new
-/// one in the cluster file as address: and the old one under extraAddresses:, and run this. Then
-/// run `etcdha apiserver repoint`, take the old one out of the file, and run this again.
+/// Give the host the new address beside the old one first. The member restarts once and listens at
+/// both. Then the other members, the apiservers, kubeadm and the cluster file get the new one. To
+/// drop the old one, delete it from extraAddresses: in the file, and run this without --address.
 ///
 /// Examples:
-///   $ etcdha member update m2 --dry-run
+///   $ etcdha member update m2 --address 10.0.0.22
 ///   $ etcdha member update m2
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
@@ -37,7 +40,15 @@ pub(super) struct UpdateArgs {
     #[arg(value_name = "NODE")]
     node: NodeName,
 
-    /// How long to wait until the member serves again
+    /// Its new address [default: the one in the cluster file]
+    #[arg(long, value_name = "IP", help_heading = "Target")]
+    address: Option<IpAddr>,
+
+    /// Restart it although other control plane nodes are cordoned or not ready
+    #[arg(long, help_heading = "Behaviour")]
+    allow_quorum_risk: bool,
+
+    /// How long to wait until the member serves again, and for each apiserver
     #[arg(long, value_name = "DURATION", default_value = "3m", value_parser = parse_wait,
         help_heading = "Behaviour")]
     wait: Duration,
@@ -47,17 +58,26 @@ pub(super) struct UpdateArgs {
 }
 
 pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load(global, &args.common.cluster)?;
-    let member = spec.member(&args.node).cloned();
-    let Some(member) = member.filter(|member| member.roles.contains(&Role::Etcd)) else {
-        let known: Vec<_> = spec.etcd_members().map(|it| it.name.to_string()).collect();
-        let what = format!("{} is not an etcd member of the cluster file", args.node);
-        return Err(CliError::usage(what).expected(format!("one of {}", known.join(", "))));
-    };
+    let mut spec = cluster_source::load(global, &args.common.cluster)?;
+    etcd_member(&spec, &args.node)?;
+    learn(&args.common.state.dir()).map_err(receipt_error)?;
+    let mut declaration = None;
+    if let Some(address) = args.address {
+        let file = cluster_source::read(global)?.ok_or_else(cluster_source::no_file)?;
+        let checked = moved(file.checked.spec, &args.node, address).checked();
+        checked.map_err(|error| cluster_source::spec_error(None, &error))?;
+        declaration = declare(&std::path::absolute(file.path)?, &args.node, address)?;
+        spec = moved(spec, &args.node, address);
+    }
+    let member = etcd_member(&spec, &args.node)?.clone();
     let access = etcd::access(&args.common.etcd, Some(&spec))?;
     let request = MemberUpdateRequest {
         name: args.node.clone(),
         wait_seconds: args.wait.as_secs(),
+        declaration,
+        allow_quorum_risk: args.allow_quorum_risk,
+        kubeconfig: args.common.kubernetes.kubeconfig.clone(),
+        receipts: receipts(&args.common.state.dir()),
         passphrase: secrets::ca_passphrase(),
         backup_dir: backups(&args.common.state.dir()),
         spec,
@@ -67,12 +87,19 @@ pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Ou
         let looked = observe(&request, &member, &access).await;
         let looked = looked.map_err(|error| match error {
             ObserveError::Cluster(error) => etcd::no_answer(&error),
+            ObserveError::Apiservers(error) => observe_error(error),
             error => CliError::from(error),
         })?;
         checking.done();
         let plan = plan(&request, &member, &looked.observed).map_err(CliError::refusal)?;
         let world = World {
-            nodes: request.spec.members.iter().map(local_node).collect(),
+            nodes: request
+                .spec
+                .members
+                .iter()
+                .map(local_node)
+                .chain([operator_node()])
+                .collect(),
             access: Some(looked.access),
             authority: looked.authority,
             ..World::default()
@@ -86,9 +113,7 @@ pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Ou
         match change.run(world, output).await? {
             Changed::DryRun => {}
             Changed::Nothing => output.note("Nothing to do: the member has these addresses."),
-            Changed::Applied(_) => output.note(
-                "Next: etcdha apiserver repoint, for apiservers that use the old address; then etcdha status",
-            ),
+            Changed::Applied(_) => output.note("Next: etcdha status"),
         }
         Ok(ExitCode::Done)
     })?

@@ -25,7 +25,7 @@ pub(super) struct NodeArgs {
 enum NodeCommand {
     Check(check::CheckArgs),
     Prepare(prepare::PrepareArgs),
-    Clean(clean::CleanArgs),
+    Clean(Box<clean::CleanArgs>),
     /// Do what a run on another machine wants done here; etcdha starts itself so
     #[command(hide = true)]
     Serve,

@@ -209,6 +209,7 @@ fn request(args: &MoveArgs, spec: ClusterSpec) -> Result<TopologyMoveRequest, Cl
             wish: Wish::of(spec.topology),
             files: args.files.wish(),
             joining: staying.clone(),
+            moved: None,
             migrate: false,
             wait_seconds: args.apiserver_wait.as_secs(),
             kubeconfig: kubeconfig.map(std::path::absolute).transpose()?,

@@ -1,8 +1,12 @@
 //! What earlier runs did to a node's manifest, as their receipts tell.
 
-use crate::model::NodeName;
-use crate::ops::receipts::FoundReceipt;
-use crate::plan::{Action, FileExpectation, Receipt, StepState};
+use std::path::Path;
+
+use crate::model::{ClusterSpec, NodeName};
+use crate::ops::host_identity;
+use crate::ops::receipt_owner::is_of_another;
+use crate::ops::receipts::{FoundReceipt, list};
+use crate::plan::{Action, ClusterRecord, FileExpectation, Receipt, StepState};
 
 use super::Wish;
 
@@ -15,6 +19,28 @@ pub struct LastRepoint {
     pub new_text: String,
     /// True where the apiserver proved that it works with it.
     pub is_proven: bool,
+}
+
+/// These nodes, behind the one at which the latest run of `command` was ended: its apiserver may still be restarting.
+pub fn unproven_first(
+    spec: &ClusterSpec,
+    receipts: &Path,
+    command: &str,
+    mut names: Vec<NodeName>,
+) -> Vec<NodeName> {
+    let cluster = ClusterRecord::of(spec);
+    let mut newest = list(receipts).unwrap_or_default().into_iter().rev();
+    let latest = newest.find(|found| !is_of_another(&found.receipt, Some(&cluster)));
+    if let Some(found) = latest.filter(|found| found.receipt.plan.command == command) {
+        let masters = spec.control_planes();
+        let begun = masters
+            .filter(|it| change_in(&found.receipt, &it.name).is_some_and(|last| !last.is_proven));
+        for node in host_identity::reachable(spec, begun) {
+            names.retain(|name| *name != node.name);
+            names.insert(0, node.name);
+        }
+    }
+    names
 }
 
 /// The last repoint or rollback of a node that was begun and not taken back.

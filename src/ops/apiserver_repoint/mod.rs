@@ -16,7 +16,7 @@ mod wanted;
 
 pub(crate) use wanted::label;
 
-pub use history::LastRepoint;
+pub use history::{LastRepoint, unproven_first};
 pub use observe::{ObserveError, observe};
 pub use observed::{Answer, Migration, Observed, ObservedNode, Serving, Wanted};
 pub use plan::plan;
@@ -40,6 +40,8 @@ pub struct RepointRequest {
     /// Members that have their vote before the first apiserver's turn: earlier steps of the same plan
     /// add them. What they will answer can't be looked at yet.
     pub joining: Vec<NodeName>,
+    /// A node whose manifest is to give kubeadm the address of the cluster file.
+    pub moved: Option<NodeName>,
     /// Accept another cluster that holds the same data.
     pub migrate: bool,
     /// Longest wait for an apiserver, in seconds.

@@ -35,6 +35,7 @@ fn request(wish: Wish) -> RepointRequest {
         wish,
         files: FileWish::default(),
         joining: Vec::new(),
+        moved: None,
         migrate: false,
         wait_seconds: 180,
         kubeconfig: None,

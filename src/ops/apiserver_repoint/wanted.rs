@@ -4,6 +4,7 @@ use std::path::Path;
 
 use crate::cluster::ClusterView;
 use crate::manifest::apiserver::{EtcdEndpoints, repoint};
+use crate::manifest::node_address::with_node_address;
 use crate::model::{ClientUrl, ClusterSpec, MemberSpec};
 use crate::ops::Refusal;
 use crate::ops::apiserver_nodes::ApiserverManifest;
@@ -31,7 +32,13 @@ pub(super) fn text(
         cert_file,
         key_file,
     };
-    repoint(&current.text, &endpoints).map_err(|error| {
+    let text = repoint(&current.text, &endpoints).and_then(|text| {
+        match request.moved.as_ref() == Some(&member.name) {
+            true => with_node_address(&text, member.address),
+            false => Ok(text),
+        }
+    });
+    text.map_err(|error| {
         let what = format!(
             "{} on {} can't be edited: {}:{error}",
             current.path.display(),

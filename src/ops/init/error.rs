@@ -16,6 +16,12 @@ pub enum InitError {
         /// Where it was looked for.
         path: PathBuf,
     },
+    /// The host's member has left its cluster.
+    #[error("this host's etcd member was removed from its cluster: {} says so", mark.display())]
+    Removed {
+        /// What the removal has left.
+        mark: PathBuf,
+    },
     /// A file can't be read.
     #[error(transparent)]
     File(#[from] FileError),

@@ -15,6 +15,7 @@ use crate::manifest::pod::StaticPod;
 use crate::model::{ClusterSpec, MemberSpec, NodeName};
 use crate::node::below;
 use crate::pki::inspect;
+use crate::plan::REMOVED;
 use crate::sys::files;
 
 /// Where the kubelet of a kubeadm host looks for static pods.
@@ -60,6 +61,7 @@ pub struct HostReading {
 pub fn read_host(root: &Path, told: &Told) -> Result<HostReading, InitError> {
     let etcd = below(root, &Path::new(MANIFESTS).join("etcd.yaml"));
     if files::read_optional(&etcd)?.is_none() {
+        demand_no_mark(root, Path::new("/var/lib/etcd"))?;
         return Err(InitError::NoManifest { path: etcd });
     }
     let mut reading = read_any(root, told)?;
@@ -133,12 +135,27 @@ fn read_any(root: &Path, told: &Told) -> Result<HostReading, InitError> {
             return Err(InitError::NoPods { path });
         }
     };
+    if reading.has_etcd {
+        demand_no_mark(root, &reading.spec.etcd.data_dir)?;
+    }
     if let Some(facts) = &control_plane {
         add_control_plane(&mut reading, facts);
     }
     reading.certificates = count_certificates(root, &reading.spec.pki.host_dir)?;
     reading.manifests = manifests;
     Ok(reading)
+}
+
+/// A manifest that came back to the host of a removed member describes no member. One that has joined again has data.
+fn demand_no_mark(root: &Path, data_dir: &Path) -> Result<(), InitError> {
+    // Only etcd's user may look there, and the manifests can be read without it.
+    let names = files::list(&below(root, data_dir)).unwrap_or_default();
+    match names.iter().find(|name| name.starts_with(REMOVED)) {
+        Some(mark) if !names.iter().any(|name| name == "member") => Err(InitError::Removed {
+            mark: data_dir.join(mark),
+        }),
+        _ => Ok(()),
+    }
 }
 
 /// What the host tells apart from the manifest of its etcd.

@@ -4,6 +4,7 @@
 //! in `preflight.rs`, what is looked at in `observe.rs`. All additions are planned before the first is
 //! begun, because two voters are worse than one.
 
+mod kubeadm;
 mod observe;
 mod observed;
 mod plan;
@@ -14,6 +15,7 @@ mod strangers;
 #[cfg(test)]
 mod tests;
 
+pub use kubeadm::tell_kubeadm;
 pub use observe::{Looked, ObserveError, observe};
 pub use observed::{CaFileState, Doubt, Observed, ObservedService, ObservedTarget, PortState};
 pub use plan::plan;

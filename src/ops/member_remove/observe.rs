@@ -3,14 +3,14 @@
 use std::path::PathBuf;
 
 use crate::cluster::{self, ClusterAccess, ClusterError, ClusterView, MemberView};
-use crate::model::{ClientUrl, ClusterId, ClusterSpec, MemberId, MemberSpec, Role};
+use crate::model::{ClusterId, ClusterSpec, MemberId, MemberSpec, Role};
 use crate::ops::Refusal;
-use crate::ops::apiserver_nodes::{FoundManifest, control_plane, find_manifest};
-use crate::ops::apiserver_repoint::{self, FileWish, RepointRequest, Wish};
+use crate::ops::apiserver_nodes::users_of;
+use crate::ops::apiserver_repoint::{self, FileWish, RepointRequest, Wish, unproven_first};
 use crate::ops::host_identity;
+use crate::ops::kubernetes_view::KubernetesView;
 use crate::ops::member_files::MemberFiles;
 use crate::ops::member_roles;
-use crate::ops::node_files::local_node;
 use crate::plan::{FileExpectation, Starter};
 use crate::sys::files::FileError;
 
@@ -36,6 +36,8 @@ pub struct Observed {
     pub node: Option<MemberSpec>,
     /// Its host.
     pub host: Host,
+    /// What Kubernetes knows.
+    pub kubernetes: KubernetesView,
     /// The apiservers that use the member, and what they are to use.
     pub apiservers: Option<(RepointRequest, apiserver_repoint::Observed)>,
 }
@@ -101,6 +103,12 @@ pub async fn observe(
     });
     let access = access.with_endpoints(staying.collect());
     let mut observed = Observed {
+        kubernetes: KubernetesView::look(
+            &request.spec,
+            request.kubeconfig.as_deref(),
+            access.timeout,
+        )
+        .await,
         apiservers: None,
         listed,
         node,
@@ -125,7 +133,8 @@ fn find(
         let mut listed = listed.iter();
         node.name.as_str() == who || listed.any(|member| member.info.peer_urls.contains(&url))
     };
-    let node = spec.etcd_members().find(is_its).cloned();
+    // The file may have taken the role from it already.
+    let node = spec.members.iter().find(is_its).cloned();
     (node, listed)
 }
 
@@ -185,15 +194,8 @@ async fn apiservers(
     let Some(leaving) = &observed.node else {
         return Ok(None);
     };
-    let url = request.spec.client_url(leaving);
-    let mut names = Vec::new();
-    for member in control_plane(&request.spec) {
-        if host_identity::demand(&request.spec, [member]).is_ok()
-            && asks(&request.spec, member, &url)?
-        {
-            names.push(member.name.clone());
-        }
-    }
+    let names = users_of(&request.spec, &[request.spec.client_url(leaving)])?;
+    let names = unproven_first(&request.spec, &request.receipts, "member remove", names);
     if names.is_empty() {
         return Ok(None);
     }
@@ -203,6 +205,7 @@ async fn apiservers(
         wish: Wish::of(request.spec.topology),
         files: FileWish::default(),
         joining: Vec::new(),
+        moved: None,
         migrate: false,
         wait_seconds: request.wait_seconds,
         kubeconfig: request.kubeconfig.clone(),
@@ -211,15 +214,6 @@ async fn apiservers(
     };
     let seen = apiserver_repoint::observe(&repoint, access).await?;
     Ok(Some((repoint, seen)))
-}
-
-/// True where the manifest of a node's apiserver names the member.
-fn asks(spec: &ClusterSpec, member: &MemberSpec, url: &ClientUrl) -> Result<bool, FileError> {
-    let found = find_manifest(&local_node(member), member, spec)?;
-    Ok(match found {
-        FoundManifest::One(manifest) => manifest.says.etcd.dial.contains(url),
-        _ => false,
-    })
 }
 
 impl Observed {

@@ -36,6 +36,7 @@ pub fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result<Plan, 
         checked.extend(repoint.checked);
         notes.extend(repoint.notes);
     }
+    let repointed = steps.len();
     if let Some(member) = &observed.listed {
         if let Some(leader) = lead_elsewhere(&observed.view, member) {
             steps.push(with_voters(before, ALL, leader));
@@ -48,7 +49,9 @@ pub fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result<Plan, 
         steps.push(with_voters(after, ALL, Action::RemoveMember(remove)));
     }
     host_steps(request, observed, after, &mut steps);
-    let are_healthy = after.healthy == after.voters;
+    let leaving = observed.listed.as_ref().map(|member| member.info.id);
+    let mut members = observed.view.members.iter();
+    let are_healthy = members.all(|member| member.is_healthy() || Some(member.info.id) == leaving);
     if are_healthy && !steps.is_empty() {
         let voters = after.voters;
         let verify = Action::VerifyMembers(VerifyMembers { voters });
@@ -57,13 +60,26 @@ pub fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result<Plan, 
     if !steps.is_empty() {
         notes.extend(later(request, observed, &name));
     }
-    Ok(Plan {
+    let mut plan = Plan {
         command: "member remove".into(),
         headline: format!("remove {name} from cluster {}", request.spec.name),
         steps,
         checked,
         notes,
-    })
+    };
+    let declared = observed
+        .node
+        .iter()
+        .map(|node| request.spec.client_url(node));
+    let listed = observed
+        .listed
+        .iter()
+        .flat_map(|member| member.info.client_urls.clone());
+    let gone: Vec<_> = declared.chain(listed).collect();
+    observed
+        .kubernetes
+        .correct(&request.spec, &gone, &[], &mut plan, repointed);
+    Ok(plan)
 }
 
 /// Stops the member and sets its files aside, where there is anything of it.
@@ -122,7 +138,7 @@ fn later(request: &MemberRemoveRequest, observed: &Observed, name: &str) -> Vec<
     if let Host::Away(why) = &observed.host {
         notes.push(format!("Its host is left as it is ({why})."));
         notes.push(format!(
-            "Once {name} is back, run this again: its etcd is stopped and set aside then."
+            "Once {name} is back, etcdha node clean {name} stops its etcd and sets manifest and data aside."
         ));
     }
     if observed.node.is_some() {

@@ -1,17 +1,18 @@
 //! What `member remove` refuses, before anything is changed.
 
-use crate::cluster::{Danger, Standing};
+use crate::cluster::{Danger, Shift, Standing};
 use crate::ops::Refusal;
 
 use super::MemberRemoveRequest;
 use super::observe::{Host, Observed, known_by_data};
 
 /// Every refusal of this command besides those of `apiserver repoint`; `docs/refusals.md` explains each.
-pub const REFUSALS: [&str; 6] = [
+pub const REFUSALS: [&str; 7] = [
     "unknown-member",
     "no-quorum",
     "last-member",
     "quorum-at-risk",
+    "node-about-to-fail",
     "two-clusters",
     "member-differs",
 ];
@@ -32,9 +33,12 @@ pub(super) fn check(request: &MemberRemoveRequest, observed: &Observed) -> Resul
     let before = observed.view.standing();
     let after = standing_after(observed);
     let name = name_of(request, observed);
-    match before.allows(after) {
-        // The host of one that left already is all that is to be done.
-        _ if observed.listed.is_none() => Ok(()),
+    let Some(listed) = &observed.listed else {
+        // Only its host is left to do. A member that is cut off may not know of one that joined since.
+        return before.spare().map(drop).ok_or_else(|| no_quorum(before));
+    };
+    let shaky = observed.kubernetes.shaky(&request.spec, &observed.view);
+    match observed.view.judge(Shift::Leaves, listed, &shaky) {
         Ok(()) => Ok(()),
         Err(Danger::NoQuorum) => Err(no_quorum(before)),
         Err(Danger::LastMember) => {
@@ -43,7 +47,8 @@ pub(super) fn check(request: &MemberRemoveRequest, observed: &Observed) -> Resul
                 "save it first (etcdha snapshot save), then take the whole cluster away by hand";
             Err(Refusal::new("last-member", what, fix))
         }
-        Err(Danger::NoneMayFail) if request.allow_quorum_risk => Ok(()),
+        Err(Danger::NoneMayFail | Danger::AboutToFail) if request.allow_quorum_risk => Ok(()),
+        Err(Danger::AboutToFail) => Err(observed.kubernetes.about_to_fail(&name)),
         Err(danger) => Err(at_risk(&name, after, danger)),
     }
 }
@@ -129,7 +134,7 @@ fn no_quorum(standing: Standing) -> Refusal {
         standing.voters,
         standing.quorum().needed()
     );
-    let fix = "start the missing members; if their data is lost: etcdha snapshot restore --cluster";
+    let fix = "start the missing members; if their data is lost: etcdha cluster recover";
     Refusal::new("no-quorum", what, fix)
 }
 

@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use super::*;
+use crate::apiserver::NodeState;
 use crate::cluster::{ClusterView, MemberInfo, MemberStatus, MemberView};
 use crate::model::{ClusterId, MemberId, Revision};
+use crate::ops::kubernetes_view::KubernetesView;
 use crate::plan::{FileExpectation, Starter};
 
-const FILE: &str = "\
+pub(in crate::ops) const FILE: &str = "\
 apiVersion: etcdha.dev/v1alpha1
 kind: Cluster
 name: prod
@@ -83,6 +85,7 @@ fn observed(request: &MemberRemoveRequest, members: &[(u64, bool)], host: Host) 
         node: nodes.find(|it| it.name.as_str() == request.who).cloned(),
         listed: listed.find(|it| it.info.name == request.who).cloned(),
         host,
+        kubernetes: KubernetesView::default(),
         apiservers: None,
         view,
     }
@@ -198,4 +201,27 @@ fn every_refusal_is_explained_once() {
         let row = format!("| `{id}` | ");
         assert_eq!(document.matches(&row).count(), 1, "{id}");
     }
+}
+
+#[test]
+fn a_cordoned_master_counts_as_about_to_fail() {
+    let told = |who, cordoned: &str, allow_quorum_risk| {
+        let request = MemberRemoveRequest {
+            allow_quorum_risk,
+            ..request(who)
+        };
+        let mut observed = observed(&request, &FIVE, Host::Unknown);
+        observed.kubernetes.nodes = vec![(cordoned.parse().unwrap(), NodeState::Cordoned)];
+        shown(&request, &observed)
+    };
+    assert!(told("m2", "m3", false).starts_with("[node-about-to-fail] node m3 is Cordoned"));
+    assert!(told("m2", "m3", true).contains("remove member m2"));
+    assert!(told("m2", "m2", false).contains("remove member m2"));
+}
+
+#[test]
+fn a_minority_is_not_believed_that_somebody_has_left() {
+    let request = request("m2");
+    let cut_off = observed(&request, &[(1, true), (3, false), (4, false)], found(2, 7));
+    assert!(shown(&request, &cut_off).starts_with("[no-quorum]"));
 }

@@ -1,21 +1,28 @@
 //! What `member update` looks at. Changes nothing.
 
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::Path;
+
 use jiff::Timestamp;
 
-use crate::cluster::{self, ClusterAccess, ClusterView, MemberView};
-use crate::model::{ClientUrl, MemberSpec, Topology};
-use crate::ops::apiserver_nodes::{FoundManifest, control_plane, find_manifest};
-use crate::ops::cluster_restore::EtcdPod;
+use crate::cluster::{self, ClusterAccess, ClusterError, ClusterView, MemberView};
+use crate::manifest::{AddressError, EtcdAddresses, readdress, readdress_environment, silenced};
+use crate::model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, PeerUrl};
+use crate::ops::apiserver_nodes::users_of;
+use crate::ops::apiserver_repoint::{self, FileWish, RepointRequest, Wish, unproven_first};
 use crate::ops::host_certificates::{PairState, Standard, judge};
-use crate::ops::host_identity;
-use crate::ops::issuing::{ca_files, load_authority, load_templates};
-use crate::ops::member_add::ObserveError;
+use crate::ops::issuing::{IssuingError, ca_files, load_authority, load_templates};
+use crate::ops::kubernetes_view::KubernetesView;
 use crate::ops::member_files::MemberFiles;
 use crate::ops::node_files::{kinds_for, local_node, pair_in};
+use crate::ops::{Refusal, host_identity};
 use crate::pki::{CertificateAuthority, CertificateKind, Strictness, TemplateSet, inspect};
+use crate::plan::{FileExpectation, LeafIssue, WriteFile};
 use crate::sys::files::FileError;
+use crate::sys::look;
+use crate::sys::tcp::{self, TcpAnswer};
 
-use super::MemberUpdateRequest;
+use super::{MemberUpdateRequest, kubeadm_node};
 
 /// What was found.
 #[derive(Debug)]
@@ -35,16 +42,55 @@ pub struct Observed {
     pub view: ClusterView,
     /// The member as it is listed.
     pub listed: Option<MemberView>,
-    /// Its static pod; or why it can't be changed.
-    pub pod: Result<Box<EtcdPod>, String>,
+    /// What it is to run with; or why that can't be changed.
+    pub restart: Result<Restart, String>,
+    /// Why no host seems to have its address.
+    pub address_is_silent: Option<String>,
     /// Its certificates.
     pub certificates: Vec<(CertificateKind, PairState)>,
+    /// The certificate that the node's apiserver needs.
+    pub apiserver_certificate: Option<LeafIssue>,
     /// Templates for new ones.
     pub templates: TemplateSet,
     /// Why no certificate can be issued.
     pub no_ca: Option<String>,
-    /// The URLs that each apiserver uses, by node.
-    pub apiservers: Vec<(String, Vec<ClientUrl>)>,
+    /// Nodes whose apiservers use an address that falls silent.
+    pub stranded: Vec<NodeName>,
+    /// The apiservers that use a former address, and what they are to use.
+    pub apiservers: Option<(RepointRequest, apiserver_repoint::Observed)>,
+    /// What Kubernetes knows.
+    pub kubernetes: KubernetesView,
+}
+
+/// What a member is to run with.
+#[derive(Clone, Debug)]
+pub struct Restart {
+    /// Its manifest or environment file, which may be as it is.
+    pub file: WriteFile,
+    /// Where it serves no clients afterwards.
+    pub silenced: Vec<ClientUrl>,
+    /// Its unit, and whether etcdha may restart that.
+    pub unit: Option<(String, bool)>,
+}
+
+/// Why looking failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ObserveError {
+    /// etcd does not answer.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    /// A file can't be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The templates are wrong.
+    #[error(transparent)]
+    Issuing(#[from] IssuingError),
+    /// At the apiservers.
+    #[error(transparent)]
+    Apiservers(#[from] apiserver_repoint::ObserveError),
+    /// What was found is not what was meant.
+    #[error("look at the member")]
+    Refused(#[from] Refusal),
 }
 
 /// Looks at the cluster, the member's host, and at who uses the member.
@@ -57,7 +103,9 @@ pub async fn observe(
     access: &ClusterAccess,
 ) -> Result<Looked, ObserveError> {
     let spec = &request.spec;
-    let view = cluster::observe_settled(access).await?;
+    // A single member answers only where it was.
+    let known = [access.endpoints.clone(), former_urls(spec, member)].concat();
+    let view = cluster::observe_settled(&access.with_endpoints(known)).await?;
     host_identity::demand_running(spec, [member])?;
     let node = local_node(member);
     let bundle = access
@@ -78,24 +126,44 @@ pub async fn observe(
     }
     let passphrase = request.passphrase.as_deref().map(String::as_str);
     let authority = load_authority(&ca_files(&spec.pki), passphrase);
-    let pod = match spec.topology_of(member) {
-        Topology::External => Err("it is a service of systemd".to_owned()),
-        Topology::Stacked => match MemberFiles::look(spec, member, &request.backup_dir)? {
-            Ok(files) => files.pod.ok_or_else(|| "it has no manifest".to_owned()),
-            Err(why) => Err(why),
-        },
+    let restart = restart(request, member)?;
+    let stranded = match &restart {
+        Ok(restart) if !restart.silenced.is_empty() => users_of(spec, &restart.silenced)?,
+        _ => Vec::new(),
+    };
+    let address_is_silent =
+        match tcp::probe(member.address, spec.etcd.client_port, access.timeout).await {
+            TcpAnswer::Silent(why) => Some(why),
+            TcpAnswer::Open | TcpAnswer::Refused => None,
+        };
+    let listed = listed(request, member, &view);
+    let moves_along = kubeadm_node::moves_along(request, member, listed.as_ref())?;
+    let apiserver_certificate = match moves_along {
+        true => kubeadm_node::certificate(&spec.pki.host_dir, member)?,
+        false => None,
     };
     let mut endpoints = view.live_endpoints();
     endpoints.push(spec.client_url(member));
     endpoints.dedup();
     Ok(Looked {
         observed: Observed {
-            listed: listed(request, member, &view),
-            pod,
+            listed,
+            apiserver_certificate,
+            restart,
+            address_is_silent,
+            stranded,
             certificates,
             templates: load_templates(&spec.pki, Strictness::Lenient)?.value,
             no_ca: authority.as_ref().err().cloned(),
-            apiservers: apiservers(request)?,
+            apiservers: apiservers(
+                request,
+                member,
+                moves_along,
+                &access.with_endpoints(view.live_endpoints()),
+            )
+            .await?,
+            kubernetes: KubernetesView::look(spec, request.kubeconfig.as_deref(), access.timeout)
+                .await,
             view,
         },
         authority: authority.ok(),
@@ -120,16 +188,119 @@ fn listed(
     found.cloned()
 }
 
-fn apiservers(request: &MemberUpdateRequest) -> Result<Vec<(String, Vec<ClientUrl>)>, FileError> {
+/// Where clients may have asked the member so far.
+pub(super) fn former_urls(spec: &ClusterSpec, member: &MemberSpec) -> Vec<ClientUrl> {
+    let addresses = member.extra_addresses.iter();
+    addresses
+        .map(|ip| ClientUrl::https(Host::Ip(*ip), spec.etcd.client_port))
+        .collect()
+}
+
+async fn apiservers(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    moves_along: bool,
+    access: &ClusterAccess,
+) -> Result<Option<(RepointRequest, apiserver_repoint::Observed)>, ObserveError> {
     let spec = &request.spec;
-    let mut found = Vec::new();
-    for member in control_plane(spec) {
-        if host_identity::demand(spec, [member]).is_err() {
-            continue;
-        }
-        if let FoundManifest::One(manifest) = find_manifest(&local_node(member), member, spec)? {
-            found.push((member.name.to_string(), manifest.says.etcd.dial));
-        }
+    let mut names = users_of(spec, &former_urls(spec, member))?;
+    let moved = moves_along.then(|| member.name.clone());
+    names.extend(moved.clone().filter(|name| !names.contains(name)));
+    let names = unproven_first(spec, &request.receipts, "member update", names);
+    if names.is_empty() {
+        return Ok(None);
     }
-    Ok(found)
+    let repoint = RepointRequest {
+        spec: spec.clone(),
+        names,
+        wish: Wish::of(spec.topology),
+        files: FileWish::default(),
+        joining: vec![member.name.clone()],
+        moved,
+        migrate: false,
+        wait_seconds: request.wait_seconds,
+        kubeconfig: request.kubeconfig.clone(),
+        receipts: request.receipts.clone(),
+        backup_dir: request.backup_dir.clone(),
+    };
+    let seen = apiserver_repoint::observe(&repoint, access).await?;
+    Ok(Some((repoint, seen)))
+}
+
+fn restart(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+) -> Result<Result<Restart, String>, FileError> {
+    let files = match MemberFiles::look(&request.spec, member, &request.backup_dir)? {
+        Ok(files) => files,
+        Err(why) => return Ok(Err(why)),
+    };
+    let (node, path) = (
+        local_node(member),
+        &request.spec.etcd.service.environment_file,
+    );
+    let restart = match (files.pod.filter(|pod| !pod.is_aside), files.unit) {
+        (Some(pod), _) => Restart::of(request, member, (&pod.path, pod.mode, &pod.text), None),
+        (None, None) => return Ok(Err("it has no manifest".to_owned())),
+        (None, unit) => {
+            let Some(Ok(text)) = node.read(path)?.map(String::from_utf8) else {
+                return Ok(Err(format!("{} is missing, or no text", path.display())));
+            };
+            let mode = look::demand(&node.local(path))?.mode;
+            Restart::of(request, member, (path, mode, &text), unit)
+        }
+    };
+    Ok(restart.map_err(|error| error.to_string()))
+}
+
+impl Restart {
+    /// From the file that has the member's addresses now.
+    pub(super) fn of(
+        request: &MemberUpdateRequest,
+        member: &MemberSpec,
+        (path, mode, text): (&Path, u32, &str),
+        unit: Option<(String, bool)>,
+    ) -> Result<Self, AddressError> {
+        let to = addresses(request, member);
+        let (contents, silenced) = match unit {
+            Some(_) => readdress_environment(text, &to)?,
+            None => (readdress(text, &to)?, silenced(text, &to)?),
+        };
+        let file = WriteFile {
+            what: format!(
+                "{} ({})",
+                path.file_name().unwrap_or_default().display(),
+                member.address
+            ),
+            path: path.to_owned(),
+            mode,
+            contents,
+            expect: FileExpectation::of(text.as_bytes()),
+            starts: None,
+        };
+        Ok(Self {
+            file,
+            silenced,
+            unit,
+        })
+    }
+}
+
+fn addresses(request: &MemberUpdateRequest, member: &MemberSpec) -> EtcdAddresses {
+    let ports = &request.spec.etcd;
+    let client = |ip| ClientUrl::https(Host::Ip(ip), ports.client_port);
+    let peer = |ip| PeerUrl::https(Host::Ip(ip), ports.peer_port);
+    let loopback = match member.address {
+        IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::LOCALHOST),
+        IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::LOCALHOST),
+    };
+    EtcdAddresses {
+        client: client(member.address),
+        peer: peer(member.address),
+        listen_client: std::iter::once(loopback)
+            .chain(member.addresses())
+            .map(client)
+            .collect(),
+        listen_peer: member.addresses().map(peer).collect(),
+    }
 }

@@ -1,27 +1,25 @@
 //! The order of steps. Pure: facts in, plan or refusal out.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-
-use crate::cluster::MemberView;
-use crate::manifest::{EtcdAddresses, readdress, silenced};
-use crate::model::{ClientUrl, Host, MemberSpec, PeerUrl};
-use crate::ops::Refusal;
-use crate::ops::cluster_restore::EtcdPod;
+use crate::cluster::{Danger, MemberView, Shift};
+use crate::model::{MemberSpec, Role};
 use crate::ops::host_certificates::PairState;
 use crate::ops::issuing::{LeafPlace, leaf_issue};
 use crate::ops::member_roles::{lead_elsewhere, with_voters};
+use crate::ops::node_files::OPERATOR;
+use crate::ops::{Refusal, apiserver_repoint};
 use crate::plan::{
-    Action, FileExpectation, MakeLeaves, Plan, UpdateMember, VerifyMembers, WaitPublished,
-    WriteFile,
+    Action, FileExpectation, MakeLeaves, Plan, RestartMember, StartService, UpdateMember,
+    VerifyMembers, WaitPublished,
 };
 
+use super::observe::former_urls;
 use super::{MemberUpdateRequest, Observed};
 
 /// Plans what differs from the cluster file, or refuses it.
 ///
 /// # Errors
-/// A [`Refusal`]: `unknown-member`, `member-is-learner`, `member-unhealthy`, `update-by-hand`, `address-in-use`, `ca-unusable`,
-/// `template-unusable`.
+/// A [`Refusal`]: `unknown-member`, `member-is-learner`, `member-unhealthy`, `node-about-to-fail`, `update-by-hand`, `address-in-use`,
+/// `host-unreachable`, `ca-unusable`, `template-unusable`, or one of `apiserver repoint`.
 pub fn plan(
     request: &MemberUpdateRequest,
     member: &MemberSpec,
@@ -30,75 +28,177 @@ pub fn plan(
     let listed = check(member, observed)?;
     let standing = observed.view.standing();
     let (spec, on) = (&request.spec, member.name.as_str());
-    let addresses = addresses(request, member);
-    let mut steps = Vec::new();
-    let mut push = |on: &str, action| steps.push(with_voters(standing, on, action));
-    if let Some(leaves) = leaves(request, member, observed)? {
-        push(on, leaves);
-    }
-    let restart = restart(member, observed, &addresses)?;
-    let is_restarted = restart.is_some();
-    let mut gone = None;
-    if let Some((write, dropped)) = restart {
-        if let Some(leader) = lead_elsewhere(&observed.view, listed) {
-            push("all", leader);
-        }
-        push(on, write);
-        gone = dropped;
-    }
-    // A run that was killed may have written the manifest a moment ago.
-    if is_restarted || !listed.info.client_urls.contains(&addresses.client) {
-        let wait = WaitPublished {
-            id: listed.info.id,
-            name: member.name.to_string(),
-            client_url: addresses.client.clone(),
-            gone,
-            deadline_seconds: request.wait_seconds,
-        };
-        push(on, Action::WaitPublished(wait));
-    }
-    if let Some(before) = listed.info.peer_urls.first()
-        && listed.info.peer_urls != [addresses.peer.clone()]
-    {
-        let others = spec
-            .etcd_members()
-            .filter(|other| other.name != member.name);
-        let is_listed = |other: &&MemberSpec| {
-            let url = spec.peer_url(other);
-            let mut members = observed.view.members.iter();
-            members.any(|known| known.info.peer_urls.contains(&url))
-        };
-        let update = UpdateMember {
-            id: listed.info.id,
-            name: member.name.to_string(),
-            before: before.clone(),
-            after: addresses.peer.clone(),
-            others: others
-                .filter(is_listed)
-                .map(|other| other.name.to_string())
-                .collect(),
-        };
-        push("all", Action::UpdateMember(update));
-    }
-    if !steps.is_empty() {
-        let voters = standing.voters;
-        let verify = Action::VerifyMembers(VerifyMembers { voters });
-        steps.push(with_voters(standing, "all", verify));
-    }
-    let mut notes = Vec::new();
-    if is_restarted && standing.voters < 3 {
-        notes.push("Writes wait while the member restarts: there are fewer than three.".to_owned());
-    }
-    Ok(Plan {
+    let mut plan = Plan {
         command: "member update".into(),
         headline: format!("{on} of cluster {} is at {}", spec.name, member.address),
-        steps,
+        steps: Vec::new(),
         checked: vec![format!(
             "{} of {} voting members work",
             standing.healthy, standing.voters
         )],
-        notes,
-    })
+        notes: Vec::new(),
+    };
+    let step = |on: &str, action| with_voters(standing, on, action);
+    plan.steps
+        .extend(leaves(request, member, observed)?.map(|leaves| step(on, leaves)));
+    if let Some(leaf) = &observed.apiserver_certificate {
+        let leaves = vec![leaf.clone()];
+        plan.steps
+            .push(step(on, Action::MakeLeaves(MakeLeaves { leaves })));
+    }
+    restart(request, member, observed, listed, &mut plan)?;
+    if let Some(update) = update(request, member, observed, listed) {
+        plan.steps.push(step("all", update));
+        if member.roles.contains(&Role::ControlPlane) {
+            plan.notes.push(format!(
+                "Leave the old address on {on}: its kube-apiserver and kubelet still use it."
+            ));
+        }
+    }
+    if !plan.is_empty() {
+        let voters = standing.voters;
+        plan.steps
+            .push(step("all", Action::VerifyMembers(VerifyMembers { voters })));
+    }
+    if let Some((request, seen)) = &observed.apiservers {
+        let repoint = apiserver_repoint::plan(request, seen)?;
+        plan.steps
+            .extend(repoint.steps.into_iter().map(|it| step(&it.on, it.action)));
+        plan.checked.extend(repoint.checked);
+        plan.notes.extend(repoint.notes);
+    }
+    let (gone, end) = (former_urls(spec, member), plan.steps.len());
+    observed
+        .kubernetes
+        .correct(spec, &gone, &[spec.client_url(member)], &mut plan, end);
+    let file = request.declaration.clone();
+    plan.steps
+        .extend(file.map(|file| step(OPERATOR, Action::WriteFile(file))));
+    Ok(plan)
+}
+
+/// Has the member serve at its addresses.
+fn restart(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    observed: &Observed,
+    listed: &MemberView,
+    plan: &mut Plan,
+) -> Result<(), Refusal> {
+    let (view, on) = (&observed.view, member.name.as_str());
+    let restart = observed.restart.as_ref().map_err(|why| {
+        let what = format!("the etcd of {on} can't be changed: {why}");
+        let fix = "let it listen at the new address as well (--listen-client-urls, --listen-peer-urls) and advertise that, \
+                   restart it, then: etcdctl member update";
+        Refusal::new("update-by-hand", what, fix)
+    })?;
+    let client_url = request.spec.client_url(member);
+    let is_written = restart.file.expect == FileExpectation::of(restart.file.contents.as_bytes());
+    if is_written && listed.info.client_urls.contains(&client_url) {
+        return Ok(());
+    }
+    let standing = view.standing();
+    // After a killed run the kubelet finds the new file by itself, and systemd does not.
+    if !is_written || restart.unit.is_some() {
+        may_restart(request, observed, listed)?;
+        let away = standing.without(listed.is_healthy()).with(false);
+        plan.steps
+            .extend(lead_elsewhere(view, listed).map(|it| with_voters(standing, "all", it)));
+        let action = Action::RestartMember(Box::new(RestartMember {
+            id: listed.info.id,
+            file: restart.file.clone(),
+            unit: restart
+                .unit
+                .clone()
+                .and_then(|(unit, is_managed)| is_managed.then_some(unit)),
+        }));
+        plan.steps.push(with_voters(away, on, action));
+        if let Some((unit, false)) = &restart.unit {
+            let commands = vec![format!("systemctl restart {unit}")];
+            plan.steps.push(with_voters(
+                away,
+                on,
+                Action::StartService(StartService { commands }),
+            ));
+        }
+        plan.notes.extend(match away.spare() {
+            None => Some(
+                "Writes wait while the member restarts: there are fewer than three.".to_owned(),
+            ),
+            Some(0) => Some(format!(
+                "If another member fails while {on} restarts, writes wait until it is back."
+            )),
+            Some(_) => None,
+        });
+    }
+    let wait = WaitPublished {
+        id: listed.info.id,
+        name: on.to_owned(),
+        client_url,
+        gone: restart.silenced.first().cloned(),
+        deadline_seconds: request.wait_seconds,
+    };
+    plan.steps
+        .push(with_voters(standing, on, Action::WaitPublished(wait)));
+    Ok(())
+}
+
+fn may_restart(
+    request: &MemberUpdateRequest,
+    observed: &Observed,
+    listed: &MemberView,
+) -> Result<(), Refusal> {
+    let name = request.name.as_str();
+    if let Some(why) = &observed.address_is_silent {
+        let what = format!("nothing answers at the new address of {name}: {why}");
+        return Err(Refusal::new(
+            "host-unreachable",
+            what,
+            "give the host that address first, beside the old one",
+        ));
+    }
+    if let Some(node) = observed.stranded.first() {
+        let what = format!("the apiserver of {node} uses an address of {name} that is to go");
+        return Err(Refusal::new(
+            "address-in-use",
+            what,
+            "first: etcdha apiserver repoint",
+        ));
+    }
+    let shaky = observed.kubernetes.shaky(&request.spec, &observed.view);
+    match observed.view.judge(Shift::Restarts, listed, &shaky) {
+        Err(Danger::AboutToFail) if !request.allow_quorum_risk => {
+            Err(observed.kubernetes.about_to_fail(name))
+        }
+        // All others work, so any other danger is that of fewer than three members, which the plan names.
+        _ => Ok(()),
+    }
+}
+
+/// The new peer URL in the member list; none where it is there.
+fn update(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    observed: &Observed,
+    listed: &MemberView,
+) -> Option<Action> {
+    let spec = &request.spec;
+    let after = spec.peer_url(member);
+    if listed.info.peer_urls == [after.clone()] {
+        return None;
+    }
+    let others = spec.etcd_members().filter(|other| {
+        let url = spec.peer_url(other);
+        let mut members = observed.view.members.iter();
+        other.name != member.name && members.any(|known| known.info.peer_urls.contains(&url))
+    });
+    Some(Action::UpdateMember(UpdateMember {
+        id: listed.info.id,
+        name: member.name.to_string(),
+        before: listed.info.peer_urls.first()?.clone(),
+        after,
+        others: others.map(|other| other.name.to_string()).collect(),
+    }))
 }
 
 /// The member that is to move, and that can while all others work.
@@ -128,25 +228,6 @@ fn check<'o>(member: &MemberSpec, observed: &'o Observed) -> Result<&'o MemberVi
         return Err(Refusal::new("member-unhealthy", what, fix));
     }
     Ok(listed)
-}
-
-fn addresses(request: &MemberUpdateRequest, member: &MemberSpec) -> EtcdAddresses {
-    let ports = &request.spec.etcd;
-    let client = |ip| ClientUrl::https(Host::Ip(ip), ports.client_port);
-    let peer = |ip| PeerUrl::https(Host::Ip(ip), ports.peer_port);
-    let loopback = match member.address {
-        IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::LOCALHOST),
-        IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::LOCALHOST),
-    };
-    EtcdAddresses {
-        client: client(member.address),
-        peer: peer(member.address),
-        listen_client: std::iter::once(loopback)
-            .chain(member.addresses())
-            .map(client)
-            .collect(),
-        listen_peer: member.addresses().map(peer).collect(),
-    }
 }
 
 fn leaves(
@@ -179,191 +260,4 @@ fn leaves(
         })?);
     }
     Ok((!leaves.is_empty()).then_some(Action::MakeLeaves(MakeLeaves { leaves })))
-}
-
-/// The manifest with these addresses, and the client URL that goes with it; none where it has them.
-fn restart(
-    member: &MemberSpec,
-    observed: &Observed,
-    to: &EtcdAddresses,
-) -> Result<Option<(Action, Option<ClientUrl>)>, Refusal> {
-    let by_hand = |why: &str| {
-        let what = format!("the etcd of {} can't be changed: {why}", member.name);
-        let fix = "let it listen at the new address as well (--listen-client-urls, --listen-peer-urls) and advertise that, \
-                   restart it, then: etcdctl member update";
-        Refusal::new("update-by-hand", what, fix)
-    };
-    let pod: &EtcdPod = observed.pod.as_ref().map_err(|why| by_hand(why))?;
-    let contents = readdress(&pod.text, to).map_err(|error| by_hand(&error.to_string()))?;
-    if contents == pod.text {
-        return Ok(None);
-    }
-    let dropped = silenced(&pod.text, to).map_err(|error| by_hand(&error.to_string()))?;
-    for (node, servers) in &observed.apiservers {
-        if let Some(url) = servers.iter().find(|url| dropped.contains(url)) {
-            let what = format!("the apiserver of {node} uses {url}, which is to go");
-            let fix = "first: etcdha apiserver repoint";
-            return Err(Refusal::new("address-in-use", what, fix));
-        }
-    }
-    let write = WriteFile {
-        what: format!("etcd.yaml ({})", member.address),
-        path: pod.path.clone(),
-        mode: pod.mode,
-        contents,
-        expect: FileExpectation::of(pod.text.as_bytes()),
-        starts: None,
-    };
-    Ok(Some((Action::WriteFile(write), dropped.into_iter().next())))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::path::PathBuf;
-
-    use super::*;
-    use crate::model::{ClusterSpec, PkiSpec};
-    use crate::ops::issuing::load_templates;
-    use crate::ops::member_remove::tests::view;
-    use crate::pki::{CertificateKind, Strictness};
-    use crate::plan::Step;
-
-    const MANIFEST: &str = include_str!("../../../tests/data/manifests/etcd-kubeadm-1.20.yaml");
-
-    /// m2 is to move from 10.0.0.12, where it listens, to 10.0.0.22.
-    fn request(extra: &str) -> MemberUpdateRequest {
-        let file = format!(
-            "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {{version: 3.5.16}}\nmembers:\n\
-             - {{name: m1, address: 10.0.0.11, root: /m1}}\n\
-             - {{name: m2, address: 10.0.0.22, root: /m2, extraAddresses: [{extra}]}}\n\
-             - {{name: m3, address: 10.0.0.13, root: /m3}}\n"
-        );
-        MemberUpdateRequest {
-            spec: ClusterSpec::parse(&file).unwrap().spec,
-            name: "m2".parse().unwrap(),
-            wait_seconds: 180,
-            passphrase: None,
-            backup_dir: PathBuf::from("/state/backups"),
-        }
-    }
-
-    /// As the host is with these addresses in its manifest.
-    fn observed(members: &[(u64, bool)], listens: &[&str]) -> Observed {
-        let view = view(members);
-        let listed = view.members.iter().find(|it| it.info.name == "m2").cloned();
-        let url = |host: &str, port: u16| format!("https://{host}:{port}");
-        let to = EtcdAddresses {
-            client: url(listens[0], 2379).parse().unwrap(),
-            peer: url(listens[0], 2380).parse().unwrap(),
-            listen_client: ["127.0.0.1"]
-                .iter()
-                .chain(listens)
-                .map(|host| url(host, 2379).parse().unwrap())
-                .collect(),
-            listen_peer: listens
-                .iter()
-                .map(|host| url(host, 2380).parse().unwrap())
-                .collect(),
-        };
-        let pod = EtcdPod {
-            path: "/etc/kubernetes/manifests/etcd.yaml".into(),
-            mode: 0o600,
-            text: readdress(MANIFEST, &to).unwrap(),
-            is_aside: false,
-            name: None,
-            peer_urls: Vec::new(),
-            data_dir: None,
-            wal_dir: None,
-            missing: Vec::new(),
-        };
-        Observed {
-            view,
-            listed,
-            pod: Ok(Box::new(pod)),
-            certificates: vec![(CertificateKind::Server, PairState::Missing)],
-            templates: load_templates(&PkiSpec::default(), Strictness::Lenient)
-                .unwrap()
-                .value,
-            no_ca: None,
-            apiservers: Vec::new(),
-        }
-    }
-
-    fn told(request: &MemberUpdateRequest, observed: &Observed) -> String {
-        let member = request.spec.member(&request.name).unwrap();
-        match plan(request, member, observed) {
-            Err(refusal) => format!("refused [{}]", refusal.id),
-            Ok(plan) => {
-                let line = |step: &Step| format!("{}: {}", step.on, step.action);
-                plan.steps.iter().map(line).collect::<Vec<_>>().join("\n")
-            }
-        }
-    }
-
-    const ALL: [(u64, bool); 3] = [(1, true), (2, true), (3, true)];
-
-    #[test]
-    fn the_new_address_is_tried_before_the_members_learn_of_it() {
-        let observed = observed(&ALL, &["10.0.0.12"]);
-        insta::assert_snapshot!(told(&request("10.0.0.12"), &observed), @r"
-        m2: write the server certificate
-        m2: write etcd.yaml (10.0.0.22)
-        m2: wait until it serves at 10.0.0.22 (≤ 3m)
-        all: tell the members that m2 is at https://10.0.0.22:2380
-        all: verify: 3 members equal at one revision
-        ");
-    }
-
-    #[test]
-    fn the_old_address_goes_when_nobody_uses_it() {
-        let mut observed = observed(&ALL, &["10.0.0.22", "10.0.0.12"]);
-        observed.certificates[0].1 = PairState::Valid;
-        let info = &mut observed.listed.as_mut().unwrap().info;
-        info.peer_urls = vec!["https://10.0.0.22:2380".parse().unwrap()];
-        info.client_urls = vec!["https://10.0.0.22:2379".parse().unwrap()];
-        insta::assert_snapshot!(told(&request(""), &observed), @r"
-        m2: write etcd.yaml (10.0.0.22)
-        m2: wait until it serves at 10.0.0.22 (≤ 3m)
-        all: verify: 3 members equal at one revision
-        ");
-        assert_eq!(
-            told(&request("10.0.0.12"), &observed),
-            "",
-            "it is there already"
-        );
-        let old = "https://10.0.0.12:2379".parse().unwrap();
-        observed.apiservers = vec![("m1".into(), vec![old])];
-        assert_eq!(told(&request(""), &observed), "refused [address-in-use]");
-    }
-
-    #[test]
-    fn a_killed_run_is_gone_on_with() {
-        let mut observed = observed(&ALL, &["10.0.0.22", "10.0.0.12"]);
-        observed.certificates[0].1 = PairState::Valid;
-        insta::assert_snapshot!(told(&request("10.0.0.12"), &observed), @r"
-        m2: wait until it serves at 10.0.0.22 (≤ 3m)
-        all: tell the members that m2 is at https://10.0.0.22:2380
-        all: verify: 3 members equal at one revision
-        ");
-    }
-
-    #[test]
-    fn a_member_restarts_only_while_all_others_work() {
-        let wish = request("10.0.0.12");
-        let ill = observed(&[(1, true), (2, true), (3, false)], &["10.0.0.12"]);
-        assert_eq!(told(&wish, &ill), "refused [member-unhealthy]");
-        let restarting = observed(&[(1, true), (2, false), (3, true)], &["10.0.0.12"]);
-        assert!(!told(&wish, &restarting).starts_with("refused"));
-        let mut learner = observed(&ALL, &["10.0.0.12"]);
-        learner.listed.as_mut().unwrap().info.is_learner = true;
-        assert_eq!(told(&wish, &learner), "refused [member-is-learner]");
-        learner.listed = None;
-        assert_eq!(told(&wish, &learner), "refused [unknown-member]");
-        let mut service = observed(&ALL, &["10.0.0.12"]);
-        service.pod = Err("it is a service of systemd".into());
-        assert_eq!(told(&wish, &service), "refused [update-by-hand]");
-        let mut no_ca = observed(&ALL, &["10.0.0.12"]);
-        no_ca.no_ca = Some("no key".into());
-        assert_eq!(told(&wish, &no_ca), "refused [ca-unusable]");
-    }
 }

@@ -27,7 +27,17 @@ pub fn clean(spec: Option<&ClusterSpec>, names: &[String], wish: &Wish) -> Vec<C
                     destination: name.clone(),
                 })
             };
-            names.iter().map(named).collect()
+            // Nothing was copied to a member whose root directory is mounted.
+            let is_mounted = |name: &String| {
+                members
+                    .iter()
+                    .any(|it| it.name.as_str() == name && it.ssh.is_none() && it.root.is_some())
+            };
+            names
+                .iter()
+                .filter(|name| !is_mounted(name))
+                .map(named)
+                .collect()
         }
     };
     let login = |target: &Target| Login::new(&target.destination, wish);

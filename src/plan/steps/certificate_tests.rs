@@ -125,6 +125,7 @@ fn leaf(on: &str) -> LeafIssue {
         profile: "server".to_owned(),
         key_algorithm: KeyAlgorithm::EcdsaP256,
         order: Order::new(LeafOrder {
+            authority: None,
             profile: Profile::built_in(),
             request,
         }),

@@ -73,6 +73,8 @@ pub struct LeafOrder {
     pub profile: Profile,
     /// Subject and names.
     pub request: LeafRequest,
+    /// Who signs, if not the CA of etcd.
+    pub authority: Option<CertificateAuthority>,
 }
 
 impl fmt::Display for MakeLeaves {
@@ -116,7 +118,6 @@ impl Work for MakeLeaves {
 }
 
 pub(super) fn make(world: &World, leaves: &[LeafIssue]) -> Result<Outcome, StepError> {
-    let authority = authority(world)?;
     let now = Timestamp::now();
     let mut made = Vec::with_capacity(leaves.len());
     let threads = thread::available_parallelism().map_or(1, usize::from);
@@ -128,7 +129,7 @@ pub(super) fn make(world: &World, leaves: &[LeafIssue]) -> Result<Outcome, StepE
                 scope.spawn(move || {
                     let each = chunk
                         .iter()
-                        .filter_map(|leaf| make_leaf(world, authority, leaf, now).transpose());
+                        .filter_map(|leaf| make_leaf(world, leaf, now).transpose());
                     each.collect::<Result<Vec<_>, _>>()
                 })
             })
@@ -178,11 +179,14 @@ impl MadeLeaf<'_> {
 /// Issues a pair, and keeps copies of what it replaces; none where a killed run had all but finished it.
 fn make_leaf<'a>(
     world: &World,
-    authority: &CertificateAuthority,
     leaf: &'a LeafIssue,
     now: Timestamp,
 ) -> Result<Option<MadeLeaf<'a>>, StepError> {
     let order = leaf.order.get().ok_or_else(replanned)?;
+    let authority = order
+        .authority
+        .as_ref()
+        .map_or_else(|| authority(world), Ok)?;
     let node = world.node(&leaf.on)?;
     let (cert_path, key_path) = (node.local(&leaf.cert_path), node.local(&leaf.key_path));
     match &leaf.expect {

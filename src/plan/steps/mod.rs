@@ -17,6 +17,7 @@ mod make_requests;
 mod member_list;
 mod move_leader;
 mod pairs_back;
+mod place_certificates;
 mod prepare_data_dir;
 mod promote;
 mod prove_restored;
@@ -27,6 +28,7 @@ mod remove_member;
 mod remove_snapshot;
 mod remove_upload;
 mod repoint_apiserver;
+mod restart_member;
 pub(super) mod restore_data_dir;
 mod restore_mark;
 mod retire_member;
@@ -39,6 +41,7 @@ mod start_service;
 mod stop_pod;
 mod stop_service;
 mod swap_data;
+mod update_kubeadm_config;
 mod update_member;
 mod verify_members;
 mod wait_apiserver;
@@ -77,6 +80,7 @@ pub use make_leaves::{LeafIssue, LeafOrder, MakeLeaves};
 pub use make_requests::{MakeRequests, RequestIssue};
 pub use member_list::JoinTarget;
 pub use move_leader::MoveLeader;
+pub use place_certificates::{PlaceCertificates, ReadyPair};
 pub use prepare_data_dir::PrepareDataDir;
 pub use promote::Promote;
 pub use prove_restored::ProveRestored;
@@ -87,9 +91,10 @@ pub use remove_member::RemoveMember;
 pub use remove_snapshot::RemoveSnapshot;
 pub use remove_upload::RemoveUpload;
 pub use repoint_apiserver::Repoint;
+pub use restart_member::RestartMember;
 pub use restore_data_dir::{EmptyDir, FoundingPeer, OwnerIds, PlaceToBe, RestoreDataDir};
 pub use restore_mark::{MARK, RestoreMark, SET_ASIDE};
-pub use retire_member::{RetireMember, Starter};
+pub use retire_member::{REMOVED, RetireMember, Starter};
 pub use set_kernel::SetKernel;
 pub use set_service::SetService;
 pub use sign_request::{RequestSign, SignOrder};
@@ -99,6 +104,7 @@ pub use start_service::StartService;
 pub use stop_pod::StopPod;
 pub use stop_service::StopService;
 pub use swap_data::{DataSwap, SwapPlaces};
+pub use update_kubeadm_config::UpdateKubeadmConfig;
 pub use update_member::UpdateMember;
 pub use verify_members::VerifyMembers;
 pub use wait_apiserver::WaitApiserver;
@@ -221,6 +227,8 @@ actions! {
     MakeLeaves(MakeLeaves),
     /// Puts the CA's certificate beside the nodes' own.
     InstallCa(InstallCa),
+    /// Writes certificates and keys that were made elsewhere.
+    PlaceCertificates(PlaceCertificates),
     /// Makes signing requests, with keys where there are none.
     MakeRequests(MakeRequests),
     /// Signs a request with the CA.
@@ -277,6 +285,10 @@ actions! {
     Promote(Promote),
     /// Gives leadership to another member.
     MoveLeader(MoveLeader),
+    /// Restarts a voting member with other flags.
+    RestartMember(Box<RestartMember>),
+    /// Tells kubeadm where an external etcd is.
+    UpdateKubeadmConfig(UpdateKubeadmConfig),
     /// Waits until a member serves at its new address.
     WaitPublished(WaitPublished),
     /// Tells the members a member's new address.

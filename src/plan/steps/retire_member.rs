@@ -21,6 +21,9 @@ use super::swap_data::{is_of_a_log, move_all};
 use super::wait_stopped::{INTERVAL, Running, STEADY_LOOKS, member_runs};
 use super::words::duration;
 
+/// How the directory is called that holds a removed member's data, before its id. It marks the host, also when it is empty.
+pub const REMOVED: &str = ".etcdha-removed-";
+
 /// What starts a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
@@ -69,7 +72,7 @@ impl RetireMember {
     }
 
     fn name_aside(&self) -> String {
-        format!(".etcdha-removed-{}", self.id)
+        format!("{REMOVED}{}", self.id)
     }
 }
 
@@ -167,7 +170,10 @@ impl RetireMember {
         };
         match node.log_identity(&log)? {
             Some(found) if found == (self.id, self.cluster_id) => {}
-            None => return Ok(Outcome::Unchanged),
+            None => {
+                files::ensure_dir(&node.local(&self.aside()), 0o700)?;
+                return Ok(Outcome::Plain);
+            }
             Some((id, cluster)) => {
                 return Err(StepError::Moved {
                     what: self.data_dir.display().to_string(),

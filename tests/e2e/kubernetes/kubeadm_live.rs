@@ -6,7 +6,9 @@
 //! a registry; and a node that is ready, since there is no network for pods. The checks of `kubeadm
 //! upgrade plan` that need one are left out.
 
-use etcdha_testbed::kubernetes::{Kubeadm, Kubernetes, KubernetesConfig};
+use std::net::TcpStream;
+
+use etcdha_testbed::kubernetes::{Api, ApiClients, Kubeadm, Kubernetes, KubernetesConfig};
 use etcdha_testbed::{Output, wait};
 use serde_json::Value;
 
@@ -138,8 +140,8 @@ fn etcd_manifest(masters: &Masters, name: &str) -> String {
     std::fs::read_to_string(masters.host(name).manifest_path("etcd.yaml")).unwrap()
 }
 
-#[test]
-fn kubeadm_joins_a_master_to_a_grown_cluster_and_upgrades_it() {
+#[tokio::test(flavor = "multi_thread")]
+async fn kubeadm_joins_a_master_to_a_grown_cluster_and_upgrades_it() {
     let masters = registered();
     masters.run_expecting(0, &["member", "add", "m2", "--yes", "--allow-two"]);
     let pod = mirrored(&masters, "etcd-m2");
@@ -162,18 +164,92 @@ fn kubeadm_joins_a_master_to_a_grown_cluster_and_upgrades_it() {
     }
     three_members_are_equal(&masters);
 
+    let [m1, m2] = ["m1", "m2"].map(|name| masters.host(name));
+    let clients = ApiClients::start_like_kubectl(Api::new(m1, &[m2, m1])).unwrap();
+    a_dead_member_is_replaced(&masters);
+    let address = a_master_moves(&masters);
+    let gap = clients.longest_gap();
+    let proof = clients.prove(&[m1, m2], READY).await.unwrap();
+    println!(
+        "replaced and moved: {} requests served, {} failed, longest gap {gap:.1?}",
+        proof.acked, proof.failed
+    );
+    assert!(proof.failed * 5 < proof.acked, "{proof:?}");
+
     tell_socket(&masters, "m1");
     let version = Kubernetes::find().version().unwrap().to_string();
     let plan = demand(&masters, "m1", &["upgrade", "plan", &version, UNFIT]);
     let told = plan.stdout.split("Cluster version: ").nth(1);
     let told = told.unwrap_or_default().trim_start_matches('v');
     assert!(told.starts_with(&version[1..]), "{}", plan.stdout);
-    an_upgrade_writes_what_kubeadm_knows(&masters, &version);
+    an_upgrade_writes_what_kubeadm_knows(&masters, &version, &address);
+    // kubeadm finds the member at its new address.
+    demand(&masters, "m2", &["reset", "phase", "remove-etcd-member"]);
+    assert_eq!(listed(&masters, "name"), ["m1", "m3"]);
+}
+
+/// A field of every member.
+fn listed(masters: &Masters, field: &str) -> Vec<Value> {
+    let list = masters.run_expecting(0, &["member", "list", "-o", "json"]);
+    let list: Value = serde_json::from_str(&list.stdout).unwrap();
+    list["members"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|member| member[field].clone())
+        .collect()
+}
+
+/// The member that m2's apiserver asks, and no other, loses its disk.
+fn a_dead_member_is_replaced(masters: &Masters) {
+    masters.kubectl("m1").run(&["cordon", "m3"]).unwrap();
+    assert_eq!(
+        listed(masters, "node"),
+        ["NotReady", "NotReady", "Cordoned"]
+    );
+    let (m2, before) = (masters.host("m2"), listed(masters, "id"));
+    m2.remove_manifest("etcd.yaml").unwrap();
+    wait::until_true("the end of etcd", READY, || {
+        TcpStream::connect((m2.address(), 2380)).is_err()
+    })
+    .unwrap();
+    std::fs::remove_dir_all(m2.path("/var/lib/etcd/member")).unwrap();
+    masters.run_expecting(0, &["member", "replace", "m2", "--yes"]);
+    assert_ne!(listed(masters, "id")[1], before[1]);
+    assert_eq!(masters.servers("m2"), masters.urls(&["m1", "m3"]));
+}
+
+/// Returns m2's new address.
+fn a_master_moves(masters: &Masters) -> String {
+    let address = masters.host("m2").add_address().unwrap().to_string();
+    masters.run_expecting(
+        0,
+        &["member", "update", "m2", "--address", &address, "--yes"],
+    );
+    assert!(
+        masters
+            .servers("m2")
+            .starts_with(&format!("https://{address}:2379,"))
+    );
+    masters
+        .kubectl("m2")
+        .server(&format!("https://{address}:6443"))
+        .wait_ready(READY)
+        .unwrap();
+    for pod in ["etcd-m2", "kube-apiserver-m2"] {
+        let has_it = || {
+            mirrored(masters, pod)["metadata"]["annotations"]
+                .to_string()
+                .contains(&address)
+        };
+        wait::until_true("the new address in a mirror pod", READY, has_it).unwrap();
+    }
+    address
 }
 
 /// kubeadm writes etcd's manifest anew, which etcd does not mind, and the apiserver's, which has to be
 /// repointed again.
-fn an_upgrade_writes_what_kubeadm_knows(masters: &Masters, version: &str) {
+fn an_upgrade_writes_what_kubeadm_knows(masters: &Masters, version: &str, address: &str) {
     let repoint = ["apiserver", "repoint", "m2", "--yes"];
     masters.run_expecting(0, &repoint);
     let repointed = masters.manifest("m2");
@@ -194,5 +270,10 @@ fn an_upgrade_writes_what_kubeadm_knows(masters: &Masters, version: &str) {
     three_members_are_equal(masters);
     masters.kubectl("m2").wait_ready(READY).unwrap();
     masters.run_expecting(0, &repoint);
-    assert_eq!(masters.manifest("m2"), repointed);
+    // kubeadm has moved the apiserver itself as well.
+    let old = format!("{}\n", masters.host("m2").address());
+    assert_eq!(
+        masters.manifest("m2"),
+        repointed.replace(&old, &format!("{address}\n"))
+    );
 }

@@ -73,6 +73,33 @@ fn runs_with(masters: &Masters, servers: &str) {
     );
 }
 
+/// Its list has a member that has left, and lacks one that has joined.
+fn kubeadm_is_told_of_members(masters: &Masters) {
+    let (kubectl, map) = (
+        masters.kubectl("m1"),
+        ["configmap", "kubeadm-config", "--namespace=kube-system"],
+    );
+    let urls = masters.urls(&["m1", "e1", "e2"]).replace(',', "\n    - ");
+    let text = format!(
+        "--from-literal=ClusterConfiguration=etcd:\n  external:\n    endpoints:\n    - {urls}\nkind: ClusterConfiguration\n"
+    );
+    kubectl
+        .run(&[&["create"], &map[..], &[&text]].concat())
+        .unwrap();
+    for (command, left) in [(["remove", "m1"], &HOSTS[..2]), (["add", "e3"], &HOSTS[..])] {
+        masters.run_expecting(0, &["member", command[0], command[1], "--yes"]);
+        let found = kubectl.get_json(&map).unwrap();
+        let found: serde_json::Value =
+            serde_saphyr::from_str(found["data"]["ClusterConfiguration"].as_str().unwrap())
+                .unwrap();
+        let urls: Vec<_> = left.iter().map(|name| masters.urls(&[name])).collect();
+        assert_eq!(
+            found["etcd"]["external"]["endpoints"],
+            serde_json::json!(urls)
+        );
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
     let masters = Masters::beside(HOSTS);
@@ -128,6 +155,8 @@ async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
     masters.settled();
     clients.wait_for(5, READY).await.unwrap();
     fs::remove_dir_all(m1.path("/var/lib/etcd/member")).unwrap();
+
+    kubeadm_is_told_of_members(&masters);
 
     declare(&masters, "stacked", "", "topology: external");
     masters.run_expecting(0, &["topology", "move", "--yes"]);

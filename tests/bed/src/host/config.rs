@@ -18,7 +18,8 @@ const PRIVATE_DIRECTORIES: [&str; 6] = [
 #[derive(Debug, Clone)]
 pub struct HostConfig {
     pub(crate) name: String,
-    pub(super) disk: Option<u64>,
+    /// Where a disk of its own is mounted below its root, and its bytes.
+    pub(super) disk: Option<(&'static str, u64)>,
     pub(super) directories: Vec<PathBuf>,
 }
 
@@ -36,7 +37,14 @@ impl HostConfig {
     /// 64 MiB aside for each of the first two segments of its write-ahead log.
     #[must_use]
     pub fn disk(mut self, bytes: u64) -> HostConfig {
-        self.disk = Some(bytes);
+        self.disk = Some(("var/lib/etcd", bytes));
+        self
+    }
+
+    /// The same for all that is private to the host.
+    #[must_use]
+    pub fn root_disk(mut self, bytes: u64) -> HostConfig {
+        self.disk = Some(("", bytes));
         self
     }
 

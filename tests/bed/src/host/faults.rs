@@ -4,6 +4,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
+use std::net::Ipv4Addr;
 
 use anyhow::{Context, Result, bail, ensure};
 use rustix::io::Errno;
@@ -61,6 +62,17 @@ impl Host {
         }
         proc::wake_parents(&frozen);
         Ok(())
+    }
+
+    /// Gives the host a second address in its network, and returns it.
+    ///
+    /// # Errors
+    /// `ip` fails.
+    pub fn add_address(&self) -> Result<Ipv4Addr> {
+        let address = Ipv4Addr::from_bits(self.address().to_bits() + 100);
+        let added = self.run(&["ip", "addr", "add", &format!("{address}/24"), "dev", "eth0"])?;
+        ensure!(added.status.success(), "{}", added.stderr);
+        Ok(address)
     }
 
     /// Pulls the host's network cable.

@@ -54,6 +54,10 @@ impl Host {
     ) -> Result<Host> {
         let dir = data.join(&config.name);
         let root = dir.join("root");
+        if let Some((place, bytes)) = config.disk {
+            fs::create_dir_all(root.join(place)).context("make the disk's directory")?;
+            mount_disk(&root.join(place), bytes)?;
+        }
         for directory in &config.directories {
             let path = root.join(directory.strip_prefix("/").unwrap_or(directory));
             fs::create_dir_all(&path).with_context(|| format!("make {}", path.display()))?;
@@ -67,9 +71,6 @@ impl Host {
             .context("write the host name")?;
         // Without a server named, resolvers ask the host itself and are refused at once.
         fs::write(root.join("etc/resolv.conf"), "").context("write resolv.conf")?;
-        if let Some(bytes) = config.disk {
-            mount_disk(&root.join("var/lib/etcd"), bytes)?;
-        }
         names.make_host(&config.name, index)?;
         Ok(Host {
             config,
@@ -214,9 +215,9 @@ impl Host {
     /// Ends everything, for good.
     pub(crate) fn demolish(&self) {
         self.kill_all();
-        if self.config.disk.is_some() {
+        if let Some((place, _)) = self.config.disk {
             // What fails here is reported by the sweep of the slot that follows.
-            let _ = unmount(self.path("/var/lib/etcd"), UnmountFlags::DETACH);
+            let _ = unmount(self.root().join(place), UnmountFlags::DETACH);
         }
     }
 

@@ -98,6 +98,10 @@ pub struct Member {
     pub certificate_days: Option<i64>,
     /// Raised alarms.
     pub alarms: Vec<String>,
+    /// Its Node, where Kubernetes was asked: `Ready`, `NotReady`, `Cordoned` or `Missing`.
+    pub node: Option<&'static str>,
+    /// `leaving`, `unknown-learner` or `no-host`.
+    pub remark: Option<&'static str>,
 }
 
 /// What a member was to be.

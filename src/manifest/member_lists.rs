@@ -1,0 +1,163 @@
+//! Edits the places that name members outside their hosts: kubeadm's ClusterConfiguration and the cluster file.
+//!
+//! Invariant: no other byte changes. What is written with anchors or aliases is not edited.
+
+use std::net::IpAddr;
+use std::ops::Range;
+
+use super::yaml::{NodeId, Style, Tree, like, parse};
+
+/// `etcd.external.endpoints` of a ClusterConfiguration; empty where etcd is local.
+pub fn external_endpoints(text: &str) -> Vec<String> {
+    let found = parse(text.as_bytes()).ok().and_then(|tree| {
+        let list = tree.get(external(&tree)?, "endpoints")?.value;
+        Some(
+            tree.items(list)
+                .iter()
+                .map(|url| tree.key(*url).to_owned())
+                .collect(),
+        )
+    });
+    found.unwrap_or_default()
+}
+
+/// The ClusterConfiguration with these instead.
+pub fn with_external_endpoints(text: &str, urls: &[String]) -> Option<String> {
+    let tree = parse(text.as_bytes()).ok()?;
+    let place = list_place(&tree, external(&tree)?, "endpoints")?;
+    let edited = replaced(&tree, place, &format!(": {}", flow(urls)))?;
+    (external_endpoints(&edited) == urls).then_some(edited)
+}
+
+/// The cluster file with other addresses for a member.
+pub fn with_addresses(text: &str, name: &str, address: IpAddr, extra: &[IpAddr]) -> Option<String> {
+    let tree = parse(text.as_bytes()).ok()?;
+    let member = member(&tree, name)?;
+    let old = tree.node(own(&tree, member, "address")?).span.clone();
+    let new = like(Style::Plain, &address.to_string(), true);
+    let extra: Vec<_> = extra.iter().map(ToString::to_string).collect();
+    let extra = format!(": {}", flow(&extra));
+    let (place, list) = match tree.get(member, "extraAddresses") {
+        Some(_) => (list_place(&tree, member, "extraAddresses")?, extra),
+        None if tree.is_flow(member) => (old.end..old.end, format!(", extraAddresses{extra}")),
+        None => {
+            let indent = tree.position(key(&tree, member, "address")?).column;
+            let indent = " ".repeat(indent.saturating_sub(1));
+            let rest = tree.text().get(old.end..)?;
+            let end = old.end + rest.find(['\r', '\n']).unwrap_or(rest.len());
+            let line_break = if text.contains("\r\n") { "\r\n" } else { "\n" };
+            (
+                end..end,
+                format!("{line_break}{indent}extraAddresses{extra}"),
+            )
+        }
+    };
+    let mut edits = [(old, new), (place, list)];
+    edits.sort_by_key(|(place, _)| place.start);
+    let [(first, first_text), (second, second_text)] = edits;
+    let between = tree.text().get(first.end..second.start)?;
+    replaced(
+        &tree,
+        first.start..second.end,
+        &format!("{first_text}{between}{second_text}"),
+    )
+}
+
+fn external(tree: &Tree) -> Option<NodeId> {
+    own(tree, own(tree, tree.root(), "etcd")?, "external")
+}
+
+fn member(tree: &Tree, name: &str) -> Option<NodeId> {
+    let mut members = tree
+        .items(own(tree, tree.root(), "members")?)
+        .iter()
+        .copied();
+    members.find(|member| {
+        tree.get(*member, "name")
+            .is_some_and(|it| tree.key(it.value) == name)
+    })
+}
+
+/// A value that stands in this place only.
+fn own(tree: &Tree, mapping: NodeId, name: &str) -> Option<NodeId> {
+    let entry = tree.get(mapping, name)?;
+    (!entry.shared && !tree.node(entry.value).anchored).then_some(entry.value)
+}
+
+fn key(tree: &Tree, mapping: NodeId, name: &str) -> Option<NodeId> {
+    let mut keys = tree.entries(mapping).iter().map(|(key, _)| *key);
+    keys.find(|key| tree.key(*key) == name)
+}
+
+/// From the colon to the end of the list.
+fn list_place(tree: &Tree, mapping: NodeId, name: &str) -> Option<Range<usize>> {
+    let list = own(tree, mapping, name)?;
+    let last = match tree.is_flow(list) {
+        true => list,
+        false => *tree.items(list).last()?,
+    };
+    Some(tree.node(key(tree, mapping, name)?).span.end..tree.node(last).span.end)
+}
+
+fn flow(items: &[String]) -> String {
+    let items: Vec<_> = items
+        .iter()
+        .map(|it| like(Style::Plain, it, true))
+        .collect();
+    format!("[{}]", items.join(", "))
+}
+
+fn replaced(tree: &Tree, place: Range<usize>, new: &str) -> Option<String> {
+    let text = tree.text();
+    Some([text.get(..place.start)?, new, text.get(place.end..)?].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_endpoints_change() {
+        let text = "etcd:\n  external:\n    endpoints:\n    - https://a:2379\n    - https://b:2379\n    keyFile: /k\n";
+        assert_eq!(
+            external_endpoints(text),
+            ["https://a:2379", "https://b:2379"]
+        );
+        let urls = ["https://[fd00::1]:2379".to_owned()];
+        let edited = with_external_endpoints(text, &urls).unwrap();
+        assert!(edited.ends_with("]\n    keyFile: /k\n"), "{edited}");
+        assert_eq!(with_external_endpoints(&edited, &urls), Some(edited));
+        assert_eq!(with_external_endpoints("etcd: {local: {}}", &urls), None);
+    }
+
+    #[test]
+    fn a_member_moves_however_it_is_written() {
+        let moved = |member: &str| {
+            let head = "members: # all\n- {name: m1, address: 10.0.0.1}\n";
+            let [new, old] = ["10.0.0.9", "10.0.0.2"].map(|it| it.parse().unwrap());
+            let text = with_addresses(&format!("{head}{member}"), "m2", new, &[old])?;
+            Some(text.strip_prefix(head).unwrap().to_owned())
+        };
+        for (before, after) in [
+            (
+                "- {name: m2, address: 10.0.0.2}",
+                "- {name: m2, address: 10.0.0.9, extraAddresses: [10.0.0.2]}",
+            ),
+            (
+                "- address: '10.0.0.2' # ü\r\n  name: m2\r\n",
+                "- address: 10.0.0.9 # ü\r\n  extraAddresses: [10.0.0.2]\r\n  name: m2\r\n",
+            ),
+            (
+                "- name: m2\n  extraAddresses:\n  - 10.0.0.9\n  address: 10.0.0.2",
+                "- name: m2\n  extraAddresses: [10.0.0.2]\n  address: 10.0.0.9",
+            ),
+            (
+                "- {name: m2, address: 10.0.0.2, extraAddresses: [] }",
+                "- {name: m2, address: 10.0.0.9, extraAddresses: [10.0.0.2] }",
+            ),
+        ] {
+            assert_eq!(moved(before).as_deref(), Some(after));
+        }
+        assert_eq!(moved("- {name: m2, address: &a 10.0.0.2, ssh: *a}"), None);
+    }
+}

@@ -1,0 +1,30 @@
+//! Where kubeadm keeps a control plane node's address: in an annotation of its apiserver. `kubeadm upgrade` writes etcd's manifest
+//! with that address, and `kubeadm reset` finds the node's member by it.
+
+use std::net::{IpAddr, SocketAddr};
+
+use super::patch::{Edit, PatchError, patch};
+use super::pod::StaticPod;
+
+const ANNOTATION: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint";
+
+/// What an apiserver's manifest says; none where kubeadm did not write it.
+pub fn node_address(text: &str) -> Option<SocketAddr> {
+    let pod = StaticPod::parse(text.as_bytes()).ok()?;
+    pod.annotations.get(ANNOTATION)?.value.parse().ok()
+}
+
+/// The manifest with another one.
+///
+/// # Errors
+/// It is written in a way that can't be edited.
+pub fn with_node_address(text: &str, address: IpAddr) -> Result<String, PatchError> {
+    let Some(old) = node_address(text) else {
+        return Ok(text.to_owned());
+    };
+    let edit = Edit::SetAnnotation {
+        key: ANNOTATION.to_owned(),
+        value: SocketAddr::new(address, old.port()).to_string(),
+    };
+    patch(text, &[edit])
+}
