@@ -19,6 +19,7 @@ pub mod cluster;
 pub mod dataplane;
 pub mod node;
 
+pub mod bundle;
 pub mod datadir;
 pub mod frontend;
 pub mod manifest;

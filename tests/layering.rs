@@ -16,6 +16,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         &[
             "ops",
             "care",
+            "bundle",
             "plan",
             "apiserver",
             "cluster",
@@ -40,6 +41,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "dataplane",
             "snapshot",
             "datadir",
+            "bundle",
             "pki",
             "manifest",
             "frontend",
@@ -68,6 +70,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("node", &["datadir", "sys", "model"]),
     ("dataplane", &["sys", "model"]),
     ("snapshot", &["datadir", "model"]),
+    ("bundle", &["model"]),
     ("pki", &["model"]),
     ("manifest", &["model"]),
     ("frontend", &["model"]),

@@ -24,6 +24,7 @@ macro_rules! targets {
 
 targets! {
     backup_texts
+    bundle
     certificate
     cfssl_json
     cluster_file

@@ -9,6 +9,7 @@ use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::apiserver::{self, ApiserverArgs};
 use super::args::GlobalArgs;
+use super::bundle::{self, BundleArgs};
 use super::certs::{self, CertsArgs};
 use super::cluster::{self, ClusterCommandArgs};
 use super::completions::{self, CompletionsArgs};
@@ -50,6 +51,7 @@ pub struct CommandLine {
 #[derive(Debug, Subcommand)]
 enum Command {
     Apiserver(ApiserverArgs),
+    Bundle(BundleArgs),
     Certs(CertsArgs),
     Cluster(ClusterCommandArgs),
     Completions(CompletionsArgs),
@@ -83,6 +85,7 @@ pub fn run(line: CommandLine, output: &Output) -> Outcome {
     super::change::look_begins(&super::change::dir_of_this_run());
     match command {
         Command::Apiserver(args) => apiserver::run(&args, &line.global, output),
+        Command::Bundle(args) => bundle::run(&args, &line.global, output),
         Command::Certs(args) => certs::run(&args, &line.global, output),
         Command::Cluster(args) => cluster::run(&args, &line.global, output),
         Command::Completions(args) => completions::run(&args, output),

@@ -5,6 +5,7 @@
 
 mod apiserver;
 mod args;
+mod bundle;
 mod certs;
 mod change;
 mod cluster;
@@ -30,6 +31,7 @@ mod member;
 mod node;
 pub mod output;
 mod overview;
+mod recipients;
 mod reference;
 mod resume;
 mod runtime;

@@ -10,7 +10,7 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Set up",
-        &["init", "config", "certs", "manifest", "kubeadm"],
+        &["init", "config", "certs", "manifest", "kubeadm", "bundle"],
     ),
     (
         "Change",

@@ -88,9 +88,21 @@ pub fn judge(
         }
         _ => {}
     }
+    let files = [cert_file, key_file].into_iter().flatten().collect();
+    Ok(judge_files(standard, member, kind, paths, files))
+}
+
+/// Judges a pair that has been read.
+pub fn judge_files(
+    standard: Standard<'_>,
+    member: &MemberSpec,
+    kind: CertificateKind,
+    paths: &PairPaths,
+    files: Vec<TreeFile>,
+) -> PairState {
     let tree = NodeTree {
         node: Some(member.name.clone()),
-        files: [cert_file, key_file].into_iter().flatten().collect(),
+        files,
         expected: vec![ExpectedPair {
             used_as: kind.into(),
             cert: paths.cert.clone(),
@@ -112,11 +124,11 @@ pub fn judge(
         .iter()
         .filter(|finding| finding.severity == Severity::Error || finding.rule == Rule::ExpiresSoon);
     let wrong: Vec<_> = wrong.map(|finding| finding.message.clone()).collect();
-    Ok(if wrong.is_empty() {
+    if wrong.is_empty() {
         PairState::Valid
     } else {
         PairState::Invalid(wrong)
-    })
+    }
 }
 
 /// A file as the checks want it; `None` where there is none.

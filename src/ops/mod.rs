@@ -5,6 +5,7 @@
 pub mod apiserver_nodes;
 pub mod apiserver_repoint;
 pub mod apiserver_status;
+pub mod bundle;
 pub mod certs_check;
 pub mod certs_csr;
 pub mod certs_gen;

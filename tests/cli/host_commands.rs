@@ -44,6 +44,9 @@ const COMMANDS: &[(&str, Way)] = &[
         "apiserver status",
         Passes("apiserver status --endpoints URL --timeout 1s"),
     ),
+    ("bundle apply", Here),
+    ("bundle create", Passes("bundle create m2")),
+    ("bundle inspect", Here),
     (
         "certs check",
         Refuses(&["certs check", "certs check --node m2"]),

@@ -14,7 +14,7 @@ use crate::harness::{Sandbox, expect};
 
 const SNAPSHOT: &[u8] = include_bytes!("../data/snapshots/etcd-3.5-auth.snapshot.db");
 
-fn shell(sandbox: &Sandbox, script: &str) {
+pub(crate) fn shell(sandbox: &Sandbox, script: &str) {
     let ended = Command::new("sh")
         .args(["-euc", script])
         .current_dir(sandbox.path())

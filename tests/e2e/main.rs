@@ -14,6 +14,7 @@
 )]
 
 mod bed;
+mod bundles;
 mod certs;
 mod cluster;
 mod cluster_recover;

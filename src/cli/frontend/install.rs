@@ -76,7 +76,7 @@ pub(super) struct InstallArgs {
     state: StateArgs,
 }
 
-fn kind(text: &str) -> Result<FrontendKind, String> {
+pub(in crate::cli) fn kind(text: &str) -> Result<FrontendKind, String> {
     let known = FrontendKind::ALL.into_iter().find(|it| it.as_str() == text);
     known.ok_or_else(|| {
         let names = FrontendKind::ALL.map(FrontendKind::as_str);

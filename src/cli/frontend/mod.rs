@@ -15,6 +15,8 @@ mod status;
 mod target;
 mod write;
 
+pub(super) use install::kind as parse_kind;
+
 use clap::{Args, Subcommand};
 
 use super::args::GlobalArgs;

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 
 use crate::cli::error::CliError;
-use crate::ops::operator_file::read_text;
-use crate::snapshot::packing::{Compression, Packing, Recipient, recipients};
+use crate::cli::recipients::named;
+use crate::snapshot::packing::{Compression, Packing, Recipient};
 
 /// How the snapshot is stored. Whoever reads it has it unpacked by itself.
 #[derive(Args, Clone, Debug)]
@@ -35,22 +35,9 @@ impl PackArgs {
     /// # Errors
     /// A file of recipients that can't be read, or that holds something else. Exit 2.
     pub(super) fn packing(&self) -> Result<Packing, CliError> {
-        let mut to = self.recipient.clone();
-        if let Some(path) = &self.recipients_file {
-            let text = read_text(path)?;
-            let found = recipients(&text)
-                .map_err(|error| CliError::usage(format!("{}: {error}", path.display())))?;
-            to.extend(found);
-        }
-        let mut seen = Vec::new();
-        to.retain(|recipient| {
-            let is_new = !seen.contains(recipient);
-            seen.push(*recipient);
-            is_new
-        });
         Ok(Packing {
             compression: self.compress,
-            recipients: to,
+            recipients: named(&self.recipient, self.recipients_file.as_deref())?,
         })
     }
 }

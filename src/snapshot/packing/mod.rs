@@ -19,4 +19,4 @@ pub use compression::{Compression, CompressionError};
 pub use foreign::Foreign;
 pub use layer::{LONGEST_MAGIC, Layer, is_database, is_ending, recognise};
 pub use pack::{Packed, Packing, pack};
-pub use unpack::{UnpackError, Unpacked, holds_database, unpack};
+pub use unpack::{UnpackError, Unpacked, decrypt, holds_database, unpack};

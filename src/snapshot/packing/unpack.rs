@@ -122,6 +122,17 @@ pub fn unpack(
     })
 }
 
+/// Takes off the encryption of a small file, and nothing else.
+///
+/// # Errors
+/// [`UnpackError`].
+pub fn decrypt(bytes: &[u8], identities: Option<&Identities>) -> Result<Vec<u8>, UnpackError> {
+    let mut plain = Vec::with_capacity(bytes.len());
+    let read = decrypted(bytes, identities)?.read_to_end(&mut plain);
+    read.map_err(|error| blame(&[Layer::Age], error, 0))?;
+    Ok(plain)
+}
+
 /// True where a database is found within the first bytes of what `from` gives, whatever wraps it but encryption.
 pub fn holds_database(from: impl Read) -> bool {
     let mut beginning = Beginning(Vec::new());

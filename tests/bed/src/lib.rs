@@ -36,6 +36,7 @@ mod registry;
 mod strike;
 pub mod verify;
 pub mod wait;
+mod watcher;
 mod writer;
 
 pub use bed::{Bed, BedConfig};
@@ -51,4 +52,5 @@ pub use program::{Program, entry};
 pub use registers::{Registers, RegistersReport};
 pub use registry::sweep;
 pub use strike::{Call, strike};
+pub use watcher::Watcher;
 pub use writer::{Writer, WriterConfig, WriterReport};

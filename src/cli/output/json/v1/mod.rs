@@ -1,6 +1,7 @@
 //! Version 1 of the documents: one file a report, fields in camelCase, ids in hex, times in RFC 3339.
 
 mod apiserver;
+mod bundle;
 mod certs;
 mod cluster;
 mod cluster_file;
@@ -21,6 +22,7 @@ mod version;
 pub use apiserver::{
     Apiserver, ApiserverRepointResult, ApiserverStatus, Leader, RepointedApiserver,
 };
+pub use bundle::{Bundle, BundleFile, BundleList};
 pub use certs::{
     Certificate, CertificateCheck, CertificateFinding, CertificateIssue, CertificateItem,
     CertificateList, CertificateRequest, CheckedTree, Extensions, IssuedCa, IssuedCertificate,

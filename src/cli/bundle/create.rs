@@ -1,0 +1,135 @@
+//! `etcdha bundle create`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde::Serialize;
+
+use crate::cli::args::GlobalArgs;
+use crate::cli::cluster_source::{declared, demand_known, no_file};
+use crate::cli::error::Outcome;
+use crate::cli::exit_code::ExitCode;
+use crate::cli::frontend::parse_kind;
+use crate::cli::output::json::v1;
+use crate::cli::output::{Output, Page, Report, clean};
+use crate::cli::recipients;
+use crate::model::NodeName;
+use crate::ops::bundle::{CreateRequest, FrontendWish, file_name, make, store};
+use crate::ops::frontend_files::FrontendKind;
+use crate::snapshot::packing::{Packing, Recipient};
+
+use super::inspect::describe;
+
+/// Pack each node's files into a tar.gz
+///
+/// A bundle holds the cluster file, the node's certificates and private keys from `certs gen`, a
+/// preview of its etcd manifest, and the front end's files on request. No host is contacted.
+/// Without encryption, the same input gives the same bytes.
+///
+/// Examples:
+///   $ etcdha bundle create m2 m3
+///   $ etcdha bundle create w1 --frontend pod --ca ca.crt --recipients-file w1.pub
+///
+/// Exit codes: 0 written, 1 failed, 3 refused
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(super) struct CreateArgs {
+    /// Nodes of the cluster file [default: all]
+    #[arg(value_name = "NODE", value_delimiter = ',')]
+    nodes: Vec<NodeName>,
+
+    /// Add the front end's files: pod, privileged-pod or unit
+    #[arg(long, value_name = "KIND", value_parser = parse_kind, requires = "ca", help_heading = "Target")]
+    frontend: Option<FrontendKind>,
+
+    /// The apiservers' CA, for the front end
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "frontend",
+        help_heading = "Target"
+    )]
+    ca: Option<PathBuf>,
+
+    /// Another image for the front end's pod
+    #[arg(
+        long,
+        value_name = "IMAGE",
+        requires = "frontend",
+        help_heading = "Target"
+    )]
+    image: Option<String>,
+
+    /// Directory for the bundles
+    #[arg(
+        long,
+        value_name = "DIR",
+        default_value = "bundles",
+        help_heading = "Output"
+    )]
+    dir: PathBuf,
+
+    /// Encrypt them to this age recipient (age1…), which is public; may be repeated
+    #[arg(long, value_name = "AGE1…", help_heading = "Output")]
+    recipient: Vec<Recipient>,
+
+    /// Encrypt them to the age recipients in this file, one a line
+    #[arg(long, value_name = "FILE", help_heading = "Output")]
+    recipients_file: Option<PathBuf>,
+
+    /// Check everything and write nothing
+    #[arg(long, help_heading = "Behaviour")]
+    dry_run: bool,
+}
+
+impl Report for v1::BundleList {
+    const KIND: &'static str = "BundleList";
+
+    fn document(&self) -> impl Serialize {
+        self
+    }
+
+    /// As `sha256sum` prints it.
+    fn page(&self, page: &mut Page) {
+        for bundle in &self.bundles {
+            let digest = bundle.sha256.as_deref().unwrap_or("would write");
+            page.line(format!("{digest}  {}", clean(&bundle.file)));
+        }
+        page.hint("Next, on each node: etcdha bundle apply FILE --sha256 DIGEST");
+    }
+}
+
+pub(super) fn run(args: &CreateArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+    let spec = declared(global)?.ok_or_else(no_file)?;
+    demand_known(&args.nodes, &spec)?;
+    let packing = Packing {
+        compression: None,
+        recipients: recipients::named(&args.recipient, args.recipients_file.as_deref())?,
+    };
+    let image = args.image.as_deref();
+    let request = CreateRequest {
+        spec: &spec,
+        frontend: args
+            .frontend
+            .zip(args.ca.as_deref())
+            .map(|(kind, ca)| FrontendWish { kind, ca, image }),
+    };
+    let meant = spec
+        .members
+        .iter()
+        .filter(|it| args.nodes.is_empty() || args.nodes.contains(&it.name));
+    // All are made before the first is written.
+    let made: Vec<_> = meant
+        .map(|member| make(&request, member))
+        .collect::<Result<_, _>>()?;
+    let mut bundles = Vec::new();
+    for bundle in made {
+        let sha256 = (!args.dry_run)
+            .then(|| store(&bundle, &packing, &args.dir))
+            .transpose()?;
+        let file = args.dir.join(file_name(&bundle, &packing));
+        bundles.push(describe(bundle, &file, sha256));
+    }
+    output.emit(&v1::BundleList { bundles })?;
+    Ok(ExitCode::Done)
+}

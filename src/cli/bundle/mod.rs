@@ -1,0 +1,33 @@
+//! `etcdha bundle`: a node's files for a host that can't be reached from here.
+
+mod apply;
+mod create;
+mod inspect;
+
+use clap::{Args, Subcommand};
+
+use super::args::GlobalArgs;
+use super::error::Outcome;
+use super::output::Output;
+
+/// Carry a node's files to a host without ssh
+#[derive(Args, Debug)]
+pub(super) struct BundleArgs {
+    #[command(subcommand)]
+    command: BundleCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum BundleCommand {
+    Create(create::CreateArgs),
+    Inspect(inspect::InspectArgs),
+    Apply(apply::ApplyArgs),
+}
+
+pub(super) fn run(args: &BundleArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+    match &args.command {
+        BundleCommand::Create(args) => create::run(args, global, output),
+        BundleCommand::Inspect(args) => inspect::run(args, output),
+        BundleCommand::Apply(args) => apply::run(args, output),
+    }
+}

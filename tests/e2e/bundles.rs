@@ -1,0 +1,173 @@
+//! One member becomes three although the operator reaches no host: bundles are carried there, and what they say is done.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::process::Command;
+
+use etcdha::bundle::Bundle;
+use etcdha_testbed::{Bed, BedConfig, EtcdRelease, Host, HostConfig, capture};
+
+use crate::cluster::Cluster;
+use crate::member_add::run::Run;
+use crate::support::{BINARY, PATIENCE, PROGRAM};
+
+const NAMES: [&str; 3] = ["m1", "m2", "m3"];
+const APPLY: &str = "bundle apply /srv/own --yes";
+const KEY: &str = "/etc/kubernetes/pki/etcd/peer.key";
+const CA: &str = "/etc/kubernetes/pki/etcd/ca.crt";
+
+fn command(host: &Host, line: &str) -> Command {
+    let mut command = host.command(BINARY).unwrap();
+    command.args(line.split_whitespace());
+    command
+}
+
+fn on(host: &Host, code: i32, line: &str) -> String {
+    let output = capture(&mut command(host, line)).unwrap();
+    let said = output.stdout + &output.stderr;
+    assert_eq!(
+        output.status.code(),
+        Some(code),
+        "{line} on {}: {said}",
+        host.name()
+    );
+    said
+}
+
+/// Applies the bundle, and runs the first command that it names.
+fn apply_and_go_on(host: &Host) {
+    let said = on(host, 0, APPLY);
+    let next = said
+        .lines()
+        .find_map(|line| line.strip_prefix("  etcdha "))
+        .unwrap();
+    on(
+        host,
+        0,
+        &format!("{} --yes", next.split('#').next().unwrap()),
+    );
+}
+
+fn is_untouched(host: &Host) {
+    assert!(!host.path(KEY).exists() && !host.path("/etc/etcdha/etcdha.yaml").exists());
+}
+
+fn slips_change_nothing(m2: &Host, m3: &Host) {
+    fs::copy(m3.path("/srv/own"), m2.path("/srv/other")).unwrap();
+    assert!(on(m2, 3, "bundle apply /srv/other --yes").contains("[bundle-of-another]"));
+    on(m2, 0, "bundle apply /srv/own --dry-run");
+    is_untouched(m2);
+    on(m2, 0, APPLY);
+    on(m2, 0, "undo --yes");
+    is_untouched(m2);
+
+    fs::write(m2.path(CA), include_str!("../data/pki/cfssl-ca.pem")).unwrap();
+    assert!(on(m2, 3, &format!("{APPLY} --replace")).contains("another CA"));
+    fs::remove_file(m2.path(CA)).unwrap();
+    is_untouched(m2);
+    fs::write(m2.path("/etc/etcdha/etcdha.yaml"), "somebody's").unwrap();
+    assert!(on(m2, 3, APPLY).contains("[file-exists]"));
+    on(m2, 0, &format!("{APPLY} --replace"));
+}
+
+/// The disk is full, or the power fails, at each of its two steps.
+fn faults_are_made_good(host: &Host) {
+    let until = |has_begun, step| {
+        let mut run = Run::of(command(host, APPLY), PATIENCE);
+        run.wait_for(has_begun, &[step]);
+        run
+    };
+    host.fill_disk().unwrap();
+    on(host, 1, APPLY);
+    host.free_disk().unwrap();
+    let run = until(false, "etcdha.yaml");
+    host.fill_disk().unwrap();
+    let (status, said) = run.end();
+    assert_eq!(status.code(), Some(1), "{said}");
+    host.free_disk().unwrap();
+    is_untouched(host);
+    for step in ["etcdha.yaml", "certificates"] {
+        let _run = until(true, step);
+        host.kill_all();
+        host.start().unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_grows_by_bundles_alone() {
+    let hosts = NAMES.map(|name| {
+        HostConfig::named(name)
+            .root_disk(700 << 20)
+            .private("/srv")
+            .private("/etc/etcdha")
+    });
+    let bed = Bed::new(
+        hosts
+            .into_iter()
+            .fold(BedConfig::new(PROGRAM), BedConfig::host),
+    );
+    let cluster = Cluster::on(bed.unwrap(), EtcdRelease::V3_5).await;
+    let file = cluster.file(
+        EtcdRelease::V3_5,
+        "frontend: {vip: 169.254.247.1, plane: nft}\n",
+    );
+    let lines = file
+        .split_inclusive('\n')
+        .filter(|line| !line.contains("root: "));
+    cluster.write_file(&lines.collect::<String>());
+    let writer = cluster.writer().await;
+    cluster.run_expecting(0, &["certs", "gen", "--yes"]);
+    cluster.run_expecting(0, &["bundle", "create"]);
+    cluster.run_expecting(
+        0,
+        &[
+            "bundle",
+            "create",
+            "m1",
+            "--frontend=pod",
+            "--ca=pki/nodes/m1/etcd/ca.crt",
+        ],
+    );
+    let [m1, m2, m3] = NAMES.map(|name| {
+        let bundle = cluster.dir.join(format!("bundles/prod-{name}.tar.gz"));
+        fs::copy(bundle, cluster.host(name).path("/srv/own")).unwrap();
+        cluster.host(name)
+    });
+    slips_change_nothing(m2, m3);
+    faults_are_made_good(m3);
+    let kubeadms = fs::read(m1.path(KEY)).unwrap();
+    apply_and_go_on(m1);
+    assert!(m1.manifest_path("etcdha-frontend.yaml").exists());
+    assert!(
+        fs::read(m1.path(KEY)).unwrap() == kubeadms,
+        "valid pairs stay"
+    );
+
+    for host in [m2, m3] {
+        apply_and_go_on(host);
+        assert!(on(host, 0, APPLY).contains("Nothing to do"));
+        assert_eq!(host.path(KEY).metadata().unwrap().mode() & 0o777, 0o600);
+        let bundle = Bundle::decode(&fs::read(host.path("/srv/own")).unwrap()).unwrap();
+        let preview = bundle.files.iter().find(|file| file.is_preview).unwrap();
+        assert_eq!(
+            fs::read_to_string(host.path(&preview.path)).unwrap(),
+            String::from_utf8_lossy(&preview.contents)
+        );
+    }
+    assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
+    cluster.prove(&NAMES, &writer.stop().acked).await;
+
+    let receipts = fs::read_dir(m2.path("/var/lib/etcdha/receipts")).unwrap();
+    let receipts = receipts.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let last = receipts
+        .filter(|name| name.ends_with("bundle-apply.json"))
+        .max()
+        .unwrap();
+    let last = format!("/var/lib/etcdha/receipts/{last}");
+    assert!(
+        !fs::read_to_string(m2.path(&last))
+            .unwrap()
+            .contains("PRIVATE KEY")
+    );
+    assert!(on(m2, 3, &format!("undo {last} --yes")).contains("m2 votes"));
+}
