@@ -26,6 +26,7 @@ mod frontend_watch;
 mod host_identity;
 mod kubeadm;
 mod kubernetes;
+mod matrix;
 mod member_add;
 mod member_remove;
 mod member_update;

@@ -31,10 +31,10 @@ enum Fault {
 }
 
 /// A firewall between the operator and the hosts, as long as it lives.
-struct Cut(String);
+pub(crate) struct Cut(String);
 
 impl Cut {
-    fn new(cluster: &Cluster) -> Cut {
+    pub(crate) fn new(cluster: &Cluster) -> Cut {
         let hosts = cluster.bed.hosts().iter();
         let hosts: Vec<_> = hosts.map(|host| host.address().to_string()).collect();
         let name = format!("cut-{}", hosts[0].replace('.', "-"));

@@ -84,6 +84,14 @@ impl Run {
         let _ = self.child.wait();
     }
 
+    /// Holds etcdha where it is while something happens: most steps are over sooner than a host is down.
+    pub(crate) fn held<T>(&self, meanwhile: impl FnOnce() -> T) -> T {
+        kill_process(Pid::from_child(&self.child), Signal::STOP).unwrap();
+        let happened = meanwhile();
+        kill_process(Pid::from_child(&self.child), Signal::CONT).unwrap();
+        happened
+    }
+
     /// Asks etcdha to end, as Ctrl-C and a service manager do, and returns how it did.
     pub(crate) fn terminate(self) -> (ExitStatus, String) {
         kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
