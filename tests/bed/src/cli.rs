@@ -40,6 +40,8 @@ enum Command {
     BenchJoin(bench::Options),
     /// Race etcdha on mounted root directories against itself by ssh
     BenchSsh(bench::SshOptions),
+    /// Race a growth by etcdha against one by etcdctl, and measure the pauses of every change of members
+    BenchMembers(bench::MembersOptions),
     /// Answer over TLS as an apiserver does: health as a file says, and its own name
     Apiserver(front::ApiserverOptions),
     /// Open so many new TLS connections a second, and write down what became of each
@@ -88,6 +90,7 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> u8 {
         Command::Demo(options) => demo::run(&options),
         Command::BenchJoin(options) => bench::run(&options),
         Command::BenchSsh(options) => bench::run_by_ssh(&options),
+        Command::BenchMembers(options) => bench::run_members(&options),
         Command::Apiserver(options) => front::serve(&options),
         Command::Load(options) => front::load(&options),
         Command::Lists(options) => front::lists(&options),

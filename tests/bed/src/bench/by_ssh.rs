@@ -49,7 +49,7 @@ pub(crate) struct SshOptions {
 
 /// How a cluster file has its hosts reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Way {
+pub(super) enum Way {
     Mounts,
     Ssh,
 }
@@ -165,7 +165,7 @@ fn many_hosts(field: &Field, rounds: u8) -> Result<()> {
     Ok(())
 }
 
-fn median(mut times: Vec<Duration>) -> Duration {
+pub(super) fn median(mut times: Vec<Duration>) -> Duration {
     times.sort();
     times[times.len() / 2]
 }
@@ -255,7 +255,7 @@ impl Field {
     }
 }
 
-fn cluster_file(bed: &Bed, way: Way, hosts: usize) -> String {
+pub(super) fn cluster_file(bed: &Bed, way: Way, hosts: usize) -> String {
     let m1 = bed.host("m1");
     let ca = |name: &str| {
         let path = Path::new("/etc/kubernetes/pki/etcd").join(name);
