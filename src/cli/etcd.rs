@@ -2,6 +2,7 @@
 
 use crate::cluster::{ClusterAccess, ClusterError};
 use crate::model::{ClientUrl, ClusterId, ClusterSpec};
+use crate::ops::ObserveError;
 use crate::ops::cluster_access::{AccessError, AccessRequest, cluster_access};
 
 use super::args::EtcdArgs;
@@ -64,6 +65,14 @@ pub(super) fn no_answer(error: &ClusterError) -> CliError {
     with_etcdctl(
         shown.fix("start etcd there, or name living members: --endpoints https://HOST:2379,…"),
     )
+}
+
+/// Says why a workflow could not look at the cluster.
+pub(super) fn observe_error(error: ObserveError) -> CliError {
+    match error {
+        ObserveError::Cluster(error) => no_answer(&error),
+        error => CliError::from(error),
+    }
 }
 
 /// Whichever answers first would be changed.

@@ -48,6 +48,7 @@ pub mod node_files;
 pub mod node_prepare;
 pub mod node_serve;
 pub mod node_sudo;
+mod observe_error;
 pub mod operator_file;
 pub mod receipt_owner;
 pub mod receipts;
@@ -65,6 +66,7 @@ pub mod topology_move;
 pub mod way_back;
 
 pub use documents::write_documents;
+pub use observe_error::ObserveError;
 pub use refusal::Refusal;
 
 pub use crate::sys::lock::{LockError, RunLock, holder};

@@ -19,9 +19,7 @@ use crate::cli::{cluster_source, etcd};
 use crate::cluster::ClusterAccess;
 use crate::model::{ClusterSpec, NodeName, parse_duration};
 use crate::ops::apiserver_nodes::control_plane;
-use crate::ops::apiserver_repoint::{
-    FileWish, ObserveError, Observed, RepointRequest, Wish, observe, plan,
-};
+use crate::ops::apiserver_repoint::{FileWish, Observed, RepointRequest, Wish, observe, plan};
 use crate::ops::node_files::{local_node, operator_node};
 use crate::plan::{Action, Applied, Outcome as StepOutcome, Plan, World};
 
@@ -165,7 +163,9 @@ pub(super) fn roll(
     };
     block_on(async {
         let checking = output.progress("checking the apiservers and their etcd");
-        let observed = observe(&request, &access).await.map_err(observe_error)?;
+        let observed = observe(&request, &access)
+            .await
+            .map_err(etcd::observe_error)?;
         checking.done();
         let plan = plan(&request, &observed).map_err(CliError::refusal)?;
         apply(args, &request, &observed, plan, output).await
@@ -173,13 +173,6 @@ pub(super) fn roll(
 }
 
 /// Looking failed; where etcd does not answer, with what to do about it.
-pub(in crate::cli) fn observe_error(error: ObserveError) -> CliError {
-    match error {
-        ObserveError::Cluster(error) => etcd::no_answer(&error),
-        error => CliError::from(error),
-    }
-}
-
 /// etcd is asked for its members where they decide; else every apiserver's own files do.
 fn access(args: &RollArgs, spec: &ClusterSpec, wish: &Wish) -> Result<ClusterAccess, CliError> {
     match wish.needs_members() {

@@ -16,7 +16,7 @@ use crate::cli::runtime::block_on;
 use crate::cli::{cluster_source, etcd, secrets};
 use crate::cluster::{ClusterAccess, Pulse, PulseReport, Quorum, verify_consistency};
 use crate::model::{ClientUrl, ClusterSpec, MemberSpec, NodeName, parse_duration};
-use crate::ops::member_add::{Looked, MemberAddRequest, ObserveError, observe, plan, tell_kubeadm};
+use crate::ops::member_add::{Looked, MemberAddRequest, observe, plan, tell_kubeadm};
 use crate::ops::node_files::{local_node, operator_node};
 use crate::plan::{Applied, Outcome as StepOutcome, Plan, World};
 
@@ -154,13 +154,9 @@ pub(super) fn run(args: &AddArgs, global: &GlobalArgs, output: &Output) -> Outco
     };
     block_on(async {
         let checking = output.progress("checking the cluster and the new hosts");
-        let looked =
-            observe(&request, &access, Timestamp::now())
-                .await
-                .map_err(|error| match error {
-                    ObserveError::Cluster(error) => etcd::no_answer(&error),
-                    error => CliError::from(error),
-                })?;
+        let looked = observe(&request, &access, Timestamp::now())
+            .await
+            .map_err(etcd::observe_error)?;
         checking.done();
         let mut plan = plan(&request, &looked.observed).map_err(CliError::refusal)?;
         let kubeconfig = args.common.kubernetes.kubeconfig.as_deref();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use serde::Serialize;
 
-use crate::cli::apiserver::{observe_error, parse_wait};
+use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
 use crate::cli::change::{Change, Changed, Scope, backups, learn, look_again, receipts};
 use crate::cli::error::{CliError, Outcome};
@@ -17,9 +17,7 @@ use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 use crate::cluster::{Pulse, PulseReport, Quorum};
 use crate::model::{ClusterSpec, NodeName, counted};
-use crate::ops::member_remove::{
-    Host, Looked, MemberRemoveRequest, ObserveError, name_of, observe, plan,
-};
+use crate::ops::member_remove::{Host, Looked, MemberRemoveRequest, name_of, observe, plan};
 use crate::ops::node_files::{local_node, operator_node};
 use crate::plan::World;
 
@@ -184,11 +182,7 @@ fn look(
         spec,
     };
     let checking = output.progress("checking the cluster, the host and the apiservers");
-    let looked = block_on(observe(&request, &access))?.map_err(|error| match error {
-        ObserveError::Cluster(error) => etcd::no_answer(&error),
-        ObserveError::Apiservers(error) => observe_error(error),
-        error @ ObserveError::File(_) => CliError::from(error),
-    })?;
+    let looked = block_on(observe(&request, &access))?.map_err(etcd::observe_error)?;
     checking.done();
     Ok((request, looked))
 }

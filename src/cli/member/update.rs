@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::cli::apiserver::{observe_error, parse_wait};
+use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
 use crate::cli::change::{Change, Changed, Scope, backups, learn, receipts};
 use crate::cli::error::{CliError, Outcome};
@@ -15,7 +15,7 @@ use crate::cli::runtime::block_on;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd, secrets};
 use crate::model::NodeName;
-use crate::ops::member_update::{MemberUpdateRequest, ObserveError, declare, moved, observe, plan};
+use crate::ops::member_update::{MemberUpdateRequest, declare, moved, observe, plan};
 use crate::ops::node_files::{local_node, operator_node};
 use crate::plan::World;
 
@@ -85,11 +85,7 @@ pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Ou
     block_on(async {
         let checking = output.progress("checking the cluster and the host");
         let looked = observe(&request, &member, &access).await;
-        let looked = looked.map_err(|error| match error {
-            ObserveError::Cluster(error) => etcd::no_answer(&error),
-            ObserveError::Apiservers(error) => observe_error(error),
-            error => CliError::from(error),
-        })?;
+        let looked = looked.map_err(etcd::observe_error)?;
         checking.done();
         let plan = plan(&request, &member, &looked.observed).map_err(CliError::refusal)?;
         let world = World {

@@ -7,7 +7,7 @@ use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::cli::apiserver::{EtcdFileArgs, Row, observe_error, parse_wait, rows};
+use crate::cli::apiserver::{EtcdFileArgs, Row, parse_wait, rows};
 use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs, backups, learn, receipts};
 use crate::cli::cluster_args::ClusterArgs;
@@ -22,11 +22,9 @@ use crate::cluster::{Pulse, PulseReport, Quorum};
 use crate::model::{ClusterSpec, NodeName, Topology};
 use crate::ops::apiserver_nodes::control_plane;
 use crate::ops::apiserver_repoint::{RepointRequest, Wish};
-use crate::ops::member_add::{self, MemberAddRequest};
+use crate::ops::member_add::MemberAddRequest;
 use crate::ops::node_files::{local_node, operator_node};
-use crate::ops::topology_move::{
-    Looked, ObserveError, TopologyMoveRequest, observe, plan, still_voting,
-};
+use crate::ops::topology_move::{Looked, TopologyMoveRequest, observe, plan, still_voting};
 use crate::plan::{Applied, Plan, World};
 
 /// Move etcd to members of the cluster's topology, and the apiservers to them
@@ -151,13 +149,7 @@ pub(super) fn run(args: &MoveArgs, global: &GlobalArgs, output: &Output) -> Outc
     block_on(async {
         let checking = output.progress("checking the cluster, the hosts and the apiservers");
         let looked = observe(&request, &access, Timestamp::now()).await;
-        let looked = looked.map_err(|error| match error {
-            ObserveError::Members(member_add::ObserveError::Cluster(error)) => {
-                etcd::no_answer(&error)
-            }
-            ObserveError::Members(error) => CliError::from(error),
-            ObserveError::Apiservers(error) => observe_error(error),
-        })?;
+        let looked = looked.map_err(etcd::observe_error)?;
         checking.done();
         let plan = plan(&request, &looked.members.observed, &looked.apiservers);
         apply(

@@ -17,7 +17,7 @@ mod wanted;
 pub(crate) use wanted::label;
 
 pub use history::{LastRepoint, unproven_first};
-pub use observe::{ObserveError, observe};
+pub use observe::observe;
 pub use observed::{Answer, Migration, Observed, ObservedNode, Serving, Wanted};
 pub use plan::plan;
 pub use preflight::REFUSALS;

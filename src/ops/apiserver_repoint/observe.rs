@@ -7,9 +7,10 @@ use std::path::Path;
 use futures_util::future::join_all;
 
 use crate::apiserver::demand_ready;
-use crate::cluster::{self, ClusterAccess, ClusterError, ClusterView};
+use crate::cluster::{self, ClusterAccess, ClusterView};
 use crate::model::{ClientUrl, ClusterId, MemberSpec};
 use crate::node::{LocalNode, backup_name};
+use crate::ops::ObserveError;
 use crate::ops::Refusal;
 use crate::ops::apiserver_nodes::{
     ApiserverManifest, FoundManifest, LOOK_PATIENCE, ManifestSays, control_plane,
@@ -19,30 +20,13 @@ use crate::ops::host_identity;
 use crate::ops::node_files::{local_node, operator_node};
 use crate::ops::receipt_owner::is_of_another;
 use crate::ops::receipts::{FoundReceipt, list};
-use crate::plan::{ApiserverTarget, ClusterRecord, ReceiptError};
+use crate::plan::{ApiserverTarget, ClusterRecord};
 use crate::sys::files::{self, FileError};
 
 use super::etcd::{answers, listed_urls, migration};
 use super::history::{last_change, last_repoint};
 use super::observed::{Observed, ObservedNode, Serving, Wanted};
 use super::{RepointRequest, Wish, wanted};
-
-/// Why looking failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ObserveError {
-    /// etcd does not answer.
-    #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    /// A file can't be read.
-    #[error(transparent)]
-    File(#[from] FileError),
-    /// A receipt can't be read.
-    #[error(transparent)]
-    Receipt(#[from] ReceiptError),
-    /// A host is not the one that the cluster file says.
-    #[error("look at the hosts")]
-    Host(#[from] Refusal),
-}
 
 struct Look<'a> {
     request: &'a RepointRequest,

@@ -16,7 +16,7 @@ mod strangers;
 mod tests;
 
 pub use kubeadm::tell_kubeadm;
-pub use observe::{Looked, ObserveError, observe};
+pub use observe::{Looked, observe};
 pub use observed::{CaFileState, Doubt, Observed, ObservedService, ObservedTarget, PortState};
 pub use plan::plan;
 pub use preflight::REFUSALS;

@@ -14,10 +14,10 @@ use crate::cluster::{
 use crate::manifest::{attempt_of, holds_etcd_pod};
 use crate::model::{ClusterSpec, EtcdVersion, MemberSpec, Topology};
 use crate::node::LocalNode;
-use crate::ops::Refusal;
+use crate::ops::ObserveError;
 use crate::ops::host_certificates::{Standard, judge};
 use crate::ops::host_identity;
-use crate::ops::issuing::{IssuingError, ca_files, load_authority, load_templates};
+use crate::ops::issuing::{ca_files, load_authority, load_templates};
 use crate::ops::node_files::{
     MANIFEST_DIR, ca_in, etcd_manifest, kinds_for, local_node, pair_in, starter,
 };
@@ -45,23 +45,6 @@ pub struct Looked {
     pub authority: Option<CertificateAuthority>,
     /// How to reach the cluster from now on: through the members that answer, and those to come.
     pub access: ClusterAccess,
-}
-
-/// Why looking failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ObserveError {
-    /// etcd does not answer.
-    #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    /// A file can't be read.
-    #[error(transparent)]
-    File(#[from] FileError),
-    /// The templates are wrong.
-    #[error(transparent)]
-    Issuing(#[from] IssuingError),
-    /// A host is not the one that the cluster file says.
-    #[error("look at the hosts")]
-    Host(#[from] Refusal),
 }
 
 /// Looks at everything `member add` decides on.

@@ -11,7 +11,7 @@ mod preflight;
 #[cfg(test)]
 pub(super) mod tests;
 
-pub use observe::{Host, Looked, ObserveError, Observed, ObservedHost, observe};
+pub use observe::{Host, Looked, Observed, ObservedHost, observe};
 pub use plan::plan;
 pub use preflight::{REFUSALS, name_of};
 

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use crate::cluster::{self, ClusterAccess, ClusterError, ClusterView, MemberView};
+use crate::cluster::{self, ClusterAccess, ClusterView, MemberView};
 use crate::model::{ClusterId, ClusterSpec, MemberId, MemberSpec, Role};
+use crate::ops::ObserveError;
 use crate::ops::Refusal;
 use crate::ops::apiserver_nodes::users_of;
 use crate::ops::apiserver_repoint::{self, FileWish, RepointRequest, Wish, unproven_first};
@@ -66,20 +67,6 @@ pub struct ObservedHost {
     pub wal_dir: Option<PathBuf>,
     /// Whose data it holds.
     pub data_of: Option<(MemberId, ClusterId)>,
-}
-
-/// Why looking failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ObserveError {
-    /// etcd does not answer.
-    #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    /// A file can't be read.
-    #[error(transparent)]
-    File(#[from] FileError),
-    /// At the apiservers.
-    #[error(transparent)]
-    Apiservers(#[from] apiserver_repoint::ObserveError),
 }
 
 /// Looks at everything the removal decides on.

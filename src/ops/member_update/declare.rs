@@ -5,11 +5,10 @@ use std::path::Path;
 
 use crate::manifest::member_lists::with_addresses;
 use crate::model::{ClusterSpec, NodeName};
+use crate::ops::ObserveError;
 use crate::ops::Refusal;
 use crate::plan::{FileExpectation, WriteFile};
 use crate::sys::{files, look};
-
-use super::ObserveError;
 
 /// The cluster with the member at that address.
 pub fn moved(mut spec: ClusterSpec, name: &NodeName, address: IpAddr) -> ClusterSpec {

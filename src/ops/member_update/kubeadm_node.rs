@@ -7,6 +7,7 @@ use std::path::Path;
 use crate::cluster::MemberView;
 use crate::manifest::node_address::node_address;
 use crate::model::{CaFiles, Host, KeyAlgorithm, MemberSpec};
+use crate::ops::ObserveError;
 use crate::ops::Refusal;
 use crate::ops::apiserver_nodes::{FoundManifest, find_manifest};
 use crate::ops::issuing::load_authority;
@@ -15,7 +16,7 @@ use crate::pki::inspect::first_certificate;
 use crate::pki::{ExtendedUsage, KeyUsage, LeafRequest, Profile, San, Subject, Usages};
 use crate::plan::{FileExpectation, LeafIssue, LeafOrder, Order};
 
-use super::{MemberUpdateRequest, ObserveError};
+use super::MemberUpdateRequest;
 
 /// True where kubeadm knows the node by the address that its member leaves. etcd may have a network of its own.
 pub(super) fn moves_along(

@@ -12,7 +12,7 @@ mod plan;
 mod tests;
 
 pub use declare::{declare, moved};
-pub use observe::{Looked, ObserveError, Observed, Restart, observe};
+pub use observe::{Looked, Observed, Restart, observe};
 pub use plan::plan;
 
 use std::path::PathBuf;

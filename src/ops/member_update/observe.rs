@@ -5,17 +5,18 @@ use std::path::Path;
 
 use jiff::Timestamp;
 
-use crate::cluster::{self, ClusterAccess, ClusterError, ClusterView, MemberView};
+use crate::cluster::{self, ClusterAccess, ClusterView, MemberView};
 use crate::manifest::{AddressError, EtcdAddresses, readdress, readdress_environment, silenced};
 use crate::model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, PeerUrl};
+use crate::ops::ObserveError;
 use crate::ops::apiserver_nodes::users_of;
 use crate::ops::apiserver_repoint::{self, FileWish, RepointRequest, Wish, unproven_first};
 use crate::ops::host_certificates::{PairState, Standard, judge};
-use crate::ops::issuing::{IssuingError, ca_files, load_authority, load_templates};
+use crate::ops::host_identity;
+use crate::ops::issuing::{ca_files, load_authority, load_templates};
 use crate::ops::kubernetes_view::KubernetesView;
 use crate::ops::member_files::MemberFiles;
 use crate::ops::node_files::{kinds_for, local_node, pair_in};
-use crate::ops::{Refusal, host_identity};
 use crate::pki::{CertificateAuthority, CertificateKind, Strictness, TemplateSet, inspect};
 use crate::plan::{FileExpectation, LeafIssue, WriteFile};
 use crate::sys::files::FileError;
@@ -71,26 +72,6 @@ pub struct Restart {
     pub silenced: Vec<ClientUrl>,
     /// Its unit, and whether etcdha may restart that.
     pub unit: Option<(String, bool)>,
-}
-
-/// Why looking failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ObserveError {
-    /// etcd does not answer.
-    #[error(transparent)]
-    Cluster(#[from] ClusterError),
-    /// A file can't be read.
-    #[error(transparent)]
-    File(#[from] FileError),
-    /// The templates are wrong.
-    #[error(transparent)]
-    Issuing(#[from] IssuingError),
-    /// At the apiservers.
-    #[error(transparent)]
-    Apiservers(#[from] apiserver_repoint::ObserveError),
-    /// What was found is not what was meant.
-    #[error("look at the member")]
-    Refused(#[from] Refusal),
 }
 
 /// Looks at the cluster, the member's host, and at who uses the member.

@@ -13,6 +13,7 @@ pub use plan::{plan, still_voting};
 use jiff::Timestamp;
 
 use crate::cluster::ClusterAccess;
+use crate::ops::ObserveError;
 
 use super::apiserver_repoint::{self, RepointRequest};
 use super::member_add::{self, MemberAddRequest};
@@ -33,17 +34,6 @@ pub struct Looked {
     pub members: member_add::Looked,
     /// About the apiservers.
     pub apiservers: apiserver_repoint::Observed,
-}
-
-/// Why looking failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ObserveError {
-    /// At the members.
-    #[error(transparent)]
-    Members(#[from] member_add::ObserveError),
-    /// At the apiservers.
-    #[error(transparent)]
-    Apiservers(#[from] apiserver_repoint::ObserveError),
 }
 
 /// Looks at everything the move decides on.
