@@ -80,8 +80,6 @@ pub enum Shift {
 impl Shift {
     /// Judges it for one member beside the other voters.
     ///
-    /// A restart may use up the last failure that is tolerated: it ends by itself, and three members could never restart otherwise.
-    ///
     /// # Errors
     /// The worst that it would do.
     pub fn judge(self, own: Condition, others: &[Condition]) -> Result<(), Danger> {
@@ -94,17 +92,20 @@ impl Shift {
             match self {
                 Self::Joins => absent.allows(present),
                 Self::Leaves => present.allows(absent),
-                Self::Restarts => match present.allows(absent.with(false)) {
-                    Err(Danger::NoneMayFail) => Ok(()),
-                    verdict => verdict,
-                },
+                Self::Restarts => present.allows(absent.with(false)),
             }
         };
-        verdict(|it| it != Condition::Down)?;
+        let now = verdict(|it| it != Condition::Down);
         // To do without one that is about to fail anyway makes nothing worse.
-        match verdict(|it| it == Condition::Well) {
-            Err(_) if own == Condition::Well && self != Self::Joins => Err(Danger::AboutToFail),
-            _ => Ok(()),
+        if own != Condition::Well || self == Self::Joins {
+            return now;
+        }
+        match (now, verdict(|it| it == Condition::Well)) {
+            (Ok(()), Err(_))
+            | (Err(Danger::NoneMayFail), Err(Danger::EndsWrites | Danger::NoQuorum)) => {
+                Err(Danger::AboutToFail)
+            }
+            _ => now,
         }
     }
 }
@@ -172,11 +173,11 @@ mod tests {
             Shift::Leaves.judge(Well, &[Shaky, Well, Well, Well]),
             about_to
         );
-        assert_eq!(Shift::Restarts.judge(Shaky, &[Well; 2]), Ok(()));
+        assert_eq!(Shift::Restarts.judge(Shaky, &[Well; 4]), Ok(()));
         assert_eq!(Shift::Restarts.judge(Well, &[Shaky, Well]), about_to);
         assert_eq!(
             Shift::Restarts.judge(Well, &[Shaky, Well, Well, Well]),
-            Ok(())
+            about_to
         );
     }
 
@@ -253,7 +254,7 @@ mod tests {
                 }
                 let bears_one = |all: &[bool]| writes(all) && failures(all).all(|it| writes(&it));
                 prop_assert!(writes(&after) || (have_shaky_failed && !writes(&before)));
-                prop_assert!(bears_one(&after) || !bears_one(&before) || shift == Shift::Restarts);
+                prop_assert!(bears_one(&after) || !bears_one(&before));
             }
         }
     }

@@ -2,12 +2,14 @@
 //! `cluster::observe`.
 
 use crate::cluster::{ClusterView, MemberView, Shift, Standing};
-use crate::model::{ClusterSpec, NodeName};
+use crate::model::{ClusterSpec, MemberId, NodeName};
 use crate::plan::{
     Action, JoinTarget, MoveLeader, Plan, Promote, Step, VerifyMembers, VotersAfter, WaitCaughtUp,
 };
 
 use super::Refusal;
+use super::declared_members::is_listed_as;
+use super::kubernetes_view::KubernetesView;
 
 /// Every refusal of the two; `docs/refusals.md` explains each.
 pub const REFUSALS: [&str; 6] = [
@@ -60,20 +62,30 @@ pub(super) fn with_voters(standing: Standing, on: impl Into<String>, action: Act
     }
 }
 
-/// Gives leadership away from a member that has it, to the one that works and has come furthest.
-pub(super) fn lead_elsewhere(view: &ClusterView, leaving: &MemberView) -> Option<Action> {
-    let leads = view.leader()?.info.id == leaving.info.id;
-    let staying = view
+/// The best leader after this one: it works, is not about to fail if that can be helped, and has come furthest.
+fn successor<'v>(view: &'v ClusterView, shaky: &[MemberId]) -> Option<&'v MemberView> {
+    let leader = view.leader().map(|leader| leader.info.id);
+    let others = view
         .voters()
-        .filter(|member| member.info.id != leaving.info.id && member.is_healthy());
-    let furthest = staying.max_by_key(|member| {
-        let status = member.status.as_ref().ok();
-        status.map_or(0, |status| status.raft_index)
-    })?;
+        .filter(|member| Some(member.info.id) != leader && member.is_healthy());
+    others.max_by_key(|member| {
+        let index = member.status.as_ref().map_or(0, |status| status.raft_index);
+        (!shaky.contains(&member.info.id), index)
+    })
+}
+
+/// Gives leadership away from a member that has it.
+pub(super) fn lead_elsewhere(
+    view: &ClusterView,
+    leaving: &MemberView,
+    shaky: &[MemberId],
+) -> Option<Action> {
+    let leads = view.leader()?.info.id == leaving.info.id;
+    let next = successor(view, shaky)?;
     leads.then(|| {
         Action::MoveLeader(MoveLeader {
-            to: furthest.info.id,
-            name: furthest.info.display_name(),
+            to: next.info.id,
+            name: next.info.display_name(),
             away_from: Some(leaving.info.id),
         })
     })
@@ -99,14 +111,14 @@ pub fn move_leader(
     spec: &ClusterSpec,
     view: &ClusterView,
     who: Option<&str>,
+    shaky: &[MemberId],
 ) -> Result<Plan, Refusal> {
     let standing = demand_quorum(view)?;
     let leader = view.leader().map(|leader| leader.info.id);
-    let can_lead = |member: &&MemberView| !member.info.is_learner && member.is_healthy();
     let to = match who {
         Some(who) => {
             let member = find(spec, view, who)?;
-            if !can_lead(&member) {
+            if member.info.is_learner || !member.is_healthy() {
                 let why = member.complaint();
                 let why = why.unwrap_or_else(|| "it does not vote".to_owned());
                 let what = format!("{} can't lead: {why}", member.info.display_name());
@@ -115,19 +127,10 @@ pub fn move_leader(
             }
             member
         }
-        None => {
-            let others = view
-                .voters()
-                .filter(|member| Some(member.info.id) != leader);
-            let furthest = others.filter(can_lead).max_by_key(|member| {
-                let status = member.status.as_ref().ok();
-                status.map_or(0, |status| status.raft_index)
-            });
-            furthest.ok_or_else(|| {
-                let fix = "add members (etcdha member add), or start those that are down";
-                Refusal::new("no-other-voter", "no other member can lead", fix)
-            })?
-        }
+        None => successor(view, shaky).ok_or_else(|| {
+            let fix = "add members (etcdha member add), or start those that are down";
+            Refusal::new("no-other-voter", "no other member can lead", fix)
+        })?,
     };
     let is_so = leader == Some(to.info.id);
     let action = Action::MoveLeader(MoveLeader {
@@ -150,6 +153,20 @@ pub fn move_leader(
         )],
         notes: Vec::new(),
     })
+}
+
+/// Has a promotion end with the member among kubeadm's endpoints, as `member add` does. A killed run may have left only that.
+pub fn tell_kubeadm(
+    spec: &ClusterSpec,
+    member: &MemberView,
+    kubernetes: &KubernetesView,
+    plan: &mut Plan,
+) {
+    let nodes = spec
+        .staying_members()
+        .filter(|node| is_listed_as(spec, node, member));
+    let urls: Vec<_> = nodes.map(|node| spec.client_url(node)).collect();
+    kubernetes.correct(spec, &[], &urls, plan, plan.steps.len());
 }
 
 /// What promoting a learner wants to know.
@@ -247,4 +264,20 @@ pub fn promote(
         );
     }
     Ok(plan)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ops::member_remove::tests::view;
+
+    #[test]
+    fn leadership_goes_to_a_cordoned_node_only_where_there_is_no_other() {
+        let view = view(&[(1, true), (2, true), (3, true)]);
+        let [two, three] = [1, 2].map(|place| view.members[place].info.id);
+        let next = |shaky: &[MemberId]| successor(&view, shaky).map(|member| member.info.id);
+        assert_eq!(next(&[two]), Some(three));
+        assert_eq!(next(&[three]), Some(two));
+        assert!(next(&[two, three]).is_some());
+    }
 }

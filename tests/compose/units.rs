@@ -247,7 +247,15 @@ fn a_service_moves_to_another_address(hosts: &Hosts) {
         "dev",
         "eth0",
     ]);
-    hosts.etcdha(&["member", "update", "u2", "--address", &address, "--yes"]);
+    hosts.etcdha(&[
+        "member",
+        "update",
+        "u2",
+        "--address",
+        &address,
+        "--allow-quorum-risk",
+        "--yes",
+    ]);
     assert!(hosts.etcdha(&["status"]).stdout.contains(&address));
 }
 

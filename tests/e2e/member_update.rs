@@ -9,7 +9,7 @@ use crate::member_add::run::Run;
 use crate::member_remove::killed_at_every_step;
 use crate::support::PATIENCE;
 
-const UPDATE: [&str; 4] = ["member", "update", "m2", "--yes"];
+const UPDATE: [&str; 5] = ["member", "update", "m2", "--yes", "--allow-quorum-risk"];
 
 /// Writes the cluster file anew with other addresses for m2.
 fn declare(cluster: &Cluster, old: &str, now: &str) {
@@ -67,6 +67,8 @@ async fn a_member_moves_to_another_address_and_loses_nothing() {
     cluster.run_expecting(2, &[&UPDATE[..], &[&anothers]].concat());
     let new = m2.add_address().unwrap().to_string();
     declare(&cluster, &old, &format!("{new}\n  extraAddresses: [{old}]"));
+    let refused = cluster.run_expecting(3, &UPDATE[..4]);
+    assert!(refused.stderr.contains("[quorum-at-risk]"), "{refused:?}");
     it_does_not_restart_while_another_is_down(&cluster);
     one_that_the_others_do_not_reach_is_taken_back(&cluster, &new);
     let killed_at = killed_at_every_step(&cluster, &UPDATE);

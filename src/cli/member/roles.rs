@@ -17,7 +17,9 @@ use crate::cli::{cluster_source, etcd};
 use crate::cluster::{ClusterView, observe_settled};
 use crate::model::ClusterSpec;
 use crate::ops::Refusal;
+use crate::ops::kubernetes_view::KubernetesView;
 use crate::ops::member_roles::{self, Promotion};
+use crate::ops::node_files::{local_node, operator_node};
 use crate::plan::{Plan, World};
 
 use super::common::CommonArgs;
@@ -117,8 +119,13 @@ impl Report for RoleReport {
 }
 
 pub(super) fn move_leader(args: &MoveLeaderArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let plan = |spec: &ClusterSpec, view: &ClusterView| {
-        let plan = member_roles::move_leader(spec, view, args.who.as_deref())?;
+    let plan = |spec: &ClusterSpec, view: &ClusterView, kubernetes: &KubernetesView| {
+        let plan = member_roles::move_leader(
+            spec,
+            view,
+            args.who.as_deref(),
+            &kubernetes.shaky(spec, view),
+        )?;
         let name = plan.headline.trim_end_matches(" leads").to_owned();
         Ok((plan, name))
     };
@@ -131,8 +138,11 @@ pub(super) fn promote(args: &PromoteArgs, global: &GlobalArgs, output: &Output) 
         wait_seconds: args.wait.as_secs(),
         allow_two: args.allow_two,
     };
-    let plan = |spec: &ClusterSpec, view: &ClusterView| {
-        let plan = member_roles::promote(spec, view, &args.who, wish)?;
+    let plan = |spec: &ClusterSpec, view: &ClusterView, kubernetes: &KubernetesView| {
+        let mut plan = member_roles::promote(spec, view, &args.who, wish)?;
+        if let Some(member) = member_roles::listed(spec, view, &args.who) {
+            member_roles::tell_kubeadm(spec, member, kubernetes, &mut plan);
+        }
         Ok((plan, args.who.clone()))
     };
     run(&args.common, v1::MemberRole::Voter, plan, global, output)
@@ -141,7 +151,7 @@ pub(super) fn promote(args: &PromoteArgs, global: &GlobalArgs, output: &Output) 
 fn run(
     args: &CommonArgs,
     kind: v1::MemberRole,
-    plan: impl Fn(&ClusterSpec, &ClusterView) -> Result<(Plan, String), Refusal>,
+    plan: impl Fn(&ClusterSpec, &ClusterView, &KubernetesView) -> Result<(Plan, String), Refusal>,
     global: &GlobalArgs,
     output: &Output,
 ) -> Outcome {
@@ -150,8 +160,12 @@ fn run(
     block_on(async {
         let view = observe_settled(&access).await;
         let view = view.map_err(|error| etcd::no_answer(&error))?;
-        let (plan, member) = plan(&spec, &view).map_err(CliError::refusal)?;
+        let kubeconfig = args.kubernetes.kubeconfig.as_deref();
+        let kubernetes = KubernetesView::look(&spec, kubeconfig, access.timeout).await;
+        let (plan, member) = plan(&spec, &view, &kubernetes).map_err(CliError::refusal)?;
+        let nodes = spec.members.iter().map(local_node);
         let world = World {
+            nodes: nodes.chain([operator_node()]).collect(),
             access: Some(access.with_endpoints(view.live_endpoints())),
             ..World::default()
         };

@@ -27,6 +27,7 @@ use super::common::CommonArgs;
 /// Give the host the new address beside the old one first. The member restarts once and listens at
 /// both. Then the other members, the apiservers, kubeadm and the cluster file get the new one. To
 /// drop the old one, delete it from extraAddresses: in the file, and run this without --address.
+/// With fewer than five members the restart needs --allow-quorum-risk.
 ///
 /// Examples:
 ///   $ etcdha member update m2 --address 10.0.0.22
@@ -44,7 +45,7 @@ pub(super) struct UpdateArgs {
     #[arg(long, value_name = "IP", help_heading = "Target")]
     address: Option<IpAddr>,
 
-    /// Restart it although other control plane nodes are cordoned or not ready
+    /// Restart it although one more failure would stop all writes meanwhile
     #[arg(long, help_heading = "Behaviour")]
     allow_quorum_risk: bool,
 

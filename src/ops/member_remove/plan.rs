@@ -38,7 +38,8 @@ pub fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result<Plan, 
     }
     let repointed = steps.len();
     if let Some(member) = &observed.listed {
-        if let Some(leader) = lead_elsewhere(&observed.view, member) {
+        let shaky = observed.kubernetes.shaky(&request.spec, &observed.view);
+        if let Some(leader) = lead_elsewhere(&observed.view, member, &shaky) {
             steps.push(with_voters(before, ALL, leader));
         }
         let remove = RemoveMember {

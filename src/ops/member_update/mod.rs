@@ -33,7 +33,7 @@ pub struct MemberUpdateRequest {
     pub wait_seconds: u64,
     /// The cluster file's new text, where it does not have the address yet.
     pub declaration: Option<WriteFile>,
-    /// Restart it although other members are about to fail.
+    /// Restart it although writes could stop meanwhile.
     pub allow_quorum_risk: bool,
     /// The operator's kubeconfig.
     pub kubeconfig: Option<PathBuf>,

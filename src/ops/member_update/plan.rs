@@ -18,8 +18,8 @@ use super::{MemberUpdateRequest, Observed};
 /// Plans what differs from the cluster file, or refuses it.
 ///
 /// # Errors
-/// A [`Refusal`]: `unknown-member`, `member-is-learner`, `member-unhealthy`, `node-about-to-fail`, `update-by-hand`, `address-in-use`,
-/// `host-unreachable`, `ca-unusable`, `template-unusable`, or one of `apiserver repoint`.
+/// A [`Refusal`]: `unknown-member`, `member-is-learner`, `member-unhealthy`, `quorum-at-risk`, `node-about-to-fail`, `update-by-hand`,
+/// `address-in-use`, `host-unreachable`, `ca-unusable`, `template-unusable`, or one of `apiserver repoint`.
 pub fn plan(
     request: &MemberUpdateRequest,
     member: &MemberSpec,
@@ -100,10 +100,19 @@ fn restart(
     let standing = view.standing();
     // After a killed run the kubelet finds the new file by itself, and systemd does not.
     if !is_written || restart.unit.is_some() {
-        may_restart(request, observed, listed)?;
+        addresses_fit(request, observed)?;
+        let shaky = observed.kubernetes.shaky(&request.spec, view);
+        if let Err(danger) = view.judge(Shift::Restarts, listed, &shaky) {
+            let refusal = at_risk(observed, on, danger);
+            if !request.allow_quorum_risk {
+                return Err(refusal);
+            }
+            plan.notes.push(format!("Accepted risk: {}.", refusal.what));
+        }
         let away = standing.without(listed.is_healthy()).with(false);
-        plan.steps
-            .extend(lead_elsewhere(view, listed).map(|it| with_voters(standing, "all", it)));
+        plan.steps.extend(
+            lead_elsewhere(view, listed, &shaky).map(|it| with_voters(standing, "all", it)),
+        );
         let action = Action::RestartMember(Box::new(RestartMember {
             id: listed.info.id,
             file: restart.file.clone(),
@@ -111,6 +120,8 @@ fn restart(
                 .unit
                 .clone()
                 .and_then(|(unit, is_managed)| is_managed.then_some(unit)),
+            spare: away.spare().unwrap_or(0),
+            pauses_writes: standing.voters < 3,
         }));
         plan.steps.push(with_voters(away, on, action));
         if let Some((unit, false)) = &restart.unit {
@@ -121,15 +132,6 @@ fn restart(
                 Action::StartService(StartService { commands }),
             ));
         }
-        plan.notes.extend(match away.spare() {
-            None => Some(
-                "Writes wait while the member restarts: there are fewer than three.".to_owned(),
-            ),
-            Some(0) => Some(format!(
-                "If another member fails while {on} restarts, writes wait until it is back."
-            )),
-            Some(_) => None,
-        });
     }
     let wait = WaitPublished {
         id: listed.info.id,
@@ -143,11 +145,7 @@ fn restart(
     Ok(())
 }
 
-fn may_restart(
-    request: &MemberUpdateRequest,
-    observed: &Observed,
-    listed: &MemberView,
-) -> Result<(), Refusal> {
+fn addresses_fit(request: &MemberUpdateRequest, observed: &Observed) -> Result<(), Refusal> {
     let name = request.name.as_str();
     if let Some(why) = &observed.address_is_silent {
         let what = format!("nothing answers at the new address of {name}: {why}");
@@ -165,14 +163,20 @@ fn may_restart(
             "first: etcdha apiserver repoint",
         ));
     }
-    let shaky = observed.kubernetes.shaky(&request.spec, &observed.view);
-    match observed.view.judge(Shift::Restarts, listed, &shaky) {
-        Err(Danger::AboutToFail) if !request.allow_quorum_risk => {
-            Err(observed.kubernetes.about_to_fail(name))
+    Ok(())
+}
+
+/// All other members work by now: they are too few, or about to fail.
+fn at_risk(observed: &Observed, name: &str, danger: Danger) -> Refusal {
+    let what = match danger {
+        Danger::AboutToFail => return observed.kubernetes.about_to_fail(name),
+        Danger::NoneMayFail => {
+            format!("if another member fails while {name} restarts, writes stop until one is back")
         }
-        // All others work, so any other danger is that of fewer than three members, which the plan names.
-        _ => Ok(()),
-    }
+        _ => format!("writes stop while {name} restarts, because fewer than three members vote"),
+    };
+    let fix = "accept that for the time of a restart with --allow-quorum-risk, or grow to five members first";
+    Refusal::new("quorum-at-risk", what, fix)
 }
 
 /// The new peer URL in the member list; none where it is there.

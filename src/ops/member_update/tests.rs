@@ -29,7 +29,7 @@ fn request(extra: &str) -> MemberUpdateRequest {
         wait_seconds: 180,
         passphrase: None,
         declaration: None,
-        allow_quorum_risk: false,
+        allow_quorum_risk: true,
         kubeconfig: None,
         receipts: "/state/receipts".into(),
         backup_dir: PathBuf::from("/state/backups"),
@@ -171,10 +171,27 @@ fn a_member_restarts_only_while_all_others_work() {
     let mut service = observed(&request("10.0.0.12"), &ALL, &["10.0.0.12"]);
     service.restart = Err("it has no manifest".into());
     assert_eq!(told(&wish, &service), "refused [update-by-hand]");
-    let mut cordoned = observed(&wish, &ALL, &["10.0.0.12"]);
-    cordoned.kubernetes.nodes = vec![("m3".parse().unwrap(), NodeState::Cordoned)];
-    assert_eq!(told(&wish, &cordoned), "refused [node-about-to-fail]");
     let mut no_ca = observed(&request("10.0.0.12"), &ALL, &["10.0.0.12"]);
     no_ca.no_ca = Some("no key".into());
     assert_eq!(told(&wish, &no_ca), "refused [ca-unusable]");
+}
+
+#[test]
+fn a_restart_that_leaves_no_member_to_spare_needs_the_flag() {
+    let mut wish = request("10.0.0.12");
+    wish.allow_quorum_risk = false;
+    let five = [2, 1, 3, 4, 5].map(|id| (id, true));
+    for voters in 1..=5 {
+        let mut observed = observed(&wish, &five[..voters], &["10.0.0.12"]);
+        let said = told(&wish, &observed);
+        assert_eq!(said == "refused [quorum-at-risk]", voters < 5, "{said}");
+        assert_eq!(said.contains("write etcd.yaml"), voters == 5, "{said}");
+        observed.kubernetes.nodes = vec![("m3".parse().unwrap(), NodeState::Cordoned)];
+        let said = told(&wish, &observed);
+        assert_eq!(
+            said == "refused [node-about-to-fail]",
+            voters >= 3,
+            "{said}"
+        );
+    }
 }

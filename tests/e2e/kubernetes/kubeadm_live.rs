@@ -3,8 +3,8 @@
 //!
 //! What can't run here: `kubeadm join` as a whole, since its phase `kubelet-start` wants a kubelet under
 //! systemd; `kubeadm upgrade apply`, since it pulls images with crictl, which Debian 12 does not have, from
-//! a registry; and a node that is ready, since there is no network for pods. The checks of `kubeadm
-//! upgrade plan` that need one are left out.
+//! a registry; and pods with a network of their own. The checks of `kubeadm upgrade plan` that need one are
+//! left out.
 
 use std::net::TcpStream;
 
@@ -17,7 +17,7 @@ use crate::support::bed;
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
-/// The checks of kubeadm that no host here can pass: nodes that are ready, a pod of a job on one of
+/// The checks of kubeadm that no host here can pass: all nodes ready, a pod of a job on one of
 /// them, programs of a whole machine, and a kubelet under systemd.
 const UNFIT: &str = "--ignore-preflight-errors=all";
 
@@ -70,6 +70,11 @@ fn registered() -> Masters {
     for phase in [&["upload-config", "all"][..], &["bootstrap-token"]] {
         first.phase(phase).unwrap();
     }
+    // With any network for pods, a kubelet reports its node as ready.
+    let networks = masters.host("m2").path("/var/lib/containerd/net.d");
+    std::fs::create_dir_all(&networks).unwrap();
+    let network = r#"{"cniVersion": "1.0.0", "name": "pods", "type": "loopback"}"#;
+    std::fs::write(networks.join("pods.conf"), network).unwrap();
     for name in ["m2", "m3"] {
         masters.host(name).start_kubernetes(config.clone()).unwrap();
     }
@@ -166,6 +171,7 @@ async fn kubeadm_joins_a_master_to_a_grown_cluster_and_upgrades_it() {
 
     let [m1, m2] = ["m1", "m2"].map(|name| masters.host(name));
     let clients = ApiClients::start_like_kubectl(Api::new(m1, &[m2, m1])).unwrap();
+    the_only_ready_master_keeps_its_member(&masters);
     a_dead_member_is_replaced(&masters);
     let address = a_master_moves(&masters);
     let gap = clients.longest_gap();
@@ -200,13 +206,36 @@ fn listed(masters: &Masters, field: &str) -> Vec<Value> {
         .collect()
 }
 
+fn the_only_ready_master_keeps_its_member(masters: &Masters) {
+    masters.kubectl("m1").run(&["cordon", "m3"]).unwrap();
+    assert_eq!(listed(masters, "node"), ["NotReady", "Ready", "Cordoned"]);
+    let refused = masters.run_expecting(3, &["member", "remove", "m2", "--yes"]);
+    for words in ["[node-about-to-fail]", "node m3 is Cordoned"] {
+        assert!(refused.stderr.contains(words), "{refused:?}");
+    }
+}
+
+/// Kills a command as each step at m2's apiserver begins. Its manifest looks finished after the second kill: the next run has to
+/// come to the proof all the same.
+fn killed_at_the_apiserver(masters: &Masters, words: &[&str]) {
+    for step in [
+        "kube-apiserver.yaml",
+        "its pod is replaced",
+        "a write through it",
+    ] {
+        let mut run = masters.start(words);
+        run.wait_for(true, &[step, "m2"]);
+        run.kill();
+    }
+    let finished = masters.run_expecting(0, words);
+    assert!(
+        finished.stderr.contains("a write through it"),
+        "{finished:?}"
+    );
+}
+
 /// The member that m2's apiserver asks, and no other, loses its disk.
 fn a_dead_member_is_replaced(masters: &Masters) {
-    masters.kubectl("m1").run(&["cordon", "m3"]).unwrap();
-    assert_eq!(
-        listed(masters, "node"),
-        ["NotReady", "NotReady", "Cordoned"]
-    );
     let (m2, before) = (masters.host("m2"), listed(masters, "id"));
     m2.remove_manifest("etcd.yaml").unwrap();
     wait::until_true("the end of etcd", READY, || {
@@ -214,7 +243,7 @@ fn a_dead_member_is_replaced(masters: &Masters) {
     })
     .unwrap();
     std::fs::remove_dir_all(m2.path("/var/lib/etcd/member")).unwrap();
-    masters.run_expecting(0, &["member", "replace", "m2", "--yes"]);
+    killed_at_the_apiserver(masters, &["member", "replace", "m2", "--yes"]);
     assert_ne!(listed(masters, "id")[1], before[1]);
     assert_eq!(masters.servers("m2"), masters.urls(&["m1", "m3"]));
 }
@@ -222,10 +251,8 @@ fn a_dead_member_is_replaced(masters: &Masters) {
 /// Returns m2's new address.
 fn a_master_moves(masters: &Masters) -> String {
     let address = masters.host("m2").add_address().unwrap().to_string();
-    masters.run_expecting(
-        0,
-        &["member", "update", "m2", "--address", &address, "--yes"],
-    );
+    let line = format!("member update m2 --address={address} --allow-quorum-risk --yes");
+    killed_at_the_apiserver(masters, &line.split(' ').collect::<Vec<_>>());
     assert!(
         masters
             .servers("m2")

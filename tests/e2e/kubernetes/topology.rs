@@ -73,21 +73,29 @@ fn runs_with(masters: &Masters, servers: &str) {
     );
 }
 
-/// Its list has a member that has left, and lacks one that has joined.
+/// Its list has a member that has left, and lacks two that have joined.
 fn kubeadm_is_told_of_members(masters: &Masters) {
     let (kubectl, map) = (
         masters.kubectl("m1"),
         ["configmap", "kubeadm-config", "--namespace=kube-system"],
     );
-    let urls = masters.urls(&["m1", "e1", "e2"]).replace(',', "\n    - ");
+    let urls = masters.urls(&["m1", "e1"]).replace(',', "\n    - ");
     let text = format!(
         "--from-literal=ClusterConfiguration=etcd:\n  external:\n    endpoints:\n    - {urls}\nkind: ClusterConfiguration\n"
     );
     kubectl
         .run(&[&["create"], &map[..], &[&text]].concat())
         .unwrap();
-    for (command, left) in [(["remove", "m1"], &HOSTS[..2]), (["add", "e3"], &HOSTS[..])] {
-        masters.run_expecting(0, &["member", command[0], command[1], "--yes"]);
+    for (command, left) in [
+        (["remove", "m1"], &HOSTS[..1]),
+        (["promote", "e2"], &HOSTS[..2]),
+        (["add", "e3"], &HOSTS[..]),
+    ] {
+        let words = ["member", command[0], command[1], "--yes"];
+        let mut run = masters.start(&words);
+        run.wait_for(true, &["kubeadm-config"]);
+        run.kill();
+        masters.run_expecting(0, &words);
         let found = kubectl.get_json(&map).unwrap();
         let found: serde_json::Value =
             serde_saphyr::from_str(found["data"]["ClusterConfiguration"].as_str().unwrap())

@@ -73,7 +73,7 @@ pub(crate) fn run(options: &MembersOptions) -> Result<()> {
     let address = field.bed.host("m2").add_address()?;
     for line in [
         "member move-leader m2",
-        &format!("member update m2 --address={address}"),
+        &format!("member update m2 --address={address} --allow-quorum-risk"),
         "member replace m3 --with=m4",
         "cluster grow --to=5",
         "member move-leader m2",

@@ -40,6 +40,10 @@ disable_apparmor = true
 # Without CAP_SYS_RESOURCE runc may not make a process less likely to be killed for its memory.
 restrict_oom_score_adj = true
 
+# Each host has its own, and none has the machine's.
+[plugins."io.containerd.grpc.v1.cri".cni]
+conf_dir = "/var/lib/containerd/net.d"
+
 [plugins."io.containerd.grpc.v1.cri".containerd]
 snapshotter = "overlayfs"
 
