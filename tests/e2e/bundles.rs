@@ -57,7 +57,10 @@ fn slips_change_nothing(m2: &Host, m3: &Host) {
     assert!(on(m2, 3, "bundle apply /srv/other --yes").contains("[bundle-of-another]"));
     on(m2, 0, "bundle apply /srv/own --dry-run");
     is_untouched(m2);
-    on(m2, 0, APPLY);
+    let mut first = Run::of(command(m2, APPLY), PATIENCE);
+    first.wait_for(false, &["etcdha.yaml"]);
+    assert!(on(m2, 3, APPLY).contains("[locked]"));
+    assert!(first.end().0.success());
     on(m2, 0, "undo --yes");
     is_untouched(m2);
 
