@@ -153,10 +153,19 @@ pub(in crate::cli) async fn save_now(
     access: &ClusterAccess,
     output: &Output,
 ) -> Result<Saved, CliError> {
-    let plan = planned(request, access, output).await?;
-    let saved = carried_out(&plan, request, access, output).await?;
+    let saved = save_unreported(request, access, output).await?;
     output.emit(&SavedReport(&saved))?;
     Ok(saved)
+}
+
+/// The same for a command that has a result of its own.
+pub(in crate::cli) async fn save_unreported(
+    request: &SaveRequest,
+    access: &ClusterAccess,
+    output: &Output,
+) -> Result<Saved, CliError> {
+    let plan = planned(request, access, output).await?;
+    carried_out(&plan, request, access, output).await
 }
 
 /// A file that fails. A full disk or a missing permission has its own advice already.

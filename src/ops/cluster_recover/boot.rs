@@ -94,6 +94,7 @@ pub async fn boot(
     commit_all(&member.join("wal"), survivor.end)?;
     tell("boot etcd on it");
     let boot = Boot {
+        name: &format!("copy-of-{}", survivor.node),
         program: &program.path,
         used_bytes: survivor.db_size,
         more: &["--force-new-cluster"],

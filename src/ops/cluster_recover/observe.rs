@@ -14,7 +14,7 @@ use crate::node::{HostFile, LocalNode};
 use crate::ops::cluster_restore::members_in;
 use crate::ops::host_identity;
 use crate::ops::member_files::MemberFiles;
-use crate::ops::node_files::local_node;
+use crate::ops::node_files::{local_node, starter};
 use crate::sys::files::{self, FileError};
 use crate::sys::look;
 
@@ -44,6 +44,14 @@ pub struct Survivor {
     pub files: MemberFiles,
 }
 
+impl Survivor {
+    /// How far its log goes, for a plan's list of what was checked. Later runs look for these words in the receipt.
+    pub fn reach(&self) -> String {
+        let LogEnd { term, index } = self.end;
+        format!("log of {} to term {term}, index {index}", self.node)
+    }
+}
+
 /// What was found.
 #[derive(Clone, Debug, Default)]
 pub struct Looked {
@@ -51,14 +59,15 @@ pub struct Looked {
     pub survivors: Vec<Survivor>,
     /// Nodes without data that can be read, and why.
     pub lost: Vec<(NodeName, String)>,
+    /// Those of them that can't be reached.
+    pub away: Vec<NodeName>,
+    /// Those of them that lack what etcd starts with, too.
+    pub bare: Vec<NodeName>,
     /// True where a quorum answers after all.
     pub has_quorum: bool,
     /// An etcd whose log grows, and why it can't be asked.
     pub silent: Option<(NodeName, String)>,
 }
-
-/// Why looking failed.
-pub type ObserveError = FileError;
 
 /// Looks at every member of the cluster file.
 ///
@@ -68,12 +77,32 @@ pub async fn observe(
     spec: &ClusterSpec,
     backup_dir: &Path,
     access: &ClusterAccess,
-) -> Result<Looked, ObserveError> {
+) -> Result<Looked, FileError> {
     let mut looked = Looked::default();
     for member in spec.etcd_members() {
-        match survivor(spec, member, backup_dir)? {
+        let name = member.name.clone();
+        if let Err(refusal) = host_identity::demand_running(spec, [member]) {
+            looked.away.push(name.clone());
+            looked.lost.push((name, refusal.what));
+            continue;
+        }
+        let found = match MemberFiles::look(spec, member, backup_dir)? {
+            Ok(found) => found,
+            Err(why) => {
+                looked.lost.push((name, why));
+                continue;
+            }
+        };
+        let can_start = match &found.pod {
+            Some(pod) => pod.missing.is_empty(),
+            None => local_node(member).read(&starter(spec, member))?.is_some(),
+        };
+        match survivor(spec, member, found)? {
             Ok(survivor) => looked.survivors.push(survivor),
-            Err(why) => looked.lost.push((member.name.clone(), why)),
+            Err(why) => {
+                looked.bare.extend((!can_start).then(|| name.clone()));
+                looked.lost.push((name, why));
+            }
         }
     }
     let view = cluster::observe_settled(access).await;
@@ -118,16 +147,9 @@ async fn ask(
 fn survivor(
     spec: &ClusterSpec,
     member: &MemberSpec,
-    backup_dir: &Path,
+    found: MemberFiles,
 ) -> Result<Result<Survivor, String>, FileError> {
-    if let Err(refusal) = host_identity::demand_running(spec, [member]) {
-        return Ok(Err(refusal.what));
-    }
     let node = local_node(member);
-    let found = match MemberFiles::look(spec, member, backup_dir)? {
-        Ok(found) => found,
-        Err(why) => return Ok(Err(why)),
-    };
     let place = found.data_dir.display();
     let Some((id, cluster_id)) = found.data_of else {
         return Ok(Err(format!("{place} holds no member")));

@@ -1,13 +1,14 @@
 //! Which disk knows most, and what has to stop before it can be copied. Pure.
 
-use crate::model::{ClusterSpec, counted};
+use crate::model::{ClusterSpec, NodeName, counted};
 use crate::ops::Refusal;
 use crate::plan::{Action, DataSwap, Plan, SetService, Step, StopPod, SwapPlaces, WaitStopped};
 
 use super::observe::{Looked, Survivor};
 
 /// Every refusal of this command; `docs/refusals.md` explains each.
-pub const REFUSALS: [&str; 6] = [
+pub const REFUSALS: [&str; 7] = [
+    "host-not-given-up",
     "quorum-lives",
     "nothing-left",
     "two-clusters",
@@ -39,7 +40,7 @@ impl Choice<'_> {
         self.known * 2 > self.voters
     }
 
-    /// The same in a sentence.
+    /// Whether it is complete, in a sentence.
     pub fn completeness(&self) -> String {
         let disks = format!("{} of {}", self.read, counted(self.voters, "disk"));
         if self.is_complete() {
@@ -62,6 +63,7 @@ impl Choice<'_> {
 /// # Errors
 /// A [`Refusal`] where a quorum lives, or it can't be told which cluster is meant.
 pub fn choose(looked: &Looked) -> Result<Choice<'_>, Refusal> {
+    none_is_on_its_own(looked)?;
     if looked.has_quorum {
         let fix = "replace the members that are down: etcdha member replace";
         return Err(Refusal::new(
@@ -111,6 +113,51 @@ pub fn choose(looked: &Looked) -> Result<Choice<'_>, Refusal> {
     })
 }
 
+/// On an empty disk, kubeadm's first member founds its cluster again, with the same ids. Its log has nothing of the others'.
+fn none_is_on_its_own(looked: &Looked) -> Result<(), Refusal> {
+    let alone = looked.survivors.iter().find(|it| it.voters == [it.id.0]);
+    let other = looked.survivors.iter().find(|it| it.voters.len() > 1);
+    let Some((alone, other)) = alone
+        .zip(other)
+        .map(|(one, other)| (&one.node, &other.node))
+    else {
+        return Ok(());
+    };
+    let what = format!("{alone} holds a cluster of one member, and {other} a cluster of several");
+    let fix = format!(
+        "if {alone} has started on an empty disk, move its etcd manifest and then its data away; if {other} was removed \
+         earlier, take it out of the cluster file"
+    );
+    Err(Refusal::new("two-clusters", what, fix))
+}
+
+/// The members that the restored cluster won't have: those that the operator gives up, and hosts with nothing of etcd.
+///
+/// # Errors
+/// A [`Refusal`] for a host that can't be reached: only the operator knows that it does not go on with the old cluster.
+pub fn left_out(looked: &Looked, given_up: &[NodeName]) -> Result<Vec<NodeName>, Refusal> {
+    let is_open = |name: &&NodeName| !given_up.contains(name);
+    let away: Vec<_> = looked
+        .away
+        .iter()
+        .filter(is_open)
+        .map(NodeName::as_str)
+        .collect();
+    if !away.is_empty() {
+        let what = format!(
+            "{} can't be reached, and may still run the old cluster",
+            away.join(", ")
+        );
+        let fix = format!(
+            "make sure that no etcd runs there again, then add --without {}",
+            away.join(",")
+        );
+        return Err(Refusal::new("host-not-given-up", what, fix));
+    }
+    let bare = looked.bare.iter().filter(is_open);
+    Ok(given_up.iter().chain(bare).cloned().collect())
+}
+
 /// Ends the etcd that uses the data: without a quorum it serves nobody, and a database that is written to can't be copied.
 ///
 /// # Errors
@@ -150,7 +197,7 @@ pub fn stop(spec: &ClusterSpec, survivor: &Survivor) -> Result<Plan, Refusal> {
         voters: None,
     };
     Ok(Plan {
-        command: "cluster recover".into(),
+        command: super::COMMAND.into(),
         headline: format!("stop the etcd on {on}, which has no quorum, and copy its data"),
         steps: actions.into_iter().map(step).collect(),
         checked: vec!["no quorum".into(), "which log reaches furthest".into()],

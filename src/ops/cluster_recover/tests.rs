@@ -4,6 +4,7 @@ use super::*;
 use crate::datadir::wal::LogEnd;
 use crate::model::{ClusterId, ClusterSpec, MemberId};
 use crate::ops::member_files::MemberFiles;
+use crate::plan::RestoredCluster;
 
 fn survivor(id: u64, term: u64, index: u64) -> Survivor {
     Survivor {
@@ -30,8 +31,7 @@ fn looked(survivors: Vec<Survivor>, lost: usize) -> Looked {
     Looked {
         survivors,
         lost: lost.collect(),
-        has_quorum: false,
-        silent: None,
+        ..Looked::default()
     }
 }
 
@@ -67,7 +67,13 @@ fn what_can_not_be_recovered_so_is_refused() {
     plain.has_plain_peers = true;
     let mut other = survivor(2, 1, 1);
     other.cluster_id = ClusterId(8);
+    let mut founded_again = survivor(1, 9, 5);
+    founded_again.voters = vec![1];
     for (id, looked) in [
+        (
+            "two-clusters",
+            looked(vec![founded_again, survivor(2, 4, 800)], 1),
+        ),
         ("quorum-lives", lives),
         ("quorum-unknown", silent),
         ("peers-unencrypted", looked(vec![plain], 2)),
@@ -86,4 +92,57 @@ fn what_can_not_be_recovered_so_is_refused() {
         let row = format!("| `{id}` | ");
         assert_eq!(document.matches(&row).count(), 1, "{id}");
     }
+}
+
+#[test]
+fn a_host_out_of_reach_is_left_out_only_by_name() {
+    let [m2, m3] = ["m2", "m3"].map(|name| vec![name.parse().unwrap()]);
+    let looked = Looked {
+        away: m2.clone(),
+        bare: m3.clone(),
+        ..Looked::default()
+    };
+    assert_eq!(left_out(&looked, &m3).unwrap_err().id, "host-not-given-up");
+    assert_eq!(left_out(&looked, &m2).unwrap(), [m2, m3].concat());
+}
+
+#[test]
+fn an_earlier_snapshot_is_used_only_while_nothing_newer_can_exist() {
+    let old = looked(vec![survivor(1, 3, 900), survivor(2, 3, 800)], 1);
+    let mut earlier = Earlier {
+        file: "/rescued.db".into(),
+        cluster: RestoredCluster {
+            cluster_id: ClusterId(8),
+            members: Vec::new(),
+            snapshot_sha256: String::new(),
+            first_revision: 1,
+            hash_kv: 1,
+            deadline_seconds: 1,
+        },
+        is_done: false,
+        has_swapped: true,
+        is_proven: false,
+        checked: old.survivors.iter().map(Survivor::reach).collect(),
+    };
+    assert!(earlier.covers(&old.survivors[0]));
+    let written_since = looked(vec![survivor(2, 4, 950)], 2);
+    assert!(!earlier.is_under_way(&written_since) && !earlier.covers(&written_since.survivors[0]));
+
+    // Between its two renames the furthest disk looks empty, and m2 would be taken for it.
+    assert!(earlier.is_under_way(&looked(vec![survivor(2, 3, 800)], 2)));
+    let mut swapped = old;
+    swapped.survivors[0].cluster_id = ClusterId(8);
+    assert!(
+        !earlier.is_under_way(&swapped),
+        "somebody has put it to use by hand"
+    );
+    swapped.survivors[0].end.index = 2;
+    assert!(earlier.is_under_way(&swapped));
+    earlier.is_proven = true;
+    assert!(
+        !earlier.is_under_way(&swapped),
+        "the restored cluster is lost in turn"
+    );
+    swapped.has_quorum = true;
+    assert!(earlier.is_under_way(&swapped));
 }

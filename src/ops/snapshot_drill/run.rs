@@ -180,6 +180,7 @@ async fn in_scratch(plan: &DrillPlan, events: &dyn DrillEvents) -> Result<Drille
     let since = Instant::now();
     // Declared after the directory, so it ends before that goes, however this function ends.
     let boot = Boot {
+        name: "drill",
         program: &plan.program.path,
         used_bytes: plan.survey.used_bytes,
         more: &[],

@@ -46,6 +46,8 @@ const SHOWN_CHARS: usize = 300;
 
 /// What is booted.
 pub(in crate::ops) struct Boot<'a> {
+    /// What the member is called.
+    pub(in crate::ops) name: &'a str,
     /// The program.
     pub(in crate::ops) program: &'a Path,
     /// Bytes of its database that are in use.
@@ -124,7 +126,7 @@ impl Server {
         let [client, peer] = free_ports().map_err(ServerError::Port)?;
         let output = create_file(log)?;
         let quota = LEAST_QUOTA.max(boot.used_bytes.saturating_mul(2));
-        let mut words = words(data_dir, pki, Ports { client, peer }, quota);
+        let mut words = words(boot.name, data_dir, pki, Ports { client, peer }, quota);
         words.extend(boot.more.iter().map(OsString::from));
         let program = boot.program;
         let mut kept = Kept::start(program, &words, data_dir, &output)?;
@@ -198,7 +200,7 @@ struct Ports {
 }
 
 /// The flags, which etcd 3.4 to 3.6 all know. Nothing comes from its environment: that is empty.
-fn words(data_dir: &Path, pki: &Path, ports: Ports, quota: u64) -> Vec<OsString> {
+fn words(name: &str, data_dir: &Path, pki: &Path, ports: Ports, quota: u64) -> Vec<OsString> {
     let with = |flag: &str, path: PathBuf| {
         let mut word = OsString::from(format!("--{flag}="));
         word.push(path);
@@ -209,12 +211,12 @@ fn words(data_dir: &Path, pki: &Path, ports: Ports, quota: u64) -> Vec<OsString>
     let mut words = vec![with("data-dir", data_dir.to_owned())];
     words.extend(
         [
-            "--name=drill".to_owned(),
+            format!("--name={name}"),
             format!("--listen-client-urls={client}"),
             format!("--advertise-client-urls={client}"),
             format!("--listen-peer-urls={peer}"),
             format!("--initial-advertise-peer-urls={peer}"),
-            format!("--initial-cluster=drill={peer}"),
+            format!("--initial-cluster={name}={peer}"),
             format!("--quota-backend-bytes={quota}"),
             "--client-cert-auth".to_owned(),
             "--peer-client-cert-auth".to_owned(),
@@ -301,7 +303,7 @@ goroutine 1 [running]:
             client: 4001,
             peer: 4002,
         };
-        let words = words(Path::new("/s/etcd"), Path::new("/s/pki"), ports, 7);
+        let words = words("drill", Path::new("/s/etcd"), Path::new("/s/pki"), ports, 7);
         let words: Vec<_> = words.iter().map(|word| word.to_str().unwrap()).collect();
         for word in words.iter().filter(|word| word.contains("://")) {
             assert!(word.contains("https://127.0.0.1:400"), "{word}");

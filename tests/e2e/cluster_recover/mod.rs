@@ -25,16 +25,19 @@ pub(crate) fn etcd_flag() -> String {
 }
 
 /// The writers' keys in a database or a log, found without etcdha's readers.
-pub(crate) fn keys_in(bytes: &[u8]) -> BTreeSet<String> {
+fn keys_in(bytes: &[u8]) -> BTreeSet<String> {
     let key = regex::bytes::Regex::new("/testbed/[a-z0-9-]+/[0-9]{8}").unwrap();
     key.find_iter(bytes)
         .map(|found| String::from_utf8_lossy(found.as_bytes()).into_owned())
         .collect()
 }
 
-fn recover(cluster: &Cluster, code: i32, file: &str) -> String {
+fn recover(cluster: &Cluster, code: i32, words: &[&str]) -> String {
     let etcd = etcd_flag();
-    let recovered = cluster.run_expecting(code, &["cluster", "recover", file, &etcd, "--yes"]);
+    let recovered = cluster.run_expecting(
+        code,
+        &[&["cluster", "recover", &etcd, "--yes"], words].concat(),
+    );
     format!("{}{}", recovered.stdout, recovered.stderr)
 }
 
@@ -49,7 +52,7 @@ async fn a_cluster_that_can_not_be_asked_is_left_alone(cluster: &Cluster) {
     assert_eq!(writer.stop().failed, [""; 0]);
 }
 
-/// Every host loses its power in the midst of writes, and m2 and m3 their disks as well.
+/// Every host loses its power in the midst of writes, m2 its data as well, and m3 all of etcd.
 async fn disaster(cluster: &Cluster) -> Vec<Acked> {
     let mut writers = Vec::new();
     for number in 0..WRITERS {
@@ -69,11 +72,8 @@ async fn disaster(cluster: &Cluster) -> Vec<Acked> {
     for name in ["m2", "m3"] {
         let host = cluster.host(name);
         fs::remove_dir_all(host.path("/var/lib/etcd/member")).unwrap();
-        host.remove_manifest("etcd.yaml").unwrap();
     }
-    for name in NAMES {
-        cluster.host(name).start().unwrap();
-    }
+    cluster.host("m3").remove_manifest("etcd.yaml").unwrap();
     acked
 }
 
@@ -81,7 +81,7 @@ async fn disaster(cluster: &Cluster) -> Vec<Acked> {
 async fn one_disk_of_three_is_enough_to_go_on() {
     let cluster = Cluster::single(EtcdRelease::V3_5).await;
     cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
-    let refused = recover(&cluster, 3, "early.db");
+    let refused = recover(&cluster, 3, &["early.db"]);
     assert!(refused.contains("[quorum-lives]"), "{refused}");
     a_cluster_that_can_not_be_asked_is_left_alone(&cluster).await;
     variations::play(&cluster).await;
@@ -90,27 +90,34 @@ async fn one_disk_of_three_is_enough_to_go_on() {
     let acked = disaster(&cluster).await;
     assert!(acked.len() >= WRITERS * 100);
 
-    let told = recover(&cluster, 0, "rescued.db");
+    // A file of this name is left from an earlier disaster.
+    fs::rename(cluster.dir.join("0-0.db"), cluster.dir.join("rescued.db")).unwrap();
+    let dry = cluster.run_expecting(
+        0,
+        &[
+            "cluster",
+            "recover",
+            "rescued.db",
+            &etcd_flag(),
+            "--dry-run",
+        ],
+    );
+    assert!(dry.stdout.contains("is restored on m1, m2, by"), "{dry:?}");
+    for name in NAMES {
+        cluster.host(name).start().unwrap();
+    }
+    let told = recover(&cluster, 0, &["rescued.db", "--timeout=2s"]);
     for words in [
         "m1: log to term",
         "m3: nothing left",
         "may be missing: only 1 of 3 disks",
-        "Next: etcdha snapshot restore --cluster rescued.db",
+        "rescued-2.db: HashKV",
     ] {
         assert!(told.contains(words), "{words}: {told}");
     }
-    let restore = [
-        "snapshot",
-        "restore",
-        "--cluster",
-        "rescued.db",
-        "--without=m2",
-        "--without=m3",
-        "--yes",
-    ];
-    cluster.run_expecting(0, &restore);
-    cluster.has_all("m1", &acked).await;
-    cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
+    cluster.has_all("m2", &acked).await;
+    assert!(recover(&cluster, 0, &["rescued.db"]).contains("Nothing to do"));
+    cluster.run_expecting(0, &["member", "add", "m3", "--yes"]);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
     cluster.has_all("m3", &acked).await;
 }

@@ -72,7 +72,7 @@ fn recover_from(cluster: &Cluster, left: &[&str], file: &str) -> (String, BTreeS
         }
     };
     move_lost("/var/lib/etcd/member", "/lost");
-    let told = recover(cluster, 0, file);
+    let told = recover(cluster, 0, &[file, "--save-only"]);
     move_lost("/lost", "/var/lib/etcd/member");
     (told, keys_in(&fs::read(cluster.dir.join(file)).unwrap()))
 }

@@ -8,7 +8,7 @@ use std::fs;
 
 use etcdha_testbed::Host;
 
-use crate::cluster_recover::{etcd_flag, keys_in};
+use crate::cluster_recover::etcd_flag;
 use crate::member_add::run::Run;
 use crate::member_remove::is_retired;
 use crate::support::PATIENCE;
@@ -125,11 +125,15 @@ async fn members_leave_and_a_lost_cluster_is_recovered_whatever_fails() {
     stage.prove(&left).await;
 
     stage.has_quorum = false;
-    for name in &left[1..] {
-        lose_disk(cluster.host(name));
-    }
+    lose_disk(cluster.host(left[1]));
+    cluster.host(left[2]).kill_all();
     let recover = format!("cluster recover rescued.db {} --timeout=2s", etcd_flag());
-    stage.strike(&recover, left[0], &["etcd.yaml"]);
-    let rescued = keys_in(&fs::read(cluster.dir.join("rescued.db")).unwrap());
-    assert!(writes.iter().all(|write| rescued.contains(&write.key)));
+    let refused = cluster.run_expecting(3, &recover.split(' ').collect::<Vec<_>>());
+    assert!(
+        refused.stderr.contains("[host-not-given-up]"),
+        "{refused:?}"
+    );
+    let recover = format!("{recover} --without={}", left[2]);
+    stage.strike(&recover, left[0], &["etcd.yaml", "new data", "HashKV"]);
+    cluster.has_all(left[0], &writes).await;
 }

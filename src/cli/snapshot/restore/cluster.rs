@@ -1,10 +1,12 @@
 //! `etcdha snapshot restore --cluster`.
 
+use std::path::Path;
+
 use super::super::source;
 use super::cluster_report::ClusterRestoreReport;
 use super::request::{absolute, named};
 use super::{RestoreArgs, read_with_news, refused};
-use crate::cli::args::GlobalArgs;
+use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -29,23 +31,80 @@ pub(super) fn run(args: &RestoreArgs, global: &GlobalArgs, output: &Output) -> O
     };
     request.snapshot = named(&source.place)?;
     request.opened = Some(source.file);
-    let access = access(args, &request)?;
-    let snapshot = read_with_news(&request.snapshot, output, |watch| {
-        observe_snapshot(&request, watch)
-    })?;
-    block_on(async {
-        let checking = output.progress("checking every host");
-        let hosts = request.spec.all_but_workers();
-        let hosts = hosts.filter(|member| !request.is_left_out(&member.name));
-        host_identity::demand(&request.spec, hosts).map_err(or_without)?;
-        let observed = observe(&request, snapshot, &access).await?;
-        checking.done();
-        if let Some(unknown) = observed.unknown(&request) {
-            return Err(unknown_member(unknown, &request, &observed));
-        }
-        let planned = plan(&request, &observed).map_err(refused)?;
-        apply(args, &request, planned, access, output).await
-    })?
+    ClusterRestore::plan(request, &args.etcd, output)?.apply(args.change, &args.state.dir(), output)
+}
+
+/// A restore that is planned.
+pub(in crate::cli) struct ClusterRestore {
+    request: ClusterRestoreRequest,
+    access: ClusterAccess,
+    /// Its plan.
+    pub(in crate::cli) planned: Planned,
+}
+
+impl ClusterRestore {
+    /// Reads the snapshot, looks at every host, and plans.
+    pub(in crate::cli) fn plan(
+        request: ClusterRestoreRequest,
+        etcd: &EtcdArgs,
+        output: &Output,
+    ) -> Result<Self, CliError> {
+        let access = access(etcd, &request)?;
+        let snapshot = read_with_news(&request.snapshot, output, |watch| {
+            observe_snapshot(&request, watch)
+        })?;
+        let planned = block_on(async {
+            let checking = output.progress("checking every host");
+            let hosts = request.spec.all_but_workers();
+            let hosts = hosts.filter(|member| !request.is_left_out(&member.name));
+            host_identity::demand(&request.spec, hosts).map_err(or_without)?;
+            let observed = observe(&request, snapshot, &access).await?;
+            checking.done();
+            if let Some(unknown) = observed.unknown(&request) {
+                return Err(unknown_member(unknown, &request, &observed));
+            }
+            plan(&request, &observed).map_err(refused)
+        })??;
+        Ok(Self {
+            request,
+            access,
+            planned,
+        })
+    }
+
+    /// Asks, restores and reports.
+    pub(in crate::cli) fn apply(self, args: ChangeArgs, state: &Path, output: &Output) -> Outcome {
+        let (request, planned) = (&self.request, self.planned);
+        let members = request.spec.members.iter();
+        let members = members.filter(|member| !request.is_left_out(&member.name));
+        let world = World {
+            nodes: members.map(local_node).chain([operator_node()]).collect(),
+            access: Some(self.access),
+            snapshot: request.opened.clone(),
+            ..World::default()
+        };
+        let change = Change {
+            plan: planned.plan.clone(),
+            args,
+            state,
+            scope: Scope::cluster(&request.spec),
+        };
+        let restores = planned
+            .plan
+            .steps
+            .iter()
+            .any(|step| matches!(step.action, Action::SwapData(_)));
+        let report = match block_on(change.run(world, output))?? {
+            Changed::DryRun => return Ok(ExitCode::Done),
+            Changed::Nothing if args.dry_run => return Ok(ExitCode::Done),
+            Changed::Nothing => ClusterRestoreReport::unchanged(request, &planned),
+            Changed::Applied(applied) => {
+                ClusterRestoreReport::applied(request, &planned, &applied, restores)?
+            }
+        };
+        output.emit(&report)?;
+        Ok(ExitCode::Done)
+    }
 }
 
 /// A host that is lost for good can't be mounted.
@@ -74,13 +133,22 @@ fn unknown_member(
     CliError::usage(what).expected(format!("one of {}", names.join(", ")))
 }
 
-fn request(args: &RestoreArgs, spec: ClusterSpec) -> Result<ClusterRestoreRequest, CliError> {
+/// Fails where `--without` names every member.
+pub(in crate::cli) fn demand_somebody(
+    spec: &ClusterSpec,
+    without: &[NodeName],
+) -> Result<(), CliError> {
     let known: Vec<_> = spec.etcd_members().map(|member| &member.name).collect();
     let names: Vec<_> = known.iter().map(ToString::to_string).collect();
-    if known.iter().all(|name| args.without.contains(name)) {
+    if known.iter().all(|name| without.contains(name)) {
         return Err(CliError::usage("--without: nobody would be left")
             .expected(format!("fewer than {}", names.join(", "))));
     }
+    Ok(())
+}
+
+fn request(args: &RestoreArgs, spec: ClusterSpec) -> Result<ClusterRestoreRequest, CliError> {
+    demand_somebody(&spec, &args.without)?;
     let kubeconfig = args.kubeconfig.as_deref().map(absolute).transpose()?;
     Ok(ClusterRestoreRequest {
         snapshot: args.snapshot()?,
@@ -98,49 +166,11 @@ fn request(args: &RestoreArgs, spec: ClusterSpec) -> Result<ClusterRestoreReques
 }
 
 /// The members themselves, whatever endpoints were named: each has to prove what it holds.
-fn access(args: &RestoreArgs, request: &ClusterRestoreRequest) -> Result<ClusterAccess, CliError> {
-    let mut access = etcd::access(&args.etcd, Some(&request.spec))?;
+fn access(args: &EtcdArgs, request: &ClusterRestoreRequest) -> Result<ClusterAccess, CliError> {
+    let mut access = etcd::access(args, Some(&request.spec))?;
     let members = request.members();
     access.endpoints = members
         .map(|member| request.spec.client_url(member))
         .collect();
     Ok(access)
-}
-
-async fn apply(
-    args: &RestoreArgs,
-    request: &ClusterRestoreRequest,
-    planned: Planned,
-    access: ClusterAccess,
-    output: &Output,
-) -> Outcome {
-    let members = request.spec.members.iter();
-    let members = members.filter(|member| !request.is_left_out(&member.name));
-    let world = World {
-        nodes: members.map(local_node).chain([operator_node()]).collect(),
-        access: Some(access),
-        snapshot: request.opened.clone(),
-        ..World::default()
-    };
-    let change = Change {
-        plan: planned.plan.clone(),
-        args: args.change,
-        state: &args.state.dir(),
-        scope: Scope::cluster(&request.spec),
-    };
-    let restores = planned
-        .plan
-        .steps
-        .iter()
-        .any(|step| matches!(step.action, Action::SwapData(_)));
-    let report = match change.run(world, output).await? {
-        Changed::DryRun => return Ok(ExitCode::Done),
-        Changed::Nothing if args.change.dry_run => return Ok(ExitCode::Done),
-        Changed::Nothing => ClusterRestoreReport::unchanged(request, &planned),
-        Changed::Applied(applied) => {
-            ClusterRestoreReport::applied(request, &planned, &applied, restores)?
-        }
-    };
-    output.emit(&report)?;
-    Ok(ExitCode::Done)
 }

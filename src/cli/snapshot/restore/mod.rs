@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use clap::Args;
 
+pub(in crate::cli) use self::cluster::{ClusterRestore, demand_somebody};
 use self::report::RestoreReport;
 use self::request::named;
 use crate::cli::apiserver::parse_wait;
