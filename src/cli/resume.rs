@@ -153,6 +153,7 @@ mod tests {
     fn a_dry_run_is_the_commands_own() {
         let plan = Plan {
             command: "member add".into(),
+            hosts_at_once: false,
             headline: String::new(),
             steps: vec![],
             checked: vec![],

@@ -224,6 +224,7 @@ pub fn plan(request: &CertsRequest, looked: &Looked) -> Result<Plan, Refusal> {
     }
     Ok(Plan {
         command: "certs csr".into(),
+        hosts_at_once: false,
         headline: format!(
             "make {} for cluster {}",
             counted(count, "signing request"),

@@ -237,6 +237,7 @@ pub fn plan(wish: &RevokeWish, looked: &Looked, now: Timestamp) -> Plan {
     }
     Plan {
         command: "certs revoke".into(),
+        hosts_at_once: false,
         headline: format!(
             "revoke {} of the CA {}",
             match added.len() {

@@ -431,6 +431,7 @@ pub fn plan(wish: &SignWish, looked: &Looked) -> Plan {
     }
     Plan {
         command: "certs sign".into(),
+        hosts_at_once: false,
         headline,
         steps,
         checked: Vec::new(),

@@ -208,6 +208,7 @@ pub fn plan(request: &WriteRequest<'_>, rendered: Vec<NodeFile>) -> Result<Plan,
     }
     Ok(Plan {
         command: "frontend write".to_owned(),
+        hosts_at_once: false,
         headline: format!("write the front end's files of {}", request.member.name),
         steps,
         checked: Vec::new(),

@@ -145,6 +145,7 @@ pub fn move_leader(
     };
     Ok(Plan {
         command: "member move-leader".into(),
+        hosts_at_once: false,
         headline: format!("{} leads", to.info.display_name()),
         steps: if is_so { Vec::new() } else { vec![step] },
         checked: vec![format!(
@@ -195,6 +196,7 @@ pub fn promote(
     let shown = member.info.display_name();
     let mut plan = Plan {
         command: "member promote".into(),
+        hosts_at_once: false,
         headline: format!("give {shown} its vote"),
         steps: Vec::new(),
         checked: vec![format!(

@@ -44,6 +44,7 @@ pub mod member_remove;
 pub mod member_roles;
 pub mod member_update;
 pub mod node_check;
+pub mod node_clean;
 pub mod node_files;
 pub mod node_prepare;
 pub mod node_serve;

@@ -1,6 +1,7 @@
 //! `node prepare`: what the guides do by hand before Kubernetes runs on a host: modules, settings, swap and names, now and for
 //! each start.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::frontend::hosts::{self, HostName, Part};
@@ -9,18 +10,21 @@ use crate::node::LocalNode;
 use crate::node::check::{Checked, MODULES_FILE, Rule, SETTINGS_FILE, judge};
 use crate::plan::{Action, ChangeKernel, FileExpectation, Plan, Step, WriteFile};
 use crate::sys::kernel::KernelChange;
+use crate::sys::{at_once, look};
 
 use super::frontend_files::{HOSTS, taken};
 use super::node_check::{Looked, NodeCheckError, look_at};
 use super::node_files::local_node;
 use super::{Refusal, node_check};
 
+/// What its plans are called in receipts.
+pub(super) const COMMAND: &str = "node prepare";
 /// Which swap comes with each start (fstab(5)).
-const FSTAB: &str = "/etc/fstab";
+pub(super) const FSTAB: &str = "/etc/fstab";
 /// Begins the files that are etcdha's alone.
-const MARK: &str = "# Written by etcdha node prepare.\n";
+pub(super) const MARK: &str = "# Written by etcdha node prepare.\n";
 /// Begins a line of fstab that etcdha has switched off.
-const OFF: &str = "# switched off by etcdha: ";
+pub(super) const OFF: &str = "# switched off by etcdha: ";
 
 /// A host and what is to be changed there.
 #[derive(Clone, Debug)]
@@ -32,6 +36,8 @@ pub struct HostToPrepare {
     settings: Option<Vec<u8>>,
     fstab: Vec<u8>,
     hosts: Option<Vec<u8>>,
+    /// Permission bits of the files that are there.
+    modes: BTreeMap<&'static str, u32>,
 }
 
 /// Looks at these members' hosts, or at all.
@@ -58,6 +64,7 @@ pub fn observe(
         let member = spec.member(&checked.name);
         let node = member.map_or_else(super::node_files::operator_node, local_node);
         let read = |path: &str| LocalNode::read(&node, Path::new(path));
+        let mode = |path| Some((path, look::demand(&node.local(Path::new(path))).ok()?.mode));
         let mut names = findings.iter();
         Ok(HostToPrepare {
             mistakes_names: names.any(|it| it.rule == Rule::NameDiffers && it.node == checked.name),
@@ -65,10 +72,11 @@ pub fn observe(
             settings: read(SETTINGS_FILE)?,
             fstab: read(FSTAB)?.unwrap_or_default(),
             hosts: read(HOSTS)?,
+            modes: [FSTAB, HOSTS].into_iter().filter_map(mode).collect(),
             checked,
         })
     };
-    checked.into_iter().map(host).collect()
+    at_once(checked, host).into_iter().collect()
 }
 
 /// Plans what is missing. Pure.
@@ -76,20 +84,20 @@ pub fn observe(
 /// # Errors
 /// A [`Refusal`]: `setting-overruled`, `hosts-name-taken`, `hosts-block-torn`.
 pub fn plan(spec: &ClusterSpec, hosts: &[HostToPrepare]) -> Result<Plan, Refusal> {
-    let mut steps = Vec::new();
+    let mut shares = Vec::new();
     for host in hosts {
-        let mut actions = modules(host);
-        actions.extend(settings(host)?);
-        actions.extend(swap(host)?);
-        actions.extend(names(spec, host)?);
-        steps.extend(actions.into_iter().map(|action| Step {
-            on: host.checked.name.to_string(),
-            action,
-            voters: None,
-        }));
+        let stages = vec![
+            modules(host),
+            settings(host)?,
+            swap(host)?,
+            Vec::from_iter(names(spec, host)?),
+        ];
+        shares.push((&host.checked.name, stages));
     }
+    let steps = abreast(shares);
     Ok(Plan {
-        command: "node prepare".into(),
+        command: COMMAND.into(),
+        hosts_at_once: true,
         headline: format!("prepare {} for Kubernetes", counted(hosts.len(), "host")),
         steps,
         checked: Vec::new(),
@@ -97,11 +105,38 @@ pub fn plan(spec: &ClusterSpec, hosts: &[HostToPrepare]) -> Result<Plan, Refusal
     })
 }
 
-fn write(what: &str, path: &str, found: Option<&[u8]>, contents: String) -> Action {
+/// Orders each host's stages so that the hosts go through them together: turning off swap can take minutes on each.
+pub(super) fn abreast(shares: Vec<(&NodeName, Vec<Vec<Action>>)>) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for (name, stages) in shares {
+        for (stage, actions) in stages.into_iter().enumerate() {
+            for (place, action) in actions.into_iter().enumerate() {
+                steps.push((
+                    (stage, place),
+                    Step {
+                        on: name.to_string(),
+                        action,
+                        voters: None,
+                    },
+                ));
+            }
+        }
+    }
+    steps.sort_by_key(|(turn, _)| *turn);
+    steps.into_iter().map(|(_, step)| step).collect()
+}
+
+fn write(
+    host: &HostToPrepare,
+    what: &str,
+    path: &str,
+    found: Option<&[u8]>,
+    contents: String,
+) -> Action {
     Action::WriteFile(WriteFile {
         what: what.to_owned(),
         path: PathBuf::from(path),
-        mode: 0o644,
+        mode: host.modes.get(path).copied().unwrap_or(0o644),
         contents,
         expect: found.map_or(FileExpectation::Absent, FileExpectation::of),
         starts: None,
@@ -115,7 +150,13 @@ fn modules(host: &HostToPrepare) -> Vec<Action> {
         let lines = modules.iter().map(|module| format!("{}\n", module.name));
         let text = MARK.to_owned() + &lines.collect::<String>();
         let what = "the modules to load at each start";
-        actions.push(write(what, MODULES_FILE, host.modules.as_deref(), text));
+        actions.push(write(
+            host,
+            what,
+            MODULES_FILE,
+            host.modules.as_deref(),
+            text,
+        ));
     }
     for module in modules.iter().filter(|module| !module.is_loaded) {
         let module = module.name.to_owned();
@@ -155,7 +196,13 @@ fn settings(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
             .map(|setting| format!("{} = {}\n", setting.name, setting.wanted));
         let text = MARK.to_owned() + &lines.collect::<String>();
         let what = "the kernel settings to make at each start";
-        actions.push(write(what, SETTINGS_FILE, host.settings.as_deref(), text));
+        actions.push(write(
+            host,
+            what,
+            SETTINGS_FILE,
+            host.settings.as_deref(),
+            text,
+        ));
     }
     for setting in settings {
         let Some(found) = setting.found.as_ref().filter(|it| *it != setting.wanted) else {
@@ -195,7 +242,7 @@ fn swap(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
             }
         });
         let what = "/etc/fstab without swap";
-        actions.push(write(what, FSTAB, Some(&host.fstab), lines.collect()));
+        actions.push(write(host, what, FSTAB, Some(&host.fstab), lines.collect()));
     }
     actions.extend(facts.swaps.iter().map(|place| {
         let place = place.clone();
@@ -244,6 +291,7 @@ fn names(spec: &ClusterSpec, host: &HostToPrepare) -> Result<Option<Action>, Ref
     }
     let text = hosts::text(text).map_err(torn)?;
     Ok(Some(write(
+        host,
         "/etc/hosts with the names of all nodes",
         HOSTS,
         found,
@@ -252,7 +300,7 @@ fn names(spec: &ClusterSpec, host: &HostToPrepare) -> Result<Option<Action>, Ref
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::time::Duration;
 
     use super::*;
@@ -262,7 +310,7 @@ mod tests {
     const FILE: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
         etcd: {version: 3.5.16}\nmembers:\n- {name: m1, address: 10.0.0.11}\n- {name: m2, address: 10.0.0.12}\n";
 
-    fn spec() -> ClusterSpec {
+    pub(in crate::ops) fn spec() -> ClusterSpec {
         ClusterSpec::parse(FILE).unwrap().spec
     }
 
@@ -277,7 +325,7 @@ mod tests {
     }
 
     /// A host on which everything is to be done.
-    fn fresh() -> HostToPrepare {
+    pub(in crate::ops) fn fresh() -> HostToPrepare {
         let fstab = "/dev/sda1 / ext4 defaults 0 1\n/swap.img none swap sw 0 0\n";
         HostToPrepare {
             checked: Checked {
@@ -310,6 +358,7 @@ mod tests {
                 servers: Vec::new(),
             },
             mistakes_names: true,
+            modes: BTreeMap::new(),
             modules: None,
             settings: None,
             fstab: fstab.into(),
@@ -318,7 +367,10 @@ mod tests {
     }
 
     fn told(host: &HostToPrepare) -> String {
-        let plan = plan(&spec(), std::slice::from_ref(host)).unwrap();
+        shown(&plan(&spec(), std::slice::from_ref(host)).unwrap())
+    }
+
+    pub(in crate::ops) fn shown(plan: &Plan) -> String {
         let told = plan.steps.iter().map(|step| match &step.action {
             Action::WriteFile(file) => format!("{}\n{}", file.path.display(), file.contents),
             other => format!("{other}\n"),

@@ -145,6 +145,7 @@ mod tests {
         };
         let plan = Plan {
             command: "member add".into(),
+            hosts_at_once: false,
             headline: String::new(),
             steps: vec![step],
             checked: vec![],

@@ -174,6 +174,7 @@ mod tests {
     fn receipt(second: i64, result: Option<&str>) -> Receipt {
         let plan = Plan {
             command: "member add".into(),
+            hosts_at_once: false,
             headline: String::new(),
             steps: vec![],
             checked: vec![],

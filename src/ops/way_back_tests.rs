@@ -39,6 +39,7 @@ fn receipt(steps: impl IntoIterator<Item = (&'static str, Action)>) -> Receipt {
     });
     let plan = Plan {
         command: "member add".into(),
+        hosts_at_once: false,
         headline: String::new(),
         steps: steps.collect(),
         checked: vec![],

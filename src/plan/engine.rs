@@ -23,6 +23,20 @@ pub trait Performer {
         progress: &dyn Fn(Progress),
     ) -> impl Future<Output = Result<Outcome, StepError>>;
 
+    /// Does steps of different hosts that need not wait for each other, each to its end. The results are in their order.
+    fn perform_all(
+        &mut self,
+        steps: &[Step],
+    ) -> impl Future<Output = Vec<Result<Outcome, StepError>>> {
+        async move {
+            let mut results = Vec::new();
+            for step in steps {
+                results.push(self.perform(step, &drop).await);
+            }
+            results
+        }
+    }
+
     /// Directories of hosts where others look for receipts of this run.
     fn receipts_of_hosts(&self) -> Vec<PathBuf> {
         Vec::new()
@@ -124,27 +138,13 @@ pub async fn apply(
     events: &dyn Events,
 ) -> Result<Applied, Failure> {
     let mut journal = Journal::begin(receipt, receipts, performer.receipts_of_hosts())?;
-    let steps = journal.receipt.plan.steps.clone();
-    for (index, step) in steps.iter().enumerate() {
-        if let Err(error) = journal.mark(index, StepState::Started)
-            && let Err(error) = go_on_unrecorded(&journal, error, events)
-        {
-            journal.receipt.steps[index] = StepRecord::default();
+    let (plan, mut first) = (journal.receipt.plan.clone(), 0);
+    while first < plan.steps.len() {
+        let steps = plan.round(first);
+        if let Err((index, error)) = round(&mut journal, first, steps, performer, events).await {
             return Err(give_up(journal, index, error, performer, events).await);
         }
-        events.started(index, step);
-        let report = |progress| events.progress(index, progress);
-        let outcome = match performer.perform(step, &report).await {
-            Ok(outcome) => outcome,
-            Err(error) => return Err(fail(journal, index, error, performer, events).await),
-        };
-        journal.receipt.steps[index].outcome = outcome.clone();
-        if let Err(error) = journal.mark(index, StepState::Done)
-            && let Err(error) = go_on_unrecorded(&journal, error, events)
-        {
-            return Err(give_up(journal, index, error, performer, events).await);
-        }
-        events.done(index, step, &outcome);
+        first += steps.len();
     }
     journal.end("done");
     if let Some(error) = &journal.unwritten {
@@ -156,6 +156,57 @@ pub async fn apply(
         receipt_path: journal.path,
         outcomes,
     })
+}
+
+/// Does steps at once, and records what came of each. Returns the first that failed.
+async fn round(
+    journal: &mut Journal,
+    first: usize,
+    steps: &[Step],
+    performer: &mut impl Performer,
+    events: &dyn Events,
+) -> Result<(), (usize, StepError)> {
+    let indices = first..first + steps.len();
+    if let Err(error) = journal.mark_all(indices.clone(), StepState::Started)
+        && let Err(error) = go_on_unrecorded(journal, error, events)
+    {
+        journal.receipt.steps[indices].fill(StepRecord::default());
+        return Err((first, error));
+    }
+    for (index, step) in indices.clone().zip(steps) {
+        events.started(index, step);
+    }
+    let report = |progress| events.progress(first, progress);
+    let results = match steps {
+        [step] => vec![performer.perform(step, &report).await],
+        _ => performer.perform_all(steps).await,
+    };
+    let mut ended = Ok(());
+    for ((index, step), result) in indices.zip(steps).zip(results) {
+        match record(journal, index, result, events) {
+            Ok(()) => events.done(index, step, &journal.receipt.steps[index].outcome),
+            Err(error) => {
+                events.failed(index, step, &error);
+                ended = ended.and(Err((index, error)));
+            }
+        }
+    }
+    ended
+}
+
+fn record(
+    journal: &mut Journal,
+    index: usize,
+    result: Result<Outcome, StepError>,
+    events: &dyn Events,
+) -> Result<(), StepError> {
+    journal.receipt.steps[index].outcome = result.inspect_err(|error| {
+        journal.set_error(index, chain(error));
+        journal.note(index, StepState::Failed);
+    })?;
+    journal
+        .mark(index, StepState::Done)
+        .or_else(|error| go_on_unrecorded(journal, error, events))
 }
 
 /// Behind a step that has no way back, an end is safer than a stop half-way: two voters are worse
@@ -180,18 +231,6 @@ fn go_on_unrecorded(
     Ok(())
 }
 
-async fn fail(
-    mut journal: Journal,
-    failed: usize,
-    error: StepError,
-    performer: &mut impl Performer,
-    events: &dyn Events,
-) -> Failure {
-    journal.set_error(failed, chain(&error));
-    journal.note(failed, StepState::Failed);
-    give_up(journal, failed, error, performer, events).await
-}
-
 /// Goes back from where the plan came to, and tells of it.
 async fn give_up(
     mut journal: Journal,
@@ -201,7 +240,6 @@ async fn give_up(
     events: &dyn Events,
 ) -> Failure {
     let step = journal.receipt.plan.steps[failed].clone();
-    events.failed(failed, &step, &error);
     let undone = go_back(&mut journal, 0, performer, events).await;
     let remaining = journal.receipt.in_effect();
     journal.end(match remaining.is_empty() {

@@ -133,6 +133,7 @@ fn plan() -> Plan {
     });
     Plan {
         command: "member add".into(),
+        hosts_at_once: false,
         headline: String::new(),
         steps: steps.into(),
         checked: vec![],
@@ -452,4 +453,34 @@ fn after_a_promotion_that_took_no_effect_nothing_is_left() {
     let back = runtime().block_on(roll_back(receipt, path.clone(), 0, &mut effects, &log));
     assert_eq!((back.undone, back.remaining), (vec![3, 2, 1], vec![]));
     assert_eq!(Receipt::load(&path).unwrap().in_effect(), [0; 0]);
+}
+
+#[test]
+fn hosts_that_work_at_once_keep_their_order_and_all_go_back() {
+    let mut plan = plan();
+    plan.steps.remove(3);
+    for (step, on) in plan.steps.iter_mut().zip(["m1", "m2", "m3", "m2", "m2"]) {
+        step.on = on.into();
+    }
+    let told = |plan: &Plan| run_plan(plan.clone(), &mut Effects::default()).1.join(", ");
+    assert!(told(&plan).starts_with("start 1, done 1, start 2"));
+    plan.hosts_at_once = true;
+    assert_eq!(
+        told(&plan),
+        "start 1, start 2, start 3, done 1, done 2, done 3, start 4, done 4, start 5, done 5"
+    );
+    for fail_at in 0..5 {
+        let mut effects = Effects {
+            fail_at: Some(fail_at),
+            fails_after_effect: true,
+            ..Effects::default()
+        };
+        let (result, log, receipt) = run_plan(plan.clone(), &mut effects);
+        assert!(matches!(result, Err(Failure::Step { number, .. }) if number == fail_at + 1));
+        assert_eq!(effects.performed, 3.max(fail_at + 1));
+        assert!(
+            effects.present.is_empty() && receipt.in_effect().is_empty(),
+            "{log:?}"
+        );
+    }
 }

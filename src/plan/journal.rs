@@ -3,6 +3,7 @@
 //! Invariant: its room is made sure of before the first step, for the longest text it can become: a disk
 //! that fills meanwhile never leaves a cluster between two states for want of a record.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
@@ -66,12 +67,22 @@ impl Journal {
 
     /// Writes down where a step stands.
     pub(super) fn mark(&mut self, index: usize, state: StepState) -> Result<(), ReceiptError> {
-        let record = &mut self.receipt.steps[index];
-        record.state = state;
+        self.mark_all(index..index + 1, state)
+    }
+
+    /// The same for steps that run at once.
+    pub(super) fn mark_all(
+        &mut self,
+        indices: Range<usize>,
+        state: StepState,
+    ) -> Result<(), ReceiptError> {
         let now = Timestamp::now();
-        match state {
-            StepState::Started => record.started_at = Some(now),
-            _ => record.finished_at = Some(now),
+        for record in &mut self.receipt.steps[indices] {
+            record.state = state;
+            match state {
+                StepState::Started => record.started_at = Some(now),
+                _ => record.finished_at = Some(now),
+            }
         }
         // What follows one that is done says so, too.
         if state != StepState::Done {
@@ -208,6 +219,7 @@ mod tests {
         }];
         let plan = Plan {
             command: "certs renew".into(),
+            hosts_at_once: false,
             headline: String::new(),
             steps,
             checked: vec![],

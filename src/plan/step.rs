@@ -20,6 +20,9 @@ pub struct Plan {
     pub headline: String,
     /// The steps, in order.
     pub steps: Vec<Step>,
+    /// True where no step depends on another host's, nor on etcd or the CA.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hosts_at_once: bool,
     /// What was looked at and found in order.
     pub checked: Vec<String>,
     /// What the operator should know before saying yes.
@@ -30,6 +33,15 @@ impl Plan {
     /// True where there is nothing to do.
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
+    }
+
+    /// The steps that run at once, from this one on. Each host keeps its order.
+    pub(super) fn round(&self, first: usize) -> &[Step] {
+        let (rest, mut hosts) = (&self.steps[first..], BTreeSet::new());
+        let fits = |step: &&Step| {
+            (self.hosts_at_once || hosts.is_empty()) && hosts.insert(step.on.clone())
+        };
+        &rest[..rest.iter().take_while(fits).count()]
     }
 
     /// Every node that the steps change something on, and `all` where a step is about the cluster.

@@ -10,7 +10,7 @@ use crate::node::{LocalNode, receipts_on};
 use crate::pki::CertificateAuthority;
 use crate::s3::S3Access;
 use crate::sys::files::FileError;
-use crate::sys::{far, look};
+use crate::sys::{at_once, far, look};
 
 use super::engine::{Performer, Progress};
 use super::far_work;
@@ -136,6 +136,19 @@ impl Performer for World {
             return done;
         }
         step.action.run(self, &step.on, progress).await
+    }
+
+    async fn perform_all(&mut self, steps: &[Step]) -> Vec<Result<Outcome, StepError>> {
+        // Calls to a host block their thread.
+        let (runtime, all) = (tokio::runtime::Handle::current(), &*self);
+        at_once(steps, |step| {
+            let mut own = Self {
+                nodes: vec![all.node(&step.on)?.clone()],
+                backup_dir: all.backup_dir.clone(),
+                ..Self::default()
+            };
+            runtime.block_on(Box::pin(own.perform(step, &drop)))
+        })
     }
 
     async fn undo(&mut self, step: &Step, outcome: &Outcome) -> Result<(), StepError> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::far::{self, Order};
-use super::files::{FileError, failed};
+use super::files::{FileError, failed, read_optional};
 use super::{process, sysctl};
 
 /// Longest time for one change: swap has to be read back into memory.
@@ -72,15 +72,29 @@ pub fn change(root: &Path, change: &KernelChange) -> Result<(), FileError> {
     if let Some(told) = far::ask(root, |_| Order::Kernel(change.clone())) {
         return told;
     }
+    if root != Path::new("/") {
+        let why = io::Error::other("only its files are here");
+        return Err(failed("change the kernel of", root)(why));
+    }
     match change {
         KernelChange::Load { module } => run("modprobe", &[module]),
         // What is in use stays: it harms nobody.
         KernelChange::Unload { module } => run("modprobe", &["-r", module]).or(Ok(())),
         KernelChange::Set { setting, value } => sysctl::set(setting, value)
             .map_err(|error| failed("set", Path::new(setting))(error.source)),
+        // Both programs fail where it is so already, as after a killed run.
+        KernelChange::SwapOn { place } if swaps_at(place)? => Ok(()),
+        KernelChange::SwapOff { place } if !swaps_at(place)? => Ok(()),
         KernelChange::SwapOn { place } => run("swapon", &[place]),
         KernelChange::SwapOff { place } => run("swapoff", &[place]),
     }
+}
+
+fn swaps_at(place: &str) -> Result<bool, FileError> {
+    let table = read_optional(Path::new("/proc/swaps"))?.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&table)
+        .split_whitespace()
+        .any(|word| word == place))
 }
 
 fn run(program: &str, words: &[&str]) -> Result<(), FileError> {
@@ -100,6 +114,15 @@ fn run(program: &str, words: &[&str]) -> Result<(), FileError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn swap_that_is_off_stays_off_and_a_mounted_host_has_no_kernel_here() {
+        let dir = tempfile::tempdir().unwrap();
+        let place = dir.path().join("swap").display().to_string();
+        let off = KernelChange::SwapOff { place };
+        change(Path::new("/"), &off).unwrap();
+        assert!(change(dir.path(), &off).is_err());
+    }
 
     #[test]
     fn a_setting_that_the_kernel_lacks_is_told() {

@@ -192,6 +192,7 @@ fn repointed(address: &str) -> Receipt {
     };
     let plan = Plan {
         command: "apiserver repoint".into(),
+        hosts_at_once: false,
         headline: String::new(),
         steps: vec![Step {
             on: "m1".into(),

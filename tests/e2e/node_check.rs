@@ -1,12 +1,14 @@
 //! Hosts are checked and prepared by ssh, before anything runs there.
 
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 
-use etcdha_testbed::{Bed, BedConfig, Host, HostConfig};
+use etcdha_testbed::{Bed, BedConfig, Host, HostConfig, wait};
 use serde_json::Value;
 
+use crate::member_add::run::Run;
 use crate::operator;
-use crate::support::PROGRAM;
+use crate::support::{PATIENCE, PROGRAM};
 
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 const SETTINGS: &str = "/etc/sysctl.d/90-etcdha-node.conf";
@@ -93,4 +95,48 @@ fn a_host_is_checked_prepared_and_put_back() {
     operator::run_expecting(&dir, 0, &["undo", "--yes"]);
     assert_eq!(forwarding(m2), "0");
     assert!(!m2.path(SETTINGS).exists());
+
+    a_slow_host_does_not_hold_up_another(&bed, &dir);
+    only_a_host_that_has_left_is_cleaned(&bed, &dir);
+}
+
+fn a_slow_host_does_not_hold_up_another(bed: &Bed, dir: &Path) {
+    let prepare = ["node", "prepare", "--yes", "--ssh-timeout=10m"];
+    let mut run = Run::of(operator::etcdha(dir, &prepare), PATIENCE);
+    run.wait_for(true, &["kernel settings", "m1"]);
+    bed.host("m1").freeze().unwrap();
+    run.wait_for(true, &["kernel settings", "m2"]);
+    wait::until_true("the file on m2", PATIENCE, || {
+        bed.host("m2").path(SETTINGS).exists()
+    })
+    .unwrap();
+    assert!(!bed.host("m1").path(SETTINGS).exists());
+    bed.host("m1").thaw().unwrap();
+    let (status, said) = run.end();
+    assert!(status.success(), "{said}");
+}
+
+fn only_a_host_that_has_left_is_cleaned(bed: &Bed, dir: &Path) {
+    let (m1, m2) = (bed.host("m1"), bed.host("m2"));
+    fs::write(m1.path("/etc/kubernetes/kubelet.conf"), "").unwrap();
+    for words in [
+        ["m2", "--dry-run"],
+        ["--keep-prepared", "--yes"],
+        ["m1", "--yes"],
+    ] {
+        operator::run_expecting(dir, 0, &[["node", "clean"], words].concat());
+        assert_eq!(forwarding(m2), "1");
+    }
+    let cleaned = operator::run_expecting(dir, 0, &["node", "clean", "--yes"]);
+    assert!(
+        cleaned.stdout.contains("m1 still has Kubernetes"),
+        "{cleaned:?}"
+    );
+    assert_eq!([m1, m2].map(forwarding), ["1", "0"]);
+    assert_eq!(
+        [m1, m2].map(|host| host.path(SETTINGS).exists()),
+        [true, false]
+    );
+    // With anything left to do, it would want an answer.
+    operator::run_expecting(dir, 0, &["node", "clean"]);
 }

@@ -2,6 +2,7 @@
 //! running one shows how far it has come.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 
 use crate::cli::output::{Output, Progress, Tone, clean};
 use crate::plan::{
@@ -12,7 +13,7 @@ use crate::plan::{
 pub(in crate::cli) struct StepEvents<'a> {
     output: &'a Output,
     width: usize,
-    running: RefCell<Option<Progress>>,
+    running: RefCell<BTreeMap<usize, Progress>>,
 }
 
 impl<'a> StepEvents<'a> {
@@ -24,7 +25,7 @@ impl<'a> StepEvents<'a> {
         Self {
             output,
             width: widths.max().unwrap_or(0),
-            running: RefCell::new(None),
+            running: RefCell::default(),
         }
     }
 
@@ -43,13 +44,22 @@ impl<'a> StepEvents<'a> {
 
 impl Events for StepEvents<'_> {
     fn started(&self, index: usize, step: &Step) {
-        let progress = self.output.progress(self.label(index, step));
-        *self.running.borrow_mut() = Some(progress);
+        let (mut running, label) = (self.running.borrow_mut(), self.label(index, step));
+        let progress = match running.values().next() {
+            Some(first) => {
+                first.message(format!("and {} more", running.len()));
+                first.beside(&label)
+            }
+            None => self.output.progress(label),
+        };
+        running.insert(index, progress);
     }
 
-    fn progress(&self, _index: usize, progress: StepProgress) {
+    fn progress(&self, index: usize, progress: StepProgress) {
         let running = self.running.borrow();
-        let Some(bar) = running.as_ref() else { return };
+        let Some(bar) = running.get(&index) else {
+            return;
+        };
         if progress.total > 0 {
             bar.length(progress.total);
             bar.position(progress.done.min(progress.total));
@@ -57,8 +67,8 @@ impl Events for StepEvents<'_> {
         bar.message(progress.message);
     }
 
-    fn done(&self, _index: usize, step: &Step, outcome: &Outcome) {
-        if let Some(progress) = self.running.borrow_mut().take() {
+    fn done(&self, index: usize, step: &Step, outcome: &Outcome) {
+        if let Some(progress) = self.running.borrow_mut().remove(&index) {
             progress.done();
         }
         // What was proved in the end stands in the report.
@@ -70,8 +80,8 @@ impl Events for StepEvents<'_> {
         }
     }
 
-    fn failed(&self, _index: usize, _step: &Step, _error: &StepError) {
-        if let Some(progress) = self.running.borrow_mut().take() {
+    fn failed(&self, index: usize, _step: &Step, _error: &StepError) {
+        if let Some(progress) = self.running.borrow_mut().remove(&index) {
             progress.failed();
         }
     }

@@ -226,6 +226,7 @@ mod tests {
     fn a_way_back_holds_what_its_run_held_and_what_the_file_names_today() {
         let plan = Plan {
             command: "certs gen".into(),
+            hosts_at_once: false,
             headline: String::new(),
             steps: vec![],
             checked: vec![],

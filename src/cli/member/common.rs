@@ -23,7 +23,7 @@ pub(in crate::cli) struct CommonArgs {
     #[command(flatten)]
     pub(super) kubernetes: KubeconfigArgs,
     #[command(flatten)]
-    pub(super) cluster: ClusterArgs,
+    pub(in crate::cli) cluster: ClusterArgs,
 }
 
 impl CommonArgs {

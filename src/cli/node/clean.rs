@@ -4,22 +4,27 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::receipts;
-use crate::cli::cluster_source::{declared, ssh_error, ssh_wish};
+use crate::cli::change::{Change, Scope, receipts};
+use crate::cli::cluster_source::{declared, load, ssh_error, ssh_wish};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::member::{CommonArgs, clean_hosts};
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
+use crate::cli::runtime::block_on;
 use crate::model::is_ssh_destination;
 use crate::ops::departures::Departures;
+use crate::ops::node_clean::{self, Prepared};
+use crate::ops::node_files::local_node;
 use crate::ops::ssh_hosts::clean;
+use crate::plan::World;
 
 /// Clean hosts of what removed members and etcdha have left there
 ///
 /// If a member was removed while its host was down, its etcd is stopped, and its manifest and data
-/// are set aside. Then the copy of this program is deleted that the first command over ssh put
-/// there. Receipts and backups stay.
+/// are set aside. On hosts that have neither Kubernetes nor etcd, the changes of `node prepare` are
+/// reverted. Last, the copy of this program is deleted that the first command over ssh put there.
+/// Receipts and backups stay.
 ///
 /// Examples:
 ///   $ etcdha node clean
@@ -32,6 +37,10 @@ pub(super) struct CleanArgs {
     /// Members, or names that ssh knows [default: all members with ssh: in the cluster file]
     #[arg(value_name = "HOST")]
     hosts: Vec<String>,
+
+    /// Keep the changes of node prepare, for hosts that are yet to join
+    #[arg(long, help_heading = "Behaviour")]
+    keep_prepared: bool,
 
     #[command(flatten)]
     common: CommonArgs,
@@ -83,9 +92,17 @@ pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Out
         }
         ended => ended?,
     }
+    let meant = spec.as_ref().filter(|_| !args.keep_prepared);
+    let mut prepared = meant
+        .map(|spec| node_clean::prepared(spec, &receipts))
+        .unwrap_or_default();
+    prepared.retain(|name, _| args.hosts.is_empty() || args.hosts.contains(name));
+    if !prepared.is_empty() {
+        failed.extend(unprepare(&prepared, &args.common, global, output)?);
+    }
     if args.common.change.dry_run {
         output.note("The copies of etcdha would be deleted.");
-        return Ok(ExitCode::Done);
+        return CliError::all(failed).map_or(Ok(ExitCode::Done), Err);
     }
     for (name, cleaned) in clean(spec.as_ref(), &args.hosts, &ssh_wish(global)) {
         match cleaned {
@@ -93,13 +110,45 @@ pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Out
             Err(error) => failed.push(ssh_error(error)),
         }
     }
-    if done.is_empty() && failed.is_empty() && removed.is_empty() && args.hosts.is_empty() {
+    let is_none_meant = removed.is_empty() && prepared.is_empty() && args.hosts.is_empty();
+    if done.is_empty() && failed.is_empty() && is_none_meant {
         return Err(CliError::usage("no member has ssh: in the cluster file")
             .fix("name the hosts: etcdha node clean HOST…"));
     }
     output.emit(&CleanReport(done))?;
-    match CliError::all(failed) {
-        Some(error) => Err(error),
-        None => Ok(ExitCode::Done),
+    CliError::all(failed).map_or(Ok(ExitCode::Done), Err)
+}
+
+/// Takes back `node prepare`. Returns why some hosts could not be looked at: they don't hold up the others.
+fn unprepare(
+    prepared: &Prepared,
+    common: &CommonArgs,
+    global: &GlobalArgs,
+    output: &Output,
+) -> Result<Vec<CliError>, CliError> {
+    let spec = load(global, &common.cluster)?;
+    let (mut hosts, mut failed) = (Vec::new(), Vec::new());
+    for looked in node_clean::observe(&spec, prepared) {
+        match looked {
+            Ok(host) => hosts.push(host),
+            Err(error) => failed.push(CliError::failed("a host stays prepared").cause(&error)),
+        }
     }
+    let plan = node_clean::plan(&hosts).map_err(CliError::refusal)?;
+    if plan.is_empty() {
+        plan.notes.iter().for_each(|note| output.note(note));
+        return Ok(failed);
+    }
+    let change = Change {
+        plan,
+        args: common.change,
+        state: &common.state.dir(),
+        scope: Scope::cluster(&spec).and("nodes"),
+    };
+    let world = World {
+        nodes: spec.members.iter().map(local_node).collect(),
+        ..World::default()
+    };
+    block_on(change.run(world, output))??;
+    Ok(failed)
 }

@@ -19,7 +19,8 @@ use crate::plan::World;
 ///
 /// Fixes what `etcdha node check` finds in the kernel and in /etc/hosts. The changes persist across
 /// reboots. On hosts that run no pods, the kernel is left alone. Run it before kubeadm init or
-/// join. `etcdha undo` reverts everything.
+/// join. All hosts are changed in parallel. `etcdha undo` reverts everything; so does
+/// `etcdha node clean`, once a host has left the cluster.
 ///
 /// Examples:
 ///   $ etcdha node prepare --dry-run

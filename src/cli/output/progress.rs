@@ -38,6 +38,19 @@ impl Progress {
         }
     }
 
+    /// Work that runs at the same time and is ended after this one. A terminal has one spinner for both.
+    pub fn beside(&self, label: &str) -> Self {
+        if self.bar.is_none() {
+            return Self::start(self.output.clone(), label);
+        }
+        Self {
+            output: self.output.clone(),
+            label: clean(label).into_owned(),
+            since: Instant::now(),
+            bar: Some(ProgressBar::hidden()),
+        }
+    }
+
     /// Turns the spinner into a bar of this length.
     pub fn length(&self, length: u64) {
         if let Some(bar) = &self.bar {

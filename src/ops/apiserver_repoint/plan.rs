@@ -59,6 +59,7 @@ pub fn plan(request: &RepointRequest, observed: &Observed) -> Result<Plan, Refus
         .collect();
     Ok(Plan {
         command: request.wish.command().into(),
+        hosts_at_once: false,
         headline: headline(request, &names),
         checked: checked(observed, &names),
         notes: notes(request, observed, &names),

@@ -71,6 +71,7 @@ pub fn plan(opened: &Opened, replace: bool) -> Result<Plan, BundlingError> {
     };
     Ok(Plan {
         command: "bundle apply".into(),
+        hosts_at_once: false,
         headline: format!(
             "install the files of {} in cluster {}",
             member.name, spec.name

@@ -86,6 +86,7 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
     };
     Ok(Plan {
         command: command.into(),
+        hosts_at_once: false,
         headline: format!(
             "issue {} of cluster {} for {}",
             counted(count, "certificate"),

@@ -198,6 +198,7 @@ pub fn stop(spec: &ClusterSpec, survivor: &Survivor) -> Result<Plan, Refusal> {
     };
     Ok(Plan {
         command: super::COMMAND.into(),
+        hosts_at_once: false,
         headline: format!("stop the etcd on {on}, which has no quorum, and copy its data"),
         steps: actions.into_iter().map(step).collect(),
         checked: vec!["no quorum".into(), "which log reaches furthest".into()],

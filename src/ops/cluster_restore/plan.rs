@@ -92,6 +92,7 @@ pub fn plan(request: &ClusterRestoreRequest, observed: &Observed) -> Result<Plan
     Ok(Planned {
         plan: Plan {
             command: "snapshot restore --cluster".into(),
+            hosts_at_once: false,
             headline: headline(request, stages.len()),
             checked: checked(observed, snapshot),
             notes: notes(request, observed, snapshot, &cluster, is_proven),

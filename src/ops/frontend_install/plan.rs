@@ -59,6 +59,7 @@ pub fn plan(
     let vips: Vec<_> = frontend.services.keys().map(ToString::to_string).collect();
     Ok(Plan {
         command: "frontend install".into(),
+        hosts_at_once: false,
         headline: format!(
             "balance {} on {} of cluster {}, by {}",
             vips.join(" and "),

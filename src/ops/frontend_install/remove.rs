@@ -43,6 +43,7 @@ pub fn plan(request: &InstallRequest, nodes: &[ObservedNode]) -> Result<Plan, Re
     }
     Ok(Plan {
         command: "frontend install --remove".into(),
+        hosts_at_once: false,
         headline: format!(
             "take the front end away from {} of cluster {}",
             counted(meant.len(), "node"),
@@ -86,6 +87,7 @@ pub fn clean(
     }
     Ok(Plan {
         command: "frontend clean".into(),
+        hosts_at_once: false,
         headline: "take the front end away from this node".into(),
         steps,
         checked: Vec::new(),

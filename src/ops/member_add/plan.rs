@@ -57,6 +57,7 @@ pub fn plan(request: &MemberAddRequest, observed: &Observed) -> Result<Plan, Ref
     let headline = headline(request, observed, builder.joining().len());
     Ok(Plan {
         command: "member add".into(),
+        hosts_at_once: false,
         headline,
         steps: builder.steps,
         checked: checked(request, observed),

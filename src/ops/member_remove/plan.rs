@@ -63,6 +63,7 @@ pub fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result<Plan, 
     }
     let mut plan = Plan {
         command: "member remove".into(),
+        hosts_at_once: false,
         headline: format!("remove {name} from cluster {}", request.spec.name),
         steps,
         checked,

@@ -30,6 +30,7 @@ pub fn plan(
     let (spec, on) = (&request.spec, member.name.as_str());
     let mut plan = Plan {
         command: "member update".into(),
+        hosts_at_once: false,
         headline: format!("{on} of cluster {} is at {}", spec.name, member.address),
         steps: Vec::new(),
         checked: vec![format!(

@@ -32,6 +32,7 @@ pub fn plan(request: &RestoreRequest, observed: &Observed) -> Result<Plan, Refus
     let first = order.first_revision.unwrap_or(survey.revision);
     Ok(Plan {
         command: "snapshot restore".into(),
+        hosts_at_once: false,
         headline: format!(
             "restore member {} of {} from {}",
             order.member,

@@ -131,6 +131,7 @@ pub fn plan(
     }
     Ok(Ok(Plan {
         command: "snapshot schedule install".to_owned(),
+        hosts_at_once: false,
         headline: format!("have snapshots taken, by files in {}", directory.display()),
         steps,
         checked: Vec::new(),

@@ -96,6 +96,7 @@ pub async fn plan(
     });
     let plan = Plan {
         command: "snapshot prune".to_owned(),
+        hosts_at_once: false,
         headline,
         steps: steps.collect(),
         checked: Vec::new(),

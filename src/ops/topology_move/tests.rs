@@ -25,6 +25,7 @@ fn part(command: &str, steps: usize) -> Plan {
     };
     Plan {
         command: command.into(),
+        hosts_at_once: false,
         headline: command.into(),
         steps: vec![step; steps],
         checked: vec![format!("what {command} checks")],

@@ -44,6 +44,12 @@ async fn members_join_move_and_are_replaced_whatever_fails() {
         .cluster
         .run_expecting(0, &["node", "prepare", "m5", "--yes"]);
     assert!(again.stderr.contains("Nothing to do"), "{again:?}");
+    stage.strike("node clean m5", "m5", &["sysctl.d", "ip_forward"]);
+    let forwards = stage
+        .cluster
+        .host("m5")
+        .run(&["cat", "/proc/sys/net/ipv4/ip_forward"]);
+    assert_eq!(forwards.unwrap().stdout.trim(), "0");
 
     kill_at(&stage, "member add m4 --yes", "wait until started");
     stage.strike("member promote m4", "m4", &["promote"]);
