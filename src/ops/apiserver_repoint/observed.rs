@@ -119,11 +119,14 @@ impl ObservedNode {
         let (FoundManifest::One(found), Some(Ok(wanted))) = (&self.manifest, &self.wanted) else {
             return false;
         };
-        let interrupted = self.last.as_ref().is_some_and(|last| !last.is_proven);
+        let interrupted = self.last.as_ref().filter(|last| !last.is_proven);
         let flags = &wanted.says.etcd.flags;
         let runs_it = match &self.running {
-            Some(running) => running == flags,
-            None => !interrupted,
+            // Flags and readiness are no proof.
+            Some(running) => {
+                running == flags && interrupted.is_none_or(|last| last.new_text != found.text)
+            }
+            None => interrupted.is_none(),
         };
         found.text == wanted.text && self.ready.is_ok() && runs_it
     }

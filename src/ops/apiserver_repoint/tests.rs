@@ -245,6 +245,11 @@ fn a_killed_run_is_finished_and_can_still_go_back() {
         new_text: wanted.text.clone(),
         is_proven: false,
     });
+    node.running = Some(wanted.says.etcd.flags.clone());
+    assert!(
+        !node.is_settled(),
+        "it runs and is ready, and has proven nothing"
+    );
     node.running = None;
     let plan = plan(&request, &observed).unwrap();
     let repoint = repoints(&plan)["m1"];
