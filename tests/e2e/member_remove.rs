@@ -104,7 +104,11 @@ fn a_lost_disk_is_replaced(cluster: &Cluster) {
     m3.start().unwrap();
     cluster.run_expecting(2, &["member", "replace", "m3", "--with=m33", "--yes"]);
     assert_eq!(cluster.roles().len(), 3, "a slip removes nobody");
-    cluster.run_expecting(0, &["member", "replace", "m3", "--yes"]);
+    let replaced = cluster.run_expecting(0, &["member", "replace", "m3", "--yes"]);
+    assert!(
+        !replaced.stdout.contains("out of the cluster file"),
+        "{replaced:?}"
+    );
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
 }
 

@@ -41,6 +41,9 @@ pub(super) struct RemoveArgs {
     /// The member: its node in the cluster file, its own name, or its id as member list shows it
     #[arg(value_name = "MEMBER")]
     pub(super) who: String,
+    /// True where `member replace` lets its host join again.
+    #[arg(skip)]
+    pub(super) rejoins: bool,
 
     #[command(flatten)]
     pub(super) how: HowArgs,
@@ -70,6 +73,7 @@ struct RemovalReport {
     cluster: String,
     name: String,
     is_removed: bool,
+    rejoins: bool,
     quorum: Quorum,
     /// Why its host is as it was.
     left: Option<String>,
@@ -121,7 +125,9 @@ impl Report for RemovalReport {
                 self.name
             ));
         }
-        page.hint("Next: take it out of the cluster file; then etcdha status");
+        if !self.rejoins {
+            page.hint("Next: take it out of the cluster file; then etcdha status");
+        }
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
         }
@@ -140,6 +146,7 @@ pub(super) fn run(args: &RemoveArgs, global: &GlobalArgs, output: &Output) -> Ou
 /// Stops and sets aside what removed members have left on these hosts. A host that is a member, or still down, is left alone.
 pub(in crate::cli) fn clean_hosts(
     names: &[NodeName],
+    rejoins: bool,
     common: &CommonArgs,
     global: &GlobalArgs,
     output: &Output,
@@ -147,6 +154,7 @@ pub(in crate::cli) fn clean_hosts(
     for name in names {
         let args = RemoveArgs {
             who: name.to_string(),
+            rejoins,
             how: HowArgs {
                 allow_quorum_risk: false,
                 keep_apiservers: false,
@@ -173,6 +181,7 @@ fn look(
     let access = etcd::access(&args.common.etcd, Some(&spec))?;
     let request = MemberRemoveRequest {
         who: args.who.clone(),
+        rejoins: args.rejoins,
         keep_apiservers: args.how.keep_apiservers,
         allow_quorum_risk: args.how.allow_quorum_risk,
         wait_seconds: args.how.stop_wait.as_secs(),
@@ -234,6 +243,7 @@ async fn apply(
         cluster: spec.name.clone(),
         name,
         is_removed: receipt.is_some(),
+        rejoins: request.rejoins,
         quorum,
         left,
         pulse,

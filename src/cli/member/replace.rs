@@ -80,7 +80,13 @@ pub(super) fn run(args: &ReplaceArgs, global: &GlobalArgs, output: &Output) -> O
         (Standing::Healthy | Standing::Learning, true) => add(),
         (Standing::Gone, _) => {
             if earlier.uncleaned.contains(who) {
-                remove::clean_hosts(std::slice::from_ref(who), &args.common, global, output)?;
+                remove::clean_hosts(
+                    std::slice::from_ref(who),
+                    with == who,
+                    &args.common,
+                    global,
+                    output,
+                )?;
             }
             add()
         }
@@ -144,6 +150,7 @@ fn lives(name: &NodeName) -> Refusal {
 fn remove(args: &ReplaceArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let remove = RemoveArgs {
         who: args.who.to_string(),
+        rejoins: args.with.as_ref().is_none_or(|with| *with == args.who),
         how: args.how.clone(),
         common: args.common.clone(),
     };

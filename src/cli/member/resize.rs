@@ -107,7 +107,7 @@ pub(in crate::cli) fn shrink(args: &ShrinkArgs, global: &GlobalArgs, output: &Ou
     let spec = cluster_source::load(global, &args.common.cluster)?;
     // A run may have ended between the member list and the host.
     let begun = Departures::read(&spec, &receipts(&args.common.state.dir()));
-    remove::clean_hosts(&begun.uncleaned, &args.common, global, output)?;
+    remove::clean_hosts(&begun.uncleaned, false, &args.common, global, output)?;
     let view = args.common.look(&spec)?;
     let first = leaving(&spec, &view, args.to);
     if first.is_empty() {
@@ -136,6 +136,7 @@ pub(in crate::cli) fn shrink(args: &ShrinkArgs, global: &GlobalArgs, output: &Ou
 fn remove(args: &ShrinkArgs, who: String, global: &GlobalArgs, output: &Output) -> Outcome {
     let remove = RemoveArgs {
         who,
+        rejoins: false,
         how: args.how.clone(),
         common: args.common.clone(),
     };

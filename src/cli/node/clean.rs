@@ -85,7 +85,7 @@ pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Out
         .uncleaned;
     removed.retain(|name| args.hosts.is_empty() || args.hosts.contains(&name.to_string()));
     let (mut done, mut failed) = (Vec::new(), Vec::new());
-    match clean_hosts(&removed, &args.common, global, output) {
+    match clean_hosts(&removed, false, &args.common, global, output) {
         // The copies can go although etcd does not answer.
         Err(error) if error.exit_code() == ExitCode::Failed && !args.common.change.dry_run => {
             failed.push(error);

@@ -26,6 +26,8 @@ pub struct MemberRemoveRequest {
     pub spec: ClusterSpec,
     /// The member: its node's name, its own, or its id in hex.
     pub who: String,
+    /// True where its host joins again next, and so stays in the cluster file.
+    pub rejoins: bool,
     /// Leave the apiservers as they are.
     pub keep_apiservers: bool,
     /// Accept that the next failure would end all writes.

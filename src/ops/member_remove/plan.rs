@@ -143,7 +143,7 @@ fn later(request: &MemberRemoveRequest, observed: &Observed, name: &str) -> Vec<
             "Once {name} is back, etcdha node clean {name} stops its etcd and sets manifest and data aside."
         ));
     }
-    if observed.node.is_some() {
+    if observed.node.is_some() && !request.rejoins {
         let file = &request.spec.name;
         notes.push(format!(
             "Afterwards, take {name} out of the cluster file of {file}, or set roles: [control-plane] there."

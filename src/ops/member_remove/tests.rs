@@ -24,6 +24,7 @@ fn request(who: &str) -> MemberRemoveRequest {
     MemberRemoveRequest {
         spec: ClusterSpec::parse(FILE).unwrap().spec,
         who: who.into(),
+        rejoins: false,
         keep_apiservers: false,
         allow_quorum_risk: false,
         wait_seconds: 180,
