@@ -69,6 +69,15 @@ pub(super) struct RecoverArgs {
     )]
     without: Vec<NodeName>,
 
+    /// Members that lost their data and have founded a cluster of their own since; it is set aside
+    #[arg(
+        long,
+        value_name = "NAME",
+        value_delimiter = ',',
+        help_heading = "Target"
+    )]
+    started_empty: Vec<NodeName>,
+
     /// Save the snapshot, and restore nothing
     #[arg(long, conflicts_with = "without", help_heading = "Behaviour")]
     save_only: bool,
@@ -95,13 +104,19 @@ pub(super) fn run(args: &RecoverArgs, global: &GlobalArgs, output: &Output) -> O
     let program = find_program(args.program.as_deref(), path.as_deref());
     let program = program.map_err(CliError::refusal)?;
     let spec = cluster_source::load(global, &args.cluster)?;
+    cluster_source::demand_known(&args.started_empty, &spec)?;
     let access = etcd::access(&args.etcd, Some(&spec))?;
     let state = args.state.dir();
     learn(&state).map_err(receipt_error)?;
     let earlier = Earlier::read(&spec, &receipts(&state)).map_err(receipt_error)?;
     let earlier = earlier.filter(|_| !args.save_only);
     let looking = output.progress("looking at the members' disks");
-    let looked = block_on(observe(&spec, &backups(&state), &access))??;
+    let looked = block_on(observe(
+        &spec,
+        &args.started_empty,
+        &backups(&state),
+        &access,
+    ))??;
     looking.done();
     let recovery = Recovery {
         args,
@@ -166,10 +181,14 @@ impl Recovery<'_> {
                 });
         restored.map_err(|error| match error.exit_code() {
             ExitCode::Partial | ExitCode::Interrupted => error,
-            _ => error.detail(format!(
-                "the snapshot is kept, and the old etcd on {} stays stopped",
-                choice.survivor.node
-            )),
+            _ => error
+                .detail(format!(
+                    "the old etcd on {} stays stopped, and the snapshot is kept",
+                    choice.survivor.node
+                ))
+                .fix(format!(
+                    "to restore it with other flags: etcdha snapshot restore --cluster {shown}"
+                )),
         })
     }
 

@@ -45,6 +45,11 @@ pub struct Survivor {
 }
 
 impl Survivor {
+    /// True where its database knows no other voter.
+    pub(super) fn is_alone(&self) -> bool {
+        self.voters == [self.id.0]
+    }
+
     /// How far its log goes, for a plan's list of what was checked. Later runs look for these words in the receipt.
     pub fn reach(&self) -> String {
         let LogEnd { term, index } = self.end;
@@ -69,16 +74,17 @@ pub struct Looked {
     pub silent: Option<(NodeName, String)>,
 }
 
-/// Looks at every member of the cluster file.
+/// Looks at every member of the cluster file. Of those in `started_empty`, a cluster of their own does not count.
 ///
 /// # Errors
 /// A file that is there and can't be read.
 pub async fn observe(
     spec: &ClusterSpec,
+    started_empty: &[NodeName],
     backup_dir: &Path,
     access: &ClusterAccess,
 ) -> Result<Looked, FileError> {
-    let mut looked = Looked::default();
+    let (mut looked, mut has_strays) = (Looked::default(), false);
     for member in spec.etcd_members() {
         let name = member.name.clone();
         if let Err(refusal) = host_identity::demand_running(spec, [member]) {
@@ -98,6 +104,12 @@ pub async fn observe(
             None => local_node(member).read(&starter(spec, member))?.is_some(),
         };
         match survivor(spec, member, found)? {
+            Ok(survivor) if survivor.is_alone() && started_empty.contains(&name) => {
+                has_strays = true;
+                looked
+                    .lost
+                    .push((name, "it has started on an empty disk".into()));
+            }
             Ok(survivor) => looked.survivors.push(survivor),
             Err(why) => {
                 looked.bare.extend((!can_start).then(|| name.clone()));
@@ -105,8 +117,11 @@ pub async fn observe(
             }
         }
     }
-    let view = cluster::observe_settled(access).await;
-    looked.has_quorum = view.is_ok_and(|view| view.has_quorum);
+    // A stray has the old ids and a quorum of its own, so only the survivors can tell.
+    if !has_strays {
+        let view = cluster::observe_settled(access).await;
+        looked.has_quorum = view.is_ok_and(|view| view.has_quorum);
+    }
     ask(spec, &mut looked, access).await?;
     Ok(looked)
 }

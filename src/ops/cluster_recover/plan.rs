@@ -115,7 +115,7 @@ pub fn choose(looked: &Looked) -> Result<Choice<'_>, Refusal> {
 
 /// On an empty disk, kubeadm's first member founds its cluster again, with the same ids. Its log has nothing of the others'.
 fn none_is_on_its_own(looked: &Looked) -> Result<(), Refusal> {
-    let alone = looked.survivors.iter().find(|it| it.voters == [it.id.0]);
+    let alone = looked.survivors.iter().find(|it| it.is_alone());
     let other = looked.survivors.iter().find(|it| it.voters.len() > 1);
     let Some((alone, other)) = alone
         .zip(other)
@@ -125,7 +125,7 @@ fn none_is_on_its_own(looked: &Looked) -> Result<(), Refusal> {
     };
     let what = format!("{alone} holds a cluster of one member, and {other} a cluster of several");
     let fix = format!(
-        "if {alone} has started on an empty disk, move its etcd manifest and then its data away; if {other} was removed \
+        "if {alone} has started on an empty disk, add --started-empty {alone}; if {other} was removed \
          earlier, take it out of the cluster file"
     );
     Err(Refusal::new("two-clusters", what, fix))

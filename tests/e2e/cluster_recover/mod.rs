@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 use etcdha_testbed::etcd::Acked;
-use etcdha_testbed::{Binaries, EtcdRelease, Writer, WriterConfig};
+use etcdha_testbed::{Binaries, EtcdRelease, Writer, WriterConfig, wait};
 
 use crate::cluster::Cluster;
 use crate::support::PATIENCE;
@@ -52,11 +52,11 @@ async fn a_cluster_that_can_not_be_asked_is_left_alone(cluster: &Cluster) {
     assert_eq!(writer.stop().failed, [""; 0]);
 }
 
-/// Every host loses its power in the midst of writes, m2 its data as well, and m3 all of etcd.
+/// Every host loses its power in the midst of writes, m1 its data as well, and m3 all of etcd.
 async fn disaster(cluster: &Cluster) -> Vec<Acked> {
     let mut writers = Vec::new();
     for number in 0..WRITERS {
-        let endpoints = cluster.endpoints(&["m1"]);
+        let endpoints = cluster.endpoints(&["m2"]);
         let mut config = WriterConfig::new(endpoints, Some(cluster.tls.clone()));
         config.prefix = format!("/last-moments/{number}/");
         writers.push(Writer::start(config).await.unwrap());
@@ -69,7 +69,7 @@ async fn disaster(cluster: &Cluster) -> Vec<Acked> {
     }
     let acked = writers.into_iter().flat_map(|writer| writer.stop().acked);
     let acked = acked.collect();
-    for name in ["m2", "m3"] {
+    for name in ["m1", "m3"] {
         let host = cluster.host(name);
         fs::remove_dir_all(host.path("/var/lib/etcd/member")).unwrap();
     }
@@ -86,7 +86,7 @@ async fn one_disk_of_three_is_enough_to_go_on() {
     a_cluster_that_can_not_be_asked_is_left_alone(&cluster).await;
     variations::play(&cluster).await;
     // A leader has every write before anybody hears that it was made.
-    cluster.run_expecting(0, &["member", "move-leader", "m1", "--yes"]);
+    cluster.run_expecting(0, &["member", "move-leader", "m2", "--yes"]);
     let acked = disaster(&cluster).await;
     assert!(acked.len() >= WRITERS * 100);
 
@@ -103,19 +103,31 @@ async fn one_disk_of_three_is_enough_to_go_on() {
         ],
     );
     assert!(dry.stdout.contains("is restored on m1, m2, by"), "{dry:?}");
-    for name in NAMES {
+    cluster.host("m1").start().unwrap();
+    wait::until_true("m1 to found a cluster of its own", PATIENCE, || {
+        let endpoint = format!("--endpoints={}", cluster.endpoints(&["m1"])[0]);
+        cluster.run(&["member", "list", &endpoint]).status.success()
+    })
+    .unwrap();
+    let refused = recover(&cluster, 3, &["rescued.db", "--timeout=1s"]);
+    assert!(refused.contains("add --started-empty m1"), "{refused}");
+    for name in ["m2", "m3"] {
         cluster.host(name).start().unwrap();
     }
-    let told = recover(&cluster, 0, &["rescued.db", "--timeout=2s"]);
+    let told = recover(
+        &cluster,
+        0,
+        &["rescued.db", "--started-empty=m1", "--timeout=2s"],
+    );
     for words in [
-        "m1: log to term",
+        "m2: log to term",
         "m3: nothing left",
         "may be missing: only 1 of 3 disks",
         "rescued-2.db: HashKV",
     ] {
         assert!(told.contains(words), "{words}: {told}");
     }
-    cluster.has_all("m2", &acked).await;
+    cluster.has_all("m1", &acked).await;
     assert!(recover(&cluster, 0, &["rescued.db"]).contains("Nothing to do"));
     cluster.run_expecting(0, &["member", "add", "m3", "--yes"]);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
