@@ -114,6 +114,27 @@ struct Listed {
     agreed: bool,
 }
 
+impl Listed {
+    fn has_several_voters(&self) -> bool {
+        self.members
+            .iter()
+            .filter(|member| !member.is_learner)
+            .count()
+            > 1
+    }
+
+    /// On an empty disk, kubeadm's first member founds its cluster again, with the same ids. So that one member agrees with itself
+    /// counts for less than what another remembers.
+    fn rank(&self) -> (bool, bool, bool) {
+        let is_shared = self.agreed && self.members.len() > 1;
+        (
+            is_shared,
+            !is_shared && self.has_several_voters(),
+            self.agreed,
+        )
+    }
+}
+
 struct Looking<'a> {
     access: &'a ClusterAccess,
     ways: Ways,
@@ -121,6 +142,8 @@ struct Looking<'a> {
     tasks: JoinSet<Heard>,
     belongs: HashMap<ClientUrl, ClusterId>,
     lists: BTreeMap<ClusterId, Listed>,
+    /// Members that have a quorum all by themselves.
+    alone: BTreeMap<ClusterId, MemberId>,
     asked: BTreeSet<(ClusterId, MemberId, String)>,
     answers: Vec<(ClusterId, MemberView)>,
     tried: BTreeMap<usize, String>,
@@ -135,6 +158,7 @@ impl<'a> Looking<'a> {
             tasks: JoinSet::new(),
             belongs: HashMap::new(),
             lists: BTreeMap::new(),
+            alone: BTreeMap::new(),
             asked: BTreeSet::new(),
             answers: Vec::new(),
             tried: BTreeMap::new(),
@@ -175,9 +199,16 @@ impl<'a> Looking<'a> {
                 if let Some(info) = answering.filter(|info| !info.client_urls.contains(&url)) {
                     self.ask_at(url, cluster, info.clone());
                 }
-                let known = self.lists.get(&cluster).is_some_and(|known| known.agreed);
-                if agreed || !known {
-                    self.lists.insert(cluster, Listed { members, agreed });
+                if let ([only], true) = (members.as_slice(), agreed) {
+                    self.alone.insert(cluster, only.id);
+                }
+                let listed = Listed { members, agreed };
+                if self
+                    .lists
+                    .get(&cluster)
+                    .is_none_or(|known| known.rank() <= listed.rank())
+                {
+                    self.lists.insert(cluster, listed);
                 }
             }
         }
@@ -227,10 +258,17 @@ impl<'a> Looking<'a> {
             let tried = self.tried.into_values().collect();
             return Err(ClusterError::NoneAnswers { tried });
         };
+        let stray = self
+            .alone
+            .remove(&cluster_id)
+            .filter(|_| listed.has_several_voters());
         let mut members: Vec<_> = listed
             .members
             .into_iter()
-            .map(|info| self.answer_of(cluster_id, info))
+            .map(|info| match stray == Some(info.id) {
+                true => silent(info, "it has founded a cluster of its own".to_owned()),
+                false => self.answer_of(cluster_id, info),
+            })
             .collect();
         members.sort_by_key(|member| (!member.info.has_started(), member.info.name.clone()));
         let has_quorum = listed.agreed;

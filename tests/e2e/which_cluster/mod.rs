@@ -2,3 +2,4 @@
 
 mod file_of_two;
 mod old_file;
+mod started_empty;
