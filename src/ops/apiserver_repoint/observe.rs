@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 
 use crate::apiserver::demand_ready;
 use crate::cluster::{self, ClusterAccess, ClusterView};
-use crate::model::{ClientUrl, ClusterId, MemberSpec};
+use crate::model::{ClientUrl, ClusterId, Host, MemberSpec};
 use crate::node::{LocalNode, backup_name};
 use crate::ops::ObserveError;
 use crate::ops::Refusal;
@@ -135,7 +135,7 @@ impl Look<'_> {
         };
         seen.wanted = self.wanted(member, &node, &current).await?;
         if let Some(Ok(wanted)) = &seen.wanted {
-            seen.serving = self.serving(&node, &current.says, wanted).await;
+            seen.serving = self.serving(member, &node, &current.says, wanted).await;
             if self.request.migrate {
                 seen.migration = migration(&node, &current.says.etcd, &wanted.says.etcd).await;
             }
@@ -302,8 +302,26 @@ impl Look<'_> {
     }
 
     /// The cluster whose data the apiserver serves now.
-    async fn serving(&self, node: &LocalNode, now: &ManifestSays, wanted: &Wanted) -> Serving {
-        let found = answers(node, &now.etcd, &now.etcd.dial, itself).await;
+    /// Where a node's member answers that earlier steps of the plan move to the node's address.
+    fn before_move(&self, member: &MemberSpec) -> Option<ClientUrl> {
+        let view = self
+            .view
+            .filter(|_| self.request.joining.contains(&member.name))?;
+        let mut urls = view.live_endpoints().into_iter();
+        urls.find(|url| member.addresses().any(|ip| url.0.host == Host::Ip(ip)))
+    }
+
+    async fn serving(
+        &self,
+        member: &MemberSpec,
+        node: &LocalNode,
+        now: &ManifestSays,
+        wanted: &Wanted,
+    ) -> Serving {
+        // kubeadm's 127.0.0.1 is dialled as the node's address.
+        let own = self.request.spec.client_url(member);
+        let stand_in = |url: &ClientUrl| self.before_move(member).filter(|_| *url == own);
+        let found = answers(node, &now.etcd, &now.etcd.dial, stand_in).await;
         let ids: BTreeSet<ClusterId> = found
             .iter()
             .filter_map(|(_, answer)| Some(answer.as_ref().ok()?.cluster_id))

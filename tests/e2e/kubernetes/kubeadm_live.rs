@@ -250,6 +250,20 @@ fn a_dead_member_is_replaced(masters: &Masters) {
 
 /// Returns m2's new address.
 fn a_master_moves(masters: &Masters) -> String {
+    // m1's apiserver still asks 127.0.0.1, as kubeadm wrote it.
+    let address = format!("--address={}", masters.host("m1").add_address().unwrap());
+    masters.run_expecting(
+        0,
+        &[
+            "member",
+            "update",
+            "m1",
+            &address,
+            "--allow-quorum-risk",
+            "--dry-run",
+        ],
+    );
+
     let address = masters.host("m2").add_address().unwrap().to_string();
     let line = format!("member update m2 --address={address} --allow-quorum-risk --yes");
     killed_at_the_apiserver(masters, &line.split(' ').collect::<Vec<_>>());
