@@ -164,10 +164,11 @@ fn roles(spec: &ClusterSpec, member: &MemberSpec, path: &str, found: &mut Vec<Mi
         let path = path.replace(".roles", ".topology");
         found.push(Mistake::error(path, message).fix("remove topology, or add etcd to its roles"));
     } else if spec.topology == Topology::Stacked && !carries_etcd && !member.is_worker() {
-        let message = format!("{name}: every control plane carries etcd in a stacked cluster");
-        let fix =
-            "add etcd to its roles, or set topology: external; for a node without either: worker";
-        found.push(Mistake::error(path, message).fix(fix));
+        // As `member remove` leaves one. Its apiserver has to be known: restores stop it, and later changes repoint it.
+        let message =
+            format!("{name}: has no etcd, which kubeadm expects of a stacked control plane");
+        let fix = "unless its member was removed: add etcd to its roles, or set topology: external";
+        found.push(Mistake::warning(path, message).fix(fix));
     } else if spec.topology_of(member) == Topology::External
         && carries_etcd
         && member.roles.contains(&Role::ControlPlane)
