@@ -53,12 +53,14 @@ pub(super) async fn look(
     rolls.extend(members.iter().filter_map(on_host));
     rolls.extend(snapshot_roll(request));
     let identities = members.iter().filter_map(|m| m.data.as_ref()?.identity);
-    clusters.extend(identities.map(|(_, cluster)| cluster));
+    clusters.extend(identities.clone().map(|(_, cluster)| cluster));
     let mut found: Vec<(MemberJson, String)> = Vec::new();
     for roll in rolls {
         for member in roll.members {
             let is_known = found.iter().any(|(known, _)| known.id == member.id);
-            if !is_known && !is_named(&request.spec, &member) {
+            // A database may list a member that has moved at its old address, and without a name.
+            let is_on_host = identities.clone().any(|(id, _)| id.0 == member.id);
+            if !is_known && !is_on_host && !is_named(&request.spec, &member) {
                 found.push((member, roll.known_by.clone()));
             }
         }
@@ -99,7 +101,15 @@ fn is_named(spec: &ClusterSpec, member: &MemberJson) -> bool {
 fn has_url(spec: &ClusterSpec, member: &MemberJson, known: &crate::model::MemberSpec) -> bool {
     let wanted = spec.peer_url(known);
     let mut urls = member.peer_urls.iter();
-    urls.any(|url| url.parse::<EtcdUrl>().is_ok_and(|url| url == wanted.0))
+    urls.any(|url| {
+        url.parse::<EtcdUrl>().is_ok_and(|url| {
+            let at = |ip| EtcdUrl {
+                host: Host::Ip(ip),
+                ..wanted.0.clone()
+            };
+            known.addresses().any(|ip| url == at(ip))
+        })
+    })
 }
 
 /// What the members that answer list, and the clusters that they belong to.
@@ -266,10 +276,11 @@ mod tests {
     #[test]
     fn a_member_is_known_by_its_name_or_its_address() {
         let file = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd:\n  version: 3.5.16\nmembers:\n\
-                    - {name: m1, address: 10.0.0.11}\n";
+                    - {name: m1, address: 10.0.0.11, extraAddresses: [10.0.0.8]}\n";
         let spec = ClusterSpec::parse(file).unwrap().spec;
         assert!(is_named(&spec, &member("m1", "10.0.0.9")));
         assert!(is_named(&spec, &member("", "10.0.0.11")));
+        assert!(is_named(&spec, &member("", "10.0.0.8")));
         assert!(!is_named(&spec, &member("m2", "10.0.0.12")));
         assert_eq!(name(&member("", "10.0.0.12")), "7");
     }
