@@ -1,7 +1,9 @@
 //! The kill matrix of the commands that change members: each step meets a fault, and the same command, run again, finishes the job.
 //!
-//! One run gives each step one of five faults. `scripts/matrix` runs the five turns that give it all.
+//! One run gives each step one of five faults. `scripts/matrix` runs the five turns that give it all, and adds the steps at an
+//! apiserver, which take minutes.
 
+mod apiserver;
 mod stage;
 
 use std::fs;
@@ -79,6 +81,9 @@ async fn members_join_move_and_are_replaced_whatever_fails() {
     stage.strike("member replace m3", "m3", &["remove member", "promote"]);
     stage.prove(&ALL).await;
     assert_ne!(stage.cluster.members()[2]["id"], members[2]["id"]);
+    if stage::turn().is_some() {
+        apiserver::play(&mut stage).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,8 +6,10 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use etcdha_testbed::kubernetes::{ETCD, Kubernetes};
 use etcdha_testbed::{
-    Bed, BedConfig, EtcdRelease, Host, HostConfig, Registers, Watcher, Writer, WriterConfig, wait,
+    Bed, BedConfig, Binaries, Host, HostConfig, KubeletConfig, Registers, Watcher, Writer,
+    WriterConfig, wait,
 };
 use serde_json::Value;
 
@@ -42,10 +44,19 @@ const FAULTS: [Fault; 5] = [
 /// So long a fault lasts at least.
 const LASTS: Duration = Duration::from_millis(500);
 
+/// The host that can run an apiserver.
+pub(super) const MASTER: &str = "m5";
+
+/// The turn that `scripts/matrix` asks for.
+pub(super) fn turn() -> Option<usize> {
+    let turn = std::env::var("ETCDHA_MATRIX_TURN").ok()?;
+    Some(turn.parse().unwrap())
+}
+
 impl Fault {
     /// A step's fault depends on its letters and on `ETCDHA_MATRIX_TURN`: the turns 0 to 4 give every step every fault.
     fn of(line: &str, step: &str) -> Fault {
-        let turn = std::env::var("ETCDHA_MATRIX_TURN").map_or(0, |turn| turn.parse().unwrap());
+        let turn = turn().unwrap_or(0);
         // Ids stand in brackets.
         let letters = line
             .bytes()
@@ -80,7 +91,16 @@ impl Stage {
                 .into_iter()
                 .fold(BedConfig::new(PROGRAM), BedConfig::host),
         );
-        let cluster = Cluster::on(bed.unwrap(), EtcdRelease::V3_5).await.by_ssh();
+        let cluster = Cluster::without_kubelet_on(bed.unwrap(), ETCD, &[MASTER])
+            .await
+            .by_ssh();
+        let programs = KubeletConfig::new()
+            .program("etcd", &Binaries::find().etcd(ETCD).unwrap())
+            .program(
+                "kube-apiserver",
+                &Kubernetes::find().program("kube-apiserver").unwrap(),
+            );
+        cluster.host(MASTER).start_kubelet(programs).unwrap();
         cluster.run_expecting(0, &["cluster", "grow", &format!("--to={members}"), "--yes"]);
         let mut config = WriterConfig::new(cluster.all_endpoints(), Some(cluster.tls.clone()));
         config.rate = 10;

@@ -1,0 +1,109 @@
+//! The steps that commands have only where a kube-apiserver uses the members.
+
+use std::fs;
+
+use etcdha_testbed::kubernetes::{ETCD, Kubeadm, Kubectl};
+
+use super::stage::{MASTER, Stage};
+use super::{ALL, lose_disk};
+use crate::cluster::Cluster;
+use crate::cluster_recover::etcd_flag;
+use crate::kubernetes::masters::READY;
+
+const STEPS: [&str; 3] = [
+    "kube-apiserver.yaml",
+    "its pod is replaced",
+    "a write through it",
+];
+const MAP: [&str; 3] = ["configmap", "kubeadm-config", "--namespace=kube-system"];
+
+fn start(cluster: &Cluster) -> Kubectl<'_> {
+    let host = cluster.host(MASTER);
+    let kubeadm = Kubeadm::new(host, ETCD).unwrap().quick_keys();
+    for pair in [
+        "ca",
+        "apiserver",
+        "apiserver-kubelet-client",
+        "front-proxy-ca",
+        "front-proxy-client",
+        "sa",
+    ] {
+        kubeadm.phase(&["certs", pair]).unwrap();
+    }
+    kubeadm.phase(&["kubeconfig", "all"]).unwrap();
+    // Only a later phase gives admin.conf its rights.
+    fs::copy(
+        host.path("/etc/kubernetes/super-admin.conf"),
+        host.path("/etc/kubernetes/admin.conf"),
+    )
+    .unwrap();
+    kubeadm.phase(&["control-plane", "apiserver"]).unwrap();
+    // The stand-in for the kubelet has no probes over TLS.
+    let probes = regex::Regex::new(r"(?m)^    \w+Probe:\n(      .*\n)+").unwrap();
+    let text = fs::read_to_string(host.manifest_path(STEPS[0])).unwrap();
+    host.write_manifest(STEPS[0], &probes.replace_all(&text, ""))
+        .unwrap();
+    let kubectl = Kubectl::admin(host).unwrap();
+    kubectl.wait_ready(READY).unwrap();
+    kubectl
+}
+
+/// Writes a cluster file like the operator's, in which the master has no etcd.
+fn declare(cluster: &Cluster, file: &str, more: &str) {
+    let text = fs::read_to_string(cluster.dir.join("etcdha.yaml")).unwrap();
+    let name = format!("- name: {MASTER}\n");
+    let text = text.replace(&name, &format!("{name}  roles: [control-plane]\n"));
+    fs::write(cluster.dir.join(file), text + more).unwrap();
+}
+
+/// All five hosts vote at first.
+pub(super) async fn play(stage: &mut Stage) {
+    let cluster = &stage.cluster;
+    let kubectl = start(cluster);
+    let address = cluster.host(MASTER).add_address().unwrap();
+    stage.strike(
+        &format!("member update {MASTER} --address={address}"),
+        MASTER,
+        &STEPS,
+    );
+    stage.prove(&ALL).await;
+    stage.strike(&format!("member remove {MASTER}"), MASTER, &STEPS);
+    stage.prove(&ALL[..4]).await;
+
+    let urls = cluster.endpoints(&ALL[..2]);
+    let text = |urls: &[String]| {
+        format!(
+            "etcd:\n  external:\n    endpoints:\n    - {}\nkind: ClusterConfiguration\n",
+            urls.join("\n    - ")
+        )
+    };
+    let literal = format!("--from-literal=ClusterConfiguration={}", text(&urls[..1]));
+    kubectl.wait_ready(READY).unwrap();
+    kubectl
+        .run(&[&["create"], &MAP[..], &[&literal]].concat())
+        .unwrap();
+    declare(cluster, "external.yaml", "topology: external\n");
+    stage.strike(
+        "member promote m2 --config=external.yaml",
+        "m2",
+        &["kubeadm-config"],
+    );
+    let writes = stage.writer.report().acked;
+    stage.prove(&ALL[..4]).await;
+
+    stage.has_quorum = false;
+    for name in &ALL[2..4] {
+        lose_disk(cluster.host(name));
+    }
+    declare(cluster, "etcdha.yaml", "");
+    stage.strike(
+        &format!("cluster recover rescued.db {} --timeout=2s", etcd_flag()),
+        "m1",
+        &STEPS,
+    );
+    kubectl.wait_ready(READY).unwrap();
+    cluster.has_all("m2", &writes).await;
+    let found = kubectl.get_json(&MAP).unwrap();
+    let found = found["data"]["ClusterConfiguration"].as_str().unwrap();
+    assert!(urls.iter().all(|url| found.contains(url)), "{found}");
+}
