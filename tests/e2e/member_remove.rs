@@ -159,8 +159,25 @@ async fn a_cluster_grows_to_five_and_shrinks_by_who_is_least_wanted() {
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m4:voter"]);
     let refused = cluster.run_expecting(3, &["cluster", "shrink", "--to", "1", "--yes"]);
     assert!(refused.stderr.contains("[quorum-at-risk]"), "{refused:?}");
+    another_host_takes_over_a_name(&cluster);
     writer.wait_for(20, PATIENCE).await.unwrap();
     cluster
-        .prove(&["m1", "m2", "m4"], &writer.stop().acked)
+        .prove(&["m1", "m2", "m5"], &writer.stop().acked)
         .await;
+}
+
+/// The host m5 becomes the member m4.
+fn another_host_takes_over_a_name(cluster: &Cluster) {
+    let file = cluster.file(EtcdRelease::V3_5, "");
+    let (before, _) = file.split_once("- name: m4").unwrap();
+    let (_, after) = file.split_once("- name: m5").unwrap();
+    cluster.write_file(&format!("{before}- name: m4{after}"));
+    let m5 = cluster.host("m5");
+    fs::remove_dir_all(m5.path("/etc/kubernetes/pki")).unwrap();
+    let replace = ["member", "replace", "m4", "--yes"];
+    let refused = cluster.run_expecting(3, &replace);
+    assert!(refused.stderr.contains("[member-lives]"), "{refused:?}");
+    cluster.host("m4").kill_all();
+    cluster.run_expecting(0, &replace);
+    assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m4:voter"]);
 }

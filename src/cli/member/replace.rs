@@ -66,18 +66,19 @@ pub(super) fn run(args: &ReplaceArgs, global: &GlobalArgs, output: &Output) -> O
     let (who, with) = (&args.who, args.with.as_ref().unwrap_or(&args.who));
     // Before anybody is removed: a slip in the successor's name would leave the cluster a member short.
     let successor = add::etcd_member(&spec, with)?;
-    let standing = look(args, &spec)?;
+    let (standing, old) = look(args, &spec)?;
     host_identity::demand_running(&spec, [successor]).map_err(CliError::refusal)?;
     let earlier = Departures::read(&spec, &receipts(&args.common.state.dir()));
     let (add, remove) = (
         || add(args, with, global, output),
-        || remove(args, global, output),
+        || remove(args, &old, global, output),
     );
     match (standing, with == who) {
         (Standing::Healthy, true) if earlier.replaced.as_ref() != Some(who) => {
             Err(CliError::refusal(lives(who)))
         }
-        (Standing::Healthy | Standing::Learning, true) => add(),
+        (Standing::Healthy, true) => add(),
+        (Standing::Learning, true) if old == who.as_str() => add(),
         (Standing::Gone, _) => {
             if earlier.uncleaned.contains(who) {
                 remove::clean_hosts(
@@ -119,7 +120,8 @@ fn then(
     next()
 }
 
-fn look(args: &ReplaceArgs, spec: &ClusterSpec) -> Result<Standing, CliError> {
+/// Also returns what `member remove` knows it by: its id, where the cluster file has given its name to another host.
+fn look(args: &ReplaceArgs, spec: &ClusterSpec) -> Result<(Standing, String), CliError> {
     let Some(member) = spec.member(&args.who) else {
         let what = format!("{} is not in the cluster file", args.who);
         return Err(CliError::usage(what).fix("name the node as the file does"));
@@ -128,12 +130,16 @@ fn look(args: &ReplaceArgs, spec: &ClusterSpec) -> Result<Standing, CliError> {
     let view = args.common.look(spec)?;
     let mut members = view.members.iter();
     let listed = members.find(|member| member.info.peer_urls.contains(&url));
-    Ok(match listed {
+    let mut members = view.members.iter();
+    let former = members.find(|it| listed.is_none() && it.info.name == member.etcd_name());
+    let standing = match listed.or(former) {
         None => Standing::Gone,
         Some(member) if member.info.is_learner => Standing::Learning,
         Some(member) if member.is_healthy() => Standing::Healthy,
         Some(_) => Standing::Failing,
-    })
+    };
+    let old = former.map_or(args.who.to_string(), |it| it.info.id.to_string());
+    Ok((standing, old))
 }
 
 fn lives(name: &NodeName) -> Refusal {
@@ -147,9 +153,9 @@ fn lives(name: &NodeName) -> Refusal {
     Refusal::new("member-lives", what, fix)
 }
 
-fn remove(args: &ReplaceArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+fn remove(args: &ReplaceArgs, old: &str, global: &GlobalArgs, output: &Output) -> Outcome {
     let remove = RemoveArgs {
-        who: args.who.to_string(),
+        who: old.to_owned(),
         rejoins: args.with.as_ref().is_none_or(|with| *with == args.who),
         how: args.how.clone(),
         common: args.common.clone(),

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use crate::cluster::{self, ClusterAccess, ClusterView, MemberView};
-use crate::model::{ClusterId, ClusterSpec, MemberId, MemberSpec, Role};
+use crate::model::{ClientUrl, ClusterId, ClusterSpec, MemberId, MemberSpec, Role};
 use crate::ops::ObserveError;
 use crate::ops::Refusal;
 use crate::ops::apiserver_nodes::users_of;
@@ -163,10 +163,10 @@ fn host(request: &MemberRemoveRequest, member: &MemberSpec) -> Result<Host, File
 }
 
 /// The cluster file as it will be: the member's node goes on without etcd.
-fn without(spec: &ClusterSpec, leaving: &MemberSpec) -> ClusterSpec {
+fn without(spec: &ClusterSpec, leaving: Option<&MemberSpec>) -> ClusterSpec {
     let mut spec = spec.clone();
     let members = spec.members.iter_mut();
-    for member in members.filter(|member| member.name == leaving.name) {
+    for member in members.filter(|member| leaving.is_some_and(|it| it.name == member.name)) {
         member.roles.remove(&Role::Etcd);
     }
     spec
@@ -178,16 +178,13 @@ async fn apiservers(
     observed: &Observed,
     access: &ClusterAccess,
 ) -> Result<Option<(RepointRequest, apiserver_repoint::Observed)>, ObserveError> {
-    let Some(leaving) = &observed.node else {
-        return Ok(None);
-    };
-    let names = users_of(&request.spec, &[request.spec.client_url(leaving)])?;
+    let names = users_of(&request.spec, &observed.client_urls(&request.spec))?;
     let names = unproven_first(&request.spec, &request.receipts, "member remove", names);
     if names.is_empty() {
         return Ok(None);
     }
     let repoint = RepointRequest {
-        spec: without(&request.spec, leaving),
+        spec: without(&request.spec, observed.node.as_ref()),
         names,
         wish: Wish::of(request.spec.topology),
         files: FileWish::default(),
@@ -204,6 +201,16 @@ async fn apiservers(
 }
 
 impl Observed {
+    /// Where clients may ask the member.
+    pub(super) fn client_urls(&self, spec: &ClusterSpec) -> Vec<ClientUrl> {
+        let declared = self.node.iter().map(|node| spec.client_url(node));
+        let listed = self
+            .listed
+            .iter()
+            .flat_map(|it| it.info.client_urls.clone());
+        declared.chain(listed).collect()
+    }
+
     /// Refuses as the apiservers' own command does.
     ///
     /// # Errors

@@ -69,15 +69,7 @@ pub fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result<Plan, 
         checked,
         notes,
     };
-    let declared = observed
-        .node
-        .iter()
-        .map(|node| request.spec.client_url(node));
-    let listed = observed
-        .listed
-        .iter()
-        .flat_map(|member| member.info.client_urls.clone());
-    let gone: Vec<_> = declared.chain(listed).collect();
+    let gone = observed.client_urls(&request.spec);
     observed
         .kubernetes
         .correct(&request.spec, &gone, &[], &mut plan, repointed);
