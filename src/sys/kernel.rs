@@ -78,8 +78,8 @@ pub fn change(root: &Path, change: &KernelChange) -> Result<(), FileError> {
     }
     match change {
         KernelChange::Load { module } => run("modprobe", &[module]),
-        // What is in use stays: it harms nobody.
-        KernelChange::Unload { module } => run("modprobe", &["-r", module]).or(Ok(())),
+        // What is in use stays: it harms nobody. `modprobe -r br_netfilter` would take `bridge` along, and so every bridge.
+        KernelChange::Unload { module } => run("rmmod", &[module]).or(Ok(())),
         KernelChange::Set { setting, value } => sysctl::set(setting, value)
             .map_err(|error| failed("set", Path::new(setting))(error.source)),
         // Both programs fail where it is so already, as after a killed run.

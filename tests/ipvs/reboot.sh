@@ -4,6 +4,7 @@
 # is loaded, no setting made. The pods' files are those of "etcdha frontend write pod" (scripts/ipvs-vm).
 
 . /suite/lib.sh
+. /suite/prepare.sh
 host n2 22
 for master in m1 m2 m3; do serve_tls "$master"; done
 ln -s /bin/etcdha /etcdha

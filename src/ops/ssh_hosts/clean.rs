@@ -27,15 +27,15 @@ pub fn clean(spec: Option<&ClusterSpec>, names: &[String], wish: &Wish) -> Vec<C
                     destination: name.clone(),
                 })
             };
-            // Nothing was copied to a member whose root directory is mounted.
-            let is_mounted = |name: &String| {
+            // Nothing was copied to a member that is this machine, or whose root directory is mounted.
+            let is_local = |name: &String| {
                 members
                     .iter()
-                    .any(|it| it.name.as_str() == name && it.ssh.is_none() && it.root.is_some())
+                    .any(|it| it.name.as_str() == name && it.ssh.is_none())
             };
             names
                 .iter()
-                .filter(|name| !is_mounted(name))
+                .filter(|name| !is_local(name))
                 .map(named)
                 .collect()
         }
