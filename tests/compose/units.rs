@@ -217,7 +217,8 @@ fn members_under_systemd_are_started_and_stopped_by_etcdha() {
         "--replace-living",
         "--yes",
     ];
-    hosts.etcdha(&restore);
+    let plan = hosts.etcdha(&restore).stdout;
+    assert!(!plan.contains("A person stops"), "{plan}");
     assert_eq!(hosts.states(), ["active enabled"; 3]);
 
     // The service comes back with its host.

@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
-use crate::model::{NodeName, Topology};
+use crate::model::NodeName;
 use crate::ops::apiserver_nodes::FoundManifest;
 use crate::ops::snapshot_restore::{Digest, ObservedSnapshot};
 use crate::plan::RestoredCluster;
 
 use super::ClusterRestoreRequest;
-use super::observed::Observed;
+use super::observed::{How, Observed};
 use super::preflight;
 
 pub(super) fn headline(request: &ClusterRestoreRequest, count: usize) -> String {
@@ -108,7 +108,8 @@ pub(super) fn notes(
             without.join(", ")
         ));
     }
-    if request.spec.topology == Topology::External {
+    let mut ways = observed.members.iter().map(|member| &member.how);
+    if ways.any(|how| matches!(how, Some(How::Service { is_managed, .. }) if !is_managed)) {
         notes.push(
             "A person stops and starts the services: the plan says when, and waits.".to_owned(),
         );
