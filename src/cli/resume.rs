@@ -6,11 +6,10 @@ use std::path::Path;
 use clap::Args;
 
 use super::args::{ChangeArgs, GlobalArgs};
-use super::change::{Scope, StateArgs};
+use super::change::{Scope, StateArgs, nothing_to_do};
 use super::cluster_source;
 use super::command::{self, parse};
 use super::error::{CliError, Outcome};
-use super::exit_code::ExitCode;
 use super::output::{Output, clean};
 use super::undo::{listed, load};
 use crate::ops::machine_name;
@@ -39,8 +38,7 @@ pub(super) struct ResumeArgs {
 
 pub(super) fn run(args: &ResumeArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let Some(FoundReceipt { path, receipt }) = find(args, global, output)? else {
-        output.note("Nothing to do: the latest plan came to its end.");
-        return Ok(ExitCode::Done);
+        return nothing_to_do("the latest plan came to its end", output);
     };
     if receipt
         .arguments

@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::args::{ChangeArgs, EtcdArgs, GlobalArgs};
-use super::change::{self, Interruption, Scope, StateArgs, StepEvents, list};
+use super::change::{self, ChangeResult, Interruption, Scope, StateArgs, StepEvents, list};
 use super::cluster_args::ClusterArgs;
 use super::cluster_source;
 use super::error::{CliError, Outcome};
@@ -188,8 +188,7 @@ fn named(numbers: &[usize]) -> String {
 pub(super) fn run(args: &UndoArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let state = args.state.dir();
     let Some(target) = find(args, global, output)? else {
-        output.note("Nothing to do: no plan is in effect.");
-        return Ok(ExitCode::Done);
+        return change::nothing_to_do("no plan is in effect", output);
     };
     let found = &target.found;
     let scope = Scope::of_receipt(&found.receipt, target.spec.as_ref());
@@ -221,10 +220,11 @@ pub(super) fn run(args: &UndoArgs, global: &GlobalArgs, output: &Output) -> Outc
             "the receipt does not say so, since it can't be written: {error}"
         ));
     }
-    match back.remaining.is_empty() {
-        true => Ok(ExitCode::Done),
-        false => Err(partly(&found.path, &back, plan.way.why)),
+    if !back.remaining.is_empty() {
+        return Err(partly(&found.path, &back, plan.way.why));
     }
+    output.emit(&ChangeResult::Undone(&found.path))?;
+    Ok(ExitCode::Done)
 }
 
 fn no_way_back(found: &FoundReceipt, way: WayBack) -> CliError {

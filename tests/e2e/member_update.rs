@@ -7,7 +7,7 @@ use etcdha_testbed::{EtcdRelease, Writer, WriterConfig, verify};
 use crate::cluster::Cluster;
 use crate::member_add::run::Run;
 use crate::member_remove::killed_at_every_step;
-use crate::support::PATIENCE;
+use crate::support::{PATIENCE, json};
 
 const UPDATE: [&str; 5] = ["member", "update", "m2", "--yes", "--allow-quorum-risk"];
 
@@ -73,7 +73,9 @@ async fn a_member_moves_to_another_address_and_loses_nothing() {
     one_that_the_others_do_not_reach_is_taken_back(&cluster, &new);
     let killed_at = killed_at_every_step(&cluster, &UPDATE);
     assert!(killed_at.len() >= 4, "{killed_at:?}");
-    let again = cluster.run_expecting(0, &UPDATE);
+    let as_json = [&UPDATE[..], &["-o", "json"]].concat();
+    let again = cluster.run_expecting(0, &as_json);
+    assert_eq!(json(&again.stdout)["result"], "unchanged");
     assert!(again.stderr.contains("Nothing to do"), "{again:?}");
     let listed = cluster.members();
     let m2_is = listed.iter().find(|member| member["name"] == "m2").unwrap();
@@ -89,7 +91,8 @@ async fn a_member_moves_to_another_address_and_loses_nothing() {
     );
 
     declare(&cluster, &old, &new);
-    cluster.run_expecting(0, &UPDATE);
+    let applied = cluster.run_expecting(0, &as_json);
+    assert_eq!(json(&applied.stdout)["result"], "applied");
     let manifest = fs::read_to_string(m2.manifest_path("etcd.yaml")).unwrap();
     assert!(
         !manifest.contains(&old) && manifest.contains(&new),

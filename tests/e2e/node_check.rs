@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::member_add::run::Run;
 use crate::operator;
-use crate::support::{PATIENCE, PROGRAM};
+use crate::support::{PATIENCE, PROGRAM, json};
 
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
 const SETTINGS: &str = "/etc/sysctl.d/90-etcdha-node.conf";
@@ -79,7 +79,8 @@ fn a_host_is_checked_prepared_and_put_back() {
 
     operator::run_expecting(&dir, 0, &["node", "prepare", "--dry-run"]);
     assert_eq!(forwarding(m2), "0");
-    operator::run_expecting(&dir, 0, &["node", "prepare", "--yes"]);
+    let applied = operator::run_expecting(&dir, 0, &["node", "prepare", "--yes", "-o", "json"]);
+    assert_eq!(json(&applied.stdout)["result"], "applied");
     assert_eq!(forwarding(m2), "1");
     assert!(m2.path(SETTINGS).exists());
     let again = operator::run_expecting(&dir, 0, &["node", "prepare", "--yes"]);
@@ -92,7 +93,8 @@ fn a_host_is_checked_prepared_and_put_back() {
         );
     }
 
-    operator::run_expecting(&dir, 0, &["undo", "--yes"]);
+    let undone = operator::run_expecting(&dir, 0, &["undo", "--yes", "-o", "json"]);
+    assert_eq!(json(&undone.stdout)["result"], "undone");
     assert_eq!(forwarding(m2), "0");
     assert!(!m2.path(SETTINGS).exists());
 

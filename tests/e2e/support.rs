@@ -73,3 +73,8 @@ impl Member {
             .unwrap();
     }
 }
+
+/// What `-o json` has printed.
+pub(crate) fn json(text: &str) -> serde_json::Value {
+    serde_json::from_str(text).unwrap()
+}

@@ -3,6 +3,7 @@
 mod events;
 mod meanwhile;
 mod plan;
+mod result;
 mod scope;
 mod state;
 
@@ -21,6 +22,7 @@ pub(super) use meanwhile::{
     changed, demand_none, learn, look_again, look_begins, look_begins_there,
 };
 pub(super) use plan::PlanReport;
+pub(super) use result::{ChangeResult, nothing_to_do};
 pub(super) use scope::{Scope, believe, distrusted};
 pub(super) use state::{StateArgs, arguments, backups, dir_of_this_run, receipts};
 
@@ -70,6 +72,27 @@ impl Change<'_> {
         // The plan ends here, and what becomes of it begins.
         output.note("");
         self.run_unasked(world, output).await
+    }
+
+    /// [`Change::run`] for a command that has no report of its own.
+    ///
+    /// # Errors
+    /// As that.
+    pub(super) async fn run_and_report(
+        self,
+        world: World,
+        output: &Output,
+    ) -> Result<Changed, CliError> {
+        let is_dry = self.args.dry_run;
+        let changed = self.run(world, output).await?;
+        match &changed {
+            Changed::Applied(applied) => {
+                output.emit(&ChangeResult::Applied(&applied.receipt_path))?;
+            }
+            Changed::Nothing if !is_dry => output.emit(&ChangeResult::Unchanged)?,
+            Changed::Nothing | Changed::DryRun => {}
+        }
+        Ok(changed)
     }
 
     /// Applies the plan without showing it or asking.

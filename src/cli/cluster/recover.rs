@@ -8,7 +8,9 @@ use jiff::Timestamp;
 
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs, KubeconfigArgs};
-use crate::cli::change::{Change, Changed, Scope, StateArgs, backups, learn, look_again, receipts};
+use crate::cli::change::{
+    Change, Changed, Scope, StateArgs, backups, learn, look_again, nothing_to_do, receipts,
+};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -196,9 +198,7 @@ impl Recovery<'_> {
     fn go_on(&self, earlier: &Earlier) -> Outcome {
         let (args, file) = (self.args, &earlier.file);
         if earlier.is_done {
-            self.output
-                .note("Nothing to do: the cluster was recovered, and has a quorum.");
-            return Ok(ExitCode::Done);
+            return nothing_to_do("the cluster was recovered, and has a quorum", self.output);
         }
         self.output.note(format!(
             "An earlier run began to restore {}.",

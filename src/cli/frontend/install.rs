@@ -121,7 +121,7 @@ pub(super) fn run(args: &InstallArgs, global: &GlobalArgs, output: &Output) -> O
         true => "Nothing of the front end is left on these nodes.",
         false => "Next: etcdha frontend status on a node",
     };
-    match block_on(change.run(world, output))?? {
+    match block_on(change.run_and_report(world, output))?? {
         Changed::DryRun => {}
         Changed::Nothing => output.note("Nothing to do: all nodes are as they should be."),
         Changed::Applied(_) => output.note(next),

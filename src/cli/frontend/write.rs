@@ -146,7 +146,7 @@ pub(super) fn run(args: &WriteArgs, global: &GlobalArgs, output: &Output) -> Out
         nodes: vec![operator_node()],
         ..World::default()
     };
-    match block_on(change.run(world, output))?? {
+    match block_on(change.run_and_report(world, output))?? {
         Changed::DryRun => {}
         Changed::Nothing => output.note("It is in place already."),
         Changed::Applied(_) => {

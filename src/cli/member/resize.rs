@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::{look_again, receipts};
+use crate::cli::change::{self, look_again, receipts};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -81,8 +81,7 @@ fn odd(text: &str) -> Result<usize, String> {
 
 fn nothing_to_do(view: &ClusterView, output: &Output) -> Outcome {
     let voters = counted(view.voters().count(), "voting member");
-    output.note(format!("Nothing to do: there are {voters}."));
-    Ok(ExitCode::Done)
+    change::nothing_to_do(&format!("there are {voters}"), output)
 }
 
 pub(in crate::cli) fn grow(args: &GrowArgs, global: &GlobalArgs, output: &Output) -> Outcome {

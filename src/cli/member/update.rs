@@ -107,7 +107,7 @@ pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Ou
             state: &args.common.state.dir(),
             scope: Scope::cluster(&request.spec),
         };
-        match change.run(world, output).await? {
+        match change.run_and_report(world, output).await? {
             Changed::DryRun => {}
             Changed::Nothing => output.note("Nothing to do: the member has these addresses."),
             Changed::Applied(_) => output.note("Next: etcdha status"),

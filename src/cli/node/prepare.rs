@@ -57,7 +57,7 @@ pub(super) fn run(args: &PrepareArgs, global: &GlobalArgs, output: &Output) -> O
         nodes: spec.members.iter().map(local_node).collect(),
         ..World::default()
     };
-    match block_on(change.run(world, output))?? {
+    match block_on(change.run_and_report(world, output))?? {
         Changed::DryRun => {}
         Changed::Nothing => output.note("Nothing to do: the hosts are prepared."),
         Changed::Applied(_) => output.note("Next: etcdha node check"),

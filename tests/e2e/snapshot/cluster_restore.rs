@@ -5,16 +5,11 @@ use std::fs;
 use std::path::Path;
 
 use etcdha_testbed::{EtcdRelease, wait};
-use serde_json::Value;
 
 use super::all_lost::{BUMP, NAMES, Scene};
 use crate::member_add::run::Mark;
 use crate::operator::Way;
-use crate::support::PATIENCE;
-
-fn json(text: &str) -> Value {
-    serde_json::from_str(text).unwrap()
-}
+use crate::support::{PATIENCE, json};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_data_is_lost_and_comes_back() {

@@ -13,7 +13,7 @@ use etcdha_testbed::etcd::connect;
 use etcdha_testbed::{Bed, Binaries, EtcdRelease, capture};
 
 use super::stage::Stage;
-use crate::support::{BINARY, Member, PATIENCE, bed};
+use crate::support::{BINARY, Member, PATIENCE, bed, json};
 
 const ROUNDS: u64 = 6;
 const OPERATIONS: u64 = 60;
@@ -372,10 +372,6 @@ impl Look {
         assert!(output.status.success(), "{output:?}");
         json(&output.stdout)
     }
-}
-
-fn json(text: &str) -> serde_json::Value {
-    serde_json::from_str(text).unwrap()
 }
 
 fn ours_without_envelope(document: &serde_json::Value) -> serde_json::Value {

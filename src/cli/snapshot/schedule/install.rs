@@ -200,7 +200,7 @@ pub(super) fn run(args: &InstallArgs, global: &GlobalArgs, output: &Output) -> O
         nodes: vec![operator_node()],
         ..World::default()
     };
-    match block_on(change.run(world, output))?? {
+    match block_on(change.run_and_report(world, output))?? {
         Changed::DryRun => {}
         Changed::Nothing => output.note("It is in place already."),
         Changed::Applied(_) => output.note(format!("Next: {}", next_commands(&request))),

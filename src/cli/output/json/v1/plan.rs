@@ -1,4 +1,4 @@
-//! `--dry-run` of every command that changes something.
+//! `--dry-run` of every command that changes something, and what became of a plan.
 
 use serde::Serialize;
 
@@ -60,4 +60,14 @@ pub struct UndoPlan<'a> {
     pub staying: Vec<usize>,
     /// Steps that were never begun.
     pub never_begun: Vec<usize>,
+}
+
+/// The end of a command that has nothing more to report.
+#[derive(Debug, Serialize)]
+pub struct ChangeResult {
+    /// `applied`, `undone`, or `unchanged` where there was nothing to do.
+    pub result: &'static str,
+    /// The receipt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub receipt: Option<String>,
 }

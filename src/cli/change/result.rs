@@ -1,0 +1,46 @@
+//! The end of a command without a report of its own, for programs: `-o json` must not print nothing.
+
+use std::path::Path;
+
+use serde::Serialize;
+
+use crate::cli::error::Outcome;
+use crate::cli::exit_code::ExitCode;
+use crate::cli::output::json::v1;
+use crate::cli::output::{Output, Page, Report};
+
+/// What became of it, with the receipt.
+pub(in crate::cli) enum ChangeResult<'a> {
+    /// There was nothing to do.
+    Unchanged,
+    /// A plan was applied.
+    Applied(&'a Path),
+    /// A plan was taken back.
+    Undone(&'a Path),
+}
+
+impl Report for ChangeResult<'_> {
+    const KIND: &'static str = "ChangeResult";
+
+    fn document(&self) -> impl Serialize {
+        let (result, receipt) = match self {
+            Self::Unchanged => ("unchanged", None),
+            Self::Applied(receipt) => ("applied", Some(receipt)),
+            Self::Undone(receipt) => ("undone", Some(receipt)),
+        };
+        v1::ChangeResult {
+            result,
+            receipt: receipt.map(|path| path.display().to_string()),
+        }
+    }
+
+    /// A person has seen the steps.
+    fn page(&self, _: &mut Page) {}
+}
+
+/// Ends a command that needs no plan.
+pub(in crate::cli) fn nothing_to_do(why: &str, output: &Output) -> Outcome {
+    output.note(format!("Nothing to do: {why}."));
+    output.emit(&ChangeResult::Unchanged)?;
+    Ok(ExitCode::Done)
+}
