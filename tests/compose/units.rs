@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use etcdha_testbed::{Output, capture, run, wait};
+use etcdha_testbed::{Binaries, EtcdRelease, Output, capture, run, wait};
 
 use super::PATIENCE;
 
@@ -232,6 +232,28 @@ fn members_under_systemd_are_started_and_stopped_by_etcdha() {
     the_front_end_is_started_and_taken_back(&hosts);
     a_timer_is_started_and_keeps_to_its_new_times(&hosts);
     a_service_moves_to_another_address(&hosts);
+    services_are_recovered_from_the_one_disk_that_is_left(&hosts);
+}
+
+fn services_are_recovered_from_the_one_disk_that_is_left(hosts: &Hosts) {
+    let document = |words: &[&str]| -> serde_json::Value {
+        serde_json::from_str(&hosts.etcdha(&[words, &["-o", "json"]].concat()).stdout).unwrap()
+    };
+    hosts.etcdha(&["snapshot", "save", "before.db"]);
+    let before = document(&["snapshot", "status", "before.db"]);
+    for name in &hosts.names[..2] {
+        let line = "systemctl stop etcd && rm -r /var/lib/etcd/member";
+        docker(&["exec", name, "sh", "-c", line]);
+    }
+    let etcd = Binaries::find().etcd(EtcdRelease::V3_4).unwrap();
+    let etcd = format!("--etcd={}", etcd.display());
+    let report = document(&["cluster", "recover", "rescued.db", &etcd, "--yes"]);
+    assert_eq!(report["complete"], false, "{report}");
+    // The restore above has left a revision that an empty etcd does not have.
+    let bumped = before["revision"].as_i64().unwrap() + 1_000_000_000;
+    assert_eq!(report["revision"], bumped);
+    assert_eq!(hosts.states(), ["active enabled"; 3]);
+    hosts.etcdha(&["status"]);
 }
 
 fn a_service_moves_to_another_address(hosts: &Hosts) {

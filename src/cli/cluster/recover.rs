@@ -179,6 +179,7 @@ impl Recovery<'_> {
                         .checked
                         .extend(looked.survivors.iter().map(Survivor::reach));
                     restore.planned.plan.notes.insert(0, choice.completeness());
+                    restore.is_complete = Some(choice.is_complete());
                     restore.apply(args.change, &args.state.dir(), output)
                 });
         restored.map_err(|error| match error.exit_code() {
@@ -208,7 +209,8 @@ impl Recovery<'_> {
         let others = names.filter(|name| !earlier.restores(name) && !args.without.contains(name));
         let without: Vec<_> = args.without.iter().chain(others).cloned().collect();
         demand_somebody(&self.spec, &without)?;
-        let restore = self.plan_restore(file.clone(), without, Some(earlier))?;
+        let mut restore = self.plan_restore(file.clone(), without, Some(earlier))?;
+        restore.is_complete = Some(earlier.is_complete);
         restore.apply(args.change, &args.state.dir(), self.output)
     }
 

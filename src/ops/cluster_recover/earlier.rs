@@ -11,6 +11,7 @@ use crate::ops::receipts::list;
 use crate::plan::{Action, ClusterRecord, Receipt, ReceiptError, RestoredCluster};
 use crate::sys::look;
 
+use super::plan::COMPLETE;
 use super::{Looked, Survivor};
 
 /// A restored member's log has a few entries for each start and election. With more, clients have written.
@@ -25,6 +26,8 @@ pub struct Earlier {
     pub cluster: RestoredCluster,
     /// True where it came to its end.
     pub is_done: bool,
+    /// True where every acknowledged write is certain to be in its snapshot.
+    pub is_complete: bool,
     pub(super) has_swapped: bool,
     pub(super) is_proven: bool,
     /// What its plans have checked, each disk's [`Survivor::reach`] among it.
@@ -67,6 +70,7 @@ impl Earlier {
                     })?,
                     cluster: cluster.clone(),
                     is_done: false,
+                    is_complete: receipt.plan.notes.iter().any(|it| it.starts_with(COMPLETE)),
                     has_swapped: false,
                     is_proven: false,
                     checked: receipt.plan.checked.clone(),

@@ -17,6 +17,9 @@ pub const REFUSALS: [&str; 7] = [
     "peers-unencrypted",
 ];
 
+/// How a plan's note begins where nothing is lost. A later run reads it from the receipt.
+pub(super) const COMPLETE: &str = "Every acknowledged write is in it";
+
 /// Longest wait for the end of an etcd, in seconds.
 const STOP_SECONDS: u64 = 180;
 
@@ -44,7 +47,7 @@ impl Choice<'_> {
     pub fn completeness(&self) -> String {
         let disks = format!("{} of {}", self.read, counted(self.voters, "disk"));
         if self.is_complete() {
-            return format!("Every acknowledged write is in it: {disks} could be read.");
+            return format!("{COMPLETE}: {disks} could be read.");
         }
         match self.read * 2 > self.voters {
             true => format!(

@@ -120,6 +120,7 @@ fn an_earlier_snapshot_is_used_only_while_nothing_newer_can_exist() {
             deadline_seconds: 1,
         },
         is_done: false,
+        is_complete: true,
         has_swapped: true,
         is_proven: false,
         checked: old.survivors.iter().map(Survivor::reach).collect(),

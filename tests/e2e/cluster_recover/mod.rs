@@ -10,7 +10,8 @@ use etcdha_testbed::etcd::Acked;
 use etcdha_testbed::{Binaries, EtcdRelease, Writer, WriterConfig, wait};
 
 use crate::cluster::Cluster;
-use crate::support::PATIENCE;
+use crate::member_add::run::Run;
+use crate::support::{PATIENCE, json};
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
@@ -124,6 +125,7 @@ async fn one_disk_of_three_is_enough_to_go_on() {
         "m3: nothing left",
         "may be missing: only 1 of 3 disks",
         "rescued-2.db: HashKV",
+        "before the failure may be missing",
     ] {
         assert!(told.contains(words), "{words}: {told}");
     }
@@ -132,4 +134,22 @@ async fn one_disk_of_three_is_enough_to_go_on() {
     cluster.run_expecting(0, &["member", "add", "m3", "--yes"]);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
     cluster.has_all("m3", &acked).await;
+    a_run_that_finishes_another_knows_that_nothing_is_lost(&cluster);
+    cluster.has_all("m1", &acked).await;
+}
+
+/// Two hosts are dead, and their disks can be read.
+fn a_run_that_finishes_another_knows_that_nothing_is_lost(cluster: &Cluster) {
+    for name in ["m2", "m3"] {
+        cluster.host(name).kill_all();
+    }
+    let etcd = etcd_flag();
+    let line = "cluster recover later.db --without=m2,m3 --timeout=2s --yes -o json";
+    let words: Vec<_> = line.split(' ').chain([etcd.as_str()]).collect();
+    let mut run = Run::of(cluster.etcdha(&words), PATIENCE);
+    run.wait_for(false, &["swap data"]);
+    run.kill();
+    let finished = cluster.run_expecting(0, &words);
+    assert!(finished.stderr.contains("An earlier run"), "{finished:?}");
+    assert_eq!(json(&finished.stdout)["complete"], true, "{finished:?}");
 }

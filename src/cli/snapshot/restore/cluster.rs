@@ -40,6 +40,8 @@ pub(in crate::cli) struct ClusterRestore {
     access: ClusterAccess,
     /// Its plan.
     pub(in crate::cli) planned: Planned,
+    /// Of a recovery: whether every acknowledged write is certain to be in the snapshot.
+    pub(in crate::cli) is_complete: Option<bool>,
 }
 
 impl ClusterRestore {
@@ -69,6 +71,7 @@ impl ClusterRestore {
             request,
             access,
             planned,
+            is_complete: None,
         })
     }
 
@@ -94,7 +97,7 @@ impl ClusterRestore {
             .steps
             .iter()
             .any(|step| matches!(step.action, Action::SwapData(_)));
-        let report = match block_on(change.run(world, output))?? {
+        let mut report = match block_on(change.run(world, output))?? {
             Changed::DryRun => return Ok(ExitCode::Done),
             Changed::Nothing if args.dry_run => return Ok(ExitCode::Done),
             Changed::Nothing => ClusterRestoreReport::unchanged(request, &planned),
@@ -102,6 +105,7 @@ impl ClusterRestore {
                 ClusterRestoreReport::applied(request, &planned, &applied, restores)?
             }
         };
+        report.is_complete = self.is_complete;
         output.emit(&report)?;
         Ok(ExitCode::Done)
     }

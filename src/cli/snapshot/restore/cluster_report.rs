@@ -22,6 +22,8 @@ pub(super) struct ClusterRestoreReport<'a> {
     /// Directories with old data, by node.
     old: Vec<(String, String)>,
     receipt: Option<String>,
+    /// Known only of a recovery.
+    pub(super) is_complete: Option<bool>,
 }
 
 /// How long it took.
@@ -44,6 +46,7 @@ impl<'a> ClusterRestoreReport<'a> {
                 .map(|(node, path)| (node.to_string(), path.display().to_string()))
                 .collect(),
             receipt: None,
+            is_complete: None,
         }
     }
 
@@ -125,6 +128,7 @@ impl Report for ClusterRestoreReport<'_> {
             sha256: &cluster.snapshot_sha256,
             revision: cluster.first_revision,
             hash_kv: cluster.hash_kv,
+            complete: self.is_complete,
             members: members
                 .map(|member| v1::RestoredClusterMember {
                     name: member.on.to_string(),
@@ -160,6 +164,12 @@ impl Report for ClusterRestoreReport<'_> {
         }
         page.table(&table);
         page.blank();
+        if let Some(is_complete) = self.is_complete {
+            page.line(match is_complete {
+                true => "No acknowledged write was lost.",
+                false => "Writes of the last moments before the failure may be missing.",
+            });
+        }
         let name = &self.request.spec.name;
         let Some(receipt) = &self.receipt else {
             let since = self.planned.proven_at.map(|at| format!(" since {at}"));

@@ -60,6 +60,9 @@ pub struct SnapshotClusterRestore<'a> {
     pub revision: i64,
     /// The HashKV at that revision, the same on all members.
     pub hash_kv: u32,
+    /// Of `cluster recover`: whether every acknowledged write is certain to be in it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub complete: Option<bool>,
     /// The members.
     pub members: Vec<RestoredClusterMember>,
     /// Nodes whose apiservers were brought back, in order.
