@@ -40,6 +40,8 @@ impl Busy {
         let mut config = WriterConfig::new(cluster.endpoints(&ALL), Some(cluster.tls.clone()));
         // etcd itself refuses a write after seven seconds, so it is the judge, and no slow disk.
         config.deadline = Duration::from_secs(10);
+        // Gaps are told by elections, which take a second.
+        config.rate = 30;
         let writer = Writer::start(config).await.unwrap();
         let registers = Registers::start(cluster.endpoints(&ALL), cluster.tls.clone());
         Busy {

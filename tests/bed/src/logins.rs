@@ -21,7 +21,7 @@ pub fn open_logins(hosts: &[&Host], home: &Path) -> Result<()> {
     require_tool("ssh-keygen", "openssh-client")?;
     let place = home.display();
     let mut key = Command::new("ssh-keygen");
-    key.args(["-q", "-t", "ed25519", "-N", "", "-f"]);
+    key.args(["-q", "-t", "ecdsa", "-N", "", "-f"]);
     exec::run(key.arg(home.join("login")))?;
     let (mut config, mut known) = (String::new(), String::new());
     for host in hosts {
@@ -35,7 +35,7 @@ pub fn open_logins(hosts: &[&Host], home: &Path) -> Result<()> {
     // What ssh and sshd agree on by themselves costs more than most commands that go through it.
     let _ = write!(
         config,
-        "Host *\n KexAlgorithms curve25519-sha256\n Ciphers aes128-gcm@openssh.com\n User root\n IdentityFile {place}/login\n IdentitiesOnly yes\n UserKnownHostsFile {place}/known\n"
+        "Host *\n KexAlgorithms ecdh-sha2-nistp256\n Ciphers aes128-gcm@openssh.com\n User root\n IdentityFile {place}/login\n IdentitiesOnly yes\n UserKnownHostsFile {place}/known\n"
     );
     let ssh = format!("#!/bin/sh\nexec /usr/bin/ssh -F {place}/config \"$@\"\n");
     for (name, text) in [("config", config), ("known", known), ("ssh", ssh)] {

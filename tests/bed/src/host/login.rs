@@ -18,7 +18,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 const SERVER: &str = r"set -e
 [ ! -s ~/.bashrc ] || mount --bind /dev/null ~/.bashrc
 mkdir -p /run/sshd /run/keys
-[ -e $1/$2-key ] || ssh-keygen -q -t ed25519 -N '' -f $1/$2-key
+[ -e $1/$2-key ] || ssh-keygen -q -t ecdsa -N '' -f $1/$2-key
 cp $1/login.pub /run/keys/authorized
 grep -q ^sshd: /etc/passwd || echo sshd:x:981:981::/run/sshd:/bin/false >>/etc/passwd
 cat >/run/keys/config <<END
