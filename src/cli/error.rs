@@ -29,6 +29,7 @@ struct Text {
     details: Vec<String>,
     found: Option<String>,
     expected: Option<String>,
+    done: Vec<String>,
     fixes: Vec<String>,
     others: Vec<CliError>,
 }
@@ -106,6 +107,25 @@ impl CliError {
     pub fn partial(what: impl Into<String>, receipt: &Path) -> Self {
         let receipt = receipt.to_owned();
         Self::new(Kind::Partial { receipt }, what)
+    }
+
+    /// The same error after the plan `done`, which stays in effect. Exit 4. Name several plans latest first.
+    #[must_use]
+    pub fn after(mut self, done: &str, receipt: &Path) -> Self {
+        self.text.done.insert(0, done.to_owned());
+        match self.kind {
+            Kind::Refused { id } | Kind::Unfit { id } => {
+                self.text.what = format!("the rest is refused [{id}]");
+            }
+            Kind::Declined => self.text.what = "the rest was declined".to_owned(),
+            Kind::Failed | Kind::Usage => {}
+            Kind::Partial { .. } | Kind::Interrupted | Kind::Warning | Kind::ClosedPipe => {
+                return self;
+            }
+        }
+        let receipt = receipt.to_owned();
+        self.kind = Kind::Partial { receipt };
+        self.fix("to go on from here, run the same command again")
     }
 
     /// A signal ended the run. Exit 130.
@@ -246,7 +266,8 @@ impl CliError {
     fn write_labels(&self, text: &mut String) -> fmt::Result {
         let found = self.text.found.iter().map(|value| ("found:", value));
         let expected = self.text.expected.iter().map(|value| ("expected:", value));
-        for (label, value) in found.chain(expected) {
+        let done = self.text.done.iter().map(|plan| ("done already:", plan));
+        for (label, value) in found.chain(expected).chain(done) {
             writeln!(text, "{label} {}", clean(value))?;
         }
         if let Kind::Partial { receipt } = &self.kind {
@@ -327,6 +348,30 @@ mod tests {
           m2 has not answered for 41 s.
         fix: repair m2 first
         ");
+    }
+
+    #[test]
+    fn after_an_applied_plan_no_exit_code_says_that_nothing_changed() {
+        let after = |error: CliError| {
+            error
+                .after("remove m4", Path::new("/2.json"))
+                .after("remove m5", Path::new("/1.json"))
+        };
+        let refused = || CliError::refused("quorum-at-risk", "m2 is down").fix("repair m2 first");
+        insta::assert_snapshot!(shown(&after(refused())), @r"
+        error: the rest is refused [quorum-at-risk]
+          m2 is down
+        done already: remove m5
+        done already: remove m4
+        receipt: /2.json
+        fix: repair m2 first
+        fix: to go on from here, run the same command again
+        ");
+        for error in [refused(), CliError::declined(), CliError::failed("x")] {
+            assert_eq!(after(error).exit_code(), ExitCode::Partial);
+        }
+        let interrupted = after(CliError::interrupted());
+        assert_eq!(interrupted.exit_code(), ExitCode::Interrupted);
     }
 
     #[test]

@@ -104,11 +104,16 @@ fn a_lost_disk_is_replaced(cluster: &Cluster) {
     m3.start().unwrap();
     cluster.run_expecting(2, &["member", "replace", "m3", "--with=m33", "--yes"]);
     assert_eq!(cluster.roles().len(), 3, "a slip removes nobody");
-    let replaced = cluster.run_expecting(0, &["member", "replace", "m3", "--yes"]);
-    assert!(
-        !replaced.stdout.contains("out of the cluster file"),
-        "{replaced:?}"
-    );
+    let foreign = m3.path("/var/lib/etcd/somebody's");
+    fs::write(&foreign, "").unwrap();
+    let half = cluster.run_expecting(4, &["member", "replace", "m3", "--yes"]);
+    assert!(!half.stdout.contains("out of the cluster file"), "{half:?}");
+    for words in ["[data-dir-occupied]", "done already: remove m3"] {
+        assert!(half.stderr.contains(words), "{half:?}");
+    }
+    assert!(!half.stderr.contains("nothing was changed"), "{half:?}");
+    fs::remove_file(foreign).unwrap();
+    cluster.run_expecting(0, &["member", "replace", "m3", "--yes"]);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
 }
 

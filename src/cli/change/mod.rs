@@ -1,6 +1,7 @@
 //! What every command that changes something does with its plan: show it, ask, lock, apply, tell.
 
 mod events;
+mod in_turn;
 mod meanwhile;
 mod plan;
 mod result;
@@ -18,6 +19,7 @@ use super::args::ChangeArgs;
 use super::error::CliError;
 use super::output::{Consent, Output};
 pub(super) use events::StepEvents;
+pub(super) use in_turn::of_several_plans;
 pub(super) use meanwhile::{
     changed, demand_none, learn, look_again, look_begins, look_begins_there,
 };
@@ -121,9 +123,12 @@ impl Change<'_> {
             receipt: Some(directory.join(receipt.file_name())),
             next: format!("Finish it: etcdha resume{flag}\nTake it back: etcdha undo{flag}"),
         };
+        let headline = receipt.plan.headline.clone();
         let applied = apply(receipt, &directory, &mut world, &events).await;
         guard.averted();
-        applied.map(Changed::Applied).map_err(failure)
+        let applied = applied.map_err(failure)?;
+        in_turn::remember(headline, &applied.receipt_path);
+        Ok(Changed::Applied(applied))
     }
 }
 
@@ -184,6 +189,7 @@ fn failure(failure: Failure) -> CliError {
             match remaining.is_empty() {
                 true => shown
                     .detail(match kept.is_empty() {
+                        true if in_turn::has_applied() => "this plan has left nothing".to_owned(),
                         true => "everything is as before".to_owned(),
                         false => format!("the rest is as before; {}", kept.join(", ")),
                     })

@@ -13,6 +13,7 @@ mod update;
 use clap::{Args, Subcommand};
 
 use super::args::GlobalArgs;
+use super::change::of_several_plans;
 use super::error::Outcome;
 use super::output::Output;
 
@@ -46,7 +47,7 @@ pub(super) fn run(args: &MemberArgs, global: &GlobalArgs, output: &Output) -> Ou
         MemberCommand::MoveLeader(args) => roles::move_leader(args, global, output),
         MemberCommand::Promote(args) => roles::promote(args, global, output),
         MemberCommand::Remove(args) => remove::run(args, global, output),
-        MemberCommand::Replace(args) => replace::run(args, global, output),
+        MemberCommand::Replace(args) => of_several_plans(replace::run(args, global, output)),
         MemberCommand::Update(args) => update::run(args, global, output),
     }
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use serde::Serialize;
 
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::{Change, Scope, receipts};
+use crate::cli::change::{Change, Scope, of_several_plans, receipts};
 use crate::cli::cluster_source::{declared, load, ssh_error, ssh_wish};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -90,7 +90,7 @@ pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Out
         Err(error) if error.exit_code() == ExitCode::Failed && !args.common.change.dry_run => {
             failed.push(error);
         }
-        ended => ended?,
+        ended => of_several_plans(ended)?,
     }
     let meant = spec.as_ref().filter(|_| !args.keep_prepared);
     let mut prepared = meant
@@ -98,7 +98,8 @@ pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Out
         .unwrap_or_default();
     prepared.retain(|name, _| args.hosts.is_empty() || args.hosts.contains(name));
     if !prepared.is_empty() {
-        failed.extend(unprepare(&prepared, &args.common, global, output)?);
+        let unprepared = unprepare(&prepared, &args.common, global, output);
+        failed.extend(of_several_plans(unprepared)?);
     }
     if args.common.change.dry_run {
         output.note("The copies of etcdha would be deleted.");
