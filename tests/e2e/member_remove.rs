@@ -160,6 +160,8 @@ async fn a_cluster_grows_to_five_and_shrinks_by_who_is_least_wanted() {
 
     // One that is down goes before the last of the file.
     cluster.host("m3").kill_all();
+    cluster.run_expecting(3, &["cluster", "shrink", "--to", "1", "--yes"]);
+    assert_eq!(cluster.roles().len(), 5, "refused before anybody leaves");
     cluster.run_expecting(0, &["cluster", "shrink", "--to", "3", "--yes"]);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m4:voter"]);
     let refused = cluster.run_expecting(3, &["cluster", "shrink", "--to", "1", "--yes"]);

@@ -56,7 +56,7 @@ pub(super) struct RemoveArgs {
 pub(super) struct HowArgs {
     /// Remove it although the next failure would then stop all writes
     #[arg(long, help_heading = "Behaviour")]
-    allow_quorum_risk: bool,
+    pub(super) allow_quorum_risk: bool,
 
     /// Leave the kube-apiservers as they are, also those that use the member
     #[arg(long, help_heading = "Behaviour")]

@@ -112,6 +112,12 @@ pub(in crate::cli) fn shrink(args: &ShrinkArgs, global: &GlobalArgs, output: &Ou
     if first.is_empty() {
         return nothing_to_do(&view, output);
     }
+    // Each removal is judged on its own, which would stop five members only at three.
+    if args.to == 1 && first.len() > 1 && !args.how.allow_quorum_risk {
+        let why = "one member tolerates no failure, and neither do the two before it";
+        return Err(CliError::refused("quorum-at-risk", why)
+            .fix("save a snapshot, then add --allow-quorum-risk"));
+    }
     let mut next = first.first().cloned();
     for place in 0..first.len() {
         let Some(who) = next else { break };
