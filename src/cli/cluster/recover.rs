@@ -16,7 +16,7 @@ use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
-use crate::cli::snapshot::{ClusterRestore, demand_somebody, save_now, save_unreported};
+use crate::cli::snapshot::{ClusterRestore, SavedReport, demand_somebody, save_unreported};
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 use crate::model::{ClusterSpec, NodeName, shell_word};
@@ -162,7 +162,7 @@ impl Recovery<'_> {
         let earlier = earlier.filter(|it| it.covers(choice.survivor) && it.file.is_file());
         let file = match &earlier {
             Some(earlier) => earlier.file.clone(),
-            None => block_on(self.save(choice.survivor))??,
+            None => block_on(self.save(choice.survivor, choice.is_complete()))??,
         };
         let shown = shell_word(&file);
         if args.save_only {
@@ -245,7 +245,7 @@ impl Recovery<'_> {
     }
 
     /// Returns the snapshot's file.
-    async fn save(&self, survivor: &Survivor) -> Result<PathBuf, CliError> {
+    async fn save(&self, survivor: &Survivor, is_complete: bool) -> Result<PathBuf, CliError> {
         let (args, output) = (self.args, self.output);
         let Some(node) = self.spec.member(&survivor.node).map(local_node) else {
             return Err(CliError::failed("the member is gone from the cluster file"));
@@ -265,10 +265,13 @@ impl Recovery<'_> {
             cluster_name: Some(self.spec.name.clone()),
             now: Timestamp::now(),
         };
-        let saved = match args.save_only {
-            true => save_now(&request, copy.access(), output).await?,
-            false => save_unreported(&request, copy.access(), output).await?,
-        };
+        let saved = save_unreported(&request, copy.access(), output).await?;
+        if args.save_only {
+            output.emit(&SavedReport {
+                saved: &saved,
+                is_complete: Some(is_complete),
+            })?;
+        }
         // In a directory it has got a name of its own.
         Ok(saved.place.path().map_or(file, PathBuf::from))
     }

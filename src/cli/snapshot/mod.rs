@@ -25,7 +25,7 @@ use crate::ops::Refusal;
 use crate::ops::snapshot_look::LookError;
 use crate::ops::snapshot_source::Source;
 pub(super) use restore::{ClusterRestore, demand_somebody};
-pub(super) use save::{save_now, save_unreported};
+pub(super) use save::{SavedReport, save_unreported};
 use source::SourceArgs;
 
 /// Save snapshots, prove that they are sound, restore members from them

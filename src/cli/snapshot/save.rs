@@ -99,7 +99,10 @@ pub(super) fn run(args: &SaveArgs, global: &GlobalArgs, output: &Output) -> Outc
             return Ok(ExitCode::Done);
         }
         let saved = carried_out(&plan, &request, &access, output).await?;
-        output.emit(&SavedReport(&saved))?;
+        output.emit(&SavedReport {
+            saved: &saved,
+            is_complete: None,
+        })?;
         Ok(
             match (saved.proof.different.as_slice(), saved.missing.as_slice()) {
                 ([], []) => ExitCode::Done,
@@ -148,13 +151,16 @@ async fn carried_out(
 }
 
 /// Saves a snapshot and tells of it, as the command does.
-pub(in crate::cli) async fn save_now(
+pub(super) async fn save_now(
     request: &SaveRequest,
     access: &ClusterAccess,
     output: &Output,
 ) -> Result<Saved, CliError> {
     let saved = save_unreported(request, access, output).await?;
-    output.emit(&SavedReport(&saved))?;
+    output.emit(&SavedReport {
+        saved: &saved,
+        is_complete: None,
+    })?;
     Ok(saved)
 }
 
@@ -273,7 +279,12 @@ fn role(candidate: &Candidate) -> &'static str {
     }
 }
 
-struct SavedReport<'a>(&'a Saved);
+/// What is told of a snapshot that was saved.
+pub(in crate::cli) struct SavedReport<'a> {
+    pub(in crate::cli) saved: &'a Saved,
+    /// Of a recovery: whether every acknowledged write is certain to be in it.
+    pub(in crate::cli) is_complete: Option<bool>,
+}
 
 impl Report for SavedReport<'_> {
     const KIND: &'static str = "SnapshotSaved";
@@ -287,7 +298,7 @@ impl Report for SavedReport<'_> {
             transfer,
             proof,
             failed,
-        } = self.0;
+        } = self.saved;
         let told = |pairs: &[(String, String)]| {
             let reasons = pairs.iter();
             reasons
@@ -310,6 +321,7 @@ impl Report for SavedReport<'_> {
             record: record.clone(),
             transfer_seconds: transfer.as_secs_f64(),
             proven: proof.different.is_empty() && !proof.equal.is_empty(),
+            complete: self.is_complete,
             different: proof.different.clone(),
             not_compared: told(&proof.silent),
             failed: failed
@@ -328,15 +340,15 @@ impl Report for SavedReport<'_> {
             record,
             proof,
             ..
-        } = self.0;
-        for place in [place].into_iter().chain(&self.0.copies) {
+        } = self.saved;
+        for place in [place].into_iter().chain(&self.saved.copies) {
             page.line(format!(
                 "{} {}",
                 Tone::Good.paint("Saved"),
                 Tone::Strong.paint(&clean(&place.to_string()))
             ));
         }
-        for (place, why) in &self.0.missing {
+        for (place, why) in &self.saved.missing {
             page.line(format!(
                 "{} no copy is in {}: {}",
                 Tone::Bad.paint("problem:"),
@@ -388,7 +400,7 @@ impl Report for SavedReport<'_> {
             page.hint("Next: give the members more time: --timeout 60s");
         }
         let is_away = |place: &SnapshotPlace| place.path().is_none();
-        if !is_away(place) && !self.0.copies.iter().any(is_away) {
+        if !is_away(place) && !self.saved.copies.iter().any(is_away) {
             page.hint("Next: keep a copy on another machine, with its record (--to s3://…)");
         }
     }

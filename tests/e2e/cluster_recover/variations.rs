@@ -72,7 +72,7 @@ fn recover_from(cluster: &Cluster, left: &[&str], file: &str) -> (String, BTreeS
         }
     };
     move_lost("/var/lib/etcd/member", "/lost");
-    let told = recover(cluster, 0, &[file, "--save-only"]);
+    let told = recover(cluster, 0, &[file, "--save-only", "-o", "json"]);
     move_lost("/lost", "/var/lib/etcd/member");
     (told, keys_in(&fs::read(cluster.dir.join(file)).unwrap()))
 }
@@ -104,6 +104,8 @@ pub(super) async fn play(cluster: &Cluster) {
                 "{case}"
             );
             assert_eq!(told.contains("may be missing"), left.len() == 1, "{case}");
+            let field = format!("\"complete\": {}", left.len() == 2);
+            assert!(told.contains(&field), "{case}");
         }
         for name in NAMES {
             cluster.host(name).start().unwrap();

@@ -40,6 +40,9 @@ pub struct SnapshotSaved {
     pub transfer_seconds: f64,
     /// True where every member that could be compared, and at least one, has the snapshot's HashKV.
     pub proven: bool,
+    /// Of `cluster recover`: whether every acknowledged write is certain to be in it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub complete: Option<bool>,
     /// Members with another HashKV.
     pub different: Vec<String>,
     /// Members that could not be compared.
