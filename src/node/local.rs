@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::datadir::WalIdentity;
+use crate::datadir::wal::log_end;
 use crate::model::{ClusterId, MemberId, NodeName};
 use crate::sys::files::{self, FileError};
 use crate::sys::processes::{self, Process};
@@ -129,6 +130,22 @@ impl LocalNode {
     ) -> Result<Option<(MemberId, ClusterId)>, FileError> {
         let found = identity(&self.local(host_path))?;
         Ok(found.map(|found| (MemberId(found.member_id), ClusterId(found.cluster_id))))
+    }
+
+    /// True where a log was begun and has no entry. An etcd that starts on an empty disk asks its peers for its ids, writes
+    /// them there, and crashes when the leader expects what it had.
+    ///
+    /// # Errors
+    /// Where it can't be listed or read.
+    pub fn is_log_blank(&self, host_path: &Path) -> Result<bool, FileError> {
+        /// Room for the first entry: etcd takes requests of 1.5 MiB by default.
+        const HEAD_BYTES: usize = 2 << 20;
+        let log = self.local(host_path);
+        let mut names = files::list(&log)?;
+        names.retain(|name| name.ends_with(".wal"));
+        let [only] = &names[..] else { return Ok(false) };
+        let head = files::read_part(&log.join(only), 0, HEAD_BYTES)?;
+        Ok(matches!(log_end(&head[..]), Ok(None)))
     }
 
     /// Its processes of that name: see [`processes::of`].

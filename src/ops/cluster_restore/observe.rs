@@ -187,11 +187,13 @@ fn data(
         Some(wal) => is_mount(node, &wal.path)?,
         None => false,
     };
+    let identity = node.log_identity(&log)?;
     Ok(ObservedData {
         is_mount: is_mount(node, &data_dir.path)?,
         is_wal_mount,
         has_member: look::exists(&node.local(&data_dir.path.join("member"))),
-        identity: node.log_identity(&log)?,
+        identity,
+        is_log_blank: identity.is_some() && node.is_log_blank(&log)?,
         kept: beside(node, &data_dir.path, "before-")?,
         made: beside(node, &data_dir.path, "new-")?,
         data_dir,

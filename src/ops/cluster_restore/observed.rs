@@ -133,6 +133,8 @@ pub struct ObservedData {
     pub has_member: bool,
     /// Whose log is there.
     pub identity: Option<(MemberId, ClusterId)>,
+    /// True where that log has the ids and no entry.
+    pub is_log_blank: bool,
     /// Directories in which earlier restores have kept data.
     pub kept: Vec<PathBuf>,
     /// Directories in which earlier runs have made new data.

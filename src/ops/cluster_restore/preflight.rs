@@ -236,7 +236,8 @@ pub(super) fn not_restored_before(
     ids: &[RestoredIds],
 ) -> Result<(), Refusal> {
     let members = observed.members.iter().zip(ids);
-    let mut lost = members.filter(|(member, ids)| !holds(member, ids));
+    let is_blank = |member: &ObservedMember| member.data.iter().any(|data| data.is_log_blank);
+    let mut lost = members.filter(|(member, ids)| !holds(member, ids) || is_blank(member));
     let Some((member, _)) = lost.next() else {
         return Ok(());
     };
@@ -254,7 +255,7 @@ pub(super) fn not_restored_before(
     let more = request.bump.saturating_add(BUMP);
     let fix = format!(
         "to lose everything since then: --bump-revision {more} --mark-compacted; to keep it: let the \
-         other members run, and add {} anew",
+         other members run, then etcdha member replace {}",
         member.name
     );
     Err(Refusal::new("restored-before", what, fix))

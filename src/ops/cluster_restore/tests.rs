@@ -71,6 +71,7 @@ fn member(spec: &MemberSpec) -> ObservedMember {
             is_wal_mount: false,
             has_member: false,
             identity: None,
+            is_log_blank: false,
             kept: Vec::new(),
             made: Vec::new(),
         }),

@@ -44,23 +44,38 @@ async fn all_data_is_lost_and_comes_back() {
     let mut client = scene.client("m2").await;
     assert_eq!(client.get("after", None).await.unwrap().count(), 1);
 
-    // One member that lost its data again is not given the snapshot's beside those that went on.
+    a_second_loss_is_mended_by_the_others(&scene);
+    assert_eq!(client.get("after", None).await.unwrap().count(), 1);
+}
+
+/// A member that loses its data again is not given the snapshot's beside those that went on.
+fn a_second_loss_is_mended_by_the_others(scene: &Scene) {
+    let (cluster, m3) = (&scene.cluster, scene.cluster.host("m3"));
+    let is_refused = || {
+        let refused = cluster.run_expecting(3, &scene.restore(&["--wait=10s"]));
+        for words in ["[restored-before]", "etcdha member replace m3"] {
+            assert!(refused.stderr.contains(words), "{refused:?}");
+        }
+    };
+    // A leader that remembers how far m3 was sends it no data.
+    cluster.run_expecting(0, &["member", "move-leader", "m1", "--yes"]);
+    cluster.settled();
     scene.lose("m3");
     // Its host is back, and its etcd is not.
-    let m3 = scene.cluster.host("m3");
-    fs::write(
-        m3.path("/etc/kubernetes/pki/etcd/peer.crt"),
-        "no certificate",
-    )
-    .unwrap();
+    let cert = m3.path("/etc/kubernetes/pki/etcd/peer.crt");
+    let good = fs::read(&cert).unwrap();
+    fs::write(&cert, "no certificate").unwrap();
     m3.start().unwrap();
-    let refused = scene.cluster.run_expecting(3, &scene.restore(&[]));
-    assert!(
-        refused.stderr.contains("[restored-before]"),
-        "{}",
-        refused.stderr
-    );
-    assert_eq!(client.get("after", None).await.unwrap().count(), 1);
+    is_refused();
+
+    m3.kill_all();
+    fs::write(&cert, good).unwrap();
+    m3.start().unwrap();
+    let has_begun = || m3.path("/var/lib/etcd/member/wal").is_dir();
+    wait::until_true("a new log with the old ids", PATIENCE, has_begun).unwrap();
+    is_refused();
+    cluster.run_expecting(0, &["member", "replace", "m3", "--yes"]);
+    assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
