@@ -245,8 +245,8 @@ fn earlier_attempts(node: &LocalNode, backup_dir: &Path) -> Result<u32, FileErro
     let prefix = format!("{}.", file.file_name().unwrap_or_default().display());
     let mut highest = 0;
     for name in files::list(&node.local(backup_dir))? {
-        if let Some(text) = node.read(&backup_dir.join(&name))?
-            && name.starts_with(&prefix)
+        if name.starts_with(&prefix)
+            && let Some(text) = node.read(&backup_dir.join(&name))?
         {
             let attempt = attempt_of(&String::from_utf8_lossy(&text)).unwrap_or(1);
             highest = highest.max(attempt);

@@ -1,4 +1,7 @@
 //! The learner gets its vote.
+//!
+//! Invariant: the quorum is judged right before it. etcd goes by the learner's last known index, so it promotes one that has
+//! just died.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{ClusterAccess, LEARNER_NOT_READY, Membership};
+use crate::cluster::{ClusterAccess, LEARNER_NOT_READY, Membership, Shift, observe};
 use crate::model::MemberId;
 use crate::plan::engine::Progress;
 use crate::plan::step::{Outcome, StepError, Undo};
@@ -57,7 +60,13 @@ const PROMOTE_INTERVAL: Duration = Duration::from_millis(200);
 /// outlasts an election and a leader that is started again.
 const LOST_ANSWERS: u32 = 50;
 
-/// Promotes the learner, again and again while etcd finds it not in sync.
+/// What came of one attempt.
+enum Attempt {
+    Votes(MemberId),
+    NotYet(String),
+}
+
+/// Promotes the learner, again and again while it is not in sync or its vote would be missed.
 async fn promote(
     access: &ClusterAccess,
     member: &JoinTarget,
@@ -66,30 +75,26 @@ async fn promote(
     let end = Instant::now() + Duration::from_secs(deadline_seconds);
     let mut lost = 0;
     loop {
-        let error = match promote_once(access, member).await {
-            Ok(id) => return Ok(Outcome::Learner { id }),
-            Err(StepError::Cluster(error)) => error,
+        match promote_once(access, member).await {
+            Ok(Attempt::Votes(id)) => return Ok(Outcome::Learner { id }),
+            Ok(Attempt::NotYet(last)) if Instant::now() >= end => {
+                return Err(StepError::Deadline {
+                    what: format!("promotion of {}", member.name),
+                    seconds: deadline_seconds,
+                    last,
+                });
+            }
+            Ok(Attempt::NotYet(_)) => {}
+            Err(StepError::Cluster(error)) if error.is_transient() && lost < LOST_ANSWERS => {
+                lost += 1;
+            }
             Err(error) => return Err(error),
-        };
-        let not_yet = error
-            .server_message()
-            .is_some_and(|text| text.contains(LEARNER_NOT_READY));
-        if error.is_transient() && lost < LOST_ANSWERS {
-            lost += 1;
-        } else if !not_yet {
-            return Err(error.into());
-        } else if Instant::now() >= end {
-            return Err(StepError::Deadline {
-                what: format!("promotion of {}", member.name),
-                seconds: deadline_seconds,
-                last: error.to_string(),
-            });
         }
         sleep(PROMOTE_INTERVAL).await;
     }
 }
 
-async fn promote_once(access: &ClusterAccess, member: &JoinTarget) -> Result<MemberId, StepError> {
+async fn promote_once(access: &ClusterAccess, member: &JoinTarget) -> Result<Attempt, StepError> {
     let membership = Membership::new(access);
     let members = membership.list().await?;
     let listed = members
@@ -102,6 +107,22 @@ async fn promote_once(access: &ClusterAccess, member: &JoinTarget) -> Result<Mem
             expected: "a learner in the member list".into(),
             found: "none".into(),
         })?;
-    membership.promote(id).await?;
-    Ok(id)
+    let view = observe(access).await?;
+    if let Some(learner) = view.learners().find(|it| it.info.id == id)
+        && view.judge(Shift::Joins, learner, &[]).is_err()
+    {
+        return Ok(Attempt::NotYet(match learner.complaint() {
+            Some(why) => format!("its vote would be needed, and it is not healthy: {why}"),
+            None => "too few of the voting members work".to_owned(),
+        }));
+    }
+    match membership.promote(id).await {
+        Ok(()) => Ok(Attempt::Votes(id)),
+        Err(error) => match error.server_message() {
+            Some(text) if text.contains(LEARNER_NOT_READY) => {
+                Ok(Attempt::NotYet(error.to_string()))
+            }
+            _ => Err(error.into()),
+        },
+    }
 }

@@ -6,6 +6,7 @@ mod grow;
 mod hosts;
 mod killed;
 mod leader_lost;
+mod learner_lost;
 mod never_starts;
 mod readded;
 mod refusals;

@@ -21,8 +21,8 @@ pub(super) const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 /// How far a restore moves revisions on.
 pub(super) const BUMP: i64 = 1_000_000_000;
 
-/// Room for etcd's data, the new data beside it, and their logs.
-const DISK: u64 = 600 << 20;
+/// Room for the old data, the new data beside it, and a member that joins after them.
+const DISK: u64 = 800 << 20;
 
 /// Three members, their snapshot, and what they held then.
 pub(super) struct Scene {
