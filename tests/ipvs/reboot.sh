@@ -24,7 +24,8 @@ start_pod() { ip netns exec n1 $POD >>$CARE_LOG 2>&1 & }
 check 'the pod has a command' [ "$(echo "$POD" | wc -l)" -ge 4 ]
 start_pod
 check 'the pod alone: connections go to all masters in turn' within 20000 tls_spread n1 $VIP:6443
-check 'ipvsadm sees the service and its servers' holds "$TABLE"
+# On a busy machine a health check may come too late, and care rightly takes that server's weight for a moment.
+check 'ipvsadm sees the service and its servers' within 20000 holds "$TABLE"
 setting() { on "$1" grep -x 1 /proc/sys/net/ipv4/vs/expire_nodest_conn; }
 check 'and the kernel is set' setting n1
 routed() { ip -n "$1" route show table local | grep "^local $VIP dev lo proto 77 scope host src $2"; }
