@@ -52,7 +52,9 @@ pub async fn observe_settled(access: &ClusterAccess) -> Result<ClusterView, Clus
     let begin = Instant::now();
     loop {
         let view = observe(access).await?;
-        if view.standing().spare().is_some() || begin.elapsed() >= ELECTION {
+        // An alarm makes every member look ill, and no election ends it.
+        let is_settled = view.standing().spare().is_some() || !view.alarms.is_empty();
+        if is_settled || begin.elapsed() >= ELECTION {
             return Ok(view);
         }
         tokio::time::sleep(LOOK_AGAIN).await;

@@ -60,6 +60,12 @@ const fn span(minor: u64, from: u64, mended: u64) -> Span {
 /// A promotion is lost in the database, which etcd 3.6 starts from.
 pub const FORGOTTEN_PROMOTIONS: &str = "forgotten-promotions";
 
+/// A dead member has to be removed before another one can be added.
+pub const NO_ADDITION_WITH_ONE_DOWN: &str = "no-addition-with-one-down";
+
+/// A learner gets a vote together with a new peer URL.
+pub const UPDATE_PROMOTES: &str = "update-promotes";
+
 /// The release that repairs what forgotten promotions have left, as members start with it.
 pub const HEALS_PROMOTIONS: (u64, u64, u64) = (3, 5, 26);
 
@@ -129,14 +135,14 @@ pub const ETCD_FAULTS: [EtcdFault; 11] = [
         source: "https://github.com/etcd-io/etcd/pull/21494",
     },
     EtcdFault {
-        id: "no-addition-with-one-down",
+        id: NO_ADDITION_WITH_ONE_DOWN,
         what: "accepts no new member while another one is down, even with a quorum",
         concerns: Concern::Membership,
         releases: &[span(5, 0, 30), span(6, 0, 11)],
         source: "https://github.com/etcd-io/etcd/pull/21669",
     },
     EtcdFault {
-        id: "update-promotes",
+        id: UPDATE_PROMOTES,
         what: "turns a learner into a voting member when its URLs are updated",
         concerns: Concern::Membership,
         releases: &[span(5, 0, 31), span(6, 0, 12)],

@@ -37,7 +37,8 @@ pub use drains::{Drains, DrainsError};
 pub use duration::{DurationError, parse_duration};
 pub use endpoint::{Endpoint, EndpointError};
 pub use etcd_faults::{
-    Concern, ETCD_FAULTS, EtcdFault, FORGOTTEN_PROMOTIONS, HEALS_PROMOTIONS, Span,
+    Concern, ETCD_FAULTS, EtcdFault, FORGOTTEN_PROMOTIONS, HEALS_PROMOTIONS,
+    NO_ADDITION_WITH_ONE_DOWN, Span, UPDATE_PROMOTES,
 };
 pub use hex::hex;
 pub use ids::{ClusterId, MemberId, Revision};

@@ -17,6 +17,8 @@ pub struct Departures {
     pub uncleaned: Vec<NodeName>,
     /// The host whose member the latest run has promoted as a replacement.
     pub replaced: Option<NodeName>,
+    /// Nodes in whose place `member replace --with` has promoted another one.
+    pub superseded: Vec<NodeName>,
 }
 
 impl Departures {
@@ -25,14 +27,14 @@ impl Departures {
         let (cluster, mut found) = (ClusterRecord::of(spec), Self::default());
         for known in read_all(receipts).unwrap_or_default().receipts {
             if !is_of_another(&known.receipt, Some(&cluster)) {
-                found.learn(&known.receipt);
+                found.learn(spec, &known.receipt);
             }
         }
         found.uncleaned.retain(|name| spec.member(name).is_some());
         found
     }
 
-    fn learn(&mut self, receipt: &Receipt) {
+    fn learn(&mut self, spec: &ClusterSpec, receipt: &Receipt) {
         self.replaced = None;
         for (step, record) in receipt.plan.steps.iter().zip(&receipt.steps) {
             match &step.action {
@@ -48,12 +50,23 @@ impl Departures {
                 Action::RetireMember(_) if record.state.is_done() => self.is_clean(&step.on),
                 Action::Promote(promote) if record.state.has_begun() => {
                     self.is_clean(&step.on);
-                    let replaces = receipt.arguments.iter().any(|word| word == "replace");
-                    self.replaced = replaces.then(|| promote.member.name.clone());
+                    self.promoted(spec, &promote.member.name, &receipt.arguments);
                 }
                 _ => {}
             }
         }
+    }
+
+    /// The plan is one of `member add`: only the command line tells that it was part of a replacement, and of whom.
+    fn promoted(&mut self, spec: &ClusterSpec, joined: &NodeName, arguments: &[String]) {
+        let is_typed = |word: &str| arguments.iter().any(|it| it == word);
+        self.replaced = is_typed("replace").then(|| joined.clone());
+        if self.replaced.is_some() {
+            let names = spec.members.iter().map(|member| member.name.clone());
+            self.superseded
+                .extend(names.filter(|name| is_typed(name.as_str())));
+        }
+        self.superseded.retain(|name| name != joined);
     }
 
     fn is_clean(&mut self, host: &str) {

@@ -10,10 +10,12 @@ use crate::plan::{
 use super::Refusal;
 use super::declared_members::is_listed_as;
 use super::kubernetes_view::KubernetesView;
+use super::member_health::demand_quorum;
 
 /// Every refusal of the two; `docs/refusals.md` explains each.
-pub const REFUSALS: [&str; 6] = [
+pub const REFUSALS: [&str; 7] = [
     "unknown-member",
+    "alarm-raised",
     "no-quorum",
     "member-unhealthy",
     "no-other-voter",
@@ -89,18 +91,6 @@ pub(super) fn lead_elsewhere(
             away_from: Some(leaving.info.id),
         })
     })
-}
-
-fn demand_quorum(view: &ClusterView) -> Result<Standing, Refusal> {
-    let standing = view.standing();
-    if standing.spare().is_some() {
-        return Ok(standing);
-    }
-    let what = format!(
-        "the cluster has no quorum: {} of {} voting members work",
-        standing.healthy, standing.voters
-    );
-    Err(Refusal::new("no-quorum", what, "start the missing members"))
 }
 
 /// Leadership for a member, or for any other than the one that has it.

@@ -12,6 +12,14 @@ pub fn releases(view: &ClusterView) -> Vec<EtcdVersion> {
     releases
 }
 
+/// A fault in words, where a member runs a release that has it.
+pub(super) fn fault_of(view: &ClusterView, id: &str) -> Option<String> {
+    releases(view).into_iter().find_map(|release| {
+        let fault = release.faults().find(|fault| fault.id == id)?;
+        Some(format!("etcd {release} {}", fault.what))
+    })
+}
+
 /// Notes for `status`: what may cost data while nobody does anything, and what the next upgrade meets.
 pub(super) fn release_notes(view: &ClusterView) -> Vec<String> {
     let mut notes = Vec::new();

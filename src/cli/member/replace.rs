@@ -6,14 +6,16 @@ use clap::Args;
 
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::{look_again, receipts};
+use crate::cli::change::{learn, look_again, receipts};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
-use crate::model::{ClusterSpec, NodeName};
+use crate::cli::undo::receipt_error;
+use crate::model::NodeName;
 use crate::ops::departures::Departures;
-use crate::ops::{Refusal, host_identity};
+use crate::ops::host_identity;
+use crate::ops::member_replace::{Order, order};
 
 use super::add::{self, AddArgs};
 use super::common::CommonArgs;
@@ -52,51 +54,35 @@ pub(super) struct ReplaceArgs {
     common: CommonArgs,
 }
 
-/// How the member stands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
-    Healthy,
-    Failing,
-    Learning,
-    Gone,
-}
-
 pub(super) fn run(args: &ReplaceArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let spec = cluster_source::load(global, &args.common.cluster)?;
     let (who, with) = (&args.who, args.with.as_ref().unwrap_or(&args.who));
     // Before anybody is removed: a slip in the successor's name would leave the cluster a member short.
-    let successor = add::etcd_member(&spec, with)?;
-    let (standing, old) = look(args, &spec)?;
-    host_identity::demand_running(&spec, [successor]).map_err(CliError::refusal)?;
-    let earlier = Departures::read(&spec, &receipts(&args.common.state.dir()));
-    let (add, remove) = (
-        || add(args, with, global, output),
-        || remove(args, &old, global, output),
-    );
-    match (standing, with == who) {
-        (Standing::Healthy, true) if earlier.replaced.as_ref() != Some(who) => {
-            Err(CliError::refusal(lives(who)))
-        }
-        (Standing::Healthy, true) => add(),
-        (Standing::Learning, true) if old == who.as_str() => add(),
-        (Standing::Gone, _) => {
-            if earlier.uncleaned.contains(who) {
-                remove::clean_hosts(
-                    std::slice::from_ref(who),
-                    with == who,
-                    &args.common,
-                    global,
-                    output,
-                )?;
-            }
+    let new = add::etcd_member(&spec, with)?;
+    let Some(old) = spec.member(who) else {
+        let what = format!("{who} is not in the cluster file");
+        return Err(CliError::usage(what).fix("name the node as the file does"));
+    };
+    let view = args.common.look(&spec)?;
+    host_identity::demand_running(&spec, [new]).map_err(CliError::refusal)?;
+    let state = args.common.state.dir();
+    learn(&state).map_err(receipt_error)?;
+    let earlier = Departures::read(&spec, &receipts(&state));
+    let add = || add(args, with, global, output);
+    let remove = |old: &str| remove(args, old, global, output);
+    match order(&spec, &view, (old, new), &earlier).map_err(CliError::refusal)? {
+        Order::Join => add(),
+        Order::CleanThenJoin => {
+            let hosts = std::slice::from_ref(who);
+            remove::clean_hosts(hosts, with == who, &args.common, global, output)?;
             add()
         }
-        // While it votes, one failure more is borne.
-        (Standing::Healthy, false) => {
-            then(args, add()?, &format!("{who} is removed"), output, remove)
+        Order::JoinThenRemove(old) => {
+            let what = format!("{who} is removed");
+            then(args, add()?, &what, output, || remove(&old))
         }
-        (Standing::Failing | Standing::Learning, _) => {
-            then(args, remove()?, &format!("{with} joins"), output, add)
+        Order::RemoveThenJoin(old) => {
+            then(args, remove(&old)?, &format!("{with} joins"), output, add)
         }
     }
 }
@@ -118,39 +104,6 @@ fn then(
     }
     look_again(&args.common.state.dir());
     next()
-}
-
-/// Also returns what `member remove` knows it by: its id, where the cluster file has given its name to another host.
-fn look(args: &ReplaceArgs, spec: &ClusterSpec) -> Result<(Standing, String), CliError> {
-    let Some(member) = spec.member(&args.who) else {
-        let what = format!("{} is not in the cluster file", args.who);
-        return Err(CliError::usage(what).fix("name the node as the file does"));
-    };
-    let url = spec.peer_url(member);
-    let view = args.common.look(spec)?;
-    let mut members = view.members.iter();
-    let listed = members.find(|member| member.info.peer_urls.contains(&url));
-    let mut members = view.members.iter();
-    let former = members.find(|it| listed.is_none() && it.info.name == member.etcd_name());
-    let standing = match listed.or(former) {
-        None => Standing::Gone,
-        Some(member) if member.info.is_learner => Standing::Learning,
-        Some(member) if member.is_healthy() => Standing::Healthy,
-        Some(_) => Standing::Failing,
-    };
-    let old = former.map_or(args.who.to_string(), |it| it.info.id.to_string());
-    Ok((standing, old))
-}
-
-fn lives(name: &NodeName) -> Refusal {
-    let what = format!(
-        "{name} works: without another host in its place, the cluster would do with one member less"
-    );
-    let fix = format!(
-        "name the other host: --with NAME; to build its data anew all the same: etcdha member remove {name}, then \
-         etcdha member add {name}"
-    );
-    Refusal::new("member-lives", what, fix)
 }
 
 fn remove(args: &ReplaceArgs, old: &str, global: &GlobalArgs, output: &Output) -> Outcome {

@@ -6,6 +6,7 @@ use crate::model::{MemberSpec, PeerUrl, bytes};
 use crate::node::DataDirState;
 use crate::ops::Refusal;
 use crate::ops::host_certificates::PairState;
+use crate::ops::member_health::{demand_no_alarm, demand_room, no_quorum};
 
 use super::MemberAddRequest;
 use super::observed::{CaFileState, Doubt, Observed, ObservedTarget, PortState};
@@ -123,52 +124,15 @@ fn cluster_is_meant(observed: &Observed) -> Result<(), Refusal> {
 
 fn cluster_is_sound(request: &MemberAddRequest, observed: &Observed) -> Result<(), Refusal> {
     let view = &observed.view;
+    demand_no_alarm(view)?;
     if !view.has_quorum {
-        let quorum = view.quorum();
-        let what = format!(
-            "the cluster has no quorum: {} of {} voting members are needed",
-            quorum.needed(),
-            quorum.voters
-        );
-        return Err(Refusal::new(
-            "no-quorum",
-            what,
-            "bring the missing members back first",
-        ));
+        return Err(no_quorum(view.standing()));
     }
-    if let Some(alarm) = view.alarms.first() {
-        let what = format!(
-            "member {} has raised the alarm {}",
-            alarm.member, alarm.kind
-        );
-        let fix = match alarm.kind.as_str() {
-            "NOSPACE" => "compact, defragment, then `etcdctl alarm disarm`",
-            _ => "the member's data is damaged: replace it from a healthy one",
-        };
-        return Err(Refusal::new("alarm-raised", what, fix));
-    }
-    let joining: Vec<PeerUrl> = joining_urls(request);
-    for member in &view.members {
-        let ours = member
-            .info
-            .peer_urls
-            .iter()
-            .any(|url| joining.contains(url));
-        // A learner by hand that never started is not healthy either, but this says more.
-        if member.info.is_learner && !ours {
-            let what = format!(
-                "{} is a learner already, and etcd allows one at a time",
-                member.info.display_name()
-            );
-            let fix = "finish or remove it first: etcdha member promote, or etcdha member remove";
-            return Err(Refusal::new("learner-limit", what, fix));
-        }
-        if let Some(why) = member.complaint().filter(|_| !ours) {
-            let what = format!("{} is not healthy: {why}", member.info.display_name());
-            let fix = "repair it first: a change of membership needs every voter";
-            return Err(Refusal::new("member-unhealthy", what, fix));
-        }
-    }
+    let joining = joining_urls(request);
+    demand_room(view, |member| {
+        let mut urls = member.info.peer_urls.iter();
+        urls.any(|url| joining.contains(url))
+    })?;
     match &observed.consistency {
         Ok(_) => {}
         Err(Doubt::Differ(why)) => {

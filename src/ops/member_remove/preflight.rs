@@ -2,13 +2,15 @@
 
 use crate::cluster::{Danger, Shift, Standing};
 use crate::ops::Refusal;
+use crate::ops::member_health::{demand_quorum, no_quorum};
 
 use super::MemberRemoveRequest;
 use super::observe::{Host, Observed, known_by_data};
 
 /// Every refusal of this command besides those of `apiserver repoint`; `docs/refusals.md` explains each.
-pub const REFUSALS: [&str; 7] = [
+pub const REFUSALS: [&str; 8] = [
     "unknown-member",
+    "alarm-raised",
     "no-quorum",
     "last-member",
     "quorum-at-risk",
@@ -30,12 +32,12 @@ pub(super) fn check(request: &MemberRemoveRequest, observed: &Observed) -> Resul
     is_known(request, observed)?;
     is_of_this_cluster(request, observed)?;
     is_one_member(request, observed)?;
-    let before = observed.view.standing();
+    // Also where only its host is left to do: a member that is cut off may not know of one that joined since.
+    let before = demand_quorum(&observed.view)?;
     let after = standing_after(observed);
     let name = name_of(request, observed);
     let Some(listed) = &observed.listed else {
-        // Only its host is left to do. A member that is cut off may not know of one that joined since.
-        return before.spare().map(drop).ok_or_else(|| no_quorum(before));
+        return Ok(());
     };
     let shaky = observed.kubernetes.shaky(&request.spec, &observed.view);
     match observed.view.judge(Shift::Leaves, listed, &shaky) {
@@ -125,17 +127,6 @@ fn is_one_member(request: &MemberRemoveRequest, observed: &Observed) -> Result<(
         other.info.id
     );
     Err(Refusal::new("member-differs", what, fix))
-}
-
-fn no_quorum(standing: Standing) -> Refusal {
-    let what = format!(
-        "the cluster has no quorum: {} of {} voting members work, {} are needed",
-        standing.healthy,
-        standing.voters,
-        standing.quorum().needed()
-    );
-    let fix = "start the missing members; if their data is lost: etcdha cluster recover";
-    Refusal::new("no-quorum", what, fix)
 }
 
 fn at_risk(name: &str, after: Standing, danger: Danger) -> Refusal {

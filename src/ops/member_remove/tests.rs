@@ -20,7 +20,14 @@ members:
 - {name: m3, address: 10.0.0.13, root: /m3}
 ";
 
-fn request(who: &str) -> MemberRemoveRequest {
+/// A cluster file with so many hosts, at the addresses that [`view`] gives them.
+pub(in crate::ops) fn spec_of(hosts: u64) -> ClusterSpec {
+    let line = |id| format!("- {{name: m{id}, address: 10.0.0.1{id}, root: /m{id}}}\n");
+    let more: String = (4..=hosts).map(line).collect();
+    ClusterSpec::parse(&format!("{FILE}{more}")).unwrap().spec
+}
+
+pub(in crate::ops) fn request(who: &str) -> MemberRemoveRequest {
     MemberRemoveRequest {
         spec: ClusterSpec::parse(FILE).unwrap().spec,
         who: who.into(),
@@ -92,7 +99,7 @@ fn observed(request: &MemberRemoveRequest, members: &[(u64, bool)], host: Host) 
     }
 }
 
-fn found(id: u64, cluster: u64) -> Host {
+pub(in crate::ops) fn found(id: u64, cluster: u64) -> Host {
     Host::Found(ObservedHost {
         starter: Starter::Manifest {
             path: "/etc/kubernetes/manifests/etcd.yaml".into(),
@@ -198,7 +205,7 @@ fn every_refusal_is_explained_once() {
     let all = REFUSALS
         .into_iter()
         .chain(crate::ops::member_roles::REFUSALS);
-    for id in all.chain(["member-lives"]) {
+    for id in all.chain(crate::ops::member_replace::REFUSALS) {
         let row = format!("| `{id}` | ");
         assert_eq!(document.matches(&row).count(), 1, "{id}");
     }

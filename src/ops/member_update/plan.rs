@@ -1,11 +1,13 @@
 //! The order of steps. Pure: facts in, plan or refusal out.
 
 use crate::cluster::{Danger, MemberView, Shift};
-use crate::model::{MemberSpec, Role};
+use crate::model::{MemberSpec, Role, UPDATE_PROMOTES};
 use crate::ops::host_certificates::PairState;
 use crate::ops::issuing::{LeafPlace, leaf_issue};
+use crate::ops::member_health::demand_no_alarm;
 use crate::ops::member_roles::{lead_elsewhere, with_voters};
 use crate::ops::node_files::OPERATOR;
+use crate::ops::release_notes::fault_of;
 use crate::ops::{Refusal, apiserver_repoint};
 use crate::plan::{
     Action, FileExpectation, MakeLeaves, Plan, RestartMember, StartService, UpdateMember,
@@ -18,7 +20,7 @@ use super::{MemberUpdateRequest, Observed};
 /// Plans what differs from the cluster file, or refuses it.
 ///
 /// # Errors
-/// A [`Refusal`]: `unknown-member`, `member-is-learner`, `member-unhealthy`, `quorum-at-risk`, `node-about-to-fail`, `update-by-hand`,
+/// A [`Refusal`]: `unknown-member`, `member-is-learner`, `alarm-raised`, `member-unhealthy`, `quorum-at-risk`, `node-about-to-fail`, `update-by-hand`,
 /// `address-in-use`, `host-unreachable`, `ca-unusable`, `template-unusable`, or one of `apiserver repoint`.
 pub fn plan(
     request: &MemberUpdateRequest,
@@ -215,14 +217,17 @@ fn check<'o>(member: &MemberSpec, observed: &'o Observed) -> Result<&'o MemberVi
         return Err(Refusal::new("unknown-member", what, fix));
     };
     if listed.info.is_learner {
-        // Up to 3.5.30, etcd gives it a vote with its address (etcd's issue 21694).
-        let what = format!("{name} is a learner");
+        let what = match fault_of(&observed.view, UPDATE_PROMOTES) {
+            Some(fault) => format!("{name} is a learner, and {fault}"),
+            None => format!("{name} is a learner, so its addition is not finished"),
+        };
         return Err(Refusal::new(
             "member-is-learner",
             what,
             "etcdha member promote first",
         ));
     }
+    demand_no_alarm(&observed.view)?;
     // Whether it works itself is no matter: an earlier run may have restarted it a moment ago.
     let members = observed.view.members.iter();
     let mut others = members.filter(|other| other.info.id != listed.info.id);
