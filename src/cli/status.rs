@@ -93,6 +93,9 @@ impl Report for StatusReport {
         for note in &self.cluster.notes {
             page.line(wrapped(&format!("note: {note}")));
         }
+        if let Some(advice) = self.cluster.advice() {
+            page.hint(advice);
+        }
     }
 }
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::apiserver::NodeState;
-use crate::cluster::{ClusterView, MemberView};
-use crate::model::{ClusterId, ClusterSpec, MemberId, Revision, counted};
+use crate::cluster::{ClusterView, MemberView, Quorum};
+use crate::model::{ClusterId, ClusterSpec, MemberId, Revision, counted, shell_word};
 
 use super::declared_members::{Declared, OtherMembers};
 use super::member_remarks::Remark;
@@ -50,6 +50,31 @@ pub struct ClusterStatus {
     pub undeclared: Vec<String>,
     /// Other clusters that answer at the same endpoints.
     pub others: Vec<OtherMembers>,
+}
+
+impl ClusterStatus {
+    /// The command for voting members that don't answer.
+    pub fn advice(&self) -> Option<String> {
+        let members = self.members.iter();
+        let voters: Vec<_> = members
+            .filter(|it| it.role != MemberRole::Learner)
+            .collect();
+        let down: Vec<_> = voters.iter().filter(|it| it.live.is_none()).collect();
+        let name = shell_word(&down.first()?.name);
+        let quorum = Quorum {
+            voters: voters.len(),
+        };
+        Some(
+            match (quorum.holds_with(voters.len() - down.len()), down.len()) {
+                (true, 1) => format!("If {name} does not come back: etcdha member replace {name}"),
+                (true, _) => format!("If {name} does not come back: etcdha member remove {name}"),
+                (false, _) => {
+                    "If the members that are down have lost their data: etcdha cluster recover"
+                        .into()
+                }
+            },
+        )
+    }
 }
 
 /// One member at a glance.

@@ -38,6 +38,7 @@ pub mod look;
 pub mod manifest_lint;
 pub mod manifest_render;
 pub mod member_add;
+mod member_ca;
 pub mod member_files;
 mod member_health;
 pub mod member_remarks;

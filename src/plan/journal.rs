@@ -3,6 +3,7 @@
 //! Invariant: its room is made sure of before the first step, for the longest text it can become: a disk
 //! that fills meanwhile never leaves a cluster between two states for want of a record.
 
+use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
@@ -143,6 +144,8 @@ impl Journal {
         for written in at_once(copies, |place| write(&place).map(|()| place)) {
             match written {
                 Ok(place) => self.copies.push(place),
+                // That a host is out of reach was said when the run began, or is said by the step that needs it.
+                Err(error) if error.source.kind() == ErrorKind::NotConnected => {}
                 Err(error) => {
                     let host = far::host_of(&error.path).map(|(host, _)| host.name().to_string());
                     let host = host.unwrap_or_default();

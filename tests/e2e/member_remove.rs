@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 
+use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
+use etcdha_testbed::etcd::connect;
 use etcdha_testbed::{EtcdRelease, Host, Writer, WriterConfig, wait};
 
 use crate::cluster::Cluster;
+use crate::cluster_recover::etcd_flag;
 use crate::member_add::run::{Mark, Run};
 use crate::support::{PATIENCE, bed};
 
@@ -63,7 +66,45 @@ async fn members_leave_are_replaced_and_come_back() {
 
     writer.wait_for(20, PATIENCE).await.unwrap();
     writes.extend(writer.stop().acked);
+    a_corrupt_member_is_replaced_as_the_refusal_says(&cluster).await;
     cluster.prove(&["m1", "m2", "m3"], &writes).await;
+}
+
+/// While an alarm is raised, every member reports it as its own error.
+async fn a_corrupt_member_is_replaced_as_the_refusal_says(cluster: &Cluster) {
+    cluster.run_expecting(0, &["member", "move-leader", "m1", "--yes"]);
+    let id = cluster.members()[1]["id"].as_str().unwrap().to_owned();
+    let mut of_m2 = AlarmOptions::new();
+    of_m2.with_member(u64::from_str_radix(&id, 16).unwrap());
+    let endpoints = cluster.endpoints(&["m1"]);
+    let client = connect(&endpoints[0], Some(&cluster.tls), PATIENCE);
+    let mut client = client.await.unwrap();
+    let raised = client.alarm(
+        AlarmAction::Activate,
+        AlarmType::Corrupt,
+        Some(of_m2.clone()),
+    );
+    raised.await.unwrap();
+    for command in ["replace", "remove", "move-leader", "update"] {
+        let refused = cluster.run_expecting(3, &["member", command, "m2", "--yes"]);
+        for words in ["[alarm-raised]", "stop the etcd on m2"] {
+            assert!(refused.stderr.contains(words), "{refused:?}");
+        }
+    }
+    cluster.run_expecting(3, &["cluster", "recover", "no.db", &etcd_flag(), "--yes"]);
+
+    let m2 = cluster.host("m2");
+    m2.kill_all();
+    // So badly that its log no longer tells whose it is.
+    let log = "/var/lib/etcd/member/wal/0000000000000000-0000000000000000.wal";
+    fs::write(m2.path(log), [0x55; 4096]).unwrap();
+    m2.start().unwrap();
+    let disarmed = client.alarm(AlarmAction::Deactivate, AlarmType::Corrupt, Some(of_m2));
+    disarmed.await.unwrap();
+    cluster.run_expecting(0, &["member", "replace", "m2", "--yes"]);
+    assert_ne!(cluster.members()[1]["id"], id);
+    let aside = format!("/var/lib/etcd/.etcdha-removed-{id}/member/snap/db");
+    assert!(m2.path(&aside).is_file());
 }
 
 fn the_leader_leaves(cluster: &Cluster) {
@@ -156,20 +197,25 @@ async fn a_cluster_grows_to_five_and_shrinks_by_who_is_least_wanted() {
     cluster.run_expecting(0, &["cluster", "grow", "--to", "5", "--yes"]);
     let again = cluster.run_expecting(0, &["cluster", "grow", "--to", "5", "--yes"]);
     assert!(again.stderr.contains("Nothing to do"), "{again:?}");
+    let slip = cluster.run_expecting(3, &["member", "replace", "m2", "--with=m5", "--yes"]);
+    assert!(slip.stderr.contains("[already-member]"), "{slip:?}");
     assert_eq!(cluster.roles().len(), 5);
 
     // One that is down goes before the last of the file.
     cluster.host("m3").kill_all();
     cluster.run_expecting(3, &["cluster", "shrink", "--to", "1", "--yes"]);
     assert_eq!(cluster.roles().len(), 5, "refused before anybody leaves");
+    let status = cluster.run_expecting(5, &["status"]).stdout;
+    assert!(status.contains("etcdha member replace m3"), "{status}");
     cluster.run_expecting(0, &["cluster", "shrink", "--to", "3", "--yes"]);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m4:voter"]);
     let refused = cluster.run_expecting(3, &["cluster", "shrink", "--to", "1", "--yes"]);
     assert!(refused.stderr.contains("[quorum-at-risk]"), "{refused:?}");
     another_host_takes_over_a_name(&cluster);
+    the_master_with_the_ca_is_replaced(&cluster);
     writer.wait_for(20, PATIENCE).await.unwrap();
     cluster
-        .prove(&["m1", "m2", "m5"], &writer.stop().acked)
+        .prove(&["m2", "m3", "m5"], &writer.stop().acked)
         .await;
 }
 
@@ -187,4 +233,24 @@ fn another_host_takes_over_a_name(cluster: &Cluster) {
     cluster.host("m4").kill_all();
     cluster.run_expecting(0, &replace);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m4:voter"]);
+}
+
+/// m1 is dead, and the cluster file names the CA there. kubeadm has given another master a copy, or has not.
+fn the_master_with_the_ca_is_replaced(cluster: &Cluster) {
+    let [m1, m2, m3] = ["m1", "m2", "m3"].map(|name| cluster.host(name));
+    m1.kill_all();
+    m3.start().unwrap();
+    cluster.run_expecting(0, &["member", "remove", "m3", "--yes"]);
+    fs::remove_dir_all(m3.path("/etc/kubernetes/pki")).unwrap();
+    let replace = ["member", "replace", "m1", "--with=m3", "--yes"];
+    let half = cluster.run_expecting(4, &replace);
+    assert!(half.stdout.contains("The CA's key is on m1"), "{half:?}");
+    assert!(half.stderr.contains("no other node has a copy"), "{half:?}");
+
+    let key = "/etc/kubernetes/pki/etcd/ca.key";
+    fs::copy(m1.path(key), m2.path(key)).unwrap();
+    let replaced = cluster.run_expecting(0, &replace);
+    assert!(replaced.stdout.contains("the copy on m2"), "{replaced:?}");
+    assert!(!m3.path(key).exists());
+    assert_eq!(cluster.roles(), ["m2:voter", "m3:voter", "m4:voter"]);
 }

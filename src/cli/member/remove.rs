@@ -15,11 +15,11 @@ use crate::cli::output::{Output, Page, Report, elapsed};
 use crate::cli::runtime::block_on;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
-use crate::cluster::{Pulse, PulseReport, Quorum};
+use crate::cluster::{Pulse, PulseReport};
 use crate::model::{ClusterSpec, NodeName, counted};
 use crate::ops::member_remove::{Host, Looked, MemberRemoveRequest, name_of, observe, plan};
 use crate::ops::node_files::{local_node, operator_node};
-use crate::plan::World;
+use crate::plan::{VotersAfter, World};
 
 use super::common::CommonArgs;
 
@@ -73,8 +73,9 @@ struct RemovalReport {
     cluster: String,
     name: String,
     is_removed: bool,
-    rejoins: bool,
-    quorum: Quorum,
+    /// True where its node has no place in the cluster file any more.
+    is_surplus: bool,
+    after: VotersAfter,
     /// Why its host is as it was.
     left: Option<String>,
     pulse: PulseReport,
@@ -89,8 +90,8 @@ impl Report for RemovalReport {
             cluster: &self.cluster,
             member: &self.name,
             removed: self.is_removed,
-            voters: self.quorum.voters,
-            tolerates_failures: self.quorum.tolerates(),
+            voters: self.after.voters,
+            tolerates_failures: self.after.tolerates,
             host_left_as_it_is: self.left.as_deref(),
             longest_pause_millis: self.pulse.longest_gap.as_secs_f64() * 1e3,
             receipt: self.receipt.as_deref(),
@@ -101,8 +102,8 @@ impl Report for RemovalReport {
         page.line(format!(
             "Cluster {}: {}, tolerates {}.",
             self.cluster,
-            counted(self.quorum.voters, "voting member"),
-            counted(self.quorum.tolerates(), "failure"),
+            counted(self.after.voters, "voting member"),
+            counted(self.after.tolerates, "failure"),
         ));
         if !self.is_removed {
             let host = match self.left {
@@ -125,7 +126,7 @@ impl Report for RemovalReport {
                 self.name
             ));
         }
-        if !self.rejoins {
+        if self.is_surplus {
             page.hint("Next: take it out of the cluster file; then etcdha status");
         }
         if let Some(receipt) = &self.receipt {
@@ -206,9 +207,11 @@ async fn apply(
     let plan = plan(request, &looked.observed).map_err(CliError::refusal)?;
     let (spec, observed) = (&request.spec, &looked.observed);
     let name = name_of(request, observed);
-    let voters = plan.steps.last().and_then(|step| step.voters);
-    let quorum = voters.map_or(observed.view.quorum(), |after| Quorum {
-        voters: after.voters,
+    let standing = observed.view.standing();
+    let after = plan.steps.last().and_then(|step| step.voters);
+    let after = after.unwrap_or(VotersAfter {
+        voters: standing.voters,
+        tolerates: standing.spare().unwrap_or(0),
     });
     let left = match &observed.host {
         Host::Away(why) => Some(why.clone()),
@@ -243,8 +246,8 @@ async fn apply(
         cluster: spec.name.clone(),
         name,
         is_removed: receipt.is_some(),
-        rejoins: request.rejoins,
-        quorum,
+        is_surplus: observed.node.is_some() && !request.rejoins,
+        after,
         left,
         pulse,
         receipt,

@@ -17,7 +17,8 @@ use crate::node::LocalNode;
 use crate::ops::ObserveError;
 use crate::ops::host_certificates::{Standard, judge};
 use crate::ops::host_identity;
-use crate::ops::issuing::{ca_files, load_authority, load_templates};
+use crate::ops::issuing::load_templates;
+use crate::ops::member_ca::{signer, trusted};
 use crate::ops::node_files::{
     MANIFEST_DIR, ca_in, etcd_manifest, kinds_for, local_node, pair_in, starter,
 };
@@ -69,11 +70,8 @@ pub async fn observe(
     let clocks = clocks(&view, &access).await;
     let trusted = trusted(&access);
     let templates = load_templates(&spec.pki, Strictness::Lenient)?.value;
-    let authority = load_authority(
-        &ca_files(&spec.pki),
-        request.passphrase.as_deref().map(String::as_str),
-    );
-    let authority = authority.and_then(|authority| is_trusted(authority, &trusted));
+    let passphrase = request.passphrase.as_deref().map(String::as_str);
+    let signer = signer(spec, passphrase, &trusted);
     let named = request.names.iter().filter_map(|name| spec.member(name));
     let joins: Vec<_> = named
         .filter(|member| !votes(&view, request, member))
@@ -94,8 +92,8 @@ pub async fn observe(
     access
         .endpoints
         .extend(joining.map(|member| spec.client_url(member)));
-    let ca = match &authority {
-        Ok(authority) => Ok(authority.subject().to_string()),
+    let ca = match &signer {
+        Ok(signer) => Ok(signer.authority.subject().to_string()),
         Err(why) => Err(why.clone()),
     };
     let observed = Observed {
@@ -105,12 +103,13 @@ pub async fn observe(
         view,
         clocks,
         ca,
+        ca_lender: signer.as_ref().ok().and_then(|it| it.lender.clone()),
         templates,
         targets,
     };
     Ok(Looked {
         observed,
-        authority: authority.ok(),
+        authority: signer.ok().map(|it| it.authority),
         access,
     })
 }
@@ -121,31 +120,6 @@ fn votes(view: &ClusterView, request: &MemberAddRequest, member: &MemberSpec) ->
     let name = member.etcd_name();
     view.voters()
         .any(|voter| voter.info.name == name && voter.info.peer_urls.contains(&url))
-}
-
-/// The CAs that servers are verified with; what joins must be signed by one of them.
-fn trusted(access: &ClusterAccess) -> Vec<CertificateFacts> {
-    let bundle = access
-        .tls
-        .as_ref()
-        .map(|tls| inspect::certificates(&tls.ca));
-    bundle.and_then(Result::ok).unwrap_or_default()
-}
-
-fn is_trusted(
-    authority: CertificateAuthority,
-    trusted: &[CertificateFacts],
-) -> Result<CertificateAuthority, String> {
-    let known = trusted
-        .iter()
-        .any(|facts| facts.der == authority.certificate_der());
-    if known || trusted.is_empty() {
-        return Ok(authority);
-    }
-    Err(format!(
-        "the CA {} is not the one this cluster trusts",
-        authority.subject()
-    ))
 }
 
 fn lowest_version(view: &ClusterView) -> Option<EtcdVersion> {

@@ -22,6 +22,8 @@ pub struct Observed {
     pub clocks: Vec<(String, i64)>,
     /// The subject of the CA that signs, or why none can.
     pub ca: Result<String, String>,
+    /// The node whose copy of it signs, where the named one is out of reach.
+    pub ca_lender: Option<NodeName>,
     /// What certificates are made from.
     pub templates: TemplateSet,
     /// The hosts that join.

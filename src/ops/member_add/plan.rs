@@ -13,6 +13,7 @@ use crate::node::DataDirState;
 use crate::ops::Refusal;
 use crate::ops::host_certificates::PairState;
 use crate::ops::issuing::{LeafPlace, leaf_issue};
+use crate::ops::member_ca::borrowed;
 use crate::ops::node_files::{MANIFEST_MODE, ca_in, etcd_manifest, pod_config};
 use crate::plan::{
     Action, AddLearner, CaTarget, FileExpectation, InstallCa, JoinTarget, MakeLeaves, Plan,
@@ -310,6 +311,7 @@ impl<'a> Builder<'a> {
         }
         if !self.steps.is_empty() {
             notes.extend(releases::note(self.request, self.observed));
+            notes.extend(self.observed.ca_lender.as_ref().map(borrowed));
         }
         notes
     }

@@ -10,10 +10,13 @@ use crate::ops::apiserver_nodes::users_of;
 use crate::ops::apiserver_repoint::{self, FileWish, RepointRequest, Wish, unproven_first};
 use crate::ops::host_identity;
 use crate::ops::kubernetes_view::KubernetesView;
+use crate::ops::member_ca::keeper;
 use crate::ops::member_files::MemberFiles;
 use crate::ops::member_roles;
+use crate::ops::node_files::local_node;
 use crate::plan::{FileExpectation, Starter};
 use crate::sys::files::FileError;
+use crate::sys::look;
 
 use super::MemberRemoveRequest;
 
@@ -37,6 +40,8 @@ pub struct Observed {
     pub node: Option<MemberSpec>,
     /// Its host.
     pub host: Host,
+    /// True where the cluster file has the CA's key on that host.
+    pub keeps_ca: bool,
     /// What Kubernetes knows.
     pub kubernetes: KubernetesView,
     /// The apiservers that use the member, and what they are to use.
@@ -67,6 +72,8 @@ pub struct ObservedHost {
     pub wal_dir: Option<PathBuf>,
     /// Whose data it holds.
     pub data_of: Option<(MemberId, ClusterId)>,
+    /// True where there is data, also such as is too damaged to tell whose.
+    pub has_data: bool,
 }
 
 /// Looks at everything the removal decides on.
@@ -97,6 +104,7 @@ pub async fn observe(
         )
         .await,
         apiservers: None,
+        keeps_ca: keeper(&request.spec).is_some_and(|it| node.as_ref() == Some(it)),
         listed,
         node,
         host,
@@ -156,6 +164,7 @@ fn host(request: &MemberRemoveRequest, member: &MemberSpec) -> Result<Host, File
     Ok(Host::Found(ObservedHost {
         starter,
         unmanaged_unit,
+        has_data: look::exists(&local_node(member).local(&files.data_dir.join("member"))),
         data_dir: files.data_dir,
         wal_dir: files.wal_dir,
         data_of: files.data_of,

@@ -61,10 +61,14 @@ pub fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result<Plan, 
     if !steps.is_empty() {
         notes.extend(later(request, observed, &name));
     }
+    let cluster = &request.spec.name;
     let mut plan = Plan {
         command: "member remove".into(),
         hosts_at_once: false,
-        headline: format!("remove {name} from cluster {}", request.spec.name),
+        headline: match observed.listed {
+            Some(_) => format!("remove {name} from cluster {cluster}"),
+            None => format!("clean up {name}, which has left cluster {cluster}"),
+        },
         steps,
         checked,
         notes,
@@ -112,8 +116,13 @@ fn host_steps(
 fn whose(observed: &Observed, host: &ObservedHost) -> Option<MemberId> {
     let listed = observed.listed.as_ref().map(|member| member.info.id);
     let data_of = host.data_of.map(|(member, _)| member);
-    // A unit stays where it is, so it tells nothing.
-    let is_there = data_of.is_some() || matches!(host.starter, Starter::Manifest { .. });
+    let has_starter = match host.starter {
+        Starter::Manifest { .. } => true,
+        // A unit stays where it is, so it tells something only of a member that is still listed.
+        Starter::Unit { .. } => listed.is_some(),
+        Starter::Nothing => listed.is_some() && host.unmanaged_unit.is_some(),
+    };
+    let is_there = has_starter || host.has_data || data_of.is_some();
     is_there.then_some(listed.or(data_of).unwrap_or(MemberId(0)))
 }
 
@@ -133,6 +142,11 @@ fn later(request: &MemberRemoveRequest, observed: &Observed, name: &str) -> Vec<
         notes.push(format!("Its host is left as it is ({why})."));
         notes.push(format!(
             "Once {name} is back, etcdha node clean {name} stops its etcd and sets manifest and data aside."
+        ));
+    }
+    if observed.keeps_ca && !request.rejoins {
+        notes.push(format!(
+            "The CA's key is on {name}. Before you give that host up, point pki.ca at a copy."
         ));
     }
     if observed.node.is_some() && !request.rejoins {

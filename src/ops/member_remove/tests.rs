@@ -93,6 +93,7 @@ fn observed(request: &MemberRemoveRequest, members: &[(u64, bool)], host: Host) 
         node: nodes.find(|it| it.name.as_str() == request.who).cloned(),
         listed: listed.find(|it| it.info.name == request.who).cloned(),
         host,
+        keeps_ca: false,
         kubernetes: KubernetesView::default(),
         apiservers: None,
         view,
@@ -109,6 +110,7 @@ pub(in crate::ops) fn found(id: u64, cluster: u64) -> Host {
         data_dir: "/var/lib/etcd".into(),
         wal_dir: None,
         data_of: Some((MemberId(id), ClusterId(cluster))),
+        has_data: true,
     })
 }
 
@@ -144,6 +146,22 @@ fn a_dead_host_stands_in_nobodys_way() {
     // It is back, and no member any more.
     let members = [(1, true), (3, true)];
     insta::assert_snapshot!(shown(&request, &observed(&request, &members, found(2, 7))));
+}
+
+#[test]
+fn a_service_is_stopped_although_its_data_is_lost_or_damaged() {
+    let request = request("m2");
+    let is_stopped = |members: &[(u64, bool)], has_data| {
+        let Host::Found(mut host) = found(2, 7) else {
+            unreachable!()
+        };
+        let name = "etcd".into();
+        (host.starter, host.data_of, host.has_data) = (Starter::Unit { name }, None, has_data);
+        shown(&request, &observed(&request, members, Host::Found(host))).contains("stop it")
+    };
+    assert!(is_stopped(&[(1, true), (2, false), (3, true)], false));
+    assert!(is_stopped(&[(1, true), (3, true)], true));
+    assert!(!is_stopped(&[(1, true), (3, true)], false), "all is done");
 }
 
 #[test]

@@ -13,11 +13,12 @@ use crate::ops::apiserver_nodes::users_of;
 use crate::ops::apiserver_repoint::{self, FileWish, RepointRequest, Wish, unproven_first};
 use crate::ops::host_certificates::{PairState, Standard, judge};
 use crate::ops::host_identity;
-use crate::ops::issuing::{ca_files, load_authority, load_templates};
+use crate::ops::issuing::load_templates;
 use crate::ops::kubernetes_view::KubernetesView;
+use crate::ops::member_ca::{signer, trusted};
 use crate::ops::member_files::MemberFiles;
 use crate::ops::node_files::{kinds_for, local_node, pair_in};
-use crate::pki::{CertificateAuthority, CertificateKind, Strictness, TemplateSet, inspect};
+use crate::pki::{CertificateAuthority, CertificateKind, Strictness, TemplateSet};
 use crate::plan::{FileExpectation, LeafIssue, WriteFile};
 use crate::sys::files::FileError;
 use crate::sys::look;
@@ -55,6 +56,8 @@ pub struct Observed {
     pub templates: TemplateSet,
     /// Why no certificate can be issued.
     pub no_ca: Option<String>,
+    /// The node whose copy of the CA signs, where the named one is out of reach.
+    pub ca_lender: Option<NodeName>,
     /// Nodes whose apiservers use an address that falls silent.
     pub stranded: Vec<NodeName>,
     /// The apiservers that use a former address, and what they are to use.
@@ -89,11 +92,7 @@ pub async fn observe(
     let view = cluster::observe_settled(&access.with_endpoints(known)).await?;
     host_identity::demand_running(spec, [member])?;
     let node = local_node(member);
-    let bundle = access
-        .tls
-        .as_ref()
-        .map(|tls| inspect::certificates(&tls.ca));
-    let trusted = bundle.and_then(Result::ok).unwrap_or_default();
+    let trusted = trusted(access);
     let standard = Standard {
         spec,
         trusted: &trusted,
@@ -106,7 +105,7 @@ pub async fn observe(
         certificates.push((kind, judge(standard, &node, member, kind, &paths)?));
     }
     let passphrase = request.passphrase.as_deref().map(String::as_str);
-    let authority = load_authority(&ca_files(&spec.pki), passphrase);
+    let signer = signer(spec, passphrase, &trusted);
     let restart = restart(request, member)?;
     let stranded = match &restart {
         Ok(restart) if !restart.silenced.is_empty() => users_of(spec, &restart.silenced)?,
@@ -135,7 +134,8 @@ pub async fn observe(
             stranded,
             certificates,
             templates: load_templates(&spec.pki, Strictness::Lenient)?.value,
-            no_ca: authority.as_ref().err().cloned(),
+            no_ca: signer.as_ref().err().cloned(),
+            ca_lender: signer.as_ref().ok().and_then(|it| it.lender.clone()),
             apiservers: apiservers(
                 request,
                 member,
@@ -147,7 +147,7 @@ pub async fn observe(
                 .await,
             view,
         },
-        authority: authority.ok(),
+        authority: signer.ok().map(|it| it.authority),
         access: access.with_endpoints(endpoints),
     })
 }

@@ -4,6 +4,7 @@ use crate::cluster::{Danger, MemberView, Shift};
 use crate::model::{MemberSpec, Role, UPDATE_PROMOTES};
 use crate::ops::host_certificates::PairState;
 use crate::ops::issuing::{LeafPlace, leaf_issue};
+use crate::ops::member_ca::borrowed;
 use crate::ops::member_health::demand_no_alarm;
 use crate::ops::member_roles::{lead_elsewhere, with_voters};
 use crate::ops::node_files::OPERATOR;
@@ -33,7 +34,7 @@ pub fn plan(
     let mut plan = Plan {
         command: "member update".into(),
         hosts_at_once: false,
-        headline: format!("{on} of cluster {} is at {}", spec.name, member.address),
+        headline: format!("move {on} of cluster {} to {}", spec.name, member.address),
         steps: Vec::new(),
         checked: vec![format!(
             "{} of {} voting members work",
@@ -42,8 +43,10 @@ pub fn plan(
         notes: Vec::new(),
     };
     let step = |on: &str, action| with_voters(standing, on, action);
-    plan.steps
-        .extend(leaves(request, member, observed)?.map(|leaves| step(on, leaves)));
+    if let Some(leaves) = leaves(request, member, observed)? {
+        plan.steps.push(step(on, leaves));
+        plan.notes.extend(observed.ca_lender.as_ref().map(borrowed));
+    }
     if let Some(leaf) = &observed.apiserver_certificate {
         let leaves = vec![leaf.clone()];
         plan.steps

@@ -16,7 +16,7 @@ use crate::plan::Step;
 const MANIFEST: &str = include_str!("../../../tests/data/manifests/etcd-kubeadm-1.20.yaml");
 
 /// m2 is to move from 10.0.0.12, where it listens, to 10.0.0.22.
-fn request(extra: &str) -> MemberUpdateRequest {
+pub(in crate::ops) fn request(extra: &str) -> MemberUpdateRequest {
     let file = format!(
         "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {{version: 3.5.16}}\nmembers:\n\
          - {{name: m1, address: 10.0.0.11, root: /m1}}\n\
@@ -37,7 +37,11 @@ fn request(extra: &str) -> MemberUpdateRequest {
 }
 
 /// As the host is with these addresses in its manifest.
-fn observed(request: &MemberUpdateRequest, members: &[(u64, bool)], listens: &[&str]) -> Observed {
+pub(in crate::ops) fn observed(
+    request: &MemberUpdateRequest,
+    members: &[(u64, bool)],
+    listens: &[&str],
+) -> Observed {
     let view = view(members);
     let listed = view.members.iter().find(|it| it.info.name == "m2").cloned();
     let url = |host: &str, port: u16| format!("https://{host}:{port}");
@@ -78,6 +82,7 @@ fn observed(request: &MemberUpdateRequest, members: &[(u64, bool)], listens: &[&
             .unwrap()
             .value,
         no_ca: None,
+        ca_lender: None,
         apiserver_certificate: None,
         apiservers: None,
     }

@@ -11,8 +11,8 @@ use crate::node::LocalNode;
 use crate::plan::engine::Progress;
 use crate::plan::step::{Outcome, StepError, Undo};
 use crate::plan::world::World;
-use crate::sys::files;
 use crate::sys::systemd::systemctl;
+use crate::sys::{files, look};
 
 use super::Work;
 use super::expectation::{FileExpectation, expect};
@@ -170,10 +170,8 @@ impl RetireMember {
         };
         match node.log_identity(&log)? {
             Some(found) if found == (self.id, self.cluster_id) => {}
-            None => {
-                files::ensure_dir(&node.local(&self.aside()), 0o700)?;
-                return Ok(Outcome::Plain);
-            }
+            // Without a log that can be read, no etcd starts on it, and it would only keep the host from joining again.
+            None => files::ensure_dir(&node.local(&self.aside()), 0o700)?,
             Some((id, cluster)) => {
                 return Err(StepError::Moved {
                     what: self.data_dir.display().to_string(),
@@ -193,8 +191,11 @@ impl RetireMember {
             let (place, aside) = into(wal);
             move_all(&place, &aside, is_of_a_log)?;
         }
-        Ok(Outcome::Noted {
-            text: format!("its data is kept in {}", self.aside().display()),
+        Ok(match look::exists(&aside.join("member")) {
+            true => Outcome::Noted {
+                text: format!("its data is kept in {}", self.aside().display()),
+            },
+            false => Outcome::Plain,
         })
     }
 }

@@ -27,7 +27,7 @@ members:
 pub(super) const CLUSTER: ClusterId = ClusterId(0xc1);
 
 /// What the operator wishes: m2 and m3.
-pub(super) fn request() -> MemberAddRequest {
+pub(in crate::ops) fn request() -> MemberAddRequest {
     MemberAddRequest {
         spec: ClusterSpec::parse(FILE).unwrap().spec,
         names: vec!["m2".parse().unwrap(), "m3".parse().unwrap()],
@@ -81,7 +81,7 @@ pub(super) fn unborn(number: u64) -> MemberView {
 }
 
 /// A host on which nothing is yet.
-pub(super) fn host(request: &MemberAddRequest, name: &str) -> ObservedTarget {
+pub(in crate::ops) fn host(request: &MemberAddRequest, name: &str) -> ObservedTarget {
     let name = name.parse().unwrap();
     let spec = request.spec.member(&name).unwrap();
     let kinds = kinds_for(spec).into_iter();
@@ -100,7 +100,7 @@ pub(super) fn host(request: &MemberAddRequest, name: &str) -> ObservedTarget {
 }
 
 /// m1 alone, and both hosts bare.
-pub(super) fn observed(request: &MemberAddRequest) -> Observed {
+pub(in crate::ops) fn observed(request: &MemberAddRequest) -> Observed {
     let templates = load_templates(&request.spec.pki, Strictness::Lenient).unwrap();
     Observed {
         view: ClusterView {
@@ -118,6 +118,7 @@ pub(super) fn observed(request: &MemberAddRequest) -> Observed {
         version: Some("3.5.16".parse().unwrap()),
         clocks: vec![("m1".into(), 0)],
         ca: Ok("CN=etcd-ca".into()),
+        ca_lender: None,
         templates: templates.value,
         targets: vec![host(request, "m2"), host(request, "m3")],
         strangers: vec![],
@@ -125,7 +126,7 @@ pub(super) fn observed(request: &MemberAddRequest) -> Observed {
 }
 
 /// Gives a host everything that comes before its member is started.
-pub(super) fn prepare(target: &mut ObservedTarget, manifest: Option<String>) {
+pub(in crate::ops) fn prepare(target: &mut ObservedTarget, manifest: Option<String>) {
     for (_, state) in &mut target.certificates {
         *state = PairState::Valid;
     }
