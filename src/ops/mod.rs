@@ -54,6 +54,8 @@ pub mod node_serve;
 pub mod node_sudo;
 mod observe_error;
 pub mod operator_file;
+#[cfg(test)]
+mod quorum_tests;
 pub mod receipt_owner;
 pub mod receipts;
 mod refusal;

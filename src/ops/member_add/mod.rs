@@ -13,7 +13,7 @@ mod releases;
 mod services;
 mod strangers;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 pub use kubeadm::tell_kubeadm;
 pub use observe::{Looked, observe};

@@ -9,7 +9,7 @@ mod kubeadm_node;
 mod observe;
 mod plan;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 pub use declare::{declare, moved};
 pub use observe::{Looked, Observed, Restart, observe};

@@ -1,5 +1,5 @@
 //! Plans and refusals from facts that were put together by hand.
 
-mod facts;
+pub(in crate::ops) mod facts;
 mod plans;
 mod refusals;
