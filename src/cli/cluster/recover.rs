@@ -325,6 +325,9 @@ fn tell(looked: &Looked, chosen: &str, output: &Output) {
         ));
     }
     for (node, why) in &looked.lost {
-        output.note(format!("{node}: nothing left ({why})"));
+        output.note(match looked.away.contains(node) {
+            true => format!("{node}: out of reach"),
+            false => format!("{node}: nothing left ({why})"),
+        });
     }
 }

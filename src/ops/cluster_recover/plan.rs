@@ -32,7 +32,7 @@ pub struct Choice<'a> {
     pub read: usize,
     /// Those of them that are known to be of voting members.
     pub known: usize,
-    /// How many voting members there were.
+    /// How many voting members there may have been: any host of the cluster file can have joined since its database was written.
     pub voters: usize,
 }
 
@@ -45,11 +45,22 @@ impl Choice<'_> {
 
     /// Whether it is complete, in a sentence.
     pub fn completeness(&self) -> String {
-        let disks = format!("{} of {}", self.read, counted(self.voters, "disk"));
+        let listed = match self.survivor.voters.len() {
+            listed if listed >= self.read => listed,
+            _ => self.voters,
+        };
+        let disks = format!("{} of {}", self.read, counted(listed, "disk"));
         if self.is_complete() {
             return format!("{COMPLETE}: {disks} could be read.");
         }
-        match self.read * 2 > self.voters {
+        if self.known * 2 > listed {
+            return format!(
+                "Writes of the last moments may be missing only if a member joined in those moments: {disks} could \
+                 be read, and the cluster file has {} hosts.",
+                self.voters
+            );
+        }
+        match self.read * 2 > listed {
             true => format!(
                 "Writes of the last moments may be missing: {disks} could be read, and not all are known to be of \
                  voting members."

@@ -48,6 +48,12 @@ fn the_furthest_log_is_chosen_and_a_majority_of_disks_has_every_write() {
         choice.completeness(),
         "Writes of the last moments may be missing: only 1 of 3 disks could be read."
     );
+    // A spare host of the cluster file is not known to have stayed out.
+    let spare = looked(vec![survivor(1, 3, 900), survivor(2, 3, 900)], 2);
+    let choice = choose(&spare).unwrap();
+    assert!(!choice.is_complete());
+    let told = "only if a member joined in those moments: 2 of 3 disks could be read";
+    assert!(choice.completeness().contains(told));
     // One that was removed once has no part in it.
     let stranger = looked(vec![survivor(1, 3, 900), survivor(9, 3, 10)], 1);
     assert!(!choose(&stranger).unwrap().is_complete());
