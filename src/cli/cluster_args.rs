@@ -32,7 +32,7 @@ pub struct ClusterArgs {
     #[arg(long, value_name = "NAME", hide_short_help = true)]
     pub name: Option<String>,
 
-    /// Etcd on the control plane nodes (stacked) or on hosts of its own (external)
+    /// Where etcd runs: on the control plane nodes (stacked) or on separate hosts (external)
     #[arg(long, value_name = "TOPOLOGY", value_parser = words(Topology::ALL.map(Topology::as_str)), hide_short_help = true)]
     pub topology: Option<String>,
 
@@ -44,7 +44,7 @@ pub struct ClusterArgs {
     #[arg(long, value_name = "IMAGE", hide_short_help = true)]
     pub etcd_image: Option<String>,
 
-    /// Etcd's data directory on each host [default: /var/lib/etcd]
+    /// Data directory of etcd on each host [default: /var/lib/etcd]
     #[arg(long, value_name = "DIR", hide_short_help = true)]
     pub data_dir: Option<PathBuf>,
 

@@ -49,7 +49,7 @@ pub(super) struct InitArgs {
     )]
     root: Option<PathBuf>,
 
-    /// Replace the file where there is one
+    /// Overwrite an existing file
     #[arg(long, help_heading = "Behaviour")]
     force: bool,
 

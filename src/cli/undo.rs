@@ -40,7 +40,7 @@ use crate::plan::{ClusterRecord, Receipt, ReceiptError, RolledBack, World, roll_
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct UndoArgs {
-    /// Receipt of the plan; the latest of this cluster that is in effect by default
+    /// Receipt of the change [default: this cluster's latest that is still in effect]
     #[arg(value_name = "RECEIPT")]
     receipt: Option<PathBuf>,
 
@@ -239,7 +239,7 @@ fn partly(path: &Path, back: &RolledBack, why: Option<String>) -> CliError {
         .detail(format!("still in effect: step {}", list(&back.remaining)));
     match why {
         Some(why) => error.detail(format!("the way back ends at {why}")),
-        None => error.fix("mend the cause, then: etcdha undo"),
+        None => error.fix("correct the cause, then: etcdha undo"),
     }
 }
 

@@ -233,7 +233,7 @@ impl Signer<'_> {
             Refusal::new(
                 "request-refused",
                 what,
-                "make the request anew: etcdha certs csr",
+                "make the request again: etcdha certs csr",
             )
         })?;
         let (layout, pair) = self.place(path)?;
@@ -376,7 +376,7 @@ fn own_key(path: &Path, pair: &PairPaths, request: &SigningRequest) -> Result<()
     }
     let (key, csr) = (pair.key.display(), path.display());
     let what = format!("{key} is not the key that {csr} was made with");
-    let fix = "make the request anew from that key: etcdha certs csr";
+    let fix = "make the request again from that key: etcdha certs csr";
     Err(Refusal::new("key-mismatch", what, fix).into())
 }
 

@@ -398,7 +398,7 @@ mod tests {
     fn forgotten_promotions_matter_where_somebody_was_promoted() {
         let notes = |members| release_notes(&view(members)).join(" ");
         let two = notes(vec![member(1, 10_000), member(2, 10_000)]);
-        assert!(two.contains("a learner was promoted"), "{two}");
+        assert!(two.contains("does not record promotions"), "{two}");
         assert_eq!(notes(vec![member(1, 10_000)]), "");
     }
 

@@ -82,8 +82,7 @@ impl Declared {
         if !self.unlisted.is_empty() {
             let names = self.unlisted.join(", ");
             notes.push(format!(
-                "the cluster file names {names}, and the cluster does not list {}: etcdha member add makes \
-                 members of them",
+                "the cluster file names {names}, and the cluster does not list {0}; to add {0}: etcdha member add",
                 them(&self.unlisted)
             ));
         }

@@ -45,8 +45,8 @@ pub fn forgotten_promotions(releases: &[EtcdVersion]) -> Option<String> {
     let mut releases = releases.iter();
     let release = releases.find(|release| release.has_fault(FORGOTTEN_PROMOTIONS))?;
     Some(format!(
-        "etcd {release} does not write down in its database that a learner was promoted, and etcd 3.6 does not \
-         start from that. Before an upgrade to 3.6, {}.",
+        "etcd {release} does not record promotions in its database, and etcd 3.6 does not start from \
+         such data. Before an upgrade to 3.6, {}.",
         remedy()
     ))
 }

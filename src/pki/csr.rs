@@ -56,7 +56,7 @@ pub enum CsrError {
     /// Its owner did not sign it, or not with an algorithm that still counts.
     #[error(
         "the signing request of {subject} is not signed by its own key: it was changed or cut, or \
-         uses SHA-1; make it anew"
+         uses SHA-1; make it again"
     )]
     Signature {
         /// Its subject.

@@ -62,7 +62,7 @@ pub enum KeyError {
     },
     /// An encryption that is not offered.
     #[error(
-        "the private key's encryption is not supported: {found}; write it anew with openssl pkcs8 \
+        "the private key's encryption is not supported: {found}; convert it with openssl pkcs8 \
          -topk8 -v2 aes-256-cbc"
     )]
     UnsupportedEncryption {

@@ -100,7 +100,7 @@ fn a_sound_directory_is_told_in_one_line() {
     exit 0
     --- stdout
     Nothing is wrong: 5 certificates in 9 files.
-    First to end: pki/apiserver-etcd-client.crt, in [DAYS]
+    First to expire: pki/apiserver-etcd-client.crt, in [DAYS]
     --- stderr
     ");
     let run = sandbox.run("certs check pki --member m1=10.0.0.11");
@@ -139,22 +139,22 @@ fn every_defect_is_named_with_its_rule_and_its_fix() {
     --- stdout
     pki/apiserver-etcd-client.crt  error  P008 certificate-without-key
         its private key pki/apiserver-etcd-client.key is not there
-        fix: issue the pair anew: etcdha certs renew
+        fix: reissue the pair: etcdha certs renew
     pki/etcd/healthcheck-client.crt  error  P003 empty-file
         the file is empty: expected a PEM block, such as -----BEGIN CERTIFICATE-----
-        fix: restore the file from a backup, or issue it anew: etcdha certs renew
+        fix: restore the file from a backup, or reissue it: etcdha certs renew
     pki/etcd/peer.key  error  P010 key-mismatch
         the private key (ECDSA P-256) does not belong to the certificate in pki/etcd/peer.crt (ECDSA P-256)
-        fix: issue the pair anew: etcdha certs renew
+        fix: reissue the pair: etcdha certs renew
     pki/etcd/peer.key  error  P011 key-exposed
         the private key has mode 0644, expected 0600: everybody on the host can read it
         fix: chmod 600 pki/etcd/peer.key
     pki/etcd/server.crt  error  P060 missing-address
         the server certificate lacks the advertised address 10.0.0.11, found m1 localhost 10.0.0.1 127.0.0.1 ::1
-        fix: issue it anew with the names of the cluster file: etcdha certs renew
+        fix: reissue it with the names of the cluster file: etcdha certs renew
     pki/etcd/server.crt  error  P070 missing-usage
         its extended key usage is server auth, a server certificate needs server auth and client auth, because etcd's gRPC gateway dials its own listener with it
-        fix: issue it anew: etcdha certs renew
+        fix: reissue it: etcdha certs renew
     6 errors, 0 warnings in 8 files
     --- stderr
     ");
@@ -226,7 +226,7 @@ fn every_member_is_checked_and_compared_with_the_others() {
     exit 0
     --- stdout
     Nothing is wrong: 16 certificates in 28 files of 3 nodes.
-    First to end: pki/etcd/ca.crt, in [DAYS]
+    First to expire: pki/etcd/ca.crt, in [DAYS]
     --- stderr
     ");
 
@@ -251,10 +251,10 @@ fn every_member_is_checked_and_compared_with_the_others() {
         fix: keep it where certificates are made, and remove pki/nodes/m2/etcd/ca.key
     hosts/m3/etc/kubernetes/pki/etcd/server.crt  error  P060 missing-address
         the server certificate lacks the advertised address 10.0.0.13, found m1 localhost 10.0.0.11 127.0.0.1 ::1
-        fix: issue it anew with the names of the cluster file: etcdha certs renew
+        fix: reissue it with the names of the cluster file: etcdha certs renew
     hosts/m3/etc/kubernetes/pki/etcd/server.crt  warning  P061 missing-name
         it lacks the name m3, found m1 localhost 10.0.0.11 127.0.0.1 ::1
-        fix: issue it anew with the names of the cluster file: etcdha certs renew
+        fix: reissue it with the names of the cluster file: etcdha certs renew
     hosts/m3/etc/kubernetes/pki/etcd/server.crt  warning  P102 shared-by-nodes
         m1:pki/nodes/m1/etcd/server.crt is the same certificate and key
         fix: give every node a pair of its own: etcdha certs renew --new-key

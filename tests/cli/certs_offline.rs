@@ -370,7 +370,7 @@ fn bad_input_is_one_clear_error() {
     insta::assert_snapshot!(run.stderr, @r"
     refused [key-mismatch]: nothing was changed
       other/server.key is not the key that other/server.csr was made with
-    fix: make the request anew from that key: etcdha certs csr
+    fix: make the request again from that key: etcdha certs csr
     ");
 }
 

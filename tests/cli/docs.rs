@@ -67,3 +67,23 @@ fn help_lines_fit_on_the_screen() {
         }
     }
 }
+
+/// Table rows can't be wrapped, and `demo.md` shows output as it was printed.
+#[test]
+fn pages_wrap_at_100_columns() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let directories = ["", "docs", "benches", "pki-templates"].map(|dir| root.join(dir));
+    let pages: Vec<_> = directories
+        .iter()
+        .flat_map(|dir| std::fs::read_dir(dir).unwrap())
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|it| it == "md") && !path.ends_with("demo.md"))
+        .collect();
+    assert!(pages.contains(&root.join("README.md")), "{pages:?}");
+    for page in pages {
+        let text = std::fs::read_to_string(&page).unwrap();
+        for line in text.lines().filter(|line| !line.starts_with('|')) {
+            assert!(line.chars().count() <= 100, "{}: {line}", page.display());
+        }
+    }
+}

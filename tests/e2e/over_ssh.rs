@@ -448,10 +448,11 @@ fn hosts_are_left_as_they_were(scene: &Scene) {
     };
     assert_eq!(programs("m1"), 1);
     let cleaned = scene.run(0, &["node", "clean"]).stdout;
-    assert_eq!(cleaned, "m1: removed\nm2: removed\nm3: removed\n");
+    let line = |name| format!("{name}: the copy of etcdha is deleted\n");
+    assert_eq!(cleaned, ["m1", "m2", "m3"].map(line).concat());
     assert_eq!(programs("m1") + programs("m2"), 0);
     let again = scene.run(0, &["node", "clean", "m1"]).stdout;
-    assert_eq!(again, "m1: nothing was there\n");
+    assert_eq!(again, "m1: no copy of etcdha was there\n");
 }
 
 /// On the host itself, of a snapshot that is here.

@@ -25,9 +25,9 @@ use crate::pki::check::{Finding, Rule, Severity};
 /// Check certificates and keys, in a directory or of every node
 ///
 /// Finds what keeps etcd from starting or its members from trusting each other, what expires, and
-/// what is unsafe. Without a directory, it checks every member: on its host, if that is this
-/// machine or its root directory is mounted, and otherwise in the member's folder below the PKI
-/// directory. If the node of a directory is not known, the file names show what each file is for.
+/// what is unsafe. Without a directory, it checks every member: on its host if etcdha can reach it,
+/// and otherwise in the member's folder below the PKI directory. If the node of a directory is not
+/// known, the file names show what each file is for.
 ///
 /// Examples:
 ///   $ etcdha certs check
@@ -36,8 +36,8 @@ use crate::pki::check::{Finding, Rule, Severity};
 ///   $ etcdha certs check -o json | jq '.findings[].rule'
 ///
 /// Exit codes: 0 nothing is wrong, or warnings that can wait, 1 the directory cannot be read, 3 a
-/// mounted root is another host's, 5 an error, or something ends within --warn-days. With --strict
-/// every warning ends with 5, with --errors-only none does
+/// mounted root is another host's, 5 an error, or a certificate expires within --warn-days. With
+/// --strict every warning exits with 5, with --errors-only none does
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct CheckArgs {
@@ -54,7 +54,7 @@ pub(super) struct CheckArgs {
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     cacert: Option<PathBuf>,
 
-    /// Report certificates that end within so many days
+    /// Report certificates that expire within this many days
     #[arg(
         long,
         value_name = "DAYS",
@@ -68,7 +68,7 @@ pub(super) struct CheckArgs {
     #[arg(long, help_heading = "Behaviour")]
     strict: bool,
 
-    /// Leave out warnings, also those of what ends soon
+    /// Leave out warnings, including those about expiry
     #[arg(long, conflicts_with = "strict", help_heading = "Behaviour")]
     errors_only: bool,
 
@@ -191,7 +191,7 @@ fn summary(report: &CheckReport) -> String {
     let first = ends.min_by_key(|(_, days)| *days);
     let first = first.map(|(path, days)| {
         let path = path.display().to_string();
-        format!("\nFirst to end: {}, in {days}d", clean(&path))
+        format!("\nFirst to expire: {}, in {days}d", clean(&path))
     });
     let good = Tone::Good.paint("Nothing is wrong");
     format!(

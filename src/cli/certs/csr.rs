@@ -34,7 +34,7 @@ use super::renew::parse_kind;
 ///   $ etcdha certs csr
 ///   $ etcdha certs csr --hosts --member m1=10.0.0.11
 ///
-/// Exit codes: 0 all is there, 3 refused, 5 a certificate that is there is not valid
+/// Exit codes: 0 nothing is missing, 3 refused, 5 an existing certificate is invalid
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct CsrArgs {
@@ -46,7 +46,8 @@ pub(super) struct CsrArgs {
     #[arg(long, value_name = "KIND", value_parser = parse_kind, help_heading = "Behaviour")]
     kind: Vec<CertificateKind>,
 
-    /// Ask anew for certificates that are not valid, or end within --expiring days, with their keys
+    /// Also make requests for certificates that are invalid or expire within --expiring days; their
+    /// keys are kept
     #[arg(long, help_heading = "Behaviour")]
     replace: bool,
 
@@ -167,7 +168,7 @@ impl Report for CsrReport {
             }
         }
         if !self.is_sound() {
-            page.hint("fix: --replace asks for those anew, with the keys that are there");
+            page.hint("fix: --replace makes new requests for those, with their existing keys");
         }
         let counts = ["made", "waiting", "certified"].map(|word| (self.count(word), word));
         let counts = counts.iter().filter(|(count, _)| *count > 0);

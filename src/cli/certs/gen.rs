@@ -15,7 +15,7 @@ use crate::pki::Strictness;
 use super::expiring::ExpiringArgs;
 use super::issue::{Issue, absolute, known_nodes, run as issue};
 
-/// Issue the CA and every node's certificates, as far as they are missing
+/// Issue the missing certificates of every node, and the CA if there is none
 ///
 /// Uses an existing CA or creates one. Keeps valid certificates. Reports invalid ones, and replaces
 /// them only with --replace. Files are written to pki/nodes/NAME, for you to copy to the nodes, or
@@ -26,7 +26,7 @@ use super::issue::{Issue, absolute, known_nodes, run as issue};
 ///   $ etcdha certs gen
 ///   $ etcdha certs gen --member m1=10.0.0.11 --member m2=10.0.0.12 --pki-dir ./pki
 ///
-/// Exit codes: 0 all is there and valid, 3 refused, 5 a certificate that was kept is not valid
+/// Exit codes: 0 all certificates exist and are valid, 3 refused, 5 a kept certificate is invalid
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct GenArgs {
@@ -34,8 +34,8 @@ pub(super) struct GenArgs {
     #[arg(value_name = "NODE", value_delimiter = ',')]
     nodes: Vec<NodeName>,
 
-    /// Replace certificates that are not valid, or end within --expiring days; their keys stay where
-    /// `certs renew` would keep them
+    /// Replace certificates that are invalid or expire within --expiring days; keys are kept as in
+    /// `certs renew`
     #[arg(long, help_heading = "Behaviour")]
     replace: bool,
 

@@ -133,7 +133,7 @@ impl Report for IssueReport {
         let wrong = self.rows.iter().filter(|row| !row.wrong.is_empty());
         let (kept, new): (Vec<&Row>, Vec<&Row>) = wrong.partition(|row| row.result == "kept");
         if !kept.is_empty() {
-            page.hint("fix: --replace issues those anew");
+            page.hint("fix: --replace reissues those");
         }
         if !new.is_empty() {
             page.hint(

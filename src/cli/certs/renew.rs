@@ -44,7 +44,7 @@ pub(super) struct RenewArgs {
     #[arg(long, value_name = "KIND", value_parser = parse_kind, help_heading = "Behaviour")]
     kind: Vec<CertificateKind>,
 
-    /// Only certificates that end within this many days, or are not valid
+    /// Only certificates that are invalid or expire within this many days
     #[arg(long, value_name = "DAYS", help_heading = "Behaviour")]
     within: Option<i64>,
 

@@ -71,7 +71,7 @@ pub(super) struct RevokeArgs {
     )]
     lifetime: SignedDuration,
 
-    /// Make a list even if nothing is added: a first empty one, or one with a later end
+    /// Write a list even if nothing is added: a first, empty one, or one that expires later
     #[arg(long, help_heading = "Behaviour")]
     refresh: bool,
 

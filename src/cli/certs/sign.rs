@@ -67,7 +67,7 @@ pub(super) struct SignArgs {
     )]
     names: Vec<San>,
 
-    /// Replace certificates that are there
+    /// Replace existing certificates
     #[arg(long, help_heading = "Behaviour")]
     replace: bool,
 
@@ -168,7 +168,7 @@ impl Report for SignReport {
             }
         }
         if !self.is_sound() {
-            page.hint("fix: --replace signs those requests anew");
+            page.hint("fix: --replace signs those requests again");
         }
         let counts = ["signed", "replaced", "kept"].map(|word| (self.count(word), word));
         let counts = counts.iter().filter(|(count, _)| *count > 0);

@@ -100,7 +100,7 @@ pub(in crate::cli) fn changed(receipt: &Path) -> CliError {
     let what = "another run has changed this cluster since the plan was made";
     CliError::refused("changed-meanwhile", what)
         .detail(format!("its receipt: {}", receipt.display()))
-        .fix("run it again: it looks at everything anew")
+        .fix("run it again to get a new plan")
 }
 
 impl Seen {

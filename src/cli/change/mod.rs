@@ -193,10 +193,10 @@ fn failure(failure: Failure) -> CliError {
                         true => "everything is as before".to_owned(),
                         false => format!("the rest is as before; {}", kept.join(", ")),
                     })
-                    .fix("mend the cause and run it again"),
+                    .fix("correct the cause and run it again"),
                 false => shown
                     .detail(format!("still in effect: step {}", list(&remaining)))
-                    .fix("mend the cause and run it again: it goes on from here"),
+                    .fix("correct the cause and run it again: it continues from here"),
             }
         }
     }

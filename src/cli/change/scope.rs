@@ -164,7 +164,7 @@ fn take_lock(state: &Path, name: &str, command: &str) -> Result<RunLock, CliErro
     let path = state.join("locks").join(format!("{name}.lock"));
     RunLock::take(&path, &holder(command)).map_err(|error| match error {
         LockError::Held { holder, .. } => {
-            CliError::refused("locked", format!("another run is at it: {holder}"))
+            CliError::refused("locked", format!("another run holds the lock: {holder}"))
                 .fix("wait for it to end; a run that was killed holds no lock")
         }
         LockError::Distrusted(error) => distrusted(&error),

@@ -25,7 +25,7 @@ use crate::ops::cluster_file::{ClusterFileError, load_cluster_file};
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct CheckArgs {
-    /// The file, as --config names it, too
+    /// The cluster file; the same as --config
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 }

@@ -37,7 +37,7 @@ const LOOK: Duration = Duration::from_secs(1);
 /// Example:
 ///   $ etcdha frontend care --config /etc/etcdha/frontend/frontend.yaml
 ///
-/// Exit codes: 0 told to end, 1 failed
+/// Exit codes: 0 stopped by a signal, 1 failed
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct CareArgs {

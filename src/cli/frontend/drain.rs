@@ -38,7 +38,7 @@ use crate::ops::frontend::{
 ///   $ etcdha frontend drain 10.0.0.11
 ///   $ etcdha frontend drain 10.0.0.11:6443 --yes
 ///
-/// Exit codes: 0 they are drained, 1 failed, 3 refused, 5 care has not taken it over yet
+/// Exit codes: 0 they are drained, 1 failed, 3 refused, 5 care has not applied it yet
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct DrainArgs {
@@ -55,7 +55,7 @@ pub(super) struct DrainArgs {
 /// Example:
 ///   $ etcdha frontend undrain 10.0.0.11 --yes
 ///
-/// Exit codes: 0 they are no longer drained, 1 failed, 3 refused, 5 care has not taken it over yet
+/// Exit codes: 0 they are no longer drained, 1 failed, 3 refused, 5 care has not applied it yet
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct UndrainArgs {

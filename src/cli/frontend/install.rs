@@ -29,7 +29,7 @@ use crate::plan::World;
 /// On a worker, it writes the configuration, the CA, kernel settings, the endpoint's name in
 /// /etc/hosts, and the static pod or unit that runs the front end. On a control plane node, the
 /// endpoint's name resolves to the node itself. Run it before `kubeadm join`, and again when
-/// control plane nodes are added or removed. It reaches the nodes through their root: in the
+/// control plane nodes are added or removed. It reaches the nodes by their ssh: or root: in the
 /// cluster file.
 ///
 /// Examples:

@@ -27,8 +27,8 @@ use crate::ops::frontend_lint::lint_files;
 ///   $ etcdha frontend lint /etc/haproxy/haproxy.cfg /etc/keepalived/keepalived.conf
 ///   $ etcdha frontend lint lb1/keepalived.conf lb2/keepalived.conf -c etcdha.yaml
 ///
-/// Scripts beside a keepalived.conf that its checks call are read with it. The last lines say what was
-/// checked; a file about which nothing can be said is named. Every rule: docs/frontend-rules.md.
+/// Check scripts beside a keepalived.conf are read too. The last lines say what was checked, and
+/// name files that could not be. The rules are in docs/frontend-rules.md.
 ///
 /// Exit codes: 0 no errors, 1 a file cannot be read, 5 errors
 #[derive(Args, Debug)]

@@ -18,7 +18,7 @@ use crate::ops::frontend::ask;
 /// Example:
 ///   $ etcdha frontend probe http://127.0.0.1:8404/healthz
 ///
-/// Exit codes: 0 good, 1 no answer, 5 another answer
+/// Exit codes: 0 healthy, 1 no answer, 5 unhealthy
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct ProbeArgs {

@@ -28,9 +28,8 @@ use crate::ops::frontend::{
 /// Example:
 ///   $ etcdha frontend status -o wide
 ///
-/// Exit codes: 0 the kernel holds what is declared, or what care wants, 1 failed,
-///   5 it does not, clients do not get through, no server is ready and others are tried, the file is
-///   not taken over, or care is installed and does not answer
+/// Exit codes: 0 the kernel's table is as it should be; 1 failed; 5 the table differs, clients do
+/// not get through, no apiserver is ready, a changed file was not loaded, or care does not answer
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct StatusArgs {

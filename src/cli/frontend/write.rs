@@ -31,7 +31,7 @@ use crate::plan::World;
 ///   $ etcdha frontend write haproxy --node m1 --stdout
 ///   $ etcdha frontend write keepalived --node m1 --image REGISTRY/keepalived:2.2.8
 ///
-/// Exit codes: 0 written, or nothing to do; 2 wrong usage; 3 refused: another file is there
+/// Exit codes: 0 written, or nothing to do; 2 wrong usage; 3 refused: a different file exists
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct WriteArgs {

@@ -31,7 +31,8 @@ use crate::ops::kubeadm_config::{
 ///   $ etcdha kubeadm config --kind join --node m2
 ///   $ etcdha kubeadm config --kind cluster --api v1beta3
 ///
-/// Exit codes: 0 printed or written, 2 kubeadm can't be told this, 3 another file is there
+/// Exit codes: 0 printed or written, 2 kubeadm's format can't express this, 3 a different file
+/// exists
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct ConfigArgs {
@@ -64,7 +65,7 @@ pub(super) struct ConfigArgs {
     #[arg(long, value_name = "FILE", help_heading = "Output")]
     out: Option<PathBuf>,
 
-    /// Replace the file where there is another one
+    /// Overwrite an existing file that differs
     #[arg(long, requires = "out", help_heading = "Behaviour")]
     force: bool,
 

@@ -38,7 +38,7 @@ pub(super) struct DiscoverArgs {
     #[arg(long, value_name = "DIR", help_heading = "Target")]
     root: Vec<PathBuf>,
 
-    /// Replace the file where there is one
+    /// Overwrite an existing file
     #[arg(long, help_heading = "Behaviour")]
     force: bool,
 

@@ -23,7 +23,7 @@ use crate::ops::manifest_render::{render_pod, store_pod};
 ///   $ etcdha manifest etcd m2 --cluster-state existing --initial-members m1,m2
 ///   $ etcdha manifest etcd --member m1=10.0.0.11 --etcd-version 3.5.24 --out etcd.yaml
 ///
-/// Exit codes: 0 printed or written, 2 etcd would not start with this, 3 another file is there
+/// Exit codes: 0 printed or written, 2 etcd would not start with this, 3 a different file exists
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct EtcdArgs {
@@ -38,7 +38,7 @@ pub(super) struct EtcdArgs {
     #[arg(long, value_name = "FILE", help_heading = "Output")]
     out: Option<PathBuf>,
 
-    /// Replace the file where there is another one
+    /// Overwrite an existing file that differs
     #[arg(long, requires = "out", help_heading = "Behaviour")]
     force: bool,
 

@@ -36,11 +36,11 @@ pub(super) struct LintArgs {
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
 
-    /// Root directory of the host they are for [default: as their path tells, or this host's]
+    /// Root directory of the host they are for [default: taken from their path, else /]
     #[arg(long, value_name = "DIR", help_heading = "Target")]
     root: Option<PathBuf>,
 
-    /// Look at no other files than the manifests
+    /// Read only the manifests, not the files that they name
     #[arg(long, conflicts_with = "root", help_heading = "Target")]
     no_host_files: bool,
 

@@ -24,7 +24,8 @@ pub(super) struct MemberChoice {
     )]
     cluster_state: String,
 
-    /// Members to list, comma-separated; all by default. One that joins lists those that run
+    /// Members of --initial-cluster, comma-separated; all by default. To join, list the running
+    /// members and the new one
     #[arg(
         long,
         value_name = "NAMES",

@@ -26,7 +26,7 @@ use crate::ops::manifest_render::{UnitRequest, render_service, store_unit};
 ///   $ etcdha manifest systemd e1
 ///   $ etcdha manifest systemd e2 --cluster-state existing --initial-members e1,e2 --out-dir e2
 ///
-/// Exit codes: 0 printed or written, 2 etcd would not start with this, 3 other files are there
+/// Exit codes: 0 printed or written, 2 etcd would not start with this, 3 different files exist
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct SystemdArgs {
@@ -51,7 +51,7 @@ pub(super) struct SystemdArgs {
     #[arg(long, value_name = "DIR", help_heading = "Output")]
     out_dir: Option<PathBuf>,
 
-    /// Replace files where there are others
+    /// Overwrite existing files that differ
     #[arg(long, requires = "out_dir", help_heading = "Behaviour")]
     force: bool,
 

@@ -130,9 +130,7 @@ impl Report for GrowthReport {
             "Longest pause for writers: {}.",
             elapsed(self.pulse.longest_gap)
         ));
-        page.hint(
-            "Next: etcdha apiserver repoint, for apiservers that are to use it; then etcdha status",
-        );
+        page.hint("Next: etcdha apiserver repoint, then etcdha status");
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
         }

@@ -58,11 +58,11 @@ pub(super) struct HowArgs {
     #[arg(long, help_heading = "Behaviour")]
     pub(super) allow_quorum_risk: bool,
 
-    /// Leave the kube-apiservers as they are, also those that use the member
+    /// Don't repoint the kube-apiservers that use the member
     #[arg(long, help_heading = "Behaviour")]
     keep_apiservers: bool,
 
-    /// How long to wait for the member's etcd to end, and for each apiserver to be ready
+    /// How long to wait for the member's etcd to stop, and for each apiserver to be ready
     #[arg(long, value_name = "DURATION", default_value = "3m", value_parser = parse_wait,
         help_heading = "Behaviour")]
     stop_wait: Duration,

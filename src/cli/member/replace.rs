@@ -21,10 +21,10 @@ use super::add::{self, AddArgs};
 use super::common::CommonArgs;
 use super::remove::{self, HowArgs, RemoveArgs};
 
-/// Replace a member: a dead one, or a living one by another host
+/// Replace a dead member, or move a healthy one to another host
 ///
 /// A dead member is removed, then its host joins again with an empty data directory, or another
-/// host in its place. A living member stays until the other host votes, so that the cluster
+/// host in its place. A healthy member stays until the other host votes, so that the cluster
 /// tolerates as many failures as before. If the command is interrupted, run it again.
 ///
 /// Example:

@@ -22,7 +22,7 @@ use super::remove::{self, HowArgs, RemoveArgs};
 
 /// Add members until the cluster has three or five, data in place
 ///
-/// The hosts come from the cluster file, in its order. Each joins as `member add` has it. If the
+/// The hosts come from the cluster file, in its order. Each joins as with `member add`. If the
 /// command is interrupted, run it again.
 ///
 /// Example:
@@ -32,7 +32,7 @@ use super::remove::{self, HowArgs, RemoveArgs};
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(in crate::cli) struct GrowArgs {
-    /// How many voting members there are to be: an odd number
+    /// Number of voting members at the end; must be odd
     #[arg(long, value_name = "COUNT", value_parser = odd, help_heading = "Target")]
     to: usize,
 
@@ -47,8 +47,8 @@ pub(in crate::cli) struct GrowArgs {
 
 /// Remove members until the cluster has three or one
 ///
-/// Members that don't work leave first, then those that are not in the cluster file, then the last
-/// ones there. The leader stays if it can. Each leaves as `member remove` has it, and nothing is
+/// Unhealthy members leave first, then those that are not in the cluster file, then the last ones
+/// in the file. The leader stays if it can. Each leaves as with `member remove`, and nothing is
 /// deleted. One member tolerates no failure, so `--to 1` needs `--allow-quorum-risk`.
 ///
 /// Example:
@@ -58,7 +58,7 @@ pub(in crate::cli) struct GrowArgs {
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(in crate::cli) struct ShrinkArgs {
-    /// How many voting members there are to be: an odd number
+    /// Number of voting members at the end; must be odd
     #[arg(long, value_name = "COUNT", value_parser = odd, help_heading = "Target")]
     to: usize,
 

@@ -36,7 +36,7 @@ use super::common::CommonArgs;
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct MoveLeaderArgs {
-    /// The member that is to lead; by default the one that has come furthest besides the leader
+    /// The new leader [default: the most up-to-date follower]
     #[arg(value_name = "MEMBER")]
     who: Option<String>,
 
@@ -44,10 +44,10 @@ pub(super) struct MoveLeaderArgs {
     common: CommonArgs,
 }
 
-/// Give a learner its vote
+/// Promote a learner to a voting member
 ///
-/// For a learner that somebody has added and left. It must have caught up first. member add does
-/// all this by itself.
+/// Use it for a learner whose addition was never finished. It waits until the learner has caught
+/// up. `member add` promotes its own learners.
 ///
 /// Example:
 ///   $ etcdha member promote m4

@@ -24,7 +24,7 @@ use crate::ops::node_check::{CheckedNode, NodeCheckReport, check};
 ///   $ etcdha node check
 ///   $ etcdha node check m2 m3 -o json | jq '.findings[].rule'
 ///
-/// Exit codes: 0 nothing is wrong, or only warnings, 3 a host is another one than the file says, 5
+/// Exit codes: 0 nothing is wrong, or only warnings, 3 a host is not the one in the cluster file, 5
 /// an error was found
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]

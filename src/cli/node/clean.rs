@@ -19,12 +19,12 @@ use crate::ops::node_files::local_node;
 use crate::ops::ssh_hosts::clean;
 use crate::plan::World;
 
-/// Clean hosts of what removed members and etcdha have left there
+/// Remove what former members and etcdha have left on hosts
 ///
 /// If a member was removed while its host was down, its etcd is stopped, and its manifest and data
 /// are set aside. On hosts that have neither Kubernetes nor etcd, the changes of `node prepare` are
-/// reverted. Last, the copy of this program is deleted that the first command over ssh put there.
-/// Receipts and backups stay.
+/// reverted. Finally, the copy of etcdha that was uploaded over ssh is deleted. Receipts and
+/// backups stay.
 ///
 /// Examples:
 ///   $ etcdha node clean
@@ -64,8 +64,8 @@ impl Report for CleanReport {
     fn page(&self, page: &mut Page) {
         for (name, removed) in &self.0 {
             page.line(match removed {
-                0 => format!("{name}: nothing was there"),
-                _ => format!("{name}: removed"),
+                0 => format!("{name}: no copy of etcdha was there"),
+                _ => format!("{name}: the copy of etcdha is deleted"),
             });
         }
     }

@@ -11,7 +11,7 @@ use crate::cli::output::{Output, Page, Report, Table, count};
 use crate::ops::snapshot_look::snapshot_hash_kv;
 use crate::snapshot::HashKv;
 
-/// Compute the HashKV of a snapshot, to be compared with that of a living member
+/// Compute the HashKV of a snapshot, to compare it with a running member's
 ///
 /// All members of a cluster report the same number for the same revision, if they were compacted at
 /// the same one. It identifies the data; the hash of `snapshot status` identifies the file.

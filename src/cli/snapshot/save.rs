@@ -28,7 +28,7 @@ use crate::snapshot::packing::Packing;
 use super::pack_args::PackArgs;
 use super::store_args::{self, StoreArgs};
 
-/// Save a snapshot of the cluster and prove that it is one
+/// Save a snapshot of the cluster and verify it against the members
 ///
 /// Asks a healthy follower first, then the other members. Compares the digest of the snapshot with
 /// the server's, reads it back, and compares its HashKV with that of every member. Only then does
@@ -43,14 +43,13 @@ use super::store_args::{self, StoreArgs};
 ///   $ etcdha snapshot save /var/backups/etcd --to s3://etcd-backups/prod --compress zstd \
 ///       --recipient age1…
 ///
-/// Exit codes: 0 saved; the last lines, and proven in -o json, say whether members could be compared
-/// with it; 1 nothing was saved, or a copy is missing; 3 refused; 5 saved, but members disagree about
-/// the data
+/// Exit codes: 0 saved (the report, or proven in -o json, says whether members confirmed it); 1
+/// nothing was saved, or a copy is missing; 3 refused; 5 saved, but members disagree about the data
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct SaveArgs {
-    /// A new file; or a directory (DIR/ where it is not there yet: it is made) in which one is named after the
-    /// cluster and the time; or the same in a store: s3://BUCKET/PREFIX
+    /// A new file, a directory or s3://BUCKET/PREFIX. In a directory, the file is named after the
+    /// cluster and the time. End a directory with / to have it created
     #[arg(value_name = "PATH", value_parser = store_args::place())]
     path: SnapshotPlace,
 

@@ -21,8 +21,8 @@ use super::store_args::{self, StoreArgs};
 /// The snapshot, and what reading one that is packed or in a store takes.
 #[derive(Args, Clone, Debug)]
 pub(super) struct SourceArgs {
-    /// Snapshot or the copy of a member's database: a file, or s3://BUCKET/KEY; packed or not. Of a directory, or of
-    /// s3://BUCKET/PREFIX/, the newest
+    /// A snapshot or a copy of a member's database, as a file or s3://BUCKET/KEY; it may be
+    /// compressed or encrypted. A directory or s3://BUCKET/PREFIX/ stands for its newest snapshot
     #[arg(value_name = "FILE", value_parser = store_args::place_to_read())]
     pub(super) file: SnapshotPlace,
 

@@ -15,9 +15,9 @@ use crate::snapshot::{Status, StorageVersion};
 /// Show hash, revision, keys and size of a snapshot, as etcdutl does
 ///
 /// The numbers are those that etcdutl of the snapshot's own version prints, and the fields of -o json
-/// have the same names. TOTAL KEYS counts the entries of all buckets up to 3.5, and the living keys
-/// from 3.6 on. Pages and their list are checked as etcdutl does it; the digest is not, and neither
-/// is what the entries say: that is etcdha snapshot verify.
+/// have the same names. TOTAL KEYS counts the entries of all buckets up to 3.5, and the existing
+/// keys from 3.6 on. Pages and the freelist are checked as by etcdutl. To check the digest and the
+/// entries too, use `etcdha snapshot verify`.
 ///
 /// Examples:
 ///   $ etcdha snapshot status backup.db

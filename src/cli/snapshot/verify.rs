@@ -35,7 +35,7 @@ pub(super) struct VerifyArgs {
     #[command(flatten)]
     source: SourceArgs,
 
-    /// Only warn where the SHA-256 is missing or wrong: for the copy of a member's database
+    /// Only warn if the SHA-256 is missing or wrong, as in a copy of a member's database
     #[arg(
         long,
         value_name = "BOOL",
@@ -202,7 +202,7 @@ fn advice(found: &Verification) -> String {
         finding.severity == Severity::Warning || finding.rule == Rule::DigestMissing
     });
     if only_without_digest {
-        "Next: to take the copy of a stopped member's database all the same, add --skip-hash-check"
+        "Next: to take the copy of a stopped member's database anyway, add --skip-hash-check"
             .to_owned()
     } else {
         "Next: take another snapshot; every member holds the same data".to_owned()

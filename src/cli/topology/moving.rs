@@ -27,12 +27,12 @@ use crate::ops::node_files::{local_node, operator_node};
 use crate::ops::topology_move::{Looked, TopologyMoveRequest, observe, plan, still_voting};
 use crate::plan::{Applied, Plan, World};
 
-/// Move etcd to members of the cluster's topology, and the apiservers to them
+/// Move etcd between stacked and external, and repoint the apiservers
 ///
-/// The cluster file declares both: the topology to be (topology: external, or stacked), and at each
-/// member that lives elsewhere yet the one it has (topology: stacked, or external). One plan adds
-/// the members that stay, proves that all hold the same data, and points one apiserver after the
-/// other at them. The old members keep voting until you remove them (docs/topology.md).
+/// Set topology: at the top of the cluster file to the target, stacked or external. Give each old
+/// member a topology: of its own. The plan adds the new members, checks that all hold the same
+/// data, and repoints the apiservers one at a time. The old members keep voting until you remove
+/// them (docs/topology.md).
 ///
 /// Example:
 ///   $ etcdha topology move --dry-run

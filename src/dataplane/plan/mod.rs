@@ -367,7 +367,7 @@ impl fmt::Display for Operation {
             ),
             Self::DeleteServer { key, address } => write!(f, "delete server {address} of {key}"),
             Self::RenewTable { keys } => {
-                write!(f, "make the nftables table anew, for {}", listed(keys))
+                write!(f, "rebuild the nftables table, for {}", listed(keys))
             }
             Self::SetRemote { keys } if keys.is_empty() => write!(f, "stop masquerading"),
             Self::SetRemote { keys } => {

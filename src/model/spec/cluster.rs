@@ -107,14 +107,14 @@ pub struct MemberSpec {
     /// Further DNS names of the same host.
     #[schemars(default)]
     pub extra_names: Vec<String>,
-    /// What etcd calls the member (`--name`), if not as the node.
+    /// The member's `--name` in etcd, if it differs from the node's name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd_name: Option<String>,
-    /// What runs on it. Left out: etcd and control-plane when stacked, etcd when external. A worker runs
+    /// What runs on it. Default: etcd and control-plane when stacked, etcd when external. A worker runs
     /// neither, so it has no other role.
     #[schemars(with = "Option<BTreeSet<Role>>")]
     pub roles: BTreeSet<Role>,
-    /// Where its etcd lives, if not where the cluster's members do. Such a member is on its way out:
+    /// Where its etcd runs, if that differs from the cluster's topology. Such a member is leaving:
     /// etcd moves to members of the cluster's topology, and apiservers are pointed at those.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topology: Option<Topology>,

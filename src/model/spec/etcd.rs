@@ -17,13 +17,13 @@ const IMAGE_REPOSITORY: &str = "registry.k8s.io/etcd";
 #[serde(rename_all = "camelCase")]
 #[schemars(deny_unknown_fields)]
 pub struct EtcdSpec {
-    /// The server's release: decides flags and probes. Left out: read from the image's tag.
+    /// The server's release: decides flags and probes. Default: read from the image's tag.
     #[schemars(
         with = "Option<String>",
         regex(pattern = r"^v?3\.[456]\.[0-9]+(-[0-9]+)?$")
     )]
     pub version: EtcdVersion,
-    /// Image of the static pod. Left out: registry.k8s.io/etcd with the version as its tag.
+    /// Image of the static pod. Default: registry.k8s.io/etcd with the version as its tag.
     #[schemars(with = "Option<String>")]
     pub image: String,
     /// Data directory on each host.
@@ -38,7 +38,7 @@ pub struct EtcdSpec {
     /// Port on loopback that serves metrics and health without TLS.
     #[schemars(default = "default_metrics_port", range(min = 1))]
     pub metrics_port: u16,
-    /// Token of a cluster that is made anew. Left out: the cluster's name.
+    /// Token of a new cluster. Default: the cluster's name.
     pub cluster_token: Option<String>,
     /// Largest size of the database, in bytes or as a quantity such as `8Gi`; etcd's own default is
     /// 2 GiB.
@@ -71,7 +71,8 @@ pub struct ServiceSpec {
     pub binary: PathBuf,
     /// The user that runs it: reads the keys and owns the data directory.
     pub user: String,
-    /// etcdha starts and stops the unit itself where it reaches its systemd: on this machine and by ssh. Otherwise it asks a person.
+    /// Whether etcdha starts and stops the unit, on this machine and over ssh. Otherwise it asks
+    /// you to.
     pub manage: bool,
 }
 

@@ -35,16 +35,18 @@ pub struct FrontendSpec {
     pub vip: Option<IpAddr>,
     /// A virtual address of the other family, where the cluster has two.
     pub second_vip: Option<IpAddr>,
-    /// The virtual port. Left out: the apiservers' own.
+    /// The virtual port. Default: the apiservers' own.
     #[schemars(range(min = 1))]
     pub port: Option<u16>,
     /// Which part of the kernel balances.
     pub plane: PlaneChoice,
-    /// How connections are handed out; nftables knows round robin and, for all others, chance.
+    /// How connections are distributed. nftables has round robin, and picks at random for all
+    /// others.
     pub scheduler: Scheduler,
-    /// Whether nodes also balance what others send through them.
+    /// Whether nodes also balance traffic that they forward for others.
     pub serve_remote: bool,
-    /// Answers to /readyz that are good beside 200, such as 401 where the apiservers refuse anonymous requests.
+    /// Status codes of /readyz that count as healthy besides 200, such as 401 if the apiservers
+    /// refuse anonymous requests.
     #[schemars(inner(range(min = 100, max = 599)))]
     pub accept: Vec<u16>,
     /// Whether connections are refused while no apiserver is ready, rather than all tried; haproxy and keepalived always refuse.
@@ -96,7 +98,7 @@ pub struct Probe {
 pub struct ProbeTrust {
     /// CA certificates that vouch for the servers.
     pub ca: PathBuf,
-    /// The name or address that their certificates carry. Left out: each server's own address.
+    /// The name or address that their certificates carry. Default: each server's own address.
     pub server_name: Option<Host>,
     /// Certificate and key to show, where anonymous requests are refused.
     pub identity: Option<(PathBuf, PathBuf)>,

@@ -22,7 +22,7 @@ pub struct ApiserverSpec {
     #[schemars(range(min = 1))]
     pub port: u16,
     /// The one address under which every node reaches an apiserver, `HOST:PORT`: kubeadm's
-    /// controlPlaneEndpoint. Left out: frontend.vip and frontend.port.
+    /// controlPlaneEndpoint. Default: frontend.vip and frontend.port.
     #[schemars(with = "Option<String>")]
     pub control_plane_endpoint: Option<Endpoint>,
     /// DNS names and addresses in the apiservers' certificate beyond the control plane nodes' own,
@@ -68,9 +68,9 @@ pub struct KubernetesSpec {
         regex(pattern = r"^v?1\.[0-9]+\.[0-9]+([-+].+)?$")
     )]
     pub version: Option<KubernetesVersion>,
-    /// Where the control plane's images come from. Left out: kubeadm's own registry.
+    /// Where the control plane's images come from. Default: kubeadm's own registry.
     pub image_repository: Option<String>,
-    /// How kube-proxy forwards to services. Left out: kube-proxy's own choice.
+    /// How kube-proxy forwards to services. Default: kube-proxy's own choice.
     pub proxy_mode: Option<ProxyMode>,
 }
 
@@ -105,7 +105,7 @@ impl ProxyMode {
 #[serde(rename_all = "camelCase")]
 #[schemars(deny_unknown_fields, default)]
 pub struct NetworkingSpec {
-    /// Addresses of services: one network, or one of each family behind a comma.
+    /// Addresses of services: one network, or one of each family, separated by a comma.
     #[schemars(with = "String")]
     pub service_subnet: Subnets,
     /// Addresses of pods, where the controller manager hands them out to nodes.

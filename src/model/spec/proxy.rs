@@ -31,18 +31,18 @@ const LONGEST_INTERFACE: usize = 15;
 #[schemars(deny_unknown_fields, default)]
 pub struct ProxySpec {
     /// The hosts that balance, the first one preferred as owner of the virtual address.
-    /// Left out: every control plane node.
+    /// Default: every control plane node.
     #[schemars(with = "Vec<String>")]
     pub nodes: Vec<NodeName>,
     /// The network interface that carries keepalived's virtual address.
     pub interface: Option<String>,
-    /// VRRP's number of the virtual address, unique in the network; secondVip has the next one.
+    /// VRRP's virtual router id, unique in the network; secondVip has the next one.
     #[schemars(range(min = 1, max = 255))]
     pub router_id: u8,
-    /// Port on the loopback address where haproxy tells its health, metrics and statistics.
+    /// Port on the loopback address where haproxy serves its health, metrics and statistics.
     #[schemars(range(min = 1))]
     pub health_port: u16,
-    /// The password of haproxy's statistics as a hash, as `openssl passwd -6` prints it. Left out: no
+    /// The password of haproxy's statistics as a hash, as `openssl passwd -6` prints it. Default: no
     /// statistics page.
     pub stats_password: Option<String>,
 }

@@ -18,7 +18,7 @@ impl ClusterSpec {
         text.line(
             "# What etcdha manages. etcdha config check checks this file, etcdha config schema",
         );
-        text.line("# describes every field. Lines behind a # show defaults.");
+        text.line("# describes every field. Commented lines show defaults.");
         text.line(format!("apiVersion: {API_VERSION}"));
         text.line(format!("kind: {KIND}"));
         text.line(format!("name: {}", scalar(&self.name)));
@@ -116,19 +116,19 @@ fn etcd(text: &mut Text, etcd: &EtcdSpec) {
         etcd.snapshot_count,
         etcd.snapshot_count == usual.snapshot_count,
     );
-    text.note("Largest size of the database; etcd's own default is 2Gi.");
+    text.note("Maximum size of the database; etcd's own default is 2Gi.");
     text.optional(
         "quotaBackendBytes",
         etcd.quota_backend_bytes.map(size),
         "8Gi",
     );
-    text.note("Token of a cluster that is made anew; its name where nothing is said.");
+    text.note("Token of a new cluster; the default is its name.");
     text.optional(
         "clusterToken",
         etcd.cluster_token.as_deref().map(scalar),
         "prod-2",
     );
-    text.note("More flags of etcd. One that etcdha sets too is overridden.");
+    text.note("More flags of etcd. They override etcdha's own.");
     text.extra_args(
         &etcd.extra_args,
         "[{name: auto-compaction-retention, value: \"8\"}]",
@@ -194,9 +194,9 @@ fn members(text: &mut Text, spec: &ClusterSpec) {
         "The nodes, each with the address it advertises. Optional: extraAddresses, extraNames,",
     );
     text.line(
-        "# roles, topology where it is another, etcdName where etcd calls the member otherwise. Another",
+        "# roles, topology, and etcdName if the member's name in etcd differs. For a host other than this",
     );
-    text.line("# host than this one is reached by ssh: root@ADDRESS, or root: where its root directory is mounted.");
+    text.line("# machine, set ssh: root@ADDRESS, or root: to where its root directory is mounted.");
     if spec.members.is_empty() {
         text.line("members: []");
         return;
@@ -245,9 +245,9 @@ fn pki(text: &mut Text, pki: &PkiSpec) {
     let usual = PkiSpec::default();
     text.gap("Certificates. Directories are relative to this file.");
     text.line("pki:");
-    text.note("Here etcdha keeps the CA, and nodes/NAME for what goes to each node.");
+    text.note("Where etcdha keeps the CA, and each node's files in nodes/NAME.");
     text.field("dir", path(&pki.dir), pki.dir == usual.dir);
-    text.note("Here they live on each host.");
+    text.note("Where the certificates are on each host.");
     text.field(
         "hostDir",
         path(&pki.host_dir),

@@ -11,19 +11,19 @@ use crate::model::{Forward, NodeName, VirtualService};
 
 pub(super) fn section(text: &mut Text, frontend: &FrontendSpec) {
     let usual = FrontendSpec::default();
-    text.gap("The virtual address before the apiservers, balanced by every node's kernel.");
+    text.gap("The virtual address in front of the apiservers, balanced by every node's kernel.");
     text.line("frontend:");
     let address = |ip: Option<IpAddr>| ip.map(|ip| scalar(&ip.to_string()));
     text.optional("vip", address(frontend.vip), &DEFAULT_VIP.to_string());
-    text.note("An address of the other family, where the cluster has two.");
+    text.note("An address of the other family, for a dual-stack cluster.");
     text.optional(
         "secondVip",
         address(frontend.second_vip),
         &DEFAULT_VIP6.to_string(),
     );
-    text.note("The port of the apiservers where nothing is said.");
+    text.note("The default is the apiservers' port.");
     text.optional("port", frontend.port, "6443");
-    text.note("ipvs, nft, or auto: ipvs where the kernel has it.");
+    text.note("ipvs, nft, or auto: ipvs if the kernel has it.");
     text.field(
         "plane",
         frontend.plane.as_str(),
@@ -34,14 +34,14 @@ pub(super) fn section(text: &mut Text, frontend: &FrontendSpec) {
         frontend.scheduler.as_str(),
         frontend.scheduler == usual.scheduler,
     );
-    text.note("Balance what others send through a node, too.");
+    text.note("Also balance traffic that a node forwards for others.");
     text.field(
         "serveRemote",
         frontend.serve_remote,
         frontend.serve_remote == usual.serve_remote,
     );
     text.note(
-        "Answers to /readyz that are good beside 200: 401 where anonymous requests are refused.",
+        "Healthy status codes of /readyz besides 200: 401 if anonymous requests are refused.",
     );
     text.field("accept", flow(&frontend.accept), frontend.accept.is_empty());
     text.note("Refuse connections while no apiserver is ready, rather than try all.");

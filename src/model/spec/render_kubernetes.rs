@@ -10,7 +10,7 @@ pub(super) fn kubernetes(text: &mut Text, spec: &ClusterSpec) {
     text.line("kubernetes:");
     text.note("The release that runs.");
     text.optional("version", kubernetes.version.as_ref(), "v1.31.2");
-    text.note("Where its images come from, where that is not kubeadm's registry.");
+    text.note("Where its images come from, if not from kubeadm's registry.");
     let repository = kubernetes.image_repository.as_deref().map(scalar);
     text.optional("imageRepository", repository, "registry.example.com/k8s");
     text.note("kube-proxy: iptables, ipvs or nftables.");
@@ -42,14 +42,14 @@ fn apiserver(text: &mut Text, apiserver: &ApiserverSpec) {
     let usual = ApiserverSpec::default();
     text.line("apiserver:");
     text.field("port", apiserver.port, apiserver.port == usual.port);
-    text.note("Where every node reaches the apiservers; frontend.vip where nothing is said.");
+    text.note("Where every node reaches the apiservers; the default is frontend.vip.");
     let endpoint = apiserver.control_plane_endpoint.as_ref();
     let endpoint = endpoint.map(|endpoint| scalar(&endpoint.to_string()));
     text.optional("controlPlaneEndpoint", endpoint, "api.example.com:6443");
     text.note("Names and addresses in its certificate beyond those of the nodes and the endpoint.");
     let names = (!apiserver.cert_sans.is_empty()).then(|| list(&apiserver.cert_sans));
     text.optional("certSANs", names, "[api.example.com]");
-    text.note("More flags of kube-apiserver. One that kubeadm sets too is overridden.");
+    text.note("More flags of kube-apiserver. They override kubeadm's own.");
     text.extra_args(
         &apiserver.extra_args,
         "[{name: audit-log-maxage, value: \"30\"}]",

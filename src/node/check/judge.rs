@@ -123,7 +123,7 @@ impl Findings<'_> {
                 self.error(Rule::SwapOn, what, PREPARE);
             }
             for line in &facts.kept_swaps {
-                let what = format!("/etc/fstab turns swap on at the next start: {line}");
+                let what = format!("/etc/fstab turns swap on at the next boot: {line}");
                 self.warn(Rule::SwapReturns, what, PREPARE);
             }
         }
@@ -135,8 +135,7 @@ impl Findings<'_> {
                     self.warn(Rule::ModuleMissing, what, PREPARE);
                 }
                 (true, false) => {
-                    let what =
-                        format!("{name} is loaded, and no file has it loaded at the next start");
+                    let what = format!("{name} is loaded, but will not be after a reboot");
                     self.warn(Rule::ModuleNotKept, what, PREPARE);
                 }
                 _ => {}
@@ -150,7 +149,7 @@ impl Findings<'_> {
                     self.error(Rule::SettingWrong, what, PREPARE);
                 }
                 Some(_) if !setting.is_kept => {
-                    let what = format!("{name} is {wanted}, and no file sets it at the next start");
+                    let what = format!("{name} is {wanted}, but will not be after a reboot");
                     self.warn(Rule::SettingNotKept, what, PREPARE);
                 }
                 _ => {}
@@ -163,13 +162,13 @@ impl Findings<'_> {
         for port in &facts.taken {
             let what = format!("port {port} is taken, and not by etcd");
             let fix = format!(
-                "end what listens there (ss -ltnp 'sport = :{port}'), or choose another port"
+                "stop what listens there (ss -ltnp 'sport = :{port}'), or choose another port"
             );
             self.error(Rule::PortTaken, what, fix);
         }
         if let Some(member) = &facts.leftovers {
             let what = format!("data of member {member} is there, and no etcd runs");
-            let fix = "if it is to join anew: etcdha member replace; it sets that data aside";
+            let fix = "to let it join again: etcdha member replace; it sets that data aside";
             self.warn(Rule::Leftovers, what, fix);
         }
         if !node.duties.pods {
@@ -222,7 +221,7 @@ impl Findings<'_> {
         match measured {
             Ok(Pace { p99, .. }) if *p99 > GOOD_PACE => {
                 let what = format!(
-                    "one write of a hundred takes {} ms or longer to reach the disk; etcd wants less than {}",
+                    "the 99th percentile of fsync is {} ms; etcd needs less than {} ms",
                     p99.as_millis(),
                     GOOD_PACE.as_millis()
                 );
@@ -265,7 +264,7 @@ impl Findings<'_> {
 
     fn names(&mut self, node: &Checked, nodes: &[Checked]) {
         for ((name, owner), found) in node.names.iter().zip(&node.answer.names) {
-            let fix = format!("{PREPARE}, or mend the server of names");
+            let fix = format!("{PREPARE}, or correct the DNS records");
             let is_own = *owner == node.name;
             if found.is_empty() {
                 let knows = |other: &&Checked| {
@@ -292,7 +291,7 @@ impl Findings<'_> {
             if !found.iter().any(is_right) {
                 let found: Vec<_> = found.iter().map(ToString::to_string).collect();
                 let what = format!(
-                    "the name {name} leads to {}, expected {}",
+                    "the name {name} resolves to {}, expected {}",
                     found.join(", "),
                     host.addresses
                         .first()
@@ -423,7 +422,7 @@ mod tests {
             ("N006", Error, "is 0, expected 1", |it| {
                 it.facts.settings[0].found = Some("0".into());
             }),
-            ("N007", Warning, "no file sets it", |it| {
+            ("N007", Warning, "after a reboot", |it| {
                 it.facts.settings[0].is_kept = false;
             }),
             ("N008", Error, "port 2379 is taken", |it| {
@@ -432,13 +431,13 @@ mod tests {
             ("N009", Error, "port 2380 of m3", |it| {
                 it.answer.servers = vec![Reach::Silent("timed out".into())];
             }),
-            ("N010", Warning, "takes 40 ms", |it| {
+            ("N010", Warning, "is 40 ms", |it| {
                 it.answer.disk = Some(Ok(Pace {
                     p50: GOOD_PACE,
                     p99: GOOD_PACE * 4,
                 }));
             }),
-            ("N010", Error, "takes 200 ms", |it| {
+            ("N010", Error, "is 200 ms", |it| {
                 it.answer.disk = Some(Ok(Pace {
                     p50: GOOD_PACE,
                     p99: BAD_PACE * 2,
@@ -448,7 +447,7 @@ mod tests {
             (
                 "N012",
                 Error,
-                "m3 leads to 10.9.9.9, expected 10.0.0.3",
+                "m3 resolves to 10.9.9.9, expected 10.0.0.3",
                 |it| {
                     it.answer.names[2] = vec![[10, 9, 9, 9].into()];
                 },

@@ -213,7 +213,7 @@ fn migration_is_faithful(
     now: ClusterId,
     target: ClusterId,
 ) -> Result<(), Refusal> {
-    let fix = "stop what writes to the old cluster, then copy the data anew: take a snapshot of it and \
+    let fix = "stop what writes to the old cluster, then copy the data again: take a snapshot of it and \
                restore that to the new one";
     let what = match &node.migration {
         Some(Ok(found)) if found.is_equal => match &found.lost {

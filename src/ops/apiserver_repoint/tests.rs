@@ -417,9 +417,9 @@ fn each_refusal_says_what_was_found() {
     [etcd-unknown] which data the apiserver of m2 serves can't be told: its etcd does not answer: refused
       bring that etcd back first; an apiserver that gets another cluster's data shows an empty or an old cluster
     [migration-differs] clusters c1 and c2 hold different data at revision 7
-      stop what writes to the old cluster, then copy the data anew: take a snapshot of it and restore that to the new one
+      stop what writes to the old cluster, then copy the data again: take a snapshot of it and restore that to the new one
     [migration-differs] cluster c1 has changed since revision 7, which is all that cluster c2 has; what would be lost: /registry/configmaps/default/kept
-      stop what writes to the old cluster, then copy the data anew: take a snapshot of it and restore that to the new one
+      stop what writes to the old cluster, then copy the data again: take a snapshot of it and restore that to the new one
     ");
 }
 

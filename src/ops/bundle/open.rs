@@ -40,7 +40,7 @@ pub fn open(
     wanted: Option<&str>,
 ) -> Result<Opened, BundlingError> {
     let damaged = |why: &dyn Display| {
-        let fix = "copy it again, or make it anew: etcdha bundle create";
+        let fix = "copy it again, or create it again: etcdha bundle create";
         Refusal::new("bundle-damaged", format!("{}: {why}", path.display()), fix)
     };
     let mut bytes = Zeroizing::new(Vec::new());

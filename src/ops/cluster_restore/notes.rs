@@ -69,8 +69,8 @@ pub(super) fn notes(
     });
     notes.push(format!(
         "Revisions begin with {}, and all before it count as compacted: watches and informers from \
-         before fail, so that clients list anew. Otherwise they would wait for revisions they have \
-         seen already, and miss changes without a word.",
+         before fail, so that clients list again. Otherwise they would wait for revisions they have \
+         seen already, and silently miss changes.",
         cluster.first_revision
     ));
     notes.push(
@@ -91,7 +91,7 @@ pub(super) fn notes(
     if !request.without.is_empty() {
         let names: Vec<_> = request.without.iter().map(ToString::to_string).collect();
         notes.push(format!(
-            "Left out for good: {}. Its etcd must never start again; grow the cluster afterwards: \
+            "Left out for good: {}. The old etcd must never start there again; grow the cluster afterwards: \
              etcdha member add.",
             names.join(", ")
         ));

@@ -291,7 +291,7 @@ pub(super) fn living(
             .saturating_add(MARGIN);
         let what = format!(
             "the restored cluster would begin with revision {first}, and revision {newest} has been \
-             handed out: clients would miss changes without a word"
+             handed out: clients would silently miss changes"
         );
         let bump = u64::try_from(needed).unwrap_or(BUMP).max(BUMP);
         let fix = format!("--bump-revision {bump} --mark-compacted");
@@ -309,7 +309,7 @@ pub(super) fn living(
         if names.len() == 1 { "s" } else { "" },
         lost(snapshot, newest)
     );
-    let fix = "keep what it has first: etcdha snapshot save; to replace it all the same: \
+    let fix = "keep what it has first: etcdha snapshot save; to replace it anyway: \
                --replace-living";
     Err(Refusal::new("cluster-lives", what, fix))
 }

@@ -208,7 +208,7 @@ fn everything_that_can_fail_comes_before_the_first_stop() {
                     wait prove: put wait prove: put wait prove: put wait prove:";
     assert_eq!(kinds.join(" "), expected, "{words:#?}");
     let notes = planned.plan.notes.join("\n");
-    for word in ["no member answers", "clients list anew", "1000005000"] {
+    for word in ["no member answers", "clients list again", "1000005000"] {
         assert!(notes.contains(word), "{word}: {notes}");
     }
     assert_eq!(planned.cluster.first_revision, 1_000_005_000);

@@ -87,7 +87,7 @@ fn judged<'s>(
             asked.join(" or "),
             if good.is_empty() { "" } else { ", and take others" },
         ),
-        fix: "issue the apiserver's certificate anew with it (apiServer.certSANs of kubeadm's configuration)".to_owned(),
+        fix: "reissue the apiserver's certificate with it (apiServer.certSANs of kubeadm's configuration)".to_owned(),
     });
     findings.collect()
 }

@@ -81,7 +81,7 @@ pub(super) fn findings(
     found.into_values().collect()
 }
 
-const REMEDY: &str = "mend what is named; etcdha frontend status tells what the kernel holds";
+const REMEDY: &str = "correct what is named; etcdha frontend status shows what the kernel holds";
 
 fn error(id: &'static str, message: String, fix: &str) -> Finding {
     Finding {

@@ -163,7 +163,7 @@ impl Case<'_> {
             self.expected()
         );
         let fix = format!(
-            "{}; if it is {name} all the same: --member-root {name}=/",
+            "{}; if it is {name} after all: --member-root {name}=/",
             self.how_reached()
         );
         Refusal::new("host-unproven", what, fix)

@@ -299,7 +299,7 @@ fn a_refusal_says_what_was_found_where_and_what_to_type() {
     [host-unproven] m2 has no root: in the cluster file, and nothing shows that this machine is m2
     its host name is desk, and none of its links has an address of m2
     expected: m2 at 10.0.0.12, fd00::12
-    fix: run it on m2, or say how to reach it: ssh: HOST or root: DIR at m2 in the cluster file (--member-root m2=DIR); if it is m2 all the same: --member-root m2=/
+    fix: run it on m2, or say how to reach it: ssh: HOST or root: DIR at m2 in the cluster file (--member-root m2=DIR); if it is m2 after all: --member-root m2=/
     ");
 }
 

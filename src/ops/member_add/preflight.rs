@@ -381,14 +381,14 @@ fn certificates_fit(
                     target.name,
                     why.join("; ")
                 );
-                let fix = "--replace-certificates issues it anew";
+                let fix = "--replace-certificates reissues it";
                 return Err(Refusal::new("certificate-invalid", what, fix));
             }
         }
     }
     match &observed.ca {
         Err(why) if must_issue => {
-            let fix = "name the CA under pki.ca, or put valid certificates in place";
+            let fix = "name the CA's certificate and key under pki.ca, or put valid certificates in place";
             Err(Refusal::new("ca-unusable", why.clone(), fix))
         }
         _ => Ok(()),

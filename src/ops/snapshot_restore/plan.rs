@@ -144,7 +144,7 @@ fn known_version(request: &RestoreRequest, snapshot: &ObservedSnapshot) -> Resul
     match newest {
         Some((minor, text)) if minor > target.minor() => {
             let what = format!("the snapshot is of etcd {text}, and etcd {target} is to run on it");
-            let fix = "run the newer etcd; --allow-newer restores all the same";
+            let fix = "run the newer etcd; --allow-newer restores anyway";
             Err(Refusal::new("snapshot-newer", what, fix))
         }
         _ => Ok(()),
@@ -301,12 +301,12 @@ fn notes(request: &RestoreRequest, snapshot: &ObservedSnapshot, first: i64) -> V
     match request.bump {
         None => notes.push(format!(
             "Revisions go back to {first}: clients that have seen later ones (apiserver caches, \
-             informers) would miss changes without a word. {ADVISED_BUMP} makes their watches fail, so \
-             that they list anew."
+             informers) would silently miss changes. {ADVISED_BUMP} makes their watches fail, so \
+             that they list again."
         )),
         Some(_) => notes.push(format!(
             "Revisions begin with {first} and all before it count as compacted: watches from before \
-             fail, so that clients list anew."
+             fail, so that clients list again."
         )),
     }
     if !survey.members.is_empty() {

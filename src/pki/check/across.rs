@@ -67,7 +67,7 @@ impl<'a> Met<'a> {
                     facts.issuer.text,
                     place(other.get().at)
                 );
-                let fix = "issue one of them anew: etcdha certs renew".to_owned();
+                let fix = "reissue one of them: etcdha certs renew".to_owned();
                 findings.warning(Rule::DuplicateSerial, held.at, message, fix);
             }
         }
@@ -78,7 +78,7 @@ impl<'a> Met<'a> {
                 "its key is also that of {}: who steals one has both",
                 place(other.at)
             );
-            let fix = "issue one of them anew with a key of its own: etcdha certs renew --new-key";
+            let fix = "reissue one of them with a key of its own: etcdha certs renew --new-key";
             findings.warning(Rule::SharedKey, held.at, message, fix.to_owned());
         }
         if holders.len() < COMPARED {

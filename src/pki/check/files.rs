@@ -42,7 +42,7 @@ fn readable(node: &Node<'_>, parsed: &Parsed<'_>, findings: &mut Findings) {
             InspectError::Mislabelled { .. } | InspectError::Unsupported { .. } => Rule::WrongKind,
             _ => Rule::DamagedPem,
         };
-        let fix = "restore the file from a backup, or issue it anew: etcdha certs renew".to_owned();
+        let fix = "restore the file from a backup, or reissue it: etcdha certs renew".to_owned();
         findings.error(rule, at, error.to_string(), fix);
     }
     let path = &parsed.file.path;

@@ -11,7 +11,7 @@ use crate::pki::inspect::{
     Contents, Item, KeyEncoding, KeyFamily, Material, PrivateKeyFacts, key_matches, signed_by,
 };
 
-const REISSUE: &str = "issue the pair anew: etcdha certs renew";
+const REISSUE: &str = "reissue the pair: etcdha certs renew";
 
 /// Runs the rules on pairs.
 pub(super) fn check(node: &Node<'_>, findings: &mut Findings) {

@@ -10,7 +10,7 @@ use crate::pki::inspect::{
     chain_to, other_key_id,
 };
 
-const REISSUE: &str = "issue it anew: etcdha certs renew";
+const REISSUE: &str = "reissue it: etcdha certs renew";
 
 /// Runs the rules on everything that is no CA.
 pub(super) fn check(node: &Node<'_>, trusted: &[CertificateFacts], findings: &mut Findings) {
@@ -97,7 +97,7 @@ fn untrusted(held: &Held<'_>, reasons: &[Why], count: usize, findings: &mut Find
     if let Some(why) = same_name {
         let message = why.to_string();
         let fix =
-            "put the CA that signed it in the trust bundle, or issue it anew: etcdha certs renew";
+            "put the CA that signed it in the trust bundle, or reissue it: etcdha certs renew";
         findings.error(Rule::WrongCaSameName, held.at, message, fix.to_owned());
     } else if looks_the_same {
         // Tools differ in the string types they write; Go, and so etcd, compares bytes.

@@ -11,7 +11,7 @@ use super::tree::PairUse;
 use crate::model::Host;
 use crate::pki::inspect::covers;
 
-const REISSUE: &str = "issue it anew with the names of the cluster file: etcdha certs renew";
+const REISSUE: &str = "reissue it with the names of the cluster file: etcdha certs renew";
 
 /// Runs the rules on names.
 pub(super) fn check(node: &Node<'_>, held: &Held<'_>, used_as: PairUse, findings: &mut Findings) {

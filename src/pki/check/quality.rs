@@ -27,7 +27,7 @@ pub(super) fn check(node: &Node<'_>, request: &CheckRequest, findings: &mut Find
                 "it carries a critical extension that etcd's TLS library does not know: {}",
                 held.facts.extensions.unknown_critical.join(", ")
             );
-            let fix = "issue it anew without that extension".to_owned();
+            let fix = "reissue it without that extension".to_owned();
             findings.error(Rule::UnknownCritical, held.at, message, fix);
         }
         negative_serial(&held, findings);
@@ -116,7 +116,7 @@ fn days(count: i64) -> String {
 fn strength(held: &Held<'_>, findings: &mut Findings) {
     let facts = held.facts;
     let key = &facts.public_key;
-    let reissue = || "issue it anew with ECDSA P-256 or RSA 2048: etcdha certs renew".to_owned();
+    let reissue = || "reissue it with ECDSA P-256 or RSA 2048: etcdha certs renew".to_owned();
     match (&key.algorithm, key.bits) {
         (KeyFamily::Rsa, Some(bits)) if bits < MIN_RSA_BITS => {
             let message =
@@ -153,7 +153,7 @@ fn dns_names(at: At<'_>, extensions: &ExtensionFacts, findings: &mut Findings) {
     if names.iter().any(|name| name.trim().is_empty()) {
         let message =
             format!("one of its DNS names is empty, \"\" stood among the hosts: {REFUSED}");
-        let fix = "remove \"\" from hosts and issue it anew: etcdha certs renew".to_owned();
+        let fix = "remove \"\" from hosts and reissue it: etcdha certs renew".to_owned();
         findings.error(Rule::EmptyName, at, message, fix);
     }
     let malformed = |name: &&String| {
@@ -166,7 +166,7 @@ fn dns_names(at: At<'_>, extensions: &ExtensionFacts, findings: &mut Findings) {
             "its DNS name {name:?} is none, expected labels of 1 to 63 characters between dots: \
              {REFUSED}"
         );
-        let fix = "correct it in hosts and issue it anew: etcdha certs renew".to_owned();
+        let fix = "correct it in hosts and reissue it: etcdha certs renew".to_owned();
         findings.error(Rule::MalformedName, at, message, fix);
     }
 }
@@ -182,7 +182,7 @@ fn negative_serial(held: &Held<'_>, findings: &mut Findings) {
     );
     let fix = match held.facts.is_ca() {
         true => "replace the CA by one with a positive serial number, before the next upgrade",
-        false => "issue it anew, before the next upgrade: etcdha certs renew",
+        false => "reissue it, before the next upgrade: etcdha certs renew",
     };
     findings.error(Rule::NegativeSerial, held.at, message, fix.to_owned());
 }

@@ -35,7 +35,7 @@ pub(super) fn pki(error: impl std::error::Error + Send + Sync + 'static) -> Step
 
 pub(super) fn replanned() -> StepError {
     StepError::Missing(
-        "a plan from a receipt can't issue certificates: run the command anew".into(),
+        "a plan from a receipt can't issue certificates: run the command again".into(),
     )
 }
 

@@ -6,7 +6,7 @@
 crate::model::rules! {
     /// A rule that a snapshot can break.
     table "# Findings of `etcdha snapshot verify`\n\nIds are stable. S001 to S028 are errors, apart from \
-             S021: don't restore such a file. S021 and S030 to S033 are warnings. With \
+             S021: don't restore such a file. S021 and\nS030 to S033 are warnings. With \
              `--skip-hash-check`, S005 and S006 are warnings, too.\n";
 
     /// The file is empty.

@@ -88,7 +88,7 @@ fn a_dry_run_shows_the_whole_plan_and_touches_nothing() {
         "/var/lib/etcd.etcdha-before-",
         "prove: HashKV",
         "none: old data is kept",
-        "clients list anew",
+        "clients list again",
         "no member answers",
     ] {
         assert!(run.stdout.contains(word), "{word}:\n{}", run.stdout);

@@ -17,7 +17,7 @@ async fn all_data_is_lost_and_comes_back() {
     scene.all_is_lost();
     let dry = ["snapshot", "restore", "--cluster", "etcd.db", "--dry-run"];
     let dry = scene.cluster.run_expecting(0, &dry);
-    assert!(dry.stdout.contains("clients list anew"), "{}", dry.stdout);
+    assert!(dry.stdout.contains("clients list again"), "{}", dry.stdout);
     for name in NAMES {
         assert_eq!(scene.beside(name).len(), 0);
     }

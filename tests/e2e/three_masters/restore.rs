@@ -127,7 +127,7 @@ fn all_lost_data_comes_back_by_one_command(masters: &Masters) -> String {
         assert!(!has(masters, name, "lost"), "{name}");
     }
 
-    // The open watch ended, and one that goes on from what it saw is told to list anew.
+    // The open watch ended, and one that goes on from what it saw is told to list again.
     watch.wait().unwrap();
     let path = watch_path(&seen);
     let told = masters

@@ -45,8 +45,8 @@ use super::store_args::{self, StoreArgs};
 ///
 /// docs/drill.md has a systemd timer for it.
 ///
-/// Exit codes: 0 the backup works; 1 that could not be found out; 3 refused; 5 it does not work: the
-/// snapshot is damaged, or the server differs from it, or a spot key is not as it should be
+/// Exit codes: 0 the backup works; 1 the drill could not run; 3 refused; 5 the backup does not
+/// work: the snapshot is damaged, the server's data differs, or a spot key is missing or wrong
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct DrillArgs {
@@ -71,8 +71,8 @@ pub(super) struct DrillArgs {
     )]
     scratch: PathBuf,
 
-    /// A key that has to be there, as etcd has it; KEY/ wants any key below, KEY=sha256:HEX the
-    /// digest of the value, too; may be given several times
+    /// A key that must exist, as etcd stores it; may be repeated. KEY/ matches any key below it,
+    /// and KEY=sha256:HEX also checks the value
     #[arg(long, value_name = "KEY", help_heading = "Behaviour")]
     spot_key: Vec<SpotKey>,
 

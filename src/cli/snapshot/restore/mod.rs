@@ -59,7 +59,7 @@ use super::source::{self, SourceArgs};
 ///       --data-dir /var/lib/etcd
 ///
 /// Exit codes: 0 restored, now or before; 1 failed, everything is as before; 3 refused; 4 failed
-/// where there was no way back, run it again; 5 the snapshot is damaged
+/// after the point of no return, run it again; 5 the snapshot is damaged
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RestoreArgs {
@@ -154,7 +154,7 @@ pub(super) struct RestoreArgs {
     #[arg(long, requires = "bump_revision", help_heading = "Behaviour")]
     mark_compacted: bool,
 
-    /// Take a file without a digest, such as a copy of member/snap/db, or with a wrong one
+    /// Accept a file without a digest, such as a copy of member/snap/db, or with a wrong one
     #[arg(
         long,
         value_name = "BOOL",
@@ -169,7 +169,7 @@ pub(super) struct RestoreArgs {
     )]
     skip_hash_check: bool,
 
-    /// Take a snapshot of a newer release than the etcd that will run on it
+    /// Accept a snapshot from a newer release than the etcd that will run on it
     #[arg(long, help_heading = "Behaviour")]
     allow_newer: bool,
 

@@ -35,7 +35,7 @@ use crate::plan::World;
 ///   $ etcdha snapshot schedule install --as cronjob s3://etcd-backups/prod --image REGISTRY/etcdha \
 ///       --secret etcdha-s3 --compress zstd --recipient age1…
 ///
-/// Exit codes: 0 written, or nothing to do; 3 refused: another file is there
+/// Exit codes: 0 written, or nothing to do; 3 refused: a different file exists
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct InstallArgs {

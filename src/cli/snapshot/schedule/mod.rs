@@ -10,7 +10,7 @@ use crate::cli::args::GlobalArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 
-/// Have snapshots taken, pruned and told of at set times
+/// Take and prune snapshots on a schedule
 #[derive(Args, Debug)]
 pub(super) struct ScheduleArgs {
     #[command(subcommand)]

@@ -43,8 +43,8 @@ const UPLOAD_AGE: SignedDuration = SignedDuration::from_hours(24);
 ///   $ etcdha snapshot schedule run /var/backups/etcd --every 1h --keep-last 24 --keep-daily 14
 ///   $ etcdha snapshot schedule run s3://etcd-backups/prod --once --compress zstd --recipient age1…
 ///
-/// Exit codes: 0 with --once: saved, kept where it should be, pruned; 1 with --once: not all of
-/// that; 3 another run is at it; 5 with --once: saved, but members disagree; 130 stopped
+/// Exit codes: 3 another run uses this place, 130 stopped. With --once also: 0 saved, copied and
+/// pruned, 1 one of these failed, 5 saved, but members disagree
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RunArgs {

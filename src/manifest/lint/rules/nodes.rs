@@ -356,7 +356,7 @@ fn data_of_two_clusters(together: &Together<'_>, sink: &mut Sink) {
             "the data directory is of cluster {b}, that of {} of cluster {a}",
             first.file.file
         );
-        Some((message, "move the wrong one away and join anew"))
+        Some((message, "move the wrong one away and join again"))
     });
 }
 

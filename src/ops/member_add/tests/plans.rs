@@ -80,7 +80,7 @@ fn from_one_to_three_everything_is_planned_before_the_first_step() {
     verify: 3 members equal at one revision                 all  3 1
 
     From step 10 to step 16 two members vote: losing either stops writes. etcdha goes on at once.
-    etcd 3.5.16 does not write down in its database that a learner was promoted, and etcd 3.6 does not start from that. Before an upgrade to 3.6, start every member twice with etcd 3.5.26 or a later 3.5.
+    etcd 3.5.16 does not record promotions in its database, and etcd 3.6 does not start from such data. Before an upgrade to 3.6, start every member twice with etcd 3.5.26 or a later 3.5.
 
     quorum
     1 of 1 healthy

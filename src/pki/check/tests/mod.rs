@@ -470,7 +470,7 @@ fn a_finding_tells_what_was_found_what_was_expected_and_what_to_do() {
         "path": "etcd/server.crt",
         "line": null,
         "message": "the server certificate lacks the advertised address 10.0.0.11, found m1 localhost 10.0.0.1 127.0.0.1 ::1",
-        "fix": "issue it anew with the names of the cluster file: etcdha certs renew"
+        "fix": "reissue it with the names of the cluster file: etcdha certs renew"
       },
       {
         "rule": "P070",
@@ -480,7 +480,7 @@ fn a_finding_tells_what_was_found_what_was_expected_and_what_to_do() {
         "path": "etcd/server.crt",
         "line": null,
         "message": "its extended key usage is server auth, a server certificate needs server auth and client auth, because etcd's gRPC gateway dials its own listener with it",
-        "fix": "issue it anew: etcdha certs renew"
+        "fix": "reissue it: etcdha certs renew"
       },
       {
         "rule": "P011",
