@@ -55,10 +55,11 @@ async fn what_3_5_16_forgets_is_told_and_starts_with_a_later_release_repair_it()
 
     let grown = cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
     let told = "start every member twice with etcd 3.5.26";
-    let text = format!("{}{}", grown.stdout, grown.stderr).replace('\n', " ");
-    assert!(text.contains(told), "{text}");
+    let is_told = |text: &str| text.replace('\n', " ").contains(told);
+    let text = format!("{}{}", grown.stdout, grown.stderr);
+    assert!(is_told(&text), "{text}");
     let status = cluster.run_expecting(0, &["status"]);
-    assert!(status.stdout.contains(told), "{}", status.stdout);
+    assert!(is_told(&status.stdout), "{}", status.stdout);
     for name in NAMES {
         wait_for_learners(&stage, name, 2);
     }
@@ -80,5 +81,5 @@ async fn what_3_5_16_forgets_is_told_and_starts_with_a_later_release_repair_it()
         wait_for_learners(&stage, name, 0);
     }
     let status = cluster.run_expecting(0, &["status"]);
-    assert!(!status.stdout.contains(told), "{}", status.stdout);
+    assert!(!is_told(&status.stdout), "{}", status.stdout);
 }
