@@ -57,7 +57,8 @@ impl Fault {
     /// A step's fault depends on its letters and on `ETCDHA_MATRIX_TURN`: the turns 0 to 4 give every step every fault.
     fn of(line: &str, step: &str) -> Fault {
         let turn = turn().unwrap_or(0);
-        // Ids stand in brackets.
+        // Ids differ from run to run. They stand in brackets, or end the name of the old data.
+        let step = step.split("before-").next().unwrap();
         let letters = line
             .bytes()
             .chain(step.bytes().take_while(|letter| *letter != b'('));
