@@ -5,10 +5,21 @@ use std::process::ExitCode;
 
 use etcdha::cli;
 
+#[cfg(all(target_env = "gnu", target_feature = "crt-static"))]
+compile_error!(
+    "a static glibc crashes in name lookups on other distributions: build for musl, as \
+     scripts/build does"
+);
+
+/// musl's allocator returns freed buffers to the kernel at once, so a streamed snapshot paid a page
+/// fault for nearly every page. Unlike mimalloc, this one adds no memory to the front end.
+#[global_allocator]
+static ALLOCATOR: dlmalloc::GlobalDlmalloc = dlmalloc::GlobalDlmalloc;
+
 fn main() -> ExitCode {
-    etcdha::sys::process::leave_no_core();
-    etcdha::sys::process::end_at_a_panic();
-    if let Some(answered) = cli::answer_to_ssh() {
+    etcdha_host::process::disable_core_dumps();
+    etcdha_host::process::abort_on_panic();
+    if let Some(answered) = cli::run_as_askpass() {
         return answered;
     }
     let command_line = match cli::parse(std::env::args_os()) {

@@ -1,10 +1,10 @@
-//! The small texts about backups: keys, credentials, metrics, places. Read or refused; what reads is
-//! written so that it reads again.
+//! Fuzzes the small text formats used by backups: keys, credentials, metrics and locations. Input
+//! is parsed or rejected, and parsed values must round-trip.
 
-use etcdha::model::{Readings, SnapshotPlace, render_metrics};
-use etcdha::s3::S3Credentials;
-use etcdha::snapshot::packing::{Compression, Identities, recipients};
-use etcdha::snapshot::schedule::{Cadence, Metrics};
+use etcdha_model::{MetricValues, SnapshotLocation, render_metrics};
+use etcdha_clients::s3::S3Credentials;
+use etcdha_formats::snapshot::packing::{Compression, Identities, recipients};
+use etcdha_formats::snapshot::schedule::{Cadence, Metrics};
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);
@@ -14,12 +14,12 @@ pub(crate) fn run(bytes: &[u8]) {
     }
     let _ = Identities::parse(text);
     let _ = S3Credentials::parse(text);
-    let metrics = Metrics::of(&Readings::parse(text));
+    let metrics = Metrics::of(&MetricValues::parse(text));
     let written = render_metrics(&metrics.list());
-    assert_eq!(Metrics::of(&Readings::parse(&written)), metrics);
-    if let Ok(place) = SnapshotPlace::parse(text.as_ref()) {
+    assert_eq!(Metrics::of(&MetricValues::parse(&written)), metrics);
+    if let Ok(place) = SnapshotLocation::parse(text.as_ref()) {
         assert_eq!(
-            SnapshotPlace::parse(place.to_string().as_ref()).as_ref(),
+            SnapshotLocation::parse(place.to_string().as_ref()).as_ref(),
             Ok(&place)
         );
     }

@@ -1,20 +1,20 @@
-//! Is a bundle refused, or are all its files below the root, at places without `..`?
+//! Checks that a bundle is either rejected or contains only absolute paths without `..`.
 
 use std::path::Component;
 
-use etcdha::bundle::Bundle;
-use etcdha::snapshot::packing::{Packing, pack};
+use etcdha_formats::bundle::Bundle;
+use etcdha_formats::snapshot::packing::{PackOptions, pack};
 
 pub(crate) fn run(bytes: &[u8]) {
-    // As a tar, too: hardly any change gets past gzip's checksum.
-    let gzip = Packing {
+    // Also treat the input as an uncompressed tar: few mutations get past gzip's checksum.
+    let gzip = PackOptions {
         compression: "gzip:1".parse().ok(),
-        ..Packing::default()
+        ..PackOptions::default()
     };
     let mut packed = Vec::new();
     pack(bytes, bytes.len() as u64, &mut packed, &gzip, || true).expect("memory takes everything");
-    let sound = [bytes, &packed].into_iter().flat_map(Bundle::decode);
-    for file in sound.flat_map(|bundle| bundle.files) {
+    let valid = [bytes, &packed].into_iter().flat_map(Bundle::decode);
+    for file in valid.flat_map(|bundle| bundle.files) {
         assert!(file.path.is_absolute());
         assert!(file.path.components().all(|part| part != Component::ParentDir));
     }

@@ -1,7 +1,7 @@
-//! Is every certificate, key, request and revocation list described or refused, whatever its bytes say?
+//! Checks that inspecting arbitrary bytes as certificates, keys, CSRs or CRLs never panics.
 
-use etcdha::model::Host;
-use etcdha::pki::inspect::{Authorities, chain_to, covers, key_matches, read, signed_by};
+use etcdha_model::Host;
+use etcdha_pki::inspect::{Authorities, chain_to, covers, key_matches, read, signed_by};
 
 pub(crate) fn run(bytes: &[u8]) {
     let contents = read(bytes);

@@ -1,6 +1,6 @@
-//! Are cfssl's files read or refused, and does a strict reading accept only what a lenient one does?
+//! Fuzzes the parsers of cfssl's JSON files. Strict mode must accept only what lenient mode does.
 
-use etcdha::pki::{CsrTemplate, SigningConfig, Strictness, TemplateUse};
+use etcdha_pki::{CsrTemplate, SigningConfig, Strictness, TemplateUse};
 
 pub(crate) fn run(contents: &[u8]) {
     for purpose in [TemplateUse::Ca, TemplateUse::Leaf] {

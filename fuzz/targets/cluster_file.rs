@@ -1,6 +1,6 @@
-//! Is a cluster file understood or refused, and does one that was understood read back as it is rendered?
+//! Fuzzes the cluster file parser. An accepted file must round-trip through `render`.
 
-use etcdha::model::ClusterSpec;
+use etcdha_model::ClusterSpec;
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);

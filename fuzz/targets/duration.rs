@@ -1,6 +1,7 @@
-//! Is a length of time read by its value, and does one in whole seconds read back as cfssl writes it?
+//! Fuzzes the duration parsers. A lifetime in whole seconds must round-trip through cfssl's format.
 
-use etcdha::{model, pki};
+use etcdha_model as model;
+use etcdha_pki as pki;
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);

@@ -1,7 +1,7 @@
-//! Are the records in etcd's buckets read or refused, and does what is written read back?
+//! Fuzzes the parsers of the records in etcd's buckets. Accepted records must round-trip.
 
-use etcdha::datadir::schema::{KeyValueRef, MemberJson, RevisionKey, member_key, parse_member_key};
-use etcdha::snapshot::Marks;
+use etcdha_formats::datadir::schema::{KeyValueRef, MemberJson, RevisionKey, member_key, parse_member_key};
+use etcdha_formats::snapshot::MetaBucket;
 
 const META_KEYS: [&str; 6] = [
     "consistent_index",
@@ -29,7 +29,7 @@ pub(crate) fn run(bytes: &[u8]) {
     if let Some(id) = parse_member_key(bytes) {
         assert_eq!(member_key(id).as_bytes(), bytes);
     }
-    let mut marks = Marks::default();
+    let mut marks = MetaBucket::default();
     for key in META_KEYS {
         let _ = marks.note(key.as_bytes(), bytes);
     }

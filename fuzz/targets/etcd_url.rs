@@ -1,6 +1,6 @@
-//! Does a URL that was accepted read back, from what it displays as, as the same URL?
+//! Checks that an accepted URL round-trips through `Display`.
 
-use etcdha::model::{ClientUrl, EtcdUrl};
+use etcdha_model::{ClientUrl, EtcdUrl};
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);

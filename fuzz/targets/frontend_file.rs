@@ -1,6 +1,6 @@
-//! Is a front end's file read or refused, whatever text it is, and does what was read survive being written?
+//! Fuzzes the front end file parser. An accepted file must round-trip through `render`.
 
-use etcdha::model::Frontend;
+use etcdha_model::Frontend;
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);

@@ -1,6 +1,7 @@
-//! Is every configuration of a proxy judged, alone and beside itself on another host, with findings at places that exist?
+//! Lints a proxy configuration, on its own and against a copy on another host. Every finding must
+//! point to a line that exists.
 
-use etcdha::frontend::lint::{LintFile, lint};
+use etcdha_manifest::frontend::lint::{LintFile, lint};
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);
@@ -12,6 +13,6 @@ pub(crate) fn run(bytes: &[u8]) {
     assert_eq!(report.checked.len() + report.unchecked.len(), files.len());
     let lines = text.lines().count().max(1);
     for finding in report.findings {
-        assert!((1..=lines).contains(&finding.line), "{finding:?}");
+        assert!((1..=lines).contains(&finding.location.line), "{finding:?}");
     }
 }

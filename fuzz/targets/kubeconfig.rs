@@ -1,6 +1,6 @@
-//! Is a kubeconfig's server found or refused, and does no error repeat a text that may hold a key?
+//! Fuzzes reading the server from a kubeconfig. An accepted endpoint must round-trip.
 
-use etcdha::manifest::kubeadm::server_of;
+use etcdha_manifest::kubeadm::server_of;
 
 pub(crate) fn run(bytes: &[u8]) {
     if let Ok(endpoint) = server_of(bytes) {

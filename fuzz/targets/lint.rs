@@ -1,7 +1,8 @@
-//! Is every pod judged, alone and beside itself on another node, with findings at places that exist?
+//! Lints a pod, on its own and against a copy on another node. Every finding must point to a
+//! position that exists.
 
-use etcdha::manifest::lint::{LintFile, lint, wanted};
-use etcdha::manifest::pod::StaticPod;
+use etcdha_manifest::lint::{LintFile, lint, required_evidence};
+use etcdha_manifest::pod::StaticPod;
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);
@@ -12,13 +13,13 @@ pub(crate) fn run(bytes: &[u8]) {
         LintFile::new("m1/etcd.yaml", pod.clone()),
         LintFile::new("m2/etcd.yaml", pod),
     ];
-    let _ = wanted(&files);
+    let _ = required_evidence(&files);
     let report = lint(&files);
     assert_eq!(report.files, files.len());
-    // Any break that YAML knows ends a line, and an empty file has one.
+    // Any YAML line break ends a line, and an empty file has one line.
     let lines = 1 + text.matches(['\n', '\r']).count();
     for finding in report.findings {
-        assert!((1..=lines).contains(&finding.line), "{finding:?}");
-        assert!(finding.column >= 1, "{finding:?}");
+        assert!((1..=lines).contains(&finding.location.line), "{finding:?}");
+        assert!(finding.location.column >= 1, "{finding:?}");
     }
 }

@@ -1,4 +1,5 @@
-//! Feeds arbitrary bytes to the parser that `ETCDHA_FUZZ_TARGET` names. `scripts/test fuzz` runs them all.
+//! Feeds arbitrary bytes to the parser that `ETCDHA_FUZZ_TARGET` names. `scripts/test fuzz` runs
+//! them all.
 //!
 //! All parsers share one program: linking one for each would take longer than fuzzing them.
 
@@ -33,7 +34,9 @@ targets! {
     etcd_url
     frontend_file
     frontend_lint
+    kubeadm_config
     kubeconfig
+    last_run
     lint
     manifest
     metrics_file
@@ -41,6 +44,7 @@ targets! {
     node_name
     packed_snapshot
     passwd
+    pod_log
     private_key
     repoint
     san
@@ -54,13 +58,13 @@ targets! {
 
 static TARGET: LazyLock<fn(&[u8])> = LazyLock::new(|| {
     let name = env::var("ETCDHA_FUZZ_TARGET").expect("ETCDHA_FUZZ_TARGET names a target");
-    find(&name).unwrap_or_else(|| panic!("{name} is no target"))
+    find(&name).unwrap_or_else(|| panic!("{name} is not a target"))
 });
 
 fuzz_target!(|bytes: &[u8]| TARGET(bytes));
 
-/// What of the bytes is text, up to the first that is none.
+/// Returns the longest prefix of `bytes` that is valid UTF-8.
 fn text(bytes: &[u8]) -> &str {
-    let whole = bytes.utf8_chunks().next();
-    whole.map_or("", |chunk| chunk.valid())
+    let first_chunk = bytes.utf8_chunks().next();
+    first_chunk.map_or("", |chunk| chunk.valid())
 }

@@ -1,21 +1,23 @@
-//! Is a manifest edited so that it says what was asked for, or refused and left alone?
+//! Checks that a manifest edit either has the requested effect or is rejected.
 
-use etcdha::manifest::flags::{Flags, Program};
-use etcdha::manifest::patch::{Edit, HostMount, patch};
-use etcdha::manifest::pod::StaticPod;
+use etcdha_manifest::bootstrap::{Bootstrap, joining_environment, joining_pod};
+use etcdha_manifest::flags::{Flags, Program};
+use etcdha_manifest::patch::{Edit, HostMount, patch};
+use etcdha_manifest::pod::StaticPod;
 
 const VALUE: &str = "https://[::1]:2379,'a: #b'";
 
-/// Flags that etcd and the apiserver have, so that the fuzzer meets some that are there.
+/// Real etcd and apiserver flags, so that some edits hit a flag that is present.
 const NAMES: [&str; 3] = ["data-dir", "etcd-servers", "name"];
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);
+    assert_cannot_bootstrap(text);
     let Ok(pod) = StaticPod::parse(text.as_bytes()) else {
         return;
     };
     assert_eq!(patch(text, &[]).as_deref(), Ok(text));
-    // One edit a run, or the fuzzer would see few manifests a second.
+    // One edit per run, or the fuzzer would get through few manifests per second.
     let pick = text.len();
     let Some(container) = pod.containers.get(pick % pod.containers.len().max(1)) else {
         return;
@@ -29,10 +31,20 @@ pub(crate) fn run(bytes: &[u8]) {
     let pod = pod.unwrap_or_else(|error| panic!("{edit:?} made no pod: {error}\n{after}"));
     match edit {
         Edit::SetFlag { name, .. } | Edit::AddFlag { name, .. } => {
-            heard(&pod, container, &name, Some(VALUE));
+            assert_flag_value(&pod, container, &name, Some(VALUE));
         }
-        Edit::RemoveFlag { name, .. } => heard(&pod, container, &name, None),
+        Edit::RemoveFlag { name, .. } => assert_flag_value(&pod, container, &name, None),
         Edit::SetAnnotation { .. } | Edit::AddMount { .. } => {}
+    }
+}
+
+/// Checks that the edits that prevent a member from bootstrapping a second cluster take effect.
+fn assert_cannot_bootstrap(text: &str) {
+    if let Ok(after) = joining_pod(text) {
+        assert_ne!(Bootstrap::of_pod(&after), Bootstrap::Founds);
+    }
+    if let Ok(after) = joining_environment("", text) {
+        assert_eq!(Bootstrap::of_unit("", &after), Bootstrap::NeedsOthers);
     }
 }
 
@@ -68,8 +80,8 @@ fn edit(pick: usize, container: &str, name: &str) -> Edit {
     }
 }
 
-/// Holds the value that the program in `container` gets against the expected one.
-fn heard(pod: &StaticPod, container: &str, name: &str, expected: Option<&str>) {
+/// Asserts that the program in `container` receives the expected value for the flag `name`.
+fn assert_flag_value(pod: &StaticPod, container: &str, name: &str, expected: Option<&str>) {
     let container = pod.containers.iter().find(|c| c.name.value == container);
     let container = container.expect("it was edited");
     if let Some(program) = Program::of(container) {

@@ -1,14 +1,14 @@
-//! What a drill of snapshots reads besides the snapshot: the metrics of the run before, and the keys that
-//! somebody names. Neither may panic, and what is taken for a number is one.
+//! Fuzzes what a snapshot drill reads besides the snapshot: the previous run's metrics and the
+//! user's spot-check keys. Neither parser may panic, and every parsed number must be finite.
 
-use etcdha::model::Readings;
-use etcdha::ops::snapshot_drill::SpotKey;
+use etcdha_model::MetricValues;
+use etcdha_workflow::snapshot::drill::SpotKey;
 
 pub(crate) fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         return;
     };
-    let readings = Readings::parse(text);
+    let readings = MetricValues::parse(text);
     for line in text.lines() {
         if let Some(name) = line.split(' ').next() {
             assert!(readings.get(name).is_none_or(f64::is_finite));

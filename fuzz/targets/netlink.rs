@@ -1,20 +1,18 @@
-//! Is every message of the kernel read or refused, whatever bytes it has: of netlink itself, IPVS, routes, nftables and
-//! connection tracking?
+//! Fuzzes the parsers of kernel messages: netlink itself, IPVS, routes, nftables and connection
+//! tracking.
 
 use std::net::Ipv4Addr;
 
-use etcdha::dataplane::ipvs::codec as ipvs;
-use etcdha::dataplane::netlink::{Attributes, Messages, family_id};
-use etcdha::dataplane::nft::{
-    Table, TableParts, read_chain, read_elements, read_expressions, read_flow, read_map, read_rule,
-};
-use etcdha::dataplane::route::codec as route;
+use etcdha_balancer::dataplane::ipvs::codec as ipvs;
+use etcdha_balancer::dataplane::netlink::{Attributes, Messages, family_id};
+use etcdha_balancer::dataplane::nft::{Table, TableParts, read_chain, read_elements, read_expressions, read_flow, read_map, read_rule};
+use etcdha_balancer::dataplane::route::codec as route;
 
 pub(crate) fn run(bytes: &[u8]) {
     let mut parts = TableParts::default();
     for message in Messages::new(bytes) {
         let Ok(message) = message else { return };
-        let _ = (message.answer(), family_id(message));
+        let _ = (message.response(), family_id(message));
         let _ = (
             ipvs::read_service(message),
             ipvs::read_server(message, Ipv4Addr::LOCALHOST.into()),
@@ -33,7 +31,7 @@ pub(crate) fn run(bytes: &[u8]) {
             parts.maps.entry(name).or_default().extend(elements);
         }
     }
-    // What was read is a table that can be written again, or one that is to be made anew.
+    // A parsed table either round-trips or is one that has to be recreated.
     let table = Table::read(&parts);
     if table
         .services

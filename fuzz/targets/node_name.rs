@@ -1,6 +1,6 @@
-//! Is a node name that was accepted kept as it is, and safe as a file name?
+//! Checks that an accepted node name is stored unchanged and is safe as a file name.
 
-use etcdha::model::NodeName;
+use etcdha_model::NodeName;
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);

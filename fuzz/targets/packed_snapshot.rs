@@ -1,10 +1,10 @@
-//! Is a packed snapshot unpacked or refused, within the bytes that are allowed?
+//! Checks that decoding a compressed or encrypted snapshot stays within the output limit.
 
 use std::io::Write;
 
-use etcdha::snapshot::packing::{UnpackError, recognise, unpack};
+use etcdha_formats::snapshot::packing::{UnpackError, recognise, unpack};
 
-/// Most bytes that may come out.
+/// Maximum number of output bytes.
 const LIMIT: u64 = 1 << 20;
 
 struct Counted(u64);

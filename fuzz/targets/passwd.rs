@@ -1,6 +1,6 @@
-//! Is an account found or not, whatever a host's passwd file holds?
+//! Fuzzes the account lookup in a host's passwd file.
 
-use etcdha::node::find_account;
+use etcdha_host::node::find_account;
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);

@@ -1,6 +1,6 @@
-//! Does a private key that was read, in whatever form, survive being written and read again?
+//! Checks that a private key, in any accepted encoding, round-trips through PEM.
 
-use etcdha::pki::PrivateKey;
+use etcdha_pki::PrivateKey;
 
 pub(crate) fn run(file: &[u8]) {
     let Ok(key) = PrivateKey::from_pem(file, Some("secret")) else {

@@ -1,7 +1,8 @@
-//! Does an apiserver that was pointed at an etcd use that etcd, and does doing it again change nothing?
+//! Checks that a repointed apiserver manifest uses the given etcd, and that repointing is
+//! idempotent.
 
-use etcdha::manifest::apiserver::{EtcdEndpoints, etcd_of, repoint};
-use etcdha::manifest::pod::StaticPod;
+use etcdha_manifest::apiserver::{EtcdEndpoints, etcd_of, repoint};
+use etcdha_manifest::pod::StaticPod;
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);

@@ -1,6 +1,6 @@
-//! Does a subject alternative name that was accepted read back, from what it displays as, as the same name?
+//! Checks that an accepted subject alternative name round-trips through `Display`.
 
-use etcdha::pki::San;
+use etcdha_pki::San;
 
 pub(crate) fn run(bytes: &[u8]) {
     let text = crate::text(bytes);

@@ -1,6 +1,6 @@
-//! Does a signing request that was accepted read back, as PEM, as the same request?
+//! Checks that an accepted signing request round-trips through PEM.
 
-use etcdha::pki::SigningRequest;
+use etcdha_pki::SigningRequest;
 
 pub(crate) fn run(bytes: &[u8]) {
     for request in [

@@ -1,6 +1,6 @@
-//! Is a .snap file read or refused, whatever bytes it has?
+//! Fuzzes the `.snap` file parser.
 
-use etcdha::datadir::read_snap;
+use etcdha_formats::datadir::read_snap;
 
 pub(crate) fn run(bytes: &[u8]) {
     if let Ok(file) = read_snap(bytes) {

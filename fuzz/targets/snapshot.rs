@@ -1,9 +1,9 @@
-//! Does every look at a snapshot end, whatever is in the file, and do they agree where it is sound?
+//! Checks that every snapshot reader terminates on any input, and that all agree on a valid file.
 
-use etcdha::datadir::bolt::Image;
-use etcdha::snapshot::inspect::{InspectOptions, inspect};
-use etcdha::snapshot::verify::{VerifyOptions, verify};
-use etcdha::snapshot::{hash_kv, status};
+use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::snapshot::inspect::{InspectOptions, inspect};
+use etcdha_formats::snapshot::verify::{VerifyOptions, verify};
+use etcdha_formats::snapshot::{hash_kv, status};
 
 const OPTIONS: VerifyOptions = VerifyOptions {
     skip_hash_check: true,
@@ -13,7 +13,7 @@ const OPTIONS: VerifyOptions = VerifyOptions {
 
 pub(crate) fn run(bytes: &[u8]) {
     let verified = verify(&bytes, OPTIONS).expect("memory can be read");
-    // Without the count more files are read in sections; the verdict is the same.
+    // Without the live key count, more files are read in sections. The findings must be the same.
     let quick = VerifyOptions {
         count_live: false,
         ..OPTIONS
@@ -49,7 +49,7 @@ pub(crate) fn run(bytes: &[u8]) {
         assert_eq!(status.current_revision, hash.current_revision);
         let inspected = inspected.expect("a sound file can be inspected");
         assert_eq!(Some(inspected.live_keys), hash.live_keys);
-        // A revision in between is there or compacted, never anything else.
+        // An intermediate revision either exists or has been compacted.
         let _ = hash_kv(&image, Some(hash.revision / 2));
     }
 }

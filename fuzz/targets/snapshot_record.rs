@@ -1,6 +1,6 @@
-//! Is the record beside a snapshot read or refused, and does what is written read back?
+//! Fuzzes the parser of the record stored next to a snapshot. An accepted record must round-trip.
 
-use etcdha::snapshot::SnapshotRecord;
+use etcdha_formats::snapshot::SnapshotRecord;
 
 pub(crate) fn run(bytes: &[u8]) {
     if let Ok(record) = SnapshotRecord::parse(bytes) {

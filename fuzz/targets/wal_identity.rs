@@ -1,6 +1,6 @@
-//! Is the beginning of a WAL segment read or refused, whatever bytes it has, and by its beginning alone?
+//! Fuzzes the parser of a WAL segment's first records. Appended bytes must not change the result.
 
-use etcdha::datadir::WalIdentity;
+use etcdha_formats::datadir::WalIdentity;
 
 pub(crate) fn run(bytes: &[u8]) {
     if let Ok(identity) = WalIdentity::read(bytes) {

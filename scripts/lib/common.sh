@@ -37,9 +37,6 @@ as_root() {
 # end_group PID: ends a job that was started with "set -m", and all that it started; nothing where it has ended.
 end_group() { [ -z "$1" ] || kill -- "-$1" 2>/dev/null || true; }
 
-# The target triple of this machine. Naming it to cargo keeps RUSTFLAGS away from build scripts.
-host_triple() { rustc -vV | sed -n 's/^host: //p'; }
-
 # Cargo's output directory.
 TARGET=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
@@ -47,21 +44,13 @@ TARGET=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 # works, there are such files.
 if ! compgen -G "$TARGET/debug/incremental/*" >/dev/null; then
     export CARGO_INCREMENTAL=0
-    CARGO_PROFILE_DEV_CODEGEN_UNITS=$(nproc)
-    export CARGO_PROFILE_DEV_CODEGEN_UNITS
 fi
-
-# What cargo has finished so far in the part build, a line of JSON each.
-BUILT=$TARGET/built.json
 
 # runs_with PART: whether this run of scripts/test has that part.
 runs_with() { [[ " ${ETCDHA_PARTS:-} " == *" $1 "* ]]; }
 
-# Whether it builds with the settings of what ships.
-builds_release() { runs_with build && [ "${ETCDHA_BUILD:-}" != dev ]; }
-
 # Named together each time, so that their dependencies get the same features and are built once.
-PACKAGES=(--package etcdha --package etcdha-testbed)
+PACKAGES=(--workspace --exclude tonic-prost-build --exclude etcdha-fuzz)
 
 need_cargo() {
     command -v cargo >/dev/null || die "cargo is missing: install it with rustup, https://rustup.rs"

@@ -8,22 +8,22 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use clap::{ArgAction, Args, ColorChoice};
+use etcdha_clients::etcd::Credentials;
+use etcdha_model::{ClientUrl, parse_duration};
 use zeroize::Zeroizing;
-
-use crate::cluster::Credentials;
-use crate::model::{ClientUrl, parse_duration};
 
 use super::output::Format;
 
 fn parse_ssh_timeout(text: &str) -> Result<Duration, String> {
     let timeout = parse_duration(text).map_err(|error| error.to_string())?;
-    match (2..=3600).contains(&timeout.as_secs()) {
-        true => Ok(timeout),
-        false => Err("expected 2s to 1h".to_owned()),
+    if (2..=3600).contains(&timeout.as_secs()) {
+        Ok(timeout)
+    } else {
+        Err("expected 2s to 1h".to_owned())
     }
 }
 
-/// What every command understands.
+/// Flags shared by all commands.
 #[derive(Args, Debug)]
 pub struct GlobalArgs {
     /// Cluster file [default: ./etcdha.yaml, else /etc/etcdha/etcdha.yaml]
@@ -72,7 +72,7 @@ pub struct GlobalArgs {
     #[arg(long, global = true, help_heading = "Every command")]
     pub accept_new: bool,
 
-    /// Give up an ssh connection that is silent for this long
+    /// Drop an ssh connection that is silent for this long
     #[arg(long, global = true, value_name = "TIME", default_value = "20s",
         value_parser = parse_ssh_timeout, help_heading = "Every command")]
     pub ssh_timeout: Duration,
@@ -90,7 +90,7 @@ pub struct GlobalArgs {
     pub color: ColorChoice,
 }
 
-/// What every command that changes something understands.
+/// Flags shared by all commands that change something.
 #[derive(Args, Clone, Copy, Debug, Default)]
 #[command(next_help_heading = "Behaviour")]
 pub struct ChangeArgs {
@@ -103,7 +103,7 @@ pub struct ChangeArgs {
     pub dry_run: bool,
 }
 
-/// Who asks Kubernetes.
+/// Credentials for the Kubernetes API.
 #[derive(Args, Clone, Debug)]
 pub(super) struct KubeconfigArgs {
     /// Kubeconfig of an administrator [default: the nodes' /etc/kubernetes/admin.conf]
@@ -111,7 +111,7 @@ pub(super) struct KubeconfigArgs {
     pub(super) kubeconfig: Option<PathBuf>,
 }
 
-/// How long to wait for an answer.
+/// The timeout for connections and calls.
 #[derive(Args, Clone, Copy, Debug)]
 #[command(next_help_heading = "Target")]
 pub struct TimeoutArgs {
@@ -122,13 +122,13 @@ pub struct TimeoutArgs {
 
 fn parse_timeout(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
-        Ok(Duration::ZERO) => Err("expected more than nothing, such as 5s".to_owned()),
+        Ok(Duration::ZERO) => Err("expected a positive duration, such as 5s".to_owned()),
         Ok(duration) => Ok(duration),
         Err(error) => Err(error.to_string()),
     }
 }
 
-/// How to reach etcd; etcdctl's own names.
+/// Flags for connecting to etcd, named as in etcdctl.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Target")]
 pub struct EtcdArgs {
@@ -153,12 +153,12 @@ pub struct EtcdArgs {
     #[arg(long, value_name = "NAME:PASSWORD")]
     pub user: Option<UserArg>,
 
-    /// Longest time a connection or one call may take.
+    /// The timeout for a connection or a single call.
     #[command(flatten)]
     pub timeout: TimeoutArgs,
 }
 
-/// Reads a client URL; a bare `host:port` means https, since etcdctl takes that too.
+/// Parses a client URL. A bare `host:port`, which etcdctl also accepts, means https.
 fn parse_endpoint(text: &str) -> Result<ClientUrl, String> {
     let full = if text.contains("://") {
         text.to_owned()
@@ -166,7 +166,7 @@ fn parse_endpoint(text: &str) -> Result<ClientUrl, String> {
         format!("https://{text}")
     };
     full.parse()
-        .map_err(|error: crate::model::UrlError| error.to_string())
+        .map_err(|error: etcdha_model::UrlError| error.to_string())
 }
 
 /// `NAME:PASSWORD` as given with `--user`. Its `Debug` shows the name only.

@@ -1,4 +1,4 @@
-//! Flags that describe a cluster: alone in place of a cluster file, or over it.
+//! Flags that describe a cluster, either instead of a cluster file or as overrides of it.
 
 use std::io;
 use std::net::IpAddr;
@@ -7,16 +7,15 @@ use std::str::FromStr;
 
 use clap::builder::PossibleValuesParser;
 use clap::{Args, builder::TypedValueParser};
-
-use crate::model::{
+use etcdha_model::{
     CaFiles, ClusterSpec, EtcdSpec, EtcdVersion, KeyAlgorithm, MemberSpec, NodeName, PkiLayout,
     PkiSpec, Topology,
 };
 
-/// Name of a cluster for which none is given: kubeadm's.
+/// The default cluster name, the same as kubeadm's.
 const DEFAULT_NAME: &str = "kubernetes";
 
-/// A cluster in flags. Every field overrides the cluster file's.
+/// A cluster described by flags. Every field overrides the cluster file.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Cluster (in place of a cluster file, or over it)")]
 pub struct ClusterArgs {
@@ -33,7 +32,7 @@ pub struct ClusterArgs {
     pub name: Option<String>,
 
     /// Where etcd runs: on the control plane nodes (stacked) or on separate hosts (external)
-    #[arg(long, value_name = "TOPOLOGY", value_parser = words(Topology::ALL.map(Topology::as_str)), hide_short_help = true)]
+    #[arg(long, value_name = "TOPOLOGY", value_parser = possible_values(Topology::ALL.map(Topology::as_str)), hide_short_help = true)]
     pub topology: Option<String>,
 
     /// Release of etcd, such as 3.5.24
@@ -60,12 +59,12 @@ pub struct ClusterArgs {
     #[arg(long, value_name = "PORT", value_parser = port(), hide_short_help = true)]
     pub metrics_port: Option<u16>,
 
-    /// Certificates of this flag's cluster.
+    /// Certificate flags.
     #[command(flatten)]
     pub pki: PkiArgs,
 }
 
-/// Flags that say where a CA is.
+/// Flags that locate a CA.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Cluster (in place of a cluster file, or over it)")]
 pub struct CaArgs {
@@ -74,7 +73,7 @@ pub struct CaArgs {
     pub pki_dir: Option<PathBuf>,
 
     /// Names of certificate files: kubeadm (etcd/server.crt) or cfssl (server.pem)
-    #[arg(long, value_name = "LAYOUT", value_parser = words(PkiLayout::ALL.map(PkiLayout::as_str)), hide_short_help = true)]
+    #[arg(long, value_name = "LAYOUT", value_parser = possible_values(PkiLayout::ALL.map(PkiLayout::as_str)), hide_short_help = true)]
     pub pki_layout: Option<String>,
 
     /// Certificate of an existing CA to adopt (PEM)
@@ -113,7 +112,7 @@ pub struct PkiArgs {
     pub templates: Option<PathBuf>,
 
     /// Algorithm of new keys [default: ecdsa-p256]
-    #[arg(long, value_name = "ALGORITHM", value_parser = words(KeyAlgorithm::ALL.map(KeyAlgorithm::as_str)), hide_short_help = true)]
+    #[arg(long, value_name = "ALGORITHM", value_parser = possible_values(KeyAlgorithm::ALL.map(KeyAlgorithm::as_str)), hide_short_help = true)]
     pub key_algorithm: Option<String>,
 
     /// Lifetime of leaf certificates, such as 8760h or 5y
@@ -134,8 +133,8 @@ pub struct PkiArgs {
     pub extra_name: Vec<String>,
 }
 
-fn words<const N: usize>(words: [&'static str; N]) -> PossibleValuesParser {
-    PossibleValuesParser::new(words)
+fn possible_values<const N: usize>(possible_values: [&'static str; N]) -> PossibleValuesParser {
+    PossibleValuesParser::new(possible_values)
 }
 
 fn port() -> impl TypedValueParser<Value = u16> {
@@ -195,27 +194,27 @@ impl FromStr for RootFlag {
 }
 
 impl ClusterArgs {
-    /// A cluster from these flags alone.
+    /// Builds a cluster from these flags alone.
     ///
     /// # Errors
-    /// The first flag that does not fit the others.
-    pub(super) fn alone(&self) -> Result<ClusterSpec, String> {
+    /// The first flag that conflicts with the others.
+    pub(super) fn to_spec(&self) -> Result<ClusterSpec, String> {
         let name = self.name.as_deref().unwrap_or(DEFAULT_NAME);
         let spec = ClusterSpec::new(name, Topology::default(), EtcdSpec::default());
-        self.over(spec)
+        self.apply_to(spec)
     }
 
-    /// These flags over a declared cluster.
+    /// Applies these flags to a declared cluster.
     ///
     /// # Errors
-    /// The first flag that does not fit the declaration.
-    pub(super) fn over(&self, mut spec: ClusterSpec) -> Result<ClusterSpec, String> {
+    /// The first flag that conflicts with the declaration.
+    pub(super) fn apply_to(&self, mut spec: ClusterSpec) -> Result<ClusterSpec, String> {
         set(&mut spec.name, self.name.clone());
-        self.topology_over(&mut spec);
-        self.etcd_over(&mut spec.etcd);
-        self.pki.over(&mut spec.pki);
+        self.apply_topology(&mut spec);
+        self.apply_etcd(&mut spec.etcd);
+        self.pki.apply_to(&mut spec.pki);
         for flag in &self.member {
-            flag.over(&mut spec);
+            flag.apply_to(&mut spec);
         }
         for RootFlag { name, root } in &self.member_root {
             let mut members = spec.members.iter_mut();
@@ -227,10 +226,10 @@ impl ClusterArgs {
         Ok(spec)
     }
 
-    /// The same flags with every path on this machine written in full.
+    /// Returns the same flags with every local path made absolute.
     ///
     /// # Errors
-    /// When the current directory is gone.
+    /// The current directory no longer exists.
     pub(super) fn with_absolute_paths(&self) -> io::Result<Self> {
         let mut flags = self.clone();
         let pki = &mut flags.pki;
@@ -247,12 +246,12 @@ impl ClusterArgs {
         Ok(flags)
     }
 
-    /// Another topology brings its own default roles.
-    fn topology_over(&self, spec: &mut ClusterSpec) {
-        let wish = self.topology.as_deref();
+    /// Applies `--topology`. Members with the default roles get those of the new topology.
+    fn apply_topology(&self, spec: &mut ClusterSpec) {
+        let requested = self.topology.as_deref();
         let Some(topology) = Topology::ALL
             .into_iter()
-            .find(|known| wish == Some(known.as_str()))
+            .find(|known| requested == Some(known.as_str()))
         else {
             return;
         };
@@ -264,7 +263,7 @@ impl ClusterArgs {
         spec.topology = topology;
     }
 
-    fn etcd_over(&self, etcd: &mut EtcdSpec) {
+    fn apply_etcd(&self, etcd: &mut EtcdSpec) {
         let tagged = self.etcd_image.as_deref().and_then(EtcdVersion::from_image);
         if let Some(version) = self.etcd_version.clone().or(tagged) {
             if etcd.image == EtcdSpec::default_image(&etcd.version) {
@@ -281,13 +280,13 @@ impl ClusterArgs {
 }
 
 impl CaArgs {
-    /// These flags over what a cluster file says about the CA.
-    pub(super) fn over(&self, pki: &mut PkiSpec) {
+    /// Applies these flags to the CA settings of a cluster file.
+    pub(super) fn apply_to(&self, pki: &mut PkiSpec) {
         set(&mut pki.dir, self.pki_dir.clone());
-        let wish = self.pki_layout.as_deref();
+        let requested = self.pki_layout.as_deref();
         let layout = PkiLayout::ALL
             .into_iter()
-            .find(|known| wish == Some(known.as_str()));
+            .find(|known| requested == Some(known.as_str()));
         set(&mut pki.layout, layout);
         if let (Some(cert), Some(key)) = (self.pki_ca_cert.clone(), self.pki_ca_key.clone()) {
             pki.ca = Some(CaFiles { cert, key });
@@ -296,8 +295,8 @@ impl CaArgs {
 }
 
 impl PkiArgs {
-    fn over(&self, pki: &mut PkiSpec) {
-        self.ca.over(pki);
+    fn apply_to(&self, pki: &mut PkiSpec) {
+        self.ca.apply_to(pki);
         set(&mut pki.host_dir, self.pki_host_dir.clone());
         let algorithm = self
             .key_algorithm
@@ -317,7 +316,7 @@ impl MemberFlag {
         &self.name
     }
 
-    fn over(&self, spec: &mut ClusterSpec) {
+    fn apply_to(&self, spec: &mut ClusterSpec) {
         let known = spec
             .members
             .iter()
@@ -361,7 +360,7 @@ mod tests {
             member: vec!["m1=10.0.0.11".parse().unwrap()],
             ..ClusterArgs::default()
         };
-        let over = ClusterArgs {
+        let overrides = ClusterArgs {
             member: vec![
                 "m1=10.0.0.99".parse().unwrap(),
                 "m2=10.0.0.12".parse().unwrap(),
@@ -371,7 +370,7 @@ mod tests {
             etcd_version: Some(EtcdVersion::new(3, 4, 23)),
             ..ClusterArgs::default()
         };
-        let spec = over.over(base.alone().unwrap()).unwrap();
+        let spec = overrides.apply_to(base.to_spec().unwrap()).unwrap();
         let addresses: Vec<_> = spec.members.iter().map(|m| m.address.to_string()).collect();
         assert_eq!(addresses, ["10.0.0.99", "10.0.0.12"]);
         assert_eq!(spec.members[0].roles, Topology::External.default_roles());
@@ -381,6 +380,6 @@ mod tests {
             member_root: vec!["m9=/mnt/m9".parse().unwrap()],
             ..ClusterArgs::default()
         };
-        assert!(stray.over(spec).unwrap_err().contains("no such member"));
+        assert!(stray.apply_to(spec).unwrap_err().contains("no such member"));
     }
 }

@@ -1,125 +1,133 @@
-//! Where a command's cluster comes from: the cluster file, flags in its place, or flags over it.
+//! Loads a command's cluster from the cluster file, from flags, or from both.
 
 use std::path::{Path, PathBuf};
 
-use crate::model::{
-    ClusterSpec, Mistake, NodeName, PkiSpec, Severity, SpecError, is_ssh_destination,
+use etcdha_model::{
+    ClusterSpec, Diagnostic, NodeName, PkiSpec, Severity, SpecError, is_ssh_destination,
 };
-use crate::ops::cluster_file::{ClusterFile, ClusterFileError, PLACES, load_cluster_file};
-use crate::ops::ssh_hosts::{self, SshError, Tried, Wish};
+use etcdha_workflow::config::file::{
+    ClusterFile, ClusterFileError, DEFAULT_PATHS, load_cluster_file,
+};
+use etcdha_workflow::ssh::{self, ConnectReport, SshError, SshOptions};
 
 use super::args::GlobalArgs;
-use super::change::look_begins_there;
+use super::change::record_remote_baseline;
 use super::cluster_args::{CaArgs, ClusterArgs};
 use super::error::CliError;
-use super::output::{Output, clean};
+use super::output::{Output, sanitize};
 
-/// Reads the cluster file if there is one, and reaches the hosts that it wants reached by ssh.
+/// Reads the cluster file, if any, and connects to its `ssh:` hosts.
 ///
 /// # Errors
-/// As [`declared`].
-pub(super) fn load_if_there(global: &GlobalArgs) -> Result<Option<ClusterSpec>, CliError> {
-    let mut spec = declared(global)?;
+/// As [`load_optional_offline`].
+pub(super) fn load_optional(global: &GlobalArgs) -> Result<Option<ClusterSpec>, CliError> {
+    let mut spec = load_optional_offline(global)?;
     if let Some(spec) = &mut spec {
-        reach(spec, global);
+        connect_ssh_hosts(spec, global);
     }
     Ok(spec)
 }
 
-/// Reaches the hosts that the file wants reached by ssh. Who needs one that can't be reached is refused later.
-fn reach(spec: &mut ClusterSpec, global: &GlobalArgs) {
+/// Connects to the `ssh:` hosts. An unreachable host is only a warning here; a command that needs
+/// it is refused later.
+fn connect_ssh_hosts(spec: &mut ClusterSpec, global: &GlobalArgs) {
     let output = Output::new(global.output, global.quiet, global.color);
-    let tried = ssh_hosts::reach(spec, &wish(spec.ssh.command.clone(), global));
-    tell_of_copies(&tried, &output);
-    for (host, error) in tried.failed {
-        output.warn(format!("{host}: {}", clean(&error.to_string())));
+    let report = ssh::connect(spec, &build_ssh_options(spec.ssh.command.clone(), global));
+    report_uploads(&report, &output);
+    for (host, error) in report.failed {
+        output.warn(format!("{host}: {}", sanitize(&error.to_string())));
     }
-    look_begins_there();
+    record_remote_baseline();
 }
 
-/// Reads the cluster file if there is one, for those who look at no host.
+/// Reads the cluster file, if any, without connecting to a host.
 ///
 /// # Errors
-/// A file that was named with `--config` and is missing, and every mistake of a file. Exit 2.
-pub(super) fn declared(global: &GlobalArgs) -> Result<Option<ClusterSpec>, CliError> {
+/// The file named with `--config` is missing, or the file is invalid. Exit 2.
+pub(super) fn load_optional_offline(global: &GlobalArgs) -> Result<Option<ClusterSpec>, CliError> {
     let file = read(global)?;
     Ok(file.map(|file| file.checked.spec))
 }
 
-/// The root directory of a host that ssh knows by this name.
+/// Connects to an ssh destination and returns its root directory.
 ///
 /// # Errors
-/// No such name: exit 2. A host that can't be reached.
-pub(super) fn reach_host(name: &str, global: &GlobalArgs) -> Result<PathBuf, CliError> {
+/// An invalid name (exit 2), or an unreachable host.
+pub(super) fn connect_host(name: &str, global: &GlobalArgs) -> Result<PathBuf, CliError> {
     if !is_ssh_destination(name) {
-        return Err(CliError::usage(format!("{name:?} is no name of a host"))
-            .expected("a name that ssh knows, or USER@ADDRESS"));
+        return Err(
+            CliError::usage(format!("{name:?} is not a valid host name"))
+                .expected("a name that ssh knows, or USER@ADDRESS"),
+        );
     }
-    Ok(reach_hosts(&[name.to_owned()], global)?.swap_remove(0))
+    Ok(connect_hosts(&[name.to_owned()], global)?.swap_remove(0))
 }
 
-/// The root directories of hosts that ssh knows by these names, in their order.
+/// Connects to ssh destinations and returns their root directories, in the same order.
 ///
 /// # Errors
-/// Every host that can't be reached.
-pub(super) fn reach_hosts(names: &[String], global: &GlobalArgs) -> Result<Vec<PathBuf>, CliError> {
-    let (roots, tried) = ssh_hosts::reach_named(names, &ssh_wish(global));
-    tell_of_copies(
-        &tried,
+/// Lists every unreachable host.
+pub(super) fn connect_hosts(
+    names: &[String],
+    global: &GlobalArgs,
+) -> Result<Vec<PathBuf>, CliError> {
+    let (roots, report) = ssh::connect_named(names, &ssh_options(global));
+    report_uploads(
+        &report,
         &Output::new(global.output, global.quiet, global.color),
     );
-    let failed = tried.failed.into_iter().map(|(_, error)| ssh_error(error));
+    let failed = report.failed.into_iter().map(|(_, error)| ssh_error(error));
     CliError::all(failed).map_or(Ok(roots), Err)
 }
 
-fn tell_of_copies(tried: &Tried, output: &Output) {
-    for (host, dir) in &tried.brought {
+fn report_uploads(report: &ConnectReport, output: &Output) {
+    for (host, dir) in &report.uploaded {
         output.note(format!(
             "{host}: copied etcdha to {}; `etcdha node clean` removes it",
-            clean(dir)
+            sanitize(dir)
         ));
     }
 }
 
-/// What the operator has said about `ssh`, in the cluster file if there is one, and by flags.
-pub(super) fn ssh_wish(global: &GlobalArgs) -> Wish {
-    let spec = declared(global).ok().flatten();
-    wish(spec.and_then(|spec| spec.ssh.command), global)
+/// Returns the ssh options from the cluster file, if any, and from flags.
+pub(super) fn ssh_options(global: &GlobalArgs) -> SshOptions {
+    let spec = load_optional_offline(global).ok().flatten();
+    build_ssh_options(spec.and_then(|spec| spec.ssh.command), global)
 }
 
-fn wish(command: Option<String>, global: &GlobalArgs) -> Wish {
-    Wish {
+fn build_ssh_options(command: Option<String>, global: &GlobalArgs) -> SshOptions {
+    SshOptions {
         command,
         timeout: global.ssh_timeout,
         accept_new: global.accept_new,
     }
 }
 
-/// Why hosts can't be reached, and what to do about it.
+/// Converts an ssh error, adding its fix.
 pub(super) fn ssh_error(error: SshError) -> CliError {
     let fix = error.fix();
     CliError::from(error).fix(fix)
 }
 
-/// The cluster of a command that needs one: the file, flags alone, or flags over the file.
+/// Loads the cluster for a command that requires one: from the file, from flags, or from both.
 ///
 /// # Errors
-/// As [`load_if_there`]; and flags that do not fit, or neither file nor members. Exit 2.
+/// As [`load_optional`]. Also conflicting flags, or neither a file nor `--member`. Exit 2.
 pub(super) fn load(global: &GlobalArgs, args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
-    let mut spec = load_declared(global, args)?;
-    reach(&mut spec, global);
+    let mut spec = load_offline(global, args)?;
+    connect_ssh_hosts(&mut spec, global);
     Ok(spec)
 }
 
-/// As [`load`], for those who look at no host.
+/// Like [`load`], but does not connect to any host.
 ///
 /// # Errors
-/// As [`declared`], and as [`load`].
-pub(super) fn load_declared(
+/// As [`load_optional_offline`] and [`load`].
+pub(super) fn load_offline(
     global: &GlobalArgs,
     args: &ClusterArgs,
 ) -> Result<ClusterSpec, CliError> {
-    or_flags(declared(global)?, args)
+    or_flags(load_optional_offline(global)?, args)
 }
 
 fn or_flags(file: Option<ClusterSpec>, args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
@@ -132,20 +140,20 @@ fn or_flags(file: Option<ClusterSpec>, args: &ClusterArgs) -> Result<ClusterSpec
     }
 }
 
-/// The cluster of a file that was read, and flags over it.
+/// Applies flags to a cluster that was read from a file.
 ///
 /// # Errors
-/// Flags that do not fit. Exit 2.
+/// Conflicting flags. Exit 2.
 pub(super) fn with_flags(spec: ClusterSpec, args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
-    checked(args.over(spec))
+    checked(args.apply_to(spec))
 }
 
-/// The cluster that flags alone describe, whatever a file says.
+/// Builds the cluster from flags alone, ignoring any file.
 ///
 /// # Errors
-/// Flags that do not fit. Exit 2.
+/// Conflicting flags. Exit 2.
 pub(super) fn from_flags(args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
-    checked(args.alone())
+    checked(args.to_spec())
 }
 
 fn checked(spec: Result<ClusterSpec, String>) -> Result<ClusterSpec, CliError> {
@@ -155,33 +163,33 @@ fn checked(spec: Result<ClusterSpec, String>) -> Result<ClusterSpec, CliError> {
         .map_err(|error| spec_error(None, &error))
 }
 
-/// The certificates' part of a cluster, for commands that need no members: of the file if there is
-/// one, and flags over it.
+/// Loads only the PKI settings, for commands that need no members. Flags override the cluster file,
+/// if any.
 ///
 /// # Errors
-/// As [`load_if_there`].
+/// As [`load_optional`].
 pub(super) fn load_pki(global: &GlobalArgs, args: &CaArgs) -> Result<PkiSpec, CliError> {
-    let mut pki = load_if_there(global)?
+    let mut pki = load_optional(global)?
         .map(|spec| spec.pki)
         .unwrap_or_default();
-    args.over(&mut pki);
+    args.apply_to(&mut pki);
     Ok(pki)
 }
 
-/// The cluster file as it is written, if there is one.
+/// Reads the cluster file, if any, without applying flags.
 pub(super) fn read(global: &GlobalArgs) -> Result<Option<ClusterFile>, CliError> {
     load_cluster_file(global.config.as_deref()).map_err(file_error)
 }
 
-/// Neither `./etcdha.yaml` nor `/etc/etcdha/etcdha.yaml` is there.
+/// The error for when neither `./etcdha.yaml` nor `/etc/etcdha/etcdha.yaml` exists.
 pub(super) fn no_file() -> CliError {
     CliError::usage("there is no cluster file")
-        .detail(format!("looked for {}", PLACES.join(" and ")))
+        .detail(format!("looked for {}", DEFAULT_PATHS.join(" and ")))
         .fix("write one: etcdha init --from-host, or etcdha init --member m1=10.0.0.11")
 }
 
-/// Demands that the cluster file has these nodes.
-pub(super) fn demand_known(nodes: &[NodeName], spec: &ClusterSpec) -> Result<(), CliError> {
+/// Fails unless all of these nodes are in the cluster file.
+pub(super) fn ensure_known_nodes(nodes: &[NodeName], spec: &ClusterSpec) -> Result<(), CliError> {
     let Some(unknown) = nodes.iter().find(|name| spec.member(name).is_none()) else {
         return Ok(());
     };
@@ -192,42 +200,42 @@ pub(super) fn demand_known(nodes: &[NodeName], spec: &ClusterSpec) -> Result<(),
     )
 }
 
-/// Tells why a cluster file is of no use.
+/// Converts the error of an unusable cluster file.
 pub(super) fn file_error(error: ClusterFileError) -> CliError {
     match &error {
-        ClusterFileError::Mistakes { path, error } => spec_error(Some(path), error),
+        ClusterFileError::Invalid { path, error } => spec_error(Some(path), error),
         ClusterFileError::Unreadable(_) => CliError::from(error),
         ClusterFileError::Missing { .. } => {
             CliError::usage(error.to_string()).fix("write it: etcdha init")
         }
-        ClusterFileError::NoText { .. } => CliError::usage(error.to_string()),
+        ClusterFileError::NotText { .. } => CliError::usage(error.to_string()),
     }
 }
 
-/// Shows every error of a declaration, one after the other.
+/// Combines all validation errors of a declaration into one error.
 pub(super) fn spec_error(path: Option<&Path>, error: &SpecError) -> CliError {
-    let mistakes = error.mistakes.iter();
-    let errors = mistakes.filter(|mistake| mistake.severity == Severity::Error);
-    CliError::all(errors.map(|mistake| mistake_error(path, mistake)))
+    let diagnostics = error.mistakes.iter();
+    let errors = diagnostics.filter(|diagnostic| diagnostic.severity == Severity::Error);
+    CliError::all(errors.map(|diagnostic| diagnostic_error(path, diagnostic)))
         .unwrap_or_else(|| CliError::usage(error.to_string()))
 }
 
-/// One mistake as `etcdha.yaml:14:17: …` with its lines.
-pub(super) fn mistake_error(path: Option<&Path>, mistake: &Mistake) -> CliError {
+/// Formats a diagnostic as `etcdha.yaml:14:17: …` with an excerpt of the file.
+pub(super) fn diagnostic_error(path: Option<&Path>, diagnostic: &Diagnostic) -> CliError {
     let what = match path {
-        Some(path) if mistake.position.is_some() => format!("{}:{mistake}", path.display()),
-        Some(path) => format!("{}: {mistake}", path.display()),
-        None => mistake.to_string(),
+        Some(path) if diagnostic.position.is_some() => format!("{}:{diagnostic}", path.display()),
+        Some(path) => format!("{}: {diagnostic}", path.display()),
+        None => diagnostic.to_string(),
     };
-    let error = match mistake.severity {
+    let error = match diagnostic.severity {
         Severity::Error => CliError::usage(what),
-        Severity::Warning => CliError::warning(what),
+        Severity::Warning | Severity::Info => CliError::warning(what),
     };
-    let mut error = error.excerpt(mistake.excerpt.iter().cloned());
-    if let Some(values) = &mistake.expected {
+    let mut error = error.excerpt(diagnostic.excerpt.iter().cloned());
+    if let Some(values) = &diagnostic.expected {
         error = error.expected(values);
     }
-    if let Some(advice) = &mistake.fix {
+    if let Some(advice) = &diagnostic.fix {
         error = error.fix(advice);
     }
     error

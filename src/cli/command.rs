@@ -6,6 +6,7 @@ use std::io;
 use clap::builder::BoolishValueParser;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
+use etcdha_model::{without_password, without_private_keys};
 
 use super::apiserver::{self, ApiserverArgs};
 use super::args::GlobalArgs;
@@ -17,9 +18,8 @@ use super::config::{self, ConfigArgs};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::frontend::{self, FrontendArgs};
-use super::habits;
 use super::init::{self, InitArgs};
-use super::kept_program::{self, KeptProgramArgs};
+use super::invocation;
 use super::kubeadm::{self, KubeadmArgs};
 use super::man::{self, ManArgs};
 use super::manifest::{self, ManifestArgs};
@@ -30,22 +30,27 @@ use super::overview;
 use super::resume::{self, ResumeArgs};
 use super::snapshot::{self, SnapshotArgs};
 use super::status::{self, StatusArgs};
+use super::suggestions;
+use super::supervised_child::{self, SupervisedChildArgs};
 use super::topology::{self, TopologyArgs};
 use super::undo::{self, UndoArgs};
 use super::version::{self, VersionArgs};
-use crate::model::without_password;
 
 /// Grows, certifies, protects and fronts the etcd of a self-hosted Kubernetes control plane
 #[derive(Debug, Parser)]
 #[command(name = "etcdha", version, max_term_width = 100)]
 pub struct CommandLine {
-    /// What every command understands.
+    /// Flags shared by all commands.
     #[command(flatten)]
     pub global: GlobalArgs,
 
-    /// What to do; nothing shows the commands.
+    /// The subcommand; without one, the commands are listed.
     #[command(subcommand)]
     command: Option<Command>,
+
+    /// The command line as a receipt records it.
+    #[arg(skip)]
+    recorded: Vec<String>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -59,7 +64,7 @@ enum Command {
     Frontend(FrontendArgs),
     Init(Box<InitArgs>),
     #[command(hide = true)]
-    KeptProgram(KeptProgramArgs),
+    KeptProgram(SupervisedChildArgs),
     Kubeadm(KubeadmArgs),
     Man(ManArgs),
     Manifest(ManifestArgs),
@@ -76,13 +81,14 @@ enum Command {
 /// Runs the command.
 ///
 /// # Errors
-/// Whatever the command ends with; `CliError::exit_code` tells the exit status.
+/// Any error of the command; `CliError::exit_code` gives the exit status.
 pub fn run(line: CommandLine, output: &Output) -> Outcome {
     let Some(command) = line.command else {
         output.raw(&tree().render_help().to_string())?;
         return Ok(ExitCode::Done);
     };
-    super::change::look_begins(&super::change::dir_of_this_run());
+    invocation::begin(line.recorded);
+    super::change::record_baseline(&super::change::dir_of_this_run());
     match command {
         Command::Apiserver(args) => apiserver::run(&args, &line.global, output),
         Command::Bundle(args) => bundle::run(&args, &line.global, output),
@@ -92,7 +98,7 @@ pub fn run(line: CommandLine, output: &Output) -> Outcome {
         Command::Config(args) => config::run(&args, &line.global, output),
         Command::Frontend(args) => frontend::run(&args, &line.global, output),
         Command::Init(args) => init::run(&args, &line.global, output),
-        Command::KeptProgram(args) => kept_program::run(&args),
+        Command::KeptProgram(args) => supervised_child::run(&args),
         Command::Kubeadm(args) => kubeadm::run(&args, &line.global, output),
         Command::Man(args) => man::run(&args, output),
         Command::Manifest(args) => manifest::run(&args, &line.global, output),
@@ -108,7 +114,12 @@ pub fn run(line: CommandLine, output: &Output) -> Outcome {
 }
 
 impl CommandLine {
-    /// How this run talks.
+    /// Returns whether the command is `resume`.
+    pub(super) fn is_resume(&self) -> bool {
+        matches!(self.command, Some(Command::Resume(_)))
+    }
+
+    /// Returns the output configured by the global flags.
     pub fn output(&self) -> Output {
         Output::new(self.global.output, self.global.quiet, self.global.color)
     }
@@ -118,24 +129,49 @@ impl CommandLine {
 ///
 /// # Errors
 /// The exit code, once help, version or a usage error has been printed.
-pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<CommandLine, ExitCode> {
-    let words: Vec<_> = words.into_iter().collect();
-    let mut tree = tree().color(colour_wish(&words));
-    let parsed = tree
-        .try_get_matches_from_mut(&words)
-        .and_then(|matches| CommandLine::from_arg_matches(&matches));
-    parsed.map_err(|mut answer| {
-        if let Some(instead) = habits::instead(&answer, &words) {
-            let known = words.iter().skip(1).map(|word| word.to_string_lossy());
-            let typed = known.collect::<Vec<_>>().join(" ");
+pub fn parse(argv: impl IntoIterator<Item = OsString>) -> Result<CommandLine, ExitCode> {
+    parse_with(tree(), argv)
+}
+
+/// Parses a recorded command line. Only per-invocation flags are read from the current environment.
+pub(super) fn parse_recorded(
+    argv: impl IntoIterator<Item = OsString>,
+) -> Result<CommandLine, ExitCode> {
+    parse_with(
+        with_environment(CommandLine::command(), invocation::is_per_invocation),
+        argv,
+    )
+}
+
+fn parse_with(
+    tree: clap::Command,
+    argv: impl IntoIterator<Item = OsString>,
+) -> Result<CommandLine, ExitCode> {
+    let argv: Vec<_> = argv.into_iter().collect();
+    let mut tree = tree.color(colour_choice(&argv));
+    let parsed = tree.try_get_matches_from_mut(&argv).and_then(|matches| {
+        Ok(CommandLine {
+            recorded: invocation::to_record(&argv, &tree, &matches),
+            ..CommandLine::from_arg_matches(&matches)?
+        })
+    });
+    parsed.map_err(|mut clap_error| {
+        if let Some(suggestion) = suggestions::suggestion(&clap_error, &argv) {
+            let typed = invocation::redacted(&argv).join(" ");
             let error = CliError::usage(format!("there is no command etcdha {typed}"));
-            let colour = colour_wish(&words);
-            Output::new(Format::Table, false, colour).error(&error.fix(instead));
+            let colour = colour_choice(&argv);
+            Output::new(Format::Table, false, colour).error(&error.fix(suggestion));
             return ExitCode::Usage;
         }
-        habits::without_danger(&mut answer);
-        let answer = without_secrets(answer).format(&mut tree);
-        match (answer.print(), answer.use_stderr()) {
+        suggestions::remove_unsafe_suggestions(&mut clap_error);
+        let clap_error = without_secrets(clap_error).format(&mut tree);
+        let text = clap_error.to_string();
+        if without_private_keys(&text) != text {
+            // Unlike clap's, our own output redacts the key.
+            Output::new(Format::Table, false, colour_choice(&argv)).note(text.trim_end());
+            return ExitCode::Usage;
+        }
+        match (clap_error.print(), clap_error.use_stderr()) {
             (_, true) => ExitCode::Usage,
             (Err(error), _) if error.kind() != io::ErrorKind::BrokenPipe => ExitCode::Failed,
             _ => ExitCode::Done,
@@ -143,7 +179,7 @@ pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<CommandLine, E
     })
 }
 
-/// clap shows the value that did not fit; a journal keeps it. What may be a password is left out.
+/// Redacts possible passwords: clap prints the invalid value, and a journal may store it.
 fn without_secrets(mut error: clap::Error) -> clap::Error {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => text.clone(),
@@ -153,9 +189,10 @@ fn without_secrets(mut error: clap::Error) -> clap::Error {
         text(ContextKind::InvalidArg),
         text(ContextKind::InvalidValue),
     );
-    let shown = match arg.starts_with("--user") {
-        true if !value.is_empty() => "…".to_owned(),
-        _ => without_password(&value),
+    let shown = if arg.starts_with("--user") && !value.is_empty() {
+        "…".to_owned()
+    } else {
+        without_password(&value)
     };
     if shown != value {
         error.insert(ContextKind::InvalidValue, ContextValue::String(shown));
@@ -163,18 +200,18 @@ fn without_secrets(mut error: clap::Error) -> clap::Error {
     error
 }
 
-/// `--color` for clap's own answers, which are given before the command line is parsed.
-fn colour_wish(words: &[OsString]) -> clap::ColorChoice {
-    let mut wish = std::env::var("ETCDHA_COLOR").unwrap_or_default();
-    let texts: Vec<_> = words.iter().map(|word| word.to_string_lossy()).collect();
+/// Finds `--color` before the command line is parsed, for clap's own help and errors.
+fn colour_choice(argv: &[OsString]) -> clap::ColorChoice {
+    let mut choice = std::env::var("ETCDHA_COLOR").unwrap_or_default();
+    let texts: Vec<_> = argv.iter().map(|word| word.to_string_lossy()).collect();
     for (index, word) in texts.iter().enumerate() {
         if let Some(value) = word.strip_prefix("--color=") {
-            value.clone_into(&mut wish);
+            value.clone_into(&mut choice);
         } else if let ("--color", Some(value)) = (word.as_ref(), texts.get(index + 1)) {
-            value.as_ref().clone_into(&mut wish);
+            value.as_ref().clone_into(&mut choice);
         }
     }
-    match wish.as_str() {
+    match choice.as_str() {
         "always" => clap::ColorChoice::Always,
         "never" => clap::ColorChoice::Never,
         _ => clap::ColorChoice::Auto,
@@ -183,29 +220,34 @@ fn colour_wish(words: &[OsString]) -> clap::ColorChoice {
 
 /// The whole tree, with an environment variable for every flag and the commands in groups.
 pub fn tree() -> clap::Command {
-    overview::with_groups(with_environment(CommandLine::command()))
+    overview::with_groups(with_environment(CommandLine::command(), |_| true))
 }
 
-fn with_environment(command: clap::Command) -> clap::Command {
+fn with_environment(command: clap::Command, has_variable: fn(&str) -> bool) -> clap::Command {
     command
         .mut_args(|arg| match variable(&arg) {
-            Some(name) => with_variable(arg, name),
-            None => arg,
+            Some(name) if arg.get_long().is_some_and(has_variable) => with_variable(arg, name),
+            _ => arg,
         })
-        .mut_subcommands(with_environment)
+        .mut_subcommands(|child| with_environment(child, has_variable))
 }
 
-/// `ETCDHA_DRY_RUN` for `--dry-run`. Help and version are no settings.
+/// Returns `ETCDHA_DRY_RUN` for `--dry-run`. `--help` and `--version` have no variable.
+/// A renamed flag keeps the variable of its old name, if only that one is set.
 fn variable(arg: &Arg) -> Option<String> {
     let long = arg.get_long()?;
     if matches!(long, "help" | "version") {
         return None;
     }
-    Some(format!("ETCDHA_{}", long.replace('-', "_").to_uppercase()))
+    let name = |long: &str| format!("ETCDHA_{}", long.replace('-', "_").to_uppercase());
+    let aliases = arg.get_all_aliases().unwrap_or_default();
+    let mut names = [long].into_iter().chain(aliases).map(name);
+    let set = names.find(|name| std::env::var_os(name).is_some());
+    Some(set.unwrap_or_else(|| name(long)))
 }
 
 fn with_variable(arg: Arg, name: String) -> Arg {
-    // The rule is told once, at the end of the help; values may be secrets.
+    // The naming rule is explained once, at the end of the help; values may be secrets.
     let arg = arg.env(name).hide_env(true);
     match arg.get_action() {
         ArgAction::SetTrue => arg.value_parser(BoolishValueParser::new()),
@@ -218,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tree_is_sound() {
+    fn the_tree_is_valid() {
         tree().debug_assert();
     }
 
@@ -245,12 +287,15 @@ mod tests {
     }
 
     #[test]
-    fn the_colour_wish_is_read_before_parsing() {
-        let wish =
-            |words: &[&str]| colour_wish(&words.iter().map(OsString::from).collect::<Vec<_>>());
-        assert_eq!(wish(&["etcdha", "--color=never"]), clap::ColorChoice::Never);
+    fn the_colour_choice_is_read_before_parsing() {
+        let choice =
+            |argv: &[&str]| colour_choice(&argv.iter().map(OsString::from).collect::<Vec<_>>());
         assert_eq!(
-            wish(&["etcdha", "--color", "always", "-h"]),
+            choice(&["etcdha", "--color=never"]),
+            clap::ColorChoice::Never
+        );
+        assert_eq!(
+            choice(&["etcdha", "--color", "always", "-h"]),
             clap::ColorChoice::Always
         );
     }

@@ -21,15 +21,20 @@ pub(super) struct CompletionsArgs {
 
 pub(super) fn run(args: &CompletionsArgs, output: &Output) -> Outcome {
     let mut script = Vec::new();
-    clap_complete::generate(args.shell, &mut shown(&tree()), "etcdha", &mut script);
+    clap_complete::generate(
+        args.shell,
+        &mut without_hidden(&tree()),
+        "etcdha",
+        &mut script,
+    );
     let script = String::from_utf8(script)
         .map_err(|error| CliError::failed("write the completion script").cause(&error))?;
     output.raw(&script)?;
     Ok(ExitCode::Done)
 }
 
-/// The tree as help shows it: the scripts would offer hidden commands, too.
-fn shown(tree: &Command) -> Command {
+/// Returns the tree without hidden commands, which the scripts would otherwise offer.
+fn without_hidden(tree: &Command) -> Command {
     let visible = tree
         .get_subcommands()
         .filter(|command| !command.is_hide_set());
@@ -45,10 +50,13 @@ mod tests {
     #[test]
     fn hidden_commands_are_not_offered_and_all_others_are() {
         let all = tree();
-        let shown = shown(&all);
-        assert!(shown.find_subcommand("kept-program").is_none());
+        let without_hidden = without_hidden(&all);
+        assert!(without_hidden.find_subcommand("kept-program").is_none());
         let visible = all.get_subcommands().filter(|it| !it.is_hide_set());
-        assert_eq!(shown.get_subcommands().count(), visible.count());
-        assert_eq!(shown.get_arguments().count(), all.get_arguments().count());
+        assert_eq!(without_hidden.get_subcommands().count(), visible.count());
+        assert_eq!(
+            without_hidden.get_arguments().count(),
+            all.get_arguments().count()
+        );
     }
 }

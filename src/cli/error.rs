@@ -1,7 +1,7 @@
-//! What a person reads when a command does not end well, and the exit code that goes with it.
+//! Errors as they are shown to the user, and their exit codes.
 //!
-//! Invariant: every error has the same four parts, in this order: what failed, the cause beneath it,
-//! `found:` and `expected:` where there are values, and `fix:` with something to type.
+//! Invariant: every error has the same four parts, in this order: what failed, its causes, `found:`
+//! and `expected:` if there are values, and `fix:` with something to type.
 
 use std::error::Error as StdError;
 use std::fmt::{self, Write as _};
@@ -9,16 +9,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::exit_code::ExitCode;
-use super::output::{Tone, clean};
+use super::output::{Style, sanitize};
 
-/// What running a command gives: an exit code, or an error that has one.
+/// The result of a command: an exit code, or an error that has one.
 pub type Outcome<T = ExitCode> = Result<T, CliError>;
 
-/// An error as it is shown.
+/// A user-facing error.
 #[derive(Debug)]
 pub struct CliError {
     kind: Kind,
-    // Boxed, because every result carries the room for it.
+    // Boxed to keep every `Result` small.
     text: Box<Text>,
 }
 
@@ -40,7 +40,7 @@ enum Kind {
     Usage,
     Warning,
     Refused { id: &'static str },
-    Unfit { id: &'static str },
+    InvalidInput { id: &'static str },
     Declined,
     Partial { receipt: PathBuf },
     Interrupted,
@@ -69,36 +69,36 @@ impl CliError {
         Self::new(Kind::Usage, what)
     }
 
-    /// Not an error, but shown like one in the findings of a check. Exit 0.
+    /// A warning among the findings of a check, formatted like an error. Exit 0.
     pub fn warning(what: impl Into<String>) -> Self {
         Self::new(Kind::Warning, what)
     }
 
-    /// etcdha looked and chose not to act; `id` is documented in `docs/refusals.md`. Exit 3.
+    /// etcdha checked and decided not to act; `id` is documented in `docs/refusals.md`. Exit 3.
     pub fn refused(id: &'static str, why: impl Into<String>) -> Self {
         Self::new(Kind::Refused { id }, "nothing was changed").detail(why)
     }
 
-    /// A refusal of `ops`. Exit 3.
-    pub fn refusal(refusal: crate::ops::Refusal) -> Self {
+    /// Converts a workflow's refusal. Exit 3.
+    pub fn refusal(refusal: etcdha_workflow::Refusal) -> Self {
         Self::refused(refusal.id, refusal.what).fix(refusal.fix)
     }
 
-    /// A refusal of `ops` because of what a check of the input found. Exit 5.
-    pub fn unfit(refusal: crate::ops::Refusal) -> Self {
+    /// Converts a workflow's refusal that was caused by a failed check of the input. Exit 5.
+    pub fn invalid_input(refusal: etcdha_workflow::Refusal) -> Self {
         let what = "nothing was changed";
-        let shown = Self::new(Kind::Unfit { id: refusal.id }, what);
+        let shown = Self::new(Kind::InvalidInput { id: refusal.id }, what);
         shown.detail(refusal.what).fix(refusal.fix)
     }
 
-    /// The same error, where what was looked at is to blame. Exit 5.
+    /// Marks this error as a failed check of the input. Exit 5.
     #[must_use]
-    pub fn as_unfit(mut self, id: &'static str) -> Self {
-        self.kind = Kind::Unfit { id };
+    pub fn as_invalid_input(mut self, id: &'static str) -> Self {
+        self.kind = Kind::InvalidInput { id };
         self
     }
 
-    /// The question was answered with no. Exit 3.
+    /// The user declined the confirmation prompt. Exit 3.
     pub fn declined() -> Self {
         Self::new(Kind::Declined, "Nothing was changed.")
     }
@@ -109,12 +109,13 @@ impl CliError {
         Self::new(Kind::Partial { receipt }, what)
     }
 
-    /// The same error after the plan `done`, which stays in effect. Exit 4. Name several plans latest first.
+    /// Adds that the plan `done` was applied before this error and stays in effect. Exit 4. For
+    /// several plans, call it with the latest first.
     #[must_use]
     pub fn after(mut self, done: &str, receipt: &Path) -> Self {
         self.text.done.insert(0, done.to_owned());
         match self.kind {
-            Kind::Refused { id } | Kind::Unfit { id } => {
+            Kind::Refused { id } | Kind::InvalidInput { id } => {
                 self.text.what = format!("the rest is refused [{id}]");
             }
             Kind::Declined => self.text.what = "the rest was declined".to_owned(),
@@ -133,7 +134,7 @@ impl CliError {
         Self::new(Kind::Interrupted, "interrupted")
     }
 
-    /// Whoever read stdout went away, which is no error. Exit 0.
+    /// The reader of stdout closed the pipe, which is not an error. Exit 0.
     pub fn closed_pipe() -> Self {
         Self::new(Kind::ClosedPipe, "")
     }
@@ -162,28 +163,28 @@ impl CliError {
         self
     }
 
-    /// Shows lines of a file, printed as they are.
+    /// Adds lines of a file, printed verbatim.
     #[must_use]
     pub fn excerpt(mut self, lines: impl IntoIterator<Item = String>) -> Self {
         self.text.excerpt.extend(lines);
         self
     }
 
-    /// Names the value that was met.
+    /// Sets the value that was found.
     #[must_use]
     pub fn found(mut self, value: impl Into<String>) -> Self {
         self.text.found = Some(value.into());
         self
     }
 
-    /// Names the value that should have been there.
+    /// Sets the value that was expected.
     #[must_use]
     pub fn expected(mut self, value: impl Into<String>) -> Self {
         self.text.expected = Some(value.into());
         self
     }
 
-    /// Says what to type or do next. May be called several times; the same advice counts once.
+    /// Adds advice on what to do next. May be called several times; duplicates are dropped.
     #[must_use]
     pub fn fix(mut self, advice: impl Into<String>) -> Self {
         let advice = advice.into();
@@ -200,27 +201,27 @@ impl CliError {
         self
     }
 
-    /// Joins errors into one that shows them all; none for an empty list.
+    /// Joins errors into one that shows them all; `None` for an empty list.
     pub fn all(errors: impl IntoIterator<Item = Self>) -> Option<Self> {
         let mut errors = errors.into_iter();
         let first = errors.next()?;
         Some(errors.fold(first, Self::and))
     }
 
-    /// The exit code that tells this error.
+    /// Returns the exit code for this error.
     pub fn exit_code(&self) -> ExitCode {
         match self.kind {
             Kind::Failed => ExitCode::Failed,
             Kind::Usage => ExitCode::Usage,
             Kind::Refused { .. } | Kind::Declined => ExitCode::Refused,
             Kind::Partial { .. } => ExitCode::Partial,
-            Kind::Unfit { .. } => ExitCode::Problems,
+            Kind::InvalidInput { .. } => ExitCode::Problems,
             Kind::Interrupted => ExitCode::Interrupted,
             Kind::Warning | Kind::ClosedPipe => ExitCode::Done,
         }
     }
 
-    /// The whole text, with marks for colours. Empty when there is nothing to say.
+    /// Renders the full text, with colour marks. Empty if there is nothing to print.
     pub(in crate::cli) fn render(&self) -> String {
         let mut text = String::new();
         // Writing to a string does not fail.
@@ -232,7 +233,7 @@ impl CliError {
         text
     }
 
-    /// What happened and why, for a log.
+    /// Formats the error and its causes on one line, for a log.
     pub(in crate::cli) fn one_line(&self) -> String {
         let errors = std::iter::once(self).chain(&self.text.others);
         let lines = errors.map(|error| {
@@ -240,25 +241,25 @@ impl CliError {
             let parts = std::iter::once(error.text.what.as_str()).chain(details);
             parts.map(str::trim).collect::<Vec<_>>().join(": ")
         });
-        lines.collect::<Vec<_>>().join("; ")
+        etcdha_model::without_private_keys(&lines.collect::<Vec<_>>().join("; ")).into_owned()
     }
 
     fn write(&self, text: &mut String) -> fmt::Result {
-        let what = clean(&self.text.what);
+        let what = sanitize(&self.text.what);
         match &self.kind {
             Kind::ClosedPipe => return Ok(()),
             Kind::Declined => return writeln!(text, "{what}"),
-            Kind::Refused { id } | Kind::Unfit { id } => {
-                writeln!(text, "{} [{id}]: {what}", Tone::Warn.paint("refused"))?;
+            Kind::Refused { id } | Kind::InvalidInput { id } => {
+                writeln!(text, "{} [{id}]: {what}", Style::Warn.paint("refused"))?;
             }
-            Kind::Warning => writeln!(text, "{} {what}", Tone::Warn.paint("warning:"))?,
-            _ => writeln!(text, "{} {what}", Tone::Bad.paint("error:"))?,
+            Kind::Warning => writeln!(text, "{} {what}", Style::Warn.paint("warning:"))?,
+            _ => writeln!(text, "{} {what}", Style::Bad.paint("error:"))?,
         }
         for line in &self.text.excerpt {
-            writeln!(text, "{}", clean(line))?;
+            writeln!(text, "{}", sanitize(line))?;
         }
         for line in self.text.details.iter().flat_map(|detail| detail.lines()) {
-            writeln!(text, "  {}", clean(line))?;
+            writeln!(text, "  {}", sanitize(line))?;
         }
         self.write_labels(text)
     }
@@ -268,41 +269,41 @@ impl CliError {
         let expected = self.text.expected.iter().map(|value| ("expected:", value));
         let done = self.text.done.iter().map(|plan| ("done already:", plan));
         for (label, value) in found.chain(expected).chain(done) {
-            writeln!(text, "{label} {}", clean(value))?;
+            writeln!(text, "{label} {}", sanitize(value))?;
         }
         if let Kind::Partial { receipt } = &self.kind {
-            writeln!(text, "receipt: {}", clean(&receipt.to_string_lossy()))?;
+            writeln!(text, "receipt: {}", sanitize(&receipt.to_string_lossy()))?;
         }
         for advice in &self.text.fixes {
-            writeln!(text, "{} {}", Tone::Good.paint("fix:"), clean(advice))?;
+            writeln!(text, "{} {}", Style::Good.paint("fix:"), sanitize(advice))?;
         }
         Ok(())
     }
 }
 
-/// Advice for causes that are the same everywhere.
+/// Returns generic advice for common I/O errors.
 fn hint(error: &(dyn StdError + 'static)) -> Option<&'static str> {
     let error = error.downcast_ref::<io::Error>()?;
     match error.kind() {
         io::ErrorKind::PermissionDenied => {
             Some("run it as root (sudo), or as the owner of the file")
         }
-        io::ErrorKind::StorageFull => Some("make room on that filesystem and run it again"),
+        io::ErrorKind::StorageFull => Some("free up space on that filesystem and run it again"),
         io::ErrorKind::ReadOnlyFilesystem => Some("mount that filesystem read-write"),
         _ => None,
     }
 }
 
-/// Any error of the library: its text is what failed, its sources are the causes. Where we chose not to
-/// act, it is a refusal, however deep it lies.
+/// Converts any library error: its text says what failed, and its sources are the causes. A refusal
+/// at any depth of the chain stays a refusal.
 impl<E: StdError + 'static> From<E> for CliError {
     fn from(error: E) -> Self {
         let mut link: Option<&(dyn StdError + 'static)> = Some(&error);
         while let Some(cause) = link {
-            if let Some(refusal) = cause.downcast_ref::<crate::ops::Refusal>() {
+            if let Some(refusal) = cause.downcast_ref::<etcdha_workflow::Refusal>() {
                 return Self::refusal(refusal.clone());
             }
-            // Of a host that a plan would have been about.
+            // No connection to a host that the plan would have needed.
             let lost = cause.downcast_ref::<io::Error>();
             if let Some(lost) = lost.filter(|it| it.kind() == io::ErrorKind::NotConnected) {
                 return Self::refused("host-root-missing", error.to_string())
@@ -329,7 +330,7 @@ mod tests {
     struct WriteError(#[source] io::Error);
 
     #[test]
-    fn the_chain_of_causes_stands_indented_and_ends_in_advice() {
+    fn causes_are_indented_and_followed_by_advice() {
         let source = io::Error::new(io::ErrorKind::PermissionDenied, "permission denied");
         insta::assert_snapshot!(shown(&CliError::from(WriteError(source))), @r"
         error: write /etc/kubernetes/manifests/etcd.yaml
@@ -375,7 +376,7 @@ mod tests {
     }
 
     #[test]
-    fn values_excerpts_and_further_errors_keep_their_places() {
+    fn values_excerpts_and_further_errors_keep_their_order() {
         let first = CliError::usage("etcdha.yaml:2:7: kind: unknown value")
             .excerpt(["   2 | kind: Klaster".to_owned()])
             .found("Klaster")
@@ -394,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_pipe_says_nothing_and_is_no_failure() {
+    fn a_closed_pipe_prints_nothing_and_is_not_a_failure() {
         let error = CliError::closed_pipe();
         assert_eq!(
             (shown(&error), error.exit_code()),

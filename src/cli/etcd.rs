@@ -1,15 +1,16 @@
-//! Reaching etcd from flags and the cluster file: shared by every command that talks to it.
+//! Builds the etcd connection settings from flags and the cluster file.
 
-use crate::cluster::{ClusterAccess, ClusterError};
-use crate::model::{ClientUrl, ClusterId, ClusterSpec};
-use crate::ops::ObserveError;
-use crate::ops::cluster_access::{AccessError, AccessRequest, cluster_access};
+use etcdha_clients::etcd::{ClusterAccess, ClusterError};
+use etcdha_model::{ClientUrl, ClusterId, ClusterSpec};
+use etcdha_workflow::ObserveError;
+use etcdha_workflow::cluster::access::{AccessError, AccessRequest, cluster_access};
 
 use super::args::EtcdArgs;
 use super::error::CliError;
 use super::etcdctl;
 
-/// Resolves the flags into an access; without a cluster file, with etcdctl's variables behind them.
+/// Resolves the flags into connection settings. Without a cluster file, etcdctl's variables are the
+/// fallback.
 ///
 /// # Errors
 /// A named file that can't be read, or no CA to verify servers with.
@@ -25,11 +26,11 @@ pub(super) fn access(
         timeout: args.timeout.timeout,
     };
     match spec {
-        Some(_) => etcdctl::pass_over(&request, etcdctl::variable),
+        Some(_) => etcdctl::record_ignored(&request, etcdctl::variable),
         None => etcdctl::fill(&mut request, etcdctl::variable)?,
     }
     cluster_access(request, spec).map_err(|error| match &error {
-        AccessError::NoCa { .. } => with_etcdctl(CliError::usage(error.to_string()).fix(
+        AccessError::NoCa { .. } => with_etcdctl_hint(CliError::usage(error.to_string()).fix(
             "name it: --cacert FILE (and --cert FILE --key FILE), or run it on a member's host; an etcd without \
              TLS is at --endpoints http://HOST:2379",
         )),
@@ -37,21 +38,21 @@ pub(super) fn access(
     })
 }
 
-/// Names etcdctl's variables where nobody was reached without them.
-fn with_etcdctl(error: CliError) -> CliError {
+/// Adds a hint about etcdctl's variables if they are set but were ignored.
+fn with_etcdctl_hint(error: CliError) -> CliError {
     match etcdctl::advice() {
         Some(advice) => error.fix(advice),
         None => error,
     }
 }
 
-/// Says why etcd can't be talked to, each endpoint on a line of its own; or that it must not be, since the
-/// endpoints are not one cluster's.
-pub(super) fn no_answer(error: &ClusterError) -> CliError {
+/// Explains why etcd is unreachable, one line per endpoint, or refuses endpoints that belong to
+/// different clusters.
+pub(super) fn cluster_error(error: &ClusterError) -> CliError {
     if let ClusterError::SeveralClusters { found } = error {
         return several_clusters(found);
     }
-    let ClusterError::NoneAnswers { tried } = error else {
+    let ClusterError::NoEndpointAnswers { tried } = error else {
         return CliError::failed(error.to_string()).cause(error);
     };
     let shown = CliError::failed("no member of the cluster answers");
@@ -60,22 +61,24 @@ pub(super) fn no_answer(error: &ClusterError) -> CliError {
     if tried.iter().any(about_certificates) {
         let fix = "name the CA that signed etcd's certificates, and a pair that etcd accepts: \
                    --cacert FILE --cert FILE --key FILE";
-        return with_etcdctl(shown.fix(fix));
+        return with_etcdctl_hint(shown.fix(fix));
     }
-    with_etcdctl(
-        shown.fix("start etcd there, or name living members: --endpoints https://HOST:2379,…"),
+    with_etcdctl_hint(
+        shown
+            .fix("start etcd there, or name running members: --endpoints https://HOST:2379,…")
+            .fix("if etcd does not start from its data: etcdha cluster recover rescued.db"),
     )
 }
 
-/// Says why a workflow could not look at the cluster.
+/// Explains why a workflow could not observe the cluster.
 pub(super) fn observe_error(error: ObserveError) -> CliError {
     match error {
-        ObserveError::Cluster(error) => no_answer(&error),
+        ObserveError::Cluster(error) => cluster_error(&error),
         error => CliError::from(error),
     }
 }
 
-/// Whichever answers first would be changed.
+/// Refuses, because whichever cluster answered first would be changed.
 fn several_clusters(found: &[(ClusterId, Vec<ClientUrl>)]) -> CliError {
     let what = format!("the endpoints belong to {} clusters", found.len());
     let shown = found.iter().fold(
@@ -86,7 +89,7 @@ fn several_clusters(found: &[(ClusterId, Vec<ClientUrl>)]) -> CliError {
         },
     );
     shown.fix(
-        "keep the members of one cluster in the cluster file, or name its endpoints: --endpoints \
-         https://HOST:2379,…; etcdha status tells which member belongs to which",
+        "etcdha status says which etcd to stop; if the cluster file mixes two clusters, keep one \
+         in it, or name its endpoints: --endpoints https://HOST:2379,…",
     )
 }

@@ -1,17 +1,17 @@
-//! `ETCDCTL_ENDPOINTS`, `ETCDCTL_CACERT` and the like: where an operator's etcdctl finds etcd.
+//! Support for etcdctl's environment variables, such as `ETCDCTL_ENDPOINTS` and `ETCDCTL_CACERT`.
 //!
-//! Invariant: they never change what a cluster file says. Without a file they are read as etcdctl does, behind our
-//! own flags; with one they are only named where nobody was reached. The names are those of etcdctl's global flags
-//! (`etcdctl/ctlv3/ctl.go`).
+//! Invariant: they never override a cluster file. Without a file they are read as etcdctl reads
+//! them, and our own flags take precedence. With a file they are only mentioned in a hint if no
+//! member was reached. The names are those of etcdctl's global flags (`etcdctl/ctlv3/ctl.go`).
 
 use std::sync::OnceLock;
 
+use etcdha_clients::etcd::Credentials;
+use etcdha_model::ClientUrl;
+use etcdha_workflow::cluster::access::AccessRequest;
 use zeroize::Zeroizing;
 
 use super::error::CliError;
-use crate::cluster::Credentials;
-use crate::model::ClientUrl;
-use crate::ops::cluster_access::AccessRequest;
 
 const ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
 const CACERT: &str = "ETCDCTL_CACERT";
@@ -20,18 +20,19 @@ const KEY: &str = "ETCDCTL_KEY";
 const USER: &str = "ETCDCTL_USER";
 const PASSWORD: &str = "ETCDCTL_PASSWORD";
 
-/// Advice about variables that this run has found and, for want of a flag, not used.
-static UNREAD: OnceLock<String> = OnceLock::new();
+/// A hint about variables that are set, but that this run ignored although no flag replaced them.
+static IGNORED_HINT: OnceLock<String> = OnceLock::new();
 
-/// Looks a variable up; an empty one counts as none.
+/// Reads an environment variable; an empty one counts as unset.
 pub(super) fn variable(name: &str) -> Option<String> {
     std::env::var(name).ok().filter(|value| !value.is_empty())
 }
 
-/// Fills in what no flag says. A user without a password is left out: etcdctl would ask for it.
+/// Fills in what no flag has set. A user without a password is skipped: etcdctl would prompt for
+/// it.
 ///
 /// # Errors
-/// An endpoint that is none. Exit 2.
+/// An invalid endpoint. Exit 2.
 pub(super) fn fill(
     request: &mut AccessRequest,
     variable: impl Fn(&str) -> Option<String>,
@@ -39,10 +40,11 @@ pub(super) fn fill(
     let pair = variable(CERT).zip(variable(KEY));
     let ca = variable(CACERT);
     if let Some(text) = variable(ENDPOINTS).filter(|_| request.endpoints.is_empty()) {
-        // As etcdctl, which speaks TLS to an address without a scheme where a file for it is named.
-        let scheme = match ca.is_some() || pair.is_some() {
-            true => "https",
-            false => "http",
+        // Like etcdctl, use TLS for an address without a scheme if a TLS file is given.
+        let scheme = if ca.is_some() || pair.is_some() {
+            "https"
+        } else {
+            "http"
         };
         let endpoints = text.split(',').map(|it| endpoint(it.trim(), scheme));
         request.endpoints = endpoints.collect::<Result<_, _>>()?;
@@ -55,13 +57,14 @@ pub(super) fn fill(
 }
 
 fn endpoint(text: &str, scheme: &str) -> Result<ClientUrl, CliError> {
-    let full = match text.contains("://") {
-        true => text.to_owned(),
-        false => format!("{scheme}://{text}"),
+    let full = if text.contains("://") {
+        text.to_owned()
+    } else {
+        format!("{scheme}://{text}")
     };
-    full.parse().map_err(|error: crate::model::UrlError| {
+    full.parse().map_err(|error: etcdha_model::UrlError| {
         CliError::usage(format!("{ENDPOINTS}: {error}"))
-            .fix("correct it, or name living members: --endpoints https://HOST:2379,…")
+            .fix("correct it, or name running members: --endpoints https://HOST:2379,…")
     })
 }
 
@@ -79,19 +82,22 @@ fn user(variable: impl Fn(&str) -> Option<String>) -> Option<Credentials> {
     })
 }
 
-/// Remembers what a cluster file stands before, for [`advice`].
-pub(super) fn pass_over(request: &AccessRequest, variable: impl Fn(&str) -> Option<String>) {
-    if let Some(text) = unread(request, variable) {
-        UNREAD.get_or_init(|| text);
+/// Records which variables are ignored in favour of a cluster file, for [`advice`].
+pub(super) fn record_ignored(request: &AccessRequest, variable: impl Fn(&str) -> Option<String>) {
+    if let Some(text) = ignored_hint(request, variable) {
+        IGNORED_HINT.get_or_init(|| text);
     }
 }
 
-/// What to type to reach etcd as etcdctl does, where this run did not.
+/// Returns the flags to add to connect as etcdctl does, if this run ignored its variables.
 pub(super) fn advice() -> Option<&'static str> {
-    UNREAD.get().map(String::as_str)
+    IGNORED_HINT.get().map(String::as_str)
 }
 
-fn unread(request: &AccessRequest, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
+fn ignored_hint(
+    request: &AccessRequest,
+    variable: impl Fn(&str) -> Option<String>,
+) -> Option<String> {
     let wanted = [
         ("--endpoints", ENDPOINTS, request.endpoints.is_empty()),
         ("--cacert", CACERT, request.cacert.is_none()),
@@ -99,7 +105,7 @@ fn unread(request: &AccessRequest, variable: impl Fn(&str) -> Option<String>) ->
         ("--key", KEY, request.identity.is_none()),
     ];
     let set = wanted.iter();
-    let set = set.filter(|(_, name, is_open)| *is_open && variable(name).is_some());
+    let set = set.filter(|(_, name, is_unset)| *is_unset && variable(name).is_some());
     let mut words: Vec<_> = set
         .map(|(flag, name, _)| format!("{flag} \"${name}\""))
         .collect();
@@ -111,7 +117,7 @@ fn unread(request: &AccessRequest, variable: impl Fn(&str) -> Option<String>) ->
     }
     (!words.is_empty()).then(|| {
         format!(
-            "the cluster file decides, and not etcdctl's variables; to reach etcd as etcdctl does, add {}",
+            "the cluster file overrides etcdctl's variables; to reach etcd as etcdctl does, add {}",
             words.join(" ")
         )
     })
@@ -133,7 +139,7 @@ mod tests {
         }
     }
 
-    fn of<'v>(set: &'v [(&str, &str)]) -> impl Fn(&str) -> Option<String> + 'v {
+    fn fake_env<'v>(set: &'v [(&str, &str)]) -> impl Fn(&str) -> Option<String> + 'v {
         |name| {
             let mut set = set.iter();
             set.find(|(known, _)| *known == name)
@@ -142,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn they_are_read_as_etcdctl_does_and_flags_win() {
+    fn variables_are_read_like_etcdctl_and_flags_win() {
         let set = [
             (ENDPOINTS, "10.0.0.1:2379, https://b:2379"),
             (CACERT, "/ca.crt"),
@@ -151,7 +157,7 @@ mod tests {
             (USER, "root:a:b"),
         ];
         let mut read = request();
-        fill(&mut read, of(&set)).unwrap();
+        fill(&mut read, fake_env(&set)).unwrap();
         let urls: Vec<_> = read.endpoints.iter().map(ToString::to_string).collect();
         assert_eq!(urls, ["https://10.0.0.1:2379", "https://b:2379"]);
         assert_eq!(read.identity, Some(("/c.crt".into(), "/c.key".into())));
@@ -166,32 +172,32 @@ mod tests {
             cacert: Some("/own.crt".into()),
             ..request()
         };
-        fill(&mut typed, of(&set)).unwrap();
+        fill(&mut typed, fake_env(&set)).unwrap();
         assert_eq!(typed.endpoints[0].to_string(), "https://c:2379");
         assert_eq!(typed.cacert, Some("/own.crt".into()));
 
         let mut plain = request();
         fill(
             &mut plain,
-            of(&[(ENDPOINTS, "127.0.0.1:2379"), (USER, "root")]),
+            fake_env(&[(ENDPOINTS, "127.0.0.1:2379"), (USER, "root")]),
         )
         .unwrap();
         assert_eq!(plain.endpoints[0].to_string(), "http://127.0.0.1:2379");
         assert!(plain.credentials.is_none());
-        let wrong = fill(&mut request(), of(&[(ENDPOINTS, "a b")])).unwrap_err();
+        let wrong = fill(&mut request(), fake_env(&[(ENDPOINTS, "a b")])).unwrap_err();
         assert!(wrong.one_line().starts_with(ENDPOINTS));
     }
 
     #[test]
-    fn beside_a_cluster_file_they_are_named_and_never_shown() {
-        assert_eq!(unread(&request(), of(&[])), None);
+    fn with_a_cluster_file_the_hint_names_variables_but_not_values() {
+        assert_eq!(ignored_hint(&request(), fake_env(&[])), None);
         let set = [(CACERT, "/ca.crt"), (USER, "root"), (PASSWORD, "hush")];
-        let told = unread(&request(), of(&set)).unwrap();
+        let hint = ignored_hint(&request(), fake_env(&set)).unwrap();
         assert!(
-            told.ends_with(
+            hint.ends_with(
                 "add --cacert \"$ETCDCTL_CACERT\" --user \"$ETCDCTL_USER:$ETCDCTL_PASSWORD\""
             ),
-            "{told}"
+            "{hint}"
         );
     }
 }

@@ -1,23 +1,23 @@
-//! What the exit status says: one table, which `docs/exit-codes.md` shows too.
+//! Exit codes. `docs/exit-codes.md` is generated from this table.
 
 use std::fmt::Write as _;
 
 /// How a run ended, as the status a shell sees.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExitCode {
-    /// Everything asked for is so, whether or not something had to be done for it.
+    /// The requested state was reached, with or without changes.
     Done,
     /// Something broke.
     Failed,
     /// The command line, the cluster file or another input is wrong.
     Usage,
-    /// etcdha looked and chose not to act.
+    /// etcdha checked and decided not to act.
     Refused,
     /// Some steps are done and others are not.
     Partial,
     /// A check found problems.
     Problems,
-    /// A person or the system ended the run.
+    /// A signal ended the run.
     Interrupted,
 }
 
@@ -33,7 +33,7 @@ impl ExitCode {
         Self::Interrupted,
     ];
 
-    /// The number.
+    /// Returns the numeric exit status.
     pub fn number(self) -> u8 {
         match self {
             Self::Done => 0,
@@ -87,7 +87,7 @@ impl ExitCode {
         }
     }
 
-    /// The document `docs/exit-codes.md`.
+    /// Renders `docs/exit-codes.md`.
     pub fn document() -> String {
         let mut text = String::from(
             "# Exit codes\n\nAll commands use the same exit codes. If whatever reads the output stops early\n\

@@ -3,22 +3,22 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_model::{CheckedSpec, ClusterSpec, counted};
+use etcdha_workflow::Refusal;
+use etcdha_workflow::config::file::DEFAULT_PATHS;
+use etcdha_workflow::config::init::{
+    Contradiction, HostReading, InitError, Overrides, read_host, write_cluster_file,
+};
+use etcdha_workflow::ssh;
 use serde::Serialize;
 
 use super::args::GlobalArgs;
 use super::cluster_args::ClusterArgs;
-use super::cluster_source::{reach_host as reach, spec_error};
+use super::cluster_source::{connect_host as reach, spec_error};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::json::v1;
-use super::output::{Output, Page, Report, clean};
-use crate::model::{Checked, ClusterSpec, counted};
-use crate::ops::Refusal;
-use crate::ops::cluster_file::PLACES;
-use crate::ops::init::{
-    Contradiction, HostReading, InitError, Told, read_host, write_cluster_file,
-};
-use crate::ops::ssh_hosts;
+use super::output::{Output, Page, Report, sanitize};
 
 /// Write a commented cluster file
 ///
@@ -65,7 +65,7 @@ struct InitReport {
     file: PathBuf,
     written: bool,
     content: String,
-    checked: Checked,
+    checked: CheckedSpec,
     host: Option<HostReading>,
 }
 
@@ -140,7 +140,7 @@ fn wrote_line(file: &Path, spec: &ClusterSpec) -> String {
     let file = file.display().to_string();
     format!(
         "Wrote {}: cluster {:?}, {members}, etcd {}, {}.",
-        clean(&file),
+        sanitize(&file),
         spec.name,
         spec.etcd.version,
         spec.topology.as_str()
@@ -149,20 +149,20 @@ fn wrote_line(file: &Path, spec: &ClusterSpec) -> String {
 
 /// The host to read.
 enum Source<'a> {
-    /// None.
+    /// No host: flags only.
     Flags,
-    /// This one, or what `--root` says.
-    Here,
-    /// One that ssh knows.
+    /// This host, or the one at `--root`.
+    Local,
+    /// An ssh destination.
     Ssh(&'a str),
 }
 
 impl InitArgs {
-    /// The flag had no value once, and its variable was true or false.
+    /// Also accepts booleans: the flag used to take no value, and its variable was true or false.
     fn source(&self) -> Source<'_> {
         match self.from_host.as_ref().map(Option::as_deref) {
             None | Some(Some("" | "0" | "f" | "false" | "n" | "no" | "off")) => Source::Flags,
-            Some(None | Some("1" | "on" | "t" | "true" | "y" | "yes")) => Source::Here,
+            Some(None | Some("1" | "on" | "t" | "true" | "y" | "yes")) => Source::Local,
             Some(Some(host)) => Source::Ssh(host),
         }
     }
@@ -187,39 +187,45 @@ pub(super) fn run(args: &InitArgs, global: &GlobalArgs, output: &Output) -> Outc
             .fix("on a control plane node: etcdha init --from-host")
             .fix("anywhere: etcdha init --member m1=10.0.0.11 --etcd-version 3.5.24"));
     }
-    let file = global.config.clone().unwrap_or_else(|| PLACES[0].into());
+    let file = global
+        .config
+        .clone()
+        .unwrap_or_else(|| DEFAULT_PATHS[0].into());
     let (cluster, roots) = paths_for(&file, &args.cluster, &[args.root(global)?])?;
     let host = match (is_read, roots.as_slice()) {
-        (true, [root]) => Some(read_host(root, &told(&cluster)).map_err(host_error)?),
+        (true, [root]) => Some(read_host(root, &overrides(&cluster)).map_err(host_error)?),
         _ => None,
     };
     let spec = match &host {
-        Some(host) => cluster.over(host.spec.clone()),
-        None => cluster.alone(),
+        Some(host) => cluster.apply_to(host.spec.clone()),
+        None => cluster.to_spec(),
     };
     write(file, spec, host, (args.force, args.dry_run), output)
 }
 
-/// What the flags tell about hosts that are read.
-pub(super) fn told(cluster: &ClusterArgs) -> Told {
+/// Collects the flags that override what is read from the hosts.
+pub(super) fn overrides(cluster: &ClusterArgs) -> Overrides {
     let members = ClusterArgs {
         member: cluster.member.clone(),
         ..ClusterArgs::default()
     };
-    let members = members.alone().map(|spec| spec.members).unwrap_or_default();
+    let members = members
+        .to_spec()
+        .map(|spec| spec.members)
+        .unwrap_or_default();
     let members = members.into_iter().map(|member| {
         let addresses = member.addresses().collect();
         (member.name, addresses)
     });
-    Told {
+    Overrides {
         version: cluster.etcd_version.clone(),
         data_dir: cluster.data_dir.clone(),
         members: members.collect(),
     }
 }
 
-/// Checks a cluster, writes its file (over another with the first of the wishes, not at all with the
-/// second), and says what a person should know.
+/// Validates a cluster, writes its file and prints notes and warnings. `force` overwrites an
+/// existing file; `dry_run` writes nothing.
 pub(super) fn write(
     file: PathBuf,
     spec: Result<ClusterSpec, String>,
@@ -228,7 +234,7 @@ pub(super) fn write(
     output: &Output,
 ) -> Outcome {
     let mut spec = spec.map_err(CliError::usage)?;
-    ssh_hosts::declare(&mut spec);
+    ssh::declare(&mut spec);
     let checked = spec.checked();
     let checked = checked.map_err(|error| spec_error(None, &error))?;
     let content = checked.spec.render();
@@ -236,10 +242,10 @@ pub(super) fn write(
         write_cluster_file(&file, &content, force)?.map_err(CliError::refusal)?;
     }
     for note in host.iter().flat_map(|host| &host.notes) {
-        output.warn(clean(note));
+        output.warn(sanitize(note));
     }
     for warning in &checked.warnings {
-        output.warn(clean(&warning.message));
+        output.warn(sanitize(&warning.message));
     }
     output.emit(&InitReport {
         file,
@@ -251,15 +257,15 @@ pub(super) fn write(
     Ok(ExitCode::Done)
 }
 
-/// Flags are relative to where etcdha runs, the file's paths to the file: where these are two
-/// places, paths are written in full.
+/// Makes paths absolute if the file is not in the current directory, because flags are relative to
+/// the current directory and paths in the file are relative to the file.
 pub(super) fn paths_for(
     file: &Path,
     cluster: &ClusterArgs,
     roots: &[PathBuf],
 ) -> Result<(ClusterArgs, Vec<PathBuf>), CliError> {
-    let is_here = file.parent().is_none_or(|dir| dir.as_os_str().is_empty());
-    if is_here {
+    let is_current_dir = file.parent().is_none_or(|dir| dir.as_os_str().is_empty());
+    if is_current_dir {
         return Ok((cluster.clone(), roots.to_vec()));
     }
     let roots = roots.iter().map(std::path::absolute);
@@ -267,7 +273,7 @@ pub(super) fn paths_for(
     Ok((cluster.with_absolute_paths()?, roots))
 }
 
-/// Why hosts can't be described, and what to do about it.
+/// Explains why hosts can't be read into a cluster file, and what to do about it.
 pub(super) fn host_error(error: InitError) -> CliError {
     let usage = CliError::usage(error.to_string());
     match &error {
@@ -287,16 +293,15 @@ pub(super) fn host_error(error: InitError) -> CliError {
                 "add --member m1={address} to this command, with the node's name for m1"
             ))
         }
-        InitError::Says { fixes, .. } => fixes.iter().fold(usage, CliError::fix),
+        InitError::Unsupported { fixes, .. } => fixes.iter().fold(usage, CliError::fix),
         InitError::Manifest { .. } => usage,
         InitError::Disagree(contradictions) => {
             let lines: Vec<_> = contradictions.iter().map(ToString::to_string).collect();
             let is_same = |it: &Contradiction| matches!(it, Contradiction::SameHost { .. });
-            let fix = match contradictions.iter().all(is_same) {
-                true => "name the root of each host once: --root DIR",
-                false => {
-                    "make them equal (or finish the upgrade that is under way), or read fewer hosts"
-                }
+            let fix = if contradictions.iter().all(is_same) {
+                "name the root of each host once: --root DIR"
+            } else {
+                "make them equal (or finish the upgrade that is under way), or read fewer hosts"
             };
             CliError::refusal(Refusal::new("hosts-disagree", lines.join("\n"), fix))
         }

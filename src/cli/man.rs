@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use clap::{Args, Command};
 use clap_mangen::Man;
+use etcdha_workflow::write_documents;
 
 use super::command::tree;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::Output;
 use super::reference::visible_commands;
-use crate::ops;
 
 /// Print the manual page, or write a page for every command
 ///
@@ -39,7 +39,7 @@ pub(super) fn run(args: &ManArgs, output: &Output) -> Outcome {
             .version(env!("CARGO_PKG_VERSION"));
         pages.push((format!("{name}.1"), page(command)?));
     }
-    ops::write_documents(dir, &pages)?;
+    write_documents(dir, &pages)?;
     output.note(format!("Wrote {} pages to {}.", pages.len(), dir.display()));
     Ok(ExitCode::Done)
 }

@@ -1,7 +1,7 @@
 //! The command line: argument types, dispatch, rendering and exit codes.
 //!
-//! Invariant: this is the one folder that knows a terminal. A command resolves its arguments, calls
-//! one function of `ops` and hands the report to [`output`].
+//! Invariant: only this crate uses the terminal. A command resolves its arguments, has a workflow
+//! observe and plan, applies the plan through `change`, and hands the report to [`output`].
 
 mod apiserver;
 mod args;
@@ -19,10 +19,8 @@ mod etcd;
 mod etcdctl;
 mod exit_code;
 mod frontend;
-mod habits;
 mod init;
-mod installed;
-mod kept_program;
+mod invocation;
 mod kubeadm;
 mod logging;
 mod man;
@@ -31,6 +29,7 @@ mod member;
 mod node;
 pub mod output;
 mod overview;
+mod program_path;
 mod recipients;
 mod reference;
 mod resume;
@@ -38,6 +37,8 @@ mod runtime;
 mod secrets;
 mod snapshot;
 mod status;
+mod suggestions;
+mod supervised_child;
 mod topology;
 mod undo;
 mod version;
@@ -53,12 +54,13 @@ pub use logging::start_logging;
 pub use reference::{Page as ReferencePage, reference};
 pub use runtime::block_on;
 
-/// Answers `ssh`, where it has started this program to ask for a password. None where this is any other run.
-pub fn answer_to_ssh() -> Option<std::process::ExitCode> {
-    let answer = crate::ops::ssh_hosts::answer_to_ssh()?;
-    let said = answer.and_then(|password| writeln!(std::io::stdout(), "{}", *password).ok());
-    Some(said.map_or(ExitCode::Failed, |()| ExitCode::Done).into())
+/// Prints the password if `ssh` started this program as its askpass helper. Returns `None` for any
+/// other run.
+pub fn run_as_askpass() -> Option<std::process::ExitCode> {
+    let answer = etcdha_workflow::ssh::run_as_askpass()?;
+    let printed = answer.and_then(|password| writeln!(std::io::stdout(), "{}", *password).ok());
+    Some(printed.map_or(ExitCode::Failed, |()| ExitCode::Done).into())
 }
 
-/// Lets go of the hosts that were reached by ssh, once all has been said.
-pub use crate::ops::ssh_hosts::release as release_hosts;
+/// Closes the ssh connections. Call it after all output is written.
+pub use etcdha_workflow::ssh::disconnect_all as release_hosts;

@@ -1,12 +1,12 @@
 //! The commands in groups, as `etcdha` alone and `etcdha --help` show them.
 //!
-//! Invariant: every visible command stands in exactly one group (a test says which one is missing).
+//! Invariant: every visible command is in exactly one group (a test says which one is missing).
 
 use std::fmt::Write as _;
 
 use clap::Command;
 
-/// Groups in the order in which an operator meets them.
+/// The groups, in the order in which an operator needs them.
 const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Set up",
@@ -78,7 +78,7 @@ mod tests {
     use crate::cli::tree;
 
     #[test]
-    fn every_command_stands_in_one_group() {
+    fn every_command_is_in_one_group() {
         for command in tree().get_subcommands() {
             let name = command.get_name();
             let groups = GROUPS.iter().filter(|(_, names)| names.contains(&name));

@@ -1,16 +1,20 @@
-//! To whom snapshots and bundles are encrypted.
+//! The age recipients that snapshots and bundles are encrypted to.
 
 use std::path::Path;
 
-use super::error::CliError;
-use crate::ops::operator_file::read_text;
-use crate::snapshot::packing::{Recipient, recipients};
+use etcdha_formats::snapshot::packing::{Recipient, recipients};
+use etcdha_workflow::config::operator_file::read_text;
 
-/// Those of `--recipient` and `--recipients-file`, each once.
+use super::error::CliError;
+
+/// Collects the recipients of `--recipient` and `--recipients-file`, without duplicates.
 ///
 /// # Errors
-/// A file that can't be read, or that holds something else.
-pub(super) fn named(flags: &[Recipient], file: Option<&Path>) -> Result<Vec<Recipient>, CliError> {
+/// The file can't be read or does not contain recipients.
+pub(super) fn from_flags(
+    flags: &[Recipient],
+    file: Option<&Path>,
+) -> Result<Vec<Recipient>, CliError> {
     let mut to = flags.to_vec();
     if let Some(path) = file {
         let text = read_text(path)?;

@@ -1,6 +1,9 @@
-//! The command reference: a Markdown page for each command, made from the same tree as the help.
+//! The command reference: one Markdown page per command, generated from the same tree as the help.
 
-use clap::Command;
+use std::collections::BTreeMap;
+
+use clap::builder::PossibleValue;
+use clap::{Arg, Command};
 
 use super::command::tree;
 
@@ -13,20 +16,88 @@ pub struct Page {
     pub text: String,
 }
 
-/// Every page, in the order of the command tree: what `docs/commands` holds.
+/// A flag that this many commands have in common is described once, on a page of its own.
+const MIN_COMMANDS: usize = 5;
+
+/// The pages of `docs/commands`: every command in the order of the tree, then the shared flags.
 pub fn reference() -> Vec<Page> {
-    let root = tree();
-    visible_commands(&root)
+    let commands = visible_commands(&tree());
+    let mut counts = BTreeMap::new();
+    for flag in commands
+        .iter()
+        .flat_map(|(_, it)| it.get_arguments().filter_map(Flag::of))
+    {
+        *counts.entry(flag).or_insert(0) += 1;
+    }
+    // Where a name has several meanings, only the most common one is shared.
+    let mut shared = BTreeMap::new();
+    for (flag, &count) in counts.iter().filter(|(_, count)| **count >= MIN_COMMANDS) {
+        let best = shared.entry(&flag.long).or_insert((flag, count));
+        if count > best.1 {
+            *best = (flag, count);
+        }
+    }
+    let mut shared: Vec<_> = shared.into_values().map(|(flag, _)| flag).collect();
+    shared.sort();
+    let pages = commands
         .into_iter()
-        .map(|(path, command)| page(&path, command))
-        .collect()
+        .map(|(path, command)| page(&path, command, &shared));
+    pages.chain([shared_page(&shared)]).collect()
 }
 
-fn page(path: &[String], command: Command) -> Page {
+/// A flag as its help describes it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Flag {
+    heading: String,
+    long: String,
+    usage: String,
+    help: String,
+}
+
+impl Flag {
+    fn of(arg: &Arg) -> Option<Self> {
+        let long = arg.get_long().filter(|_| !arg.is_hide_set())?;
+        let mut help = arg.get_long_help().or(arg.get_help())?.to_string();
+        if arg.get_action().takes_values() {
+            let values = arg.get_possible_values();
+            let values: Vec<_> = values.iter().map(PossibleValue::get_name).collect();
+            if !values.is_empty() && !arg.is_hide_possible_values_set() {
+                help += &format!(" [possible values: {}]", values.join(", "));
+            }
+            for default in arg.get_default_values() {
+                help += &format!(" [default: {}]", default.display());
+            }
+        }
+        Some(Self {
+            heading: arg.get_help_heading().unwrap_or("Every command").to_owned(),
+            long: format!("--{long}"),
+            usage: arg
+                .get_short()
+                .map_or_else(|| arg.to_string(), |short| format!("-{short}, {arg}")),
+            help: help.split_whitespace().collect::<Vec<_>>().join(" "),
+        })
+    }
+}
+
+fn page(path: &[String], command: Command, shared: &[&Flag]) -> Page {
     let title = path.join(" ");
+    let is_shared = |arg: &Arg| Flag::of(arg).filter(|flag| shared.contains(&flag));
+    let names: Vec<_> = command
+        .get_arguments()
+        .filter_map(is_shared)
+        .map(|flag| flag.long)
+        .collect();
+    let mut command = command.bin_name(title.clone()).term_width(100);
+    let usage = command.render_usage().to_string();
     let help = command
-        .bin_name(title.clone())
-        .term_width(100)
+        .override_usage(usage.trim_start_matches("Usage: ").to_owned())
+        .mut_args(|arg| {
+            if is_shared(&arg).is_some() {
+                arg.hide(true)
+            } else {
+                arg
+            }
+        })
         .render_long_help()
         .to_string();
     let help: Vec<_> = help.lines().map(str::trim_end).collect();
@@ -34,16 +105,38 @@ fn page(path: &[String], command: Command) -> Page {
         [_, parts @ ..] if !parts.is_empty() => parts.join("-"),
         _ => title.clone(),
     };
+    let mut text = format!(
+        "# {title}\n\n```text\n{}\n```\n\n[Shared flags](flags.md):\n",
+        help.join("\n").trim_end()
+    );
+    for line in names.chunks(4) {
+        text += &format!("`{}`\n", line.join("` `"));
+    }
     Page {
         name: format!("{name}.md"),
-        text: format!(
-            "# {title}\n\n```text\n{}\n```\n",
-            help.join("\n").trim_end()
-        ),
+        text,
     }
 }
 
-/// Every command that help shows, with its path from `etcdha` on. clap's own `help` is left out.
+fn shared_page(shared: &[&Flag]) -> Page {
+    let mut text =
+        "# Shared flags\n\nThe page of each command lists which of these it takes.\n".to_owned();
+    for group in shared.chunk_by(|a, b| a.heading == b.heading) {
+        text += &format!(
+            "\n## {}\n\n| Flag | Meaning |\n|---|---|\n",
+            group[0].heading
+        );
+        for flag in group {
+            text += &format!("| `{}` | {} |\n", flag.usage, flag.help.replace('|', "\\|"));
+        }
+    }
+    Page {
+        name: "flags.md".to_owned(),
+        text,
+    }
+}
+
+/// Returns every visible command with its path from `etcdha`, except clap's own `help`.
 pub(super) fn visible_commands(root: &Command) -> Vec<(Vec<String>, Command)> {
     let mut built = root.clone();
     built.build();

@@ -4,18 +4,22 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use clap::Args;
+use etcdha_host::machine;
+use etcdha_plan::{ClusterRecord, Receipt};
+use etcdha_workflow::receipts::owner::is_for_other_cluster;
+use etcdha_workflow::receipts::store::FoundReceipt;
 
 use super::args::{ChangeArgs, GlobalArgs};
 use super::change::{Scope, StateArgs, nothing_to_do};
 use super::cluster_source;
-use super::command::{self, parse};
+use super::command::{self, parse, parse_recorded};
 use super::error::{CliError, Outcome};
-use super::output::{Output, clean};
-use super::undo::{listed, load};
-use crate::ops::machine_name;
-use crate::ops::receipt_owner::is_of_another;
-use crate::ops::receipts::FoundReceipt;
-use crate::plan::{ClusterRecord, Receipt};
+use super::invocation;
+use super::output::{Output, sanitize};
+use super::undo::{list_receipts, load};
+
+const CONFIG: [&str; 3] = ["--config", "-c", "-f"];
+const STATE_DIR: [&str; 1] = ["--state-dir"];
 
 /// Continue the last command if it was interrupted
 ///
@@ -38,7 +42,7 @@ pub(super) struct ResumeArgs {
 
 pub(super) fn run(args: &ResumeArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let Some(FoundReceipt { path, receipt }) = find(args, global, output)? else {
-        return nothing_to_do("the latest plan came to its end", output);
+        return nothing_to_do("the latest plan has finished", output);
     };
     if receipt
         .arguments
@@ -52,46 +56,76 @@ pub(super) fn run(args: &ResumeArgs, global: &GlobalArgs, output: &Output) -> Ou
         );
     }
     let mut arguments = arguments(&receipt, args.change);
-    if receipt.is_from(&machine_name()) {
+    if receipt.is_from(&machine::name()) {
+        // Paths given to `resume` are relative to the current directory, not the receipt's.
+        let absolute = |path: Option<&Path>| path.map(std::path::absolute).transpose();
+        if let Some(state) = absolute(args.state.named())? {
+            arguments = with_flag(
+                without_flags(arguments, &STATE_DIR),
+                STATE_DIR[0],
+                Some(&state),
+            );
+        }
+        // Receipts of earlier releases don't record whether ETCDHA_CONFIG named the file.
+        if !receipt.includes_variables && without_flags(arguments.clone(), &CONFIG) == arguments {
+            let config = absolute(global.config.as_deref())?;
+            arguments = with_flag(arguments, CONFIG[0], config.as_deref());
+        }
         std::env::set_current_dir(&receipt.directory).map_err(|error| {
             CliError::failed(format!("change to {}", receipt.directory.display())).cause(&error)
         })?;
     } else {
-        arguments = moved(arguments, global.config.as_deref(), args.state.named());
-        // Somebody else's consent was to what they saw.
+        arguments = for_this_machine(arguments, global.config.as_deref(), args.state.named());
+        // The recorded `--yes` was another operator's consent to the plan that they saw.
         if !args.change.yes {
             arguments.retain(|word| !is_yes(word));
         }
         let machine = receipt.machine.as_deref().unwrap_or_default();
-        output.note(format!("It was begun on {}.", clean(machine)));
+        output.note(format!("It was started on {}.", sanitize(machine)));
     }
     output.note(format!("etcdha {}", arguments.join(" ")));
     let words = std::iter::once("etcdha".to_owned()).chain(arguments);
-    let line = parse(words.map(OsString::from)).map_err(|_| {
-        CliError::usage("the receipt's command is none of this version")
+    let words = words.map(OsString::from);
+    let line = if receipt.includes_variables {
+        parse_recorded(words)
+    } else {
+        parse(words)
+    };
+    // Earlier releases recorded a resumed command as `resume`.
+    let line = line.ok().filter(|line| !line.is_resume()).ok_or_else(|| {
+        CliError::usage("the receipt holds no command that this version can repeat")
             .detail(format!("receipt: {}", path.display()))
+            .fix(format!(
+                "run `etcdha {}` again yourself",
+                receipt.plan.command
+            ))
     })?;
+    invocation::resume(receipt);
     command::run(line, output)
 }
 
-/// The latest receipt of this cluster, if its plan did not come to an end and nobody is at it.
+/// Finds the latest receipt of this cluster, if it is unfinished and its run is no longer active.
 fn find(
     args: &ResumeArgs,
     global: &GlobalArgs,
     output: &Output,
 ) -> Result<Option<FoundReceipt>, CliError> {
-    let spec = cluster_source::load_if_there(global)?;
+    let spec = cluster_source::load_optional(global)?;
     let cluster = spec.as_ref().map(ClusterRecord::of);
-    let mut newest = listed(&args.state, output)?.receipts.into_iter().rev();
-    let latest = newest.find(|found| !is_of_another(&found.receipt, cluster.as_ref()));
+    let mut newest = list_receipts(&args.state, output)?
+        .receipts
+        .into_iter()
+        .rev();
+    let latest = newest.find(|found| !is_for_other_cluster(&found.receipt, cluster.as_ref()));
     let Some(found) = latest.filter(|found| found.receipt.is_unfinished()) else {
         return Ok(None);
     };
-    // A run that still works has an unfinished receipt, too. The command takes the lock again.
+    // An active run has an unfinished receipt too. The resumed command takes the lock again.
     let scope = Scope::of_receipt(&found.receipt, spec.as_ref());
-    let _lock = match args.change.dry_run {
-        true => Vec::new(),
-        false => scope.lock(&args.state.dir(), "resume")?,
+    let _lock = if args.change.dry_run {
+        Vec::new()
+    } else {
+        scope.lock(&args.state.dir(), "resume")?
     };
     let receipt = load(&found.path)?;
     Ok(receipt.is_unfinished().then_some(FoundReceipt {
@@ -104,7 +138,7 @@ fn is_yes(word: &String) -> bool {
     word == "--yes" || word == "-y"
 }
 
-/// The words of the command, with today's wish for a question, for none, or for the plan only.
+/// Returns the recorded arguments, adjusted for this run's `--yes` or `--dry-run`.
 fn arguments(receipt: &Receipt, change: ChangeArgs) -> Vec<String> {
     let mut words = receipt.arguments.clone();
     let said_yes = words.iter().any(is_yes);
@@ -117,38 +151,51 @@ fn arguments(receipt: &Receipt, change: ChangeArgs) -> Vec<String> {
     words
 }
 
-/// The words on another machine than they were typed on: its own cluster file and state directory take the place of theirs.
-fn moved(words: Vec<String>, config: Option<&Path>, state: Option<&Path>) -> Vec<String> {
-    const FLAGS: [&str; 3] = ["--config", "-c", "--state-dir"];
+/// Adapts arguments that were recorded on another machine: this machine's cluster file and state
+/// directory replace the recorded ones.
+fn for_this_machine(
+    words: Vec<String>,
+    config: Option<&Path>,
+    state: Option<&Path>,
+) -> Vec<String> {
+    let words = without_flags(without_flags(words, &CONFIG), &STATE_DIR);
+    with_flag(with_flag(words, CONFIG[0], config), STATE_DIR[0], state)
+}
+
+/// Removes a flag and its value, in each of these spellings.
+fn without_flags(words: Vec<String>, spellings: &[&str]) -> Vec<String> {
+    let has_value = |word: &str, flag: &str| {
+        let rest = word.strip_prefix(flag);
+        rest.is_some_and(|rest| rest.starts_with('=') || !flag.starts_with("--"))
+    };
     let mut kept = Vec::new();
     let mut words = words.into_iter();
     while let Some(word) = words.next() {
-        if FLAGS.contains(&word.as_str()) {
+        if spellings.contains(&word.as_str()) {
             words.next();
-        } else if !FLAGS
-            .iter()
-            .any(|flag| word.starts_with(&format!("{flag}=")))
-        {
+        } else if !spellings.iter().any(|flag| has_value(&word, flag)) {
             kept.push(word);
-        }
-    }
-    for (flag, path) in [(FLAGS[0], config), (FLAGS[2], state)] {
-        if let Some(path) = path {
-            kept.extend([flag.to_owned(), path.display().to_string()]);
         }
     }
     kept
 }
 
+fn with_flag(mut words: Vec<String>, flag: &str, path: Option<&Path>) -> Vec<String> {
+    if let Some(path) = path {
+        words.extend([flag.to_owned(), path.display().to_string()]);
+    }
+    words
+}
+
 #[cfg(test)]
 mod tests {
+    use etcdha_plan::Plan;
     use jiff::Timestamp;
 
     use super::*;
-    use crate::plan::Plan;
 
     #[test]
-    fn a_dry_run_is_the_commands_own() {
+    fn dry_run_and_yes_are_passed_to_the_resumed_command() {
         let plan = Plan {
             command: "member add".into(),
             hosts_at_once: false,
@@ -171,16 +218,16 @@ mod tests {
     }
 
     #[test]
-    fn another_machine_has_files_of_its_own() {
-        let words = "-c prod.yaml member add m2 --state-dir=x --yes --config ../a.yaml";
+    fn another_machine_uses_its_own_config_and_state_dir() {
+        let words = "-c prod.yaml -fb.yaml member add m2 --state-dir=x --yes --config ../a.yaml";
         let words: Vec<_> = words.split(' ').map(str::to_owned).collect();
         let own = Path::new("/home/ada/prod.yaml");
         assert_eq!(
-            moved(words.clone(), None, None).join(" "),
+            for_this_machine(words.clone(), None, None).join(" "),
             "member add m2 --yes"
         );
         assert_eq!(
-            moved(words, Some(own), Some(Path::new("s"))).join(" "),
+            for_this_machine(words, Some(own), Some(Path::new("s"))).join(" "),
             "member add m2 --yes --config /home/ada/prod.yaml --state-dir s"
         );
     }

@@ -1,7 +1,7 @@
-//! The asynchronous runtime, started only by commands that talk to somebody.
+//! The async runtime, started only by commands that need it.
 //!
-//! Invariant: a signal ends the wait at once with exit code 130; what was written so far is whole,
-//! because files are replaced in one step and receipts are kept step by step.
+//! Invariant: a signal ends the wait immediately with exit code 130. What was written so far is
+//! consistent, because files are replaced atomically and the receipt is updated after each step.
 
 use std::future::Future;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,10 +12,10 @@ use tokio::sync::oneshot;
 
 use super::error::CliError;
 
-/// How long threads that can't be interrupted may delay the end.
+/// How long uninterruptible threads may delay the shutdown.
 const SHUTDOWN: Duration = Duration::from_secs(1);
 
-/// Set by the first signal: a question that waits for an answer blocks the work, so it has to look.
+/// Set by the first signal. A confirmation prompt blocks the main task, so it polls this flag.
 static SIGNALLED: AtomicBool = AtomicBool::new(false);
 
 /// True once a signal has asked this run to end.
@@ -23,27 +23,27 @@ pub(super) fn was_signalled() -> bool {
     SIGNALLED.load(Ordering::Relaxed)
 }
 
-/// Runs `work` to its end, or until SIGINT, SIGTERM or SIGHUP.
+/// Runs `work` to completion, or until SIGINT, SIGTERM or SIGHUP.
 ///
 /// # Errors
-/// Exit 130 after a signal; exit 1 when the system gives no threads or no signals.
+/// Exit 130 after a signal; exit 1 if threads or signal handlers can't be set up.
 pub fn block_on<T>(work: impl Future<Output = T>) -> Result<T, CliError> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
         .map_err(|error| CliError::failed("start the runtime").cause(&error))?;
-    let (tell, told) = oneshot::channel();
-    // On a thread of its own, so that it hears signals while the work blocks.
+    let (sender, receiver) = oneshot::channel();
+    // Runs on a worker thread, so that signals are received even while `work` blocks.
     runtime.spawn(async move {
-        let ending = signalled().await;
+        let interruption = signalled().await;
         SIGNALLED.store(true, Ordering::Relaxed);
-        // That nobody listens means that the work has ended.
-        let _ = tell.send(ending);
+        // The receiver is gone if the work has already finished.
+        let _ = sender.send(interruption);
     });
     let outcome = runtime.block_on(async {
         tokio::select! {
             biased;
-            Ok(ending) = told => Err(ending),
+            Ok(interruption) = receiver => Err(interruption),
             done = work => Ok(done),
         }
     });

@@ -2,10 +2,10 @@
 
 use zeroize::Zeroizing;
 
-/// Where a passphrase for the CA's key is looked for; the second name is cfssl's.
+/// The variables that may hold the passphrase of the CA's key; the second is cfssl's.
 const CA_PASSPHRASE: [&str; 2] = ["ETCDHA_CA_PASSPHRASE", "CFSSL_CA_PK_PASSWORD"];
 
-/// The passphrase of the CA's private key, where one is given.
+/// Returns the passphrase of the CA's private key, if one is set.
 pub(super) fn ca_passphrase() -> Option<Zeroizing<String>> {
     CA_PASSPHRASE
         .iter()

@@ -1,26 +1,28 @@
 //! `etcdha status`.
 
 use clap::Args;
+use etcdha_model::counted;
+use etcdha_workflow::apiserver;
+use etcdha_workflow::apiserver::leases::LeaseRow;
+use etcdha_workflow::apiserver::status::{ApiserverRow, ApiserverStatus};
+use etcdha_workflow::cluster::declared_members::OtherMembers;
+use etcdha_workflow::cluster::inspect::observe_status;
+use etcdha_workflow::cluster::status::{ClusterStatus, LiveMember, MemberRow, WARN_DAYS};
+use etcdha_workflow::snapshot;
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::apiserver::{apiserver_tables, json_apiserver, json_lease};
 use super::args::{EtcdArgs, GlobalArgs, KubeconfigArgs};
-use super::change::{dir_of_this_run, receipts};
+use super::change::{backups, dir_of_this_run, receipts};
 use super::cluster_source;
 use super::error::Outcome;
 use super::etcd;
 use super::exit_code::ExitCode;
 use super::member::{address, json_member};
 use super::output::json::v1;
-use super::output::{Output, Page, Report, Table, Tone, bytes, count, elapsed, wrapped};
+use super::output::{Output, Page, Report, Style, Table, bytes, count, elapsed, wrapped};
 use super::runtime::block_on;
-use crate::model::counted;
-use crate::ops::apiserver_status::{self, ApiserverRow, ApiserverStatus};
-use crate::ops::cluster_status::{ClusterStatus, LiveMember, MemberRow, WARN_DAYS};
-use crate::ops::declared_members::OtherMembers;
-use crate::ops::leases::LeaseRow;
-use crate::ops::look::look;
 
 /// Show the members and what is wrong with them
 ///
@@ -52,6 +54,7 @@ impl Report for StatusReport {
             name: status.name.clone(),
             cluster_id: status.cluster_id.to_string(),
             versions: status.versions.clone(),
+            downgrade_target: status.downgrade.clone(),
             revision: status.revision.map(|revision| revision.0),
             healthy: status.problems.is_empty(),
             tolerates_failures: status.tolerates,
@@ -85,7 +88,7 @@ impl Report for StatusReport {
             page.blank();
         }
         for problem in &self.cluster.problems {
-            page.remark(&Tone::Warn.paint("warning:"), problem);
+            page.remark(&Style::Warn.paint("warning:"), problem);
         }
         if !self.cluster.notes.is_empty() {
             page.blank();
@@ -109,15 +112,16 @@ fn json_other(other: &OtherMembers) -> v1::OtherCluster {
 
 fn headline(status: &ClusterStatus) -> [String; 6] {
     let name = status.name.as_deref().unwrap_or("(no name)");
-    let health = match status.problems.is_empty() {
-        true => Tone::Good.paint("healthy"),
-        false => Tone::Warn.paint("something is wrong"),
+    let health = if status.problems.is_empty() {
+        Style::Good.paint("healthy")
+    } else {
+        Style::Warn.paint("something is wrong")
     };
     let revision = status
         .revision
         .map_or(0, |revision| u64::try_from(revision.0).unwrap_or(0));
     [
-        format!("Cluster {}", Tone::Strong.paint(name)),
+        format!("Cluster {}", Style::Strong.paint(name)),
         status.versions.join("+"),
         format!("revision {}", count(revision)),
         health,
@@ -128,13 +132,16 @@ fn headline(status: &ClusterStatus) -> [String; 6] {
 
 fn cells(row: &MemberRow) -> [String; 13] {
     let live = |show: fn(&LiveMember) -> String| row.live.as_ref().map(show).unwrap_or_default();
-    let role = match &row.complaint {
-        Some(_) => Tone::Bad.paint("down"),
+    let role = match &row.unhealthy_reason {
+        Some(_) => Style::Bad.paint("down"),
         None => row.role.as_str().to_owned(),
     };
-    let days = row.certificate_days.map(|days| match days < WARN_DAYS {
-        true => Tone::Warn.paint(&format!("{days}d")),
-        false => format!("{days}d"),
+    let days = row.certificate_days.map(|days| {
+        if days < WARN_DAYS {
+            Style::Warn.paint(&format!("{days}d"))
+        } else {
+            format!("{days}d")
+        }
     });
     [
         row.name.clone(),
@@ -165,33 +172,45 @@ fn cells(row: &MemberRow) -> [String; 13] {
 }
 
 pub(super) fn run(args: &StatusArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load_if_there(global)?;
+    let spec = cluster_source::load_optional(global)?;
     let access = etcd::access(&args.etcd, spec.as_ref())?;
     let now = Timestamp::now();
     let kubeconfig = args.kubernetes.kubeconfig.as_deref();
     let receipts = receipts(&dir_of_this_run());
+    let backups = backups(&dir_of_this_run());
     let apiservers = async {
         let spec = spec.as_ref()?;
-        Some(apiserver_status::look(spec, &access, kubeconfig, now).await)
+        Some(apiserver::status::observe(spec, &access, kubeconfig, now).await)
     };
-    // At once: what is cut off is waited for once.
-    let (cluster, apiservers) = block_on(async {
-        let looking = look(&access, spec.as_ref(), kubeconfig, &receipts, now);
-        tokio::join!(looking, apiservers)
+    // Run both concurrently, so that an unreachable host costs only one timeout. The apiservers
+    // come first: reading their hosts blocks this task, which must not count as etcd's latency.
+    let (apiservers, cluster) = block_on(async {
+        let observing = observe_status(
+            &access,
+            spec.as_ref(),
+            kubeconfig,
+            &receipts,
+            Some(&backups),
+            now,
+        );
+        tokio::join!(apiservers, observing)
     })?;
-    let cluster = cluster.map_err(|error| etcd::no_answer(&error))?;
-    let report = with_apiservers(cluster, apiservers);
-    let is_well = report.cluster.problems.is_empty();
+    let cluster = cluster.map_err(|error| etcd::cluster_error(&error))?;
+    let mut report = with_apiservers(cluster, apiservers);
+    let schedules = snapshot::schedule::status::check(spec.as_ref(), now);
+    report.cluster.problems.extend(schedules.problems);
+    report.cluster.notes.extend(schedules.notes);
+    let is_healthy = report.cluster.problems.is_empty();
     output.emit(&report)?;
-    Ok(if is_well {
+    Ok(if is_healthy {
         ExitCode::Done
     } else {
         ExitCode::Problems
     })
 }
 
-/// Adds the apiservers whose manifests are within reach: without one, a node may have none, which
-/// `etcdha apiserver status` tells.
+/// Adds the apiservers whose manifests could be read. A node without a manifest may have no
+/// apiserver; `etcdha apiserver status` reports that.
 fn with_apiservers(cluster: ClusterStatus, found: Option<ApiserverStatus>) -> StatusReport {
     let mut report = StatusReport {
         cluster,
@@ -204,7 +223,16 @@ fn with_apiservers(cluster: ClusterStatus, found: Option<ApiserverStatus>) -> St
     if !report.apiservers.is_empty() {
         report.leases = found.leases;
     }
-    let problems = apiserver_status::problems(&report.apiservers, &report.leases);
-    report.cluster.problems.extend(problems);
+    let cluster = &mut report.cluster;
+    cluster
+        .problems
+        .extend(apiserver::status::second_cluster_users(
+            &report.apiservers,
+            &cluster.strays,
+        ));
+    cluster.problems.extend(apiserver::status::problems(
+        &report.apiservers,
+        &report.leases,
+    ));
     report
 }

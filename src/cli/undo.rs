@@ -4,27 +4,31 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_host::machine;
+use etcdha_model::{ClusterSpec, shell_word};
+use etcdha_plan::{Action, ClusterRecord, Context, Receipt, ReceiptError, RolledBack, roll_back};
+use etcdha_workflow::node::files::{OPERATOR, local_node, operator_node};
+use etcdha_workflow::receipts::owner::{Owner, is_for_other_cluster, owner};
+use etcdha_workflow::receipts::rollback::{
+    Rollback, UndoStatus, affected_nodes, expired, plan_rollback, undo_statuses, undo_text,
+    vote_here, votes,
+};
+use etcdha_workflow::receipts::store::{FoundReceipt, Listing, read_all};
+use etcdha_workflow::receipts::undo_checks::{
+    check_old_addresses, unreachable_hosts, writes_to_restored_data,
+};
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::args::{ChangeArgs, EtcdArgs, GlobalArgs};
-use super::change::{self, ChangeResult, Interruption, Scope, StateArgs, StepEvents, list};
+use super::change::{self, ChangeResult, InterruptGuard, Scope, StateArgs, StepEvents, list};
 use super::cluster_args::ClusterArgs;
 use super::cluster_source;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::json::v1;
-use super::output::{Consent, Output, Page, Report, Table, Tone, clean, wrapped};
+use super::output::{Consent, Output, Page, Report, Style, Table, sanitize, wrapped};
 use super::runtime::block_on;
-use crate::model::{ClusterSpec, shell_word};
-use crate::ops::node_files::{OPERATOR, local_node, operator_node};
-use crate::ops::receipt_owner::{Owner, is_of_another, owner};
-use crate::ops::receipts::{FoundReceipt, Listing, read_all};
-use crate::ops::way_back::{
-    Fate, WayBack, concerned, expired, fates, undo_text, vote_here, votes, way_back,
-};
-use crate::ops::{host_identity, machine_name};
-use crate::plan::{ClusterRecord, Receipt, ReceiptError, RolledBack, World, roll_back};
 
 /// Undo the latest change, as far as possible
 ///
@@ -32,11 +36,11 @@ use crate::plan::{ClusterRecord, Receipt, ReceiptError, RolledBack, World, roll_
 ///   $ etcdha undo --dry-run
 ///   $ etcdha undo
 ///
-/// Takes back its steps in reverse order, up to the first one that can't be undone. Earlier steps
-/// stay in effect. A voting member keeps its certificates, manifest and data; remove it with
-/// `etcdha member remove` first. Replaced files get their old mode and owner back.
+/// Undoes its steps in reverse order, up to the first one that can't be undone. Earlier steps stay
+/// in effect. A voting member keeps its certificates, manifest and data; remove it with `etcdha
+/// member remove` first. Replaced files get their old mode and owner back.
 ///
-/// Exit codes: 0 all was taken back, 3 refused, 4 some steps remain
+/// Exit codes: 0 all was undone, 3 refused, 4 some steps remain or a member stays down
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct UndoArgs {
@@ -54,16 +58,18 @@ pub(super) struct UndoArgs {
     cluster: ClusterArgs,
 }
 
-/// A receipt and the cluster that it is about.
+/// A receipt and its cluster.
 struct Target {
     found: FoundReceipt,
     spec: Option<ClusterSpec>,
 }
 
-/// The steps that would be taken back.
+/// The steps that would be undone.
 struct UndoPlan<'a> {
     found: &'a FoundReceipt,
-    way: WayBack,
+    rollback: Rollback,
+    /// What the cluster loses.
+    warnings: Vec<String>,
 }
 
 impl Report for UndoPlan<'_> {
@@ -73,51 +79,53 @@ impl Report for UndoPlan<'_> {
         v1::UndoPlan {
             receipt: self.found.path.display().to_string(),
             command: &self.found.receipt.plan.command,
-            steps: self.way.steps.iter().map(|index| index + 1).collect(),
-            ends_at: self.way.why.as_deref(),
-            half_done: self.numbers(Fate::HalfDone),
-            open: self.numbers(Fate::Open),
-            staying: self.numbers(Fate::Stays),
-            never_begun: self.numbers(Fate::NeverBegun),
+            steps: self.rollback.steps.iter().map(|index| index + 1).collect(),
+            ends_at: self.rollback.why.as_deref(),
+            half_done: self.numbers(UndoStatus::WillUndoPartial),
+            open: self.numbers(UndoStatus::Indeterminate),
+            staying: self.numbers(UndoStatus::Stays),
+            never_begun: self.numbers(UndoStatus::NotStarted),
+            warnings: self.warnings.clone(),
         }
     }
 
     fn page(&self, page: &mut Page) {
         let plan = &self.found.receipt.plan;
-        let count = steps(self.way.steps.len());
+        let count = steps(self.rollback.steps.len());
         page.line(format!(
-            "Plan: take back {count} of {}{}",
+            "Plan: undo {count} of {}{}",
             plan.command,
-            self.ended()
+            self.interruption_note()
         ));
         page.blank();
         let mut table = Table::new(["STEP", "ON", "DONE", "UNDO"]).hanging(4);
-        for &index in &self.way.steps {
+        for &index in &self.rollback.steps {
             let step = &plan.steps[index];
             let record = &self.found.receipt.steps[index];
-            let what = format!("{:>2}  {}", index + 1, clean(&step.action.to_string()));
-            let done = match record.state.is_done() {
-                true => "yes".to_owned(),
-                false => Tone::Warn.paint("in part"),
+            let what = format!("{:>2}  {}", index + 1, sanitize(&step.action.to_string()));
+            let done = if record.state.is_done() {
+                "yes".to_owned()
+            } else {
+                Style::Warn.paint("in part")
             };
             table.row([what, step.on.clone(), done, undo_text(step, record)]);
         }
         page.table(&table);
-        self.draw_others(page);
+        self.print_other_steps(page);
     }
 }
 
 impl UndoPlan<'_> {
-    fn numbers(&self, fate: Fate) -> Vec<usize> {
-        let fates = fates(&self.found.receipt, &self.way)
+    fn numbers(&self, status: UndoStatus) -> Vec<usize> {
+        let statuses = undo_statuses(&self.found.receipt, &self.rollback)
             .into_iter()
             .enumerate();
-        let wanted = fates.filter(|(_, found)| *found == fate);
+        let wanted = statuses.filter(|(_, found)| *found == status);
         wanted.map(|(index, _)| index + 1).collect()
     }
 
-    /// Where the run was ended, if it was.
-    fn ended(&self) -> String {
+    /// Describes where the run was interrupted; empty if it was not.
+    fn interruption_note(&self) -> String {
         let receipt = &self.found.receipt;
         let last = receipt.steps.iter().rposition(|it| it.state.has_begun());
         match last.filter(|_| receipt.is_unfinished()) {
@@ -130,27 +138,28 @@ impl UndoPlan<'_> {
         }
     }
 
-    /// The steps that are not in the table.
-    fn draw_others(&self, page: &mut Page) {
+    /// Prints the steps that are not in the table.
+    fn print_other_steps(&self, page: &mut Page) {
         let mut lines = Vec::new();
-        let mut tell = |fate, mark: &str, what: &str| {
-            let numbers = self.numbers(fate);
+        let mut add_line = |status, mark: &str, what: &str| {
+            let numbers = self.numbers(status);
             if !numbers.is_empty() {
-                lines.push(format!("{mark}{} {what}", named(&numbers)));
+                lines.push(format!("{mark}{} {what}", step_list(&numbers)));
             }
         };
-        tell(
-            Fate::Open,
+        add_line(
+            UndoStatus::Indeterminate,
             "! ",
-            "may have taken effect, and has no way back: if it has, what came before stays.",
+            "may have taken effect, and can't be undone: if it has, earlier steps stay.",
         );
-        tell(Fate::NeverBegun, "", "never begun.");
-        tell(Fate::Idle, "", "only looked or waited.");
-        tell(Fate::Undone, "", "taken back before.");
-        tell(Fate::Stays, "", "still in effect afterwards.");
-        if let Some(why) = &self.way.why {
-            lines.push(format!("! The way back ends at {}", clean(why)));
+        add_line(UndoStatus::NotStarted, "", "never started.");
+        add_line(UndoStatus::NoEffect, "", "only checked or waited.");
+        add_line(UndoStatus::AlreadyUndone, "", "already undone.");
+        add_line(UndoStatus::Stays, "", "still in effect afterwards.");
+        if let Some(why) = &self.rollback.why {
+            lines.push(format!("! The rollback stops at {}", sanitize(why)));
         }
+        lines.extend(self.warnings.iter().map(|it| format!("! {}", sanitize(it))));
         if !lines.is_empty() {
             page.blank();
         }
@@ -167,8 +176,8 @@ fn steps(count: usize) -> String {
     }
 }
 
-/// `Step 3:`, `Steps 3, 5 to 9:`.
-fn named(numbers: &[usize]) -> String {
+/// Formats step numbers: `Step 3:`, `Steps 3, 5 to 9:`.
+fn step_list(numbers: &[usize]) -> String {
     let mut runs: Vec<(usize, usize)> = Vec::new();
     for &number in numbers {
         match runs.last_mut() {
@@ -193,87 +202,122 @@ pub(super) fn run(args: &UndoArgs, global: &GlobalArgs, output: &Output) -> Outc
     let found = &target.found;
     let scope = Scope::of_receipt(&found.receipt, target.spec.as_ref());
     if !args.change.dry_run {
-        // Nobody is asked about what can't be done now.
+        // Fail before the prompt if another run holds the lock.
         drop(scope.lock(&state, "undo")?);
     }
-    let way = observe(args, &target, &found.receipt)?;
-    if way.steps.is_empty() {
-        return Err(no_way_back(found, way));
+    let rollback = observe(args, &target, &found.receipt)?;
+    if rollback.steps.is_empty() {
+        return Err(nothing_undoable(found, rollback));
     }
-    let plan = UndoPlan { found, way };
-    if output.propose(&plan, args.change, "Take this back?")? == Consent::DryRun {
+    let mut warnings: Vec<_> = rollback.unreachable.values().cloned().collect();
+    if let Some(spec) = &target.spec {
+        warnings.extend(writes_to_restored_data(spec, &found.receipt, &rollback)?);
+    }
+    let plan = UndoPlan {
+        found,
+        rollback,
+        warnings,
+    };
+    if output.propose(&plan, args.change, "Undo this?")? == Consent::DryRun {
         return Ok(ExitCode::Done);
     }
     let _lock = scope.lock(&state, "undo")?;
-    change::demand_none(&state, &scope)?;
+    change::ensure_no_concurrent_change(&state, &scope)?;
     let receipt = load(&found.path)?;
-    if receipt != found.receipt || observe(args, &target, &receipt)? != plan.way {
-        return Err(change::changed(&found.path));
+    let is_same =
+        |now: Rollback| (&now.steps, now.end) == (&plan.rollback.steps, plan.rollback.end);
+    if receipt != found.receipt || !is_same(observe(args, &target, &receipt)?) {
+        return Err(change::stale_plan_error(&found.path));
     }
-    let back = take_back(args, &target, plan.way.end, output)?;
-    output.note(match back.undone.len() {
-        1 => "1 step was taken back.".to_owned(),
-        count => format!("{count} steps were taken back."),
+    let result = run_rollback(args, &target, &plan.rollback, output)?;
+    output.note(match result.undone.len() {
+        1 => "1 step was undone.".to_owned(),
+        count => format!("{count} steps were undone."),
     });
-    if let Some(error) = &back.unrecorded {
+    if let Some(error) = &result.receipt_error {
         output.warn(format!(
             "the receipt does not say so, since it can't be written: {error}"
         ));
     }
-    if !back.remaining.is_empty() {
-        return Err(partly(&found.path, &back, plan.way.why));
+    if !result.remaining.is_empty() {
+        return Err(partial_error(&found.path, &result, plan.rollback.why));
+    }
+    if result.not_serving.iter().any(|member| member.served_before) {
+        let error = CliError::partial("all steps were undone, but a member is down", &found.path);
+        let down = result.not_serving.iter().map(ToString::to_string);
+        return Err(down
+            .fold(error, CliError::detail)
+            .fix("read the log of its etcd; etcdha status shows when it is back"));
+    }
+    for member in &result.not_serving {
+        output.warn(member.to_string());
     }
     output.emit(&ChangeResult::Undone(&found.path))?;
     Ok(ExitCode::Done)
 }
 
-fn no_way_back(found: &FoundReceipt, way: WayBack) -> CliError {
-    CliError::refused("no-way-back", "none of its steps can be taken back")
-        .detail(way.why.unwrap_or_default())
+fn nothing_undoable(found: &FoundReceipt, rollback: Rollback) -> CliError {
+    CliError::refused("no-way-back", "none of its steps can be undone")
+        .detail(
+            rollback
+                .why
+                .or_else(|| rollback.unreachable.into_values().next())
+                .unwrap_or_default(),
+        )
         .detail(format!("receipt: {}", found.path.display()))
         .fix("the receipt says what was done; undo it by hand")
 }
 
-fn partly(path: &Path, back: &RolledBack, why: Option<String>) -> CliError {
+fn partial_error(path: &Path, result: &RolledBack, why: Option<String>) -> CliError {
     let error = CliError::partial("some steps are still in effect", path)
-        .detail(format!("still in effect: step {}", list(&back.remaining)));
+        .detail(format!("still in effect: step {}", list(&result.remaining)));
+    let down = result.not_serving.iter().map(ToString::to_string);
+    let error = down.fold(error, CliError::detail);
     match why {
-        Some(why) => error.detail(format!("the way back ends at {why}")),
-        None => error.fix("correct the cause, then: etcdha undo"),
+        Some(why) => error.detail(format!("the rollback stops at {why}")),
+        None if result.stuck.is_empty() => error.fix("correct the cause, then: etcdha undo"),
+        None => error.fix(format!(
+            "when {} can be changed again: etcdha undo",
+            Vec::from_iter(result.stuck.clone()).join(", ")
+        )),
     }
 }
 
-fn take_back(
+fn run_rollback(
     args: &UndoArgs,
     target: &Target,
-    end: usize,
+    rollback: &Rollback,
     output: &Output,
 ) -> Result<RolledBack, CliError> {
     let FoundReceipt { path, receipt } = target.found.clone();
-    let mut world = world(args, target.spec.as_ref(), &receipt)?;
+    let mut context = build_context(args, target.spec.as_ref(), &receipt)?;
+    let stuck = rollback.unreachable.keys().cloned().collect();
+    context
+        .nodes
+        .retain(|node| !rollback.unreachable.contains_key(node.name.as_str()));
     let events = StepEvents::new(output, &target.found.receipt.plan);
-    let guard = Interruption {
+    let guard = InterruptGuard {
         output,
         receipt: Some(path.clone()),
         next: "Go on: etcdha undo".to_owned(),
     };
     block_on(async {
-        let back = roll_back(receipt, path, end, &mut world, &events).await;
-        guard.averted();
-        back
+        let result = roll_back(receipt, path, rollback.end, stuck, &mut context, &events).await;
+        guard.disarm();
+        result
     })
 }
 
-/// Finds the receipt that was named, or the latest in effect of this cluster.
+/// Finds the named receipt, or this cluster's latest one that is still in effect.
 fn find(args: &UndoArgs, global: &GlobalArgs, output: &Output) -> Result<Option<Target>, CliError> {
-    let Declared { spec, mistakes } = declared(args, global)?;
+    let Declared { spec, file_error } = declared(args, global)?;
     let cluster = spec.as_ref().map(ClusterRecord::of);
     let found = match &args.receipt {
         Some(path) => {
             let receipt = load(path)?;
-            let whose = cluster.as_ref().map(|cluster| owner(&receipt, cluster));
-            if let Some(Owner::Other(other)) = whose {
-                return Err(of_another(path, &other));
+            let receipt_owner = cluster.as_ref().map(|cluster| owner(&receipt, cluster));
+            if let Some(Owner::Other(other)) = receipt_owner {
+                return Err(other_cluster_error(path, &other));
             }
             Some(FoundReceipt {
                 path: path.clone(),
@@ -281,24 +325,27 @@ fn find(args: &UndoArgs, global: &GlobalArgs, output: &Output) -> Result<Option<
             })
         }
         None => {
-            let mut newest = listed(&args.state, output)?.receipts.into_iter().rev();
+            let mut newest = list_receipts(&args.state, output)?
+                .receipts
+                .into_iter()
+                .rev();
             newest.find(|found| {
                 let receipt = &found.receipt;
-                !receipt.in_effect().is_empty() && !is_of_another(receipt, cluster.as_ref())
+                !receipt.in_effect().is_empty() && !is_for_other_cluster(receipt, cluster.as_ref())
             })
         }
     };
     let Some(found) = found else { return Ok(None) };
-    if let Some(mistakes) = mistakes.filter(|_| needs_file(&found.receipt)) {
-        return Err(mistakes);
+    if let Some(file_error) = file_error.filter(|_| needs_file(&found.receipt)) {
+        return Err(file_error);
     }
-    if spec.is_none() && !is_all_here(&found.receipt) {
+    if spec.is_none() && !is_all_local(&found.receipt) {
         return Err(unknown_hosts(&found.receipt));
     }
     Ok(Some(Target { found, spec }))
 }
 
-/// Nobody says where the hosts are that the plan changed.
+/// The error for when neither a file nor flags locate the hosts that the plan changed.
 fn unknown_hosts(receipt: &Receipt) -> CliError {
     match member_flags(receipt) {
         Some(flags) => CliError::usage("the plan was made for hosts that were named in flags")
@@ -307,8 +354,8 @@ fn unknown_hosts(receipt: &Receipt) -> CliError {
     }
 }
 
-/// The flags of a receipt's command that say who the members are and where, ready to be copied; none where no member
-/// was named in flags.
+/// Returns the `--member` and `--member-root` flags of a receipt's command, quoted for the shell,
+/// or `None` if it had no `--member`.
 fn member_flags(receipt: &Receipt) -> Option<String> {
     let mut flags = Vec::new();
     let mut words = receipt.arguments.iter();
@@ -326,37 +373,37 @@ fn member_flags(receipt: &Receipt) -> Option<String> {
     names_member.then(|| flags.join(" "))
 }
 
-/// True where only the operator's own directories were changed.
-fn is_all_here(receipt: &Receipt) -> bool {
+/// True if only the operator's own directories were changed.
+fn is_all_local(receipt: &Receipt) -> bool {
     let nodes = receipt.plan.nodes();
     nodes.iter().all(|node| *node == OPERATOR)
 }
 
-/// True where a plan can't be taken back without the cluster file: it says where the hosts are, and whose a receipt
-/// is that was written in another directory. A plan from flags needs neither.
+/// True if undoing the plan requires the cluster file, to locate the hosts or to check which
+/// cluster a receipt from another directory belongs to. A plan made from flags needs neither.
 fn needs_file(receipt: &Receipt) -> bool {
     if member_flags(receipt).is_some() {
         return false;
     }
     let is_from_here = std::env::current_dir().is_ok_and(|here| here == receipt.directory);
-    !is_all_here(receipt) || (receipt.cluster.is_some() && !is_from_here)
+    !is_all_local(receipt) || (receipt.cluster.is_some() && !is_from_here)
 }
 
-fn of_another(path: &Path, other: &str) -> CliError {
+fn other_cluster_error(path: &Path, other: &str) -> CliError {
     CliError::refused("other-cluster", "the receipt is about another cluster")
         .detail(path.display().to_string())
         .found(other)
         .fix("name that cluster's file: etcdha --config FILE undo RECEIPT")
 }
 
-/// The receipts of the state directory, with a word about those that can't be read.
-pub(super) fn listed(state: &StateArgs, output: &Output) -> Result<Listing, CliError> {
+/// Lists the receipts in the state directory, and warns about unreadable ones.
+pub(super) fn list_receipts(state: &StateArgs, output: &Output) -> Result<Listing, CliError> {
     let state = state.dir();
-    change::believe(&state)?;
-    change::learn(&state).map_err(receipt_error)?;
+    change::check_state_permissions(&state)?;
+    change::fetch_remote_receipts(&state).map_err(receipt_error)?;
     let listing = read_all(&change::receipts(&state)).map_err(receipt_error)?;
     for error in &listing.damaged {
-        output.warn(format!("passed over: {error}"));
+        output.warn(format!("skipped: {error}"));
     }
     Ok(listing)
 }
@@ -367,81 +414,90 @@ pub(super) fn load(path: &Path) -> Result<Receipt, CliError> {
 
 pub(super) fn receipt_error(error: ReceiptError) -> CliError {
     match &error {
-        ReceiptError::Distrusted(why) => change::distrusted(why),
+        ReceiptError::InsecurePermissions(why) => change::insecure_state_error(why),
         _ => error.into(),
     }
 }
 
-/// The cluster of the file or the flags.
+/// The cluster as declared by the file or by flags.
 #[derive(Default)]
 struct Declared {
-    /// None where there is neither, as for plans that changed only the operator's own directories.
+    /// `None` if there is neither, as for plans that changed only the operator's own directories.
     spec: Option<ClusterSpec>,
-    /// Why the file is of no use. Not every plan needs it.
-    mistakes: Option<CliError>,
+    /// Why the file is unusable. Not every plan needs it.
+    file_error: Option<CliError>,
 }
 
 fn declared(args: &UndoArgs, global: &GlobalArgs) -> Result<Declared, CliError> {
     let by_flags = !args.cluster.member.is_empty();
-    let spec = match cluster_source::load_if_there(global) {
+    let spec = match cluster_source::load_optional(global) {
         Ok(Some(spec)) => cluster_source::with_flags(spec, &args.cluster)?,
         Ok(None) if by_flags => cluster_source::from_flags(&args.cluster)?,
         Ok(None) => return Ok(Declared::default()),
-        Err(mistakes) => {
+        Err(file_error) => {
             let spec = by_flags.then(|| cluster_source::from_flags(&args.cluster));
             return Ok(Declared {
                 spec: spec.transpose()?,
-                mistakes: Some(mistakes),
+                file_error: Some(file_error),
             });
         }
     };
     Ok(Declared {
         spec: Some(spec),
-        mistakes: None,
+        file_error: None,
     })
 }
 
-/// Looks at what is there today, and how far back that leaves the way.
-fn observe(args: &UndoArgs, target: &Target, receipt: &Receipt) -> Result<WayBack, CliError> {
-    if let Some(spec) = &target.spec {
-        let changed = receipt.plan.nodes();
-        let members = spec.members.iter();
-        let members = members.filter(|it| changed.contains(it.name.as_str()));
-        host_identity::demand(spec, members)?;
-    }
-    let mut nodes = concerned(receipt);
-    let is_here = nodes.remove(OPERATOR);
+/// Observes the current state and determines which steps can be undone.
+fn observe(args: &UndoArgs, target: &Target, receipt: &Receipt) -> Result<Rollback, CliError> {
+    let unreachable = match &target.spec {
+        Some(spec) => unreachable_hosts(spec, receipt)?,
+        None => BTreeMap::new(),
+    };
+    let mut nodes = affected_nodes(receipt);
+    let includes_operator = nodes.remove(OPERATOR);
     let mut found = BTreeMap::new();
     if let Some(spec) = target.spec.as_ref().filter(|_| !nodes.is_empty()) {
         let access = super::etcd::access(&args.etcd, Some(spec)).map_err(|error| error.one_line());
         found = block_on(votes(spec, access, &nodes))?;
     }
-    if is_here {
+    if includes_operator {
         found.insert(OPERATOR.to_owned(), vote_here(receipt));
     }
     let expired = expired(receipt, target.spec.as_ref(), Timestamp::now());
-    Ok(way_back(receipt, &found, &expired))
+    let rollback = plan_rollback(receipt, &found, &expired).without(receipt, unreachable);
+    if let Some(spec) = &target.spec
+        && let Some(refusal) = block_on(check_old_addresses(spec, receipt, &rollback))??
+    {
+        return Err(refusal.into());
+    }
+    Ok(rollback)
 }
 
-/// Nodes from the cluster file or flags, etcd where the plan has touched it.
-fn world(
+/// Builds the context: nodes from the cluster file or flags, and etcd if the plan changed it.
+fn build_context(
     args: &UndoArgs,
     spec: Option<&ClusterSpec>,
     receipt: &Receipt,
-) -> Result<World, CliError> {
+) -> Result<Context, CliError> {
     let members = spec.iter().flat_map(|spec| &spec.members);
-    // What was done on another machine's own files can't be taken back here.
-    let own = receipt.is_from(&machine_name()).then(operator_node);
+    // Changes to another machine's local files can't be undone from here.
+    let own = receipt.is_from(&machine::name()).then(operator_node);
     let nodes = members.map(local_node).chain(own).collect();
     let touches_etcd = receipt.plan.steps.iter().any(|step| step.voters.is_some());
-    let access = match touches_etcd {
-        true => Some(super::etcd::access(&args.etcd, spec)?),
-        false => None,
+    let mut actions = receipt.plan.steps.iter().map(|step| &step.action);
+    let access = if touches_etcd {
+        Some(super::etcd::access(&args.etcd, spec)?)
+    } else if actions.any(|action| matches!(action, Action::SwapData(_))) {
+        // Only to verify that the members serve again: the rollback must not depend on it.
+        super::etcd::access(&args.etcd, spec).ok()
+    } else {
+        None
     };
-    Ok(World {
+    Ok(Context {
         nodes,
         access,
         backup_dir: change::backups(&args.state.dir()),
-        ..World::default()
+        ..Context::default()
     })
 }

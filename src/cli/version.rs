@@ -3,6 +3,7 @@
 use std::env::consts;
 
 use clap::Args;
+use etcdha_model::EtcdVersion;
 use serde::Serialize;
 
 use super::error::Outcome;
@@ -27,7 +28,7 @@ impl Report for VersionReport {
         v1::Version {
             version: env!("CARGO_PKG_VERSION"),
             platform: format!("{}/{}", consts::OS, consts::ARCH),
-            etcd: vec!["3.4", "3.5", "3.6"],
+            etcd: EtcdVersion::SUPPORTED.to_vec(),
         }
     }
 
@@ -35,7 +36,7 @@ impl Report for VersionReport {
         page.line(concat!("etcdha ", env!("CARGO_PKG_VERSION")));
         if page.is_wide() {
             page.line(format!("{}/{}", consts::OS, consts::ARCH));
-            page.line("manages etcd 3.4, 3.5 and 3.6");
+            page.line(format!("manages etcd {}", EtcdVersion::SUPPORTED_RANGE));
         }
     }
 }

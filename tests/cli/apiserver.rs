@@ -1,8 +1,8 @@
-//! What `etcdha apiserver` says where no apiserver and no etcd answers: the addresses are those that
-//! RFC 5737 keeps for documents.
+//! `etcdha apiserver` when no apiserver and no etcd answers. The addresses are from the
+//! documentation ranges of RFC 5737.
 
-use etcdha::apiserver::ProcessMark;
-use etcdha::plan::{
+use etcdha_clients::apiserver::ProcessIdentity;
+use etcdha_plan::{
     Action, ApiserverTarget, ClusterRecord, CredentialFiles, EtcdUse, FileExpectation,
     MemberRecord, Plan, Receipt, Repoint, Step, StepState, WriteFile,
 };
@@ -49,7 +49,7 @@ fn expect(code: i32, run: Run) -> Run {
 }
 
 #[test]
-fn mistakes_of_the_command_line_are_named() {
+fn command_line_errors_are_reported() {
     let sandbox = sandbox();
     let run = expect(2, sandbox.run("apiserver repoint --servers some"));
     assert!(
@@ -64,7 +64,7 @@ fn mistakes_of_the_command_line_are_named() {
     expected: one of m1
     fix: add it under members: with roles: [control-plane]
     ");
-    for (words, told) in [
+    for (args, expected) in [
         (
             "repoint --etcd-certfile /x.crt",
             "required arguments were not provided:\n  --etcd-keyfile",
@@ -74,13 +74,13 @@ fn mistakes_of_the_command_line_are_named() {
             "'--yes' cannot be used with '--dry-run'",
         ),
     ] {
-        let run = expect(2, sandbox.run(&format!("apiserver {words}")));
-        assert!(run.stderr.contains(told), "{words}: {}", run.stderr);
+        let run = expect(2, sandbox.run(&format!("apiserver {args}")));
+        assert!(run.stderr.contains(expected), "{args}: {}", run.stderr);
     }
 }
 
 #[test]
-fn a_node_that_was_never_repointed_has_nothing_to_go_back_to() {
+fn a_node_that_was_never_repointed_has_nothing_to_roll_back() {
     let sandbox = sandbox();
     let run = expect(0, sandbox.run("apiserver rollback --dry-run"));
     insta::assert_snapshot!(run.stdout, @r"
@@ -102,7 +102,7 @@ fn a_node_that_was_never_repointed_has_nothing_to_go_back_to() {
 }
 
 #[test]
-fn what_does_not_answer_is_told_and_nothing_is_written() {
+fn unreachable_servers_are_reported_and_nothing_is_written() {
     let sandbox = sandbox();
     let before = sandbox.read(MANIFEST);
     let run = expect(1, sandbox.run("apiserver repoint --yes --timeout 1s"));
@@ -111,7 +111,7 @@ fn what_does_not_answer_is_told_and_nothing_is_written() {
         "{}",
         run.stderr
     );
-    // With servers named, the apiserver's own files decide, and they are not there.
+    // With --servers, the apiserver's own certificate files are used, and they are missing.
     let run = expect(
         3,
         sandbox.run("apiserver repoint -q --yes --servers https://198.51.100.12:2379"),
@@ -131,7 +131,7 @@ fn what_does_not_answer_is_told_and_nothing_is_written() {
     APISERVER  READY  ETCD ENDPOINTS  RUNNING  VERSION
     m1         no     m1              -        -
     ");
-    for problem in ["no endpoint answers", "it is not known how to verify it"] {
+    for problem in ["no endpoint answers", "there is nothing to verify it with"] {
         assert!(run.stdout.contains(problem), "{}", run.stdout);
     }
     let run = expect(5, sandbox.run("apiserver status --timeout 1s -o json"));
@@ -176,7 +176,7 @@ fn repointed(address: &str) -> Receipt {
     let target = ApiserverTarget {
         name: name(),
         url: format!("https://{address}:6443").parse().unwrap(),
-        process: ProcessMark::default(),
+        process: ProcessIdentity::default(),
         credentials: CredentialFiles::Kubeconfig {
             on: "m1".into(),
             path: "/etc/kubernetes/admin.conf".into(),
@@ -216,7 +216,7 @@ fn repointed(address: &str) -> Receipt {
 }
 
 #[test]
-fn what_another_cluster_s_node_of_that_name_went_through_is_passed_over() {
+fn receipts_of_a_same_named_node_in_another_cluster_are_ignored() {
     let sandbox = sandbox();
     let receipts = sandbox.path().join("state/receipts");
     let store = |receipt: &Receipt| receipt.store(&receipts.join(receipt.file_name())).unwrap();

@@ -1,8 +1,8 @@
-//! Bundles as they are made, and as they may arrive.
+//! Bundles as they are created, and as they may arrive: damaged, modified or encrypted.
 
 use std::fs;
 
-use etcdha::bundle::{Bundle, BundleFile};
+use etcdha_formats::bundle::{Bundle, BundleFile};
 
 use crate::harness::{Sandbox, expect};
 use crate::snapshot_packed::shell;
@@ -25,9 +25,9 @@ fn sandbox() -> Sandbox {
     sandbox
 }
 
-fn refused(sandbox: &Sandbox, line: &str, words: &str) {
+fn refused(sandbox: &Sandbox, line: &str, expected: &str) {
     let said = expect(3, sandbox.run(line)).stderr;
-    assert!(said.contains(words), "{line}: {said}");
+    assert!(said.contains(expected), "{line}: {said}");
 }
 
 fn bytes(sandbox: &Sandbox, name: &str) -> Vec<u8> {
@@ -80,7 +80,7 @@ fn a_bundle_has_its_own_keys_only_and_the_same_bytes_each_time() {
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test damages files")]
-fn what_is_not_as_it_was_made_is_refused() {
+fn a_modified_bundle_is_refused() {
     let sandbox = sandbox();
     let digest = expect(0, sandbox.run("bundle create m2")).stdout[..64].to_owned();
     let whole = bytes(&sandbox, M2);
@@ -89,7 +89,7 @@ fn what_is_not_as_it_was_made_is_refused() {
         change(&mut bundle);
         bundle.encode().unwrap().to_vec()
     };
-    for (arrived, words) in [
+    for (arrived, expected) in [
         (whole.clone(), "[bundle-of-another]"),
         (whole[..whole.len() - 1].to_vec(), "[bundle-damaged]"),
         (
@@ -103,7 +103,7 @@ fn what_is_not_as_it_was_made_is_refused() {
         ),
     ] {
         fs::write(sandbox.path().join("arrived"), arrived).unwrap();
-        refused(&sandbox, "bundle apply arrived --dry-run", words);
+        refused(&sandbox, "bundle apply arrived --dry-run", expected);
     }
     refused(
         &sandbox,

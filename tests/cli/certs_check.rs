@@ -1,4 +1,4 @@
-//! The check of directories and clusters, as a person and a monitor see it.
+//! `certs check` on directories and clusters, in human-readable and JSON output.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -93,7 +93,7 @@ fn without_days(run: &Run) -> String {
 }
 
 #[test]
-fn a_sound_directory_is_told_in_one_line() {
+fn a_valid_directory_is_reported_in_one_line() {
     let sandbox = Sandbox::new();
     Pki::new(&sandbox).put_node("pki", "m1", "10.0.0.11");
     insta::assert_snapshot!(without_days(&sandbox.run("certs check pki")), @r"
@@ -133,8 +133,8 @@ fn every_defect_is_named_with_its_rule_and_its_fix() {
     );
     std::fs::remove_file(sandbox.path().join("pki/apiserver-etcd-client.key")).unwrap();
     pki.put("pki/etcd/healthcheck-client.crt", 0o644, "");
-    let words = "certs check pki --member m1=10.0.0.11";
-    insta::assert_snapshot!(sandbox.run(words).all(), @r"
+    let args = "certs check pki --member m1=10.0.0.11";
+    insta::assert_snapshot!(sandbox.run(args).all(), @r"
     exit 5
     --- stdout
     pki/apiserver-etcd-client.crt  error  P008 certificate-without-key
@@ -158,7 +158,7 @@ fn every_defect_is_named_with_its_rule_and_its_fix() {
     6 errors, 0 warnings in 8 files
     --- stderr
     ");
-    let json = sandbox.run(&format!("{words} -o json"));
+    let json = sandbox.run(&format!("{args} -o json"));
     assert_eq!(json.code, 5);
     let json: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
     insta::assert_snapshot!(serde_json::to_string_pretty(&json["findings"][3]).unwrap(), @r#"
@@ -176,7 +176,7 @@ fn every_defect_is_named_with_its_rule_and_its_fix() {
 }
 
 #[test]
-fn warnings_that_can_wait_are_told_and_fail_no_cron_job() {
+fn non_urgent_warnings_are_reported_and_exit_0() {
     let sandbox = Sandbox::new();
     let pki = Pki::new(&sandbox);
     pki.put_node("pki", "m1", "10.0.0.11");
@@ -196,7 +196,7 @@ fn warnings_that_can_wait_are_told_and_fail_no_cron_job() {
     ");
     assert_eq!(sandbox.run("certs check pki --strict").code, 5);
     assert_eq!(sandbox.run("certs check pki --errors-only").code, 0);
-    // What ends soon is why a cron job runs this.
+    // Imminent expiry does fail: it is why a cron job runs this.
     assert_eq!(sandbox.run("certs check pki --warn-days 36499").code, 5);
     let far = sandbox.run("certs check pki --errors-only --warn-days 36499");
     assert_eq!(far.code, 0);
@@ -247,7 +247,7 @@ fn every_member_is_checked_and_compared_with_the_others() {
         the private key has mode 0644, expected 0600: everybody on the host can read it
         fix: chmod 600 pki/etcd/ca.key
     pki/nodes/m2/etcd/ca.key  warning  P101 ca-key-on-node
-        the CA's private key lies here: who takes this host can issue certificates for the whole cluster
+        the CA's private key is here: whoever takes over this host can issue certificates for the whole cluster
         fix: keep it where certificates are made, and remove pki/nodes/m2/etcd/ca.key
     hosts/m3/etc/kubernetes/pki/etcd/server.crt  error  P060 missing-address
         the server certificate lacks the advertised address 10.0.0.13, found m1 localhost 10.0.0.11 127.0.0.1 ::1
@@ -317,15 +317,15 @@ fn a_key_that_the_user_of_etcd_cannot_read_is_found() {
     assert!(run.stdout.contains(said), "{}", run.stdout);
 
     mode("etcd/server.key", 0o640);
-    // Renewing leaves it to whoever could read it.
-    for words in ["", "--new-key"] {
-        let run = sandbox.run(&format!("certs renew --yes {words}"));
+    // Renewing keeps the key readable to whoever could read it before.
+    for args in ["", "--new-key"] {
+        let run = sandbox.run(&format!("certs renew --yes {args}"));
         assert_eq!(run.code, 0, "{}", run.all());
         let run = sandbox.run("certs check");
         assert_eq!(run.code, 0, "{}", run.all());
         assert!(!run.stdout.contains("P017"), "{}", run.stdout);
     }
-    // One closed directory is one thing to mend.
+    // One inaccessible directory is reported once, not for each file.
     mode("etcd", 0o700);
     let run = sandbox.run("certs check");
     assert_eq!(
@@ -338,7 +338,7 @@ fn a_key_that_the_user_of_etcd_cannot_read_is_found() {
 }
 
 #[test]
-fn members_that_cannot_be_seen_are_named_and_not_found_wanting() {
+fn unreachable_members_are_listed_as_not_checked() {
     let sandbox = Sandbox::new();
     sandbox.file("etcdha.yaml", CLUSTER);
     let pki = Pki::new(&sandbox);
@@ -354,7 +354,7 @@ fn members_that_cannot_be_seen_are_named_and_not_found_wanting() {
     let json: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
     assert_eq!(json["notChecked"], serde_json::json!(["m1", "m2"]));
 
-    // Where nothing is there for anybody, the certificates are still to be made.
+    // If no member has any certificates, they have yet to be generated.
     std::fs::remove_dir_all(sandbox.path().join("hosts")).unwrap();
     sandbox.file("etcdha.yaml", &CLUSTER.replace(", root: hosts/m3", ""));
     let run = sandbox.run("certs check");

@@ -1,10 +1,10 @@
-//! Requests made where keys live, signed where the CA's key lives.
+//! CSRs created on the hosts that hold the keys, and signed by an offline CA.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
 use crate::harness::{Sandbox, expect};
-use crate::openssl::demand;
+use crate::openssl::openssl_ok;
 
 const CLUSTER: &str = "\
 apiVersion: etcdha.dev/v1alpha1
@@ -32,7 +32,7 @@ fn sandbox() -> Sandbox {
 /// A CA in `offline/`, as kubeadm's: RSA, and a key usage without cRLSign.
 pub(crate) fn make_ca(sandbox: &Sandbox) {
     sandbox.file("offline/README", "");
-    demand(
+    openssl_ok(
         sandbox,
         "req -x509 -newkey rsa:2048 -nodes -sha256 -days 3650 -subj /CN=etcd-ca \
          -addext basicConstraints=critical,CA:TRUE -addext subjectKeyIdentifier=hash \
@@ -49,7 +49,7 @@ fn all_requests(node: &str) -> String {
         .join(" ")
 }
 
-/// Without what differs from run to run.
+/// Replaces what differs from run to run with placeholders.
 fn scrubbed(text: &str) -> String {
     let mut text = std::borrow::Cow::from(text);
     for (pattern, word) in [
@@ -62,12 +62,12 @@ fn scrubbed(text: &str) -> String {
     text.into_owned()
 }
 
-/// openssl verifies every request, and nobody else reads the keys.
-fn requests_are_sound(sandbox: &Sandbox) {
+/// Asserts that openssl verifies every request and that the keys are private.
+fn assert_valid_requests(sandbox: &Sandbox) {
     for node in ["m1", "m2"] {
         for stem in STEMS {
             let stem = format!("pki/nodes/{node}/{stem}");
-            let said = demand(sandbox, &format!("req -verify -noout -in {stem}.csr"));
+            let said = openssl_ok(sandbox, &format!("req -verify -noout -in {stem}.csr"));
             assert!(said.contains("verify OK"), "{said}");
             assert_eq!(sandbox.mode(&format!("{stem}.key")), 0o600);
             assert_eq!(sandbox.mode(&format!("{stem}.csr")), 0o644);
@@ -76,7 +76,7 @@ fn requests_are_sound(sandbox: &Sandbox) {
 }
 
 /// openssl verifies every certificate for what it is used as.
-fn certificates_are_sound(sandbox: &Sandbox) {
+fn assert_valid_certificates(sandbox: &Sandbox) {
     for node in ["m1", "m2"] {
         for stem in STEMS {
             let cert = format!("pki/nodes/{node}/{stem}.crt");
@@ -85,7 +85,7 @@ fn certificates_are_sound(sandbox: &Sandbox) {
                 _ => &["sslclient"],
             };
             for purpose in purposes {
-                demand(
+                openssl_ok(
                     sandbox,
                     &format!("verify -CAfile offline/ca.crt -purpose {purpose} {cert}"),
                 );
@@ -115,22 +115,22 @@ fn the_whole_round_with_an_offline_ca() {
     8 made.
     Next: where the CA's key is, etcdha certs sign FILE.csr …
     ");
-    requests_are_sound(&sandbox);
+    assert_valid_requests(&sandbox);
 
     let key = sandbox.read("pki/nodes/m1/etcd/server.key");
-    let words = format!(
+    let args = format!(
         "certs sign {} {} {CA}",
         all_requests("m1"),
         all_requests("m2")
     );
-    let dry = expect(0, sandbox.run(&format!("{words} --dry-run")));
-    for words in ["as server: CN=m1 (m1", "localhost 10.0.0.11"] {
-        assert!(dry.stdout.contains(words), "{}", dry.stdout);
+    let dry = expect(0, sandbox.run(&format!("{args} --dry-run")));
+    for args in ["as server: CN=m1 (m1", "localhost 10.0.0.11"] {
+        assert!(dry.stdout.contains(args), "{}", dry.stdout);
     }
     assert!(!sandbox.path().join("pki/nodes/m1/etcd/server.crt").exists());
-    let unasked = expect(2, sandbox.run(&words));
+    let unasked = expect(2, sandbox.run(&args));
     assert!(unasked.stderr.contains("--yes"), "{}", unasked.stderr);
-    let run = expect(0, sandbox.run(&format!("{words} --yes")));
+    let run = expect(0, sandbox.run(&format!("{args} --yes")));
     insta::assert_snapshot!(scrubbed(&run.stdout), @r"
     Plan: sign 8 requests with the CA CN=etcd-ca
 
@@ -167,21 +167,21 @@ fn the_whole_round_with_an_offline_ca() {
     8 signed by CN=etcd-ca.
     ");
 
-    certificates_are_sound(&sandbox);
+    assert_valid_certificates(&sandbox);
     assert_eq!(
         sandbox.read("pki/nodes/m1/etcd/server.key"),
         key,
         "keys stay as they were"
     );
     for node in ["m1", "m2"] {
-        let words = format!("certs check pki/nodes/{node} --node {node}");
-        expect(0, sandbox.run(&words));
+        let args = format!("certs check pki/nodes/{node} --node {node}");
+        expect(0, sandbox.run(&args));
     }
 
-    // Both halves are done: neither command finds anything to do.
+    // Both steps are done, so neither command has anything to do.
     let run = expect(0, sandbox.run("certs csr"));
     assert!(run.stdout.ends_with("8 certified.\n"), "{}", run.stdout);
-    let run = expect(0, sandbox.run(&words));
+    let run = expect(0, sandbox.run(&args));
     assert!(run.stdout.contains("8 kept"), "{}", run.stdout);
 }
 
@@ -189,18 +189,18 @@ fn the_whole_round_with_an_offline_ca() {
 fn a_key_that_is_there_is_used_and_one_that_can_t_be_is_refused() {
     let sandbox = sandbox();
     sandbox.file("pki/nodes/m1/etcd/x", "");
-    demand(
+    openssl_ok(
         &sandbox,
         "ecparam -name prime256v1 -genkey -noout -out pki/nodes/m1/etcd/server.key",
     );
     let key = sandbox.read("pki/nodes/m1/etcd/server.key");
-    let words = "certs csr m1 --kind server";
+    let args = "certs csr m1 --kind server";
     fs::set_permissions(
         sandbox.path().join("pki/nodes/m1/etcd/server.key"),
         fs::Permissions::from_mode(0o644),
     )
     .unwrap();
-    let run = expect(3, sandbox.run(words));
+    let run = expect(3, sandbox.run(args));
     assert!(
         run.stderr.contains("mode 0644, expected 0600"),
         "{}",
@@ -211,7 +211,7 @@ fn a_key_that_is_there_is_used_and_one_that_can_t_be_is_refused() {
         fs::Permissions::from_mode(0o600),
     )
     .unwrap();
-    let dry = expect(0, sandbox.run(&format!("{words} --dry-run")));
+    let dry = expect(0, sandbox.run(&format!("{args} --dry-run")));
     assert!(
         dry.stdout
             .contains("make 1 signing request with no new key"),
@@ -219,24 +219,24 @@ fn a_key_that_is_there_is_used_and_one_that_can_t_be_is_refused() {
         dry.stdout
     );
     assert!(!sandbox.path().join("pki/nodes/m1/etcd/server.csr").exists());
-    let run = expect(0, sandbox.run(&format!("{words} -o json")));
+    let run = expect(0, sandbox.run(&format!("{args} -o json")));
     let json: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
     assert_eq!(json["requests"][0]["newKey"], false);
     assert_eq!(sandbox.read("pki/nodes/m1/etcd/server.key"), key);
-    demand(
+    openssl_ok(
         &sandbox,
         "req -verify -noout -in pki/nodes/m1/etcd/server.csr",
     );
 
-    // The request is there and right: it stays byte for byte; with other names it is made anew.
+    // A matching request is kept byte for byte; with other names it is recreated.
     let first = sandbox.read("pki/nodes/m1/etcd/server.csr");
-    expect(0, sandbox.run(words));
+    expect(0, sandbox.run(args));
     assert_eq!(sandbox.read("pki/nodes/m1/etcd/server.csr"), first);
     expect(
         0,
-        sandbox.run(&format!("{words} --extra-name lb.example.com")),
+        sandbox.run(&format!("{args} --extra-name lb.example.com")),
     );
-    let text = demand(
+    let text = openssl_ok(
         &sandbox,
         "req -noout -text -in pki/nodes/m1/etcd/server.csr",
     );
@@ -259,8 +259,8 @@ fn requests_go_straight_to_the_hosts_and_in_either_layout() {
     let sandbox = sandbox();
     make_ca(&sandbox);
     let root = sandbox.path().join("host").display().to_string();
-    let words = format!("--member m1=10.0.0.11 --member-root m1={root} --pki-layout cfssl");
-    expect(0, sandbox.run(&format!("certs csr m1 --hosts {words}")));
+    let args = format!("--member m1=10.0.0.11 --member-root m1={root} --pki-layout cfssl");
+    expect(0, sandbox.run(&format!("certs csr m1 --hosts {args}")));
     let dir = "host/etc/kubernetes/pki";
     let requests = ["server", "peer1", "client", "apiserver-etcd-client"];
     let requests = requests.map(|stem| format!("{dir}/{stem}.csr")).join(" ");
@@ -269,16 +269,16 @@ fn requests_go_straight_to_the_hosts_and_in_either_layout() {
         ("server.pem", "server-key.pem"),
         ("peer1.pem", "peer1-key.pem"),
     ] {
-        demand(
+        openssl_ok(
             &sandbox,
             &format!("verify -CAfile {dir}/ca.pem {dir}/{cert}"),
         );
-        let cert = demand(&sandbox, &format!("x509 -noout -pubkey -in {dir}/{cert}"));
-        let key = demand(&sandbox, &format!("pkey -pubout -in {dir}/{key}"));
+        let cert = openssl_ok(&sandbox, &format!("x509 -noout -pubkey -in {dir}/{cert}"));
+        let key = openssl_ok(&sandbox, &format!("pkey -pubout -in {dir}/{key}"));
         assert_eq!(cert, key);
     }
-    let words = format!("certs check {dir} --node m1 {words}");
-    expect(0, sandbox.run(&words));
+    let args = format!("certs check {dir} --node m1 {args}");
+    expect(0, sandbox.run(&args));
 }
 
 #[test]
@@ -287,15 +287,15 @@ fn certificates_are_written_elsewhere_under_other_names_and_never_over_others() 
     make_ca(&sandbox);
     expect(0, sandbox.run("certs csr m1 --kind server"));
     let request = "pki/nodes/m1/etcd/server.csr";
-    let words = format!("certs sign {request} {CA} --out signed --yes");
-    expect(0, sandbox.run(&format!("{words} --names m9,10.0.0.99")));
-    let text = demand(&sandbox, "x509 -noout -text -in signed/server.crt");
+    let args = format!("certs sign {request} {CA} --out signed --yes");
+    expect(0, sandbox.run(&format!("{args} --names m9,10.0.0.99")));
+    let text = openssl_ok(&sandbox, "x509 -noout -text -in signed/server.crt");
     assert!(text.contains("DNS:m9, IP Address:10.0.0.99\n"), "{text}");
-    demand(&sandbox, "verify -CAfile signed/ca.crt signed/server.crt");
+    openssl_ok(&sandbox, "verify -CAfile signed/ca.crt signed/server.crt");
     assert!(!sandbox.path().join("pki/nodes/m1/etcd/server.crt").exists());
 
     let before = sandbox.read("signed/server.crt");
-    let run = expect(5, sandbox.run(&words));
+    let run = expect(5, sandbox.run(&args));
     assert!(
         run.stdout
             .contains("it has m9 10.0.0.99, signing would give m1"),
@@ -303,14 +303,14 @@ fn certificates_are_written_elsewhere_under_other_names_and_never_over_others() 
         run.stdout
     );
     assert_eq!(sandbox.read("signed/server.crt"), before);
-    expect(0, sandbox.run(&format!("{words} --replace")));
-    let text = demand(&sandbox, "x509 -noout -text -in signed/server.crt");
+    expect(0, sandbox.run(&format!("{args} --replace")));
+    let text = openssl_ok(&sandbox, "x509 -noout -text -in signed/server.crt");
     assert!(text.contains("DNS:m1"), "{text}");
 
     // A leaf never outlives its CA without being told so.
     let run = expect(
         0,
-        sandbox.run(&format!("{words} --replace --leaf-validity 50y")),
+        sandbox.run(&format!("{args} --replace --leaf-validity 50y")),
     );
     assert!(
         run.stdout.contains("ends with its CA instead of at"),
@@ -360,7 +360,7 @@ fn bad_input_is_one_clear_error() {
     fix: sign one request at a time with --names
     ");
 
-    // Another key lies where the certificate would go.
+    // A different key is already next to where the certificate would go.
     sandbox.file("other/server.csr", &request);
     sandbox.file("other/server.key", &key);
     let run = expect(
@@ -379,7 +379,7 @@ fn a_request_for_a_ca_is_refused() {
     let sandbox = sandbox();
     make_ca(&sandbox);
     sandbox.file("ca/README", "");
-    demand(
+    openssl_ok(
         &sandbox,
         "req -new -newkey rsa:2048 -nodes -subj /CN=m1 -addext basicConstraints=critical,CA:TRUE \
          -keyout ca/server.key -out ca/server.csr",

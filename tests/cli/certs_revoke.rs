@@ -1,14 +1,14 @@
-//! Revocation lists, judged by openssl.
+//! Revocation lists, checked with openssl.
 
 use crate::certs_offline::make_ca;
 use crate::harness::{Sandbox, expect};
-use crate::openssl::{demand, openssl};
+use crate::openssl::{openssl, openssl_ok};
 
 const KUBEADM_CA: &str = "--pki-ca-cert offline/ca.crt --pki-ca-key offline/ca.key";
 
 /// The serial number of a certificate as openssl prints it.
 fn serial(sandbox: &Sandbox, cert: &str) -> String {
-    let text = demand(sandbox, &format!("x509 -noout -serial -in {cert}"));
+    let text = openssl_ok(sandbox, &format!("x509 -noout -serial -in {cert}"));
     text.trim().trim_start_matches("serial=").to_owned()
 }
 
@@ -18,11 +18,11 @@ fn is_good(sandbox: &Sandbox, ca: &str, crl: &str, cert: &str) -> bool {
         sandbox,
         &format!("verify -crl_check -CAfile {ca} -CRLfile {crl} {cert}"),
     )
-    .is_good
+    .success
 }
 
 #[test]
-fn a_list_grows_and_openssl_believes_it() {
+fn a_list_grows_and_openssl_honours_it() {
     let sandbox = Sandbox::with_state();
     let nodes = "--member m1=10.0.0.11 --member m2=10.0.0.12";
     expect(0, sandbox.run(&format!("certs gen {nodes}")));
@@ -30,12 +30,12 @@ fn a_list_grows_and_openssl_believes_it() {
     let (first, second) = (cert("m1", "healthcheck-client"), cert("m2", "peer"));
     let other = cert("m2", "server");
 
-    let words = format!("certs revoke {first} --reason keyCompromise --pem pki/ca.crl.pem");
-    let dry = expect(0, sandbox.run(&format!("{words} --dry-run")));
+    let args = format!("certs revoke {first} --reason keyCompromise --pem pki/ca.crl.pem");
+    let dry = expect(0, sandbox.run(&format!("{args} --dry-run")));
     assert!(dry.stdout.contains("with list 1 in"), "{}", dry.stdout);
     assert!(!sandbox.path().join("pki/etcd/ca.crl").exists());
-    expect(2, sandbox.run(&words));
-    let run = expect(0, sandbox.run(&format!("{words} --yes")));
+    expect(2, sandbox.run(&args));
+    let run = expect(0, sandbox.run(&format!("{args} --yes")));
     assert!(
         run.stdout.contains("list 1, 1 revoked, next update"),
         "{}",
@@ -44,57 +44,57 @@ fn a_list_grows_and_openssl_believes_it() {
     assert!(!run.stdout.contains("cRLSign"), "{}", run.stdout);
 
     let verify = "crl -verify -noout -CAfile pki/etcd/ca.crt";
-    demand(
+    openssl_ok(
         &sandbox,
         &format!("{verify} -inform DER -in pki/etcd/ca.crl"),
     );
-    demand(&sandbox, &format!("{verify} -in pki/ca.crl.pem"));
-    let judge = |cert: &str| is_good(&sandbox, "pki/etcd/ca.crt", "pki/ca.crl.pem", cert);
-    assert!(!judge(&first) && judge(&second) && judge(&other));
-    let text = demand(&sandbox, "crl -noout -text -in pki/ca.crl.pem");
+    openssl_ok(&sandbox, &format!("{verify} -in pki/ca.crl.pem"));
+    let is_accepted = |cert: &str| is_good(&sandbox, "pki/etcd/ca.crt", "pki/ca.crl.pem", cert);
+    assert!(!is_accepted(&first) && is_accepted(&second) && is_accepted(&other));
+    let text = openssl_ok(&sandbox, "crl -noout -text -in pki/ca.crl.pem");
     assert!(text.contains("Key Compromise"), "{text}");
     assert!(text.contains(&serial(&sandbox, &first)), "{text}");
 
-    // Twice is once.
+    // Revoking is idempotent.
     let list = std::fs::read(sandbox.path().join("pki/etcd/ca.crl")).unwrap();
-    let run = expect(0, sandbox.run(&words));
+    let run = expect(0, sandbox.run(&args));
     assert!(run.stdout.contains("listed"), "{}", run.stdout);
     let same = std::fs::read(sandbox.path().join("pki/etcd/ca.crl")).unwrap();
     assert_eq!(list, same);
 
-    // By serial number, with what was there before, and a copy that had been lost.
+    // A lost PEM copy is rewritten, and revoking by serial number keeps the earlier entries.
     let number = serial(&sandbox, &second);
     std::fs::remove_file(sandbox.path().join("pki/ca.crl.pem")).unwrap();
-    expect(0, sandbox.run(&format!("{words} --yes")));
-    assert!(!judge(&first) && judge(&second));
-    let words = format!("certs revoke --serial {number} --pem pki/ca.crl.pem --yes -o json");
-    let run = expect(0, sandbox.run(&words));
+    expect(0, sandbox.run(&format!("{args} --yes")));
+    assert!(!is_accepted(&first) && is_accepted(&second));
+    let args = format!("certs revoke --serial {number} --pem pki/ca.crl.pem --yes -o json");
+    let run = expect(0, sandbox.run(&args));
     let json: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
     assert_eq!(
         (json["number"].as_str(), json["entries"].as_u64()),
         (Some("2"), Some(2))
     );
-    assert!(!judge(&first) && !judge(&second) && judge(&other));
+    assert!(!is_accepted(&first) && !is_accepted(&second) && is_accepted(&other));
 
     let run = expect(
         0,
         sandbox.run("certs revoke --refresh --lifetime 240h --yes"),
     );
     assert!(run.stdout.contains("list 3, 2 revoked"), "{}", run.stdout);
-    demand(
+    openssl_ok(
         &sandbox,
         &format!("{verify} -inform DER -in pki/etcd/ca.crl"),
     );
 }
 
 #[test]
-fn a_kubeadm_ca_signs_lists_and_is_told_what_that_is_worth() {
+fn a_kubeadm_ca_signs_lists_with_a_crl_sign_warning() {
     let sandbox = Sandbox::with_state();
     make_ca(&sandbox);
-    let words = format!("certs revoke --serial 0abc {KUBEADM_CA} --yes");
-    let run = expect(0, sandbox.run(&words));
+    let args = format!("certs revoke --serial 0abc {KUBEADM_CA} --yes");
+    let run = expect(0, sandbox.run(&args));
     assert!(run.stdout.contains("lacks cRLSign"), "{}", run.stdout);
-    demand(
+    openssl_ok(
         &sandbox,
         "crl -verify -noout -inform DER -in offline/ca.crl -CAfile offline/ca.crt",
     );
@@ -105,14 +105,17 @@ fn bad_input_is_one_clear_error() {
     let sandbox = Sandbox::with_state();
     make_ca(&sandbox);
     expect(0, sandbox.run("certs gen --member m1=10.0.0.11"));
-    for (words, said) in [
+    for (args, said) in [
         ("certs revoke", "<CERT>..."),
         ("certs revoke --serial xyz", "is not a valid serial number"),
         (
             "certs revoke --serial 1 --reason bored",
             "is not a valid reason",
         ),
-        ("certs revoke --serial 1 --lifetime 0s", "more than nothing"),
+        (
+            "certs revoke --serial 1 --lifetime 0s",
+            "a positive duration",
+        ),
         ("certs revoke etcdha.yaml --yes", "the file is empty"),
         ("certs revoke pki/etcd/ca.crt --yes", "it is the CA itself"),
         (
@@ -125,10 +128,10 @@ fn bad_input_is_one_clear_error() {
         ),
     ] {
         sandbox.file("etcdha.yaml.txt", "");
-        let words = words.replace("etcdha.yaml", "etcdha.yaml.txt");
-        let run = expect(2, sandbox.run(&words));
-        assert!(run.stderr.contains(said), "{words}\n{}", run.stderr);
-        assert_eq!(run.stdout, "", "{words}");
+        let args = args.replace("etcdha.yaml", "etcdha.yaml.txt");
+        let run = expect(2, sandbox.run(&args));
+        assert!(run.stderr.contains(said), "{args}\n{}", run.stderr);
+        assert_eq!(run.stdout, "", "{args}");
     }
     assert!(!sandbox.path().join("pki/etcd/ca.crl").exists());
 

@@ -1,4 +1,4 @@
-//! Certificates from files and from a server, as a person and a script see them.
+//! `certs show` on files and on a server, in human-readable and JSON output.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ const CRL: &str = include_str!("../data/pki/p521-ca.crl");
 const REQUEST: &str = include_str!("../data/pki/cfssl-empty-host.csr");
 const CA: &str = include_str!("../data/pki/p521-ca.crt");
 
-/// Days pass between two runs of a test.
+/// Masks the days left, which change between runs of a test.
 fn without_days(run: &Run) -> String {
     let days = regex::Regex::new(r#"\b\d+d\b|(?<json>"daysLeft": )\d+"#).unwrap();
     days.replace_all(&run.all(), "$json[DAYS]").into_owned()
@@ -281,12 +281,12 @@ fn a_hostile_subject_cannot_drive_the_terminal() {
         .pem();
     sandbox.file("a.crt", &pem);
     sandbox.file("b.crt", &pem);
-    for words in [
+    for args in [
         "certs show a.crt",
         "certs show a.crt b.crt",
         "certs check .",
     ] {
-        let all = sandbox.run(words).all();
+        let all = sandbox.run(args).all();
         assert!(!all.contains(['\u{1b}', '\u{202e}']), "{all:?}");
     }
 }
@@ -350,7 +350,7 @@ fn a_server_s_certificate_is_shown_without_being_verified() {
       issuer key id   -
       sha256          [HEX]
 
-    warning: its certificate is not good for 127.0.0.1
+    warning: its certificate is not valid for 127.0.0.1
     --- stderr
     ");
     let json = sandbox.run(&format!("certs show --connect localhost:{port} -o json"));
@@ -365,7 +365,7 @@ fn a_server_that_is_not_there_or_speaks_no_tls_is_an_error() {
     let sandbox = Sandbox::new();
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
-    let words = format!("certs show --connect 127.0.0.1:{port}");
+    let args = format!("certs show --connect 127.0.0.1:{port}");
     let server = std::thread::spawn(move || {
         use std::io::Write as _;
         let (mut stream, _) = listener.accept().unwrap();
@@ -373,7 +373,7 @@ fn a_server_that_is_not_there_or_speaks_no_tls_is_an_error() {
             .write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")
             .unwrap();
     });
-    let run = sandbox.run(&words);
+    let run = sandbox.run(&args);
     server.join().unwrap();
     insta::assert_snapshot!(run.all().replace(&port.to_string(), "[PORT]"), @r"
     exit 1
@@ -383,7 +383,7 @@ fn a_server_that_is_not_there_or_speaks_no_tls_is_an_error() {
       received corrupt message of type InvalidContentType
     fix: name a port that speaks TLS: this one answered something else
     ");
-    insta::assert_snapshot!(sandbox.run(&words).all().replace(&port.to_string(), "[PORT]"), @r"
+    insta::assert_snapshot!(sandbox.run(&args).all().replace(&port.to_string(), "[PORT]"), @r"
     exit 1
     --- stdout
     --- stderr

@@ -25,13 +25,13 @@ fn a_good_file_is_summed_up() {
     insta::assert_snapshot!(run.all(), @r"
     exit 0
     --- stdout
-    etcdha.yaml: cluster prod, 3 members, etcd 3.5.16, stacked. No mistakes.
+    etcdha.yaml: cluster prod, 3 members, etcd 3.5.16, stacked. No errors.
     --- stderr
     ");
 }
 
 #[test]
-fn warnings_are_no_failure() {
+fn warnings_are_not_a_failure() {
     insta::assert_snapshot!(sandbox(GOOD).run("config check").all(), @r"
     exit 0
     --- stdout
@@ -40,13 +40,13 @@ fn warnings_are_no_failure() {
           | ^^^^^^^
     fix: use an odd number: 1, 3, 5 or 7
 
-    etcdha.yaml: cluster prod, 2 members, etcd 3.5.16, stacked. No mistakes, 1 warning.
+    etcdha.yaml: cluster prod, 2 members, etcd 3.5.16, stacked. No errors, 1 warning.
     --- stderr
     ");
 }
 
 #[test]
-fn a_mistake_is_shown_where_it_stands() {
+fn an_error_is_shown_with_its_location() {
     let text = format!("{GOOD}  - {{name: m3, address: 10.0.0.12}}\nbackup: daily\n");
     let sandbox = sandbox(&text);
     insta::assert_snapshot!(sandbox.run("config check").all(), @r#"
@@ -113,7 +113,7 @@ fn a_mistake_is_shown_where_it_stands() {
 }
 
 #[test]
-fn a_missing_file_is_told_with_what_to_do() {
+fn a_missing_file_is_reported_with_a_fix() {
     let sandbox = Sandbox::new();
     insta::assert_snapshot!(sandbox.run("config check").all(), @r"
     exit 2
@@ -190,7 +190,7 @@ fn the_schema_is_json_or_yaml() {
 }
 
 #[test]
-fn what_systemd_ssh_and_registries_do_not_take_is_told() {
+fn values_that_systemd_ssh_and_registries_reject_are_reported() {
     let etcd = "{version: 3.4.23, service: {unit: \"/etc/systemd/system/a b$(x).service\", user: 'a b'}, \
                 extraArgs: [{name: wal-dir, value: /wal}]}";
     let text = GOOD.replace("{version: 3.5.16}", etcd) + "ssh: {user: \"root\\n$(id)\"}\n";
@@ -205,7 +205,7 @@ fn what_systemd_ssh_and_registries_do_not_take_is_told() {
     error: etcdha.yaml:4:41: etcd.service.unit: "/etc/systemd/system/a b$(x).service" is not a service unit
         4 | etcd: {version: 3.4.23, service: {unit: "/etc/systemd/system/a b$(x).service", user: 'a b'
           |                                         ^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^^
-    expected: such as /etc/systemd/system/etcd.service: letters, digits and :-_.\ in the name, an instance behind @
+    expected: such as /etc/systemd/system/etcd.service: letters, digits and :-_.\ in the name, an instance after @
 
     error: etcdha.yaml:4:86: etcd.service.user: "a b" is not a valid user name
         4 | etcd: {version: 3.4.23, service: {unit: "/etc/systemd/system/a b$(x).service", user: 'a b'
@@ -250,14 +250,14 @@ fn what_systemd_ssh_and_registries_do_not_take_is_told() {
 }
 
 #[test]
-fn a_blank_that_is_none_is_shown_where_it_stands() {
+fn tabs_and_no_break_spaces_are_shown_with_their_location() {
     let tab = GOOD.replace(
         "members:\n  - {name: m1,",
         "members:\n  - name: m1\n\taddress: 10.0.0.11\n  - {name: m3,",
     );
     let no_break = GOOD.replace("kind: ", "kind:\u{a0}");
-    let told = [tab, no_break].map(|text| sandbox(&text).run("config check").all());
-    insta::assert_snapshot!(told.join("\n"), @r#"
+    let outputs = [tab, no_break].map(|text| sandbox(&text).run("config check").all());
+    insta::assert_snapshot!(outputs.join("\n"), @r#"
     exit 5
     --- stdout
     error: etcdha.yaml:7:1: not readable as YAML: a tab in the indentation

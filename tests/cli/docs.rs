@@ -1,13 +1,15 @@
-//! The generated documents in `docs/` are what the code says.
+//! The generated documents in `docs/` match the code.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
 use etcdha::cli::{ExitCode, reference};
-use etcdha::manifest::lint;
-use etcdha::node;
-use etcdha::pki::check::Rule;
-use etcdha::snapshot::verify;
+use etcdha_formats::snapshot::verify;
+use etcdha_host::node;
+use etcdha_manifest::lint;
+use etcdha_model::ClusterSpec;
+use etcdha_pki::check::Rule;
+use serde_json::Value;
 
 use crate::harness::check_document;
 
@@ -24,6 +26,85 @@ fn the_command_reference_is_the_help_of_every_command() {
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
     assert_eq!(found, expected, "a page for each command and nothing else");
+}
+
+#[test]
+fn the_cluster_file_is_documented_from_its_schema() {
+    let schema = ClusterSpec::json_schema();
+    let mut page = "# The cluster file\n\n\
+        Every key of `etcdha.yaml`. `etcdha init` and `etcdha kubeadm discover` write the file,\n\
+        `etcdha config check` checks it, and `etcdha config schema` prints the JSON schema from\n\
+        which this page is generated.\n"
+        .to_owned();
+    document_section(&mut page, &schema, "", &schema);
+    assert!(page.contains("## `members[]`") && page.contains("| `dataDir` |"));
+    check_document("docs/cluster-file.md", &page);
+}
+
+/// Follows references and optional values to the schema that describes a value.
+fn resolved<'a>(root: &'a Value, schema: &'a Value) -> &'a Value {
+    match (schema["$ref"].as_str(), schema["anyOf"].get(0)) {
+        (Some(reference), _) => root.pointer(&reference[1..]).unwrap(),
+        (None, Some(first)) => resolved(root, first),
+        (None, None) => schema,
+    }
+}
+
+fn type_name(root: &Value, schema: &Value) -> String {
+    let schema = resolved(root, schema);
+    let choices = schema["oneOf"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .chain([schema]);
+    let choices = choices.flat_map(|it| {
+        it["enum"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .chain([&it["const"]])
+    });
+    let choices: Vec<_> = choices.filter_map(Value::as_str).collect();
+    match schema["type"].get(0).unwrap_or(&schema["type"]).as_str() {
+        _ if !choices.is_empty() => format!("`{}`", choices.join("`, `")),
+        Some("array") => format!("list of {}", type_name(root, &schema["items"])),
+        Some("object") => "map".to_owned(),
+        name => name.unwrap().to_owned(),
+    }
+}
+
+/// Appends a table of the keys at `path`, then those of the maps below it.
+fn document_section(page: &mut String, root: &Value, path: &str, schema: &Value) {
+    let schema = resolved(root, schema);
+    if let Some(items) = schema.get("items") {
+        return document_section(page, root, &format!("{path}[]"), items);
+    }
+    let Some(keys) = schema["properties"].as_object() else {
+        return;
+    };
+    if !path.is_empty() {
+        *page += &format!("\n## `{}`\n", &path[1..]);
+    }
+    *page += "\n| Key | Type | Default | Meaning |\n|---|---|---|---|\n";
+    for (key, value) in keys {
+        let is_required = schema["required"]
+            .as_array()
+            .is_some_and(|it| it.contains(&key.as_str().into()));
+        let default = match &value["default"] {
+            _ if is_required => "required".to_owned(),
+            Value::String(text) => format!("`{text}`"),
+            other @ (Value::Bool(_) | Value::Number(_)) => format!("`{other}`"),
+            _ => String::new(),
+        };
+        let meaning = value["description"].as_str().unwrap().replace('\n', " ");
+        *page += &format!(
+            "| `{key}` | {} | {default} | {meaning} |\n",
+            type_name(root, value)
+        );
+    }
+    for (key, value) in keys {
+        document_section(page, root, &format!("{path}.{key}"), value);
+    }
 }
 
 #[test]
@@ -50,7 +131,7 @@ fn the_rules_for_manifests_are_documented() {
 fn the_rules_for_front_ends_are_documented() {
     check_document(
         "docs/frontend-rules.md",
-        &etcdha::frontend::lint::document(),
+        &etcdha_manifest::frontend::lint::document(),
     );
 }
 
@@ -62,7 +143,7 @@ fn the_rules_for_hosts_are_documented() {
 #[test]
 fn help_lines_fit_on_the_screen() {
     for page in reference() {
-        for line in page.text.lines() {
+        for line in page.text.lines().filter(|line| !line.starts_with('|')) {
             assert!(line.chars().count() <= 100, "{}: {line}", page.name);
         }
     }

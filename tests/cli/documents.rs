@@ -1,4 +1,4 @@
-//! JSON output is a promise: what a program reads today, it reads in every later release.
+//! JSON output is stable: what a program reads today, it can read in every later release.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::harness::{Sandbox, expect};
 
-/// Where the types of the documents are, one file a topic.
+/// The directory of the output types, one file per topic.
 const TYPES: &str = "src/cli/output/json/v1";
 
 /// Every field of every type, as programs see it: `Member.isLearner`.
@@ -69,18 +69,18 @@ fn no_field_of_a_release_is_gone() {
     }
 }
 
-/// What stands where in a document, without what changes from run to run.
-fn shape(value: &Value, place: &str, found: &mut BTreeMap<String, &'static str>) {
+/// Collects the type at each path of a document, without the values.
+fn shape(value: &Value, json_path: &str, found: &mut BTreeMap<String, &'static str>) {
     let kind = match value {
         Value::Object(fields) => {
             for (name, value) in fields {
-                shape(value, &format!("{place}.{name}"), found);
+                shape(value, &format!("{json_path}.{name}"), found);
             }
             return;
         }
         Value::Array(items) if !items.is_empty() => {
             for item in items {
-                shape(item, &format!("{place}[]"), found);
+                shape(item, &format!("{json_path}[]"), found);
             }
             return;
         }
@@ -90,8 +90,8 @@ fn shape(value: &Value, place: &str, found: &mut BTreeMap<String, &'static str>)
         Value::Number(_) => "number",
         Value::String(_) => "text",
     };
-    // One that is null in one place tells less than the same with a value.
-    let known = found.entry(place.to_owned()).or_insert(kind);
+    // If a path is null in one item and has a value in another, keep the value's type.
+    let known = found.entry(json_path.to_owned()).or_insert(kind);
     if *known == "null" {
         *known = kind;
     }
@@ -132,8 +132,8 @@ fn documents_have_the_shape_that_programs_know() {
         shape(&document, "", &mut found);
         let kind = document["kind"].as_str().unwrap_or("(etcdutl's own)");
         let _ = writeln!(text, "{kind}: etcdha {words}");
-        for (place, kind) in found {
-            let _ = writeln!(text, "  {place}: {kind}");
+        for (json_path, kind) in found {
+            let _ = writeln!(text, "  {json_path}: {kind}");
         }
     }
     insta::assert_snapshot!("documents", text);

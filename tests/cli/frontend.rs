@@ -1,4 +1,4 @@
-//! The front end from the command line, as far as it comes without asking the kernel.
+//! The `frontend` commands, as far as they can run without the kernel.
 
 use crate::harness::Sandbox;
 
@@ -21,11 +21,11 @@ fn a_cluster_without_a_virtual_address_is_refused() {
     let sandbox = Sandbox::new();
     sandbox.file("etcdha.yaml", CLUSTER);
     insta::assert_snapshot!(sandbox.run("frontend status").all());
-    insta::assert_snapshot!(sandbox.run("frontend care").all());
+    insta::assert_snapshot!(sandbox.run("frontend run").all());
 }
 
 #[test]
-fn a_virtual_address_among_services_is_a_mistake_of_the_cluster_file() {
+fn a_vip_in_the_service_range_is_a_cluster_file_error() {
     let sandbox = Sandbox::new();
     sandbox.file(
         "etcdha.yaml",
@@ -35,7 +35,7 @@ fn a_virtual_address_among_services_is_a_mistake_of_the_cluster_file() {
 }
 
 #[test]
-fn mistakes_of_a_node_s_file_are_told_with_their_lines() {
+fn errors_in_a_node_s_file_are_reported_with_their_lines() {
     let sandbox = Sandbox::new();
     sandbox.file(
         "frontend.yaml",
@@ -49,9 +49,9 @@ fn mistakes_of_a_node_s_file_are_told_with_their_lines() {
 }
 
 #[test]
-fn flags_are_judged_as_strictly_as_a_file() {
+fn flags_are_validated_as_strictly_as_a_file() {
     let sandbox = Sandbox::new();
-    let run = |words: &str| sandbox.run(words).all();
+    let run = |args: &str| sandbox.run(args).all();
     insta::assert_snapshot!(run("frontend once --vip 169.254.247.1 --yes"));
     insta::assert_snapshot!(run(
         "frontend once --vip 169.254.247.1 --server fd00::11 --yes"
@@ -78,9 +78,9 @@ services:
 fn a_server_that_is_not_there_can_not_be_drained() {
     let sandbox = Sandbox::new();
     sandbox.file("frontend.yaml", NODE);
-    let run = |words: &str| {
-        let words = format!("frontend {words} --config frontend.yaml --state-dir state");
-        sandbox.run(&words).all()
+    let run = |args: &str| {
+        let args = format!("frontend {args} --config frontend.yaml --state-dir state");
+        sandbox.run(&args).all()
     };
     insta::assert_snapshot!(run("drain 10.0.0.13 --yes"));
     insta::assert_snapshot!(run("undrain 10.0.0.11:7443 --dry-run"));
@@ -88,5 +88,5 @@ fn a_server_that_is_not_there_can_not_be_drained() {
     insta::assert_snapshot!(run("drain --yes"));
     sandbox.file("state/frontend/drained.json", "{\"kind\": \"Pod\"}");
     insta::assert_snapshot!(run("drain 10.0.0.11 --dry-run"));
-    insta::assert_snapshot!(run("care --listen everywhere"));
+    insta::assert_snapshot!(run("run --listen everywhere"));
 }

@@ -1,8 +1,8 @@
-//! haproxy, keepalived and nginx: their files written, and existing ones looked at.
+//! Writing and linting configurations for haproxy, keepalived and nginx.
 
 use crate::harness::Sandbox;
 
-/// A cluster of two masters that proxies stand before.
+/// A cluster of two control plane nodes behind proxies.
 const PROXIED: &str = "\
 apiVersion: etcdha.dev/v1alpha1
 kind: Cluster
@@ -18,7 +18,7 @@ members:
 fn a_proxy_s_files_are_written_and_replaced_but_nobody_else_s() {
     let sandbox = Sandbox::new();
     sandbox.file("etcdha.yaml", PROXIED);
-    let run = |words: &str| sandbox.run(words);
+    let run = |args: &str| sandbox.run(args);
     assert_eq!(run("frontend write haproxy --stdout").code, 2);
     assert_eq!(run("frontend write haproxy --node m3 --stdout").code, 2);
     let printed = run("frontend write haproxy --node m1 --stdout");
@@ -69,9 +69,9 @@ fn proxies_that_can_not_work_are_refused() {
     let (head, tail) = PROXIED.split_once("\nfrontend").unwrap();
     let (_, members) = tail.split_once('\n').unwrap();
     sandbox.file("etcdha.yaml", &format!("{head}{wrong}{members}"));
-    let told = sandbox.run("frontend write nginx --node m1 --stdout").all();
-    assert!(!told.contains("hush"), "{told}");
-    insta::assert_snapshot!(told);
+    let report = sandbox.run("frontend write nginx --node m1 --stdout").all();
+    assert!(!report.contains("hush"), "{report}");
+    insta::assert_snapshot!(report);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn traps_are_named_with_their_lines() {
 }
 
 #[test]
-fn what_was_checked_is_said_and_nothing_is_not_called_right() {
+fn lint_says_when_nothing_was_checked() {
     let sandbox = Sandbox::new();
     sandbox.file("haproxy.cfg", "global\nlisten web\n  bind :80\n");
     let output = sandbox.run("frontend lint haproxy.cfg");

@@ -1,5 +1,5 @@
-//! A sandbox: an empty directory, no inherited environment, and output with what changes from run to
-//! run replaced by names.
+//! A sandbox: an empty directory, no inherited environment, and placeholders for the parts of the
+//! output that vary between runs.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -15,7 +15,7 @@ pub(crate) struct Sandbox {
     variables: Vec<(String, String)>,
 }
 
-/// What a run left behind.
+/// The exit code and output of a run.
 pub(crate) struct Run {
     pub(crate) code: i32,
     pub(crate) stdout: String,
@@ -24,7 +24,7 @@ pub(crate) struct Run {
 
 impl Sandbox {
     pub(crate) fn new() -> Self {
-        // Most addresses in these tests are nobody's, and must not be somebody's by chance.
+        // Most addresses in these tests are made up, and must never reach a real host.
         etcdha_testbed::go_offline();
         Self {
             dir: tempfile::tempdir().unwrap(),
@@ -53,8 +53,8 @@ impl Sandbox {
     pub(crate) fn file(&self, name: &str, text: &str) {
         let path = self.path().join(name);
         let parent = path.parent().unwrap();
-        etcdha::sys::files::ensure_dir(parent, 0o755).unwrap();
-        etcdha::sys::files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();
+        etcdha_host::files::ensure_dir(parent, 0o755).unwrap();
+        etcdha_host::files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();
     }
 
     pub(crate) fn read(&self, name: &str) -> String {
@@ -106,10 +106,10 @@ impl Sandbox {
         clippy::disallowed_methods,
         reason = "a run that is killed needs the plain process type"
     )]
-    pub(crate) fn plain_command(&self, words: &[&str]) -> process::Command {
+    pub(crate) fn plain_command(&self, args: &[&str]) -> process::Command {
         let mut command = process::Command::new(env!("CARGO_BIN_EXE_etcdha"));
         command
-            .args(words)
+            .args(args)
             .env_clear()
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
             .current_dir(self.path())
@@ -118,19 +118,19 @@ impl Sandbox {
     }
 
     /// Starts a run that is to be killed.
-    pub(crate) fn start(&self, words: &[&str]) -> Child {
-        let mut command = self.plain_command(words);
+    pub(crate) fn start(&self, args: &[&str]) -> Child {
+        let mut command = self.plain_command(args);
         command.stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().unwrap()
     }
 
-    /// Runs `etcdha` with these words, parted at spaces.
-    pub(crate) fn run(&self, words: &str) -> Run {
-        self.run_words(&words.split_whitespace().collect::<Vec<_>>())
+    /// Runs `etcdha` with these arguments, split at whitespace.
+    pub(crate) fn run(&self, args: &str) -> Run {
+        self.run_args(&args.split_whitespace().collect::<Vec<_>>())
     }
 
-    pub(crate) fn run_words(&self, words: &[&str]) -> Run {
-        let output = self.command().args(words).output().unwrap();
+    pub(crate) fn run_args(&self, args: &[&str]) -> Run {
+        let output = self.command().args(args).output().unwrap();
         Run {
             code: output.status.code().unwrap(),
             stdout: self.scrub(&output.stdout),
@@ -148,7 +148,7 @@ impl Sandbox {
     }
 }
 
-/// Demands an exit code, and hands the run on.
+/// Asserts the exit code and returns the run.
 pub(crate) fn expect(code: i32, run: Run) -> Run {
     assert_eq!(run.code, code, "{}", run.all());
     run
@@ -169,7 +169,7 @@ pub(crate) fn check_document(name: &str, text: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(name);
     if std::env::var_os("ETCDHA_BLESS").is_some() {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
-        etcdha::sys::files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();
+        etcdha_host::files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();
         return;
     }
     let found = fs::read_to_string(&path).unwrap_or_default();

@@ -1,7 +1,8 @@
-//! Every command, held against a host that is not the one that the cluster file says.
+//! Runs every command against a host that is not the one the cluster file declares.
 //!
-//! m2's root is mounted here, and it is m1's. What reads or writes hosts has to refuse that; nothing else may take
-//! keys, CAs or credentials from there. A command that is new has to be put into the list.
+//! The directory mounted as m2's root is really m1's. Commands that read or write hosts must refuse
+//! it, and no other command may take keys, CAs or credentials from it. Every new command must be
+//! added to the list.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -18,20 +19,20 @@ use crate::harness::{Sandbox, expect};
 
 const MANIFEST: &str = include_str!("../data/manifests/etcd-kubeadm-1.20.yaml");
 
-/// How a command makes sure.
-enum Way {
-    /// Each of these is refused.
+/// How a command treats the wrong host.
+enum HostCheck {
+    /// Each of these command lines is refused.
     Refuses(&'static [&'static str]),
-    /// It is not about hosts: run so, it may look whose the host is, and takes nothing from it.
+    /// It does not act on hosts. It may check the host's identity, but uses nothing from it.
     Passes(&'static str),
-    /// It is about what the operator names, or about the machine that it runs on.
-    Here,
+    /// It acts only on what the operator names, or on the local machine.
+    Local,
 }
 
-use Way::{Here, Passes, Refuses};
+use HostCheck::{Local, Passes, Refuses};
 
-/// `URL` stands for an etcd that answers nobody.
-const COMMANDS: &[(&str, Way)] = &[
+/// `URL` stands for an etcd that never answers.
+const COMMANDS: &[(&str, HostCheck)] = &[
     (
         "apiserver repoint",
         Refuses(&["apiserver repoint m2 --yes --servers URL"]),
@@ -44,9 +45,9 @@ const COMMANDS: &[(&str, Way)] = &[
         "apiserver status",
         Passes("apiserver status --endpoints URL --timeout 1s"),
     ),
-    ("bundle apply", Here),
+    ("bundle apply", Local),
     ("bundle create", Passes("bundle create m2")),
-    ("bundle inspect", Here),
+    ("bundle inspect", Local),
     (
         "certs check",
         Refuses(&["certs check", "certs check --node m2"]),
@@ -57,9 +58,9 @@ const COMMANDS: &[(&str, Way)] = &[
         Refuses(&["certs gen m2 --hosts --replace --yes"]),
     ),
     ("certs renew", Refuses(&["certs renew m2 --yes"])),
-    ("certs revoke", Here),
-    ("certs show", Here),
-    ("certs sign", Here),
+    ("certs revoke", Local),
+    ("certs show", Local),
+    ("certs sign", Local),
     (
         "cluster grow",
         Passes("cluster grow --to 3 --yes --endpoints URL --timeout 1s"),
@@ -72,14 +73,14 @@ const COMMANDS: &[(&str, Way)] = &[
         "cluster shrink",
         Passes("cluster shrink --to 1 --yes --endpoints URL --timeout 1s"),
     ),
-    ("completions", Here),
+    ("completions", Local),
     ("config check", Passes("config check")),
-    ("config schema", Here),
+    ("config schema", Local),
     ("config show", Passes("config show")),
-    ("frontend care", Here),
-    ("frontend check", Here),
-    ("frontend clean", Here),
-    ("frontend drain", Here),
+    ("frontend run", Local),
+    ("frontend check", Local),
+    ("frontend clean", Local),
+    ("frontend drain", Local),
     (
         "frontend install",
         Refuses(&[
@@ -87,11 +88,11 @@ const COMMANDS: &[(&str, Way)] = &[
             "frontend install --remove --nodes m2 --yes",
         ]),
     ),
-    ("frontend lint", Here),
-    ("frontend once", Here),
-    ("frontend probe", Here),
-    ("frontend status", Here),
-    ("frontend undrain", Here),
+    ("frontend lint", Local),
+    ("frontend once", Local),
+    ("frontend probe", Local),
+    ("frontend status", Local),
+    ("frontend undrain", Local),
     (
         "frontend write",
         Refuses(&[
@@ -99,18 +100,22 @@ const COMMANDS: &[(&str, Way)] = &[
             "frontend write hosts --node m2 --stdout",
         ]),
     ),
-    ("init", Here),
-    ("kept-program", Here),
+    ("init", Local),
+    ("kept-program", Local),
     (
         "kubeadm config",
         Passes("kubeadm config --kind join --node m2"),
     ),
-    ("kubeadm discover", Here),
-    ("man", Here),
+    ("kubeadm discover", Local),
+    (
+        "kubeadm update",
+        Passes("kubeadm update --yes --timeout 1s"),
+    ),
+    ("man", Local),
     ("manifest etcd", Passes("manifest etcd m2")),
-    ("manifest lint", Here),
+    ("manifest lint", Local),
     ("manifest systemd", Passes("manifest systemd m2")),
-    // Hosts are looked at once etcd has answered: tests/e2e/host_identity.rs.
+    // These check hosts only after etcd has answered; see tests/e2e/host_identity.rs.
     (
         "member add",
         Passes("member add m2 --yes --endpoints URL --timeout 1s"),
@@ -139,19 +144,19 @@ const COMMANDS: &[(&str, Way)] = &[
         "member update",
         Passes("member update m2 --yes --endpoints URL --timeout 1s"),
     ),
-    ("node arrived", Here),
-    ("node become-root", Here),
+    ("node arrived", Local),
+    ("node become-root", Local),
     ("node check", Refuses(&["node check", "node check m2"])),
-    ("node clean", Here),
+    ("node clean", Local),
     ("node prepare", Refuses(&["node prepare --yes"])),
-    ("node serve", Here),
-    ("node sudo", Here),
+    ("node serve", Local),
+    ("node sudo", Local),
     ("resume", Passes("resume --yes")),
-    ("snapshot drill", Here),
-    ("snapshot hashkv", Here),
-    ("snapshot inspect", Here),
-    ("snapshot list", Here),
-    ("snapshot prune", Here),
+    ("snapshot drill", Local),
+    ("snapshot hashkv", Local),
+    ("snapshot inspect", Local),
+    ("snapshot list", Local),
+    ("snapshot prune", Local),
     (
         "snapshot restore",
         Refuses(&[
@@ -165,21 +170,21 @@ const COMMANDS: &[(&str, Way)] = &[
     ),
     (
         "snapshot schedule install",
-        Passes("snapshot schedule install --as systemd backups --print"),
+        Refuses(&["snapshot schedule install --as systemd backups --nodes m2 --yes"]),
     ),
     (
         "snapshot schedule run",
         Passes("snapshot schedule run backups --once --endpoints URL --timeout 1s"),
     ),
-    ("snapshot status", Here),
-    ("snapshot verify", Here),
+    ("snapshot status", Local),
+    ("snapshot verify", Local),
     ("status", Passes("status --endpoints URL --timeout 1s")),
     (
         "topology move",
         Passes("topology move --yes --endpoints URL --timeout 1s"),
     ),
     ("undo", Refuses(&["undo --yes"])),
-    ("version", Here),
+    ("version", Local),
 ];
 
 fn leaves(command: &clap::Command, path: &str, found: &mut BTreeSet<String>) {
@@ -194,7 +199,7 @@ fn leaves(command: &clap::Command, path: &str, found: &mut BTreeSet<String>) {
 }
 
 #[test]
-fn every_command_says_how_it_makes_sure_of_its_hosts() {
+fn every_command_declares_its_host_check() {
     let mut all = BTreeSet::new();
     leaves(&tree(), "", &mut all);
     let listed: BTreeSet<_> = COMMANDS
@@ -205,7 +210,7 @@ fn every_command_says_how_it_makes_sure_of_its_hosts() {
     assert_eq!(missing, [""; 0], "put them into COMMANDS");
 }
 
-/// An etcd that takes connections and ends them.
+/// A server that accepts connections and closes them.
 fn silent_etcd() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -246,35 +251,35 @@ fn sandbox() -> Sandbox {
     sandbox
 }
 
-/// Sees which files of a tree are opened, and whether anything in it changes.
-struct Witness(OwnedFd);
+/// Records which files in a tree are opened, and whether anything in it changes.
+struct AccessMonitor(OwnedFd);
 
-impl Witness {
+impl AccessMonitor {
     fn of(root: &Path) -> Self {
-        let notices = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap();
+        let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).unwrap();
         let changes =
             WatchFlags::CREATE | WatchFlags::DELETE | WatchFlags::MODIFY | WatchFlags::MOVE;
         let mut open: Vec<PathBuf> = vec![root.to_owned()];
         while let Some(directory) = open.pop() {
-            inotify::add_watch(&notices, &directory, changes | WatchFlags::OPEN).unwrap();
+            inotify::add_watch(&events, &directory, changes | WatchFlags::OPEN).unwrap();
             let entries = fs::read_dir(directory)
                 .unwrap()
                 .map(|it| it.unwrap().path());
             open.extend(entries.filter(|path| path.is_dir()));
         }
-        Self(notices)
+        Self(events)
     }
 
-    /// What was done to files that tell nothing about whose host it is.
-    fn crimes(&self) -> BTreeSet<String> {
+    /// Every change, and every access to a key, CA or kubeconfig, which identity checks don't need.
+    fn violations(&self) -> BTreeSet<String> {
         let mut buffer = [const { MaybeUninit::uninit() }; 4096];
-        let mut notices = inotify::Reader::new(&self.0, &mut buffer);
+        let mut events = inotify::Reader::new(&self.0, &mut buffer);
         let mut found = BTreeSet::new();
-        while let Ok(notice) = notices.next() {
-            let name = notice.file_name().unwrap_or_default().to_string_lossy();
+        while let Ok(event) = events.next() {
+            let name = event.file_name().unwrap_or_default().to_string_lossy();
             let is_secret = name.ends_with(".key") || name == "ca.crt" || name == "admin.conf";
-            let is_directory = notice.events().contains(ReadFlags::ISDIR);
-            if !notice.events().contains(ReadFlags::OPEN) {
+            let is_directory = event.events().contains(ReadFlags::ISDIR);
+            if !event.events().contains(ReadFlags::OPEN) {
                 found.insert(format!("changed {name}"));
             } else if is_secret && !is_directory {
                 found.insert(format!("opened {name}"));
@@ -285,21 +290,26 @@ impl Witness {
 }
 
 #[test]
-fn no_command_takes_another_host_for_the_one_that_the_file_says() {
+fn no_command_acts_on_the_wrong_host() {
     let sandbox = sandbox();
     let etcd = silent_etcd();
-    let witness = Witness::of(&sandbox.path().join("m2"));
-    for (_, way) in COMMANDS {
-        let (words, refused) = match way {
+    let monitor = AccessMonitor::of(&sandbox.path().join("m2"));
+    for (_, host_check) in COMMANDS {
+        let (command_lines, refused) = match host_check {
             Refuses(lines) => (*lines, true),
             Passes(line) => (&[*line][..], false),
-            Here => continue,
+            Local => continue,
         };
-        for line in words {
+        for line in command_lines {
             let run = sandbox.run(&line.replace("URL", &etcd));
             let is_refused = run.code == 3 && run.stderr.contains("[host-is-another]");
             assert!(is_refused == refused, "{line}: {}", run.all());
-            assert_eq!(witness.crimes(), BTreeSet::new(), "{line}: {}", run.all());
+            assert_eq!(
+                monitor.violations(),
+                BTreeSet::new(),
+                "{line}: {}",
+                run.all()
+            );
         }
     }
 }

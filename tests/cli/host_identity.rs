@@ -1,6 +1,6 @@
-//! A member without `root:` is this machine only where something proves it. The addresses are those that
-//! RFC 5737 keeps for documents, so that no machine has them, and every path that a host would have is one of
-//! the sandbox: a command that went on would write there.
+//! A member without `root:` counts as this machine only if there is evidence for it. The addresses
+//! are from the documentation ranges of RFC 5737, so no machine has them. All host paths are inside
+//! the sandbox, so a command that wrongly proceeded would write there.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -30,15 +30,15 @@ fn sandbox() -> Sandbox {
     sandbox
 }
 
-fn refused(sandbox: &Sandbox, words: &str, id: &str) -> Run {
-    let run = expect(3, sandbox.run(words));
+fn refused(sandbox: &Sandbox, args: &str, id: &str) -> Run {
+    let run = expect(3, sandbox.run(args));
     assert!(
         run.stderr.contains(&format!("[{id}]")),
-        "{words}: {}",
+        "{args}: {}",
         run.stderr
     );
-    assert!(run.stderr.contains("fix: "), "{words}: {}", run.stderr);
-    assert!(!sandbox.has("host"), "{words}");
+    assert!(run.stderr.contains("fix: "), "{args}: {}", run.stderr);
+    assert!(!sandbox.has("host"), "{args}");
     run
 }
 
@@ -46,7 +46,7 @@ fn refused(sandbox: &Sandbox, words: &str, id: &str) -> Run {
 fn no_command_takes_this_machine_for_another_host() {
     let sandbox = sandbox();
     expect(0, sandbox.run("certs gen"));
-    for words in [
+    for args in [
         "certs gen m2 --hosts",
         "certs gen m2 --hosts --replace --yes",
         "certs renew m2 --yes",
@@ -58,21 +58,21 @@ fn no_command_takes_this_machine_for_another_host() {
         "frontend install --nodes m2 --yes",
         "frontend write hosts --node m2 --yes",
     ] {
-        refused(&sandbox, words, "host-unproven");
+        refused(&sandbox, args, "host-unproven");
     }
-    for words in [
+    for args in [
         "certs gen --hosts",
         "certs gen m1 m2 --hosts",
         "snapshot restore --cluster s.db --yes --timeout 1s",
         "apiserver repoint --yes --servers https://203.0.113.1:2379 --timeout 1s",
         "frontend install --yes",
     ] {
-        refused(&sandbox, words, "hosts-share-root");
+        refused(&sandbox, args, "hosts-share-root");
     }
 }
 
 #[test]
-fn what_reads_no_host_needs_no_proof() {
+fn commands_that_read_no_host_need_no_identity_check() {
     let sandbox = sandbox();
     expect(0, sandbox.run("certs gen"));
     assert_eq!(sandbox.files_below("pki/nodes/m2").len(), 9);
@@ -85,11 +85,11 @@ fn what_reads_no_host_needs_no_proof() {
 }
 
 #[test]
-fn a_machine_that_is_the_member_is_believed() {
+fn a_machine_with_the_member_s_certificate_is_accepted() {
     let sandbox = sandbox();
     expect(0, sandbox.run("certs gen m2 --hosts --member-root m2=/"));
     let server = sandbox.read("host/pki/etcd/server.crt");
-    // By now its certificate says whose it is: m2's, and not m1's.
+    // Its certificate now identifies the host as m2, not m1.
     expect(0, sandbox.run("certs gen m2 --hosts"));
     let run = expect(3, sandbox.run("certs gen m1 --hosts --replace --yes"));
     insta::assert_snapshot!(run.stderr, @r"
@@ -115,25 +115,25 @@ fn a_mounted_root_of_another_member_is_refused() {
       expected: m3 at 203.0.113.3
     fix: correct ssh: or root: at m3 in the cluster file; if it is m3, move /etc/kubernetes/manifests/etcd.yaml away first
     ");
-    // Two names for one directory, whatever it is called.
+    // Two paths to the same directory are detected.
     symlink("m3", sandbox.path().join("again")).unwrap();
-    let words = "certs gen m1 m3 --hosts --member-root m1=again";
-    refused(&sandbox, words, "hosts-share-root");
+    let args = "certs gen m1 m3 --hosts --member-root m1=again";
+    refused(&sandbox, args, "hosts-share-root");
 }
 
 #[test]
 fn data_on_a_mounted_root_says_whose_it_is() {
     let sandbox = sandbox();
     let data = format!("m3{}/host/data", sandbox.path().display());
-    let words = format!("snapshot restore s.db --name m1 --data-dir {data} --yes");
-    expect(0, sandbox.run(&words));
+    let args = format!("snapshot restore s.db --name m1 --data-dir {data} --yes");
+    expect(0, sandbox.run(&args));
     let run = refused(&sandbox, "certs gen m3 --hosts", "host-is-another");
-    let told = "holds the data of m1 at 203.0.113.1";
-    assert!(run.stderr.contains(told), "{}", run.stderr);
+    let expected = "holds the data of m1 at 203.0.113.1";
+    assert!(run.stderr.contains(expected), "{}", run.stderr);
 }
 
 #[test]
-fn what_was_done_on_one_host_is_not_taken_back_on_another() {
+fn a_change_on_one_host_is_not_undone_on_another() {
     let sandbox = sandbox();
     expect(0, sandbox.run("certs gen m2 --hosts --member-root m2=m2"));
     let made = sandbox.files_below("m2");
@@ -145,7 +145,7 @@ fn what_was_done_on_one_host_is_not_taken_back_on_another() {
 }
 
 #[test]
-fn a_mount_that_failed_is_no_new_host() {
+fn a_failed_mount_is_not_a_new_host() {
     let sandbox = sandbox();
     expect(0, sandbox.run("certs gen"));
     fs::create_dir(sandbox.path().join("m3")).unwrap();
@@ -155,7 +155,7 @@ fn a_mount_that_failed_is_no_new_host() {
       m3: its root directory m3 is empty
     fix: mount the root directory of m3 there
     ");
-    for words in [
+    for args in [
         "certs renew m3 --yes",
         "certs csr m3 --hosts",
         "snapshot restore s.db --name m3 --yes",
@@ -163,13 +163,66 @@ fn a_mount_that_failed_is_no_new_host() {
         "apiserver repoint m3 --yes --servers https://203.0.113.1:2379 --timeout 1s",
         "frontend install --nodes m3 --yes",
     ] {
-        refused(&sandbox, words, "host-root-missing");
-        assert!(sandbox.files_below("m3").is_empty(), "{words}");
+        refused(&sandbox, args, "host-root-missing");
+        assert!(sandbox.files_below("m3").is_empty(), "{args}");
     }
-    // A mount point may have this one.
+    // An empty mount point may contain lost+found.
     fs::create_dir(sandbox.path().join("m3/lost+found")).unwrap();
     refused(&sandbox, "certs gen m3 --hosts", "host-root-missing");
-    // Files for a host are collected in a directory that is not there yet.
+    // A root that does not exist yet is allowed, for collecting a host's files.
     fs::remove_dir_all(sandbox.path().join("m3")).unwrap();
     expect(0, sandbox.run("certs gen m3 --hosts"));
+}
+
+#[test]
+fn a_member_with_ssh_is_not_this_machine_by_its_address_alone() {
+    let sandbox = Sandbox::with_state();
+    let here = sandbox.path().display();
+    sandbox.file(
+        "etcdha.yaml",
+        &format!(
+            "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
+             etcd: {{version: 3.5.16, dataDir: {here}/host/data}}\npki: {{hostDir: {here}/host/pki}}\n\
+             ssh: {{command: {here}/ssh}}\nmembers: [{{name: m2, address: 203.0.113.2, ssh: far}}]\n"
+        ),
+    );
+    // This ssh prints its configuration for -G and fails every login.
+    sandbox.file(
+        "ssh",
+        "#!/bin/sh\n[ \"$1\" = -G ] && exec cat ssh-config\nexit 255\n",
+    );
+    etcdha_host::files::change_mode(&sandbox.path().join("ssh"), 0o755).unwrap();
+    for (host_name, config, code) in [
+        ("laptop", "hostname 203.0.113.2\n", 3),
+        ("m2", "hostname 203.0.113.2\nproxyjump gate\n", 3),
+        ("m2", "hostname 198.51.100.2\n", 3),
+        ("m2", "hostname 203.0.113.2\n", 0),
+    ] {
+        sandbox.file("ssh-config", config);
+        let etcdha = env!("CARGO_BIN_EXE_etcdha");
+        crate::snapshot_packed::shell(
+            &sandbox,
+            &format!(
+                "code=0; unshare --net --uts sh -c 'hostname {host_name}; ip link set lo up; \
+                 ip addr add 203.0.113.2/32 dev lo; \
+                 {etcdha} certs gen --hosts --state-dir state' </dev/null >said 2>&1 || code=$?; \
+                 echo $code >code"
+            ),
+        );
+        let said = sandbox.read("said");
+        assert_eq!(
+            sandbox.read("code").trim(),
+            code.to_string(),
+            "{config}{said}"
+        );
+        assert_eq!(sandbox.has("host"), code == 0, "{config}{said}");
+    }
+}
+
+#[test]
+fn a_member_can_not_have_a_name_that_plans_use_for_other_machines() {
+    for name in ["here", "all"] {
+        let run = Sandbox::with_state().run(&format!("certs gen --member {name}=203.0.113.1"));
+        assert!(expect(2, run).stderr.contains("is reserved"));
+    }
 }

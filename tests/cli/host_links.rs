@@ -1,6 +1,6 @@
-//! Hosts whose roots are mounted here and whose directories are links to another disk: a link that begins
-//! with `/` is meant from that host's root. In every test the same path exists on this machine as well, and
-//! must stay as it is.
+//! Hosts whose roots are mounted here and whose directories are symlinks to another disk. An
+//! absolute link must be resolved from that host's root. In every test the same path also exists on
+//! this machine, and must stay unchanged.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -10,8 +10,8 @@ use crate::harness::{Sandbox, expect};
 
 const MANIFEST: &str = include_str!("../data/manifests/etcd-kubeadm-1.20.yaml");
 
-/// Makes `link` on a host lead to `disk/NAME`, named from the root as the host's administrator did it. Gives
-/// the directory below the host's root, which is made, and its namesake here.
+/// Makes `link` on a host an absolute symlink to `disk/NAME`, as the host's administrator would.
+/// Creates and returns the directory below the host's root, and the same path on this machine.
 fn linked(sandbox: &Sandbox, host: &str, link: &str, name: &str) -> [String; 2] {
     let target = sandbox.path().join("disk").join(name);
     let here = format!("disk/{name}");
@@ -35,7 +35,7 @@ fn cluster(sandbox: &Sandbox, host_dir: &str) {
     );
 }
 
-fn place_snapshot(sandbox: &Sandbox) {
+fn copy_snapshot(sandbox: &Sandbox) {
     let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/snapshots");
     let snapshot = snapshot.join("etcd-3.5-nocompact.snapshot.db");
     fs::copy(snapshot, sandbox.path().join("s.db")).unwrap();
@@ -68,16 +68,17 @@ fn certificates_are_issued_renewed_and_checked_where_the_host_has_them() {
 #[test]
 fn the_data_of_each_host_is_planned_where_it_lies() {
     let sandbox = Sandbox::with_state();
-    place_snapshot(&sandbox);
+    copy_snapshot(&sandbox);
     cluster(&sandbox, "/etc/kubernetes/pki");
     for (host, address) in [("m1", "10.0.0.11"), ("m2", "10.0.0.12")] {
         linked(&sandbox, host, "var/lib/etcd", "data");
-        let words = format!("snapshot restore s.db --name {host} --dry-run");
-        let run = expect(3, sandbox.run(&words));
-        // The host's own, and not the namesake of this machine.
+        let args = format!("snapshot restore s.db --name {host} --dry-run");
+        let run = expect(3, sandbox.run(&args));
+        // This is the host's directory, not the one with the same path on this machine.
         assert!(run.stderr.contains("[data-dir-occupied]"), "{}", run.stderr);
         let manifest = MANIFEST
             .replace("10.0.0.11", address)
+            .replace("etcd:3.4.13", "etcd:3.5.16")
             .replace("=m1", &format!("={host}"));
         sandbox.file(
             &format!("{host}/etc/kubernetes/manifests/etcd.yaml"),
@@ -85,8 +86,8 @@ fn the_data_of_each_host_is_planned_where_it_lies() {
         );
     }
     expect(0, sandbox.run("certs gen --hosts"));
-    let words = "snapshot restore --cluster s.db --dry-run --timeout 1s -o json";
-    let run = expect(0, sandbox.run(words));
+    let args = "snapshot restore --cluster s.db --dry-run --timeout 1s -o json";
+    let run = expect(0, sandbox.run(args));
     let plan: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
     let steps = plan["steps"].as_array().unwrap().iter();
     let swaps = steps.filter(|step| step["action"]["kind"] == "swap-data");
@@ -106,7 +107,7 @@ fn the_data_of_each_host_is_planned_where_it_lies() {
 #[test]
 fn a_restore_fills_the_disk_that_the_data_directory_leads_to_and_keeps_the_link() {
     let sandbox = Sandbox::with_state();
-    place_snapshot(&sandbox);
+    copy_snapshot(&sandbox);
     cluster(&sandbox, "/etc/kubernetes/pki");
     let [disk, here] = linked(&sandbox, "m2", "var/lib/etcd", "data");
     fs::remove_file(sandbox.path().join(&disk).join("whose")).unwrap();
@@ -143,7 +144,7 @@ fn a_host_is_read_through_its_links() {
 #[test]
 fn a_path_that_is_typed_below_a_mounted_root_goes_through_that_host_s_links() {
     let sandbox = Sandbox::new();
-    // Both machines have the directory that the links name; this one's belongs to somebody else.
+    // Both machines have the links' target directory; this machine's has unrelated files.
     let [manifests, ours] = linked(&sandbox, "host", "etc/kubernetes/manifests", "manifests");
     sandbox.file(&format!("{manifests}/etcd.yaml"), MANIFEST);
     fs::remove_file(sandbox.path().join(&manifests).join("whose")).unwrap();
@@ -162,7 +163,7 @@ fn a_path_that_is_typed_below_a_mounted_root_goes_through_that_host_s_links() {
         assert_eq!(linted["files"], 1, "{typed}: {linted}");
         let rules = linted["findings"].as_array().unwrap().iter();
         let rules: Vec<_> = rules.map(|it| it["rule"].as_str().unwrap()).collect();
-        // The manifest is a pod, and the certificate that it names was read: it is for another name.
+        // The manifest parsed as a pod, and its certificate was read: it is for another name.
         assert!(!rules.contains(&"M000"), "{typed}: {linted}");
         assert!(rules.contains(&"M070"), "{typed}: {linted}");
     }

@@ -1,4 +1,4 @@
-//! `init`, from flags and from hosts as kubeadm and hands leave them.
+//! `init`, from flags and from hosts set up by kubeadm or by hand.
 
 use std::path::Path;
 
@@ -55,7 +55,7 @@ fn a_kubeadm_host_is_read_and_adopted() {
 }
 
 #[test]
-fn paths_hold_where_the_file_stands_elsewhere() {
+fn paths_stay_valid_when_the_file_is_written_elsewhere() {
     let sandbox = kubeadm_host();
     sandbox.file("conf/readme", "");
     let run = sandbox.run("init --from-host --root host --pki-dir mine -c conf/prod.yaml");
@@ -127,8 +127,8 @@ fn what_decides_how_a_member_runs_is_never_guessed() {
     exit 2
     --- stdout
     --- stderr
-    error: host/etc/kubernetes/manifests/etcd.yaml: the image k8s.gcr.io/etcd:latest does not name a release of etcd 3.4, 3.5 or 3.6
-    fix: name the release that runs (etcd --version tells it): --etcd-version 3.5.24
+    error: host/etc/kubernetes/manifests/etcd.yaml: the image k8s.gcr.io/etcd:latest does not name a release of etcd
+    fix: name the release that runs (etcd --version shows it): --etcd-version 3.5.24
     ");
     let run = sandbox.run("init --from-host --root host --etcd-version 3.4.13 --dry-run");
     assert_eq!(run.code, 0, "{}", run.stderr);
@@ -152,9 +152,9 @@ fn what_decides_how_a_member_runs_is_never_guessed() {
 #[test]
 fn flags_alone_make_a_file() {
     let sandbox = Sandbox::new();
-    let words = "init --name prod --etcd-version 3.5.16 --member m1=10.0.0.11,fd00::11 \
+    let args = "init --name prod --etcd-version 3.5.16 --member m1=10.0.0.11,fd00::11 \
                  --member m2=10.0.0.12 --member m3=10.0.0.13 --leaf-validity 5y";
-    insta::assert_snapshot!(sandbox.run(words).all(), @r#"
+    insta::assert_snapshot!(sandbox.run(args).all(), @r#"
     exit 0
     --- stdout
     Wrote etcdha.yaml: cluster "prod", 3 members, etcd 3.5.16, stacked.

@@ -1,4 +1,4 @@
-//! `init --from-host` on hosts that hands have changed: each is read, or the way on that is printed works.
+//! `init --from-host` on manually modified hosts: each is read, or the printed fix works.
 
 use crate::harness::{Run, Sandbox, expect};
 
@@ -18,14 +18,14 @@ fn host(edits: &[(&str, &str)]) -> Sandbox {
     sandbox
 }
 
-/// The words that a fix tells to add to the command.
+/// The arguments that a fix says to add to the command.
 fn added(run: &Run) -> String {
     let fix = run.stderr.split("fix: add ").nth(1).unwrap();
     fix.split(" to this command").next().unwrap().to_owned()
 }
 
 #[test]
-fn data_that_a_person_restored_stay_the_cluster_s() {
+fn a_manually_restored_data_dir_is_kept() {
     let sandbox = host(&[("path: /var/lib/etcd\n", "path: /var/lib/etcd-from-backup\n")]);
     expect(0, sandbox.run(READ));
     let spec = sandbox.read("etcdha.yaml");
@@ -53,7 +53,7 @@ fn data_that_a_person_restored_stay_the_cluster_s() {
 }
 
 #[test]
-fn data_elsewhere_than_the_operator_says_are_told() {
+fn a_data_dir_that_differs_from_the_flag_is_reported() {
     let sandbox = host(&[("path: /var/lib/etcd\n", "path: /srv/etcd\n")]);
     let run = expect(0, sandbox.run(&format!("{READ} --data-dir /var/lib/etcd")));
     let warning = "etcd's data are in /srv/etcd on this host, not in /var/lib/etcd";
@@ -61,7 +61,7 @@ fn data_elsewhere_than_the_operator_says_are_told() {
 }
 
 #[test]
-fn a_name_from_a_variable_stands_in_the_list_as_well() {
+fn a_name_from_a_variable_is_taken_from_the_initial_cluster() {
     let nodes =
         "    env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]\n    image:";
     let sandbox = host(&[("--name=m1", "--name=$(NODE)"), ("    image:", nodes)]);
@@ -99,7 +99,7 @@ fn what_a_manifest_leaves_open_is_filled_in_as_the_fix_says() {
 }
 
 #[test]
-fn a_name_that_etcd_takes_and_kubernetes_does_not_is_no_obstacle() {
+fn a_name_that_is_valid_only_for_etcd_is_accepted() {
     for (edit, name) in [
         (("    - --name=m1\n", ""), "default"),
         (("--name=m1", "--name=CP_1"), "cp-1"),
@@ -129,7 +129,7 @@ fn a_name_that_etcd_takes_and_kubernetes_does_not_is_no_obstacle() {
 }
 
 #[test]
-fn what_etcd_calls_a_member_otherwise_is_kept_in_the_file() {
+fn a_different_etcd_name_is_kept_in_the_file() {
     let sandbox = host(&[("=m1", "=CP_1")]);
     expect(0, sandbox.run(&format!("{READ} --member m1=10.0.0.11")));
     let spec = sandbox.read("etcdha.yaml");
@@ -166,14 +166,14 @@ fn a_script_of_one_command_is_read() {
     exit 2
     --- stdout
     --- stderr
-    error: host/etc/kubernetes/manifests/etcd.yaml: a shell's script starts etcd, and its flags can't be told from it
+    error: host/etc/kubernetes/manifests/etcd.yaml: a shell script starts etcd, so its flags can't be determined
     fix: make etcd the container's command and its flags the args
     fix: or describe the cluster by flags alone: etcdha init --member m1=10.0.0.11 --etcd-version 3.5.15
     "#);
 }
 
 #[test]
-fn a_release_that_is_not_managed_is_called_by_its_name() {
+fn an_unsupported_release_is_named() {
     let sandbox = host(&[("etcd:3.4.13-0", "etcd:3.3.15-0")]);
     for more in ["", " --etcd-version 3.5.24"] {
         let run = sandbox.run(&format!("{READ}{more}"));
@@ -182,7 +182,7 @@ fn a_release_that_is_not_managed_is_called_by_its_name() {
     exit 2
     --- stdout
     --- stderr
-    error: host/etc/kubernetes/manifests/etcd.yaml: etcd 3.3.15 runs here; etcdha manages etcd 3.4, 3.5 and 3.6
+    error: host/etc/kubernetes/manifests/etcd.yaml: etcd 3.3.15 runs here; etcdha manages etcd 3.4 to 3.7
     fix: upgrade etcd first, one minor release at a time up to 3.4; kubeadm brings 3.4 with Kubernetes 1.17
     "#);
         }
@@ -211,7 +211,7 @@ fn metrics_for_prometheus_stay_on_every_member() {
 }
 
 #[test]
-fn a_log_of_its_own_is_refused_by_the_manifest_s_name() {
+fn a_separate_wal_dir_is_refused() {
     let apart = "--data-dir=/var/lib/etcd\n    - --wal-dir=/var/lib/etcd-wal";
     let sandbox = host(&[("--data-dir=/var/lib/etcd", apart)]);
     insta::assert_snapshot!(sandbox.run(READ).all(), @r#"
@@ -224,7 +224,7 @@ fn a_log_of_its_own_is_refused_by_the_manifest_s_name() {
 }
 
 #[test]
-fn names_that_become_addresses_are_told() {
+fn names_that_become_addresses_are_reported() {
     let sandbox = host(&[(
         "advertise-client-urls=https://10.0.0.11",
         "advertise-client-urls=https://m1.example.com",
@@ -233,7 +233,7 @@ fn names_that_become_addresses_are_told() {
     let warning = "--advertise-client-urls is https://m1.example.com:2379, but a cluster file advertises \
                    addresses: a new manifest would say https://10.0.0.11:2379";
     assert!(run.stderr.contains(warning), "{}", run.stderr);
-    // The next certificate must be good for who still dials the name.
+    // The next certificate must stay valid for clients that still use the name.
     assert!(
         sandbox
             .read("etcdha.yaml")

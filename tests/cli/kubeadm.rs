@@ -46,6 +46,7 @@ fn a_file_is_written_for_its_owner_and_not_over_another() {
     --- stdout
     --- stderr
     Wrote k.yaml.
+    It is for a new cluster. For a running one: etcdha kubeadm update
     ");
     assert_eq!(sandbox.mode("k.yaml"), 0o600);
     expect(0, sandbox.run("kubeadm config --out k.yaml"));
@@ -58,10 +59,10 @@ fn a_file_is_written_for_its_owner_and_not_over_another() {
 }
 
 #[test]
-fn what_kubeadm_can_not_be_told_is_usage() {
+fn what_kubeadm_cannot_express_is_a_usage_error() {
     let sandbox = Sandbox::new();
     sandbox.file("etcdha.yaml", THREE);
-    let mut told = vec![
+    let mut outputs = vec![
         sandbox.run("kubeadm config --api v1beta2").all(),
         sandbox.run("kubeadm config --kind join").all(),
         sandbox.run("kubeadm config --kind join --node m9").all(),
@@ -70,11 +71,11 @@ fn what_kubeadm_can_not_be_told_is_usage() {
         "etcdha.yaml",
         &THREE.replace("frontend: {vip: 10.0.0.100}\n", ""),
     );
-    told.push(sandbox.run("kubeadm config").all());
+    outputs.push(sandbox.run("kubeadm config").all());
     let external = "--topology external --member e1=10.1.0.1 --etcd-version 3.5.24";
     let elsewhere = Sandbox::new();
-    told.push(elsewhere.run(&format!("kubeadm config {external}")).all());
-    insta::assert_snapshot!(told.join("\n"));
+    outputs.push(elsewhere.run(&format!("kubeadm config {external}")).all());
+    insta::assert_snapshot!(outputs.join("\n"));
 }
 
 /// A host below `name`, kubeadm's files with these replacements.
@@ -109,8 +110,8 @@ fn one_host_by_two_paths_is_not_two_masters() {
     host(&sandbox, "m1", &[]);
     symlink("m1", sandbox.path().join("again")).unwrap();
     for second in ["m1", "./m1", "again"] {
-        let words = format!("kubeadm discover --root m1 --root {second}");
-        let run = expect(3, sandbox.run(&words));
+        let args = format!("kubeadm discover --root m1 --root {second}");
+        let run = expect(3, sandbox.run(&args));
         assert!(
             run.stderr.contains("are the same host: m1"),
             "{}",
@@ -122,7 +123,7 @@ fn one_host_by_two_paths_is_not_two_masters() {
 }
 
 #[test]
-fn hosts_that_are_no_cluster_are_refused_by_name() {
+fn hosts_that_are_not_one_cluster_are_refused_by_name() {
     let sandbox = Sandbox::new();
     host(&sandbox, "m1", &[]);
     let other = [
@@ -132,13 +133,13 @@ fn hosts_that_are_no_cluster_are_refused_by_name() {
     .concat();
     host(&sandbox, "m2", &other);
     sandbox.file("worker/etc/hostname", "w1\n");
-    let told = [
+    let outputs = [
         sandbox.run("kubeadm discover --root m1 --root m2").all(),
         sandbox.run("kubeadm discover --root m1 --root m1").all(),
         sandbox
             .run("kubeadm discover --root m1 --root worker")
             .all(),
     ];
-    insta::assert_snapshot!(told.join("\n"));
+    insta::assert_snapshot!(outputs.join("\n"));
     assert!(!sandbox.has("etcdha.yaml"));
 }

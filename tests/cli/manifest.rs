@@ -23,7 +23,7 @@ fn declared() -> Sandbox {
     sandbox
 }
 
-/// What stands on stdout, after a check that the run went well.
+/// Asserts that the run succeeded, and returns its stdout.
 fn good(run: &Run) -> &str {
     assert_eq!(run.code, 0, "{}{}", run.stdout, run.stderr);
     &run.stdout
@@ -37,7 +37,7 @@ fn edited(text: &str, edits: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn a_hand_written_manifest_is_told_its_mistakes() {
+fn errors_in_a_hand_written_manifest_are_reported() {
     let sandbox = Sandbox::new();
     let text = edited(
         BY_HAND,
@@ -78,7 +78,7 @@ fn a_hand_written_manifest_is_told_its_mistakes() {
 }
 
 #[test]
-fn warnings_are_no_failure_unless_asked_for() {
+fn warnings_fail_only_with_strict() {
     let sandbox = Sandbox::new();
     let text = edited(BY_HAND, &[("bytes=8589934592", "bytes=17179869184")]);
     sandbox.file("etcd.yaml", &text);
@@ -123,7 +123,7 @@ fn findings_are_a_document_for_programs() {
 }
 
 #[test]
-fn what_is_no_pod_is_a_finding_and_what_is_missing_an_error() {
+fn an_invalid_pod_is_a_finding_and_a_missing_file_an_error() {
     let sandbox = Sandbox::new();
     sandbox.file("etcd.yaml", "kind: Pod\nspec:\n  containers: etcd\n");
     insta::assert_snapshot!(sandbox.run("manifest lint etcd.yaml").all(), @r#"
@@ -192,7 +192,7 @@ fn chmod(sandbox: &Sandbox, name: &str) {
 }
 
 #[test]
-fn rendered_manifests_and_their_hosts_pass_and_strangers_do_not() {
+fn rendered_manifests_pass_and_foreign_ones_do_not() {
     let sandbox = declared();
     for name in ["m1", "m2"] {
         let run = sandbox.run(&format!("manifest etcd {name}"));
@@ -200,14 +200,14 @@ fn rendered_manifests_and_their_hosts_pass_and_strangers_do_not() {
     }
     let alone = sandbox.run("manifest lint m1/etc/kubernetes/manifests");
     assert_eq!(good(&alone), "Nothing is wrong in 1 file\n");
-    // Each has a CA of its own, which only shows when they are held against each other.
+    // Each has its own CA, which only shows when they are linted together.
     let both = sandbox
         .run("manifest lint m1/etc/kubernetes/manifests m2/etc/kubernetes/manifests/etcd.yaml -q");
     insta::assert_snapshot!(both.all(), @r#"
     exit 5
     --- stdout
     m2/etc/kubernetes/manifests/etcd.yaml:34  error    M094 ca-differs
-        --trusted-ca-file holds another CA than in m1/etc/kubernetes/manifests/etcd.yaml
+        --trusted-ca-file holds a different CA than in m1/etc/kubernetes/manifests/etcd.yaml
         fix: install the same CA file on every host
     1 error, 0 warnings in 2 files
     --- stderr
@@ -242,8 +242,8 @@ fn a_manifest_is_printed_or_written_once() {
         text.contains("--initial-cluster=m1=https://10.0.0.11:2380,m2=https://10.0.0.12:2380\n")
     );
     assert!(text.contains("--initial-cluster-state=existing\n"));
-    let words = "manifest etcd m2 --cluster-state existing --initial-members m1,m2 --out m2.yaml";
-    insta::assert_snapshot!(sandbox.run(words).all(), @r#"
+    let args = "manifest etcd m2 --cluster-state existing --initial-members m1,m2 --out m2.yaml";
+    insta::assert_snapshot!(sandbox.run(args).all(), @r#"
     exit 0
     --- stdout
     --- stderr
@@ -255,14 +255,14 @@ fn a_manifest_is_printed_or_written_once() {
         .permissions()
         .mode();
     assert_eq!(mode & 0o777, 0o600);
-    assert_eq!(sandbox.run(words).code, 0);
+    assert_eq!(sandbox.run(args).code, 0);
     insta::assert_snapshot!(sandbox.run("manifest etcd m2 --out m2.yaml").all(), @r#"
     exit 3
     --- stdout
     --- stderr
     refused [file-exists]: nothing was changed
       m2.yaml exists already and differs
-    fix: --force replaces it; without a place to write to, the text is printed
+    fix: --force replaces it; without an output path, the text is printed
     "#);
     assert_eq!(
         sandbox.run("manifest etcd m2 --out m2.yaml --force").code,
@@ -274,7 +274,7 @@ fn a_manifest_is_printed_or_written_once() {
 }
 
 #[test]
-fn what_etcd_would_refuse_is_told_before() {
+fn what_etcd_would_refuse_is_reported_up_front() {
     let sandbox = declared();
     insta::assert_snapshot!(
         [
@@ -332,9 +332,9 @@ fn a_unit_and_its_environment_are_printed_or_written() {
 #[test]
 fn a_unit_is_a_document_for_programs() {
     let sandbox = Sandbox::new();
-    let words =
+    let args =
         "manifest systemd --topology external --etcd-version 3.5.16 --member e1=10.0.9.1 -o json";
-    let document: serde_json::Value = serde_json::from_str(good(&sandbox.run(words))).unwrap();
+    let document: serde_json::Value = serde_json::from_str(good(&sandbox.run(args))).unwrap();
     let fields: Vec<_> = document.as_object().unwrap().keys().cloned().collect();
     let expected = [
         "apiVersion",
@@ -387,7 +387,7 @@ fn a_dollar_reaches_etcd_as_it_was_written() {
 }
 
 #[test]
-fn a_mistake_in_many_files_is_told_once() {
+fn an_error_in_many_files_is_reported_once() {
     let sandbox = declared();
     let text = sandbox
         .run("manifest etcd m1")
@@ -401,11 +401,16 @@ fn a_mistake_in_many_files_is_told_once() {
     }
     let run = sandbox.run("manifest lint d -q");
     assert_eq!(run.code, 5);
-    for told in [
+    for message in [
         "    and the same in 29 more places\n",
         "    d/0.yaml and 28 more are member \"m1\" as well\n",
     ] {
-        assert_eq!(run.stdout.matches(told).count(), 1, "{told}{}", run.stdout);
+        assert_eq!(
+            run.stdout.matches(message).count(),
+            1,
+            "{message}{}",
+            run.stdout
+        );
     }
     assert!(run.stdout.lines().count() < 20, "{}", run.stdout);
 }

@@ -1,4 +1,4 @@
-//! openssl as an independent judge of what etcdha writes.
+//! Runs openssl as an independent checker of what etcdha writes.
 
 #![expect(
     clippy::disallowed_methods,
@@ -9,36 +9,36 @@ use std::process::Command;
 
 use crate::harness::Sandbox;
 
-/// What openssl said.
+/// The result of running openssl.
 pub(crate) struct Verdict {
-    pub(crate) is_good: bool,
+    pub(crate) success: bool,
     /// Both streams.
     pub(crate) text: String,
 }
 
-/// Runs openssl in the sandbox with these words, parted at spaces.
-pub(crate) fn openssl(sandbox: &Sandbox, words: &str) -> Verdict {
+/// Runs openssl in the sandbox with these arguments, split at whitespace.
+pub(crate) fn openssl(sandbox: &Sandbox, args: &str) -> Verdict {
     let output = Command::new("openssl")
-        .args(words.split_whitespace())
+        .args(args.split_whitespace())
         .env("OPENSSL_CONF", "/dev/null")
         .current_dir(sandbox.path())
         .output()
         .expect("openssl is there: apt-get install openssl");
     let text = [output.stdout, output.stderr].concat();
     Verdict {
-        is_good: output.status.success(),
+        success: output.status.success(),
         text: String::from_utf8_lossy(&text).into_owned(),
     }
 }
 
-/// Demands that openssl agrees, and returns what it said.
-pub(crate) fn demand(sandbox: &Sandbox, words: &str) -> String {
-    let verdict = openssl(sandbox, words);
-    assert!(verdict.is_good, "openssl {words}\n{}", verdict.text);
+/// Asserts that openssl succeeds, and returns its output.
+pub(crate) fn openssl_ok(sandbox: &Sandbox, args: &str) -> String {
+    let verdict = openssl(sandbox, args);
+    assert!(verdict.success, "openssl {args}\n{}", verdict.text);
     verdict.text
 }
 
-/// The configuration of openssl's own little CA.
+/// A minimal configuration for `openssl ca`.
 const MINI_CA: &str = "\
 [ca]
 default_ca = mini
@@ -53,14 +53,14 @@ policy = policy
 commonName = supplied
 ";
 
-/// Signs a request to be valid between two dates such as `20200131000000Z`: openssl's little CA is the
-/// one part of it that makes certificates of another time. `words` say what is signed by whom.
-pub(crate) fn sign_between(sandbox: &Sandbox, from: &str, until: &str, words: &str) {
+/// Signs a request to be valid between two dates such as `20200131000000Z`. Only `openssl ca` can
+/// issue certificates with arbitrary dates. The other arguments name the request and the signer.
+pub(crate) fn sign_between(sandbox: &Sandbox, from: &str, until: &str, args: &str) {
     sandbox.file("mini/ca.cnf", MINI_CA);
     sandbox.file("mini/index", "");
     let dates = format!("-startdate {from} -enddate {until}");
-    demand(
+    openssl_ok(
         sandbox,
-        &format!("ca -batch -notext -config mini/ca.cnf {dates} {words}"),
+        &format!("ca -batch -notext -config mini/ca.cnf {dates} {args}"),
     );
 }

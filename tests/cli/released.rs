@@ -1,39 +1,73 @@
-//! What a release offered and stored works in this one: flags, and files as they were written.
+//! The flags and stored files of earlier releases still work in this one.
 //!
-//! `tests/released` has a folder for each, named after its commit. Nothing in there is ever changed.
+//! `tests/released` has one folder per release, named after its commit. Never change its contents.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use etcdha::cli::tree;
-use etcdha::ops::frontend;
-use etcdha::plan::Receipt;
+use etcdha_formats::bundle::Bundle;
+use etcdha_model::is_recorded_as;
+use etcdha_plan::Receipt;
+use etcdha_workflow::frontend::local;
 use serde_json::Value;
 
 use crate::harness::{Sandbox, expect};
 
+/// The serial number on each release's revocation list.
+const REVOKED: [(&str, &str); 2] = [
+    ("c34993c", "6fc060c5d335d285b0b35eaf9dfc9bb2a898c895"),
+    ("d891d6d", "3da6e8bdfabe2e7ae2ae9e589e1c3df74b5cea78"),
+];
+
 fn releases() -> Vec<PathBuf> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released");
-    let entries = fs::read_dir(root).unwrap();
-    let releases: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+    let releases = entries(&root);
     assert!(!releases.is_empty());
     releases
+}
+
+/// The entries of a directory; empty if the release had no such format.
+fn entries(directory: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten();
+    entries.map(|entry| entry.unwrap().path()).collect()
+}
+
+/// The entries of this directory in all releases.
+fn in_all_releases(directory: &str) -> Vec<PathBuf> {
+    let each = releases().into_iter();
+    let found: Vec<_> = each.flat_map(|it| entries(&it.join(directory))).collect();
+    assert!(!found.is_empty(), "no release has {directory}");
+    found
+}
+
+/// Panics unless `config show` has every value of the sandbox's cluster file.
+fn assert_cluster_file_loads(sandbox: &Sandbox) {
+    let mut old: Value = serde_saphyr::from_str(&sandbox.read("etcdha.yaml")).unwrap();
+    // Sections that hold only comments are filled with defaults.
+    let sections = old.as_object_mut().unwrap();
+    sections.retain(|_, section| !section.is_null());
+    let shown = expect(0, sandbox.run("config show -o json"));
+    let shown: Value = serde_json::from_str(&shown.stdout).unwrap();
+    assert_kept(&old, &shown, "etcdha.yaml");
+    expect(0, sandbox.run("config check"));
 }
 
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let (path, name) = entry.map(|it| (it.path(), it.file_name())).unwrap();
-        match path.is_dir() {
-            true => copy(&path, &to.join(name)),
-            false => drop(fs::copy(&path, to.join(name)).unwrap()),
+        if path.is_dir() {
+            copy(&path, &to.join(name));
+        } else {
+            fs::copy(&path, to.join(name)).unwrap();
         }
     }
 }
 
-/// True where the command takes this word as a flag, hidden ones and aliases included.
-fn takes(command: &clap::Command, flag: &str) -> bool {
+/// Returns true if the command accepts this flag, including hidden flags and aliases.
+fn accepts(command: &clap::Command, flag: &str) -> bool {
     command.get_arguments().any(|arg| {
         let longs = arg.get_long().into_iter();
         let mut longs = longs.chain(arg.get_all_aliases().unwrap_or_default());
@@ -62,87 +96,77 @@ fn every_flag_of_a_release_is_still_taken() {
             });
             let command = command.unwrap_or_else(|| panic!("etcdha {path} is gone"));
             for flag in flags {
-                assert!(takes(command, &flag), "etcdha {path} {flag} is gone");
+                assert!(accepts(command, &flag), "etcdha {path} {flag} is gone");
             }
         }
     }
 }
 
-/// Panics where something that is in `old` is missing or otherwise in `new`.
-fn demand_kept(old: &Value, new: &Value, place: &str) {
+/// Panics if anything in `old` is missing or different in `new`.
+fn assert_kept(old: &Value, new: &Value, json_path: &str) {
     match (old, new) {
         (Value::Object(old), Value::Object(_)) => {
             for (name, value) in old {
-                let place = format!("{place}.{name}");
+                let json_path = format!("{json_path}.{name}");
                 let kept = new
                     .get(name)
-                    .unwrap_or_else(|| panic!("{place} is not kept"));
-                demand_kept(value, kept, &place);
+                    .unwrap_or_else(|| panic!("{json_path} is not kept"));
+                assert_kept(value, kept, &json_path);
             }
         }
         (Value::Array(old), Value::Array(new)) => {
-            assert_eq!(old.len(), new.len(), "{place}");
+            assert_eq!(old.len(), new.len(), "{json_path}");
             for (index, (old, new)) in old.iter().zip(new).enumerate() {
-                demand_kept(old, new, &format!("{place}[{index}]"));
+                assert_kept(old, new, &format!("{json_path}[{index}]"));
             }
         }
-        _ => assert_eq!(old, new, "{place}"),
+        // A file that may hold a secret is re-stored as its digest, which is all that undo needs.
+        (Value::String(old), Value::String(new)) if json_path.ends_with(".contents") => {
+            assert!(is_recorded_as(old.as_bytes(), new), "{json_path}: {new}");
+        }
+        _ => assert_eq!(old, new, "{json_path}"),
     }
 }
 
 #[test]
-fn receipts_of_a_release_open_whole() {
+fn receipts_of_a_release_load_without_loss() {
     for release in releases() {
-        let entries = fs::read_dir(release.join("receipts")).unwrap();
-        let paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+        let mut paths = entries(&release.join("receipts"));
         assert!(!paths.is_empty());
+        for host in entries(&release.join("hosts")) {
+            paths.extend(entries(&host.join("var/lib/etcdha/receipts")));
+        }
         for path in paths {
             let old: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
             let opened = serde_json::to_value(Receipt::load(&path).unwrap()).unwrap();
-            demand_kept(&old, &opened, &path.display().to_string());
+            assert_kept(&old, &opened, &path.display().to_string());
         }
     }
 }
 
 #[test]
-fn declarations_of_a_release_open_whole() {
+fn declarations_of_a_release_load_without_loss() {
     for release in releases() {
         let sandbox = Sandbox::with_state();
         copy(&release, sandbox.path());
-        let shown = expect(0, sandbox.run("config show -o json"));
-        let shown: Value = serde_json::from_str(&shown.stdout).unwrap();
-        let member = &shown["members"][0];
-        assert_eq!(
-            [
-                &shown["name"],
-                &shown["topology"],
-                &shown["etcd"]["version"]
-            ],
-            ["released", "external", "3.5.16"]
-        );
-        assert_eq!(
-            [&shown["etcd"]["clientPort"], &shown["etcd"]["peerPort"]],
-            [22379, 22380]
-        );
-        assert_eq!(
-            [&member["name"], &member["address"], &member["root"]],
-            ["m1", "127.0.0.1", "roots/m1"]
-        );
-        expect(0, sandbox.run("config check"));
+        assert_cluster_file_loads(&sandbox);
 
-        let file = frontend::load(Some(&release.join("frontend.yaml")));
+        let file = local::load(Some(&release.join("frontend.yaml")));
         let file = file.unwrap().unwrap();
         assert!(file.warnings.is_empty(), "{:?}", file.warnings);
         let servers = file.frontend.services.values();
         let servers: usize = servers.map(|service| service.servers.len()).sum();
         assert_eq!(servers, 3);
         let drained = release.join("frontend/drained.json");
-        let opened = frontend::load_drains(&drained).unwrap().render();
+        let opened = local::load_drains(&drained).unwrap().render();
         let old: Value = serde_json::from_slice(&fs::read(drained).unwrap()).unwrap();
-        demand_kept(&old, &serde_json::from_str(&opened).unwrap(), "drained");
+        assert_kept(&old, &serde_json::from_str(&opened).unwrap(), "drained");
 
         let list = expect(0, sandbox.run("certs show ca.crl"));
-        let revoked = "6fc060c5d335d285b0b35eaf9dfc9bb2a898c895";
+        let (_, revoked) = REVOKED
+            .iter()
+            .find(|(name, _)| release.ends_with(name))
+            .unwrap();
         assert!(list.stdout.contains(revoked), "{}", list.stdout);
     }
 }
@@ -161,7 +185,7 @@ fn snapshots_of_a_release_are_listed_verified_and_restored() {
             let name = path.file_name().unwrap().to_str().unwrap();
             let record = fs::read(release.join("backups").join(format!("{name}.json"))).unwrap();
             let record: Value = serde_json::from_slice(&record).unwrap();
-            demand_kept(&record, &snapshot["record"], name);
+            assert_kept(&record, &snapshot["record"], name);
             expect(0, sandbox.run(&format!("snapshot verify backups/{name}")));
             let restore = format!(
                 "snapshot restore backups/{name} --name m9 --initial-cluster m9=https://127.0.0.1:2999 \
@@ -171,4 +195,61 @@ fn snapshots_of_a_release_are_listed_verified_and_restored() {
             assert!(sandbox.has(&format!("restored-{index}/member/snap/db")));
         }
     }
+}
+
+#[test]
+fn bundles_of_a_release_load_without_loss() {
+    for path in in_all_releases("bundles") {
+        let sandbox = Sandbox::with_state();
+        let inspect = ["bundle", "inspect", path.to_str().unwrap()];
+        let shown = expect(0, sandbox.run_args(&inspect)).stdout;
+        let files = Bundle::decode(&fs::read(&path).unwrap()).unwrap().files;
+        let archive = flate2::read::GzDecoder::new(fs::File::open(&path).unwrap());
+        let in_archive = tar::Archive::new(archive).entries().unwrap().count();
+        assert_eq!(files.len(), in_archive - 1, "all but bundle.json");
+        for file in &files {
+            assert!(shown.contains(file.path.to_str().unwrap()), "{shown}");
+        }
+        let cluster_file = files.iter().find(|it| it.path.ends_with("etcdha.yaml"));
+        let text = str::from_utf8(&cluster_file.unwrap().contents).unwrap();
+        sandbox.file("etcdha.yaml", text);
+        assert_cluster_file_loads(&sandbox);
+    }
+}
+
+#[test]
+fn removal_marks_of_a_release_are_recognized() {
+    for host in in_all_releases("hosts") {
+        let sandbox = Sandbox::with_state();
+        copy(&host, &sandbox.path().join("host"));
+        let manifest = include_str!("../data/manifests/etcd-kubeadm-1.20.yaml");
+        sandbox.file("host/etc/kubernetes/manifests/etcd.yaml", manifest);
+        let run = sandbox.run("init --from-host --root host");
+        let said = "this host's etcd member was removed from its cluster";
+        assert!(run.code != 0 && run.stderr.contains(said), "{}", run.all());
+    }
+}
+
+#[test]
+fn the_status_of_a_snapshot_reads_as_a_release_printed_it() {
+    let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/d891d6d");
+    let sandbox = Sandbox::with_state();
+    copy(&release.join("backups"), sandbox.path());
+    let run = sandbox.run("snapshot status released-20261225T212847Z.db -o json");
+    let new: Value = serde_json::from_str(&expect(0, run).stdout).unwrap();
+    let old = fs::read(release.join("output/snapshot-status.json")).unwrap();
+    assert_kept(&serde_json::from_slice(&old).unwrap(), &new, "status");
+}
+
+#[test]
+fn a_renamed_flag_keeps_its_variable() {
+    let output = Sandbox::new()
+        .command()
+        .env("ETCDHA_CARE", "nowhere")
+        .args(["frontend", "status"])
+        .output()
+        .unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(2), "{said}");
+    assert!(said.contains("'nowhere' for '--controller"), "{said}");
 }

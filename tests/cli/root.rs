@@ -28,7 +28,8 @@ fn the_version_comes_in_every_form() {
       "etcd": [
         "3.4",
         "3.5",
-        "3.6"
+        "3.6",
+        "3.7"
       ]
     }
     --- stderr
@@ -44,6 +45,7 @@ fn the_version_comes_in_every_form() {
     - "3.4"
     - "3.5"
     - "3.6"
+    - "3.7"
     --- stderr
     "#);
 }
@@ -125,14 +127,14 @@ fn colour_is_there_only_when_asked_for() {
 #[test]
 fn a_closed_pipe_ends_quietly() {
     let sandbox = Sandbox::new();
-    for words in [["completions", "zsh"], ["help", "version"]] {
+    for args in [["completions", "zsh"], ["help", "version"]] {
         #[expect(
             clippy::disallowed_methods,
             reason = "a pipe that closes early needs the plain process type"
         )]
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_etcdha"));
         let mut child = command
-            .args(words)
+            .args(args)
             .env_clear()
             .current_dir(sandbox.path())
             .stdout(Stdio::piped())

@@ -1,11 +1,12 @@
-//! Damage of every class, and every command that reads a snapshot: it ends soon, with 5 or a true answer,
-//! names the file, and writes nothing. What `verify` finds of each byte is tested beside its code.
+//! Every kind of damage against every command that reads a snapshot: it ends promptly with exit
+//! code 5 or a correct answer, names the file, and writes nothing. `verify`'s findings for each
+//! byte are tested next to its code.
 
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use etcdha::datadir::bolt::{BucketRoot, Image};
+use etcdha_formats::datadir::bolt::{BucketRoot, Image};
 use sha2::{Digest, Sha256};
 
 use crate::harness::{Run, Sandbox, expect};
@@ -13,7 +14,7 @@ use crate::harness::{Run, Sandbox, expect};
 const PAGE: usize = 4096;
 const DIGEST: usize = 32;
 /// Far more than any of these takes, also on a machine that is busy with compilers.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 fn sample(name: &str) -> Vec<u8> {
     let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/snapshots");
@@ -24,7 +25,7 @@ fn auth() -> Vec<u8> {
     sample("etcd-3.5-auth.snapshot.db")
 }
 
-/// The same with a digest that fits again, so that only the change tells.
+/// Recomputes the digest, so that only the change itself can be detected.
 fn with_digest(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes.truncate(bytes.len() - DIGEST);
     let digest = Sha256::digest(&bytes);
@@ -32,58 +33,59 @@ fn with_digest(mut bytes: Vec<u8>) -> Vec<u8> {
     bytes
 }
 
-struct Bench {
+struct Fixture {
     sandbox: Sandbox,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> Self {
         Self {
             sandbox: Sandbox::with_state(),
         }
     }
 
-    fn place(&self, bytes: &[u8]) {
+    fn write_snapshot(&self, bytes: &[u8]) {
         let path = self.sandbox.path().join("s.db");
-        etcdha::sys::files::write_atomic(&path, bytes, 0o600).unwrap();
+        etcdha_host::files::write_atomic(&path, bytes, 0o600).unwrap();
     }
 
-    fn run(&self, words: &str, what: &str) -> Run {
+    fn run(&self, args: &str, what: &str) -> Run {
         let since = Instant::now();
-        let run = self.sandbox.run(words);
-        assert!(since.elapsed() < PATIENCE, "{words}: {what}");
-        assert!(matches!(run.code, 0 | 5), "{what}: {words}: {}", run.all());
+        let run = self.sandbox.run(args);
+        assert!(since.elapsed() < TIMEOUT, "{args}: {what}");
+        assert!(matches!(run.code, 0 | 5), "{what}: {args}: {}", run.all());
         assert!(run.code == 0 || run.all().contains("s.db"), "{}", run.all());
         assert!(!run.stderr.contains("panicked"), "{what}: {}", run.all());
         run
     }
 
-    /// `verify` and `restore` say that it is damaged, and nothing is written.
+    /// Asserts that `verify` and `restore` report damage and that nothing is written.
     fn is_refused(&self, bytes: &[u8], what: &str) {
-        self.place(bytes);
-        for words in ["status", "hashkv", "inspect"] {
-            self.run(&format!("snapshot {words} s.db"), what);
+        self.write_snapshot(bytes);
+        for args in ["status", "hashkv", "inspect"] {
+            self.run(&format!("snapshot {args} s.db"), what);
         }
         let verify = self.run("snapshot verify s.db", what);
         assert_eq!(verify.code, 5, "{what}: {}", verify.all());
-        let words = "snapshot restore s.db --yes --data-dir etcd --wal-dir wal";
-        let restore = self.run(words, what);
+        let args = "snapshot restore s.db --yes --data-dir etcd --wal-dir wal";
+        let restore = self.run(args, what);
         assert_eq!(restore.code, 5, "{what}: {}", restore.all());
         self.nothing_is_written(what);
     }
 
     fn nothing_is_written(&self, what: &str) {
-        let names = etcdha::sys::files::list(self.sandbox.path()).unwrap();
+        let names = etcdha_host::files::list(self.sandbox.path()).unwrap();
         assert_eq!(names, ["s.db"], "{what}");
     }
 }
 
-/// Where the image's parts are, each with a name.
-fn places(bytes: &[u8]) -> Vec<(&'static str, usize)> {
+/// The names and offsets of the image's fields.
+fn field_offsets(bytes: &[u8]) -> Vec<(&'static str, usize)> {
     let image = Image::open(bytes).unwrap();
-    let newest = match image.meta().txid.is_multiple_of(2) {
-        true => 0,
-        false => PAGE,
+    let newest = if image.meta().txid.is_multiple_of(2) {
+        0
+    } else {
+        PAGE
     };
     let page = |id: u64| usize::try_from(id).unwrap() * PAGE;
     let root = page(image.meta().root);
@@ -129,42 +131,42 @@ fn places(bytes: &[u8]) -> Vec<(&'static str, usize)> {
 }
 
 #[test]
-fn a_flip_of_any_class_is_told_and_nothing_is_restored() {
-    let bench = Bench::new();
+fn a_flip_in_any_field_is_reported_and_nothing_is_restored() {
+    let fixture = Fixture::new();
     let whole = auth();
-    for (number, (what, place)) in places(&whole).into_iter().enumerate() {
+    for (number, (what, offset)) in field_offsets(&whole).into_iter().enumerate() {
         let mut bytes = whole.clone();
         // A small change and a large one in turn.
-        bytes[place] ^= [1, 0x40][number % 2];
-        bench.is_refused(&bytes, what);
+        bytes[offset] ^= [1, 0x40][number % 2];
+        fixture.is_refused(&bytes, what);
     }
 }
 
 #[test]
-fn a_flip_that_no_digest_tells_never_ends_badly() {
-    let bench = Bench::new();
+fn a_flip_with_a_matching_digest_never_crashes_or_hangs() {
+    let fixture = Fixture::new();
     let whole = auth();
-    for (what, place) in places(&whole) {
+    for (what, offset) in field_offsets(&whole) {
         let mut bytes = whole.clone();
-        bytes[place] ^= 0x40;
-        bench.place(&with_digest(bytes));
-        for words in ["status", "hashkv", "inspect", "verify"] {
-            bench.run(&format!("snapshot {words} s.db"), what);
+        bytes[offset] ^= 0x40;
+        fixture.write_snapshot(&with_digest(bytes));
+        for args in ["status", "hashkv", "inspect", "verify"] {
+            fixture.run(&format!("snapshot {args} s.db"), what);
         }
-        let restored = bench.run("snapshot restore s.db --yes --data-dir etcd", what);
+        let restored = fixture.run("snapshot restore s.db --yes --data-dir etcd", what);
         match restored.code {
-            0 => fs::remove_dir_all(bench.sandbox.path().join("etcd")).unwrap(),
-            _ => assert!(!bench.sandbox.has("etcd"), "{what}"),
+            0 => fs::remove_dir_all(fixture.sandbox.path().join("etcd")).unwrap(),
+            _ => assert!(!fixture.sandbox.has("etcd"), "{what}"),
         }
-        // The receipts of those that were restored.
-        let _ = fs::remove_dir_all(bench.sandbox.path().join("state"));
-        bench.nothing_is_written(what);
+        // Remove the receipts of successful restores.
+        let _ = fs::remove_dir_all(fixture.sandbox.path().join("state"));
+        fixture.nothing_is_written(what);
     }
 }
 
 #[test]
-fn a_file_cut_at_any_boundary_is_told() {
-    let bench = Bench::new();
+fn a_file_cut_at_any_boundary_is_reported() {
+    let fixture = Fixture::new();
     let whole = auth();
     let image = whole.len() - DIGEST;
     let mut cuts = vec![0, 1, 16, 79, 80, image, image + 1, whole.len() - 1];
@@ -178,13 +180,13 @@ fn a_file_cut_at_any_boundary_is_told() {
     cuts.sort_unstable();
     cuts.dedup();
     for cut in cuts {
-        bench.is_refused(&whole[..cut], &format!("cut at {cut}"));
+        fixture.is_refused(&whole[..cut], &format!("cut at {cut}"));
     }
 }
 
 #[test]
-fn other_files_and_versions_are_told() {
-    let bench = Bench::new();
+fn other_files_and_versions_are_reported() {
+    let fixture = Fixture::new();
     let whole = auth();
     let swapped = {
         // The pages of one snapshot with the digest of another.
@@ -203,11 +205,11 @@ fn other_files_and_versions_are_told() {
         ("twice", whole.repeat(2)),
         ("bbolt of another version", future),
     ] {
-        bench.is_refused(&bytes, what);
+        fixture.is_refused(&bytes, what);
     }
 }
 
-/// A bbolt image whose metas say, with checksums that fit, that it is of another version.
+/// A bbolt image whose meta pages state another format version, with valid checksums.
 fn with_version(bytes: &[u8], version: u32) -> Vec<u8> {
     let mut bytes = bytes.to_vec();
     for meta in [16, PAGE + 16] {
@@ -223,22 +225,22 @@ fn with_version(bytes: &[u8], version: u32) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_swapped_in_a_directory_of_snapshots_is_told() {
+fn damaged_files_in_a_snapshot_directory_are_reported() {
     let sandbox = Sandbox::with_state();
-    let place = |name: &str, bytes: &[u8]| {
+    let write_file = |name: &str, bytes: &[u8]| {
         let path = sandbox.path().join(name);
-        etcdha::sys::files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
-        etcdha::sys::files::write_atomic(&path, bytes, 0o600).unwrap();
+        etcdha_host::files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+        etcdha_host::files::write_atomic(&path, bytes, 0o600).unwrap();
     };
     let whole = auth();
-    place("b/a.db", &whole);
+    write_file("b/a.db", &whole);
     expect(0, sandbox.run("snapshot list b"));
-    place("b/a.db.json", b"{}");
+    write_file("b/a.db.json", b"{}");
     let run = expect(5, sandbox.run("snapshot list b"));
     assert!(run.stdout.contains("damaged"), "{}", run.all());
-    place("b/a.db.json", &b"[".repeat(100_000));
+    write_file("b/a.db.json", &b"[".repeat(100_000));
     expect(5, sandbox.run("snapshot list b"));
-    place("b/a.db", b"");
+    write_file("b/a.db", b"");
     fs::remove_file(sandbox.path().join("b/a.db.json")).unwrap();
     expect(5, sandbox.run("snapshot list b"));
 }

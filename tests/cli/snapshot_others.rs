@@ -1,4 +1,4 @@
-//! Snapshots that others have saved, named and packed, and what only looks like one.
+//! Snapshots saved, named and archived by other tools, and files that only look like snapshots.
 
 use std::fs;
 use std::io::Write;
@@ -8,10 +8,10 @@ use crate::harness::{Sandbox, expect};
 
 const SNAPSHOT: &[u8] = include_bytes!("../data/snapshots/etcd-3.5-auth.snapshot.db");
 
-fn place(sandbox: &Sandbox, name: &str, bytes: &[u8]) {
+fn write_file(sandbox: &Sandbox, name: &str, bytes: &[u8]) {
     let path = sandbox.path().join(name);
-    etcdha::sys::files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
-    etcdha::sys::files::write_atomic(&path, bytes, 0o600).unwrap();
+    etcdha_host::files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+    etcdha_host::files::write_atomic(&path, bytes, 0o600).unwrap();
 }
 
 fn sample(name: &str) -> Vec<u8> {
@@ -19,7 +19,7 @@ fn sample(name: &str) -> Vec<u8> {
     fs::read(data.join(name)).unwrap()
 }
 
-/// As `tar czf` makes it of one file.
+/// An archive of one file, as `tar czf` creates it.
 fn tar_gz(name: &str, bytes: &[u8]) -> Vec<u8> {
     let mut header = [0; 512];
     header[..name.len()].copy_from_slice(name.as_bytes());
@@ -39,12 +39,12 @@ fn tar_gz(name: &str, bytes: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn those_of_k3s_and_in_archives_are_seen_read_and_restored() {
+fn k3s_and_archived_snapshots_are_listed_read_and_restored() {
     let sandbox = Sandbox::with_state();
-    place(&sandbox, "b/etcd-snapshot-node1-1700000001", SNAPSHOT);
-    place(&sandbox, "b/old.tar.gz", &tar_gz("x.db", SNAPSHOT));
-    place(&sandbox, "b/coming.part", SNAPSHOT);
-    place(
+    write_file(&sandbox, "b/etcd-snapshot-node1-1700000001", SNAPSHOT);
+    write_file(&sandbox, "b/old.tar.gz", &tar_gz("x.db", SNAPSHOT));
+    write_file(&sandbox, "b/coming.part", SNAPSHOT);
+    write_file(
         &sandbox,
         "b/logs.tar.gz",
         &tar_gz("messages", b"no snapshot"),
@@ -73,30 +73,34 @@ fn those_of_k3s_and_in_archives_are_seen_read_and_restored() {
 }
 
 #[test]
-fn what_is_no_snapshot_yet_is_named_and_never_called_damaged() {
+fn unsupported_formats_are_named_and_never_called_damaged() {
     let sandbox = Sandbox::with_state();
     for (name, bytes, expected) in [
         ("s.xz", &b"\xfd7zXZ\0\0\x04"[..], "xz -d"),
         (
             "s.db",
             b"<!DOCTYPE html><title>502 Bad Gateway",
-            "a page of HTML",
+            "an HTML page",
         ),
         ("e.db", b"<?xml version=\"1.0\"?><Error>", "an XML document"),
         ("s.db.json", b"{}", "the record beside it"),
     ] {
-        place(&sandbox, name, bytes);
+        write_file(&sandbox, name, bytes);
         for command in ["verify", "status", "restore --yes"] {
-            let told = expect(1, sandbox.run(&format!("snapshot {command} {name}")));
-            assert!(told.stderr.contains(expected), "{}", told.stderr);
-            assert!(!told.all().contains("damaged"), "{}", told.all());
+            let result = expect(1, sandbox.run(&format!("snapshot {command} {name}")));
+            assert!(result.stderr.contains(expected), "{}", result.stderr);
+            assert!(!result.all().contains("damaged"), "{}", result.all());
         }
     }
     let logs = tar_gz("messages", b"no snapshot");
-    place(&sandbox, "logs.tar.gz", &logs);
-    let told = expect(1, sandbox.run("snapshot verify logs.tar.gz"));
-    assert!(told.stderr.contains("holds no snapshot"), "{}", told.stderr);
-    place(&sandbox, "b/s.xz", b"\xfd7zXZ\0\0\x04");
+    write_file(&sandbox, "logs.tar.gz", &logs);
+    let result = expect(1, sandbox.run("snapshot verify logs.tar.gz"));
+    assert!(
+        result.stderr.contains("holds no snapshot"),
+        "{}",
+        result.stderr
+    );
+    write_file(&sandbox, "b/s.xz", b"\xfd7zXZ\0\0\x04");
     let list = expect(0, sandbox.run("snapshot list b"));
     assert!(list.all().contains("compressed with xz"), "{}", list.all());
 }
@@ -104,35 +108,42 @@ fn what_is_no_snapshot_yet_is_named_and_never_called_damaged() {
 #[test]
 fn a_new_etcd_of_3_4_is_restored_and_a_damaged_free_list_is_not() {
     let sandbox = Sandbox::with_state();
-    place(&sandbox, "new.db", &sample("etcd-3.4-fresh.snapshot.db"));
+    write_file(&sandbox, "new.db", &sample("etcd-3.4-fresh.snapshot.db"));
     expect(0, sandbox.run("snapshot verify new.db"));
     expect(
         0,
         sandbox.run("snapshot restore new.db --data-dir etcd --yes"),
     );
-    place(&sandbox, "bad.db", &sample("damaged-freelist.db"));
-    let told = expect(5, sandbox.run("snapshot status bad.db"));
+    write_file(&sandbox, "bad.db", &sample("damaged-freelist.db"));
+    let result = expect(5, sandbox.run("snapshot status bad.db"));
     assert!(
-        told.stderr.contains("list of free pages"),
+        result.stderr.contains("list of free pages"),
         "{}",
-        told.stderr
+        result.stderr
     );
 }
 
 #[test]
 fn a_copy_of_a_member_s_database_is_said_to_lack_the_last_writes() {
     let sandbox = Sandbox::with_state();
-    place(&sandbox, "db", &SNAPSHOT[..SNAPSHOT.len() - 32]);
-    for (code, words) in [
+    write_file(&sandbox, "db", &SNAPSHOT[..SNAPSHOT.len() - 32]);
+    for (code, args) in [
         (0, "status db"),
         (5, "verify db"),
         (0, "verify db --skip-hash-check=true"),
         (5, "restore db --data-dir etcd --yes"),
         (0, "restore db --data-dir etcd --skip-hash-check --dry-run"),
     ] {
-        let told = expect(code, sandbox.run(&format!("snapshot {words}")));
-        let text = told.all().split_whitespace().collect::<Vec<_>>().join(" ");
-        assert!(text.contains("log alone"), "{words}: {text}");
-        assert!(text.contains("docs/restore.md"), "{words}: {text}");
+        let result = expect(code, sandbox.run(&format!("snapshot {args}")));
+        let text = result
+            .all()
+            .split_whitespace()
+            .collect::<Vec<_>>()
+            .join(" ");
+        assert!(text.contains("log alone"), "{args}: {text}");
+        assert!(
+            text.contains("cluster recover FILE --save-only"),
+            "{args}: {text}"
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Snapshots that were packed by other programs: zstd, gzip and age of Debian.
+//! Snapshots compressed or encrypted by other programs: Debian's zstd, gzip and age.
 
 #![expect(
     clippy::disallowed_methods,
@@ -22,7 +22,7 @@ pub(crate) fn shell(sandbox: &Sandbox, script: &str) {
     assert!(ended.unwrap().success(), "{script}");
 }
 
-/// A snapshot, packed in every way, and a key for those that are encrypted.
+/// A snapshot in every combination of compression and encryption, and the key to decrypt it.
 fn packed() -> Sandbox {
     let sandbox = Sandbox::with_state();
     put(&sandbox, "plain.db", SNAPSHOT);
@@ -38,7 +38,7 @@ fn packed() -> Sandbox {
 }
 
 fn put(sandbox: &Sandbox, name: &str, bytes: &[u8]) {
-    etcdha::sys::files::write_atomic(&sandbox.path().join(name), bytes, 0o600).unwrap();
+    etcdha_host::files::write_atomic(&sandbox.path().join(name), bytes, 0o600).unwrap();
 }
 
 fn mode(path: &Path, mode: u32) {
@@ -64,29 +64,33 @@ fn every_reader_takes_what_others_have_packed_whatever_its_name() {
         0,
         sandbox.run("snapshot verify data/member/snap/db --skip-hash-check"),
     );
-    // Again: it is there, made of the same snapshot.
+    // A second run finds the data already restored from the same snapshot.
     expect(0, sandbox.run(restore));
 }
 
 #[test]
-fn who_has_no_key_is_told_and_a_key_for_all_to_read_is_refused() {
+fn a_missing_identity_is_reported_and_a_readable_one_is_refused() {
     let sandbox = packed();
-    let told = expect(1, sandbox.run("snapshot status e"));
-    assert!(told.stderr.contains("--identity FILE"), "{}", told.stderr);
-    let told = expect(1, sandbox.run("snapshot status e --identity other"));
+    let result = expect(1, sandbox.run("snapshot status e"));
     assert!(
-        told.stderr.contains("encrypted to others"),
+        result.stderr.contains("--identity FILE"),
         "{}",
-        told.stderr
+        result.stderr
+    );
+    let result = expect(1, sandbox.run("snapshot status e --identity other"));
+    assert!(
+        result.stderr.contains("encrypted to others"),
+        "{}",
+        result.stderr
     );
     mode(&sandbox.path().join("id"), 0o640);
-    let told = expect(2, sandbox.run("snapshot status e --identity id"));
-    assert!(told.stderr.contains("chmod 600 id"), "{}", told.stderr);
+    let result = expect(2, sandbox.run("snapshot status e --identity id"));
+    assert!(result.stderr.contains("chmod 600 id"), "{}", result.stderr);
     sandbox.file("notes", "# keys\nhush\n");
     mode(&sandbox.path().join("notes"), 0o600);
-    let told = expect(2, sandbox.run("snapshot status e --identity notes"));
-    assert!(told.stderr.contains("notes: line 2"), "{}", told.stderr);
-    assert!(!told.stderr.contains("hush"), "{}", told.stderr);
+    let result = expect(2, sandbox.run("snapshot status e --identity notes"));
+    assert!(result.stderr.contains("notes: line 2"), "{}", result.stderr);
+    assert!(!result.stderr.contains("hush"), "{}", result.stderr);
 }
 
 #[test]
@@ -97,36 +101,36 @@ fn damage_and_bombs_end_with_5_and_nothing_is_left() {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 0x40;
         put(&sandbox, "flipped", &bytes);
-        let told = expect(5, sandbox.run("snapshot verify flipped --identity id"));
+        let result = expect(5, sandbox.run("snapshot verify flipped --identity id"));
         assert!(
-            told.stderr.contains("flipped is damaged"),
+            result.stderr.contains("flipped is damaged"),
             "{}",
-            told.stderr
+            result.stderr
         );
         bytes.truncate(middle);
         put(&sandbox, "cut", &bytes);
         expect(5, sandbox.run("snapshot status cut --identity id"));
     }
-    // More comes out than the record says.
+    // It decompresses to more than its record states.
     let record = include_str!("../../fuzz/corpus/snapshot_record/proven.json");
     sandbox.file("bomb.json", record);
     shell(&sandbox, "head -c 100000000 /dev/zero | zstd -q -c > bomb");
     fs::create_dir(sandbox.path().join("scratch")).unwrap();
-    let told = expect(5, sandbox.run("snapshot verify bomb --scratch scratch"));
+    let result = expect(5, sandbox.run("snapshot verify bomb --scratch scratch"));
     assert!(
-        told.stderr.contains("than the 24608 bytes"),
+        result.stderr.contains("than the 24608 bytes"),
         "{}",
-        told.stderr
+        result.stderr
     );
     assert!(sandbox.files_below("scratch").is_empty());
-    let told = expect(1, sandbox.run("snapshot verify a --scratch nowhere"));
-    assert!(told.stderr.contains("nowhere"), "{}", told.stderr);
+    let result = expect(1, sandbox.run("snapshot verify a --scratch nowhere"));
+    assert!(result.stderr.contains("nowhere"), "{}", result.stderr);
 }
 
 #[test]
-fn places_and_packings_that_are_none_are_usage() {
+fn invalid_destinations_and_encodings_are_usage_errors() {
     let sandbox = Sandbox::with_state();
-    for words in [
+    for args in [
         "snapshot list s3://",
         "snapshot list gs://bucket",
         "snapshot save . --compress xz",
@@ -135,18 +139,18 @@ fn places_and_packings_that_are_none_are_usage() {
         "snapshot list s3://etcd/prod",
         "snapshot list s3://etcd/prod --s3-endpoint minio:9000",
     ] {
-        expect(2, sandbox.run(words));
+        expect(2, sandbox.run(args));
     }
     let secret = "AGE-SECRET-KEY-1QQQQQQQQQ";
-    let told = expect(
+    let result = expect(
         2,
         sandbox.run(&format!("snapshot save . --recipient {secret}")),
     );
-    assert!(told.stderr.contains("a secret key"), "{}", told.stderr);
+    assert!(result.stderr.contains("a secret key"), "{}", result.stderr);
     sandbox.file("creds", "[default]\naws_access_key_id = A\n");
-    let told = expect(
+    let result = expect(
         2,
         sandbox.run("snapshot list s3://etcd --s3-credentials creds"),
     );
-    assert!(told.stderr.contains("chmod 600"), "{}", told.stderr);
+    assert!(result.stderr.contains("chmod 600"), "{}", result.stderr);
 }

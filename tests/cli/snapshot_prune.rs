@@ -17,7 +17,7 @@ fn save(sandbox: &Sandbox, day: u32, bytes: &[u8]) {
         .replace("24608", &bytes.len().to_string());
     sandbox.file(&format!("b/prod-{day:02}.db.json"), &record);
     let path = sandbox.path().join(format!("b/prod-{day:02}.db"));
-    etcdha::sys::files::write_atomic(&path, bytes, 0o600).unwrap();
+    etcdha_host::files::write_atomic(&path, bytes, 0o600).unwrap();
 }
 
 fn snapshots(sandbox: &Sandbox) -> Vec<String> {
@@ -63,14 +63,14 @@ fn credentials_that_others_can_read_are_not_used() {
         "s3",
         "[default]\naws_access_key_id=a\naws_secret_access_key=b\n",
     );
-    let words =
+    let args =
         "snapshot list s3://backups/prod --s3-endpoint http://127.0.0.1:1 --s3-credentials s3";
-    let told = expect(2, sandbox.run(words));
-    assert!(told.stderr.contains("chmod 600 s3"), "{}", told.stderr);
+    let result = expect(2, sandbox.run(args));
+    assert!(result.stderr.contains("chmod 600 s3"), "{}", result.stderr);
 }
 
 #[test]
-fn what_a_killed_run_left_is_finished_and_a_list_tells_what_is_damaged() {
+fn a_killed_prune_is_finished_and_list_reports_damage() {
     let sandbox = Sandbox::with_state();
     save(&sandbox, 1, SNAPSHOT);
     save(&sandbox, 2, SNAPSHOT);
@@ -81,13 +81,13 @@ fn what_a_killed_run_left_is_finished_and_a_list_tells_what_is_damaged() {
 
     let cut = &SNAPSHOT[..SNAPSHOT.len() / 2];
     let path = sandbox.path().join("b/prod-02.db");
-    etcdha::sys::files::write_atomic(&path, cut, 0o600).unwrap();
+    etcdha_host::files::write_atomic(&path, cut, 0o600).unwrap();
     let list = expect(5, sandbox.run("snapshot list b"));
     assert!(list.stdout.contains("damaged"), "{}", list.stdout);
 }
 
 #[test]
-fn one_of_a_clock_that_was_wrong_pushes_nobody_out_and_is_told() {
+fn a_future_snapshot_displaces_none_and_is_reported() {
     let sandbox = Sandbox::with_state();
     for day in 1..=3 {
         save(&sandbox, day, SNAPSHOT);
@@ -121,24 +121,32 @@ fn the_newest_of_a_directory_is_read_unless_it_may_be_another_cluster_s() {
     let restored = expect(0, sandbox.run("snapshot restore b --data-dir etcd --yes"));
     assert!(restored.all().contains("prod-02.db"), "{}", restored.all());
     assert!(sandbox.has("etcd/member/snap/db"));
-    let told = expect(
+    let result = expect(
         2,
         sandbox.run("snapshot restore etcd --data-dir again --yes"),
     );
     assert!(
-        told.stderr.contains("data directory, no snapshot"),
+        result.stderr.contains("data directory, not a snapshot"),
         "{}",
-        told.stderr
+        result.stderr
     );
 
     let other = sandbox
         .read("b/prod-01.db.json")
         .replace("\"prod\"", "\"test\"");
     sandbox.file("b/prod-01.db.json", &other);
-    let told = expect(2, sandbox.run("snapshot restore b --data-dir again --yes"));
-    assert!(told.stderr.contains("several clusters"), "{}", told.stderr);
+    let result = expect(2, sandbox.run("snapshot restore b --data-dir again --yes"));
+    assert!(
+        result.stderr.contains("several clusters"),
+        "{}",
+        result.stderr
+    );
     assert!(!sandbox.has("again"));
     fs::create_dir(sandbox.path().join("none")).unwrap();
-    let told = expect(1, sandbox.run("snapshot verify none"));
-    assert!(told.stderr.contains("holds no snapshot"), "{}", told.stderr);
+    let result = expect(1, sandbox.run("snapshot verify none"));
+    assert!(
+        result.stderr.contains("holds no snapshot"),
+        "{}",
+        result.stderr
+    );
 }

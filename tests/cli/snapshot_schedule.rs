@@ -1,4 +1,4 @@
-//! `etcdha snapshot schedule install`: what it writes, and that systemd takes it.
+//! `etcdha snapshot schedule install`: what it writes, and that systemd accepts it.
 
 #![expect(clippy::disallowed_methods, reason = "systemd judges its units itself")]
 
@@ -30,10 +30,10 @@ fn units_are_written_once_and_systemd_takes_them() {
             .arg(path)
             .output();
         let verified = verified.expect("systemd-analyze, of Debian's package systemd");
-        let told = String::from_utf8_lossy(&verified.stderr);
+        let result = String::from_utf8_lossy(&verified.stderr);
         assert!(
-            verified.status.success() && !told.contains("etcdha-snapshot"),
-            "{told}"
+            verified.status.success() && !result.contains("etcdha-snapshot"),
+            "{result}"
         );
     }
     let timer = sandbox.read("units/etcdha-snapshot.timer");
@@ -45,7 +45,7 @@ fn units_are_written_once_and_systemd_takes_them() {
         .output();
     assert!(parsed.unwrap().status.success(), "{timer}");
 
-    // Another schedule replaces it; a file of somebody else does not go.
+    // A new schedule replaces the units, but a file that etcdha did not write is kept.
     let other = install.replace("6h", "12h");
     expect(0, sandbox.run(&format!("{other} --yes")));
     assert!(
@@ -70,11 +70,11 @@ fn pods_are_printed_and_hold_no_secret() {
     assert!(shown.contains("schedule: 30 2-23/6 * * *"), "{shown}");
     assert!(shown.contains("secretRef"), "{shown}");
     let pod = format!("{JOB} --as static-pod --image registry/etcdha --print");
-    let told = expect(2, sandbox.run(&pod));
+    let result = expect(2, sandbox.run(&pod));
     assert!(
-        told.stderr.contains("--s3-credentials FILE"),
+        result.stderr.contains("--s3-credentials FILE"),
         "{}",
-        told.stderr
+        result.stderr
     );
     sandbox.file("pods/keep", "");
     let pod = pod.replace(
@@ -86,7 +86,7 @@ fn pods_are_printed_and_hold_no_secret() {
 }
 
 #[test]
-fn times_that_not_all_can_keep_and_secrets_are_refused() {
+fn unsupported_intervals_and_inline_secrets_are_refused() {
     let sandbox = Sandbox::with_state();
     for (more, expected) in [
         ("--every 7h", "a part of an hour or of a day"),
@@ -96,15 +96,19 @@ fn times_that_not_all_can_keep_and_secrets_are_refused() {
         ("--user root:hush", "ETCDHA_USER"),
     ] {
         let job = JOB.replace(" --every 6h --at 02:30", "");
-        let told = expect(
+        let result = expect(
             2,
             sandbox.run(&format!("{job} --as systemd --print {more}")),
         );
-        assert!(!told.stderr.contains("hush"), "{}", told.stderr);
-        assert!(told.stderr.contains(expected), "{more}: {}", told.stderr);
+        assert!(!result.stderr.contains("hush"), "{}", result.stderr);
+        assert!(
+            result.stderr.contains(expected),
+            "{more}: {}",
+            result.stderr
+        );
     }
-    let told = expect(2, sandbox.run(&format!("{JOB} --as cronjob --print")));
-    assert!(told.stderr.contains("--image"), "{}", told.stderr);
+    let result = expect(2, sandbox.run(&format!("{JOB} --as cronjob --print")));
+    assert!(result.stderr.contains("--image"), "{}", result.stderr);
 }
 
 #[test]
@@ -122,8 +126,8 @@ fn a_job_may_write_where_it_has_to() {
     for line in [
         "RequiresMountsFor=/srv/etcd\n",
         "ExecStartPre=+/bin/mkdir -p -m 0700 -- /data/scratch /srv/etcd\n",
-        "ReadWritePaths=/data/scratch\n",
-        "ReadWritePaths=/srv/etcd\n",
+        "ReadWritePaths=-/data/scratch\n",
+        "ReadWritePaths=-/srv/etcd\n",
     ] {
         assert!(unit.contains(line), "{line}: {unit}");
     }
@@ -138,4 +142,92 @@ fn a_job_may_write_where_it_has_to() {
             1
         );
     }
+}
+
+#[test]
+fn a_pod_finds_the_program_and_the_state_directory_of_its_host() {
+    let sandbox = Sandbox::with_state();
+    let job = "snapshot schedule install /srv/etcd --image localhost/etcdha --print";
+    for kind in ["cronjob", "static-pod"] {
+        let pod = expect(0, sandbox.run(&format!("{job} --as {kind}"))).stdout;
+        for part in [
+            "- etcdha\n",
+            "/usr/local/bin:/usr/bin:/",
+            "mountPath: /var/lib/etcdha\n",
+        ] {
+            assert!(pod.contains(part), "{part}: {pod}");
+        }
+    }
+    let idle = expect(
+        0,
+        sandbox.run(&format!("{job} --as static-pod --secret s3")),
+    );
+    assert!(
+        idle.stderr.contains("--secret has no effect"),
+        "{}",
+        idle.all()
+    );
+}
+
+/// Two members with mounted roots, of which m1 has its certificates.
+fn members() -> Sandbox {
+    let sandbox = Sandbox::with_state();
+    sandbox.file(
+        "etcdha.yaml",
+        "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {version: 3.5.16}\nmembers:\n\
+         - {name: m1, address: 203.0.113.1, root: m1}\n- {name: m2, address: 203.0.113.2, root: m2}\n",
+    );
+    for name in ["m1", "m2"] {
+        sandbox.file(&format!("{name}/etc/systemd/system/keep"), "");
+    }
+    expect(0, sandbox.run("certs gen m1 --hosts --yes"));
+    sandbox
+}
+
+#[test]
+fn a_member_s_job_gets_all_it_needs_or_nothing_is_written() {
+    let sandbox = members();
+    let install =
+        "snapshot schedule install --as systemd s3://etcd-backups/prod --nodes m1,m2 --yes";
+    let refused = |line: &str, missing: &str| {
+        let said = expect(3, sandbox.run(line)).stderr;
+        assert!(
+            said.contains("[schedule-file-missing]") && said.contains(missing),
+            "{said}"
+        );
+        assert_eq!(sandbox.files_below("m1/etc/systemd/system"), ["keep"]);
+    };
+    refused(install, "snapshot.env");
+    sandbox.file("s3.env", "AWS_SECRET_ACCESS_KEY=hush\n");
+    let install = format!("{install} --environment-file s3.env");
+    refused(&install, "m2 has no");
+
+    expect(0, sandbox.run("certs gen m2 --hosts --yes"));
+    let done = expect(0, sandbox.run(&format!("{install} -o json")));
+    assert!(!done.all().contains("hush"), "{}", done.all());
+    let service = sandbox.read("m2/etc/systemd/system/etcdha-snapshot.service");
+    for part in [
+        "EnvironmentFile=-/etc/etcdha/snapshot/environment\n",
+        " --endpoints https://203.0.113.1:2379,https://203.0.113.2:2379 ",
+        " --key /etc/kubernetes/pki/etcd/healthcheck-client.key ",
+        " --cluster-name prod --share 2/2 ",
+    ] {
+        assert!(service.contains(part), "{part}: {service}");
+    }
+    let copy = "m2/etc/etcdha/snapshot/environment";
+    assert_eq!(sandbox.read(copy), sandbox.read("s3.env"));
+    expect(0, sandbox.run("undo --yes"));
+    assert!(!sandbox.path().join(copy).exists());
+}
+
+#[test]
+fn a_job_that_fails_before_it_connects_records_why() {
+    let sandbox = Sandbox::with_state();
+    let run = "snapshot schedule run b --once --every 5m --cacert missing.crt --status-file new/last.json";
+    expect(1, sandbox.run(run));
+    let record: serde_json::Value = serde_json::from_str(&sandbox.read("new/last.json")).unwrap();
+    assert!(
+        record["error"].as_str().unwrap().contains("missing.crt"),
+        "{record}"
+    );
 }

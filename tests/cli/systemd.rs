@@ -1,4 +1,4 @@
-//! systemd as an independent judge of the units that etcdha writes.
+//! Checks the units that etcdha writes with systemd's own verifier.
 
 #![expect(
     clippy::disallowed_methods,
@@ -11,7 +11,7 @@ use etcdha_testbed::require_tool;
 
 use crate::harness::{Sandbox, expect};
 
-/// What systemd finds wrong with a unit; nothing is the best it can say.
+/// The output of `systemd-analyze verify`, which is empty for a valid unit.
 fn complaints(sandbox: &Sandbox, unit: &str) -> String {
     let program = require_tool("systemd-analyze", "systemd").unwrap();
     let output = Command::new(program)
@@ -48,8 +48,8 @@ fn systemd_has_no_complaint_about_a_unit() {
     let sandbox = Sandbox::new();
     sandbox.file("etcdha.yaml", EXTERNAL);
     for member in ["e1", "e2"] {
-        let words = format!("manifest systemd {member} --out-dir {member}");
-        expect(0, sandbox.run(&words));
+        let args = format!("manifest systemd {member} --out-dir {member}");
+        expect(0, sandbox.run(&args));
         let unit = format!("{member}/etcd-prod.service");
         assert_eq!(complaints(&sandbox, &unit), "", "{}", sandbox.read(&unit));
         assert!(sandbox.has(&format!("{member}/etcd.env")));
@@ -77,20 +77,20 @@ members:
 ";
     sandbox.file("etcdha.yaml", cluster);
     let ca = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/pki/cfssl-ca.pem");
-    let words = format!(
+    let args = format!(
         "frontend write unit --node w1 --ca {ca} --binary /bin/true --dir out --state-dir state --yes"
     );
-    expect(0, sandbox.run(&words));
+    expect(0, sandbox.run(&args));
     let unit = "out/etcdha-frontend.service";
     assert_eq!(complaints(&sandbox, unit), "", "{}", sandbox.read(unit));
 }
 
 #[test]
-fn flags_win_over_the_file_and_a_place_must_be_one() {
+fn flags_override_the_file_and_invalid_paths_are_errors() {
     let sandbox = Sandbox::new();
     sandbox.file("etcdha.yaml", EXTERNAL);
-    let words = "manifest systemd e1 --run-as root --etcd-binary /opt/etcd";
-    let run = expect(0, sandbox.run(words));
+    let args = "manifest systemd e1 --run-as root --etcd-binary /opt/etcd";
+    let run = expect(0, sandbox.run(args));
     assert!(
         run.stdout
             .starts_with("# /etc/systemd/system/etcd-prod.service\n")

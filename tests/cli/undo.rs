@@ -1,4 +1,4 @@
-//! `etcdha undo`: whose receipts it takes, and whose records it believes.
+//! `etcdha undo`: which receipts it uses, and which state files it trusts.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -7,17 +7,16 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use etcdha::ops::RunLock;
+use etcdha_host::lock::RunLock;
+use etcdha_plan::{Receipt, StepRecord, StepState};
 use etcdha_testbed::wait;
-
-use etcdha::plan::{Receipt, StepRecord, StepState};
 
 use crate::harness::{Sandbox, expect};
 
 const GEN: &str = "certs gen --member m1=10.0.0.11";
 
 /// Longest wait for a command to begin, on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same cluster, as a file.
 const CLUSTER: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
@@ -56,7 +55,7 @@ fn what_a_release_has_done_can_be_undone() {
     }
     let dry = expect(0, sandbox.run("undo --dry-run"));
     assert!(
-        dry.stdout.contains("take back 3 steps of certs gen"),
+        dry.stdout.contains("undo 3 steps of certs gen"),
         "{}",
         dry.stdout
     );
@@ -68,7 +67,7 @@ fn what_a_release_has_done_can_be_undone() {
 }
 
 #[test]
-fn another_clusters_receipt_is_passed_over_and_refused() {
+fn another_clusters_receipt_is_skipped_and_refused() {
     let sandbox = Sandbox::with_state();
     expect(0, sandbox.run(GEN));
     let before = sandbox.files_below("pki");
@@ -83,7 +82,7 @@ fn another_clusters_receipt_is_passed_over_and_refused() {
     assert_ne!(sandbox.files_below("pki"), before);
 }
 
-/// Has a receipt say that its run was killed.
+/// Edits a receipt to look as if its run was killed.
 fn as_killed(sandbox: &Sandbox, receipt: &str) {
     let mut text: serde_json::Value = serde_json::from_str(&sandbox.read(receipt)).unwrap();
     text.as_object_mut().unwrap().remove("result");
@@ -95,17 +94,20 @@ fn another_clusters_command_is_not_resumed() {
     let sandbox = Sandbox::with_state();
     expect(0, sandbox.run(GEN));
     as_killed(&sandbox, &receipts(&sandbox)[0]);
-    let cluster = |address: &str| {
+    let cluster = |code, name: &str, address: &str| {
         let text = format!(
-            "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {{version: 3.5.16}}\n\
+            "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: {name}\netcd: {{version: 3.5.16}}\n\
              members:\n- {{name: m1, address: {address}}}\n"
         );
         sandbox.file("etcdha.yaml", &text);
-        expect(0, sandbox.run("resume --dry-run"))
+        expect(code, sandbox.run("resume --dry-run"))
     };
-    let other = cluster("10.9.0.11");
+    let other = cluster(0, "prod", "10.9.0.11");
     assert!(other.stderr.contains("Nothing to do"), "{}", other.stderr);
-    let ours = cluster("10.0.0.11");
+    // Private addresses repeat, and the first run did not read this file.
+    let lookalike = cluster(3, "prod", "10.0.0.11").stderr;
+    assert!(lookalike.contains("[other-cluster]"), "{lookalike}");
+    let ours = cluster(0, "kubernetes", "10.0.0.11");
     assert!(
         ours.stderr.contains("certs gen --member"),
         "{}",
@@ -113,19 +115,19 @@ fn another_clusters_command_is_not_resumed() {
     );
 }
 
-/// Starts a command that will read a pipe in the place of a file, and waits until it does; runs `meanwhile`, lets the
-/// command read `text`, and gives what becomes of it.
-fn held(
+/// Starts a command with a FIFO in place of `file` and waits until it opens it. Then runs
+/// `while_blocked`, feeds it `text`, and returns its exit code and stderr.
+fn run_blocked(
     sandbox: &Sandbox,
-    words: &str,
+    args: &str,
     (file, text): (&str, &str),
-    meanwhile: impl FnOnce(),
+    while_blocked: impl FnOnce(),
 ) -> (Option<i32>, String) {
     let pipe = sandbox.path().join(file);
     let _ = fs::remove_file(&pipe);
     let mode = rustix::fs::Mode::RUSR | rustix::fs::Mode::WUSR;
     rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
-    let mut command = sandbox.plain_command(&words.split(' ').collect::<Vec<_>>());
+    let mut command = sandbox.plain_command(&args.split(' ').collect::<Vec<_>>());
     let command = command.stdout(Stdio::null()).stderr(Stdio::piped());
     let waiting = command.spawn().unwrap();
     let flags = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
@@ -133,9 +135,9 @@ fn held(
         let mut options = File::options();
         Ok(options.write(true).custom_flags(flags).open(&pipe)?)
     };
-    // There is no other end before somebody reads.
-    let mut writer = wait::until("a reader", PATIENCE, open).unwrap();
-    meanwhile();
+    // Opening the write end fails until there is a reader.
+    let mut writer = wait::until("a reader", TIMEOUT, open).unwrap();
+    while_blocked();
     writer.write_all(text.as_bytes()).unwrap();
     drop(writer);
     let ended = waiting.wait_with_output().unwrap();
@@ -144,24 +146,24 @@ fn held(
 }
 
 #[test]
-fn a_plan_is_not_applied_when_another_run_has_changed_the_cluster_since_the_look() {
+fn a_plan_is_not_applied_after_a_concurrent_change() {
     let sandbox = Sandbox::with_state();
     let file = ("pipe", CLUSTER);
-    let words = "certs gen --pki-dir other --config pipe";
-    let (code, text) = held(&sandbox, words, file, || {
+    let args = "certs gen --pki-dir other --config pipe";
+    let (code, text) = run_blocked(&sandbox, args, file, || {
         expect(0, sandbox.run(GEN));
     });
     assert_eq!(code, Some(3), "{text}");
     assert!(text.contains("[changed-meanwhile]"), "{text}");
     assert!(!sandbox.has("other"));
     let undo = "undo --yes --member m1=10.0.0.11 --config pipe";
-    let (code, text) = held(&sandbox, undo, file, || {
+    let (code, text) = run_blocked(&sandbox, undo, file, || {
         expect(0, sandbox.run(&format!("{GEN} --pki-dir second")));
     });
     assert_eq!(code, Some(3), "{text}");
     assert!(text.contains("[changed-meanwhile]"), "{text}");
     assert!(sandbox.has("pki/nodes/m1") && sandbox.has("second/nodes/m1"));
-    let (code, text) = held(&sandbox, words, file, || {
+    let (code, text) = run_blocked(&sandbox, args, file, || {
         let other = "certs gen --member m1=10.9.0.11 --pki-dir third";
         expect(0, sandbox.run(other));
     });
@@ -169,12 +171,12 @@ fn a_plan_is_not_applied_when_another_run_has_changed_the_cluster_since_the_look
 }
 
 #[test]
-fn nobody_works_at_a_cluster_while_a_plan_is_taken_back() {
+fn the_cluster_is_locked_during_an_undo() {
     let sandbox = Sandbox::with_state();
     expect(0, sandbox.run(GEN));
-    // It is read once more before it is removed.
+    // Undo reads this file once more before removing it.
     let file = ("pki/nodes/m1/etcd/ca.crt", "somebody's");
-    let (code, text) = held(&sandbox, "undo --yes", file, || {
+    let (code, text) = run_blocked(&sandbox, "undo --yes", file, || {
         let refused = expect(3, sandbox.run(&format!("{GEN} --pki-dir other")));
         let text = &refused.stderr;
         assert!(text.contains("[locked]"), "{text}");
@@ -185,41 +187,41 @@ fn nobody_works_at_a_cluster_while_a_plan_is_taken_back() {
 }
 
 #[test]
-fn what_stands_in_a_receipt_can_t_drive_the_terminal() {
+fn a_receipt_cannot_inject_terminal_escapes() {
     let sandbox = Sandbox::with_state();
     expect(0, sandbox.run(GEN));
     let receipt = receipts(&sandbox).remove(0);
     let mut text: serde_json::Value = serde_json::from_str(&sandbox.read(&receipt)).unwrap();
     let escape = "\u{1b}[2J";
     text["plan"]["command"] = format!("certs {escape}gen").into();
-    let words = text["arguments"].as_array_mut().unwrap();
-    words.extend(["--pki-dir".into(), format!("x{escape}").into()]);
+    let args = text["arguments"].as_array_mut().unwrap();
+    args.extend(["--pki-dir".into(), format!("x{escape}").into()]);
     text.as_object_mut().unwrap().remove("result");
     sandbox.file(&receipt, &text.to_string());
     sandbox.file(&format!("state/receipts/0{escape}.json"), "{");
-    // A page, a warning, a note and an error.
+    // In a report, a warning, a note and an error.
     let missing = format!("{escape}.yaml");
-    for (words, told) in [
+    for (args, expected) in [
         (["undo", "--dry-run"], "certs ESCgen"),
         (["undo", "--dry-run"], "0ESC.json"),
         (["resume", "--dry-run"], "--pki-dir xESC"),
         (["undo", &missing], "ESC.yaml"),
     ] {
-        let shown = sandbox.run_words(&words).all();
-        // What is no terminal gets no colours, so a sequence that was not noticed would be gone.
-        let told = told.replace("ESC", "\\u{1b}[2J");
-        assert!(shown.contains(&told), "{words:?}: {shown}");
+        let shown = sandbox.run_args(&args).all();
+        // Colours are stripped without a terminal, so an unescaped sequence would vanish.
+        let expected = expected.replace("ESC", "\\u{1b}[2J");
+        assert!(shown.contains(&expected), "{args:?}: {shown}");
     }
 }
 
 #[test]
-fn nobody_works_at_a_cluster_while_another_run_does() {
+fn the_cluster_is_locked_during_another_run() {
     let sandbox = Sandbox::with_state();
     expect(0, sandbox.run(GEN));
     let before = sandbox.files_below("pki");
     as_killed(&sandbox, &receipts(&sandbox)[0]);
     let lock = sandbox.path().join("state/locks/member-10.0.0.11.lock");
-    let held = RunLock::take(&lock, "etcdha member add, pid 7").unwrap();
+    let guard = RunLock::take(&lock, "etcdha member add, pid 7").unwrap();
     for command in [
         "undo --yes",
         "resume --yes",
@@ -231,12 +233,12 @@ fn nobody_works_at_a_cluster_while_another_run_does() {
         assert!(text.contains("etcdha member add, pid 7"), "{text}");
     }
     assert_eq!(sandbox.files_below("pki"), before);
-    drop(held);
+    drop(guard);
     expect(0, sandbox.run("undo --yes"));
 }
 
 #[test]
-fn a_damaged_receipt_stands_in_nobodys_way() {
+fn a_damaged_receipt_blocks_nothing() {
     let sandbox = Sandbox::with_state();
     expect(0, sandbox.run(GEN));
     sandbox.file(
@@ -251,39 +253,39 @@ fn a_damaged_receipt_stands_in_nobodys_way() {
 }
 
 #[test]
-fn records_that_others_could_have_written_are_not_believed() {
+fn state_writable_by_others_is_not_trusted() {
     let sandbox = Sandbox::with_state();
     expect(0, sandbox.run(GEN));
     let before = sandbox.files_below("pki");
     let receipt = receipts(&sandbox).remove(0);
     fs::create_dir(sandbox.path().join("state/backups")).unwrap();
-    for (place, mode) in [
+    for (target, mode) in [
         ("state", 0o755),
         ("state/backups", 0o700),
         ("state/locks", 0o700),
         ("state/receipts", 0o700),
         (&receipt, 0o600),
     ] {
-        let path = sandbox.path().join(place);
-        etcdha::sys::files::change_mode(&path, 0o777).unwrap();
+        let path = sandbox.path().join(target);
+        etcdha_host::files::change_mode(&path, 0o777).unwrap();
         let new = "certs gen --member m2=10.0.0.12 --pki-dir other";
-        // One that writes a receipt of its own does not act on those that are there.
+        // A command that writes its own receipt does not act on existing ones.
         let new = Some(new).filter(|_| path.is_dir());
         for command in ["undo --yes", "resume --yes"].into_iter().chain(new) {
             let refused = expect(3, sandbox.run(command));
-            let fix = format!("chmod go-w [DIR]/{place}");
+            let fix = format!("chmod go-w [DIR]/{target}");
             let text = &refused.stderr;
             assert!(
                 text.contains("[state-not-trusted]") && text.contains(&fix),
                 "{text}"
             );
         }
-        etcdha::sys::files::change_mode(&path, mode).unwrap();
+        etcdha_host::files::change_mode(&path, mode).unwrap();
     }
     assert_eq!(sandbox.files_below("pki"), before);
     assert!(!sandbox.has("other"));
 
-    // A link in place of a lock is not written through.
+    // A symlink in place of a lock file is not followed.
     let lock = sandbox.path().join("state/locks/certs.lock");
     sandbox.file("precious", "x");
     fs::remove_file(&lock).unwrap();
@@ -304,7 +306,7 @@ fn a_cluster_file_is_needed_only_where_the_receipt_says_so() {
     let again = expect(0, sandbox.run("undo --yes"));
     assert!(again.stderr.contains("Nothing to do"), "{}", again.stderr);
 
-    // Of hosts that flags have named, the flags are needed again, and no file.
+    // Hosts that were named by flags need those flags again, but no file.
     let sandbox = Sandbox::with_state();
     let flags = "--member m1=10.0.0.11 --member-root m1=hosts/m1";
     expect(0, sandbox.run(&format!("certs gen --hosts {flags}")));
@@ -321,7 +323,7 @@ fn a_cluster_file_is_needed_only_where_the_receipt_says_so() {
     expect(0, sandbox.run(&format!("undo --yes {flags}")));
     assert_ne!(sandbox.files_below("hosts"), made);
 
-    // One whose hosts the file named can't do without it.
+    // Hosts that were named by the cluster file need that file.
     let sandbox = Sandbox::with_state();
     let file = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {version: 3.5.16}\n\
                 members: [{name: m1, address: 10.0.0.11, root: hosts/m1}]\n";
@@ -334,7 +336,7 @@ fn a_cluster_file_is_needed_only_where_the_receipt_says_so() {
     assert_eq!(sandbox.files_below("hosts"), made);
 }
 
-/// A receipt of the state directory as a kill within its `begun`th step, from 0, would have left it.
+/// Edits the receipt to look as if its run was killed during step `begun`, counted from 0.
 fn kill_within(sandbox: &Sandbox, begun: usize) {
     let path = sandbox.path().join(receipts(sandbox).remove(0));
     let mut receipt = Receipt::load(&path).unwrap();
@@ -349,7 +351,7 @@ fn kill_within(sandbox: &Sandbox, begun: usize) {
 }
 
 #[test]
-fn of_a_killed_run_each_step_is_told() {
+fn undo_reports_each_step_of_a_killed_run() {
     let sandbox = Sandbox::with_state();
     expect(0, sandbox.run(&format!("{GEN} --member m2=10.0.0.12")));
     kill_within(&sandbox, 1);

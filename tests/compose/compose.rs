@@ -1,4 +1,4 @@
-//! The cluster of `docker-compose.yml`, under a name and on a network of its own.
+//! The cluster of `docker-compose.yml`, with its own project name and network.
 //!
 //! Invariant: whatever ends a test, the next one starts from nothing: what a killed run left is
 //! taken down first, found by its project's name.
@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use etcdha_testbed::etcd::{ClientTls, wait_healthy};
 use etcdha_testbed::{EtcdRelease, Output, capture, run};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 static UP: Mutex<()> = Mutex::new(());
 
@@ -40,7 +40,7 @@ fn docker(arguments: &[&str]) -> Output {
 impl Compose {
     /// Takes down what killed runs left, and starts one member; four hosts wait.
     pub(crate) async fn up(release: EtcdRelease) -> Compose {
-        // Until its network is there, another test could choose the same.
+        // Until its network exists, another test could choose the same subnet.
         let turn = UP.lock().unwrap_or_else(PoisonError::into_inner);
         sweep();
         let (short, version) = match release {
@@ -82,7 +82,7 @@ impl Compose {
             .env("COMPOSE_NET", &self.net)
             .env("COMPOSE_CLUSTER_FILE", self.data.join("etcdha.yaml"))
             .env("ETCD_IMAGE", &self.image);
-        // etcdha as users install it does the longer of the two tests.
+        // The longer of the two tests runs the packaged etcdha, as users install it.
         if let Some(image) = std::env::var_os("ETCDHA_PACKAGED_IMAGE")
             && self.image.ends_with("3.5")
         {
@@ -96,15 +96,15 @@ impl Compose {
         run(self.command().args(arguments)).unwrap()
     }
 
-    /// Runs etcdha in the ops container and demands an exit code.
+    /// Runs etcdha in the ops container and asserts its exit code.
     pub(crate) fn etcdha(&self, code: i32, arguments: &[&str]) -> Output {
         let mut command = self.command();
         command
             .args(["exec", "-T", "ops", "etcdha"])
             .args(arguments);
         let output = capture(&mut command).unwrap();
-        let said = format!("{}{}", output.stdout, output.stderr);
-        assert_eq!(output.status.code(), Some(code), "{arguments:?}\n{said}");
+        let text = format!("{}{}", output.stdout, output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{arguments:?}\n{text}");
         output
     }
 
@@ -121,13 +121,13 @@ impl Compose {
 
     /// Waits until a member answers.
     pub(crate) async fn healthy(&self, name: &str) {
-        wait_healthy(&self.endpoint(name), Some(&self.tls), PATIENCE)
+        wait_healthy(&self.endpoint(name), Some(&self.tls), TIMEOUT)
             .await
             .unwrap();
     }
 
     fn container(&self, name: &str) -> String {
-        // Version 2 leaves out those that stopped, unless it is asked for all.
+        // Compose v2 omits stopped containers without `-a`.
         let listed = self.compose(&["ps", "-a", "-q", name]);
         listed.stdout.trim().to_owned()
     }
@@ -141,7 +141,7 @@ impl Compose {
         docker(&["start", &self.container(name)]);
     }
 
-    /// Takes a host from the network; its connections stay open and silent.
+    /// Disconnects a host from the network; its connections stay open and silent.
     pub(crate) fn cut(&self, name: &str) {
         docker(&[
             "network",
@@ -151,7 +151,7 @@ impl Compose {
         ]);
     }
 
-    /// Puts it back, with its address.
+    /// Reconnects it with the same address.
     pub(crate) fn heal(&self, name: &str) {
         let (_, last) = MEMBERS.iter().find(|(member, _)| *member == name).unwrap();
         let address = format!("--ip={}.{last}", self.net);
@@ -177,7 +177,7 @@ impl Compose {
         std::fs::remove_dir_all(host).unwrap();
     }
 
-    /// Starts a host's container anew.
+    /// Recreates and starts a host's container.
     pub(crate) fn create(&self, name: &str) {
         self.compose(&["up", "-d", "--no-deps", name]);
     }
@@ -213,7 +213,7 @@ impl Drop for Compose {
     }
 }
 
-/// Three numbers of a network that no other Docker network has.
+/// The first three octets of a subnet that no other Docker network uses.
 fn free_net() -> String {
     let ids = docker(&["network", "ls", "-q"]).stdout;
     let mut inspect = vec!["network", "inspect"];
@@ -225,7 +225,7 @@ fn free_net() -> String {
         .unwrap()
 }
 
-/// Removes containers, networks, volumes and files of runs that are no more.
+/// Removes the containers, networks, volumes and files of runs whose process is gone.
 fn sweep() {
     let listed = |arguments: &[&str]| docker(arguments).stdout;
     let is_left = |name: &str| {

@@ -1,6 +1,6 @@
-//! Members under systemd, on hosts that are reached by ssh: etcdha starts and stops their services itself.
+//! Members under systemd on hosts reached over ssh: etcdha starts and stops their services itself.
 //!
-//! systemd runs in containers: that of Debian, as the first process. `scripts/parts/compose` makes their image.
+//! Debian's systemd runs as PID 1 of each container. `scripts/parts/compose` builds their image.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -10,11 +10,11 @@ use std::time::Duration;
 
 use etcdha_testbed::{Binaries, EtcdRelease, Output, capture, run, wait};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 
 const NAMES: [&str; 3] = ["u1", "u2", "u3"];
 
-/// Where the image's name is.
+/// The environment variable with the image's name.
 const IMAGE: &str = "ETCDHA_SYSTEMD_IMAGE";
 
 struct Hosts {
@@ -23,8 +23,8 @@ struct Hosts {
     dir: tempfile::TempDir,
 }
 
-fn docker(words: &[&str]) -> String {
-    let output = run(Command::new("docker").args(words)).unwrap();
+fn docker(args: &[&str]) -> String {
+    let output = run(Command::new("docker").args(args)).unwrap();
     output.stdout.trim().to_owned()
 }
 
@@ -70,16 +70,16 @@ impl Hosts {
         fs::set_permissions(self.path("ssh"), Permissions::from_mode(0o755)).unwrap();
     }
 
-    fn etcdha(&self, words: &[&str]) -> Output {
-        let output = self.end_of(words);
+    fn etcdha(&self, args: &[&str]) -> Output {
+        let output = self.try_etcdha(args);
         let logs = || {
             let log = |name: &String| self.on(name, &["journalctl", "--unit=etcd", "--lines=15"]);
             self.names.iter().map(log).collect::<Vec<_>>().join("\n")
         };
-        let is_well = output.status.success();
+        let succeeded = output.status.success();
         assert!(
-            is_well,
-            "{words:?}: {}{}\n{}",
+            succeeded,
+            "{args:?}: {}{}\n{}",
             output.stdout,
             output.stderr,
             logs()
@@ -87,15 +87,15 @@ impl Hosts {
         output
     }
 
-    /// Runs etcdha, however it ends.
-    fn end_of(&self, words: &[&str]) -> Output {
+    /// Runs etcdha, whatever its exit status.
+    fn try_etcdha(&self, args: &[&str]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_etcdha"));
         let path = format!(
             "{}:/usr/sbin:/usr/bin:/sbin:/bin",
             self.dir.path().display()
         );
         command
-            .args(words)
+            .args(args)
             .arg("--accept-new")
             .current_dir(self.dir.path())
             .env("PATH", path)
@@ -103,9 +103,9 @@ impl Hosts {
         capture(&mut command).unwrap()
     }
 
-    /// What a program says there, however it ends.
-    fn on(&self, name: &str, words: &[&str]) -> String {
-        let output = capture(Command::new("docker").args(["exec", name]).args(words));
+    /// Runs a program in a container and returns its stdout, whatever its exit status.
+    fn on(&self, name: &str, args: &[&str]) -> String {
+        let output = capture(Command::new("docker").args(["exec", name]).args(args));
         output.unwrap().stdout.trim().to_owned()
     }
 
@@ -117,34 +117,35 @@ impl Hosts {
     }
 }
 
-/// systemd manages the control groups below its own, in a tree that it may change. With version 1 that is the one of its own name:
-/// in the machine's directory it would make whatever it misses.
+/// systemd needs a writable tree for the cgroups below its own. With cgroup v1 it gets only the
+/// `systemd` hierarchy: in the machine's directory it would create any that are missing.
 fn control_groups() -> &'static [&'static str] {
-    match Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
-        true => &["--volume=/sys/fs/cgroup:/sys/fs/cgroup:rw"],
-        false => &[
+    if Path::new("/sys/fs/cgroup/cgroup.controllers").exists() {
+        &["--volume=/sys/fs/cgroup:/sys/fs/cgroup:rw"]
+    } else {
+        &[
             "--tmpfs=/sys/fs/cgroup:rw,mode=755",
             "--volume=/sys/fs/cgroup/systemd:/sys/fs/cgroup/systemd:rw",
-        ],
+        ]
     }
 }
 
-/// Returns its address.
+/// Starts a host's container and returns its address.
 fn start(container: &str, name: &str, image: &str, key: &Path) -> String {
-    let mut words = vec!["create", "--tty", "--name", container, "--hostname", name];
-    words.extend([
+    let mut args = vec!["create", "--tty", "--name", container, "--hostname", name];
+    args.extend([
         "--env=container=docker",
         "--cap-add=SYS_ADMIN",
         "--cap-add=NET_ADMIN",
         "--cgroupns=host",
     ]);
-    words.extend([
+    args.extend([
         "--security-opt=seccomp=unconfined",
         "--security-opt=apparmor=unconfined",
     ]);
-    words.extend(control_groups());
-    words.extend(["--tmpfs=/run", "--tmpfs=/run/lock", image, "/sbin/init"]);
-    docker(&words);
+    args.extend(control_groups());
+    args.extend(["--tmpfs=/run", "--tmpfs=/run/lock", image, "/sbin/init"]);
+    docker(&args);
     docker(&["start", container]);
     let public = fs::read_to_string(key.with_extension("pub")).unwrap();
     let line = "mkdir -p /root/.ssh && echo \"$1\" >/root/.ssh/authorized_keys";
@@ -155,7 +156,7 @@ fn start(container: &str, name: &str, image: &str, key: &Path) -> String {
         "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}",
         container,
     ]);
-    wait::until_true("sshd", PATIENCE, || {
+    wait::until_true("sshd", TIMEOUT, || {
         std::net::TcpStream::connect((address.as_str(), 22)).is_ok()
     })
     .unwrap();
@@ -170,8 +171,8 @@ impl Drop for Hosts {
     }
 }
 
-/// The first member is founded by hand, as the page of `manifest systemd` has it.
-fn found(hosts: &Hosts) {
+/// Bootstraps the first member by hand, as the page of `manifest systemd` describes.
+fn bootstrap(hosts: &Hosts) {
     hosts.etcdha(&["certs", "gen", "u1", "--hosts", "--yes"]);
     hosts.etcdha(&[
         "manifest",
@@ -199,12 +200,12 @@ fn found(hosts: &Hosts) {
 #[test]
 fn members_under_systemd_are_started_and_stopped_by_etcdha() {
     let hosts = Hosts::start();
-    found(&hosts);
+    bootstrap(&hosts);
     let plan = hosts
         .etcdha(&["member", "add", "u2", "u3", "--dry-run"])
         .stdout;
     assert!(plan.contains("enable and start etcd.service"), "{plan}");
-    a_service_that_can_not_start_is_taken_back(&hosts);
+    a_service_that_can_not_start_is_rolled_back(&hosts);
     hosts.etcdha(&["member", "add", "u2", "u3", "--yes"]);
     assert_eq!(hosts.states(), ["active enabled"; 3]);
 
@@ -214,30 +215,30 @@ fn members_under_systemd_are_started_and_stopped_by_etcdha() {
         "restore",
         "--cluster",
         "etcd.db",
-        "--replace-living",
+        "--replace-running",
         "--yes",
     ];
     let plan = hosts.etcdha(&restore).stdout;
-    assert!(!plan.contains("A person stops"), "{plan}");
+    assert!(!plan.contains("You stop and start"), "{plan}");
     assert_eq!(hosts.states(), ["active enabled"; 3]);
 
     // The service comes back with its host.
     docker(&["restart", "--time=10", &hosts.names[1]]);
     std::thread::sleep(Duration::from_secs(1));
-    wait::until_true("the restarted member", PATIENCE, || {
+    wait::until_true("the restarted member", TIMEOUT, || {
         hosts.states()[1] == "active enabled"
     })
     .unwrap();
     hosts.etcdha(&["status"]);
-    the_front_end_is_started_and_taken_back(&hosts);
+    the_front_end_is_started_and_undone(&hosts);
     a_timer_is_started_and_keeps_to_its_new_times(&hosts);
     a_service_moves_to_another_address(&hosts);
     services_are_recovered_from_the_one_disk_that_is_left(&hosts);
 }
 
 fn services_are_recovered_from_the_one_disk_that_is_left(hosts: &Hosts) {
-    let document = |words: &[&str]| -> serde_json::Value {
-        serde_json::from_str(&hosts.etcdha(&[words, &["-o", "json"]].concat()).stdout).unwrap()
+    let document = |args: &[&str]| -> serde_json::Value {
+        serde_json::from_str(&hosts.etcdha(&[args, &["-o", "json"]].concat()).stdout).unwrap()
     };
     hosts.etcdha(&["snapshot", "save", "before.db"]);
     let before = document(&["snapshot", "status", "before.db"]);
@@ -282,7 +283,7 @@ fn a_service_moves_to_another_address(hosts: &Hosts) {
     assert!(hosts.etcdha(&["status"]).stdout.contains(&address));
 }
 
-/// On u3 itself, where the program has been put.
+/// Runs on u3 itself, where the binary has been installed.
 fn a_timer_is_started_and_keeps_to_its_new_times(hosts: &Hosts) {
     let host = hosts.names[2].as_str();
     let show = |what| hosts.on(host, &["systemctl", what, "etcdha-snapshot.timer"]);
@@ -296,33 +297,36 @@ fn a_timer_is_started_and_keeps_to_its_new_times(hosts: &Hosts) {
             [show("is-active"), show("is-enabled")],
             ["active", "enabled"]
         );
-        let told = show("show");
-        let calendar = told
+        let text = show("show");
+        let calendar = text
             .lines()
             .find(|line| line.starts_with("TimersCalendar="));
         let calendar = calendar.unwrap().split(';').next().unwrap();
         times.push(calendar.trim().to_owned());
     }
     assert_ne!(times[0], times[1]);
+    // A run that failed during the recovery below would be reported by `status`.
+    let disable = ["systemctl", "disable", "--now", "etcdha-snapshot.timer"];
+    hosts.on(host, &disable);
 }
 
-fn a_service_that_can_not_start_is_taken_back(hosts: &Hosts) {
+fn a_service_that_can_not_start_is_rolled_back(hosts: &Hosts) {
     let host = hosts.names[2].as_str();
     let program = hosts.on(host, &["sh", "-c", "command -v etcd"]);
     docker(&["exec", host, "chmod", "0644", &program]);
-    let words = "member add u3 --allow-two --wait=15s --yes";
-    let failed = hosts.end_of(&words.split(' ').collect::<Vec<_>>());
+    let args = "member add u3 --allow-two --wait=15s --yes";
+    let failed = hosts.try_etcdha(&args.split(' ').collect::<Vec<_>>());
     docker(&["exec", host, "chmod", "0755", &program]);
-    let said = &failed.stderr;
-    assert_eq!(failed.status.code(), Some(1), "{said}");
-    assert!(said.contains("taken back: step 7"), "{said}");
+    let printed = &failed.stderr;
+    assert_eq!(failed.status.code(), Some(1), "{printed}");
+    assert!(printed.contains("undone: step 8"), "{printed}");
     let left = "ls /etc/systemd/system | grep etcd; systemctl is-active etcd";
     let left = hosts.on(host, &["sh", "-c", left]);
     assert!(["inactive", "failed"].contains(&left.as_str()), "{left}");
 }
 
 /// On u3, beside etcd: with an address as the endpoint, masters balance as well.
-fn the_front_end_is_started_and_taken_back(hosts: &Hosts) {
+fn the_front_end_is_started_and_undone(hosts: &Hosts) {
     let host = hosts.names[2].as_str();
     let file = fs::read_to_string(hosts.path("etcdha.yaml")).unwrap();
     let file = file.replace("topology: external\n", "");
@@ -337,7 +341,7 @@ fn the_front_end_is_started_and_taken_back(hosts: &Hosts) {
         format!("{} {}", ask("is-active"), ask("is-enabled"))
     };
     let is_active = || {
-        wait::until_true("the unit to be active", PATIENCE, || {
+        wait::until_true("the unit to be active", TIMEOUT, || {
             state() == "active enabled"
         })
         .unwrap();
@@ -349,7 +353,7 @@ fn the_front_end_is_started_and_taken_back(hosts: &Hosts) {
     is_active();
     let again = hosts.etcdha(&install);
     assert!(again.stderr.contains("Nothing to do"), "{again:?}");
-    // What a run leaves that is killed before its last step.
+    // The state that a run leaves if it is killed before its last step.
     docker(&["exec", host, "systemctl", "stop", "etcdha-frontend"]);
     hosts.etcdha(&install);
     is_active();

@@ -1,15 +1,16 @@
-//! One member becomes three although the operator reaches no host: bundles are carried there, and what they say is done.
+//! One member becomes three although the operator can reach no host: bundles are copied to the
+//! hosts and their instructions are followed.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
-use etcdha::bundle::Bundle;
+use etcdha_formats::bundle::Bundle;
 use etcdha_testbed::{Bed, BedConfig, EtcdRelease, Host, HostConfig, capture};
 
 use crate::cluster::Cluster;
 use crate::member_add::run::Run;
-use crate::support::{BINARY, PATIENCE, PROGRAM};
+use crate::support::{BINARY, PROGRAM, TIMEOUT};
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 const APPLY: &str = "bundle apply /srv/own --yes";
@@ -24,20 +25,20 @@ fn command(host: &Host, line: &str) -> Command {
 
 fn on(host: &Host, code: i32, line: &str) -> String {
     let output = capture(&mut command(host, line)).unwrap();
-    let said = output.stdout + &output.stderr;
+    let text = output.stdout + &output.stderr;
     assert_eq!(
         output.status.code(),
         Some(code),
-        "{line} on {}: {said}",
+        "{line} on {}: {text}",
         host.name()
     );
-    said
+    text
 }
 
 /// Applies the bundle, and runs the first command that it names.
-fn apply_and_go_on(host: &Host) {
-    let said = on(host, 0, APPLY);
-    let next = said
+fn apply_and_run_next_command(host: &Host) {
+    let text = on(host, 0, APPLY);
+    let next = text
         .lines()
         .find_map(|line| line.strip_prefix("  etcdha "))
         .unwrap();
@@ -48,35 +49,64 @@ fn apply_and_go_on(host: &Host) {
     );
 }
 
-fn is_untouched(host: &Host) {
+fn assert_untouched(host: &Host) {
     assert!(!host.path(KEY).exists() && !host.path("/etc/etcdha/etcdha.yaml").exists());
 }
 
-fn slips_change_nothing(m2: &Host, m3: &Host) {
+fn mistakes_change_nothing(m2: &Host, m3: &Host) {
     fs::copy(m3.path("/srv/own"), m2.path("/srv/other")).unwrap();
     assert!(on(m2, 3, "bundle apply /srv/other --yes").contains("[bundle-of-another]"));
     on(m2, 0, "bundle apply /srv/own --dry-run");
-    is_untouched(m2);
-    let mut first = Run::of(command(m2, APPLY), PATIENCE);
+    assert_untouched(m2);
+    let mut first = Run::of(command(m2, APPLY), TIMEOUT);
     first.wait_for(false, &["etcdha.yaml"]);
     assert!(on(m2, 3, APPLY).contains("[locked]"));
     assert!(first.end().0.success());
     on(m2, 0, "undo --yes");
-    is_untouched(m2);
+    assert_untouched(m2);
 
     fs::write(m2.path(CA), include_str!("../data/pki/cfssl-ca.pem")).unwrap();
     assert!(on(m2, 3, &format!("{APPLY} --replace")).contains("another CA"));
     fs::remove_file(m2.path(CA)).unwrap();
-    is_untouched(m2);
+    assert_untouched(m2);
     fs::write(m2.path("/etc/etcdha/etcdha.yaml"), "somebody's").unwrap();
     assert!(on(m2, 3, APPLY).contains("[file-exists]"));
     on(m2, 0, &format!("{APPLY} --replace"));
 }
 
-/// The disk is full, or the power fails, at each of its two steps.
-fn faults_are_made_good(host: &Host) {
+/// The host uses a name that the certificates of the next bundle lack.
+fn a_name_in_use_is_not_replaced(cluster: &Cluster, host: &Host) {
+    let bring = |flags: &[&str]| {
+        let renew = ["certs", "renew", "m3", "--operator", "--yes"];
+        cluster.run_expecting(0, &[&renew, flags].concat());
+        cluster.run_expecting(0, &["bundle", "create", "m3"]);
+        fs::copy(
+            cluster.dir.join("bundles/prod-m3.tar.gz"),
+            host.path("/srv/own"),
+        )
+        .unwrap();
+    };
+    let replace = format!("{APPLY} --replace");
+    bring(&["--extra-name", "etcd.test"]);
+    on(host, 0, &replace);
+    let variables = host.path("/etc/etcd/etcd.env");
+    fs::create_dir_all(variables.parent().unwrap()).unwrap();
+    fs::write(
+        variables,
+        "ETCD_LISTEN_CLIENT_URLS=https://etcd.test:2379\n",
+    )
+    .unwrap();
+    bring(&[]);
+    let text = on(host, 3, &replace);
+    for words in ["[name-dropped]", "m3 uses etcd.test"] {
+        assert!(text.contains(words), "{text}");
+    }
+}
+
+/// The disk fills up, or the power fails, at each of the two steps of `bundle apply`.
+fn faults_are_recovered_from(host: &Host) {
     let until = |has_begun, step| {
-        let mut run = Run::of(command(host, APPLY), PATIENCE);
+        let mut run = Run::of(command(host, APPLY), TIMEOUT);
         run.wait_for(has_begun, &[step]);
         run
     };
@@ -85,10 +115,10 @@ fn faults_are_made_good(host: &Host) {
     host.free_disk().unwrap();
     let run = until(false, "etcdha.yaml");
     host.fill_disk().unwrap();
-    let (status, said) = run.end();
-    assert_eq!(status.code(), Some(1), "{said}");
+    let (status, text) = run.end();
+    assert_eq!(status.code(), Some(1), "{text}");
     host.free_disk().unwrap();
-    is_untouched(host);
+    assert_untouched(host);
     for step in ["etcdha.yaml", "certificates"] {
         let _run = until(true, step);
         host.kill_all();
@@ -103,6 +133,7 @@ async fn a_cluster_grows_by_bundles_alone() {
             .root_disk(700 << 20)
             .private("/srv")
             .private("/etc/etcdha")
+            .private("/etc/etcd")
     });
     let bed = Bed::new(
         hosts
@@ -136,10 +167,10 @@ async fn a_cluster_grows_by_bundles_alone() {
         fs::copy(bundle, cluster.host(name).path("/srv/own")).unwrap();
         cluster.host(name)
     });
-    slips_change_nothing(m2, m3);
-    faults_are_made_good(m3);
+    mistakes_change_nothing(m2, m3);
+    faults_are_recovered_from(m3);
     let kubeadms = fs::read(m1.path(KEY)).unwrap();
-    apply_and_go_on(m1);
+    apply_and_run_next_command(m1);
     assert!(m1.manifest_path("etcdha-frontend.yaml").exists());
     assert!(
         fs::read(m1.path(KEY)).unwrap() == kubeadms,
@@ -147,7 +178,7 @@ async fn a_cluster_grows_by_bundles_alone() {
     );
 
     for host in [m2, m3] {
-        apply_and_go_on(host);
+        apply_and_run_next_command(host);
         assert!(on(host, 0, APPLY).contains("Nothing to do"));
         assert_eq!(host.path(KEY).metadata().unwrap().mode() & 0o777, 0o600);
         let bundle = Bundle::decode(&fs::read(host.path("/srv/own")).unwrap()).unwrap();
@@ -158,7 +189,9 @@ async fn a_cluster_grows_by_bundles_alone() {
         );
     }
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
-    cluster.prove(&NAMES, &writer.stop().acked).await;
+    cluster.verify(&NAMES, &writer.stop().acked).await;
+    assert!(on(m1, 0, "member add m1 --yes").contains("m1 was restarted"));
+    a_name_in_use_is_not_replaced(&cluster, m3);
 
     let receipts = fs::read_dir(m2.path("/var/lib/etcdha/receipts")).unwrap();
     let receipts = receipts.map(|entry| entry.unwrap().file_name().into_string().unwrap());

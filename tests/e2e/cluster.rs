@@ -1,5 +1,5 @@
-//! A kubeadm-shaped single member and hosts that wait to join it, with the cluster file that names
-//! them all: what the tests of growing start from.
+//! The fixture for growth tests: a kubeadm-style single member, hosts that wait to join it, and a
+//! cluster file that names them all.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -7,12 +7,23 @@ use std::process::Command;
 use std::time::Duration;
 
 use etcd_client::GetOptions;
-use etcdha::cluster::{ClusterAccess, TlsMaterial};
+use etcdha_clients::etcd::{ClusterAccess, TlsMaterial};
 use etcdha_testbed::etcd::{Acked, ClientTls, connect, load};
 use etcdha_testbed::{Bed, EtcdRelease, Host, Output, Writer, WriterConfig, capture, verify, wait};
 
 use crate::operator;
-use crate::support::{Member, PATIENCE, bed, start_kubelet};
+use crate::support::{Member, TIMEOUT, bed, start_kubelet};
+
+/// Arguments for a growth that a client connected only to m1 does not notice.
+pub(crate) const GROW_WITHOUT_RESTART: [&str; 7] = [
+    "member",
+    "add",
+    "m2",
+    "m3",
+    "--wait=120s",
+    "--no-restart",
+    "--yes",
+];
 
 /// Hosts, the running member and the operator's directory.
 pub(crate) struct Cluster {
@@ -28,7 +39,7 @@ impl Cluster {
         Self::on(bed(["m1", "m2", "m3"]), release).await
     }
 
-    /// The same on hosts that were made before.
+    /// The same on existing hosts.
     pub(crate) async fn on(bed: Bed, release: EtcdRelease) -> Cluster {
         Self::without_kubelet_on(bed, release, &[]).await
     }
@@ -62,14 +73,14 @@ impl Cluster {
         cluster
     }
 
-    /// From now on the hosts are reached by ssh.
+    /// Switches to reaching the hosts over ssh.
     pub(crate) fn by_ssh(self) -> Cluster {
-        operator::go_by_ssh(&self.dir, self.bed.hosts());
+        operator::use_ssh(&self.dir, self.bed.hosts());
         self
     }
 
-    /// Hosts on which a test has set everything up itself; it writes the cluster file, too.
-    pub(crate) fn around(bed: Bed, tls: ClientTls) -> Cluster {
+    /// Wraps hosts that a test has set up itself. The test also writes the cluster file.
+    pub(crate) fn from_bed(bed: Bed, tls: ClientTls) -> Cluster {
         let names = bed.hosts().iter().map(|host| host.name().to_owned());
         Cluster {
             names: names.collect(),
@@ -81,10 +92,7 @@ impl Cluster {
 
     /// The cluster file; `more` is added at its end.
     pub(crate) fn file(&self, release: EtcdRelease, more: &str) -> String {
-        let version = match release {
-            EtcdRelease::V3_4 => "3.4.23",
-            EtcdRelease::V3_5 => "3.5.16",
-        };
+        let version = release.version();
         let m1 = self.bed.host("m1");
         let mut text = format!(
             "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
@@ -112,7 +120,7 @@ impl Cluster {
         self.bed.host(name)
     }
 
-    /// The way to the member that ran first, for tests that call the library.
+    /// Connection settings for the first member, for tests that call the library.
     pub(crate) fn access(&self) -> ClusterAccess {
         let endpoint = self.first_endpoint();
         let read = |path| std::fs::read(path).unwrap();
@@ -135,7 +143,7 @@ impl Cluster {
             .collect()
     }
 
-    /// Client URL of the member that ran first.
+    /// Client URL of the first member.
     fn first_endpoint(&self) -> String {
         let first = &self.names[0];
         format!("https://{}:2379", self.host(first).address())
@@ -147,17 +155,17 @@ impl Cluster {
         self.endpoints(&names)
     }
 
-    /// etcdha in the operator's directory, with an environment of its own.
+    /// An etcdha command in the operator's directory, with a clean environment.
     pub(crate) fn etcdha(&self, arguments: &[&str]) -> Command {
         operator::etcdha(&self.dir, arguments)
     }
 
-    /// Runs etcdha to its end.
+    /// Runs etcdha to completion.
     pub(crate) fn run(&self, arguments: &[&str]) -> Output {
         capture(&mut self.etcdha(arguments)).unwrap()
     }
 
-    /// Runs etcdha and demands an exit code.
+    /// Runs etcdha and asserts its exit code.
     pub(crate) fn run_expecting(&self, code: i32, arguments: &[&str]) -> Output {
         operator::run_expecting(&self.dir, code, arguments)
     }
@@ -171,25 +179,32 @@ impl Cluster {
 
     /// Starts a writer on the first member.
     pub(crate) async fn writer(&self) -> Writer {
-        let mut config = WriterConfig::new(vec![self.first_endpoint()], Some(self.tls.clone()));
-        // etcd itself refuses a write after seven seconds, so it is the judge, and no slow disk.
+        self.writer_on(vec![self.first_endpoint()]).await
+    }
+
+    /// Starts a writer whose writes fail only if etcd refuses them.
+    pub(crate) async fn writer_on(&self, endpoints: Vec<String>) -> Writer {
+        let mut config = WriterConfig::new(endpoints, Some(self.tls.clone()));
+        // etcd rejects a write after seven seconds; wait longer, so a slow disk alone fails no
+        // write.
         config.deadline = Duration::from_secs(10);
-        // Gaps are told by elections, which take a second. Many writers share two processors.
+        // Enough to detect elections, which take a second. Many writers share two CPUs.
         config.rate = 30;
         Writer::start(config).await.unwrap()
     }
 
-    /// Proves that every acknowledged write is on each of these members.
-    pub(crate) async fn prove(&self, names: &[&str], writes: &[Acked]) -> verify::Proof {
+    /// Verifies that every acknowledged write is on each of these members.
+    pub(crate) async fn verify(&self, names: &[&str], writes: &[Acked]) -> verify::Verification {
         verify::acked(&self.endpoints(names), Some(&self.tls), writes)
             .await
             .unwrap()
     }
 
-    /// Every write is there, with the revision that its client was told: for a member whose history a restore has compacted.
-    pub(crate) async fn has_all(&self, name: &str, writes: &[Acked]) {
+    /// Asserts that a member has every write at its acknowledged revision. Also works after a
+    /// restore has compacted the history.
+    pub(crate) async fn assert_has_writes(&self, name: &str, writes: &[Acked]) {
         let endpoint = &self.endpoints(&[name])[0];
-        let client = connect(endpoint, Some(&self.tls), PATIENCE).await;
+        let client = connect(endpoint, Some(&self.tls), TIMEOUT).await;
         let mut client = client.unwrap();
         let all = GetOptions::new().with_all_keys();
         let found = client.get("", Some(all)).await.unwrap();
@@ -210,8 +225,8 @@ impl Cluster {
     }
 
     /// Waits until `etcdha status` finds nothing wrong.
-    pub(crate) fn settled(&self) {
-        wait::until("a healthy cluster", PATIENCE, || {
+    pub(crate) fn wait_healthy(&self) {
+        wait::until("a healthy cluster", TIMEOUT, || {
             let status = self.run(&["status"]);
             anyhow::ensure!(status.status.success(), "{status:?}");
             Ok(())
@@ -237,7 +252,7 @@ impl Cluster {
         members.map(|member| member["id"].to_string()).collect()
     }
 
-    /// What stays the same about the listed members while nobody changes the cluster.
+    /// ID, name and peer URLs of the listed members, which change only with the membership.
     pub(crate) fn identities(&self) -> Vec<String> {
         let members = self.members();
         let line = |member: &serde_json::Value| {

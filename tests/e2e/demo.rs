@@ -1,6 +1,7 @@
-//! The demo plays to its end, and one that is told to end cleans up first.
+//! The demo runs to completion, and cleans up first when it is terminated.
 //!
-//! On Kubernetes it is the verdict, too: a single master becomes three, and the API outlives each.
+//! On Kubernetes it is also the acceptance test: a single master becomes three, and the API
+//! survives the loss of each.
 
 use std::io::{BufRead, BufReader, Lines};
 use std::path::PathBuf;
@@ -19,23 +20,23 @@ fn demo(on: &str) -> Command {
     PROGRAM.command(["demo", on, "--etcdha", etcdha]).unwrap()
 }
 
-/// Plays to the end and returns what was shown, which looks as it should.
-fn play(on: &str, proofs: &[&str]) -> String {
+/// Runs the demo to completion, checks its output and formatting, and returns the output.
+fn run_demo(on: &str, expected: &[&str]) -> String {
     let output = capture(&mut demo(on)).unwrap();
-    let said = output.stdout;
-    assert!(output.status.success(), "{said}{}", output.stderr);
-    for proof in proofs {
-        assert!(said.contains(proof), "{proof} is missing:\n{said}");
+    let text = output.stdout;
+    assert!(output.status.success(), "{text}{}", output.stderr);
+    for part in expected {
+        assert!(text.contains(part), "{part} is missing:\n{text}");
     }
-    // A path or a URL is as long as it is.
-    let mut words = said.lines().filter(|line| !line.contains('/'));
+    // Lines with a path or a URL may be longer.
+    let mut words = text.lines().filter(|line| !line.contains('/'));
     let wide = words.find(|line| line.chars().count() > 100);
     assert_eq!(wide, None, "100 columns are enough");
-    assert!(!said.contains('\x1b'), "no colours but on a terminal");
-    said
+    assert!(!text.contains('\x1b'), "no colours but on a terminal");
+    text
 }
 
-/// The number in the row of the demo's last table that begins so.
+/// The number in the row of the demo's last table that starts with `row`.
 fn number(table: &str, row: &str) -> usize {
     let line = table.lines().find(|line| line.starts_with(row));
     let line = line.unwrap_or_else(|| panic!("no row {row}:\n{table}"));
@@ -45,7 +46,7 @@ fn number(table: &str, row: &str) -> usize {
 
 #[test]
 fn it_plays_to_its_end() {
-    let said = play(
+    let text = run_demo(
         ON_3_5,
         &[
             "10,000 keys are written",
@@ -59,7 +60,7 @@ fn it_plays_to_its_end() {
             "2 of 3 ready",
         ],
     );
-    let (_, table) = said.split_once("  Proven\n").unwrap();
+    let (_, table) = text.split_once("  Proven\n").unwrap();
     let (table, restored) = table.split_once("  All three lose").unwrap();
     let acknowledged = number(table, "writes acknowledged");
     assert!(acknowledged > 10_000, "{table}");
@@ -72,7 +73,7 @@ fn it_plays_to_its_end() {
 
 #[test]
 fn on_kubernetes_a_single_master_becomes_three_and_the_api_outlives_each_of_them() {
-    let said = play(
+    let text = run_demo(
         ON_KUBERNETES,
         &[
             "Cluster prod: 3 voting members, tolerates 1 failure.",
@@ -84,9 +85,9 @@ fn on_kubernetes_a_single_master_becomes_three_and_the_api_outlives_each_of_them
             "objects written without m3",
         ],
     );
-    let (_, table) = said.split_once("  Proven\n").unwrap();
+    let (_, table) = text.split_once("  Proven\n").unwrap();
     let acknowledged = number(table, "writes acknowledged");
-    // Each master's death was outlived by 50.
+    // 50 objects were written while each master was down.
     assert!(acknowledged > 150, "{table}");
     for row in ["of these on m1, m2 and m3", "of these told by the watch"] {
         assert_eq!(number(table, row), acknowledged);
@@ -94,54 +95,56 @@ fn on_kubernetes_a_single_master_becomes_three_and_the_api_outlives_each_of_them
     assert!(number(table, "times the watch went on") > 0, "{table}");
     assert_eq!(number(table, "objects from before, on each"), 13);
     for what in [
-        "apiservers repointed",
+        "m1 restarted",
+        "m3 repointed",
         "m1 killed",
         "m2 killed",
         "m3 killed",
     ] {
         assert!(table.contains(&format!("longest write gap, {what}")));
     }
-    // The very last words are those of an apiserver that survives.
+    // The last output comes from a surviving apiserver.
     let (_, last) = table.split_once("$ kubectl").unwrap();
     for object in ["boat.example.com/sloop", "secret/furniture-4"] {
         assert!(last.contains(object), "{last}");
     }
-    // How long the gaps were.
+    // Shows the write gaps.
     println!("{table}");
 }
 
-/// Starts a demo, and returns once it has hosts: it, its output, and the directory they are in.
-fn playing() -> (Child, Lines<BufReader<ChildStdout>>, PathBuf) {
-    let mut playing = demo(ON_3_5)
+/// Starts a demo and waits until it has hosts. Returns the process, its output, and the hosts'
+/// directory.
+fn start_demo() -> (Child, Lines<BufReader<ChildStdout>>, PathBuf) {
+    let mut child = demo(ON_3_5)
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let mut lines = BufReader::new(playing.stdout.take().unwrap()).lines();
+    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let hosts = lines.find_map(|line| line.ok().filter(|line| line.starts_with("Three hosts: ")));
     let hosts = hosts.unwrap();
     let (_, rest) = hosts.split_once("198.18.").unwrap();
     let (slot, _) = rest.split_once('.').unwrap();
     let dir = PathBuf::from("/var/tmp/etcdha-testbed").join(slot);
-    (playing, lines, dir)
+    (child, lines, dir)
 }
 
 #[test]
-fn one_that_is_told_to_end_removes_its_hosts() {
+fn a_terminated_demo_removes_its_hosts() {
     let line = "m1 has kubeadm's certificates";
-    let (playing, mut lines, dir) = playing();
+    let (child, mut lines, dir) = start_demo();
     let mark = dir.join("this-demo's");
     std::fs::write(&mark, "").unwrap();
     let shown = lines.find(|shown| shown.as_ref().is_ok_and(|shown| shown.starts_with(line)));
     assert!(shown.is_some(), "{line} was never shown");
-    // Whoever reads no more must not keep it from cleaning up.
+    // A closed stdout must not keep it from cleaning up.
     drop(lines);
 
-    kill_process(Pid::from_child(&playing), Signal::TERM).unwrap();
-    let output = playing.wait_with_output().unwrap();
+    kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
+    let output = child.wait_with_output().unwrap();
     assert!(!output.status.success());
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("told to end"), "{said}");
-    // Another bed may have taken the slot meanwhile, and made the directory anew.
+    let text = String::from_utf8_lossy(&output.stderr);
+    assert!(text.contains("told to end"), "{text}");
+    // Another bed may have taken the slot by now and recreated the directory.
     assert!(!mark.exists(), "{}", dir.display());
 }

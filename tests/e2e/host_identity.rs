@@ -1,11 +1,11 @@
-//! A living cluster, and a cluster file that does not say where the other hosts' files are.
+//! A running cluster, and a cluster file that does not say where the other hosts' files are.
 
 use etcdha_testbed::EtcdRelease;
 
 use crate::cluster::Cluster;
 
-/// From a third machine, members without `root:` would be set up on that machine and learners added that never
-/// start.
+/// Run from a third machine, etcdha would set up members without `root:` on that machine, and add
+/// learners that never start.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_learner_is_added_for_a_host_that_is_not_here() {
     let cluster = Cluster::single(EtcdRelease::V3_5).await;

@@ -1,6 +1,6 @@
 //! End-to-end tests: etcdha, real etcd, and test hosts made of namespaces. They need root.
 //!
-//! `scripts/fetch` brings what they need; then `cargo test --test e2e NAME` runs one.
+//! `scripts/fetch` downloads what they need; then `cargo test --test e2e NAME` runs one.
 //!
 //! Invariant: a test that lacks a program fails and names the package; none is skipped.
 
@@ -23,6 +23,8 @@ mod etcd_releases;
 mod frontend;
 mod frontend_proxies;
 mod frontend_watch;
+mod guide;
+mod host_faults;
 mod host_identity;
 mod kubeadm;
 mod kubernetes;
@@ -36,7 +38,7 @@ mod odd_hosts;
 mod operator;
 mod over_ssh;
 mod snapshot;
-mod struck;
+mod static_pods;
 mod support;
 mod three_masters;
 mod tunnel;

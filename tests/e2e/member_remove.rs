@@ -1,16 +1,17 @@
-//! Members leave a living cluster: the leader, one whose disk was lost, one whose host is down. A writer goes on all the while.
+//! Members leave a running cluster while a writer keeps writing: the leader, one whose disk was
+//! lost, and one whose host is down.
 
 use std::collections::BTreeSet;
 use std::fs;
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
 use etcdha_testbed::etcd::connect;
-use etcdha_testbed::{EtcdRelease, Host, Writer, WriterConfig, wait};
+use etcdha_testbed::{EtcdRelease, Host, wait};
 
 use crate::cluster::Cluster;
 use crate::cluster_recover::etcd_flag;
-use crate::member_add::run::{Mark, Run};
-use crate::support::{PATIENCE, bed};
+use crate::member_add::run::{Run, StepEvent};
+use crate::support::{TIMEOUT, bed};
 
 const LEAVE: [&str; 5] = ["member", "remove", "m1", "--allow-quorum-risk", "--yes"];
 
@@ -21,7 +22,7 @@ fn kept(host: &Host) -> Vec<String> {
     names.filter(|name| name.contains("-removed-")).collect()
 }
 
-pub(crate) fn is_retired(host: &Host) {
+pub(crate) fn assert_retired(host: &Host) {
     assert!(!host.manifest_path("etcd.yaml").exists());
     assert!(!host.path("/var/lib/etcd/member").exists());
     let kept = kept(host);
@@ -29,14 +30,14 @@ pub(crate) fn is_retired(host: &Host) {
     assert!(data.join("member/snap/db").is_file(), "{kept:?}");
 }
 
-/// Kills a command as each step begins, until one comes to its end. Returns the steps.
+/// Kills a command as each step begins, until a run finishes. Returns the steps.
 pub(crate) fn killed_at_every_step(cluster: &Cluster, words: &[&str]) -> BTreeSet<String> {
     let mut killed_at = BTreeSet::new();
     loop {
-        let mut run = Run::of(cluster.etcdha(words), PATIENCE);
+        let mut run = Run::of(cluster.etcdha(words), TIMEOUT);
         let mut is_killed = false;
-        while let Some(mark) = run.next() {
-            if let Mark::Started(step) = mark
+        while let Some(event) = run.next() {
+            if let StepEvent::Started(step) = event
                 && killed_at.insert(step)
             {
                 is_killed = true;
@@ -57,17 +58,16 @@ async fn members_leave_are_replaced_and_come_back() {
     let cluster = Cluster::single(EtcdRelease::V3_5).await;
     let mut writes = cluster.load(500).await;
     cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
-    let config = WriterConfig::new(cluster.all_endpoints(), Some(cluster.tls.clone()));
-    let writer = Writer::start(config).await.unwrap();
+    let writer = cluster.writer_on(cluster.all_endpoints()).await;
 
     the_leader_leaves(&cluster);
     a_lost_disk_is_replaced(&cluster);
     a_host_that_is_down_is_left_for_later(&cluster);
 
-    writer.wait_for(20, PATIENCE).await.unwrap();
+    writer.wait_for(20, TIMEOUT).await.unwrap();
     writes.extend(writer.stop().acked);
     a_corrupt_member_is_replaced_as_the_refusal_says(&cluster).await;
-    cluster.prove(&["m1", "m2", "m3"], &writes).await;
+    cluster.verify(&["m1", "m2", "m3"], &writes).await;
 }
 
 /// While an alarm is raised, every member reports it as its own error.
@@ -77,7 +77,7 @@ async fn a_corrupt_member_is_replaced_as_the_refusal_says(cluster: &Cluster) {
     let mut of_m2 = AlarmOptions::new();
     of_m2.with_member(u64::from_str_radix(&id, 16).unwrap());
     let endpoints = cluster.endpoints(&["m1"]);
-    let client = connect(&endpoints[0], Some(&cluster.tls), PATIENCE);
+    let client = connect(&endpoints[0], Some(&cluster.tls), TIMEOUT);
     let mut client = client.await.unwrap();
     let raised = client.alarm(
         AlarmAction::Activate,
@@ -95,7 +95,7 @@ async fn a_corrupt_member_is_replaced_as_the_refusal_says(cluster: &Cluster) {
 
     let m2 = cluster.host("m2");
     m2.kill_all();
-    // So badly that its log no longer tells whose it is.
+    // Damage the log so badly that it no longer identifies its member.
     let log = "/var/lib/etcd/member/wal/0000000000000000-0000000000000000.wal";
     fs::write(m2.path(log), [0x55; 4096]).unwrap();
     m2.start().unwrap();
@@ -123,13 +123,13 @@ fn the_leader_leaves(cluster: &Cluster) {
         assert!(is_there, "{words}: {killed_at:?}");
     }
     assert_eq!(cluster.roles(), ["m2:voter", "m3:voter"]);
-    is_retired(cluster.host("m1"));
+    assert_retired(cluster.host("m1"));
     let again = cluster.run_expecting(0, &LEAVE);
     assert!(again.stdout.contains("Nothing to do"), "{again:?}");
     let refused = cluster.run_expecting(3, &["undo", "--yes"]);
     assert!(refused.stderr.contains("[no-way-back]"), "{refused:?}");
 
-    // Its old data is in nobody's way.
+    // Its old data does not get in the way.
     cluster.run_expecting(0, &["member", "add", "m1", "--yes"]);
     assert_eq!(kept(cluster.host("m1")).len(), 1);
 }
@@ -140,11 +140,17 @@ fn a_lost_disk_is_replaced(cluster: &Cluster) {
     let m3 = cluster.host("m3");
     m3.kill_all();
     fs::remove_dir_all(m3.path("/var/lib/etcd/member")).unwrap();
-    // With its manifest it would begin anew by itself.
+    // With its manifest, it would start again by itself with empty data.
     m3.remove_manifest("etcd.yaml").unwrap();
     m3.start().unwrap();
     cluster.run_expecting(2, &["member", "replace", "m3", "--with=m33", "--yes"]);
-    assert_eq!(cluster.roles().len(), 3, "a slip removes nobody");
+    for how in ["--dry-run", "--yes"] {
+        // As with a cluster file from before an upgrade.
+        let outdated = ["member", "replace", "m3", "--etcd-version=3.4.23", how];
+        let refused = cluster.run_expecting(3, &outdated);
+        assert!(refused.stderr.contains("[version-mismatch]"), "{refused:?}");
+    }
+    assert_eq!(cluster.roles().len(), 3, "a mistake removes no member");
     let foreign = m3.path("/var/lib/etcd/somebody's");
     fs::write(&foreign, "").unwrap();
     let half = cluster.run_expecting(4, &["member", "replace", "m3", "--yes"]);
@@ -161,7 +167,7 @@ fn a_lost_disk_is_replaced(cluster: &Cluster) {
 fn a_host_that_is_down_is_left_for_later(cluster: &Cluster) {
     let m2 = cluster.host("m2");
     m2.kill_all();
-    // Whether the other two are enough is etcd's to say.
+    // etcd decides whether the other two are enough.
     let removed = cluster.run_expecting(0, &["member", "remove", "m2", "--yes"]);
     assert!(
         removed.stdout.contains("2 voting members, tolerates 0"),
@@ -170,7 +176,7 @@ fn a_host_that_is_down_is_left_for_later(cluster: &Cluster) {
     m2.start().unwrap();
     wait::until_true(
         "the removed member's manifest to be set aside",
-        PATIENCE,
+        TIMEOUT,
         || {
             cluster
                 .run(&["member", "remove", "m2", "--yes"])
@@ -180,16 +186,15 @@ fn a_host_that_is_down_is_left_for_later(cluster: &Cluster) {
         },
     )
     .unwrap();
-    is_retired(m2);
+    assert_retired(m2);
     cluster.run_expecting(0, &["member", "add", "m2", "--yes"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_grows_to_five_and_shrinks_by_who_is_least_wanted() {
+async fn a_cluster_grows_to_five_and_shrinks_by_its_least_useful_members() {
     let hosts = bed(["m1", "m2", "m3", "m4", "m5"]);
     let cluster = Cluster::on(hosts, EtcdRelease::V3_5).await.by_ssh();
-    let config = WriterConfig::new(cluster.all_endpoints(), Some(cluster.tls.clone()));
-    let writer = Writer::start(config).await.unwrap();
+    let writer = cluster.writer_on(cluster.all_endpoints()).await;
     let refused = cluster.run_expecting(3, &["cluster", "grow", "--to", "7", "--yes"]);
     assert!(refused.stderr.contains("[too-few-hosts]"), "{refused:?}");
     cluster.run_expecting(0, &["cluster", "grow", "--to", "3", "--yes"]);
@@ -197,11 +202,11 @@ async fn a_cluster_grows_to_five_and_shrinks_by_who_is_least_wanted() {
     cluster.run_expecting(0, &["cluster", "grow", "--to", "5", "--yes"]);
     let again = cluster.run_expecting(0, &["cluster", "grow", "--to", "5", "--yes"]);
     assert!(again.stderr.contains("Nothing to do"), "{again:?}");
-    let slip = cluster.run_expecting(3, &["member", "replace", "m2", "--with=m5", "--yes"]);
-    assert!(slip.stderr.contains("[already-member]"), "{slip:?}");
+    let mistake = cluster.run_expecting(3, &["member", "replace", "m2", "--with=m5", "--yes"]);
+    assert!(mistake.stderr.contains("[already-member]"), "{mistake:?}");
     assert_eq!(cluster.roles().len(), 5);
 
-    // One that is down goes before the last of the file.
+    // A member that is down is removed before the last one in the file.
     cluster.host("m3").kill_all();
     cluster.run_expecting(3, &["cluster", "shrink", "--to", "1", "--yes"]);
     assert_eq!(cluster.roles().len(), 5, "refused before anybody leaves");
@@ -213,9 +218,9 @@ async fn a_cluster_grows_to_five_and_shrinks_by_who_is_least_wanted() {
     assert!(refused.stderr.contains("[quorum-at-risk]"), "{refused:?}");
     another_host_takes_over_a_name(&cluster);
     the_master_with_the_ca_is_replaced(&cluster);
-    writer.wait_for(20, PATIENCE).await.unwrap();
+    writer.wait_for(20, TIMEOUT).await.unwrap();
     cluster
-        .prove(&["m2", "m3", "m5"], &writer.stop().acked)
+        .verify(&["m2", "m3", "m5"], &writer.stop().acked)
         .await;
 }
 
@@ -235,7 +240,8 @@ fn another_host_takes_over_a_name(cluster: &Cluster) {
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m4:voter"]);
 }
 
-/// m1 is dead, and the cluster file names the CA there. kubeadm has given another master a copy, or has not.
+/// m1 is dead, and the cluster file names the CA there. Tested without and with a copy on another
+/// master, as kubeadm makes it.
 fn the_master_with_the_ca_is_replaced(cluster: &Cluster) {
     let [m1, m2, m3] = ["m1", "m2", "m3"].map(|name| cluster.host(name));
     m1.kill_all();

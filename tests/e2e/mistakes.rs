@@ -1,6 +1,6 @@
 //! What an operator sees on the ten most likely mistakes around `member add`.
 //!
-//! Everything that changes from run to run is replaced by the name it has for the operator.
+//! Values that change from run to run are replaced by stable, realistic ones.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -12,7 +12,7 @@ use crate::support::bed;
 
 const GROW: [&str; 5] = ["member", "add", "m2", "m3", "--yes"];
 
-/// Collects what is seen.
+/// Collects the commands and their output.
 struct Page<'a> {
     cluster: &'a Cluster,
     text: String,
@@ -21,12 +21,12 @@ struct Page<'a> {
 impl Page<'_> {
     fn add(&mut self, mistake: &str, arguments: &[&str]) {
         let output = self.cluster.run(arguments);
-        let words = self.readable(&arguments.join(" "));
+        let args = self.readable(&arguments.join(" "));
         let code = output.status.code().unwrap();
         let seen = self.readable(&output.stderr);
         let _ = write!(
             self.text,
-            "## {mistake}\n$ etcdha {words}\n{seen}exit {code}\n\n"
+            "## {mistake}\n$ etcdha {args}\n{seen}exit {code}\n\n"
         );
     }
 

@@ -1,14 +1,15 @@
-//! Hosts that are hard to get into, or to get etcdha onto: each either works or is refused with its reason.
+//! Hosts that are hard to log in to, or to copy etcdha to: each either works or is refused with the
+//! reason.
 
 use std::fs;
 use std::path::PathBuf;
 
-use etcdha_testbed::{Bed, KubeadmPki, capture, open_logins, require_tool};
+use etcdha_testbed::{Bed, KubeadmPki, capture, require_tool, set_up_ssh};
 
 use crate::support::{BINARY, bed};
 
-/// A hardened host: no bash, no python, nothing to write to in /tmp. Its sshd has no sftp. `admin` is root with a home of its own,
-/// and `eve` may not use sudo.
+/// A hardened host: no bash, no python, read-only /tmp, and an sshd without sftp. `admin` has UID 0
+/// and its own home, and `eve` may not use sudo.
 const HARDEN: &str = r"
 for program in /bin/bash /usr/bin/python3; do [ ! -e $program ] || mount --bind /dev/null $program; done
 for place in /tmp /var/tmp; do mount --rbind $place $place; mount -o remount,bind,ro $place; done
@@ -22,31 +23,34 @@ mount -t tmpfs -o noexec,mode=700 tmpfs /var/lib/etcdha
 
 const CHECK: &str = "certs check admin@m1:/etc/kubernetes/pki";
 
-struct Scene {
+struct Fixture {
     bed: Bed,
     dir: PathBuf,
 }
 
-impl Scene {
+impl Fixture {
     fn on_m1(&self, script: &str) {
         let done = self.bed.host("m1").run(&["sh", "-ec", script]).unwrap();
         assert!(done.status.success(), "{script}: {}", done.stderr);
     }
 
-    /// Runs etcdha on the laptop, which knows no name server. It must say all these words.
-    fn says(&self, code: i32, line: &str, words: &[&str]) -> String {
+    /// Runs etcdha on the laptop, which has no name server. Its output must contain all of `words`.
+    fn run_expecting(&self, code: i32, line: &str, words: &[&str]) -> String {
         let laptop = self.bed.host("laptop");
         let mut command = laptop.command(self.dir.join("etcdha")).unwrap();
         command.args(line.split(' ')).env_clear();
         command.env("PATH", format!("{}:/usr/bin:/bin", self.dir.display()));
         command.env("ETCDHA_SUDO_PASSWORD_FILE", "/dev/null");
         let output = capture(&mut command).unwrap();
-        let said = format!("{}{}", output.stdout, output.stderr);
-        assert_eq!(output.status.code(), Some(code), "{line}\n{said}");
+        let printed = format!("{}{}", output.stdout, output.stderr);
+        assert_eq!(output.status.code(), Some(code), "{line}\n{printed}");
         for word in words {
-            assert!(said.contains(word), "{line}: {word} is missing\n{said}");
+            assert!(
+                printed.contains(word),
+                "{line}: {word} is missing\n{printed}"
+            );
         }
-        said
+        printed
     }
 }
 
@@ -55,89 +59,102 @@ fn each_works_or_is_refused_with_its_reason() {
     require_tool("sudo", "sudo").unwrap();
     let bed = bed(["m1", "m2", "laptop"]);
     let dir = bed.scratch().unwrap();
-    open_logins(&[bed.host("m1"), bed.host("m2")], &dir).unwrap();
+    set_up_ssh(&[bed.host("m1"), bed.host("m2")], &dir).unwrap();
     KubeadmPki::on(bed.host("m1")).unwrap();
     fs::copy(BINARY, dir.join("etcdha")).unwrap();
-    let scene = Scene { bed, dir };
-    scene.on_m1(HARDEN);
+    let fixture = Fixture { bed, dir };
+    fixture.on_m1(HARDEN);
 
     let unknown = ["resolve hostname m8", "resolve hostname m9", "ssh m9"];
-    scene.says(1, "kubeadm discover m8 m2 m9 --dry-run", &unknown);
-    a_full_disk_is_passed_over(&scene);
+    fixture.run_expecting(1, "kubeadm discover m8 m2 m9 --dry-run", &unknown);
+    a_full_disk_is_passed_over(&fixture);
     let refused = ["sudo does not make it root"];
-    scene.says(1, &CHECK.replace("admin", "eve"), &refused);
-    another_release_is_not_used(&scene);
-    a_jump_host_is_as_good(&scene);
-    another_host_than_the_file_says(&scene);
-    another_processor_needs_its_build(&scene);
+    fixture.run_expecting(1, &CHECK.replace("admin", "eve"), &refused);
+    another_release_is_not_used(&fixture);
+    a_jump_host_works(&fixture);
+    another_host_than_the_file_says(&fixture);
+    an_older_glibc_gets_no_dynamic_build(&fixture);
+    another_processor_needs_its_build(&fixture);
 }
 
-fn a_full_disk_is_passed_over(scene: &Scene) {
+fn a_full_disk_is_passed_over(fixture: &Fixture) {
     let reasons = [
         "/var/lib/etcdha/far (noexec)",
         "/run/admin/.cache/etcdha (full",
         " /tmp/etcdha-0 (",
     ];
-    scene.says(1, CHECK, &reasons);
-    scene.on_m1(r#"test -z "$(find /run/admin /var/lib/etcdha -type f)""#);
-    scene.on_m1(
+    fixture.run_expecting(1, CHECK, &reasons);
+    fixture.on_m1(r#"test -z "$(find /run/admin /var/lib/etcdha -type f)""#);
+    fixture.on_m1(
         "mount -o remount,exec,size=1m /var/lib/etcdha; mount -o remount,size=1g /run/admin",
     );
-    scene.says(0, CHECK, &["copied etcdha to /run/admin/.cache/etcdha"]);
-    assert!(!scene.says(0, CHECK, &[]).contains("copied"));
+    fixture.run_expecting(0, CHECK, &["copied etcdha to /run/admin/.cache/etcdha"]);
+    assert!(!fixture.run_expecting(0, CHECK, &[]).contains("copied"));
 }
 
-fn another_release_is_not_used(scene: &Scene) {
-    scene.on_m1("cd /run/admin/.cache/etcdha; rm etcdha-*; cp /bin/false etcdha-0123456789abcdef");
-    scene.says(0, CHECK, &["copied etcdha"]);
-    scene.says(0, "node clean admin@m1 -o json", &[r#""removed": 2"#]);
+fn another_release_is_not_used(fixture: &Fixture) {
+    fixture
+        .on_m1("cd /run/admin/.cache/etcdha; rm etcdha-*; cp /bin/false etcdha-0123456789abcdef");
+    fixture.run_expecting(0, CHECK, &["copied etcdha"]);
+    fixture.run_expecting(0, "node clean admin@m1 -o json", &[r#""removed": 2"#]);
 }
 
-fn a_jump_host_is_as_good(scene: &Scene) {
-    let config = scene.dir.join("config");
+fn a_jump_host_works(fixture: &Fixture) {
+    let config = fixture.dir.join("config");
     let behind = "Host inner\n HostName m1\n HostKeyAlias m1\n ProxyJump m2\n";
     fs::write(
         &config,
         behind.to_owned() + &fs::read_to_string(&config).unwrap(),
     )
     .unwrap();
-    scene.says(0, &CHECK.replace("m1", "inner"), &["Nothing is wrong"]);
-    let from = format!("for admin from {}", scene.bed.host("m2").address());
-    let from6 = format!("for admin from {}", scene.bed.host("m2").address6());
-    let log = scene.bed.host("m1").log("sshd");
+    fixture.run_expecting(0, &CHECK.replace("m1", "inner"), &["Nothing is wrong"]);
+    let from = format!("for admin from {}", fixture.bed.host("m2").address());
+    let from6 = format!("for admin from {}", fixture.bed.host("m2").address6());
+    let log = fixture.bed.host("m1").log("sshd");
     assert!(log.contains(&from) || log.contains(&from6), "{log}");
 }
 
-fn another_host_than_the_file_says(scene: &Scene) {
-    let file = scene.dir.join("etcdha.yaml");
+fn another_host_than_the_file_says(fixture: &Fixture) {
+    let file = fixture.dir.join("etcdha.yaml");
     let declare = |ssh: [&str; 2]| {
         let mut text =
             "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {version: 3.5.16}\nmembers:\n".to_owned();
         for (name, ssh) in ["m1", "m2"].into_iter().zip(ssh) {
-            let address = scene.bed.host(name).address();
+            let address = fixture.bed.host(name).address();
             text += &format!("- {{name: {name}, address: {address}, ssh: {ssh}}}\n");
         }
         fs::write(&file, text).unwrap();
     };
     let issue = format!("certs gen m2 --hosts --yes -v -c {}", file.display());
     declare(["m2", "admin@m1"]);
-    scene.says(3, &issue, &["[host-is-another]"]);
-    // What is done where is in the log.
+    fixture.run_expecting(3, &issue, &["[host-is-another]"]);
+    // The log shows what is done on which host.
     declare(["admin@m1", "m2"]);
-    scene.says(0, &issue, &["m2: install /etc/kubernetes/pki/"]);
+    fixture.run_expecting(0, &issue, &["m2: install /etc/kubernetes/pki/"]);
 }
 
-/// The host only says that it has one, so this machine's build stands for that processor's.
-fn another_processor_needs_its_build(scene: &Scene) {
-    scene.says(0, "node clean admin@m1", &[]);
-    scene.on_m1(
+/// The tests' etcdha is linked dynamically, like that of a plain `cargo install`.
+fn an_older_glibc_gets_no_dynamic_build(fixture: &Fixture) {
+    fixture.run_expecting(0, "node clean admin@m1", &[]);
+    fixture.on_m1(
+        "echo 'echo glibc 2.12' >/run/getconf; chmod 755 /run/getconf
+         mount --bind /run/getconf /usr/bin/getconf",
+    );
+    fixture.run_expecting(1, CHECK, &["the host has glibc 2.12", "./scripts/build"]);
+    fixture.on_m1(r#"umount /usr/bin/getconf; test -z "$(find /run/admin -type f -size +1)""#);
+}
+
+/// The host only claims to have another architecture, so this machine's build can stand in for it.
+fn another_processor_needs_its_build(fixture: &Fixture) {
+    fixture.run_expecting(0, "node clean admin@m1", &[]);
+    fixture.on_m1(
         "echo 'echo riscv64' >/run/uname; chmod 755 /run/uname; mount --bind /run/uname /bin/uname",
     );
-    let build = scene.dir.join("etcdha-riscv64");
+    let build = fixture.dir.join("etcdha-riscv64");
     let named = build.display().to_string();
-    scene.says(1, CHECK, &["another processor, riscv64", &named]);
+    fixture.run_expecting(1, CHECK, &["another processor, riscv64", &named]);
     fs::copy("/bin/false", &build).unwrap();
-    scene.says(1, CHECK, &["or is of another release", &named]);
+    fixture.run_expecting(1, CHECK, &["or is of another release", &named]);
     fs::copy(BINARY, &build).unwrap();
-    scene.says(0, CHECK, &["copied etcdha"]);
+    fixture.run_expecting(0, CHECK, &["copied etcdha"]);
 }

@@ -1,55 +1,71 @@
-//! etcdha as an operator runs it, from the directory with the cluster file: with the hosts' files mounted there, or from a
-//! laptop.
+//! Runs etcdha as an operator does, from the directory with the cluster file: with the hosts' files
+//! mounted locally, or over ssh from a laptop.
 
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Instant;
 
-use etcdha::model::{Sha256, hex};
-use etcdha_testbed::{Host, Output, capture, open_logins};
+use etcdha_model::{Sha256, hex};
+use etcdha_testbed::{Host, Output, capture, set_up_ssh};
 
 use crate::support::BINARY;
 
-/// How etcdha gets to the files of hosts.
+/// How etcdha accesses the files of hosts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Way {
+pub(crate) enum Access {
     /// Their root directories are mounted here.
     Mounts,
-    /// `ssh` knows them by their names.
+    /// Over `ssh`, which knows them by name.
     Ssh,
 }
 
-/// From now on the hosts are reached by ssh, as from a laptop.
-pub(crate) fn go_by_ssh(dir: &Path, hosts: &[Host]) {
+/// Switches to reaching the hosts over ssh, as from a laptop.
+pub(crate) fn use_ssh(dir: &Path, hosts: &[Host]) {
     let home = dir.join(HOME);
     fs::create_dir(&home).unwrap();
-    open_logins(&hosts.iter().collect::<Vec<_>>(), &home).unwrap();
-    // As an earlier run leaves them. To bring it takes seconds, and `over_ssh`, `odd_hosts` and the demos do that.
-    let digest = hex(&Sha256::digest(fs::read(BINARY).unwrap()));
-    for host in hosts {
-        let place = host.path("/var/lib/etcdha/far");
-        fs::create_dir_all(&place).unwrap();
-        fs::copy(BINARY, place.join(format!("etcdha-{}", &digest[..16]))).unwrap();
-    }
+    set_up_ssh(&hosts.iter().collect::<Vec<_>>(), &home).unwrap();
+    preinstall_binary(hosts);
     if let Ok(text) = fs::read_to_string(dir.join("etcdha.yaml")) {
         declare(dir, hosts, &text);
     }
 }
 
-/// Back to where their root directories are mounted.
-pub(crate) fn go_by_mounts(dir: &Path) {
+/// Puts etcdha on the hosts as an earlier run would leave it. Copying it over ssh takes seconds,
+/// and is covered by `over_ssh`, `odd_hosts` and the demos.
+pub(crate) fn preinstall_binary(hosts: &[Host]) {
+    let digest = hex(&Sha256::digest(fs::read(BINARY).unwrap()));
+    for host in hosts {
+        // On hosts with systemd, the operator is not root.
+        let directory = if host.has_systemd() {
+            "/home/admin/.cache/etcdha"
+        } else {
+            "/var/lib/etcdha/far"
+        };
+        let directory = host.path(directory);
+        fs::create_dir_all(&directory).unwrap();
+        fs::copy(BINARY, directory.join(format!("etcdha-{}", &digest[..16]))).unwrap();
+        if host.has_systemd() {
+            host.check(&["chown", "-R", "admin:", "/home/admin/.cache"])
+                .unwrap();
+        }
+    }
+}
+
+/// Switches back to mounted root directories.
+pub(crate) fn use_mounts(dir: &Path) {
     fs::remove_dir_all(dir.join(HOME)).unwrap();
     fs::copy(dir.join(BY_MOUNTS), dir.join("etcdha.yaml")).unwrap();
 }
 
-/// The cluster file as it is without ssh.
+/// The variant of the cluster file without ssh.
 const BY_MOUNTS: &str = "by-mounts.yaml";
 
-/// Where the operator's `ssh` is, below that directory.
+/// The directory of the operator's `ssh`, relative to the operator's directory.
 const HOME: &str = "ssh-home";
 
-/// Writes a cluster file that names the hosts' root directories, or what ssh calls them where that is the way.
+/// Writes a cluster file that names the hosts' root directories, or their ssh names if ssh is in
+/// use.
 pub(crate) fn declare(dir: &Path, hosts: &[Host], text: &str) {
     fs::write(dir.join(BY_MOUNTS), text).unwrap();
     let mut text = text.to_owned();
@@ -63,7 +79,7 @@ pub(crate) fn declare(dir: &Path, hosts: &[Host], text: &str) {
     fs::write(dir.join("etcdha.yaml"), text).unwrap();
 }
 
-/// etcdha in the operator's directory, with an environment of its own.
+/// An etcdha command in the operator's directory, with a clean environment.
 pub(crate) fn etcdha(dir: &Path, arguments: &[&str]) -> Command {
     let mut command = Command::new(BINARY);
     let home = dir.join(HOME).display().to_string();
@@ -77,15 +93,20 @@ pub(crate) fn etcdha(dir: &Path, arguments: &[&str]) -> Command {
     command
 }
 
-/// Runs etcdha there to its end and demands an exit code.
+/// Runs etcdha there to completion and asserts its exit code.
+pub(crate) fn run_expecting(dir: &Path, code: i32, arguments: &[&str]) -> Output {
+    expect_code(etcdha(dir, arguments), code, arguments)
+}
+
+/// Runs a prepared etcdha command and asserts its exit code. `arguments` is only for messages.
 #[expect(
     clippy::print_stdout,
     reason = "the test runner shows it where a test fails"
 )]
-pub(crate) fn run_expecting(dir: &Path, code: i32, arguments: &[&str]) -> Output {
+pub(crate) fn expect_code(mut etcdha: Command, code: i32, arguments: &[&str]) -> Output {
     let start = Instant::now();
-    let output = capture(&mut etcdha(dir, arguments)).unwrap();
-    // Where a test is slow, or fails for want of time, this tells what took it.
+    let output = capture(&mut etcdha).unwrap();
+    // Shows where the time went if a test is slow or times out.
     let took = start.elapsed().as_secs_f64();
     println!("{took:>6.1} s  etcdha {}", arguments.join(" "));
     println!("{}", output.stderr);

@@ -1,7 +1,9 @@
-//! What several end-to-end tests need: hosts with a member, endpoints, patience.
+//! Helpers shared by the end-to-end tests: hosts with a member, endpoints, timeouts.
 //!
-//! Invariant: every wait has [`PATIENCE`] as its limit, so a hanging test ends by itself.
+//! Invariant: every wait is limited by [`TIMEOUT`], so a hanging test ends by itself.
 
+use std::collections::BTreeSet;
+use std::env;
 use std::time::Duration;
 
 use etcdha_testbed::etcd::{ClientTls, wait_healthy};
@@ -10,13 +12,13 @@ use etcdha_testbed::{
     manifest,
 };
 
-/// The test that serves as the bed's program: see [`etcdha_testbed::entry`].
+/// The test that acts as the `testbed` binary: see [`etcdha_testbed::entry`].
 pub(crate) const PROGRAM: Program = Program::Test("support::program");
 
-/// Longer than anything takes on a machine that is busy with compilers, and lends half of its processors to others.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(120);
+/// Longer than anything takes on a machine that is busy with compilers and shares half of its CPUs.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The etcdha that is tested. With `scripts/test` it is the one that ships.
+/// The etcdha binary under test.
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_etcdha");
 
 #[test]
@@ -24,12 +26,12 @@ fn program() {
     etcdha_testbed::entry("support::program");
 }
 
-/// Makes a bed of plain hosts.
+/// Creates a bed of plain hosts.
 pub(crate) fn bed<const N: usize>(names: [&str; N]) -> Bed {
     Bed::new(BedConfig::new(PROGRAM).hosts(names)).unwrap()
 }
 
-/// Makes a bed of one host with a disk of its own for etcd.
+/// Creates a bed of one host with a separate disk for etcd.
 pub(crate) fn bed_with_disk(name: &str, bytes: u64) -> Bed {
     let host = HostConfig::named(name).disk(bytes);
     Bed::new(BedConfig::new(PROGRAM).host(host)).unwrap()
@@ -47,7 +49,7 @@ pub(crate) fn start_kubelet(host: &Host, release: EtcdRelease) {
 pub(crate) struct Member {
     /// Its client URL.
     pub(crate) endpoint: String,
-    /// What its clients need.
+    /// TLS files for its clients.
     pub(crate) tls: ClientTls,
 }
 
@@ -68,13 +70,47 @@ impl Member {
 
     /// Waits until the member answers.
     pub(crate) async fn healthy(&self) {
-        wait_healthy(&self.endpoint, Some(&self.tls), PATIENCE)
+        wait_healthy(&self.endpoint, Some(&self.tls), TIMEOUT)
             .await
             .unwrap();
     }
 }
 
-/// What `-o json` has printed.
+/// Chooses the steps at which a fault is injected: all with `ETCDHA_SOAK`, else every fourth. Four
+/// consecutive values of `PROPTEST_RNG_SEED` cover them all.
+#[derive(Debug)]
+pub(crate) struct StepSample {
+    /// Every step seen so far, chosen or not.
+    pub(crate) seen: BTreeSet<String>,
+    /// How many of them were chosen.
+    pub(crate) chosen: usize,
+    stride: usize,
+    offset: usize,
+}
+
+impl StepSample {
+    /// Tests of the same command pass different shifts, so that they choose different steps.
+    pub(crate) fn new(shift: usize) -> StepSample {
+        let stride = env::var_os("ETCDHA_SOAK").map_or(4, |_| 1);
+        let seed = env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse::<usize>().unwrap());
+        StepSample {
+            seen: BTreeSet::new(),
+            chosen: 0,
+            stride,
+            offset: seed % stride + shift,
+        }
+    }
+
+    /// Returns whether to inject the fault at this step. Never true for a step seen before.
+    pub(crate) fn should_inject(&mut self, step: String) -> bool {
+        let is_due =
+            self.seen.insert(step) && (self.seen.len() + self.offset).is_multiple_of(self.stride);
+        self.chosen += usize::from(is_due);
+        is_due
+    }
+}
+
+/// Parses the output of `-o json`.
 pub(crate) fn json(text: &str) -> serde_json::Value {
     serde_json::from_str(text).unwrap()
 }

@@ -10,11 +10,11 @@ fn status(host: &Host, member: &Member) -> Value {
     let tls = &member.tls;
     let (ca, cert, key) = (file(&tls.ca), file(&tls.cert), file(&tls.key));
     let program = BINARY;
-    let mut words = vec![program, "status", "--endpoints=https://127.0.0.1:2379"];
-    words.extend([
+    let mut args = vec![program, "status", "--endpoints=https://127.0.0.1:2379"];
+    args.extend([
         "--cacert", &ca, "--cert", &cert, "--key", &key, "-o", "json",
     ]);
-    let output = host.run(&words).unwrap();
+    let output = host.run(&args).unwrap();
     assert!(
         output.status.success(),
         "{}{}",
@@ -33,12 +33,12 @@ async fn a_member_behind_a_tunnel_is_not_said_to_be_down() {
     assert_eq!(status(host, &member)["notes"], serde_json::json!([]));
 
     let drop = format!("ip daddr {} tcp dport 2379 reject", host.address());
-    for words in [
+    for args in [
         "add table ip far",
         "add chain ip far out { type filter hook output priority 0 ; }",
         &format!("add rule ip far out {drop}"),
     ] {
-        let output = host.run(&["nft", words]).unwrap();
+        let output = host.run(&["nft", args]).unwrap();
         assert!(output.status.success(), "{}", output.stderr);
     }
     let status = status(host, &member);

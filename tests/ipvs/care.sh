@@ -23,7 +23,7 @@ both_families
 # What nftables balanced before comes first in a packet's way, so it has to go.
 front once --vip $VIP --server $ALL --plane nft --yes >/dev/null
 care_on n1 /tmp/both.yaml
-from_nothing() { within 20000 told 'looking after 6 servers, plane ipvs' && within 20000 tls_spread n1 $VIP:6443; }
+from_nothing() { within 20000 told 'managing 6 servers, plane ipvs' && within 20000 tls_spread n1 $VIP:6443; }
 check 'care sets all up from nothing' from_nothing
 by_ipvs() { tls_spread n1 $VIP:6443 && on n1 ipvsadm -Ln --stats | awk '/^TCP +169/ { print; found = $3 >= 9 } END { exit !found }'; }
 # The kernel sums them up every two seconds.
@@ -31,13 +31,14 @@ check 'care: the plane of before is left, and IPVS gets the connections' within 
 check 'care: IPv6 goes to all masters in turn' within 15000 tls_spread n1 "[$VIP6]:6443"
 six_out() {
     stop m2 KILL
-    within 1000 lacks 'fd00::12' && load n1 "[$VIP6]:6443" 6 1 | grep ' 0 failed; m1 3, m3 3;' || return
+    within 1000 lacks 'fd00::12' && shared_by n1 "[$VIP6]:6443" m1 m3 || return
     serve_tls m2
     within 2000 has "-a -t [$VIP6]:6443 -r [fd00::12]:6443 -m -w 1" || { cat $CARE_LOG && false; }
 }
 check 'care: IPv6, a killed server goes and comes back' six_out
-slim() { awk '/^VmRSS/ { print; found = $2 <= 15360 } END { exit !found }' "/proc/$care/status"; }
-measure 'care: with six servers it takes at most 15 MB of memory' slim
+# Without the pages of the program's file, of which the kernel maps more than are used. benches/frontend-cost counts those, too.
+slim() { awk '/^(VmRSS|RssAnon)/ { print } /^RssAnon/ { found = $2 <= 8192 } END { exit !found }' "/proc/$care/status"; }
+measure 'care: with six servers it allocates at most 8 MB of memory' slim
 end_care
 front clean --vip $VIP6 --yes >/dev/null
 
@@ -45,7 +46,7 @@ front clean --vip $VIP6 --yes >/dev/null
 front_file four $VIP "$FOUR"
 : >$CARE_LOG
 care_on n1 /tmp/four.yaml
-within 5000 told 'looking after' >/dev/null && within 5000 holds "$CARED"
+within 5000 told 'managing' >/dev/null && within 5000 holds "$CARED"
 damages=0
 mended() {
     damages=$((damages + 1))
@@ -66,7 +67,7 @@ check 'care: a changed kernel setting' set_again
 # Health.
 unready() {
     echo unready >/tmp/m1/state
-    within 2500 lacks '10.0.0.11:6443 -m -w 1' && load n1 $VIP:6443 6 1 | grep ' 0 failed; m2 3, m3 3;' && told 'is unready: /readyz answered 500'
+    within 2500 lacks '10.0.0.11:6443 -m -w 1' && shared_by n1 $VIP:6443 m2 m3 && told 'is unready: /readyz answered 500'
 }
 check 'care: a server that is not ready gets no new connections' unready
 ready() { rm /tmp/m1/state && within 2500 holds "$CARED"; }
@@ -119,7 +120,7 @@ unknown_rule() {
 check 'care: a service that the kernel refuses to change loses its dead servers all the same' unknown_rule
 broken() {
     echo nonsense >/tmp/four.yaml
-    within 3000 told 'the old one stays in force' && within 5000 has "-a -t $VIP:6443 -r 10.0.0.12:6443 -m -w 1"
+    within 3000 told 'the old configuration stays in force' && within 5000 has "-a -t $VIP:6443 -r 10.0.0.12:6443 -m -w 1"
 }
 check 'care: a broken file changes nothing' broken
 front_file four $VIP "$FOUR"

@@ -152,6 +152,8 @@ load() {
 # tls_spread NAMESPACE URL: nine connections go to three masters in turn.
 # Care may ask through the virtual address in between, which takes a turn.
 tls_spread() { load "$1" "$2" 9 1 | tee /tmp/summary | grep '^9 requests, 0 failed; m1 [234], m2 [234], m3 [234];' || { cat /tmp/summary && false; }; }
+# shared_by NAMESPACE URL NAME NAME: the same for six connections and these two masters.
+shared_by() { load "$1" "$2" 6 1 | tee /tmp/summary | grep " 0 failed; $3 [234], $4 [234];" || { cat /tmp/summary && false; }; }
 
 # hold NUMBER [FLAG...]: a client of $VIP with one connection that it keeps; it tells /tmp/heldNUMBER. $! is its process.
 hold() {
@@ -170,7 +172,7 @@ answered() { [ "$(cat /tmp/held[123] | grep -c after)" -eq 3 ] || { cat /tmp/hel
 
 # care_on NAMESPACE FILE [PROGRAM]: looks after a front end in the background; $care is its process.
 care_on() {
-    ip netns exec "$1" "${3:-etcdha}" frontend care --config "$2" >>$CARE_LOG 2>&1 &
+    ip netns exec "$1" "${3:-etcdha}" frontend run --config "$2" >>$CARE_LOG 2>&1 &
     care=$!
 }
 

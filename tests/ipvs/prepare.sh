@@ -14,7 +14,8 @@ is_prepared() {
     mkdir -p /etc/sysctl.d /etc/modules-load.d
     modprobe brd rd_nr=1 rd_size=1024 && mkswap /dev/ram0 && swapon /dev/ram0 || return
     echo '/dev/ram0 none swap sw 0 0' >/etc/fstab && chmod 600 /etc/fstab
-    printf '127.0.0.1 localhost\n10.7.7.9 p1' >/etc/hosts
+    # The guest has no getent, and musl skips a last line without a newline.
+    printf '10.7.7.9 p1\n127.0.0.1 localhost' >/etc/hosts
     ip addr add 10.7.7.1/32 dev lo
     printf '%s\n' 'apiVersion: etcdha.dev/v1alpha1' 'kind: Cluster' 'name: prod' 'etcd: {version: 3.5.16}' \
         'members: [{name: p1, address: 10.7.7.1}, {name: p2, address: 10.7.7.2}]' >/tmp/nodes.yaml

@@ -53,12 +53,12 @@ confined() {
 check 'one capability is enough: connections go to all masters in turn' confined
 confined_is() { grep -x 'CapEff:.*0000000000001000' "/proc/$care/status" && setting n2 && routed n2 10.0.0.22; }
 check 'it has no other, and the kernel is as the files say' confined_is
-quiet() { ! grep 'could not be put right' $CARE_LOG; }
+quiet() { ! grep 'could not be updated' $CARE_LOG; }
 check 'and it has nothing to complain about' quiet
 end_care
 
 # The same without those files: what care can't set is told once, and servers come and go all the same.
-even() { load n3 $VIP:6443 6 1 | grep ' 0 failed; m1 3, m3 3;'; }
+even() { shared_by n3 $VIP:6443 m1 m3; }
 # shellcheck disable=SC2086 # the words of a command
 unprepared() {
     host n3 23

@@ -6,14 +6,13 @@ mod rollback;
 mod status;
 
 use clap::{Args, Subcommand};
+pub(in crate::cli) use repoint::EtcdFileArgs;
+pub(in crate::cli) use roll::{Row, parse_wait, rows};
+pub(in crate::cli) use status::{apiserver_tables, json_apiserver, json_lease};
 
 use super::args::GlobalArgs;
 use super::error::Outcome;
 use super::output::Output;
-
-pub(in crate::cli) use repoint::EtcdFileArgs;
-pub(in crate::cli) use roll::{Row, parse_wait, rows};
-pub(in crate::cli) use status::{apiserver_tables, json_apiserver, json_lease};
 
 /// Show and change which etcd the kube-apiservers use
 #[derive(Args, Debug)]

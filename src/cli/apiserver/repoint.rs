@@ -4,14 +4,13 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
+use etcdha_model::{ClientUrl, ClusterSpec};
+use etcdha_workflow::apiserver::repoint::{EtcdTlsFiles, ServerSelection};
 
+use super::roll::{RollArgs, roll};
 use crate::cli::args::GlobalArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
-use crate::model::{ClientUrl, ClusterSpec};
-use crate::ops::apiserver_repoint::{FileWish, Wish};
-
-use super::roll::{RollArgs, roll};
 
 /// Point the kube-apiservers at other etcd members, one node at a time
 ///
@@ -21,6 +20,9 @@ use super::roll::{RollArgs, roll};
 /// arrive in etcd. Otherwise the old manifest is put back and the command stops. If it is
 /// interrupted, run it again.
 ///
+/// Each apiserver restarts, and then spreads its requests over all its servers, whatever their
+/// order. Stacked masters behind a load balancer do best with --servers local, as kubeadm has it.
+///
 /// Example:
 ///   $ etcdha apiserver repoint --dry-run
 ///   $ etcdha apiserver repoint m2 --servers all
@@ -29,9 +31,9 @@ use super::roll::{RollArgs, roll};
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RepointArgs {
-    /// local-first (own member, then the others), all, local (own member alone), or URLs of etcd
-    /// servers, comma-separated [default: local-first when stacked, all when external]. Members on
-    /// their way to another topology are left out
+    /// local (own member alone), all, local-first (all, the own one listed first), or URLs of etcd
+    /// servers, comma-separated [default: local-first when stacked, all when external]. Members
+    /// that are moving to another topology are left out
     #[arg(long, value_name = "WHICH", help_heading = "Behaviour")]
     servers: Option<Servers>,
 
@@ -69,9 +71,9 @@ pub(in crate::cli) struct EtcdFileArgs {
 }
 
 impl EtcdFileArgs {
-    /// As a wish; what is absent is looked up.
-    pub(in crate::cli) fn wish(&self) -> FileWish {
-        FileWish {
+    /// Returns these flags as options; files that are not given are looked up later.
+    pub(in crate::cli) fn options(&self) -> EtcdTlsFiles {
+        EtcdTlsFiles {
             ca_file: self.etcd_cafile.clone(),
             cert_file: self.etcd_certfile.clone(),
             key_file: self.etcd_keyfile.clone(),
@@ -81,19 +83,19 @@ impl EtcdFileArgs {
 
 /// The value of `--servers`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Servers(Wish);
+struct Servers(ServerSelection);
 
 impl FromStr for Servers {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         Ok(Self(match text {
-            "local-first" => Wish::LocalFirst,
-            "all" => Wish::All,
-            "local" => Wish::Local,
+            "local-first" => ServerSelection::LocalFirst,
+            "all" => ServerSelection::All,
+            "local" => ServerSelection::Local,
             urls if urls.contains("://") => {
                 let parsed = urls.split(',').map(|url| url.trim().parse::<ClientUrl>());
-                Wish::Urls(
+                ServerSelection::Urls(
                     parsed
                         .collect::<Result<_, _>>()
                         .map_err(|e| e.to_string())?,
@@ -105,11 +107,11 @@ impl FromStr for Servers {
 }
 
 pub(super) fn run(args: &RepointArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let wish = |spec: &ClusterSpec| match &args.servers {
-        Some(Servers(wish)) => wish.clone(),
-        None => Wish::of(spec.topology),
+    let target = |spec: &ClusterSpec| match &args.servers {
+        Some(Servers(target)) => target.clone(),
+        None => ServerSelection::of(spec.topology),
     };
-    roll(&args.roll, wish, args.files.wish(), global, output)
+    roll(&args.roll, target, args.files.options(), global, output)
 }
 
 #[cfg(test)]
@@ -118,9 +120,9 @@ mod tests {
 
     #[test]
     fn servers_are_a_word_or_urls() {
-        assert_eq!("all".parse(), Ok(Servers(Wish::All)));
+        assert_eq!("all".parse(), Ok(Servers(ServerSelection::All)));
         let urls: Servers = "https://a:2379, https://[::1]:2379".parse().unwrap();
-        assert!(matches!(urls.0, Wish::Urls(urls) if urls.len() == 2));
+        assert!(matches!(urls.0, ServerSelection::Urls(urls) if urls.len() == 2));
         for bad in ["every", "https://a:2379,", "a:2379"] {
             assert!(bad.parse::<Servers>().is_err(), "{bad}");
         }

@@ -1,27 +1,31 @@
-//! What `repoint` and `rollback` share: flags, and the roll from node to node with its report.
+//! Code shared by `repoint` and `rollback`: the flags, the rolling update and its report.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_model::{ClusterSpec, NodeName, parse_duration};
+use etcdha_plan::{Action, Applied, Context, Outcome as StepOutcome, Plan};
+use etcdha_workflow::apiserver::nodes::control_plane;
+use etcdha_workflow::apiserver::repoint::{
+    EtcdTlsFiles, Observed, RepointRequest, ServerSelection, bootstrap_warnings, observe, plan,
+};
+use etcdha_workflow::node::files::{local_node, operator_node};
 use serde::Serialize;
 
 use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs};
-use crate::cli::change::{Change, Changed, Scope, StateArgs, backups, learn, receipts};
+use crate::cli::change::{
+    Change, Changed, Scope, StateArgs, backups, fetch_remote_receipts, receipts,
+};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, clean};
+use crate::cli::output::{Output, Page, Report, Table, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
-use crate::cluster::ClusterAccess;
-use crate::model::{ClusterSpec, NodeName, parse_duration};
-use crate::ops::apiserver_nodes::control_plane;
-use crate::ops::apiserver_repoint::{FileWish, Observed, RepointRequest, Wish, observe, plan};
-use crate::ops::node_files::{local_node, operator_node};
-use crate::plan::{Action, Applied, Outcome as StepOutcome, Plan, World};
 
 /// Flags of both commands.
 #[derive(Args, Debug)]
@@ -62,7 +66,7 @@ pub(in crate::cli) fn parse_wait(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// What is true once the apiservers were given their manifests.
+/// The result of a rolling update of the apiservers.
 struct RollReport {
     command: &'static str,
     name: String,
@@ -70,13 +74,13 @@ struct RollReport {
     receipt: Option<String>,
 }
 
-/// An apiserver once it was its turn.
+/// The result for one apiserver.
 pub(in crate::cli) struct Row {
     node: String,
     servers: Vec<String>,
     label: String,
     changed: bool,
-    proof: Option<String>,
+    verification: Option<String>,
 }
 
 impl Row {
@@ -85,11 +89,11 @@ impl Row {
             node: &self.node,
             etcd_servers: &self.servers,
             changed: self.changed,
-            proof: self.proof.as_deref(),
+            proof: self.verification.as_deref(),
         }
     }
 
-    /// All of them as a table, then what was proven.
+    /// Prints the rows as a table, followed by the verification results.
     pub(in crate::cli) fn table(rows: &[Self], page: &mut Page) {
         let mut table = Table::new(["APISERVER", "RESULT", "ETCD ENDPOINTS"]);
         for row in rows {
@@ -101,8 +105,8 @@ impl Row {
             table.row([row.node.clone(), result.to_owned(), row.label.clone()]);
         }
         page.table(&table);
-        for proof in rows.iter().filter_map(|row| row.proof.as_ref()) {
-            page.line(clean(proof));
+        for verification in rows.iter().filter_map(|row| row.verification.as_ref()) {
+            page.line(sanitize(verification));
         }
     }
 }
@@ -122,11 +126,11 @@ impl Report for RollReport {
     fn page(&self, page: &mut Page) {
         Row::table(&self.rows, page);
         if self.receipt.is_none() {
-            page.line("Nothing to do: every apiserver named runs with the etcd wished for.");
+            page.line("Nothing to do: every apiserver named already uses the requested etcd.");
             return;
         }
         page.hint(
-            "Next: look at it with etcdha apiserver status; back again: etcdha apiserver rollback",
+            "Next: check it with etcdha apiserver status; to revert: etcdha apiserver rollback",
         );
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
@@ -137,20 +141,20 @@ impl Report for RollReport {
 /// Observes, plans and applies.
 pub(super) fn roll(
     args: &RollArgs,
-    wish: impl FnOnce(&ClusterSpec) -> Wish,
-    files: FileWish,
+    target: impl FnOnce(&ClusterSpec) -> ServerSelection,
+    files: EtcdTlsFiles,
     global: &GlobalArgs,
     output: &Output,
 ) -> Outcome {
     let spec = cluster_source::load(global, &args.cluster)?;
-    learn(&args.state.dir()).map_err(receipt_error)?;
-    let wish = wish(&spec);
-    let access = access(args, &spec, &wish)?;
+    fetch_remote_receipts(&args.state.dir()).map_err(receipt_error)?;
+    let target = target(&spec);
+    let access = access(args, &spec, &target)?;
     let kubeconfig = args.kubeconfig.as_ref();
     let kubeconfig = kubeconfig.map(std::path::absolute).transpose()?;
     let request = RepointRequest {
         names: names(args, &spec)?,
-        wish,
+        selection: target,
         files,
         joining: Vec::new(),
         moved: None,
@@ -167,26 +171,35 @@ pub(super) fn roll(
             .await
             .map_err(etcd::observe_error)?;
         checking.done();
-        let plan = plan(&request, &observed).map_err(CliError::refusal)?;
+        let mut plan = plan(&request, &observed).map_err(CliError::refusal)?;
+        if !plan.is_empty() {
+            plan.notes
+                .extend(bootstrap_warnings(&request, &access).await);
+        }
         apply(args, &request, &observed, plan, output).await
     })?
 }
 
-/// Looking failed; where etcd does not answer, with what to do about it.
-/// etcd is asked for its members where they decide; else every apiserver's own files do.
-fn access(args: &RollArgs, spec: &ClusterSpec, wish: &Wish) -> Result<ClusterAccess, CliError> {
-    match wish.needs_members() {
-        true => etcd::access(&args.etcd, Some(spec)),
-        false => Ok(ClusterAccess {
+/// Returns the etcd connection settings. They are only needed if the target depends on the member
+/// list; otherwise each apiserver's own files are used.
+fn access(
+    args: &RollArgs,
+    spec: &ClusterSpec,
+    target: &ServerSelection,
+) -> Result<ClusterAccess, CliError> {
+    if target.needs_members() {
+        etcd::access(&args.etcd, Some(spec))
+    } else {
+        Ok(ClusterAccess {
             endpoints: Vec::new(),
             tls: None,
             credentials: None,
             timeout: args.etcd.timeout.timeout,
-        }),
+        })
     }
 }
 
-/// The nodes asked for; by default all with an apiserver.
+/// Returns the requested nodes; by default all that have an apiserver.
 fn names(args: &RollArgs, spec: &ClusterSpec) -> Result<Vec<NodeName>, CliError> {
     let known: Vec<_> = control_plane(spec)
         .map(|member| member.name.clone())
@@ -220,9 +233,9 @@ async fn apply(
     output: &Output,
 ) -> Outcome {
     let nodes = control_plane(&request.spec).map(local_node);
-    let world = World {
+    let context = Context {
         nodes: nodes.chain([operator_node()]).collect(),
-        ..World::default()
+        ..Context::default()
     };
     let change = Change {
         plan: plan.clone(),
@@ -230,7 +243,7 @@ async fn apply(
         state: &args.state.dir(),
         scope: Scope::cluster(&request.spec),
     };
-    let report = match change.run(world, output).await? {
+    let report = match change.run(context, output).await? {
         Changed::DryRun => return Ok(ExitCode::Done),
         Changed::Nothing if args.change.dry_run => return Ok(ExitCode::Done),
         Changed::Nothing => report(request, observed, &plan, None),
@@ -247,26 +260,26 @@ fn report(
     applied: Option<&Applied>,
 ) -> RollReport {
     RollReport {
-        command: request.wish.command(),
+        command: request.selection.command(),
         name: request.spec.name.clone(),
         rows: rows(observed, plan, applied),
         receipt: applied.map(|applied| applied.receipt_path.display().to_string()),
     }
 }
 
-/// What became of every apiserver that was meant.
+/// Returns the result for each selected apiserver.
 pub(in crate::cli) fn rows(
     observed: &Observed,
     plan: &Plan,
     applied: Option<&Applied>,
 ) -> Vec<Row> {
-    let proof_of = |node: &str| {
+    let verification_of = |node: &str| {
         let outcomes = &applied?.outcomes;
         let steps = plan.steps.iter().zip(outcomes);
-        let mut proofs = steps.filter(|(step, _)| {
+        let mut verifications = steps.filter(|(step, _)| {
             step.on == node && matches!(step.action, Action::ProveWriteThrough(_))
         });
-        proofs.find_map(|(_, outcome)| match outcome {
+        verifications.find_map(|(_, outcome)| match outcome {
             StepOutcome::Noted { text } => Some(text.clone()),
             _ => None,
         })
@@ -276,13 +289,13 @@ pub(in crate::cli) fn rows(
         steps.any(|step| matches!(step.action, Action::RepointApiserver(_)))
     };
     let rows = observed.nodes.iter().filter_map(|node| {
-        let wanted = node.wanted.as_ref()?.as_ref().ok()?;
+        let wanted = node.desired.as_ref()?.as_ref().ok()?;
         let name = node.name.to_string();
         Some(Row {
-            servers: wanted.says.etcd.flags.servers.clone(),
+            servers: wanted.settings.etcd.flags.servers.clone(),
             label: wanted.label.clone(),
             changed: is_repointed(&name),
-            proof: proof_of(&name),
+            verification: verification_of(&name),
             node: name,
         })
     });

@@ -1,13 +1,12 @@
 //! `etcdha apiserver rollback`.
 
 use clap::Args;
+use etcdha_workflow::apiserver::repoint::{EtcdTlsFiles, ServerSelection};
 
+use super::roll::{RollArgs, roll};
 use crate::cli::args::GlobalArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
-use crate::ops::apiserver_repoint::{FileWish, Wish};
-
-use super::roll::{RollArgs, roll};
 
 /// Undo the last repoint, one node at a time
 ///
@@ -18,7 +17,7 @@ use super::roll::{RollArgs, roll};
 ///   $ etcdha apiserver rollback --dry-run
 ///   $ etcdha apiserver rollback m2
 ///
-/// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 some nodes are back
+/// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 some nodes are rolled back
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RollbackArgs {
@@ -27,6 +26,6 @@ pub(super) struct RollbackArgs {
 }
 
 pub(super) fn run(args: &RollbackArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let wish = |_: &_| Wish::Previous;
-    roll(&args.roll, wish, FileWish::default(), global, output)
+    let target = |_: &_| ServerSelection::Previous;
+    roll(&args.roll, target, EtcdTlsFiles::default(), global, output)
 }

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_workflow::apiserver::leases::LeaseRow;
+use etcdha_workflow::apiserver::status::{ApiserverRow, ApiserverStatus, observe};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -12,11 +14,9 @@ use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, Tone, clean, elapsed};
+use crate::cli::output::{Output, Page, Report, Style, Table, elapsed, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::{cluster_source, etcd};
-use crate::ops::apiserver_status::{ApiserverRow, ApiserverStatus, look};
-use crate::ops::leases::LeaseRow;
 
 /// Show which etcd members the kube-apiservers use, and whether they are ready
 ///
@@ -64,30 +64,31 @@ impl Report for StatusReport {
             .cluster_id
             .map(|id| format!("  {id}"))
             .unwrap_or_default();
-        page.line(format!("Cluster {}{id}", Tone::Strong.paint(&status.name)));
+        page.line(format!("Cluster {}{id}", Style::Strong.paint(&status.name)));
         page.blank();
         apiserver_tables(page, &status.apiservers, &status.leases);
         if !status.unused.is_empty() {
             page.blank();
             page.line(format!(
                 "Used by no apiserver: {}",
-                clean(&status.unused.join(" "))
+                sanitize(&status.unused.join(" "))
             ));
-            page.hint(match status.unused_leave {
-                true => "Next: remove them (docs/topology.md)",
-                false => "Next: etcdha apiserver repoint",
+            page.hint(if status.unused_are_leaving {
+                "Next: remove them (docs/topology.md)"
+            } else {
+                "Next: etcdha apiserver repoint"
             });
         }
         if !status.problems.is_empty() {
             page.blank();
         }
         for problem in &status.problems {
-            page.remark(&Tone::Warn.paint("warning:"), problem);
+            page.remark(&Style::Warn.paint("warning:"), problem);
         }
     }
 }
 
-/// The apiservers, then who leads.
+/// Prints the table of apiservers, then that of lease holders.
 pub(in crate::cli) fn apiserver_tables(
     page: &mut Page,
     apiservers: &[ApiserverRow],
@@ -99,14 +100,14 @@ pub(in crate::cli) fn apiserver_tables(
         let disk = row.on_disk.as_ref();
         let running = match (disk, &row.running) {
             (Some(disk), Some(running)) if disk.urls == running.urls => "same".to_owned(),
-            (_, Some(running)) => Tone::Warn.paint(&running.label),
+            (_, Some(running)) => Style::Warn.paint(&running.label),
             (_, None) => String::new(),
         };
         table.row([
             row.node.clone(),
             match row.ready {
-                Ok(()) => Tone::Good.paint("ok"),
-                Err(_) => Tone::Bad.paint("no"),
+                Ok(()) => Style::Good.paint("ok"),
+                Err(_) => Style::Bad.paint("no"),
             },
             disk.map(|disk| disk.label.clone()).unwrap_or_default(),
             running,
@@ -133,7 +134,10 @@ pub(in crate::cli) fn apiserver_tables(
         table.row([
             row.name.clone(),
             held.host.clone(),
-            age.map(ago).unwrap_or_default(),
+            match age.map(ago) {
+                Some(ago) if held.is_recovering => format!("{ago} (lapsed in a restart)"),
+                ago => ago.unwrap_or_default(),
+            },
             held.holder.clone(),
         ]);
     }
@@ -143,7 +147,7 @@ pub(in crate::cli) fn apiserver_tables(
     page.table(&table);
 }
 
-/// A lease's times are whole seconds, and clocks differ by some.
+/// Formats an age in whole seconds: leases are no more precise, and clocks differ slightly.
 fn ago(seconds: u64) -> String {
     match seconds {
         0..60 => format!("{seconds}s ago"),
@@ -151,7 +155,7 @@ fn ago(seconds: u64) -> String {
     }
 }
 
-/// The document of an apiserver.
+/// Converts an apiserver to its JSON form.
 pub(in crate::cli) fn json_apiserver(row: &ApiserverRow) -> v1::Apiserver {
     v1::Apiserver {
         node: row.node.clone(),
@@ -161,11 +165,11 @@ pub(in crate::cli) fn json_apiserver(row: &ApiserverRow) -> v1::Apiserver {
         version: row.version.clone(),
         etcd_servers: row.on_disk.as_ref().map(|disk| disk.urls.clone()),
         running_etcd_servers: row.running.as_ref().map(|running| running.urls.clone()),
-        complaint: row.complaint.clone(),
+        complaint: row.manifest_problem.clone(),
     }
 }
 
-/// The document of a lease.
+/// Converts a lease to its JSON form.
 pub(in crate::cli) fn json_lease(row: &LeaseRow) -> v1::Leader {
     let held = row.found.as_ref().ok();
     v1::Leader {
@@ -186,15 +190,15 @@ pub(super) fn run(args: &StatusArgs, global: &GlobalArgs, output: &Output) -> Ou
         .as_ref()
         .map(std::path::absolute)
         .transpose()?;
-    let status = block_on(look(
+    let status = block_on(observe(
         &spec,
         &access,
         kubeconfig.as_deref(),
         Timestamp::now(),
     ))?;
-    let is_well = status.problems.is_empty();
+    let is_healthy = status.problems.is_empty();
     output.emit(&StatusReport(status))?;
-    Ok(if is_well {
+    Ok(if is_healthy {
         ExitCode::Done
     } else {
         ExitCode::Problems

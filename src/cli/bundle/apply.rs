@@ -1,8 +1,12 @@
 //! `etcdha bundle apply`.
 
 use clap::Args;
+use etcdha_plan::Context;
+use etcdha_workflow::bundle::plan;
+use etcdha_workflow::node::files::local_node;
 use serde::Serialize;
 
+use super::inspect::{SourceArgs, describe, print_next_commands};
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::error::Outcome;
@@ -10,11 +14,6 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
 use crate::cli::runtime::block_on;
-use crate::ops::bundle::plan;
-use crate::ops::node_files::local_node;
-use crate::plan::World;
-
-use super::inspect::{SourceArgs, describe, what_follows};
 
 /// Install a bundle on the node that it was made for
 ///
@@ -55,7 +54,7 @@ impl Report for Installed {
             "The files of {} are in place. You can delete the bundle.",
             self.0.node
         ));
-        what_follows(&self.0, page);
+        print_next_commands(&self.0, page);
     }
 }
 
@@ -69,11 +68,11 @@ pub(super) fn run(args: &ApplyArgs, output: &Output) -> Outcome {
         state: &args.state.dir(),
         scope: Scope::cluster(&opened.spec),
     };
-    let world = World {
+    let context = Context {
         nodes: vec![local_node(&opened.member)],
-        ..World::default()
+        ..Context::default()
     };
-    let changed = block_on(change.run(world, output))??;
+    let changed = block_on(change.run(context, output))??;
     if args.change.dry_run {
         return Ok(ExitCode::Done);
     }

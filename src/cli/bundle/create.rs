@@ -3,22 +3,21 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_formats::snapshot::packing::{PackOptions, Recipient};
+use etcdha_model::NodeName;
+use etcdha_workflow::bundle::{CreateRequest, FrontendOptions, file_name, make, store};
+use etcdha_workflow::frontend::files::FrontendKind;
 use serde::Serialize;
 
+use super::inspect::describe;
 use crate::cli::args::GlobalArgs;
-use crate::cli::cluster_source::{declared, demand_known, no_file};
+use crate::cli::cluster_source::{ensure_known_nodes, load_optional_offline, no_file};
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::frontend::parse_kind;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, clean};
+use crate::cli::output::{Output, Page, Report, sanitize};
 use crate::cli::recipients;
-use crate::model::NodeName;
-use crate::ops::bundle::{CreateRequest, FrontendWish, file_name, make, store};
-use crate::ops::frontend_files::FrontendKind;
-use crate::snapshot::packing::{Packing, Recipient};
-
-use super::inspect::describe;
 
 /// Pack each node's files into a tar.gz
 ///
@@ -73,7 +72,7 @@ pub(super) struct CreateArgs {
     #[arg(long, value_name = "AGE1…", help_heading = "Output")]
     recipient: Vec<Recipient>,
 
-    /// Encrypt them to the age recipients in this file, one a line
+    /// Encrypt them to the age recipients in this file, one per line
     #[arg(long, value_name = "FILE", help_heading = "Output")]
     recipients_file: Option<PathBuf>,
 
@@ -89,22 +88,22 @@ impl Report for v1::BundleList {
         self
     }
 
-    /// As `sha256sum` prints it.
+    /// Uses the format of `sha256sum`.
     fn page(&self, page: &mut Page) {
         for bundle in &self.bundles {
             let digest = bundle.sha256.as_deref().unwrap_or("would write");
-            page.line(format!("{digest}  {}", clean(&bundle.file)));
+            page.line(format!("{digest}  {}", sanitize(&bundle.file)));
         }
         page.hint("Next, on each node: etcdha bundle apply FILE --sha256 DIGEST");
     }
 }
 
 pub(super) fn run(args: &CreateArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = declared(global)?.ok_or_else(no_file)?;
-    demand_known(&args.nodes, &spec)?;
-    let packing = Packing {
+    let spec = load_optional_offline(global)?.ok_or_else(no_file)?;
+    ensure_known_nodes(&args.nodes, &spec)?;
+    let packing = PackOptions {
         compression: None,
-        recipients: recipients::named(&args.recipient, args.recipients_file.as_deref())?,
+        recipients: recipients::from_flags(&args.recipient, args.recipients_file.as_deref())?,
     };
     let image = args.image.as_deref();
     let request = CreateRequest {
@@ -112,14 +111,14 @@ pub(super) fn run(args: &CreateArgs, global: &GlobalArgs, output: &Output) -> Ou
         frontend: args
             .frontend
             .zip(args.ca.as_deref())
-            .map(|(kind, ca)| FrontendWish { kind, ca, image }),
+            .map(|(kind, ca)| FrontendOptions { kind, ca, image }),
     };
-    let meant = spec
+    let selected = spec
         .members
         .iter()
         .filter(|it| args.nodes.is_empty() || args.nodes.contains(&it.name));
-    // All are made before the first is written.
-    let made: Vec<_> = meant
+    // Build all bundles before writing the first.
+    let made: Vec<_> = selected
         .map(|member| make(&request, member))
         .collect::<Result<_, _>>()?;
     let mut bundles = Vec::new();

@@ -3,21 +3,21 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_formats::bundle::Bundle;
+use etcdha_workflow::bundle::{OpenedBundle, open};
 use serde::Serialize;
 
-use crate::bundle::Bundle;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, clean};
-use crate::ops::bundle::{Opened, open};
+use crate::cli::output::{Output, Page, Report, Table, sanitize};
 
 /// Check a bundle and list what it holds
 ///
 /// Example:
 ///   $ etcdha bundle inspect bundles/prod-m2.tar.gz
 ///
-/// Exit codes: 0 it is sound, 1 it can't be read, 3 it is damaged or its certificates are not valid
+/// Exit codes: 0 it is valid, 1 it can't be read, 3 it is damaged or its certificates are not valid
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct InspectArgs {
@@ -25,7 +25,7 @@ pub(super) struct InspectArgs {
     source: SourceArgs,
 }
 
-/// Which bundle.
+/// The bundle to open.
 #[derive(Args, Debug)]
 pub(super) struct SourceArgs {
     /// The bundle
@@ -42,7 +42,7 @@ pub(super) struct SourceArgs {
 }
 
 impl SourceArgs {
-    pub(super) fn open(&self) -> Result<Opened, CliError> {
+    pub(super) fn open(&self) -> Result<OpenedBundle, CliError> {
         Ok(open(
             &self.file,
             self.identity.as_deref(),
@@ -62,7 +62,7 @@ impl Report for v1::Bundle {
         page.line(format!(
             "Bundle of {} in cluster {}",
             self.node,
-            clean(&self.cluster)
+            sanitize(&self.cluster)
         ));
         page.line(format!(
             "SHA-256 {}",
@@ -77,24 +77,24 @@ impl Report for v1::Bundle {
                 "bundle apply"
             };
             table.row([
-                clean(&file.path).into_owned(),
+                sanitize(&file.path).into_owned(),
                 file.mode.clone(),
                 by.to_owned(),
                 file.sha256.clone(),
             ]);
         }
         page.table(&table);
-        what_follows(self, page);
+        print_next_commands(self, page);
     }
 }
 
-pub(super) fn what_follows(bundle: &v1::Bundle, page: &mut Page) {
+pub(super) fn print_next_commands(bundle: &v1::Bundle, page: &mut Page) {
     if !bundle.next.is_empty() {
         page.blank();
         page.line(format!("Then, on {}:", bundle.node));
     }
     for command in &bundle.next {
-        page.line(format!("  {}", clean(command)));
+        page.line(format!("  {}", sanitize(command)));
     }
 }
 

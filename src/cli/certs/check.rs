@@ -3,24 +3,24 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_host::node::local_path;
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, is_ssh_destination};
+use etcdha_pki::check::{Finding, Rule, Severity};
+use etcdha_workflow::certs::check::{
+    CheckError, CheckOptions, CheckReport, CheckedTree, check_cluster, check_directory,
+    check_member,
+};
+use etcdha_workflow::cluster::status::WARN_DAYS;
 use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::cluster_source::{load, load_if_there, reach_host};
+use crate::cli::cluster_source::{connect_host, load, load_optional};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Tone, clean};
-use crate::model::{ClusterSpec, MemberSpec, NodeName, counted, is_ssh_destination};
-use crate::node::below;
-use crate::ops::certs_check::{
-    CheckError, CheckOptions, CheckReport, CheckedTree, check_cluster, check_directory,
-    check_member,
-};
-use crate::ops::cluster_status::WARN_DAYS;
-use crate::pki::check::{Finding, Rule, Severity};
+use crate::cli::output::{Output, Page, Report, Style, sanitize};
 
 /// Check certificates and keys, in a directory or of every node
 ///
@@ -95,7 +95,7 @@ impl Report for CheckDocument {
 
     fn page(&self, page: &mut Page) {
         for found in &self.0.findings {
-            draw(page, found);
+            print_finding(page, found);
         }
         page.line(summary(&self.0));
         if !self.0.not_checked.is_empty() {
@@ -115,56 +115,46 @@ fn tree(tree: &CheckedTree) -> v1::CheckedTree {
         path: tree.dir.display().to_string(),
         files: tree.files,
         certificates: tree.certificates,
-        first_to_end_days: tree.first_to_end.as_ref().map(|(_, days)| *days),
+        first_to_end_days: tree.first_to_expire.as_ref().map(|(_, days)| *days),
     }
 }
 
 fn finding(found: &Finding) -> v1::CertificateFinding {
     v1::CertificateFinding {
         rule: found.rule.id(),
-        name: found.name,
-        severity: word(found.severity),
-        node: found.node.as_ref().map(ToString::to_string),
-        path: found.path.display().to_string(),
-        line: found.line,
+        name: found.rule.name(),
+        severity: found.severity.as_str(),
+        node: found.location.node.as_ref().map(ToString::to_string),
+        path: found.location.path.display().to_string(),
+        line: found.location.line,
         message: found.message.clone(),
         fix: found.fix.clone(),
     }
 }
 
-fn word(severity: Severity) -> &'static str {
-    match severity {
-        Severity::Error => "error",
-        Severity::Warning => "warning",
-    }
-}
-
-fn draw(page: &mut Page, found: &Finding) {
-    let path = found.path.display();
-    let place = match found.line {
+fn print_finding(page: &mut Page, found: &Finding) {
+    let path = found.location.path.display();
+    let location = match found.location.line {
         Some(line) => format!("{path}:{line}"),
         None => path.to_string(),
     };
-    let tone = match found.severity {
-        Severity::Error => Tone::Bad,
-        Severity::Warning => Tone::Warn,
-    };
-    let severity = tone.paint(word(found.severity));
-    let place = Tone::Strong.paint(&place);
+    let style = Style::from(found.severity);
+    let severity = style.paint(found.severity.as_str());
+    let location = Style::Strong.paint(&location);
     page.line(format!(
-        "{place}  {severity}  {} {}",
+        "{location}  {severity}  {} {}",
         found.rule.id(),
-        found.name
+        found.rule.name()
     ));
-    page.line(format!("    {}", clean(&found.message)));
+    page.line(format!("    {}", sanitize(&found.message)));
     page.line(format!(
         "    {} {}",
-        Tone::Good.paint("fix:"),
-        clean(&found.fix)
+        Style::Good.paint("fix:"),
+        sanitize(&found.fix)
     ));
 }
 
-/// `2 errors, 1 warning in 12 files` or, where nothing is wrong, what ends first.
+/// Returns `2 errors, 1 warning in 12 files` or, if nothing is wrong, what expires first.
 fn summary(report: &CheckReport) -> String {
     let files: usize = report.trees.iter().map(|tree| tree.files).sum();
     let files = counted(files, "file");
@@ -187,13 +177,13 @@ fn summary(report: &CheckReport) -> String {
     let ends = report
         .trees
         .iter()
-        .filter_map(|tree| tree.first_to_end.as_ref());
+        .filter_map(|tree| tree.first_to_expire.as_ref());
     let first = ends.min_by_key(|(_, days)| *days);
     let first = first.map(|(path, days)| {
         let path = path.display().to_string();
-        format!("\nFirst to expire: {}, in {days}d", clean(&path))
+        format!("\nFirst to expire: {}, in {days}d", sanitize(&path))
     });
-    let good = Tone::Good.paint("Nothing is wrong");
+    let good = Style::Good.paint("Nothing is wrong");
     format!(
         "{good}: {certificates} in {files}{nodes}.{}",
         first.unwrap_or_default()
@@ -212,29 +202,30 @@ pub(super) fn run(args: &CheckArgs, global: &GlobalArgs, output: &Output) -> Out
             .findings
             .retain(|found| found.severity == Severity::Error);
     }
-    let is_pressing = report
+    let is_urgent = report
         .findings
         .iter()
-        .any(|found| is_pressing(found, args.strict));
+        .any(|found| is_urgent(found, args.strict));
     output.emit(&CheckDocument(report))?;
-    Ok(match is_pressing {
-        false => ExitCode::Done,
-        true => ExitCode::Problems,
+    Ok(if is_urgent {
+        ExitCode::Problems
+    } else {
+        ExitCode::Done
     })
 }
 
-/// True for what somebody has to be woken for: an error, or what will be one on a known day. Other
-/// warnings may be there for months, such as two CAs while one replaces the other.
-fn is_pressing(found: &Finding, strict: bool) -> bool {
-    let has_a_day = matches!(found.rule, Rule::ExpiresSoon | Rule::StaleCrl);
-    strict || has_a_day || found.severity == Severity::Error
+/// True for findings worth an alert: an error, or a warning that becomes one on a known date. Other
+/// warnings may last for months, such as two CAs during a rotation.
+fn is_urgent(found: &Finding, strict: bool) -> bool {
+    let has_deadline = matches!(found.rule, Rule::ExpiresSoon | Rule::StaleCrl);
+    strict || has_deadline || found.severity == Severity::Error
 }
 
-/// Where `HOST:DIR` is seen from here. A directory of this machine may be called so, too.
-fn reached(dir: &Path, global: &GlobalArgs) -> Result<PathBuf, CliError> {
-    let place = dir.to_str().and_then(|text| text.split_once(":/"));
-    match place.filter(|(host, _)| is_ssh_destination(host) && !dir.exists()) {
-        Some((host, on_host)) => Ok(below(&reach_host(host, global)?, Path::new(on_host))),
+/// Resolves `HOST:DIR` to a path below that host's root. A local directory of that name wins.
+fn resolve_dir(dir: &Path, global: &GlobalArgs) -> Result<PathBuf, CliError> {
+    let location = dir.to_str().and_then(|text| text.split_once(":/"));
+    match location.filter(|(host, _)| is_ssh_destination(host) && !dir.exists()) {
+        Some((host, on_host)) => Ok(local_path(&connect_host(host, global)?, Path::new(on_host))),
         None => Ok(dir.to_owned()),
     }
 }
@@ -244,7 +235,7 @@ fn check(
     global: &GlobalArgs,
     options: &CheckOptions,
 ) -> Result<CheckReport, CliError> {
-    let dir = args.dir.as_deref().map(|dir| reached(dir, global));
+    let dir = args.dir.as_deref().map(|dir| resolve_dir(dir, global));
     let Some(dir) = dir.transpose()? else {
         let cluster = load(global, &args.cluster)
             .map_err(|error| error.fix("or name a directory: etcdha certs check DIR"))?;
@@ -254,7 +245,7 @@ fn check(
     };
     let by_flags = !args.cluster.member.is_empty();
     let is_known = by_flags || args.node.is_some();
-    if !is_known || (!by_flags && load_if_there(global)?.is_none()) {
+    if !is_known || (!by_flags && load_optional(global)?.is_none()) {
         return check_directory(&dir, args.node.as_ref(), options).map_err(check_error);
     }
     let cluster = load(global, &args.cluster)?;
@@ -290,7 +281,7 @@ fn names(cluster: &ClusterSpec) -> String {
 
 fn check_error(error: CheckError) -> CliError {
     match &error {
-        CheckError::NoDirectory { path } => CliError::usage(error.to_string()).fix(format!(
+        CheckError::NotADirectory { path } => CliError::usage(error.to_string()).fix(format!(
             "one file is shown by: etcdha certs show {}",
             path.display()
         )),

@@ -1,9 +1,17 @@
 //! `etcdha certs csr`.
 
 use clap::Args;
+use etcdha_model::NodeName;
+use etcdha_pki::{CertificateKind, Strictness};
+use etcdha_plan::Context;
+use etcdha_workflow::certs::csr::{ObservedPair, RequestState, observe, plan};
+use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest, Existing};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::expiring::ExpiringArgs;
+use super::issue::{absolute, ensure_certificate_nodes, observe_error};
+use super::renew::parse_kind;
 use crate::cli::args::{ChangeArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_args::ClusterArgs;
@@ -11,17 +19,8 @@ use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, Tone, clean};
+use crate::cli::output::{Output, Page, Report, Style, Table, sanitize};
 use crate::cli::runtime::block_on;
-use crate::model::NodeName;
-use crate::ops::certs_csr::{PairPlace, RequestState, observe, plan};
-use crate::ops::certs_gen::{CertsRequest, Existing, Place};
-use crate::pki::{CertificateKind, Strictness};
-use crate::plan::World;
-
-use super::expiring::ExpiringArgs;
-use super::issue::{absolute, known_nodes, look_error};
-use super::renew::parse_kind;
 
 /// Make keys and signing requests, so that the CA's key can stay offline
 ///
@@ -70,14 +69,14 @@ pub(super) struct CsrArgs {
     cluster: ClusterArgs,
 }
 
-/// Every request asked for, as it was found before the plan was applied.
-struct CsrReport(Vec<PairPlace>);
+/// All requested CSRs, in their state before the plan was applied.
+struct CsrReport(Vec<ObservedPair>);
 
 fn result(state: &RequestState) -> &'static str {
     match state {
-        RequestState::Wanted { .. } => "made",
+        RequestState::Needed { .. } => "made",
         RequestState::Waiting => "waiting",
-        // A key that can't be used ends in a refusal.
+        // An unusable key leads to a refusal before this point.
         RequestState::Certified | RequestState::Invalid(_) | RequestState::KeyUnusable(_) => {
             "certified"
         }
@@ -87,27 +86,27 @@ fn result(state: &RequestState) -> &'static str {
 fn has_new_key(state: &RequestState) -> bool {
     matches!(
         state,
-        RequestState::Wanted {
-            key_is_there: false,
+        RequestState::Needed {
+            key_exists: false,
             ..
         }
     )
 }
 
-fn wrong(state: &RequestState) -> &[String] {
+fn problems(state: &RequestState) -> &[String] {
     match state {
-        RequestState::Invalid(wrong) => wrong,
+        RequestState::Invalid(problems) => problems,
         _ => &[],
     }
 }
 
-fn names(pair: &PairPlace) -> Vec<String> {
-    pair.wanted.sans.iter().map(ToString::to_string).collect()
+fn names(pair: &ObservedPair) -> Vec<String> {
+    pair.desired.sans.iter().map(ToString::to_string).collect()
 }
 
 impl CsrReport {
-    fn is_sound(&self) -> bool {
-        self.0.iter().all(|pair| wrong(&pair.state).is_empty())
+    fn is_valid(&self) -> bool {
+        self.0.iter().all(|pair| problems(&pair.state).is_empty())
     }
 
     fn count(&self, word: &str) -> usize {
@@ -127,9 +126,9 @@ impl Report for CsrReport {
             key_path: pair.paths.key.display().to_string(),
             result: result(&pair.state),
             new_key: has_new_key(&pair.state),
-            subject: pair.wanted.subject.to_string(),
+            subject: pair.desired.subject.to_string(),
             names: names(pair),
-            wrong: wrong(&pair.state).to_vec(),
+            wrong: problems(&pair.state).to_vec(),
         });
         v1::CertificateRequestList {
             requests: requests.collect(),
@@ -140,14 +139,15 @@ impl Report for CsrReport {
         let mut table = Table::new(["NODE", "REQUEST", "RESULT", "KEY", "SUBJECT", "NAMES"]);
         for pair in &self.0 {
             let path = pair.request_path.strip_prefix(&pair.directory);
-            let is_sound = wrong(&pair.state).is_empty();
+            let is_valid = problems(&pair.state).is_empty();
             let result = result(&pair.state);
             table.row([
                 pair.node.to_string(),
                 path.unwrap_or(&pair.request_path).display().to_string(),
-                match is_sound {
-                    true => result.to_owned(),
-                    false => Tone::Bad.paint(result),
+                if is_valid {
+                    result.to_owned()
+                } else {
+                    Style::Bad.paint(result)
                 },
                 if has_new_key(&pair.state) {
                     "new"
@@ -155,19 +155,19 @@ impl Report for CsrReport {
                     "kept"
                 }
                 .to_owned(),
-                pair.wanted.subject.to_string(),
+                pair.desired.subject.to_string(),
                 names(pair).join(" "),
             ]);
         }
         page.table(&table);
         page.blank();
         for pair in &self.0 {
-            for why in wrong(&pair.state) {
-                let (label, path) = (Tone::Warn.paint("warning:"), pair.paths.cert.display());
-                page.line(clean(&format!("{label} {} {path}: {why}", pair.node)));
+            for why in problems(&pair.state) {
+                let (label, path) = (Style::Warn.paint("warning:"), pair.paths.cert.display());
+                page.line(sanitize(&format!("{label} {} {path}: {why}", pair.node)));
             }
         }
-        if !self.is_sound() {
+        if !self.is_valid() {
             page.hint("fix: --replace makes new requests for those, with their existing keys");
         }
         let counts = ["made", "waiting", "certified"].map(|word| (self.count(word), word));
@@ -184,60 +184,65 @@ impl Report for CsrReport {
 
 pub(super) fn run(args: &CsrArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let request = request(args, global)?;
-    let looked = observe(&request, Timestamp::now()).map_err(look_error)?;
-    let plan = plan(&request, &looked).map_err(CliError::refusal)?;
-    for warning in &looked.warnings {
+    let observation = observe(&request, Timestamp::now()).map_err(observe_error)?;
+    let plan = plan(&request, &observation).map_err(CliError::refusal)?;
+    for warning in &observation.warnings {
         output.warn(warning);
     }
-    let world = World {
-        nodes: looked.world_nodes,
-        ..World::default()
+    let context = Context {
+        nodes: observation.context_nodes,
+        ..Context::default()
     };
     let change = Change {
         plan,
         args: args.change,
         state: &args.state.dir(),
-        scope: Scope::here("certs"),
+        scope: Scope::local("certs"),
     };
-    // Requests commit to nothing: there is nothing that a person would want to be asked about.
-    let changed = match args.change.dry_run {
-        true => block_on(change.run(world, output)),
-        false => block_on(change.run_unasked(world, output)),
+    // Signing requests are harmless, so there is no confirmation prompt.
+    let changed = if args.change.dry_run {
+        block_on(change.run(context, output))
+    } else {
+        block_on(change.run_without_prompt(context, output))
     };
     if matches!(changed??, Changed::DryRun) || args.change.dry_run {
         return Ok(ExitCode::Done);
     }
-    let report = CsrReport(looked.pairs);
+    let report = CsrReport(observation.pairs);
     output.emit(&report)?;
-    Ok(match report.is_sound() {
-        true => ExitCode::Done,
-        false => ExitCode::Problems,
+    Ok(if report.is_valid() {
+        ExitCode::Done
+    } else {
+        ExitCode::Problems
     })
 }
 
 fn request(args: &CsrArgs, global: &GlobalArgs) -> Result<CertsRequest, CliError> {
     let spec = absolute(cluster_source::load(global, &args.cluster)?);
-    known_nodes(&args.nodes, &spec)?;
-    let place = match args.hosts {
-        true => Place::Hosts,
-        false => Place::Operator {
+    ensure_certificate_nodes(&args.nodes, &spec)?;
+    let place = if args.hosts {
+        CertsDestination::Hosts
+    } else {
+        CertsDestination::Operator {
             directory: spec.pki.dir.clone(),
-        },
+        }
     };
     Ok(CertsRequest {
         spec,
-        place,
+        destination: place,
         nodes: args.nodes.clone(),
         kinds: args.kind.clone(),
-        existing: match args.replace {
-            true => Existing::ReplaceInvalid,
-            false => Existing::Keep,
+        existing: if args.replace {
+            Existing::ReplaceInvalid
+        } else {
+            Existing::Keep
         },
         new_keys: false,
-        near_end: args.expiring.near_end(),
-        strictness: match args.strict {
-            true => Strictness::Strict,
-            false => Strictness::Lenient,
+        expiry_threshold: args.expiring.near_end(),
+        strictness: if args.strict {
+            Strictness::Strict
+        } else {
+            Strictness::Lenient
         },
         passphrase: None,
     })

@@ -1,9 +1,7 @@
-//! The flag that says when a certificate counts as about to end, the same for every command that
-//! issues.
+//! The `--expiring` flag, shared by the commands that issue certificates.
 
 use clap::Args;
-
-use crate::ops::host_certificates::NearEnd;
+use etcdha_workflow::certs::on_host::ExpiryThreshold;
 
 #[derive(Args, Clone, Copy, Debug)]
 pub(super) struct ExpiringArgs {
@@ -14,7 +12,8 @@ pub(super) struct ExpiringArgs {
 }
 
 impl ExpiringArgs {
-    pub(super) fn near_end(self) -> NearEnd {
-        self.expiring.map_or(NearEnd::LastThird, NearEnd::Days)
+    pub(super) fn near_end(self) -> ExpiryThreshold {
+        self.expiring
+            .map_or(ExpiryThreshold::LastThird, ExpiryThreshold::Days)
     }
 }

@@ -1,13 +1,14 @@
-//! Facts of `pki::inspect` as documents.
+//! Converts the results of `pki::inspect` to their JSON forms.
 
-use crate::cli::output::json::v1;
-use crate::pki::inspect::{
+use etcdha_pki::inspect::{
     CertificateFacts, CrlFacts, ExtensionFacts, Item, Material, NameConstraints, PrivateKeyFacts,
     PublicKeyFacts, RequestFacts, SerialNumber, Subtree,
 };
 use jiff::Timestamp;
 
-/// A block as a document.
+use crate::cli::output::json::v1;
+
+/// Converts a block to its JSON form.
 pub(super) fn item(source: &str, item: &Item, now: Timestamp) -> v1::CertificateItem {
     let mut out = v1::CertificateItem {
         source: source.to_owned(),
@@ -27,7 +28,7 @@ pub(super) fn item(source: &str, item: &Item, now: Timestamp) -> v1::Certificate
     out
 }
 
-/// The word for a kind of block.
+/// Returns the name of a block's kind.
 pub(super) fn kind(material: &Material) -> &'static str {
     match material {
         Material::Certificate(_) => "certificate",
@@ -39,7 +40,7 @@ pub(super) fn kind(material: &Material) -> &'static str {
     }
 }
 
-/// A certificate as a document.
+/// Converts a certificate to its JSON form.
 pub(super) fn certificate(facts: &CertificateFacts, now: Timestamp) -> v1::Certificate {
     v1::Certificate {
         subject: facts.subject.text.clone(),

@@ -1,19 +1,18 @@
 //! `etcdha certs gen`.
 
 use clap::Args;
+use etcdha_model::NodeName;
+use etcdha_pki::Strictness;
+use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest, Existing};
 
+use super::expiring::ExpiringArgs;
+use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
 use crate::cli::args::{ChangeArgs, GlobalArgs};
 use crate::cli::change::StateArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 use crate::cli::{cluster_source, secrets};
-use crate::model::NodeName;
-use crate::ops::certs_gen::{CertsRequest, Existing, Place};
-use crate::pki::Strictness;
-
-use super::expiring::ExpiringArgs;
-use super::issue::{Issue, absolute, known_nodes, run as issue};
 
 /// Issue the missing certificates of every node, and the CA if there is none
 ///
@@ -64,16 +63,17 @@ pub(super) struct GenArgs {
 
 pub(super) fn run(args: &GenArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let spec = absolute(cluster_source::load(global, &args.cluster)?);
-    known_nodes(&args.nodes, &spec)?;
-    let place = match args.hosts {
-        true => Place::Hosts,
-        false => Place::Operator {
+    ensure_certificate_nodes(&args.nodes, &spec)?;
+    let place = if args.hosts {
+        CertsDestination::Hosts
+    } else {
+        CertsDestination::Operator {
             directory: spec.pki.dir.clone(),
-        },
+        }
     };
     let request = CertsRequest {
         spec,
-        place,
+        destination: place,
         nodes: args.nodes.clone(),
         kinds: Vec::new(),
         existing: if args.replace {
@@ -82,7 +82,7 @@ pub(super) fn run(args: &GenArgs, global: &GlobalArgs, output: &Output) -> Outco
             Existing::Keep
         },
         new_keys: args.new_key,
-        near_end: args.expiring.near_end(),
+        expiry_threshold: args.expiring.near_end(),
         strictness: if args.strict {
             Strictness::Strict
         } else {

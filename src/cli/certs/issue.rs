@@ -1,8 +1,16 @@
-//! What `certs gen` and `certs renew` have in common: look, plan, apply, and show what is there.
+//! Code shared by `certs gen` and `certs renew`: observe, plan, apply and report.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_pki::inspect::{self, CertificateFacts};
+use etcdha_plan::{Action, Applied, Context, MakeLeaves, Outcome as StepOutcome, Plan};
+use etcdha_workflow::certs::generate::{
+    CertsObservation, CertsRequest, GenError, NodeCerts, observe, plan,
+};
+use etcdha_workflow::certs::issuing::IssuingError;
+use etcdha_workflow::certs::on_host::PairState;
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -11,14 +19,8 @@ use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, Tone};
+use crate::cli::output::{Output, Page, Report, Style, Table};
 use crate::cli::runtime::block_on;
-use crate::model::{ClusterSpec, NodeName};
-use crate::ops::certs_gen::{CertsRequest, GenError, Looked, NodePlace, observe, plan};
-use crate::ops::host_certificates::PairState;
-use crate::ops::issuing::IssuingError;
-use crate::pki::inspect::{self, CertificateFacts};
-use crate::plan::{Action, Applied, MakeLeaves, Outcome as StepOutcome, Plan, World};
 
 /// A request and how it is to be applied.
 pub(super) struct Issue<'a> {
@@ -33,16 +35,16 @@ struct Row {
     path: PathBuf,
     result: &'static str,
     facts: Option<CertificateFacts>,
-    wrong: Vec<String>,
+    problems: Vec<String>,
 }
 
-/// What is there now.
+/// The certificates after the command.
 struct IssueReport {
     ca: Option<(PathBuf, &'static str, CertificateFacts)>,
     rows: Vec<Row>,
     notes: Vec<String>,
     now: Timestamp,
-    place: String,
+    location: String,
 }
 
 impl IssueReport {
@@ -50,8 +52,8 @@ impl IssueReport {
         self.rows.iter().filter(|row| row.result == result).count()
     }
 
-    fn is_sound(&self) -> bool {
-        self.rows.iter().all(|row| row.wrong.is_empty())
+    fn is_valid(&self) -> bool {
+        self.rows.iter().all(|row| row.problems.is_empty())
     }
 }
 
@@ -74,7 +76,7 @@ impl Report for IssueReport {
                     result: row.result,
                     not_after: row.facts.as_ref().map(|facts| facts.not_after.to_string()),
                     names: row.facts.as_ref().map(names).unwrap_or_default(),
-                    wrong: row.wrong.clone(),
+                    wrong: row.problems.clone(),
                 })
                 .collect(),
             notes: self.notes.clone(),
@@ -94,7 +96,7 @@ impl Report for IssueReport {
         if self.rows.is_empty() {
             page.line(format!(
                 "Nothing to renew: no such certificates are {}.",
-                self.place
+                self.location
             ));
             page.hint("etcdha certs gen issues those that are missing");
             return;
@@ -104,9 +106,10 @@ impl Report for IssueReport {
             table.row([
                 row.node.clone(),
                 row.path.display().to_string(),
-                match row.wrong.is_empty() {
-                    true => row.result.to_owned(),
-                    false => Tone::Bad.paint(row.result),
+                if row.problems.is_empty() {
+                    row.result.to_owned()
+                } else {
+                    Style::Bad.paint(row.result)
                 },
                 row.facts.as_ref().map(date).unwrap_or_default(),
                 row.facts
@@ -118,8 +121,8 @@ impl Report for IssueReport {
         page.table(&table);
         page.blank();
         for row in &self.rows {
-            for why in &row.wrong {
-                let label = Tone::Warn.paint("warning:");
+            for why in &row.problems {
+                let label = Style::Warn.paint("warning:");
                 page.line(format!(
                     "{label} {} {}: {why}",
                     row.node,
@@ -128,10 +131,10 @@ impl Report for IssueReport {
             }
         }
         for note in &self.notes {
-            page.line(format!("{} {note}", Tone::Warn.paint("note:")));
+            page.line(format!("{} {note}", Style::Warn.paint("note:")));
         }
-        let wrong = self.rows.iter().filter(|row| !row.wrong.is_empty());
-        let (kept, new): (Vec<&Row>, Vec<&Row>) = wrong.partition(|row| row.result == "kept");
+        let problems = self.rows.iter().filter(|row| !row.problems.is_empty());
+        let (kept, new): (Vec<&Row>, Vec<&Row>) = problems.partition(|row| row.result == "kept");
         if !kept.is_empty() {
             page.hint("fix: --replace reissues those");
         }
@@ -153,7 +156,7 @@ impl Report for IssueReport {
         page.line(format!(
             "{}. Certificates and keys are {}.",
             counts.join(", "),
-            self.place
+            self.location
         ));
     }
 }
@@ -166,7 +169,7 @@ pub(super) fn names(facts: &CertificateFacts) -> Vec<String> {
     facts.extensions.names.iter().collect()
 }
 
-/// A mistake in a template is wrong input, like one in the cluster file.
+/// An invalid template is a usage error, like an invalid cluster file.
 pub(super) fn issuing_error(error: IssuingError) -> CliError {
     match error {
         IssuingError::File(error) => CliError::from(error),
@@ -174,8 +177,8 @@ pub(super) fn issuing_error(error: IssuingError) -> CliError {
     }
 }
 
-/// Why looking at what is there failed.
-pub(super) fn look_error(error: GenError) -> CliError {
+/// Converts an error from observing the existing files.
+pub(super) fn observe_error(error: GenError) -> CliError {
     match error {
         GenError::File(error) => CliError::from(error),
         GenError::Issuing(error) => issuing_error(error),
@@ -183,8 +186,11 @@ pub(super) fn look_error(error: GenError) -> CliError {
     }
 }
 
-/// Members that were named and are not in the cluster file are a mistake.
-pub(super) fn known_nodes(nodes: &[NodeName], spec: &ClusterSpec) -> Result<(), CliError> {
+/// Fails if a named node is not in the cluster file, or is a worker.
+pub(super) fn ensure_certificate_nodes(
+    nodes: &[NodeName],
+    spec: &ClusterSpec,
+) -> Result<(), CliError> {
     let known: Vec<_> = spec.all_but_workers().map(|member| &member.name).collect();
     match nodes.iter().find(|name| !known.contains(name)) {
         None => Ok(()),
@@ -203,7 +209,7 @@ pub(super) fn known_nodes(nodes: &[NodeName], spec: &ClusterSpec) -> Result<(), 
     }
 }
 
-/// What `kubeadm certs renew` calls certificates, where this command wants nodes.
+/// Returns advice if the argument is a certificate name of `kubeadm certs renew` instead of a node.
 fn kubeadm_name(word: &str) -> Option<&'static str> {
     match word {
         "all" => Some("leave the name out: that means all nodes"),
@@ -219,7 +225,7 @@ fn kubeadm_name(word: &str) -> Option<&'static str> {
     }
 }
 
-/// Makes the paths of the operator's side absolute, so that a plan means the same everywhere.
+/// Makes the operator's local paths absolute, so that a plan does not depend on the directory.
 pub(super) fn absolute(mut spec: ClusterSpec) -> ClusterSpec {
     let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     spec.pki.dir = absolute(&spec.pki.dir);
@@ -230,20 +236,20 @@ pub(super) fn absolute(mut spec: ClusterSpec) -> ClusterSpec {
     spec
 }
 
-/// Looks, plans, applies, and shows what is there then.
+/// Observes, plans, applies, and reports the resulting certificates.
 pub(super) fn run(issue: &Issue<'_>, output: &Output) -> Outcome {
     let now = Timestamp::now();
-    let looked = observe(&issue.request, now).map_err(look_error)?;
-    let plan = plan(&issue.request, &looked.observed).map_err(CliError::refusal)?;
-    for warning in &looked.observed.warnings {
+    let observation = observe(&issue.request, now).map_err(observe_error)?;
+    let plan = plan(&issue.request, &observation.observed).map_err(CliError::refusal)?;
+    for warning in &observation.observed.warnings {
         output.warn(warning);
     }
-    let results = results(&looked, &plan);
+    let results = results(&observation, &plan);
     let made_ca = plan
         .steps
         .iter()
         .any(|step| matches!(step.action, Action::MakeCa(_)));
-    let changed = block_on(apply(issue, looked, plan, output))??;
+    let changed = block_on(apply(issue, observation, plan, output))??;
     let notes = match &changed {
         Changed::DryRun => return Ok(ExitCode::Done),
         Changed::Nothing => Vec::new(),
@@ -251,7 +257,7 @@ pub(super) fn run(issue: &Issue<'_>, output: &Output) -> Outcome {
     };
     let report = report(&issue.request, &results, made_ca, notes, now)?;
     output.emit(&report)?;
-    Ok(if report.is_sound() {
+    Ok(if report.is_valid() {
         ExitCode::Done
     } else {
         ExitCode::Problems
@@ -260,14 +266,14 @@ pub(super) fn run(issue: &Issue<'_>, output: &Output) -> Outcome {
 
 async fn apply(
     issue: &Issue<'_>,
-    looked: Looked,
+    observation: CertsObservation,
     plan: Plan,
     output: &Output,
 ) -> Result<Changed, CliError> {
-    let world = World {
-        nodes: looked.world_nodes,
-        authority: looked.authority,
-        ..World::default()
+    let context = Context {
+        nodes: observation.context_nodes,
+        authority: observation.authority,
+        ..Context::default()
     };
     let replaces = plan.steps.iter().any(|step| match &step.action {
         Action::MakeLeaves(MakeLeaves { leaves }) => leaves.iter().any(|leaf| leaf.replace),
@@ -279,18 +285,19 @@ async fn apply(
         state: &issue.state.dir(),
         scope: Scope::cluster(&issue.request.spec).and("certs"),
     };
-    match replaces || issue.change.dry_run {
-        true => change.run(world, output).await,
-        // Only new files: there is nothing that a person would want to be asked about.
-        false => change.run_unasked(world, output).await,
+    if replaces || issue.change.dry_run {
+        change.run(context, output).await
+    } else {
+        // Only new files are created, so there is no confirmation prompt.
+        change.run_without_prompt(context, output).await
     }
 }
 
-/// What becomes of each pair, by node and certificate path: hosts have the same paths.
+/// The result for each pair, keyed by node and certificate path, since hosts share the same paths.
 type Results = BTreeMap<(String, PathBuf), &'static str>;
 
-fn results(looked: &Looked, plan: &Plan) -> Results {
-    let kept = |node: &NodePlace| {
+fn results(observation: &CertsObservation, plan: &Plan) -> Results {
+    let kept = |node: &NodeCerts| {
         let leaves = node
             .leaves
             .iter()
@@ -299,7 +306,7 @@ fn results(looked: &Looked, plan: &Plan) -> Results {
             .map(|leaf| ((node.name.to_string(), leaf.paths.cert.clone()), "kept"))
             .collect::<Vec<_>>()
     };
-    let mut results: Results = looked.observed.nodes.iter().flat_map(kept).collect();
+    let mut results: Results = observation.observed.nodes.iter().flat_map(kept).collect();
     for step in &plan.steps {
         if let Action::MakeLeaves(MakeLeaves { leaves }) = &step.action {
             for leaf in leaves {
@@ -322,7 +329,7 @@ fn notes(applied: &Applied) -> Vec<String> {
     notes.flatten().collect()
 }
 
-/// Reads everything anew: the report says what is in the files, not what was meant to be.
+/// Reads all files again, so that the report shows their real contents and not the plan's intent.
 fn report(
     request: &CertsRequest,
     results: &Results,
@@ -330,24 +337,24 @@ fn report(
     notes: Vec<String>,
     now: Timestamp,
 ) -> Result<IssueReport, CliError> {
-    let looked = observe(request, now).map_err(look_error)?;
-    let ca = looked.authority.as_ref().and_then(|authority| {
+    let observation = observe(request, now).map_err(observe_error)?;
+    let ca = observation.authority.as_ref().and_then(|authority| {
         let facts = CertificateFacts::from_der(authority.certificate_der()).ok()?;
         let result = if made_ca { "made" } else { "adopted" };
-        Some((looked.observed.ca_files.cert.clone(), result, facts))
+        Some((observation.observed.ca_files.cert.clone(), result, facts))
     });
     let mut rows = Vec::new();
-    for node in &looked.observed.nodes {
-        let reach = looked
-            .world_nodes
+    for node in &observation.observed.nodes {
+        let host = observation
+            .context_nodes
             .iter()
-            .find(|reach| reach.name.as_str() == node.on);
+            .find(|host| host.name.as_str() == node.on);
         for leaf in &node.leaves {
             let pair = (node.name.to_string(), leaf.paths.cert.clone());
             let Some(result) = results.get(&pair) else {
                 continue;
             };
-            let bytes = reach.and_then(|reach| reach.read(&leaf.paths.cert).ok().flatten());
+            let bytes = host.and_then(|host| host.read(&leaf.paths.cert).ok().flatten());
             rows.push(Row {
                 node: node.name.to_string(),
                 path: leaf
@@ -358,19 +365,19 @@ fn report(
                     .into(),
                 result,
                 facts: bytes.and_then(|bytes| inspect::first_certificate(&bytes).ok()),
-                wrong: match &leaf.state {
-                    PairState::Invalid(wrong) => wrong.clone(),
+                problems: match &leaf.state {
+                    PairState::Invalid(problems) => problems.clone(),
                     PairState::Missing => vec!["it is missing".to_owned()],
                     PairState::Valid => Vec::new(),
                 },
             });
         }
     }
-    let place = match &request.place {
-        crate::ops::certs_gen::Place::Operator { directory } => {
+    let place = match &request.destination {
+        etcdha_workflow::certs::generate::CertsDestination::Operator { directory } => {
             format!("in {}", directory.join("nodes/NAME").display())
         }
-        crate::ops::certs_gen::Place::Hosts => {
+        etcdha_workflow::certs::generate::CertsDestination::Hosts => {
             format!("in {} on each host", request.spec.pki.host_dir.display())
         }
     };
@@ -379,6 +386,6 @@ fn report(
         rows,
         notes,
         now,
-        place,
+        location: place,
     })
 }

@@ -1,24 +1,26 @@
 //! `etcdha certs renew`.
 
 use clap::Args;
+use etcdha_model::NodeName;
+use etcdha_pki::{CertificateKind, Strictness};
+use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest, Existing};
+use etcdha_workflow::certs::on_host::ExpiryThreshold;
 
+use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
 use crate::cli::args::{ChangeArgs, GlobalArgs};
 use crate::cli::change::StateArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::output::Output;
 use crate::cli::{cluster_source, secrets};
-use crate::model::NodeName;
-use crate::ops::certs_gen::{CertsRequest, Existing, Place};
-use crate::ops::host_certificates::NearEnd;
-use crate::pki::{CertificateKind, Strictness};
-
-use super::issue::{Issue, absolute, known_nodes, run as issue};
 
 /// Renew certificates in place, with the same CA and the names from the cluster file
 ///
 /// Works on the hosts' own files, or with --operator on those in pki/nodes. Nothing has to be
 /// restarted: etcd and kube-apiserver read certificate and key for each new connection.
+///
+/// On hosts, a certificate also keeps the names and addresses that the host's etcd or apiserver
+/// uses, even if the cluster file lacks them.
 ///
 /// Private keys are kept, so a running member never sees a certificate without its key. A key that
 /// can't be kept (encrypted, damaged, of a type that etcd can't use, or readable by others) is
@@ -74,21 +76,22 @@ pub(super) fn parse_kind(text: &str) -> Result<CertificateKind, String> {
 
 pub(super) fn run(args: &RenewArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let spec = absolute(cluster_source::load(global, &args.cluster)?);
-    known_nodes(&args.nodes, &spec)?;
+    ensure_certificate_nodes(&args.nodes, &spec)?;
     if let Some(days) = args.within.filter(|days| *days < 0) {
         return Err(
             CliError::usage(format!("--within {days} is in the past")).expected("0 or more")
         );
     }
-    let place = match args.operator {
-        true => Place::Operator {
+    let place = if args.operator {
+        CertsDestination::Operator {
             directory: spec.pki.dir.clone(),
-        },
-        false => Place::Hosts,
+        }
+    } else {
+        CertsDestination::Hosts
     };
     let request = CertsRequest {
         spec,
-        place,
+        destination: place,
         nodes: args.nodes.clone(),
         kinds: args.kind.clone(),
         existing: match args.within {
@@ -96,7 +99,7 @@ pub(super) fn run(args: &RenewArgs, global: &GlobalArgs, output: &Output) -> Out
             None => Existing::Renew,
         },
         new_keys: args.new_key,
-        near_end: NearEnd::Days(args.within.unwrap_or(0)),
+        expiry_threshold: ExpiryThreshold::Days(args.within.unwrap_or(0)),
         strictness: Strictness::Lenient,
         passphrase: secrets::ca_passphrase(),
     };

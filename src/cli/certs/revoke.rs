@@ -3,6 +3,11 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_pki::{RevocationList, RevocationReason, Serial, parse_lifetime};
+use etcdha_plan::Context;
+use etcdha_workflow::certs::revoke::{
+    RevokeError, RevokeObservation, RevokeOptions, Target, observe, plan,
+};
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 
@@ -12,12 +17,9 @@ use crate::cli::cluster_args::CaArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, clean};
+use crate::cli::output::{Output, Page, Report, Table, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::{cluster_source, secrets};
-use crate::ops::certs_revoke::{Looked, RevokeError, RevokeWish, Target, observe, plan};
-use crate::pki::{RevocationList, RevocationReason, Serial, parse_lifetime};
-use crate::plan::World;
 
 /// Revoke certificates, and write the CA's revocation list as etcd reads it
 ///
@@ -86,7 +88,7 @@ pub(super) struct RevokeArgs {
 fn lifetime_of_list(text: &str) -> Result<SignedDuration, String> {
     match parse_lifetime(text) {
         Ok(parsed) if parsed.length.is_positive() => Ok(parsed.length),
-        Ok(_) => Err("expected more than nothing, such as 8760h".to_owned()),
+        Ok(_) => Err("expected a positive duration, such as 8760h".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }
@@ -99,9 +101,10 @@ struct RevokeReport {
 }
 
 fn result(target: &Target) -> &'static str {
-    match target.is_listed {
-        true => "listed",
-        false => "revoked",
+    if target.is_listed {
+        "listed"
+    } else {
+        "revoked"
     }
 }
 
@@ -148,7 +151,7 @@ impl Report for RevokeReport {
         }
         page.table(&table);
         page.blank();
-        let path = clean(&self.path.display().to_string()).into_owned();
+        let path = sanitize(&self.path.display().to_string()).into_owned();
         let Some(list) = &self.list else { return };
         let next = list
             .next_update()
@@ -166,34 +169,34 @@ impl Report for RevokeReport {
 }
 
 pub(super) fn run(args: &RevokeArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let wish = wish(args, global)?;
-    let looked = observe(&wish).map_err(revoke_error)?;
-    distinct_files(&wish, &looked)?;
-    let plan = plan(&wish, &looked, Timestamp::now());
+    let options = build_options(args, global)?;
+    let observation = observe(&options).map_err(revoke_error)?;
+    ensure_distinct_files(&options, &observation)?;
+    let plan = plan(&options, &observation, Timestamp::now());
     let notes = plan.notes.clone();
-    let Looked {
+    let RevokeObservation {
         crl_path,
         targets,
         authority,
-        world_nodes,
+        context_nodes: world_nodes,
         ..
-    } = looked;
-    let world = World {
+    } = observation;
+    let context = Context {
         nodes: world_nodes,
         authority: Some(authority),
-        ..World::default()
+        ..Context::default()
     };
     let change = Change {
         plan,
         args: args.change,
         state: &args.state.dir(),
-        scope: Scope::here("certs"),
+        scope: Scope::local("certs"),
     };
-    if matches!(block_on(change.run(world, output))??, Changed::DryRun) || args.change.dry_run {
+    if matches!(block_on(change.run(context, output))??, Changed::DryRun) || args.change.dry_run {
         return Ok(ExitCode::Done);
     }
-    // Read anew: the report says what is in the file.
-    let now = observe(&wish).map_err(revoke_error)?;
+    // Read the list again, so that the report shows what is in the file.
+    let now = observe(&options).map_err(revoke_error)?;
     output.emit(&RevokeReport {
         path: crl_path,
         list: now.before,
@@ -203,9 +206,9 @@ pub(super) fn run(args: &RevokeArgs, global: &GlobalArgs, output: &Output) -> Ou
     Ok(ExitCode::Done)
 }
 
-fn wish(args: &RevokeArgs, global: &GlobalArgs) -> Result<RevokeWish, CliError> {
+fn build_options(args: &RevokeArgs, global: &GlobalArgs) -> Result<RevokeOptions, CliError> {
     let pki = cluster_source::load_pki(global, &args.ca)?;
-    Ok(RevokeWish {
+    Ok(RevokeOptions {
         pki,
         passphrase: secrets::ca_passphrase(),
         certificates: args.certificates.clone(),
@@ -218,15 +221,19 @@ fn wish(args: &RevokeArgs, global: &GlobalArgs) -> Result<RevokeWish, CliError> 
     })
 }
 
-/// etcd reads DER only, so the copy must never take the list's place.
-fn distinct_files(wish: &RevokeWish, looked: &Looked) -> Result<(), CliError> {
+/// etcd only reads DER, so the PEM copy must never overwrite the list.
+fn ensure_distinct_files(
+    options: &RevokeOptions,
+    observation: &RevokeObservation,
+) -> Result<(), CliError> {
     let absolute = |path: &Path| std::path::absolute(path).ok();
-    let is_same = |copy: &Path| absolute(copy) == absolute(&looked.crl_path);
-    match wish.copy.as_deref().is_some_and(is_same) {
-        true => Err(CliError::usage("the list and its PEM copy are one file")
-            .found(looked.crl_path.display().to_string())
-            .fix("name two: --crl FILE --pem OTHER")),
-        false => Ok(()),
+    let is_same = |copy: &Path| absolute(copy) == absolute(&observation.crl_path);
+    if options.copy.as_deref().is_some_and(is_same) {
+        Err(CliError::usage("the list and its PEM copy are one file")
+            .found(observation.crl_path.display().to_string())
+            .fix("name two: --crl FILE --pem OTHER"))
+    } else {
+        Ok(())
     }
 }
 

@@ -3,23 +3,23 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_host::tls_probe::TlsProbeError;
+use etcdha_model::EtcdUrl;
+use etcdha_pki::inspect::{BlockLocation, CertificateFacts, Item, Material};
+use etcdha_workflow::certs::show::{
+    ConnectError, ConnectRequest, ServerReport, ShowReport, ShownItem, show_files, show_server,
+};
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::details::{details, left, list, names};
+use super::details::{details, list, names, remaining_lifetime};
 use super::facts;
 use crate::cli::args::TimeoutArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, Tone, clean};
+use crate::cli::output::{Output, Page, Report, Style, Table, sanitize};
 use crate::cli::runtime::block_on;
-use crate::model::EtcdUrl;
-use crate::ops::certs_show::{
-    ConnectError, ConnectRequest, Presented, ShowReport, Shown, TlsProbeError, show_files,
-    show_server,
-};
-use crate::pki::inspect::{CertificateFacts, Item, Material, Place};
 
 /// Show certificates, keys, requests and CRLs, from files or from a server
 ///
@@ -61,7 +61,7 @@ pub(super) struct ShowArgs {
     timeout: TimeoutArgs,
 }
 
-/// Reads `HOST:PORT`; a URL is fine too.
+/// Parses `HOST:PORT` or a URL.
 fn parse_server(text: &str) -> Result<EtcdUrl, String> {
     let full = match text.split_once("://") {
         Some(_) => text.to_owned(),
@@ -128,12 +128,12 @@ impl Report for FileReport {
             table.row(cells(shown, self.now));
         }
         page.table(&table);
-        page.hint(Tone::Quiet.paint("One in full: etcdha certs show FILE"));
+        page.hint(Style::Quiet.paint("One in full: etcdha certs show FILE"));
     }
 }
 
-/// `server.crt  certificate`; blocks behind the first one say where they are.
-fn title(shown: &Shown) -> String {
+/// Returns a title such as `server.crt  certificate`. Blocks after the first include their line.
+fn title(shown: &ShownItem) -> String {
     let kind = facts::kind(&shown.item.material).replace('-', " ");
     match (shown.item.place.block, shown.item.place.line) {
         (2.., Some(line)) => format!("{}:{line}  {kind}", shown.source),
@@ -141,8 +141,8 @@ fn title(shown: &Shown) -> String {
     }
 }
 
-/// A row for a block.
-fn cells(shown: &Shown, now: Timestamp) -> [String; 14] {
+/// Returns the table row for a block.
+fn cells(shown: &ShownItem, now: Timestamp) -> [String; 14] {
     let mut row = [const { String::new() }; 14];
     row[0] = match shown.item.place.block {
         1 => shown.source.clone(),
@@ -173,10 +173,11 @@ fn certificate_cells(row: &mut [String; 14], facts: &CertificateFacts, now: Time
     row[2].clone_from(&facts.subject.text);
     row[3] = facts.public_key.to_string();
     row[4] = date(facts.not_after);
-    row[5] = left(facts, now);
-    row[6] = match facts.is_ca() {
-        true => "CA".to_owned(),
-        false => names(extensions),
+    row[5] = remaining_lifetime(facts, now);
+    row[6] = if facts.is_ca() {
+        "CA".to_owned()
+    } else {
+        names(extensions)
     };
     row[7].clone_from(&facts.issuer.text);
     row[8] = list(extensions.key_usage.iter().flatten(), ", ");
@@ -187,23 +188,23 @@ fn certificate_cells(row: &mut [String; 14], facts: &CertificateFacts, now: Time
     row[13] = facts.fingerprint.to_string();
 }
 
-/// The day of an instant, in UTC.
+/// Formats the UTC date of a timestamp.
 fn date(at: Timestamp) -> String {
     at.to_string().chars().take(10).collect()
 }
 
-struct ServerReport {
-    presented: Presented,
+struct ServerPage {
+    presented: ServerReport,
     now: Timestamp,
 }
 
-impl ServerReport {
-    /// The chain as blocks of a file.
+impl ServerPage {
+    /// Returns the chain as if it were the blocks of a file.
     fn items(&self) -> impl Iterator<Item = Item> + '_ {
         let readable = self.presented.chain.iter().enumerate();
         readable.filter_map(|(index, facts)| {
             Some(Item {
-                place: Place {
+                place: BlockLocation {
                     block: index + 1,
                     line: None,
                     byte: 0,
@@ -222,28 +223,28 @@ impl ServerReport {
     }
 }
 
-impl Report for ServerReport {
+impl Report for ServerPage {
     const KIND: &'static str = "CertificateList";
 
     fn document(&self) -> impl Serialize {
-        let seen = &self.presented;
+        let presented = &self.presented;
         v1::CertificateList {
             server: Some(v1::TlsServer {
-                endpoint: seen.endpoint.clone(),
-                version: Some(seen.version.clone()).filter(|version| !version.is_empty()),
-                asks_for_certificate: seen.asks_for_certificate,
-                accepted_authorities: seen.accepted_authorities.clone(),
-                refusal: seen.refusal.clone(),
-                covers_host: seen.covers_host,
+                endpoint: presented.endpoint.clone(),
+                version: Some(presented.version.clone()).filter(|version| !version.is_empty()),
+                asks_for_certificate: presented.asks_for_certificate,
+                accepted_authorities: presented.accepted_authorities.clone(),
+                refusal: presented.refusal.clone(),
+                covers_host: presented.covers_host,
             }),
             items: self
                 .items()
-                .map(|item| facts::item(&seen.endpoint, &item, self.now))
+                .map(|item| facts::item(&presented.endpoint, &item, self.now))
                 .collect(),
             unreadable: self
                 .unreadable()
                 .map(|reason| v1::UnreadableItem {
-                    source: seen.endpoint.clone(),
+                    source: presented.endpoint.clone(),
                     reason: reason.clone(),
                 })
                 .collect(),
@@ -251,8 +252,8 @@ impl Report for ServerReport {
     }
 
     fn page(&self, page: &mut Page) {
-        let seen = &self.presented;
-        page.line(headline(seen));
+        let presented = &self.presented;
+        page.line(headline(presented));
         for item in self.items() {
             page.blank();
             let title = match item.place.block {
@@ -262,15 +263,19 @@ impl Report for ServerReport {
             details(page, &title, &item, self.now);
         }
         let mut warnings = Vec::new();
-        if let Some(refusal) = &seen.refusal {
-            warnings.push(match seen.showed_certificate {
-                true => format!("the server refused the client certificate: {refusal}"),
-                false => format!("the server ended the handshake: {refusal}"),
+        if let Some(refusal) = &presented.refusal {
+            warnings.push(if presented.showed_certificate {
+                format!("the server refused the client certificate: {refusal}")
+            } else {
+                format!("the server ended the handshake: {refusal}")
             });
         }
-        if !seen.covers_host {
-            let host = seen.endpoint.rsplit_once(':').map_or("", |(host, _)| host);
-            warnings.push(format!("its certificate is not good for {host}"));
+        if !presented.covers_host {
+            let host = presented
+                .endpoint
+                .rsplit_once(':')
+                .map_or("", |(host, _)| host);
+            warnings.push(format!("its certificate is not valid for {host}"));
         }
         if !warnings.is_empty() {
             page.blank();
@@ -278,30 +283,34 @@ impl Report for ServerReport {
         for warning in warnings {
             page.line(format!(
                 "{} {}",
-                Tone::Warn.paint("warning:"),
-                clean(&warning)
+                Style::Warn.paint("warning:"),
+                sanitize(&warning)
             ));
         }
     }
 }
 
-fn headline(seen: &Presented) -> String {
-    let mut parts = vec![Tone::Strong.paint(&seen.endpoint)];
-    if !seen.version.is_empty() {
-        parts.push(seen.version.clone());
+fn headline(presented: &ServerReport) -> String {
+    let mut parts = vec![Style::Strong.paint(&presented.endpoint)];
+    if !presented.version.is_empty() {
+        parts.push(presented.version.clone());
     }
     parts.push(
-        match (seen.asks_for_certificate, &seen.accepted_authorities[..]) {
+        match (
+            presented.asks_for_certificate,
+            &presented.accepted_authorities[..],
+        ) {
             (false, _) => "wants no client certificate".to_owned(),
             (true, []) => "wants a client certificate".to_owned(),
             (true, authorities) => {
                 let authorities = authorities.join("; ");
-                format!("wants a client certificate from {}", clean(&authorities))
+                format!("wants a client certificate from {}", sanitize(&authorities))
             }
         },
     );
-    if seen.showed_certificate && seen.asks_for_certificate && seen.refusal.is_none() {
-        parts.push(Tone::Good.paint("accepted ours"));
+    if presented.showed_certificate && presented.asks_for_certificate && presented.refusal.is_none()
+    {
+        parts.push(Style::Good.paint("accepted ours"));
     }
     parts.join("  ")
 }
@@ -313,9 +322,10 @@ fn connect_error(error: ConnectError) -> CliError {
             if source.kind() == std::io::ErrorKind::InvalidData
     );
     let shown = CliError::from(error);
-    match no_tls {
-        true => shown.fix("name a port that speaks TLS: this one answered something else"),
-        false => shown,
+    if no_tls {
+        shown.fix("name a port that speaks TLS: this one answered something else")
+    } else {
+        shown
     }
 }
 
@@ -329,7 +339,7 @@ pub(super) fn run(args: &ShowArgs, output: &Output) -> Outcome {
             timeout: args.timeout.timeout,
         };
         let presented = block_on(show_server(&request))?.map_err(connect_error)?;
-        let report = ServerReport { presented, now };
+        let report = ServerPage { presented, now };
         output.emit(&report)?;
         let unreadable = report.unreadable().map(|reason| {
             CliError::failed(format!("read a certificate of {}", request.host)).detail(reason)
@@ -341,7 +351,7 @@ pub(super) fn run(args: &ShowArgs, output: &Output) -> Outcome {
     output.emit(&report)?;
     let unreadable = report.report.unreadable.iter();
     let errors = unreadable.map(|it| {
-        CliError::failed(format!("read {}", clean(&it.source))).detail(clean(&it.reason))
+        CliError::failed(format!("read {}", sanitize(&it.source))).detail(sanitize(&it.reason))
     });
     CliError::all(errors).map_or(Ok(ExitCode::Done), Err)
 }

@@ -3,28 +3,28 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_pki::inspect::CertificateFacts;
+use etcdha_pki::{CertificateKind, San, Strictness};
+use etcdha_plan::Context;
+use etcdha_workflow::certs::sign::{
+    Candidate, ExistingCertificate, SignError, SignObservation, SignOptions, certificate_at,
+    observe, plan,
+};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::expiring::ExpiringArgs;
+use super::issue::{date, issuing_error, names};
+use super::renew::parse_kind;
 use crate::cli::args::{ChangeArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_args::CaArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, Tone, clean};
+use crate::cli::output::{Output, Page, Report, Style, Table, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::{cluster_source, secrets};
-use crate::ops::certs_sign::{
-    Candidate, ExistingCertificate, Looked, SignError, SignWish, certificate_at, observe, plan,
-};
-use crate::pki::inspect::CertificateFacts;
-use crate::pki::{CertificateKind, San, Strictness};
-use crate::plan::World;
-
-use super::expiring::ExpiringArgs;
-use super::issue::{date, issuing_error, names};
-use super::renew::parse_kind;
 
 /// Sign requests with the CA, each under the profile of its kind
 ///
@@ -94,13 +94,13 @@ pub(super) struct SignArgs {
     ca: CaArgs,
 }
 
-/// A request and the certificate that is there now.
+/// A request and its current certificate.
 struct Row {
     request: PathBuf,
     path: PathBuf,
     result: &'static str,
     facts: Option<CertificateFacts>,
-    wrong: Vec<String>,
+    problems: Vec<String>,
 }
 
 struct SignReport {
@@ -110,8 +110,8 @@ struct SignReport {
 }
 
 impl SignReport {
-    fn is_sound(&self) -> bool {
-        self.rows.iter().all(|row| row.wrong.is_empty())
+    fn is_valid(&self) -> bool {
+        self.rows.iter().all(|row| row.problems.is_empty())
     }
 
     fn count(&self, result: &str) -> usize {
@@ -131,7 +131,7 @@ impl Report for SignReport {
             subject: row.facts.as_ref().map(|facts| facts.subject.text.clone()),
             not_after: row.facts.as_ref().map(|facts| facts.not_after.to_string()),
             names: row.facts.as_ref().map(names).unwrap_or_default(),
-            wrong: row.wrong.clone(),
+            wrong: row.problems.clone(),
         });
         v1::CertificateSigning {
             ca: self.ca.clone(),
@@ -146,9 +146,10 @@ impl Report for SignReport {
             let facts = row.facts.as_ref();
             table.row([
                 row.path.display().to_string(),
-                match row.wrong.is_empty() {
-                    true => row.result.to_owned(),
-                    false => Tone::Bad.paint(row.result),
+                if row.problems.is_empty() {
+                    row.result.to_owned()
+                } else {
+                    Style::Bad.paint(row.result)
                 },
                 facts.map(date).unwrap_or_default(),
                 facts
@@ -162,12 +163,12 @@ impl Report for SignReport {
         page.table(&table);
         page.blank();
         for row in &self.rows {
-            for why in &row.wrong {
-                let (label, path) = (Tone::Warn.paint("warning:"), row.path.display());
-                page.line(clean(&format!("{label} {path}: {why}")));
+            for why in &row.problems {
+                let (label, path) = (Style::Warn.paint("warning:"), row.path.display());
+                page.line(sanitize(&format!("{label} {path}: {why}")));
             }
         }
-        if !self.is_sound() {
+        if !self.is_valid() {
             page.hint("fix: --replace signs those requests again");
         }
         let counts = ["signed", "replaced", "kept"].map(|word| (self.count(word), word));
@@ -175,47 +176,48 @@ impl Report for SignReport {
         let counts: Vec<_> = counts
             .map(|(count, word)| format!("{count} {word}"))
             .collect();
-        page.line(format!("{} by {}.", counts.join(", "), clean(&self.ca)));
+        page.line(format!("{} by {}.", counts.join(", "), sanitize(&self.ca)));
     }
 }
 
 pub(super) fn run(args: &SignArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let wish = wish(args, global)?;
-    let looked = observe(&wish, Timestamp::now()).map_err(sign_error)?;
-    for warning in &looked.warnings {
+    let options = build_options(args, global)?;
+    let observation = observe(&options, Timestamp::now()).map_err(sign_error)?;
+    for warning in &observation.warnings {
         output.warn(warning);
     }
-    let plan = plan(&wish, &looked);
-    let Looked {
+    let plan = plan(&options, &observation);
+    let SignObservation {
         requests,
         authority,
-        world_nodes,
+        context_nodes: world_nodes,
         ..
-    } = looked;
+    } = observation;
     let ca = authority.subject().to_string();
-    let world = World {
+    let context = Context {
         nodes: world_nodes,
         authority: Some(authority),
-        ..World::default()
+        ..Context::default()
     };
     let change = Change {
         plan,
         args: args.change,
         state: &args.state.dir(),
-        scope: Scope::here("certs"),
+        scope: Scope::local("certs"),
     };
-    if matches!(block_on(change.run(world, output))??, Changed::DryRun) || args.change.dry_run {
+    if matches!(block_on(change.run(context, output))??, Changed::DryRun) || args.change.dry_run {
         return Ok(ExitCode::Done);
     }
     let report = report(&requests, ca, args.replace)?;
     output.emit(&report)?;
-    Ok(match report.is_sound() {
-        true => ExitCode::Done,
-        false => ExitCode::Problems,
+    Ok(if report.is_valid() {
+        ExitCode::Done
+    } else {
+        ExitCode::Problems
     })
 }
 
-fn wish(args: &SignArgs, global: &GlobalArgs) -> Result<SignWish, CliError> {
+fn build_options(args: &SignArgs, global: &GlobalArgs) -> Result<SignOptions, CliError> {
     if !args.names.is_empty() && args.requests.len() > 1 {
         let count = args.requests.len();
         return Err(CliError::usage(format!(
@@ -226,7 +228,7 @@ fn wish(args: &SignArgs, global: &GlobalArgs) -> Result<SignWish, CliError> {
     let mut pki = cluster_source::load_pki(global, &args.ca)?;
     pki.templates = args.templates.clone().or(pki.templates);
     pki.leaf_validity = args.leaf_validity.clone().or(pki.leaf_validity);
-    Ok(SignWish {
+    Ok(SignOptions {
         pki,
         passphrase: secrets::ca_passphrase(),
         requests: args.requests.clone(),
@@ -235,10 +237,11 @@ fn wish(args: &SignArgs, global: &GlobalArgs) -> Result<SignWish, CliError> {
         profile: args.profile.clone(),
         names: Some(args.names.clone()).filter(|names| !names.is_empty()),
         replace: args.replace,
-        near_end: args.expiring.near_end(),
-        strictness: match args.strict {
-            true => Strictness::Strict,
-            false => Strictness::Lenient,
+        expiry_threshold: args.expiring.near_end(),
+        strictness: if args.strict {
+            Strictness::Strict
+        } else {
+            Strictness::Lenient
         },
     })
 }
@@ -261,27 +264,27 @@ fn sign_error(error: SignError) -> CliError {
     }
 }
 
-/// Reads the certificates anew: the report says what is in the files, not what was meant to be.
+/// Reads the certificates again, so that the report shows the files and not the plan's intent.
 fn report(requests: &[Candidate], ca: String, replace: bool) -> Result<SignReport, CliError> {
     let mut rows = Vec::new();
     let mut notes = Vec::new();
     for candidate in requests {
-        let (result, wrong) = match (&candidate.existing, replace) {
+        let (result, problems) = match (&candidate.existing, replace) {
             (ExistingCertificate::Missing, _) => ("signed", Vec::new()),
             (_, true) => ("replaced", Vec::new()),
             (ExistingCertificate::Valid, false) => ("kept", Vec::new()),
-            (ExistingCertificate::Invalid(wrong), false) => ("kept", wrong.clone()),
+            (ExistingCertificate::Invalid(problems), false) => ("kept", problems.clone()),
         };
         if result != "kept" {
-            let told = |note| format!("{}: {note}", candidate.cert_path.display());
-            notes.extend(candidate.notes.iter().map(told));
+            let with_path = |note| format!("{}: {note}", candidate.cert_path.display());
+            notes.extend(candidate.notes.iter().map(with_path));
         }
         rows.push(Row {
             request: candidate.path.clone(),
             path: candidate.cert_path.clone(),
             result,
             facts: certificate_at(&candidate.cert_path)?,
-            wrong,
+            problems,
         });
     }
     Ok(SignReport { ca, rows, notes })

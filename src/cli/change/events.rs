@@ -1,13 +1,14 @@
-//! The steps of a plan as they are applied: each finished one stays as a line with its time, the
-//! running one shows how far it has come.
+//! Progress output while a plan is applied: a line with the duration of each finished step, and a
+//! progress indicator for the running one.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use crate::cli::output::{Output, Progress, Tone, clean};
-use crate::plan::{
+use etcdha_plan::{
     Action, Events, Outcome, Plan, Progress as StepProgress, ReceiptError, Step, StepError,
 };
+
+use crate::cli::output::{Output, Progress, Style, sanitize};
 
 /// Shows events of the engine on stderr.
 pub(in crate::cli) struct StepEvents<'a> {
@@ -30,9 +31,9 @@ impl<'a> StepEvents<'a> {
     }
 
     fn label(&self, index: usize, step: &Step) -> String {
-        // A request's subject and names are somebody else's words.
+        // The subject and names of a signing request are untrusted text.
         let what = step.action.to_string();
-        let what = clean(&what);
+        let what = sanitize(&what);
         format!(
             "{:>2}  {what:<width$}  {}",
             index + 1,
@@ -48,7 +49,7 @@ impl Events for StepEvents<'_> {
         let progress = match running.values().next() {
             Some(first) => {
                 first.message(format!("and {} more", running.len()));
-                first.beside(&label)
+                first.concurrent(&label)
             }
             None => self.output.progress(label),
         };
@@ -71,10 +72,10 @@ impl Events for StepEvents<'_> {
         if let Some(progress) = self.running.borrow_mut().remove(&index) {
             progress.done();
         }
-        // What was proved in the end stands in the report.
-        let is_proof = matches!(step.action, Action::VerifyMembers(_));
+        // The result of the final verification is shown in the report instead.
+        let is_verification = matches!(step.action, Action::VerifyMembers(_));
         if let Outcome::Noted { text } = outcome
-            && !is_proof
+            && !is_verification
         {
             self.output.note(format!("    {text}"));
         }
@@ -89,7 +90,7 @@ impl Events for StepEvents<'_> {
     fn undoing(&self, index: usize, step: &Step) {
         self.output.note(format!(
             "{} {}",
-            Tone::Warn.paint("↶"),
+            Style::Warn.paint("↶"),
             self.label(index, step)
         ));
     }
@@ -97,10 +98,16 @@ impl Events for StepEvents<'_> {
     fn undo_failed(&self, index: usize, step: &Step, error: &StepError) {
         let label = self.label(index, step);
         self.output
-            .warn(format!("{label} could not be taken back: {error}"));
+            .warn(format!("{label} could not be undone: {error}"));
     }
 
-    fn unrecorded(&self, error: &ReceiptError) {
+    fn awaiting_members(&self, seconds: u64) {
+        self.output.note(format!(
+            "Waiting up to {seconds} s for the members to serve again."
+        ));
+    }
+
+    fn receipt_failed(&self, error: &ReceiptError) {
         self.output.warn(format!(
             "the receipt of this run can't be written any more, and does not say how it ends: {error}"
         ));

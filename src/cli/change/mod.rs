@@ -1,34 +1,35 @@
-//! What every command that changes something does with its plan: show it, ask, lock, apply, tell.
+//! The common flow of commands that change something: show the plan, confirm, lock, apply, report.
 
 mod events;
-mod in_turn;
-mod meanwhile;
+mod multi_plan;
 mod plan;
 mod result;
 mod scope;
+mod stale_plan;
 mod state;
 
 use std::path::{Path, PathBuf};
 
+use etcdha_plan::{Applied, Context, Failure, Plan, Receipt, StepError, apply};
+use etcdha_workflow::receipts::store::remove_temp_files;
+pub(super) use events::StepEvents;
 use jiff::Timestamp;
-
-use crate::ops::receipts::tidy;
-use crate::plan::{Applied, Failure, Plan, Receipt, StepError, World, apply};
+pub(super) use multi_plan::with_applied_plans;
+pub(super) use plan::PlanReport;
+pub(super) use result::{ChangeResult, nothing_to_do};
+pub(super) use scope::{Scope, check_state_permissions, insecure_state_error};
+pub(super) use stale_plan::{
+    ensure_no_concurrent_change, fetch_remote_receipts, record_baseline, record_remote_baseline,
+    reset_baseline, stale_plan_error,
+};
+pub(super) use state::{StateArgs, backups, dir_of_this_run, receipts};
 
 use super::args::ChangeArgs;
 use super::error::CliError;
+use super::invocation::{arguments, ensure_same_cluster};
 use super::output::{Consent, Output};
-pub(super) use events::StepEvents;
-pub(super) use in_turn::of_several_plans;
-pub(super) use meanwhile::{
-    changed, demand_none, learn, look_again, look_begins, look_begins_there,
-};
-pub(super) use plan::PlanReport;
-pub(super) use result::{ChangeResult, nothing_to_do};
-pub(super) use scope::{Scope, believe, distrusted};
-pub(super) use state::{StateArgs, arguments, backups, dir_of_this_run, receipts};
 
-/// What came of a plan.
+/// The outcome of running a plan.
 pub(super) enum Changed {
     /// It was only shown.
     DryRun,
@@ -38,29 +39,31 @@ pub(super) enum Changed {
     Applied(Applied),
 }
 
-/// A plan on its way.
+/// A plan with everything that is needed to apply it.
 pub(super) struct Change<'a> {
     /// The plan.
     pub(super) plan: Plan,
     /// `--yes` and `--dry-run`.
     pub(super) args: ChangeArgs,
-    /// Where receipts, backups and locks are.
+    /// The state directory, with receipts, backups and locks.
     pub(super) state: &'a Path,
-    /// What is changed: two runs that change the same never interleave on this host.
+    /// What is changed. Two runs with the same scope never interleave on this host.
     pub(super) scope: Scope,
 }
 
 impl Change<'_> {
-    /// Shows the plan, asks, and applies it.
+    /// Shows the plan, asks for confirmation, and applies it.
     ///
     /// # Errors
     /// As [`Output::propose`]; a lock that another run holds; a step that failed.
-    pub(super) async fn run(self, world: World, output: &Output) -> Result<Changed, CliError> {
+    pub(super) async fn run(self, context: Context, output: &Output) -> Result<Changed, CliError> {
+        ensure_same_cluster(self.scope.record())?;
         let report = PlanReport(&self.plan);
         if self.plan.is_empty() {
-            match self.args.dry_run {
-                true => output.emit(&report)?,
-                false => tidy(&receipts(self.state)),
+            if self.args.dry_run {
+                output.emit(&report)?;
+            } else {
+                remove_temp_files(&receipts(self.state));
             }
             return Ok(Changed::Nothing);
         }
@@ -71,22 +74,22 @@ impl Change<'_> {
         if output.propose(&report, self.args, &question)? == Consent::DryRun {
             return Ok(Changed::DryRun);
         }
-        // The plan ends here, and what becomes of it begins.
+        // A blank line separates the plan from the progress output.
         output.note("");
-        self.run_unasked(world, output).await
+        self.run_without_prompt(context, output).await
     }
 
-    /// [`Change::run`] for a command that has no report of its own.
+    /// Like [`Change::run`], for a command that has no report of its own.
     ///
     /// # Errors
-    /// As that.
+    /// The same as for `run`.
     pub(super) async fn run_and_report(
         self,
-        world: World,
+        context: Context,
         output: &Output,
     ) -> Result<Changed, CliError> {
         let is_dry = self.args.dry_run;
-        let changed = self.run(world, output).await?;
+        let changed = self.run(context, output).await?;
         match &changed {
             Changed::Applied(applied) => {
                 output.emit(&ChangeResult::Applied(&applied.receipt_path))?;
@@ -97,55 +100,56 @@ impl Change<'_> {
         Ok(changed)
     }
 
-    /// Applies the plan without showing it or asking.
+    /// Applies the plan without showing it or asking for confirmation.
     ///
     /// # Errors
     /// A lock that another run holds; a step that failed.
-    pub(super) async fn run_unasked(
+    pub(super) async fn run_without_prompt(
         self,
-        mut world: World,
+        mut context: Context,
         output: &Output,
     ) -> Result<Changed, CliError> {
+        ensure_same_cluster(self.scope.record())?;
         if self.plan.is_empty() {
             return Ok(Changed::Nothing);
         }
         let _lock = self.scope.lock(self.state, &self.plan.command)?;
-        demand_none(self.state, &self.scope)?;
-        world.backup_dir = backups(self.state);
+        ensure_no_concurrent_change(self.state, &self.scope)?;
+        context.backup_dir = backups(self.state);
         let directory = std::env::current_dir().unwrap_or_default();
         let mut receipt = Receipt::new(self.plan, arguments(), directory, Timestamp::now());
-        self.scope.note_in(&mut receipt);
+        self.scope.record_in(&mut receipt);
         let events = StepEvents::new(output, &receipt.plan);
         let directory = receipts(self.state);
         let flag = state::flag_for(self.state);
-        let guard = Interruption {
+        let guard = InterruptGuard {
             output,
             receipt: Some(directory.join(receipt.file_name())),
-            next: format!("Finish it: etcdha resume{flag}\nTake it back: etcdha undo{flag}"),
+            next: format!("Finish it: etcdha resume{flag}\nUndo it: etcdha undo{flag}"),
         };
         let headline = receipt.plan.headline.clone();
-        let applied = apply(receipt, &directory, &mut world, &events).await;
-        guard.averted();
+        let applied = apply(receipt, &directory, &mut context, &events).await;
+        guard.disarm();
         let applied = applied.map_err(failure)?;
-        in_turn::remember(headline, &applied.receipt_path);
+        multi_plan::record_applied(headline, &applied.receipt_path);
         Ok(Changed::Applied(applied))
     }
 }
 
-/// Tells what to do next when a signal ends the run: the work is dropped where it waits.
-pub(super) struct Interruption<'a> {
+/// A drop guard that prints what to do next if a signal cancels the future that applies a plan.
+pub(super) struct InterruptGuard<'a> {
     pub(super) output: &'a Output,
     pub(super) receipt: Option<PathBuf>,
     pub(super) next: String,
 }
 
-impl Interruption<'_> {
-    pub(super) fn averted(mut self) {
+impl InterruptGuard<'_> {
+    pub(super) fn disarm(mut self) {
         self.receipt = None;
     }
 }
 
-impl Drop for Interruption<'_> {
+impl Drop for InterruptGuard<'_> {
     fn drop(&mut self) {
         if let Some(receipt) = self.receipt.as_ref().filter(|path| path.exists()) {
             let (receipt, next) = (receipt.display(), &self.next);
@@ -157,9 +161,9 @@ impl Drop for Interruption<'_> {
 
 fn failure(failure: Failure) -> CliError {
     match failure {
-        Failure::Receipt(error) => CliError::failed("write the receipt, so nothing was begun")
+        Failure::Receipt(error) => CliError::failed("write the receipt, so nothing was started")
             .cause(&error)
-            .fix("make room or name another directory (--state-dir DIR), then run it again"),
+            .fix("free up space or name another directory (--state-dir DIR), then run it again"),
         Failure::Step {
             number,
             what,
@@ -167,12 +171,15 @@ fn failure(failure: Failure) -> CliError {
             undone,
             kept,
             remaining,
+            stuck,
+            not_serving,
             receipt_path,
         } => {
             let headline = format!("step {number} ({what}) failed");
-            let shown = match remaining.is_empty() {
-                true => CliError::failed(headline),
-                false => CliError::partial(headline, &receipt_path),
+            let shown = if remaining.is_empty() {
+                CliError::failed(headline)
+            } else {
+                CliError::partial(headline, &receipt_path)
             };
             let shown = shown.cause(&error);
             let shown = match &error {
@@ -180,23 +187,46 @@ fn failure(failure: Failure) -> CliError {
                     "look on {member}: systemctl status kubelet; crictl ps -a --name etcd; \
                      crictl logs ID"
                 )),
+                StepError::Pod { fixes, .. } => fixes.iter().fold(shown, CliError::fix),
                 _ => shown,
             };
-            let shown = match undone.is_empty() {
-                true => shown,
-                false => shown.detail(format!("taken back: step {}", list(&undone))),
+            let again = match &error {
+                StepError::Pod { .. } => "run the command again",
+                _ => "correct the cause and run it again",
             };
-            match remaining.is_empty() {
-                true => shown
-                    .detail(match kept.is_empty() {
-                        true if in_turn::has_applied() => "this plan has left nothing".to_owned(),
-                        true => "everything is as before".to_owned(),
-                        false => format!("the rest is as before; {}", kept.join(", ")),
+            let shown = if undone.is_empty() {
+                shown
+            } else {
+                shown.detail(format!("undone: step {}", list(&undone)))
+            };
+            let down = not_serving.iter().map(ToString::to_string);
+            let shown = down.fold(shown, CliError::detail);
+            let is_down = not_serving.iter().any(|member| member.served_before);
+            if remaining.is_empty() {
+                shown
+                    .detail(if kept.is_empty() {
+                        if is_down {
+                            "apart from that, everything is as before".to_owned()
+                        } else if multi_plan::has_applied() {
+                            "this plan has left nothing".to_owned()
+                        } else {
+                            "everything is as before".to_owned()
+                        }
+                    } else {
+                        format!("the rest is as before; {}", kept.join(", "))
                     })
-                    .fix("correct the cause and run it again"),
-                false => shown
+                    .fix(again)
+            } else if !stuck.is_empty() {
+                shown
                     .detail(format!("still in effect: step {}", list(&remaining)))
-                    .fix("correct the cause and run it again: it continues from here"),
+                    .fix(format!(
+                        "when {} can be changed again: etcdha undo, or run this command again",
+                        Vec::from_iter(stuck).join(", ")
+                    ))
+            } else {
+                shown
+                    .detail(format!("still in effect: step {}", list(&remaining)))
+                    .fix(format!("{again}: it continues from here"))
             }
         }
     }

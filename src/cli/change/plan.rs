@@ -1,10 +1,10 @@
-//! A plan as a person and a program see it.
+//! Renders a plan as a table or as a JSON document.
 
+use etcdha_plan::{Plan, Reversibility};
 use serde::Serialize;
 
 use crate::cli::output::json::v1;
-use crate::cli::output::{Page, Report, Table, Tone, clean, wrapped};
-use crate::plan::{Plan, Undo};
+use crate::cli::output::{Page, Report, Style, Table, sanitize, wrapped};
 
 /// A plan to show.
 pub(in crate::cli) struct PlanReport<'a>(pub(in crate::cli) &'a Plan);
@@ -22,7 +22,7 @@ impl Report for PlanReport<'_> {
                     number: index + 1,
                     on: &step.on,
                     what: step.action.to_string(),
-                    undo: step.action.undo().to_string(),
+                    undo: step.action.reversibility().to_string(),
                     voters: step.voters.map(|after| after.voters),
                     tolerates_failures: step.voters.map(|after| after.tolerates),
                     action: &step.action,
@@ -36,8 +36,8 @@ impl Report for PlanReport<'_> {
     fn page(&self, page: &mut Page) {
         page.line(format!(
             "{} {}",
-            Tone::Strong.paint("Plan:"),
-            clean(&self.0.headline)
+            Style::Strong.paint("Plan:"),
+            sanitize(&self.0.headline)
         ));
         if self.0.is_empty() {
             page.line("Nothing to do.");
@@ -47,8 +47,8 @@ impl Report for PlanReport<'_> {
             page.blank();
         }
         for note in &self.0.notes {
-            let note = wrapped(&clean(note));
-            page.line(format!("{} {note}", Tone::Warn.paint("!")));
+            let note = wrapped(&sanitize(note));
+            page.line(format!("{} {note}", Style::Warn.paint("!")));
         }
         if !self.0.checked.is_empty() {
             page.line(wrapped(&format!("Checked: {}.", self.0.checked.join(", "))));
@@ -58,31 +58,33 @@ impl Report for PlanReport<'_> {
 
 fn table(plan: &Plan) -> Table {
     let membership = plan.steps.iter().any(|step| step.voters.is_some());
-    let mut table = match membership {
-        true => Table::new(["STEP", "ON", "VOTERS", "TOLERATES", "UNDO"]),
-        false => Table::new(["STEP", "ON", "UNDO"]),
+    let mut table = if membership {
+        Table::new(["STEP", "ON", "VOTERS", "TOLERATES", "UNDO"])
+    } else {
+        Table::new(["STEP", "ON", "UNDO"])
     };
     table = table.hanging(4);
     let mut before = None;
     for (index, step) in plan.steps.iter().enumerate() {
         let what = step.action.to_string();
-        let what = format!("{:>2}  {}", index + 1, clean(&what));
-        let undo = step.action.undo();
+        let what = format!("{:>2}  {}", index + 1, sanitize(&what));
+        let undo = step.action.reversibility();
         let undo = match undo {
-            Undo::None(_) => Tone::Warn.paint(&undo.to_string()),
+            Reversibility::Irreversible(_) => Style::Warn.paint(&undo.to_string()),
             _ => undo.to_string(),
         };
         let Some(after) = step.voters else {
             table.row([what, step.on.clone(), undo]);
             continue;
         };
-        // The step from which the cluster needs more members than it can lose is the one to see.
+        // Highlight the step that leads to two voters, from which on both must be up.
         let grown = before
             .replace(after.voters)
             .is_some_and(|before| before != after.voters);
-        let tolerates = match grown && after.voters == 2 {
-            true => Tone::Warn.paint("0 !"),
-            false => after.tolerates.to_string(),
+        let tolerates = if grown && after.voters == 2 {
+            Style::Warn.paint("0 !")
+        } else {
+            after.tolerates.to_string()
         };
         table.row([
             what,

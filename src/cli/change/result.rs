@@ -1,4 +1,4 @@
-//! The end of a command without a report of its own, for programs: `-o json` must not print nothing.
+//! The result of a command without a report of its own, so that `-o json` always prints something.
 
 use std::path::Path;
 
@@ -9,13 +9,13 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
 
-/// What became of it, with the receipt.
+/// The outcome, with the path of the receipt.
 pub(in crate::cli) enum ChangeResult<'a> {
     /// There was nothing to do.
     Unchanged,
     /// A plan was applied.
     Applied(&'a Path),
-    /// A plan was taken back.
+    /// A plan was undone.
     Undone(&'a Path),
 }
 
@@ -34,11 +34,11 @@ impl Report for ChangeResult<'_> {
         }
     }
 
-    /// A person has seen the steps.
+    /// Prints nothing: the steps were already shown.
     fn page(&self, _: &mut Page) {}
 }
 
-/// Ends a command that needs no plan.
+/// Reports that there is nothing to do, and ends the command.
 pub(in crate::cli) fn nothing_to_do(why: &str, output: &Output) -> Outcome {
     output.note(format!("Nothing to do: {why}."));
     output.emit(&ChangeResult::Unchanged)?;

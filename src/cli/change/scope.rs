@@ -1,25 +1,27 @@
-//! What a run keeps others off, and what its receipt says it was about.
+//! The scope of a run: the locks that it takes, and the cluster that its receipt names.
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use crate::model::{ClusterSpec, Host};
-use crate::node::HOST_STATE;
-use crate::ops::receipt_owner::{Owner, owner};
-use crate::ops::{Distrusted, LockError, RunLock, demand_trusted, holder, ssh_hosts};
-use crate::plan::{ClusterRecord, MemberRecord, Receipt, RestoreDataDir};
+use etcdha_host::lock::{LockError, RunLock, holder};
+use etcdha_host::node::HOST_STATE;
+use etcdha_host::trust::{InsecurePermissions, ensure_trusted};
+use etcdha_model::{ClusterSpec, Host};
+use etcdha_plan::{ClusterRecord, MemberRecord, Receipt, RestoreDataDir};
+use etcdha_workflow::receipts::owner::{Owner, owner};
+use etcdha_workflow::ssh;
 
 use super::super::error::CliError;
 
-/// A cluster, or something of the operator's own.
+/// A cluster, or a resource that is local to the operator.
 ///
-/// A cluster is locked by the addresses of its members: its id changes when it is restored, its name
-/// is the operator's choice, and a file from before a growth names fewer members, but always one that
-/// the other files name, too.
+/// A cluster is locked by the addresses of its members, because its id changes with a restore and
+/// its name is the operator's choice. A cluster file from before the cluster grew lists fewer
+/// members, but always one that the other files list too.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(in crate::cli) struct Scope {
     cluster: Option<ClusterRecord>,
-    // Sorted, so that two runs that want several never hold what the other waits for.
+    // Sorted, so that all runs take their locks in the same order and can't deadlock.
     locks: BTreeSet<String>,
 }
 
@@ -38,10 +40,10 @@ impl Scope {
         }
     }
 
-    /// The cluster that a restored member founds with others. Those that are known by name only lock
-    /// nothing.
-    pub(in crate::cli) fn founding(order: &RestoreDataDir) -> Self {
-        let members = order.members.iter().flat_map(|peer| {
+    /// The initial cluster of a restored member. Members that are known only by host name are not
+    /// locked.
+    pub(in crate::cli) fn initial_cluster(params: &RestoreDataDir) -> Self {
+        let members = params.members.iter().flat_map(|peer| {
             let addresses = peer.peer_urls.iter().filter_map(|url| match url.0.host {
                 Host::Ip(address) if !address.is_loopback() => Some(address),
                 _ => None,
@@ -53,16 +55,17 @@ impl Scope {
             record.collect::<Vec<_>>()
         });
         let members: Vec<_> = members.collect();
-        match members.is_empty() {
-            true => Self::default(),
-            false => Self::of(ClusterRecord {
-                name: order.token.clone(),
+        if members.is_empty() {
+            Self::default()
+        } else {
+            Self::of(ClusterRecord {
+                name: params.token.clone(),
                 members,
-            }),
+            })
         }
     }
 
-    /// What a receipt's run kept others off, and the cluster as it is declared today.
+    /// The locks that a receipt's run held, plus those of the cluster as it is declared now.
     pub(in crate::cli) fn of_receipt(receipt: &Receipt, spec: Option<&ClusterSpec>) -> Self {
         let today = spec.map(Self::cluster).unwrap_or_default();
         let then = receipt.cluster.clone().map(Self::of).unwrap_or_default();
@@ -70,7 +73,7 @@ impl Scope {
         let mut locks: BTreeSet<_> = receipt.locks.iter().filter(is_name).cloned().collect();
         locks.extend(today.locks);
         locks.extend(then.locks);
-        // Old receipts don't say what their runs held.
+        // Old receipts don't record their locks.
         locks.insert("undo".to_owned());
         Self {
             cluster: then.cluster.or(today.cluster),
@@ -78,27 +81,32 @@ impl Scope {
         }
     }
 
-    /// Something that belongs to no cluster, by a name of ours.
-    pub(in crate::cli) fn here(name: impl Into<String>) -> Self {
+    /// A named local resource that belongs to no cluster.
+    pub(in crate::cli) fn local(name: impl Into<String>) -> Self {
         Self {
             cluster: None,
             locks: BTreeSet::from([name.into()]),
         }
     }
 
-    /// The same, and something of the operator's own besides.
+    /// Adds the lock of a named local resource.
     pub(in crate::cli) fn and(mut self, name: impl Into<String>) -> Self {
         self.locks.insert(name.into());
         self
     }
 
-    /// Has a receipt say what its run is about.
-    pub(super) fn note_in(&self, receipt: &mut Receipt) {
+    /// Returns the cluster, if the scope has one.
+    pub(super) fn record(&self) -> Option<&ClusterRecord> {
+        self.cluster.as_ref()
+    }
+
+    /// Records the cluster and the locks in a receipt.
+    pub(super) fn record_in(&self, receipt: &mut Receipt) {
         receipt.cluster = self.cluster.clone();
         receipt.locks = self.locks.iter().cloned().collect();
     }
 
-    /// True where a receipt is about the same cluster.
+    /// True if a receipt is for the same cluster.
     pub(super) fn is_about(&self, receipt: &Receipt) -> bool {
         let cluster = self.cluster.as_ref();
         cluster.is_some_and(|cluster| owner(receipt, cluster) == Owner::This)
@@ -107,24 +115,25 @@ impl Scope {
     /// Takes every lock, or none.
     ///
     /// # Errors
-    /// Exit 3 where another run holds one of them.
+    /// Exit 3 if another run holds one of them.
     pub(in crate::cli) fn lock(
         &self,
         state: &Path,
         command: &str,
     ) -> Result<Vec<RunLock>, CliError> {
-        believe(state)?;
-        let here = self
+        check_state_permissions(state)?;
+        let local = self
             .locks
             .iter()
             .map(|name| (state.to_owned(), name.clone()));
-        // Somebody on another machine finds those, and so does who works on the host itself.
+        // Also lock on the hosts, to exclude runs on other machines and on the hosts themselves.
         let members = self.cluster.iter().flat_map(|cluster| &cluster.members);
-        let there = members.filter_map(|member| {
-            let root = ssh_hosts::root_of_member(member.name.as_str())?;
+        let remote = members.filter_map(|member| {
+            let root = ssh::root_of_member(member.name.as_str())?;
             Some((root.join(&HOST_STATE[1..]), lock_of(member)))
         });
-        here.chain(there)
+        local
+            .chain(remote)
             .map(|(state, name)| take_lock(&state, &name, command))
             .collect()
     }
@@ -134,24 +143,24 @@ fn lock_of(member: &MemberRecord) -> String {
     format!("member-{}", member.address)
 }
 
-/// Fails where others than root and this user could have written to the state directory.
+/// Fails if anyone other than root and this user could have written to the state directory.
 ///
 /// # Errors
 /// Exit 3.
-pub(in crate::cli) fn believe(state: &Path) -> Result<(), CliError> {
-    for place in [
+pub(in crate::cli) fn check_state_permissions(state: &Path) -> Result<(), CliError> {
+    for path in [
         state.to_owned(),
         state.join("locks"),
         state.join("receipts"),
         state.join("backups"),
     ] {
-        demand_trusted(&place).map_err(|error| distrusted(&error))?;
+        ensure_trusted(&path).map_err(|error| insecure_state_error(&error))?;
     }
     Ok(())
 }
 
-/// The refusal of records that somebody else may have written.
-pub(in crate::cli) fn distrusted(error: &Distrusted) -> CliError {
+/// Returns the refusal for state files with insecure ownership or permissions.
+pub(in crate::cli) fn insecure_state_error(error: &InsecurePermissions) -> CliError {
     CliError::refused("state-not-trusted", error.to_string())
         .detail("whoever writes there can have this run change files and members")
         .fix(format!(
@@ -167,14 +176,13 @@ fn take_lock(state: &Path, name: &str, command: &str) -> Result<RunLock, CliErro
             CliError::refused("locked", format!("another run holds the lock: {holder}"))
                 .fix("wait for it to end; a run that was killed holds no lock")
         }
-        LockError::Distrusted(error) => distrusted(&error),
+        LockError::InsecurePermissions(error) => insecure_state_error(&error),
         LockError::File(error) => {
-            let is_there = ssh_hosts::roots()
-                .iter()
-                .any(|root| state.starts_with(root));
-            CliError::from(error).fix(match is_there {
-                true => "look at the host: its disk may be full or read-only",
-                false => "run it as root, or name a directory of yours: --state-dir DIR",
+            let is_remote = ssh::roots().iter().any(|root| state.starts_with(root));
+            CliError::from(error).fix(if is_remote {
+                "look at the host: its disk may be full or read-only"
+            } else {
+                "run it as root, or name a directory of yours: --state-dir DIR"
             })
         }
     })
@@ -182,11 +190,11 @@ fn take_lock(state: &Path, name: &str, command: &str) -> Result<RunLock, CliErro
 
 #[cfg(test)]
 mod tests {
+    use etcdha_model::{EtcdSpec, MemberSpec, Topology};
+    use etcdha_plan::{InitialPeer, Plan, TargetDir};
     use jiff::Timestamp;
 
     use super::*;
-    use crate::model::{EtcdSpec, MemberSpec, Topology};
-    use crate::plan::{FoundingPeer, PlaceToBe, Plan};
 
     fn spec(name: &str, addresses: &[&str]) -> ClusterSpec {
         let mut spec = ClusterSpec::new(name, Topology::Stacked, EtcdSpec::default());
@@ -209,7 +217,7 @@ mod tests {
         let grown = cluster("prod", &addresses);
         let other = cluster("prod", &["10.1.0.1"]);
         let held = grown.lock(dir.path(), "member add").unwrap();
-        // A file from before a growth, on whichever member that began.
+        // A file from before the cluster grew, whichever member it started with.
         for address in addresses {
             let before = cluster("old", &[address]);
             let refused = before.lock(dir.path(), "undo").unwrap_err().render();
@@ -223,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_way_back_holds_what_its_run_held_and_what_the_file_names_today() {
+    fn an_undo_takes_the_locks_of_its_run_and_of_the_current_file() {
         let plan = Plan {
             command: "certs gen".into(),
             hosts_at_once: false,
@@ -235,8 +243,8 @@ mod tests {
         let mut receipt = Receipt::new(plan, vec![], "/".into(), Timestamp::UNIX_EPOCH);
         cluster("then", &["10.0.0.1"])
             .and("certs")
-            .note_in(&mut receipt);
-        // Names of locks, and no way out of their directory.
+            .record_in(&mut receipt);
+        // Lock names must not escape their directory.
         receipt.locks.extend(["../x".into(), ".x".into()]);
         let locks = |receipt: &Receipt, spec: Option<&ClusterSpec>| {
             let scope = Scope::of_receipt(receipt, spec);
@@ -251,29 +259,32 @@ mod tests {
     }
 
     #[test]
-    fn a_member_on_a_loopback_address_is_everybodys_and_locks_nothing() {
-        let founding = |url: &str| {
-            let order = RestoreDataDir {
+    fn a_loopback_address_is_not_locked() {
+        let initial_cluster = |url: &str| {
+            let params = RestoreDataDir {
                 snapshot: "/s.db".into(),
                 content: 0,
                 image_bytes: 0,
                 member: "m1".into(),
-                members: vec![FoundingPeer {
+                members: vec![InitialPeer {
                     name: "m1".into(),
                     peer_urls: vec![url.parse().unwrap()],
                 }],
                 token: "prod".into(),
                 first_revision: None,
-                data_dir: PlaceToBe {
+                data_dir: TargetDir {
                     path: "/etcd".into(),
                     before: None,
                 },
                 wal_dir: None,
                 owner: None,
             };
-            Vec::from_iter(Scope::founding(&order).locks)
+            Vec::from_iter(Scope::initial_cluster(&params).locks)
         };
-        assert_eq!(founding("https://10.0.0.1:2380"), ["member-10.0.0.1"]);
-        assert!(founding("http://127.0.0.1:2380").is_empty());
+        assert_eq!(
+            initial_cluster("https://10.0.0.1:2380"),
+            ["member-10.0.0.1"]
+        );
+        assert!(initial_cluster("http://127.0.0.1:2380").is_empty());
     }
 }

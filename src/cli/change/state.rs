@@ -1,16 +1,15 @@
-//! Where receipts, backups and locks are kept, and which words a receipt may remember.
+//! Where receipts, backups and locks are kept.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_host::node::HOST_STATE;
+use etcdha_model::shell_word;
 
-use crate::model::shell_word;
-use crate::node::HOST_STATE;
-
-/// The variable of `--state-dir`.
+/// The environment variable for `--state-dir`.
 const VARIABLE: &str = "ETCDHA_STATE_DIR";
 
-/// Where etcdha keeps its own records.
+/// Where etcdha keeps its state.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Behaviour")]
 pub(in crate::cli) struct StateArgs {
@@ -21,12 +20,12 @@ pub(in crate::cli) struct StateArgs {
 }
 
 impl StateArgs {
-    /// The directory that was named.
+    /// Returns the directory given with `--state-dir`, if any.
     pub(in crate::cli) fn named(&self) -> Option<&Path> {
         self.state_dir.as_deref()
     }
 
-    /// The directory that was named, or the one that this user may write to.
+    /// Returns the directory given with `--state-dir`, or this user's default.
     pub(in crate::cli) fn dir(&self) -> PathBuf {
         let named = self.state_dir.clone();
         named.unwrap_or_else(|| {
@@ -37,79 +36,55 @@ impl StateArgs {
     }
 }
 
-/// The state directory that this process was started with, before its command is known.
+/// Returns the state directory of this process from its raw arguments, whatever the command is.
 pub(in crate::cli) fn dir_of_this_run() -> PathBuf {
-    let named = named_dir(std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
+    let named = named_dir(std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()));
     let named = named.or_else(|| std::env::var_os(VARIABLE).map(PathBuf::from));
     StateArgs { state_dir: named }.dir()
 }
 
-fn named_dir(mut words: impl Iterator<Item = String>) -> Option<PathBuf> {
-    while let Some(word) = words.next() {
-        if word == "--state-dir" {
-            return words.next().map(PathBuf::from);
+fn named_dir(mut args: impl Iterator<Item = String>) -> Option<PathBuf> {
+    while let Some(arg) = args.next() {
+        if arg == "--state-dir" {
+            return args.next().map(PathBuf::from);
         }
-        if let Some(dir) = word.strip_prefix("--state-dir=") {
+        if let Some(dir) = arg.strip_prefix("--state-dir=") {
             return Some(dir.into());
         }
     }
     None
 }
 
-/// The flag with which another command finds the same records; empty where it needs none.
+/// Returns the flag that another command needs to use the same state directory; empty if none.
 pub(in crate::cli) fn flag_for(state: &Path) -> String {
-    let by_itself = StateArgs { state_dir: None }.dir();
-    match state == by_itself || std::env::var_os(VARIABLE).is_some() {
-        true => String::new(),
-        false => format!(" --state-dir {}", shell_word(state)),
+    let default = StateArgs { state_dir: None }.dir();
+    if state == default || std::env::var_os(VARIABLE).is_some() {
+        String::new()
+    } else {
+        format!(" --state-dir {}", shell_word(state))
     }
 }
 
-/// Root's records are the host's; those of anybody else are in their home, as the XDG base
-/// directory specification 0.8 has it, which wants relative paths to be ignored.
+/// Root uses the host's state directory. Other users use their home, as in the XDG Base Directory
+/// Specification 0.8, which requires relative paths to be ignored.
 fn default_dir(is_root: bool, variable: impl Fn(&str) -> Option<PathBuf>) -> PathBuf {
     let absolute = |name| variable(name).filter(|path| path.is_absolute());
-    let of_host = PathBuf::from(HOST_STATE);
+    let host_dir = PathBuf::from(HOST_STATE);
     if is_root {
-        return of_host;
+        return host_dir;
     }
     let state = absolute("XDG_STATE_HOME")
         .or_else(|| absolute("HOME").map(|home| home.join(".local/state")));
-    state.map_or(of_host, |state| state.join("etcdha"))
+    state.map_or(host_dir, |state| state.join("etcdha"))
 }
 
 pub(in crate::cli) fn receipts(state: &Path) -> PathBuf {
     state.join("receipts")
 }
 
-/// Where copies of files that were replaced or taken away are kept, on the host they came from.
+/// Returns the directory for backups of replaced or removed files, on the host they came from.
 pub(in crate::cli) fn backups(state: &Path) -> PathBuf {
     state.join("backups")
-}
-
-/// The command line as a receipt keeps it: without the program and without passwords.
-pub(in crate::cli) fn arguments() -> Vec<String> {
-    redact(
-        std::env::args_os()
-            .skip(1)
-            .map(|word| word.to_string_lossy().into_owned()),
-    )
-}
-
-fn redact(words: impl Iterator<Item = String>) -> Vec<String> {
-    let mut hide_next = false;
-    words
-        .map(|word| {
-            if std::mem::take(&mut hide_next) {
-                return "REDACTED".to_owned();
-            }
-            if word.starts_with("--user=") {
-                return "--user=REDACTED".to_owned();
-            }
-            hide_next = word == "--user";
-            word
-        })
-        .collect()
 }
 
 #[cfg(test)]
@@ -117,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_ordinary_user_keeps_records_at_home() {
+    fn a_non_root_user_keeps_state_in_the_home_directory() {
         let none = |_: &str| None;
         let home = |name: &str| (name == "HOME").then(|| PathBuf::from("/home/ada"));
         let relative = |name: &str| match name {
@@ -145,16 +120,5 @@ mod tests {
         assert_eq!(named("etcdha undo --state-dir=/s"), dir);
         assert_eq!(named("etcdha undo --state-dir"), None);
         assert_eq!(named("etcdha undo /s"), None);
-    }
-
-    #[test]
-    fn passwords_never_reach_a_receipt() {
-        for words in [
-            ["--user", "root:hush", "m2"],
-            ["--user=root:hush", "m2", "m3"],
-        ] {
-            let kept = redact(words.iter().map(|word| (*word).to_owned())).join(" ");
-            assert!(kept.contains("m2") && !kept.contains("hush"), "{kept}");
-        }
     }
 }

@@ -1,11 +1,11 @@
-//! `etcdha cluster`: what concerns all members at once.
+//! `etcdha cluster`: operations on the cluster as a whole.
 
 mod recover;
 
 use clap::{Args, Subcommand};
 
 use super::args::GlobalArgs;
-use super::change::of_several_plans;
+use super::change::with_applied_plans;
 use super::error::Outcome;
 use super::member::{self, GrowArgs, ShrinkArgs};
 use super::output::Output;
@@ -27,7 +27,7 @@ enum ClusterCommand {
 pub(super) fn run(args: &ClusterCommandArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     match &args.command {
         ClusterCommand::Grow(args) => member::grow(args, global, output),
-        ClusterCommand::Recover(args) => of_several_plans(recover::run(args, global, output)),
-        ClusterCommand::Shrink(args) => of_several_plans(member::shrink(args, global, output)),
+        ClusterCommand::Recover(args) => recover::run(args, global, output),
+        ClusterCommand::Shrink(args) => with_applied_plans(member::shrink(args, global, output)),
     }
 }

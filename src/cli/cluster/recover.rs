@@ -1,44 +1,49 @@
 //! `etcdha cluster recover`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_formats::snapshot::packing::PackOptions;
+use etcdha_model::{ClusterSpec, NodeName, shell_word};
+use etcdha_plan::Plan;
+use etcdha_workflow::cluster::recover::{
+    Backup, COMMAND, CollectError, Disk, DiskCopies, EarlierRecovery, History, PastEvents,
+    RecoveryObservation, Survivor, boot, check, check_disks, choose_program, collect, histories,
+    left_out, newest_backup, nothing_left, observe, unused_name, verdict,
+};
+use etcdha_workflow::cluster::restore::{
+    ClusterRestoreRequest, DEFAULT_BUMP, LastWrites, last_writes,
+};
+use etcdha_workflow::snapshot::drill::{EtcdProgram, find_program};
+use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
 use jiff::Timestamp;
 
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs, KubeconfigArgs};
 use crate::cli::change::{
-    Change, Changed, Scope, StateArgs, backups, learn, look_again, nothing_to_do, receipts,
+    PlanReport, StateArgs, backups, fetch_remote_receipts, nothing_to_do, receipts,
 };
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-use crate::cli::output::Output;
+use crate::cli::output::{Output, elapsed, sanitize};
 use crate::cli::runtime::block_on;
-use crate::cli::snapshot::{ClusterRestore, SavedReport, demand_somebody, save_unreported};
+use crate::cli::snapshot::{ClusterRestore, SavedReport, ensure_members_remain, save_unreported};
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
-use crate::model::{ClusterSpec, NodeName, shell_word};
-use crate::ops::cluster_recover::{
-    COMMAND, Earlier, Looked, Survivor, boot, choose, left_out, observe, stop, unused_name,
-};
-use crate::ops::cluster_restore::{BUMP, ClusterRestoreRequest};
-use crate::ops::node_files::local_node;
-use crate::ops::snapshot_drill::{EtcdProgram, find_program};
-use crate::ops::snapshot_save::SaveRequest;
-use crate::plan::World;
-use crate::snapshot::packing::Packing;
 
 /// Bring a cluster back from the disks that are left when its quorum is lost for good
 ///
-/// Chooses the member whose log reaches furthest. A real etcd replays that log on an isolated copy
-/// of the data, and a snapshot is saved from there. Then the cluster is restored from it, as by
-/// `snapshot restore --cluster`. Hosts that have neither etcd's data nor its manifest are left out.
-/// The old data is kept. If the command is interrupted, run it again.
+/// Copies every member's data to this machine, and combines what is intact: a database, and the
+/// log entries that follow it, from any of the disks. A real etcd replays them, and a snapshot is
+/// saved from there. The command says whether every acknowledged write is in it. Then the cluster
+/// is restored from it, as by `snapshot restore --cluster`; until then nothing changes on the
+/// hosts. Hosts that have neither etcd's data nor its manifest are left out. The old data is kept.
+/// If the command is interrupted, run it again.
 ///
 /// Examples:
-///   $ etcdha cluster recover rescued.db --etcd /usr/bin/etcd
+///   $ etcdha cluster recover rescued.db
 ///   $ etcdha cluster recover rescued.db --without m2,m3
 ///
 /// Exit codes: 0 done, 1 failed, 3 refused, 4 partly applied
@@ -49,11 +54,12 @@ pub(super) struct RecoverArgs {
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
-    /// An etcd of the members' minor release [default: the first one in PATH]
+    /// An etcd of the members' minor release [default: the one in PATH, or else a copy of a
+    /// member's]
     #[arg(long = "etcd", value_name = "FILE", help_heading = "Target")]
     program: Option<PathBuf>,
 
-    /// Directory for the copy of the data
+    /// Directory for the copies of the data
     #[arg(
         long,
         value_name = "DIR",
@@ -61,6 +67,15 @@ pub(super) struct RecoverArgs {
         help_heading = "Target"
     )]
     scratch: PathBuf,
+
+    /// Directory with backups to compare the result with, on this machine or on the members' hosts
+    #[arg(
+        long,
+        value_name = "DIR",
+        default_value = "/var/backups/etcd",
+        help_heading = "Target"
+    )]
+    backups: PathBuf,
 
     /// Members whose hosts are lost for good, comma-separated; the new cluster won't have them
     #[arg(
@@ -71,7 +86,7 @@ pub(super) struct RecoverArgs {
     )]
     without: Vec<NodeName>,
 
-    /// Members that lost their data and have founded a cluster of their own since; it is set aside
+    /// Members that lost their data and have since bootstrapped their own cluster; it is set aside
     #[arg(
         long,
         value_name = "NAME",
@@ -84,7 +99,7 @@ pub(super) struct RecoverArgs {
     #[arg(long, conflicts_with = "without", help_heading = "Behaviour")]
     save_only: bool,
 
-    /// How long the restore waits for programs to stop, for members and for each apiserver
+    /// How long to wait for the replay, for programs to stop, for members and for each apiserver
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_wait,
         help_heading = "Behaviour")]
     wait: Duration,
@@ -102,33 +117,36 @@ pub(super) struct RecoverArgs {
 }
 
 pub(super) fn run(args: &RecoverArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let path = std::env::var_os("PATH");
-    let program = find_program(args.program.as_deref(), path.as_deref());
+    let named = args.program.as_deref();
+    let program = named.map(|path| find_program(Some(path), None)).transpose();
     let program = program.map_err(CliError::refusal)?;
     let spec = cluster_source::load(global, &args.cluster)?;
-    cluster_source::demand_known(&args.started_empty, &spec)?;
+    cluster_source::ensure_known_nodes(&args.started_empty, &spec)?;
     let access = etcd::access(&args.etcd, Some(&spec))?;
     let state = args.state.dir();
-    learn(&state).map_err(receipt_error)?;
-    let earlier = Earlier::read(&spec, &receipts(&state)).map_err(receipt_error)?;
+    fetch_remote_receipts(&state).map_err(receipt_error)?;
+    let earlier = EarlierRecovery::read(&spec, &receipts(&state)).map_err(receipt_error)?;
     let earlier = earlier.filter(|_| !args.save_only);
-    let looking = output.progress("looking at the members' disks");
-    let looked = block_on(observe(
+    let observing = output.progress("looking at the members' disks");
+    // Read first, so that the restore detects every write that the observation and the copy miss.
+    let last_writes = last_writes(&spec, &backups(&state));
+    let observation = block_on(observe(
         &spec,
         &args.started_empty,
         &backups(&state),
         &access,
     ))??;
-    looking.done();
+    observing.done();
     let recovery = Recovery {
         args,
         spec,
         program,
+        last_writes,
         output,
     };
     match earlier {
-        Some(earlier) if earlier.is_under_way(&looked) => recovery.go_on(&earlier),
-        earlier => recovery.begin(&looked, earlier),
+        Some(earlier) if earlier.is_under_way(&observation) => recovery.resume(&earlier),
+        earlier => recovery.begin(&observation, earlier),
     }
 }
 
@@ -136,67 +154,126 @@ pub(super) fn run(args: &RecoverArgs, global: &GlobalArgs, output: &Output) -> O
 struct Recovery<'a> {
     args: &'a RecoverArgs,
     spec: ClusterSpec,
-    program: EtcdProgram,
+    /// The etcd given with `--etcd`.
+    program: Option<EtcdProgram>,
+    last_writes: LastWrites,
     output: &'a Output,
 }
 
+/// A snapshot built from the data on the disks.
+struct Rescued {
+    file: PathBuf,
+    is_complete: bool,
+    /// Whether it is complete, and what else the operator must know to decide.
+    notes: Vec<String>,
+}
+
 impl Recovery<'_> {
-    /// While all old data is in its place.
-    fn begin(&self, looked: &Looked, earlier: Option<Earlier>) -> Outcome {
+    /// Starts a recovery while all old data is still in place.
+    fn begin(
+        &self,
+        observation: &RecoveryObservation,
+        earlier: Option<EarlierRecovery>,
+    ) -> Outcome {
         let (args, output) = (self.args, self.output);
-        let choice = choose(looked).map_err(CliError::refusal)?;
-        tell(looked, choice.survivor.node.as_str(), output);
-        match choice.is_complete() {
-            true => output.note(choice.completeness()),
-            false => output.warn(choice.completeness()),
+        check(observation).map_err(CliError::refusal)?;
+        for (node, why) in &observation.lost {
+            output.note(if observation.unreachable.contains(node) {
+                format!("{node}: out of reach")
+            } else {
+                format!("{node}: nothing left ({why})")
+            });
         }
-        let without = match args.save_only {
-            true => Vec::new(),
-            false => left_out(looked, &args.without).map_err(CliError::refusal)?,
-        };
-        demand_somebody(&self.spec, &without)?;
-        self.stop(choice.survivor, &without)?;
-        if args.change.dry_run {
-            return Ok(ExitCode::Done);
+        let backup = newest_backup(&self.spec, observation, &args.backups);
+        if observation.survivors.is_empty() {
+            return Err(CliError::refusal(nothing_left(&[], backup.as_ref())));
         }
-        let earlier = earlier.filter(|it| it.covers(choice.survivor) && it.file.is_file());
-        let file = match &earlier {
-            Some(earlier) => earlier.file.clone(),
-            None => block_on(self.save(choice.survivor, choice.is_complete()))??,
-        };
-        let shown = shell_word(&file);
         if args.save_only {
-            output.note(format!("Next: etcdha snapshot restore --cluster {shown}"));
+            return self.save_only(&self.collect(observation)?, observation, backup.as_ref());
+        }
+        let without = left_out(observation, &args.without).map_err(CliError::refusal)?;
+        ensure_members_remain(&self.spec, &without)?;
+        let is_current =
+            |it: &EarlierRecovery| observation.survivors.iter().all(|disk| it.covers(disk));
+        if let Some(earlier) = earlier.filter(|it| is_current(it) && it.file.is_file()) {
+            let rescued = Rescued {
+                file: earlier.file.clone(),
+                is_complete: earlier.is_complete,
+                notes: vec![earlier.verdict.clone()],
+            };
+            return self.restore(rescued, observation, without, Some(&earlier));
+        }
+        let evidence = self.collect(observation)?;
+        let (rescued, _) = self.rescue(&evidence, observation, backup.as_ref())?;
+        // Free the space for the restore, except in a dry run, whose snapshot is among the copies.
+        let _evidence = args.change.dry_run.then_some(evidence);
+        self.restore(rescued, observation, without, None)
+    }
+
+    fn save_only(
+        &self,
+        evidence: &DiskCopies,
+        observation: &RecoveryObservation,
+        backup: Option<&Backup>,
+    ) -> Outcome {
+        let (rescued, saved) = self.rescue(evidence, observation, backup)?;
+        if self.args.change.dry_run {
+            let plan = Plan {
+                command: COMMAND.into(),
+                hosts_at_once: false,
+                headline: format!("save {}, and change no host", self.args.file.display()),
+                steps: Vec::new(),
+                checked: observation
+                    .survivors
+                    .iter()
+                    .map(Survivor::log_position)
+                    .collect(),
+                notes: rescued.notes,
+            };
+            self.output.emit(&PlanReport(&plan))?;
             return Ok(ExitCode::Done);
         }
-        output.note(format!("The snapshot is {shown}."));
-        let restored =
-            self.plan_restore(file, without, earlier.as_ref())
-                .and_then(|mut restore| {
-                    restore
-                        .planned
-                        .plan
-                        .checked
-                        .extend(looked.survivors.iter().map(Survivor::reach));
-                    restore.planned.plan.notes.insert(0, choice.completeness());
-                    restore.is_complete = Some(choice.is_complete());
-                    restore.apply(args.change, &args.state.dir(), output)
-                });
+        self.output.emit(&SavedReport {
+            saved: &saved,
+            is_complete: Some(rescued.is_complete),
+        })?;
+        let shown = shell_word(&rescued.file);
+        self.output
+            .note(format!("Next: etcdha snapshot restore --cluster {shown}"));
+        Ok(ExitCode::Done)
+    }
+
+    fn restore(
+        &self,
+        rescued: Rescued,
+        observation: &RecoveryObservation,
+        without: Vec<NodeName>,
+        earlier: Option<&EarlierRecovery>,
+    ) -> Outcome {
+        let (args, shown) = (self.args, shell_word(&rescued.file));
+        if !args.change.dry_run {
+            self.output.note(format!("The snapshot is {shown}."));
+        }
+        let restore = self.plan_restore(rescued.file, without, earlier);
+        let restored = restore.and_then(|mut restore| {
+            let plan = &mut restore.planned.plan;
+            plan.checked
+                .extend(observation.survivors.iter().map(Survivor::log_position));
+            plan.notes.splice(0..0, rescued.notes);
+            restore.is_complete = Some(rescued.is_complete);
+            restore.apply(args.change, &args.state.dir(), self.output)
+        });
         restored.map_err(|error| match error.exit_code() {
-            ExitCode::Partial | ExitCode::Interrupted => error,
-            _ => error
-                .detail(format!(
-                    "the old etcd on {} stays stopped, and the snapshot is kept",
-                    choice.survivor.node
-                ))
-                .fix(format!(
-                    "to restore it with other flags: etcdha snapshot restore --cluster {shown}"
-                )),
+            ExitCode::Refused if !args.change.dry_run => error.detail(format!(
+                "the snapshot is kept; to restore it with other flags: etcdha snapshot restore \
+                 --cluster {shown}"
+            )),
+            _ => error,
         })
     }
 
     /// Finishes the restore of an earlier run.
-    fn go_on(&self, earlier: &Earlier) -> Outcome {
+    fn resume(&self, earlier: &EarlierRecovery) -> Outcome {
         let (args, file) = (self.args, &earlier.file);
         if earlier.is_done {
             return nothing_to_do("the cluster was recovered, and has a quorum", self.output);
@@ -208,89 +285,144 @@ impl Recovery<'_> {
         let names = self.spec.etcd_members().map(|member| &member.name);
         let others = names.filter(|name| !earlier.restores(name) && !args.without.contains(name));
         let without: Vec<_> = args.without.iter().chain(others).cloned().collect();
-        demand_somebody(&self.spec, &without)?;
+        ensure_members_remain(&self.spec, &without)?;
         let mut restore = self.plan_restore(file.clone(), without, Some(earlier))?;
         restore.is_complete = Some(earlier.is_complete);
         restore.apply(args.change, &args.state.dir(), self.output)
     }
 
-    fn stop(&self, survivor: &Survivor, without: &[NodeName]) -> Result<(), CliError> {
-        let (spec, state) = (&self.spec, &self.args.state.dir());
-        let mut plan = stop(spec, survivor).map_err(CliError::refusal)?;
-        if !self.args.save_only {
-            let names = spec.etcd_members().map(|member| &member.name);
-            let names: Vec<_> = names
-                .filter(|name| !without.contains(name))
-                .map(NodeName::as_str)
-                .collect();
-            plan.notes.push(format!(
-                "Then the cluster is restored on {}, by a plan of its own.",
-                names.join(", ")
-            ));
+    /// Copies the data of the disks, and prints what each one holds.
+    fn collect(&self, observation: &RecoveryObservation) -> Result<DiskCopies, CliError> {
+        let copying = self.output.progress("copying and examining the data");
+        let scratch = std::path::absolute(&self.args.scratch)?;
+        let evidence = collect(&observation.survivors, &scratch).map_err(|error| match error {
+            CollectError::Refused(refusal) => CliError::refusal(refusal),
+            CollectError::File(error) => error.into(),
+        })?;
+        copying.done();
+        for line in evidence.disks.iter().flat_map(Disk::describe) {
+            self.output.note(sanitize(&line));
         }
-        let world = World {
-            nodes: Vec::from_iter(spec.member(&survivor.node).map(local_node)),
-            ..World::default()
-        };
-        let change = Change {
-            plan,
-            args: self.args.change,
-            state,
-            scope: Scope::cluster(spec),
-        };
-        if let Changed::Applied(_) = block_on(change.run(world, self.output))?? {
-            look_again(state);
-        }
-        Ok(())
+        check_disks(&evidence.disks).map_err(CliError::refusal)?;
+        Ok(evidence)
     }
 
-    /// Returns the snapshot's file.
-    async fn save(&self, survivor: &Survivor, is_complete: bool) -> Result<PathBuf, CliError> {
-        let (args, output) = (self.args, self.output);
-        let Some(node) = self.spec.member(&survivor.node).map(local_node) else {
-            return Err(CliError::failed("the member is gone from the cluster file"));
+    /// Saves a snapshot of the best history that etcd can start from.
+    fn rescue(
+        &self,
+        evidence: &DiskCopies,
+        observation: &RecoveryObservation,
+        backup: Option<&Backup>,
+    ) -> Result<(Rescued, Saved), CliError> {
+        let (args, output, spec) = (self.args, self.output, &self.spec);
+        let histories = histories(&evidence.disks);
+        if histories.is_empty() {
+            return Err(CliError::refusal(nothing_left(&[], backup)));
+        }
+        let past = PastEvents::read(spec, &receipts(&args.state.dir()), observation);
+        let past = past.map_err(receipt_error)?;
+        let (named, path) = (self.program.as_ref(), std::env::var_os("PATH"));
+        let chosen = choose_program(named, path.as_deref(), spec, observation, evidence);
+        let (program, host) = chosen.map_err(CliError::refusal)?;
+        let origin = host.map_or_else(|| shell_word(&program.path), |host| host.to_string());
+        output.note(format!("Using etcd {} from {origin}.", program.version));
+        let file = if args.change.dry_run {
+            evidence
+                .scratch()
+                .join(args.file.file_name().unwrap_or("rescued.db".as_ref()))
+        } else {
+            unused_name(&std::path::absolute(&args.file)?)
         };
-        let copying = output.progress(format!("copying the data of {}", survivor.node));
-        let told = |what: &str| copying.message(what);
-        let copy = boot(&node, survivor, &self.program, &args.scratch, &told).await?;
-        copying.done();
-        let file = unused_name(&std::path::absolute(&args.file)?);
+        let mut failures = Vec::new();
+        for history in &histories {
+            let saved = match block_on(self.save(history, evidence, &program, &file))?? {
+                Ok(saved) => saved,
+                Err(why) => {
+                    failures.push(format!("{}: {why}", history.describe()));
+                    output.warn(sanitize(&format!(
+                        "etcd does not start from {}: {why}",
+                        history.describe()
+                    )));
+                    continue;
+                }
+            };
+            output.note(format!("The snapshot is made of {}.", history.describe()));
+            let revision = saved.record.revision;
+            let mut verdict = verdict(history, &evidence.disks, &past);
+            if backup.is_some_and(|backup| backup.revision > revision) {
+                verdict.doubt("a backup has later ones");
+            }
+            let mut notes = vec![verdict.sentence(revision)];
+            if !verdict.is_complete() {
+                notes.extend(history.modified().map(age));
+                notes.push(compare(backup, revision, &args.backups));
+            }
+            for note in &notes {
+                if verdict.is_complete() {
+                    output.note(note);
+                } else {
+                    output.warn(sanitize(note));
+                }
+            }
+            let rescued = Rescued {
+                // If the target is a directory, the snapshot got a generated name.
+                file: saved.location.path().map_or(file, PathBuf::from),
+                is_complete: verdict.is_complete(),
+                notes,
+            };
+            return Ok((rescued, saved));
+        }
+        Err(CliError::refusal(nothing_left(&failures, backup)))
+    }
+
+    /// Boots a history and saves it. The inner error says why etcd does not start from it.
+    async fn save(
+        &self,
+        history: &History<'_>,
+        evidence: &DiskCopies,
+        program: &EtcdProgram,
+        file: &Path,
+    ) -> Result<Result<Saved, String>, CliError> {
+        let booting = self.output.progress("replaying the log");
+        let copy = match boot(history, evidence, program, self.args.wait).await {
+            Ok(copy) => copy,
+            Err(error) if error.may_be_caused_by_data() => {
+                let cause = std::error::Error::source(&error);
+                return Ok(Err(cause.map_or(error.to_string(), ToString::to_string)));
+            }
+            Err(error) => return Err(error.into()),
+        };
+        booting.done();
         let request = SaveRequest {
-            place: file.clone().into(),
+            location: file.to_owned().into(),
             copies: Vec::new(),
-            packing: Packing::default(),
+            encoding: PackOptions::default(),
             scratch: None,
             store: None,
             endpoint: Some(copy.endpoint().clone()),
             cluster_name: Some(self.spec.name.clone()),
             now: Timestamp::now(),
         };
-        let saved = save_unreported(&request, copy.access(), output).await?;
-        if args.save_only {
-            output.emit(&SavedReport {
-                saved: &saved,
-                is_complete: Some(is_complete),
-            })?;
-        }
-        // In a directory it has got a name of its own.
-        Ok(saved.place.path().map_or(file, PathBuf::from))
+        let saved = save_unreported(&request, copy.access(), self.output).await?;
+        Ok(Ok(saved))
     }
 
     fn plan_restore(
         &self,
         snapshot: PathBuf,
         without: Vec<NodeName>,
-        earlier: Option<&Earlier>,
+        earlier: Option<&EarlierRecovery>,
     ) -> Result<ClusterRestore, CliError> {
         let request = ClusterRestoreRequest {
             spec: self.spec.clone(),
             snapshot,
             opened: None,
             without,
-            bump: BUMP,
+            bump: DEFAULT_BUMP,
             skip_hash_check: false,
             allow_newer: false,
-            replace_living: false,
+            replace_running: false,
+            last_writes: Some(self.last_writes.clone()),
             wait_seconds: self.args.wait.as_secs(),
             kubeconfig: self.args.kubernetes.kubeconfig.clone(),
             backup_dir: backups(&self.args.state.dir()),
@@ -311,23 +443,31 @@ impl Recovery<'_> {
     }
 }
 
-/// What every disk holds.
-fn tell(looked: &Looked, chosen: &str, output: &Output) {
-    for survivor in &looked.survivors {
-        let end = survivor.end;
-        let mark = match survivor.node.as_str() == chosen {
-            true => ", the furthest",
-            false => "",
-        };
-        output.note(format!(
-            "{}: log to term {}, index {}{mark}",
-            survivor.node, end.term, end.index
-        ));
-    }
-    for (node, why) in &looked.lost {
-        output.note(match looked.away.contains(node) {
-            true => format!("{node}: out of reach"),
-            false => format!("{node}: nothing left ({why})"),
-        });
+/// Describes since when writes may be missing.
+fn age(modified: Timestamp) -> String {
+    let age = Duration::try_from(Timestamp::now().duration_since(modified)).unwrap_or_default();
+    format!(
+        "Its last write is from {modified:.0} ({} ago) or earlier.",
+        elapsed(age)
+    )
+}
+
+/// Describes whether a backup is newer than the rescued snapshot.
+fn compare(backup: Option<&Backup>, revision: i64, directory: &Path) -> String {
+    match backup {
+        Some(backup) if backup.revision > revision => format!(
+            "The backup {} is newer than revision {revision}. To restore it instead: {}",
+            backup.describe(),
+            backup.advice()
+        ),
+        Some(backup) => format!(
+            "The newest backup, {}, has nothing more.",
+            backup.describe()
+        ),
+        None => format!(
+            "No backup was found in {}. One with a revision above {revision} is better: etcdha \
+             snapshot list shows revisions.",
+            directory.display()
+        ),
     }
 }

@@ -3,25 +3,25 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_model::{ClusterSpec, Diagnostic};
+use etcdha_workflow::config::file::{ClusterFileError, load_cluster_file, release_diagnostics};
 use serde::Serialize;
 
 use crate::cli::args::GlobalArgs;
-use crate::cli::cluster_source::{file_error, mistake_error, no_file};
+use crate::cli::cluster_source::{diagnostic_error, file_error, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, clean};
-use crate::model::{ClusterSpec, Mistake, Severity};
-use crate::ops::cluster_file::{ClusterFileError, load_cluster_file};
+use crate::cli::output::{Output, Page, Report, sanitize};
 
 /// Check the cluster file
 ///
 /// Example:
 ///   $ etcdha config check etcdha.yaml
 ///
-/// Reports all mistakes at once, each with line, column, the wrong value and what is expected.
+/// Reports all errors at once, each with line, column, the wrong value and what is expected.
 ///
-/// Exit codes: 0 no mistakes (there may be warnings), 5 mistakes, 2 no file
+/// Exit codes: 0 no errors (there may be warnings), 5 errors, 2 no file
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct CheckArgs {
@@ -33,7 +33,7 @@ pub(super) struct CheckArgs {
 struct ConfigCheck {
     path: PathBuf,
     spec: Option<ClusterSpec>,
-    mistakes: Vec<Mistake>,
+    diagnostics: Vec<Diagnostic>,
 }
 
 impl Report for ConfigCheck {
@@ -43,35 +43,32 @@ impl Report for ConfigCheck {
         v1::ConfigCheck {
             file: self.path.display().to_string(),
             cluster: self.spec.as_ref().map(|spec| spec.name.clone()),
-            findings: self.mistakes.iter().map(finding).collect(),
+            findings: self.diagnostics.iter().map(finding).collect(),
         }
     }
 
     fn page(&self, page: &mut Page) {
-        let mistakes = self.mistakes.iter();
-        let told = mistakes.map(|mistake| mistake_error(Some(&self.path), mistake));
-        if let Some(told) = CliError::all(told) {
-            page.line(told.render());
+        let diagnostics = self.diagnostics.iter();
+        let errors = diagnostics.map(|diagnostic| diagnostic_error(Some(&self.path), diagnostic));
+        if let Some(errors) = CliError::all(errors) {
+            page.line(errors.render());
         }
         if let Some(spec) = &self.spec {
             page.blank();
-            page.line(summary(&self.path, spec, self.mistakes.len()));
+            page.line(summary(&self.path, spec, self.diagnostics.len()));
         }
     }
 }
 
-fn finding(mistake: &Mistake) -> v1::ConfigFinding {
+fn finding(diagnostic: &Diagnostic) -> v1::ConfigFinding {
     v1::ConfigFinding {
-        severity: match mistake.severity {
-            Severity::Error => "error",
-            Severity::Warning => "warning",
-        },
-        path: mistake.path.clone(),
-        line: mistake.position.map(|position| position.line),
-        column: mistake.position.map(|position| position.column),
-        message: mistake.message.clone(),
-        expected: mistake.expected.clone(),
-        fix: mistake.fix.clone(),
+        severity: diagnostic.severity.as_str(),
+        path: diagnostic.path.clone(),
+        line: diagnostic.position.map(|position| position.line),
+        column: diagnostic.position.map(|position| position.column),
+        message: diagnostic.message.clone(),
+        expected: diagnostic.expected.clone(),
+        fix: diagnostic.fix.clone(),
     }
 }
 
@@ -87,14 +84,14 @@ fn summary(path: &Path, spec: &ClusterSpec, warnings: usize) -> String {
         count => members += &format!(", {count} workers"),
     }
     let verdict = match warnings {
-        0 => "No mistakes.".to_owned(),
-        1 => "No mistakes, 1 warning.".to_owned(),
-        count => format!("No mistakes, {count} warnings."),
+        0 => "No errors.".to_owned(),
+        1 => "No errors, 1 warning.".to_owned(),
+        count => format!("No errors, {count} warnings."),
     };
     let path = path.display().to_string();
     format!(
         "{}: cluster {}, {members}, etcd {}, {}. {verdict}",
-        clean(&path),
+        sanitize(&path),
         spec.name,
         spec.etcd.version,
         spec.topology.as_str()
@@ -104,16 +101,21 @@ fn summary(path: &Path, spec: &ClusterSpec, warnings: usize) -> String {
 pub(super) fn run(args: &CheckArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let named = args.file.as_deref().or(global.config.as_deref());
     let report = match load_cluster_file(named) {
-        Ok(Some(file)) => ConfigCheck {
-            path: file.path,
-            spec: Some(file.checked.spec),
-            mistakes: file.checked.warnings,
-        },
+        Ok(Some(file)) => {
+            let mut diagnostics = release_diagnostics(&file.checked.spec);
+            let spec = diagnostics.is_empty().then_some(file.checked.spec);
+            diagnostics.extend(file.checked.warnings);
+            ConfigCheck {
+                path: file.path,
+                spec,
+                diagnostics,
+            }
+        }
         Ok(None) => return Err(no_file()),
-        Err(ClusterFileError::Mistakes { path, error }) => ConfigCheck {
+        Err(ClusterFileError::Invalid { path, error }) => ConfigCheck {
             path,
             spec: None,
-            mistakes: error.mistakes,
+            diagnostics: error.mistakes,
         },
         Err(error) => return Err(file_error(error)),
     };

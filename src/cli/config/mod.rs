@@ -1,4 +1,4 @@
-//! `etcdha config`: the cluster file, checked, resolved and described.
+//! `etcdha config`: validates and prints the cluster file, and prints its schema.
 
 mod check;
 mod schema;

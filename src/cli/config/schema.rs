@@ -1,11 +1,11 @@
 //! `etcdha config schema`.
 
 use clap::{Args, ValueEnum};
+use etcdha_model::{ClusterSpec, Frontend};
 
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Format, Output};
-use crate::model::{ClusterSpec, Frontend};
 
 /// Print the JSON Schema of the cluster file, or of a node's front end file
 ///

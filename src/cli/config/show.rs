@@ -4,7 +4,7 @@ use clap::Args;
 
 use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::cluster_source::load_declared;
+use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Format, Output};
@@ -18,7 +18,7 @@ use crate::cli::output::{Format, Output};
 /// Shows all defaults, with resolved paths and with the given flags applied. The output is itself a
 /// valid cluster file.
 ///
-/// Exit codes: 0 shown, 2 neither a cluster file nor members, or mistakes
+/// Exit codes: 0 shown, 2 neither a cluster file nor members, or errors in them
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct ShowArgs {
@@ -27,7 +27,7 @@ pub(super) struct ShowArgs {
 }
 
 pub(super) fn run(args: &ShowArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_declared(global, &args.cluster)?;
+    let spec = load_offline(global, &args.cluster)?;
     let document = spec.document();
     let text = match output.format {
         Format::Json => serde_json::to_string_pretty(&document)

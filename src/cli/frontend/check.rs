@@ -3,25 +3,26 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
+use etcdha_model::Severity;
+use etcdha_model::counted;
+use etcdha_workflow::frontend::local::{Check, check};
 use serde::Serialize;
 
-use super::ask_care::{AskCareArgs, seen};
+use super::controller_client::{ControllerClientArgs, observed_health};
+use super::frontend_error;
 use super::target::TargetArgs;
-use super::told;
 use crate::cli::args::{GlobalArgs, TimeoutArgs};
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, Tone, clean};
+use crate::cli::output::{Output, Page, Report, Style, Table, sanitize};
 use crate::cli::runtime::block_on;
-use crate::model::counted;
-use crate::ops::frontend::{Check, check};
 
 /// Check the front end: its file, the kernel, and every connection to the apiservers
 ///
 /// Asks each apiserver for its health, directly and through the virtual address, and says what gets
 /// in the way if the kernel knows it. Checks the apiservers' certificates for the address or name
-/// that clients use. Also reports what care sees, if it runs.
+/// that clients use. Also reports what the controller sees, if it runs.
 ///
 /// Example:
 ///   $ etcdha frontend check
@@ -35,7 +36,7 @@ pub(super) struct CheckArgs {
     #[command(flatten)]
     timeout: TimeoutArgs,
     #[command(flatten)]
-    care: AskCareArgs,
+    care: ControllerClientArgs,
 }
 
 struct CheckReport(Check);
@@ -45,8 +46,8 @@ impl Report for CheckReport {
 
     fn document(&self) -> impl Serialize {
         let findings = self.0.findings.iter().map(|finding| v1::FrontendFinding {
-            severity: severity(finding.is_error),
-            id: finding.id,
+            severity: finding.severity.as_str(),
+            id: finding.rule,
             message: &finding.message,
             fix: &finding.fix,
         });
@@ -60,24 +61,28 @@ impl Report for CheckReport {
     fn page(&self, page: &mut Page) {
         let mut table = Table::new(["SEVERITY", "ID", "FOUND"]);
         for finding in &self.0.findings {
-            let severity = severity(finding.is_error);
-            let painted = if finding.is_error {
-                Tone::Bad
-            } else {
-                Tone::Warn
-            }
-            .paint(severity);
-            table.row([painted, finding.id.to_owned(), finding.message.clone()]);
+            let severity = finding.severity.as_str();
+            let painted = Style::from(finding.severity).paint(severity);
+            table.row([painted, finding.rule.to_owned(), finding.message.clone()]);
         }
         page.table(&table);
         // Several findings may have the same fix.
-        let mut told = BTreeSet::new();
+        let mut printed = BTreeSet::new();
         for finding in self.0.findings.iter().filter(|it| !it.fix.is_empty()) {
-            if told.insert((finding.id, &finding.fix)) {
-                page.hint(format!("fix: {} ({})", clean(&finding.fix), finding.id));
+            if printed.insert((finding.rule, &finding.fix)) {
+                page.hint(format!(
+                    "fix: {} ({})",
+                    sanitize(&finding.fix),
+                    finding.rule
+                ));
             }
         }
-        let errors = self.0.findings.iter().filter(|it| it.is_error).count();
+        let errors = self
+            .0
+            .findings
+            .iter()
+            .filter(|it| it.severity == Severity::Error)
+            .count();
         page.line(format!(
             "{}; {} tried.",
             counted(errors, "error"),
@@ -86,17 +91,13 @@ impl Report for CheckReport {
     }
 }
 
-fn severity(is_error: bool) -> &'static str {
-    if is_error { "error" } else { "warning" }
-}
-
 pub(super) fn run(args: &CheckArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let target = args.target.resolve(global)?;
-    let report = args.care.ask(&target.frontend)?;
+    let report = args.care.query(&target.frontend)?;
     let expected = args.care.expected(report.as_ref())?;
-    let mut seen = report.as_ref().map(seen).unwrap_or_default();
-    let absence = args.care.absence(report.as_ref());
-    seen.absent = absence.filter(|it| it.is_fault).map(|it| it.words);
+    let mut seen = report.as_ref().map(observed_health).unwrap_or_default();
+    let absence = args.care.missing_controller(report.as_ref());
+    seen.absent = absence.filter(|it| it.is_error).map(|it| it.message);
     let checked = block_on(check(
         &target.frontend,
         &target.warnings,
@@ -104,10 +105,13 @@ pub(super) fn run(args: &CheckArgs, global: &GlobalArgs, output: &Output) -> Out
         &seen,
         args.timeout.timeout,
     ))?;
-    let checked = checked.map_err(told)?;
-    let fine = checked.findings.iter().all(|finding| !finding.is_error);
+    let checked = checked.map_err(frontend_error)?;
+    let is_ok = checked
+        .findings
+        .iter()
+        .all(|finding| finding.severity != Severity::Error);
     output.emit(&CheckReport(checked))?;
-    Ok(if fine {
+    Ok(if is_ok {
         ExitCode::Done
     } else {
         ExitCode::Problems

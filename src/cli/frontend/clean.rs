@@ -3,12 +3,21 @@
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_balancer::controller;
+use etcdha_host::node::Process;
+use etcdha_plan::Context;
+use etcdha_workflow::Refusal;
+use etcdha_workflow::frontend::files::HEALTH;
+use etcdha_workflow::frontend::install::{
+    clean, drains_elsewhere, observe_here, observe_kernel_for_removal, with_own_file,
+};
+use etcdha_workflow::frontend::local::{controller_installed, drains_file};
+use etcdha_workflow::node::files::operator_node;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
+use super::frontend_error;
 use super::target::TargetArgs;
-use super::told;
-use crate::care;
 use crate::cli::args::{ChangeArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::error::{CliError, Outcome};
@@ -16,22 +25,13 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
 use crate::cli::runtime::block_on;
-use crate::node::Process;
-use crate::ops::Refusal;
-use crate::ops::frontend::{care_installed, drains_file};
-use crate::ops::frontend_files::HEALTH;
-use crate::ops::frontend_install::{
-    clean, drains_elsewhere, observe_here, this_host_holds, with_own_file,
-};
-use crate::ops::node_files::operator_node;
-use crate::plan::World;
 
 /// Remove the front end from this node
 ///
 /// Removes the static pod or unit, the block in /etc/hosts, virtual services, routes, the nftables
 /// table, the boot settings, the node's file and its state. Connections through the virtual address
 /// end. Nothing that belongs to others is changed. Kernel parameters keep their present values,
-/// because others may rely on them. Stop a `frontend care` that you started by hand first: the
+/// because others may rely on them. Stop a `frontend run` that you started by hand first: the
 /// command refuses to run beside it.
 ///
 /// Examples:
@@ -50,13 +50,13 @@ pub(super) struct CleanArgs {
     state: StateArgs,
 }
 
-/// Longest wait for care to say that it is there.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The timeout for one query of the controller.
+const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long one that was told to end may take.
-const ENDING: Duration = Duration::from_secs(3);
+/// How long a controller may take to shut down.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Pause between two questions whether it is still there.
+/// The pause between two checks of whether it is still running.
 const PAUSE: Duration = Duration::from_millis(200);
 
 struct CleanReport {
@@ -80,61 +80,64 @@ impl Report for CleanReport {
     }
 }
 
-/// Refuses beside a care that no pod and no unit starts: it does not end with its files, and would put back
-/// what is taken away.
-async fn demand_no_care() -> Result<(), Refusal> {
-    let end = Instant::now() + ENDING;
-    while care::ask(HEALTH, PATIENCE).await.is_some() {
+/// Refuses if a controller runs that no pod or unit started: it would keep running without its
+/// files, and restore what is removed.
+async fn ensure_no_controller() -> Result<(), Refusal> {
+    let end = Instant::now() + SHUTDOWN_TIMEOUT;
+    while controller::fetch_status(HEALTH, TIMEOUT).await.is_some() {
         if Instant::now() >= end {
-            return Err(by_hand(&operator_node().processes("etcdha")));
+            return Err(manual_controller_refusal(
+                &operator_node().processes("etcdha"),
+            ));
         }
         sleep(PAUSE).await;
     }
     Ok(())
 }
 
-/// Names the process to end where it can be seen.
-fn by_hand(processes: &[Process]) -> Refusal {
-    let is_care = |it: &&Process| {
+/// Builds the refusal, with the process to stop if it can be found.
+fn manual_controller_refusal(processes: &[Process]) -> Refusal {
+    let is_controller = |it: &&Process| {
         let mut pairs = it.argv.windows(2);
-        pairs.any(|pair| pair[0] == "frontend" && pair[1] == "care")
+        pairs.any(|pair| pair[0] == "frontend" && (pair[1] == "run" || pair[1] == "care"))
     };
-    let pids = processes.iter().filter(is_care);
+    let pids = processes.iter().filter(is_controller);
     let pids: Vec<_> = pids.map(|it| it.pid.to_string()).collect();
-    let how = match pids.is_empty() {
-        true => "end that process first".to_owned(),
-        false => format!("end it first: kill {}", pids.join(" ")),
+    let how = if pids.is_empty() {
+        "end that process first".to_owned()
+    } else {
+        format!("end it first: kill {}", pids.join(" "))
     };
     let what = format!(
-        "frontend care answers at {HEALTH}, and neither a pod nor a unit of this node starts it: it would \
-         put back what is taken away"
+        "the controller answers at {HEALTH}, and neither a pod nor a unit of this node starts it: it would \
+         restore what is removed"
     );
     Refusal::new("care-runs", what, how)
 }
 
 pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let mut here = observe_here().map_err(CliError::from)?;
-    let frontend = with_own_file(&args.target.resolve_or_nothing(global)?, &here);
-    let (facts, operations) = this_host_holds(&frontend).map_err(told)?;
-    here.here = Some(facts);
+    let frontend = with_own_file(&args.target.resolve_or_empty(global)?, &here);
+    let (facts, operations) = observe_kernel_for_removal(&frontend).map_err(frontend_error)?;
+    here.kernel = Some(facts);
     let state = args.state.dir();
     let drains = drains_elsewhere(&drains_file(&state)).map_err(CliError::from)?;
     let plan = clean(&here, &frontend, operations, &drains).map_err(CliError::refusal)?;
-    if care_installed().is_none() && !args.change.dry_run && !plan.steps.is_empty() {
-        block_on(demand_no_care())?.map_err(CliError::refusal)?;
+    if controller_installed().is_none() && !args.change.dry_run && !plan.steps.is_empty() {
+        block_on(ensure_no_controller())?.map_err(CliError::refusal)?;
     }
     let changes = plan.steps.len();
     let change = Change {
         plan,
         args: args.change,
         state: &state,
-        scope: Scope::here("frontend"),
+        scope: Scope::local("frontend"),
     };
-    let world = World {
+    let context = Context {
         nodes: vec![operator_node()],
-        ..World::default()
+        ..Context::default()
     };
-    match block_on(change.run(world, output))?? {
+    match block_on(change.run(context, output))?? {
         Changed::DryRun => Ok(ExitCode::Done),
         Changed::Nothing if args.change.dry_run => Ok(ExitCode::Done),
         Changed::Nothing | Changed::Applied(_) => {
@@ -152,18 +155,21 @@ mod tests {
         Process {
             pid,
             argv: line.split(' ').map(str::to_owned).collect(),
-            started: 0,
+            ..Process::default()
         }
     }
 
     #[test]
-    fn the_care_to_end_is_named() {
+    fn the_refusal_names_the_controller_process() {
         let found = [
             process(7, "etcdha frontend clean --yes"),
             process(42, "/usr/local/bin/etcdha frontend care -c etcdha.yaml"),
         ];
-        assert_eq!(by_hand(&found).fix, "end it first: kill 42");
-        let refusal = by_hand(&found[..1]);
+        assert_eq!(
+            manual_controller_refusal(&found).fix,
+            "end it first: kill 42"
+        );
+        let refusal = manual_controller_refusal(&found[..1]);
         assert_eq!(refusal.fix, "end that process first");
         let known = include_str!("../../../docs/refusals.md");
         assert!(known.contains(&format!("| `{}` |", refusal.id)));

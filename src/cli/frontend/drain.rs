@@ -6,27 +6,28 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use etcdha_balancer::controller::report::{ControllerReport, ServerReport};
+use etcdha_balancer::dataplane::plan::Operation;
+use etcdha_host::lock::RunLock;
+use etcdha_host::tcp::TcpProbeResult;
+use etcdha_model::{Drains, Frontend, counted};
+use etcdha_workflow::frontend::local::{
+    KernelChange, apply, ensure_server_remains, load_drains, matching_servers, plan_drains,
+    probe_servers, servers, store_drains,
+};
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::ask_care::AskCareArgs;
+use super::controller_client::ControllerClientArgs;
+use super::frontend_error;
 use super::plan::document as operation_document;
-use super::target::{TargetArgs, named};
-use super::told;
-use crate::care::report::{CareReport, ServerReport};
+use super::target::{TargetArgs, parse_optional_port};
 use crate::cli::args::{ChangeArgs, GlobalArgs, TimeoutArgs};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Consent, Output, Page, Report, Table, Tone};
+use crate::cli::output::{Consent, Output, Page, Report, Style, Table};
 use crate::cli::runtime::block_on;
-use crate::dataplane::plan::Operation;
-use crate::model::{Drains, Frontend, counted};
-use crate::ops::RunLock;
-use crate::ops::frontend::{
-    Answer, Change, apply, change_drains, demand_another, load_drains, meant, reach, servers,
-    store_drains,
-};
 
 /// Take apiservers out of use on this node, for example before an upgrade
 ///
@@ -38,12 +39,12 @@ use crate::ops::frontend::{
 ///   $ etcdha frontend drain 10.0.0.11
 ///   $ etcdha frontend drain 10.0.0.11:6443 --yes
 ///
-/// Exit codes: 0 they are drained, 1 failed, 3 refused, 5 care has not applied it yet
+/// Exit codes: 0 they are drained, 1 failed, 3 refused, 5 the controller has not applied it yet
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct DrainArgs {
     #[command(flatten)]
-    which: WhichArgs,
+    which: SelectionArgs,
 
     /// Drain a server even when no other one answers
     #[arg(long, help_heading = "Behaviour")]
@@ -55,18 +56,19 @@ pub(super) struct DrainArgs {
 /// Example:
 ///   $ etcdha frontend undrain 10.0.0.11 --yes
 ///
-/// Exit codes: 0 they are no longer drained, 1 failed, 3 refused, 5 care has not applied it yet
+/// Exit codes: 0 they are no longer drained, 1 failed, 3 refused, 5 the controller has not applied
+/// it yet
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct UndrainArgs {
     #[command(flatten)]
-    which: WhichArgs,
+    which: SelectionArgs,
 }
 
 #[derive(Args, Debug)]
-struct WhichArgs {
+struct SelectionArgs {
     /// Apiservers, such as 10.0.0.11 or 10.0.0.11:6443
-    #[arg(required = true, value_name = "ADDRESS", value_parser = named)]
+    #[arg(required = true, value_name = "ADDRESS", value_parser = parse_optional_port)]
     address: Vec<(IpAddr, Option<u16>)>,
 
     #[command(flatten)]
@@ -74,26 +76,26 @@ struct WhichArgs {
     #[command(flatten)]
     timeout: TimeoutArgs,
     #[command(flatten)]
-    care: AskCareArgs,
+    care: ControllerClientArgs,
     #[command(flatten)]
     change: ChangeArgs,
 }
 
-/// What to do with them.
+/// Whether to drain or undrain the servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Wish {
+enum DrainAction {
     Drain { allow_last: bool },
     Undrain,
 }
 
-/// How long care may take to see the list: it looks once a second.
-const TAKEN_OVER: Duration = Duration::from_secs(5);
-const LOOK: Duration = Duration::from_millis(100);
+/// How long the controller may take to load the list; it polls once a second.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 struct DrainPlan<'a> {
     file: PathBuf,
     changed: &'a [SocketAddr],
-    wish: Wish,
+    action: DrainAction,
     care: bool,
     operations: &'a [Operation],
 }
@@ -102,9 +104,9 @@ impl Report for DrainPlan<'_> {
     const KIND: &'static str = "FrontendDrainPlan";
 
     fn document(&self) -> impl Serialize {
-        let (drain, undrain) = match self.wish {
-            Wish::Drain { .. } => (texts(self.changed), Vec::new()),
-            Wish::Undrain => (Vec::new(), texts(self.changed)),
+        let (drain, undrain) = match self.action {
+            DrainAction::Drain { .. } => (texts(self.changed), Vec::new()),
+            DrainAction::Undrain => (Vec::new(), texts(self.changed)),
         };
         v1::FrontendDrainPlan {
             file: self.file.display().to_string(),
@@ -116,12 +118,12 @@ impl Report for DrainPlan<'_> {
     }
 
     fn page(&self, page: &mut Page) {
-        let (verb, preposition) = match self.wish {
-            Wish::Drain { .. } => ("drain", "to"),
-            Wish::Undrain => ("undrain", "from"),
+        let (verb, preposition) = match self.action {
+            DrainAction::Drain { .. } => ("drain", "to"),
+            DrainAction::Undrain => ("undrain", "from"),
         };
         let names = texts(self.changed).join(" ");
-        page.line(Tone::Strong.paint(&format!("Plan: {verb} {names}")));
+        page.line(Style::Strong.paint(&format!("Plan: {verb} {names}")));
         page.blank();
         if self.changed.is_empty() && self.operations.is_empty() {
             page.line("Nothing to do.");
@@ -132,7 +134,7 @@ impl Report for DrainPlan<'_> {
             "{verb} {names}: {preposition} the list {}",
             self.file.display()
         );
-        let care = "care on this node follows the list".to_owned();
+        let care = "the controller on this node applies the list".to_owned();
         let operations = self.operations.iter().map(ToString::to_string);
         let steps = std::iter::once(list)
             .chain(self.care.then_some(care))
@@ -148,8 +150,8 @@ impl Report for DrainPlan<'_> {
 struct DrainReport<'a> {
     drains: &'a Drains,
     changed: &'a [SocketAddr],
-    wish: Wish,
-    report: Option<&'a CareReport>,
+    action: DrainAction,
+    report: Option<&'a ControllerReport>,
 }
 
 impl DrainReport<'_> {
@@ -179,17 +181,17 @@ impl Report for DrainReport<'_> {
                 Some(count) => format!("; {} left", counted(count, "connection")),
                 None => String::new(),
             };
-            page.line(match self.wish {
-                Wish::Drain { .. } => format!("{address} gets no new connections{left}."),
-                Wish::Undrain => format!("{address} gets connections again."),
+            page.line(match self.action {
+                DrainAction::Drain { .. } => format!("{address} gets no new connections{left}."),
+                DrainAction::Undrain => format!("{address} gets connections again."),
             });
         }
         if self.changed.is_empty() {
-            page.line("Nothing was changed: it is so already.");
+            page.line("Nothing was changed: they are already in that state.");
         }
-        if matches!(self.wish, Wish::Drain { .. }) {
+        if matches!(self.action, DrainAction::Drain { .. }) {
             if self.report.is_none() {
-                page.hint("care does not run here: what is connected stays connected");
+                page.hint("the controller is not running here: open connections stay open");
             }
             let names = texts(self.changed).join(" ");
             page.hint(format!("Afterwards: etcdha frontend undrain {names}"));
@@ -199,57 +201,63 @@ impl Report for DrainReport<'_> {
 
 pub(super) fn drain(args: &DrainArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let allow_last = args.allow_last;
-    run(&args.which, Wish::Drain { allow_last }, global, output)
+    run(
+        &args.which,
+        DrainAction::Drain { allow_last },
+        global,
+        output,
+    )
 }
 
 pub(super) fn undrain(args: &UndrainArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    run(&args.which, Wish::Undrain, global, output)
+    run(&args.which, DrainAction::Undrain, global, output)
 }
 
-fn run(args: &WhichArgs, wish: Wish, global: &GlobalArgs, output: &Output) -> Outcome {
+fn run(args: &SelectionArgs, action: DrainAction, global: &GlobalArgs, output: &Output) -> Outcome {
     let frontend = args.target.resolve(global)?.frontend;
     let file = args.care.file();
-    // Without a word to the disk where nothing is to be changed.
-    let _lock = match args.change.dry_run {
-        true => None,
-        false => Some(RunLock::take(
+    // A dry run writes nothing to disk, not even the lock file.
+    let _lock = if args.change.dry_run {
+        None
+    } else {
+        Some(RunLock::take(
             &file.with_extension("lock"),
             "frontend drain",
-        )?),
+        )?)
     };
     let mut drains = load_drains(&file).map_err(CliError::from)?;
-    let named = addressed(args, wish, &frontend, &drains)?;
+    let named = resolve_servers(args, action, &frontend, &drains)?;
     let now = Timestamp::now();
     let changed: Vec<_> = named
         .iter()
         .copied()
-        .filter(|address| match wish {
-            Wish::Drain { .. } => drains.add(*address, now),
-            Wish::Undrain => drains.remove(*address),
+        .filter(|address| match action {
+            DrainAction::Drain { .. } => drains.add(*address, now),
+            DrainAction::Undrain => drains.remove(*address),
         })
         .collect();
-    let report = args.care.ask(&frontend)?;
-    let answers = answering(args, &frontend, report.as_ref())?;
-    if wish == (Wish::Drain { allow_last: false }) {
-        demand_another(&frontend, &drains, &changed, &answers).map_err(CliError::refusal)?;
+    let report = args.care.query(&frontend)?;
+    let answers = usable_servers(args, &frontend, report.as_ref())?;
+    if action == (DrainAction::Drain { allow_last: false }) {
+        ensure_server_remains(&frontend, &drains, &changed, &answers).map_err(CliError::refusal)?;
     }
-    // Care would take what others change for a fault: it changes the kernel itself.
+    // A running controller would treat our change as drift, so it updates the kernel itself.
     let change = match report {
         Some(_) => None,
-        None => Some(change_drains(&frontend, &drains, &named, &answers).map_err(told)?),
+        None => Some(plan_drains(&frontend, &drains, &named, &answers).map_err(frontend_error)?),
     };
     let operations = change.as_ref().map_or(&[][..], |it| &it.operations);
     let plan = DrainPlan {
         file: file.clone(),
         changed: &changed,
-        wish,
+        action,
         care: report.is_some(),
         operations,
     };
     if args.change.dry_run || !changed.is_empty() || !operations.is_empty() {
-        let question = match wish {
-            Wish::Drain { .. } => "Drain?",
-            Wish::Undrain => "Undrain?",
+        let question = match action {
+            DrainAction::Drain { .. } => "Drain?",
+            DrainAction::Undrain => "Undrain?",
         };
         if output.propose(&plan, args.change, question)? == Consent::DryRun {
             return Ok(ExitCode::Done);
@@ -258,82 +266,85 @@ fn run(args: &WhichArgs, wish: Wish, global: &GlobalArgs, output: &Output) -> Ou
     if !changed.is_empty() {
         store_drains(&file, &drains).map_err(CliError::from)?;
     }
-    let (report, taken_over) = carry_out(args, &frontend, change, &named, wish)?;
+    let (report, is_applied) = apply_and_wait(args, &frontend, change, &named, action)?;
     output.emit(&DrainReport {
         drains: &drains,
         changed: &changed,
-        wish,
+        action,
         report: report.as_ref(),
     })?;
-    if taken_over {
+    if is_applied {
         return Ok(ExitCode::Done);
     }
-    output.warn("care has not taken the list over: does it read the same --state-dir?");
+    output.warn("the controller has not loaded the list: does it read the same --state-dir?");
     Ok(ExitCode::Problems)
 }
 
-/// The servers that are meant; one that is only on the list can be taken off it.
-fn addressed(
-    args: &WhichArgs,
-    wish: Wish,
+/// Resolves the given addresses to servers. `undrain` also accepts one that is only on the list.
+fn resolve_servers(
+    args: &SelectionArgs,
+    action: DrainAction,
     frontend: &Frontend,
     drains: &Drains,
 ) -> Result<Vec<SocketAddr>, CliError> {
     let mut known = servers(frontend);
-    if wish == Wish::Undrain {
+    if action == DrainAction::Undrain {
         known.extend(drains.servers());
     }
     let mut all = BTreeSet::new();
     for address in &args.address {
-        all.extend(meant(&known, *address).map_err(CliError::refusal)?);
+        all.extend(matching_servers(&known, *address).map_err(CliError::refusal)?);
     }
     Ok(all.into_iter().collect())
 }
 
-/// The servers that would serve: as care sees it, else those that accept a connection.
-fn answering(
-    args: &WhichArgs,
+/// Returns the usable servers: ready according to the controller, or else accepting connections.
+fn usable_servers(
+    args: &SelectionArgs,
     frontend: &Frontend,
-    report: Option<&CareReport>,
+    report: Option<&ControllerReport>,
 ) -> Result<BTreeSet<SocketAddr>, CliError> {
     if let Some(report) = report {
         let servers = report.services.iter().flat_map(|it| &it.servers);
         let ready = servers.filter(|it| it.health == "ready");
         return Ok(ready.filter_map(|it| it.address.parse().ok()).collect());
     }
-    let reached = block_on(reach(frontend, args.timeout.timeout))?;
-    let open = reached.iter().filter(|(_, it)| **it == Answer::Open);
+    let reached = block_on(probe_servers(frontend, args.timeout.timeout))?;
+    let open = reached
+        .iter()
+        .filter(|(_, it)| **it == TcpProbeResult::Open);
     Ok(open.map(|(address, _)| *address).collect())
 }
 
-/// Changes the kernel, or waits until care has done it. Returns what care says, and whether it is done.
-fn carry_out(
-    args: &WhichArgs,
+/// Updates the kernel, or waits for the controller to do so. Returns the controller's report, and
+/// whether the change took effect.
+fn apply_and_wait(
+    args: &SelectionArgs,
     frontend: &Frontend,
-    change: Option<Change>,
+    change: Option<KernelChange>,
     named: &[SocketAddr],
-    wish: Wish,
-) -> Result<(Option<CareReport>, bool), CliError> {
+    action: DrainAction,
+) -> Result<(Option<ControllerReport>, bool), CliError> {
     if let Some(change) = change {
-        apply(change).map_err(told)?;
+        apply(change).map_err(frontend_error)?;
         return Ok((None, true));
     }
     let began = Instant::now();
     loop {
-        let report = args.care.ask(frontend)?;
-        let by_hand = wish != Wish::Undrain;
+        let report = args.care.query(frontend)?;
+        let is_drained = action != DrainAction::Undrain;
         let done = report.as_ref().is_some_and(|report| {
             let mut servers = named.iter().filter_map(|it| find(report, *it));
-            servers.all(|it| it.by_hand == by_hand)
+            servers.all(|it| it.by_hand == is_drained)
         });
-        if done || began.elapsed() > TAKEN_OVER {
+        if done || began.elapsed() > APPLY_TIMEOUT {
             return Ok((report, done));
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
-fn find(report: &CareReport, address: SocketAddr) -> Option<&ServerReport> {
+fn find(report: &ControllerReport, address: SocketAddr) -> Option<&ServerReport> {
     let mut servers = report.services.iter().flat_map(|it| &it.servers);
     servers.find(|it| it.address.parse() == Ok(address))
 }

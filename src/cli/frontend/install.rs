@@ -3,26 +3,25 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_model::NodeName;
+use etcdha_plan::Context;
+use etcdha_workflow::frontend::files::FrontendKind;
+use etcdha_workflow::frontend::install::{
+    InstallRequest, ObservedNode, observe, observe_kernel, observe_kernel_for_removal, plan,
+    plan_removal, with_own_file,
+};
+use etcdha_workflow::frontend::local::{drains_file, load_drains};
+use etcdha_workflow::node;
+use etcdha_workflow::node::files::local_node;
 
-use super::told;
+use super::frontend_error;
 use crate::cli::args::{ChangeArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-use crate::cli::installed::usual_program;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
-use crate::model::NodeName;
-use crate::ops::frontend::{drains_file, load_drains};
-use crate::ops::frontend_files::{FrontendKind, IMAGE};
-use crate::ops::frontend_install::{
-    InstallRequest, ObservedNode, observe, plan, plan_removal, this_host, this_host_holds,
-    with_own_file,
-};
-use crate::ops::host_identity;
-use crate::ops::node_files::local_node;
-use crate::plan::World;
 
 /// Install the front end on the nodes of the cluster file, or remove it
 ///
@@ -30,20 +29,22 @@ use crate::plan::World;
 /// /etc/hosts, and the static pod or unit that runs the front end. On a control plane node, the
 /// endpoint's name resolves to the node itself. Run it before `kubeadm join`, and again when
 /// control plane nodes are added or removed. It reaches the nodes by their ssh: or root: in the
-/// cluster file.
+/// cluster file. Each node keeps its pod or unit unless --by names another; the old one is then
+/// removed after the new one runs.
 ///
 /// Examples:
-///   $ etcdha frontend install --dry-run
-///   $ etcdha frontend install --nodes w1,w2 --by unit
+///   $ etcdha frontend install --by unit --dry-run
+///   $ etcdha frontend install --nodes w1,w2
 ///   $ etcdha frontend install --remove
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct InstallArgs {
-    /// How the front end runs: pod, privileged-pod or unit
-    #[arg(long, value_name = "KIND", default_value = "pod", value_parser = kind, help_heading = "Target")]
-    by: FrontendKind,
+    /// How the front end runs: unit (recommended), pod or privileged-pod [default: what the node
+    /// has, else what the other nodes have, else pod]
+    #[arg(long, value_name = "KIND", value_parser = kind, help_heading = "Target")]
+    by: Option<FrontendKind>,
 
     /// Only these nodes of the cluster file, comma-separated
     #[arg(
@@ -54,13 +55,14 @@ pub(super) struct InstallArgs {
     )]
     nodes: Vec<NodeName>,
 
-    /// Image of the pod, as scripts/image names it
-    #[arg(long, value_name = "IMAGE", default_value = IMAGE, help_heading = "Target")]
-    image: String,
+    /// Image of the pod [default: the one in use, else the one that scripts/image builds]
+    #[arg(long, value_name = "IMAGE", help_heading = "Target")]
+    image: Option<String>,
 
-    /// The etcdha program on the hosts, for a unit
-    #[arg(long, value_name = "FILE", default_value = usual_program(), help_heading = "Target")]
-    binary: PathBuf,
+    /// The etcdha program on the hosts, for a unit; copied there if it is missing [default: the one
+    /// in use, else /usr/bin/etcdha of a package, else /usr/local/bin/etcdha]
+    #[arg(long, value_name = "FILE", help_heading = "Target")]
+    binary: Option<PathBuf>,
 
     /// The apiservers' CA [default: /etc/kubernetes/pki/ca.crt of a control plane]
     #[arg(long, value_name = "FILE", help_heading = "Target")]
@@ -85,10 +87,10 @@ pub(in crate::cli) fn kind(text: &str) -> Result<FrontendKind, String> {
 }
 
 pub(super) fn run(args: &InstallArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let Some(spec) = cluster_source::load_if_there(global)? else {
+    let Some(spec) = cluster_source::load_optional(global)? else {
         return Err(cluster_source::no_file());
     };
-    cluster_source::demand_known(&args.nodes, &spec)?;
+    cluster_source::ensure_known_nodes(&args.nodes, &spec)?;
     let request = InstallRequest {
         nodes: args.nodes.clone(),
         kind: args.by,
@@ -97,13 +99,14 @@ pub(super) fn run(args: &InstallArgs, global: &GlobalArgs, output: &Output) -> O
         spec,
     };
     let named = |name| args.nodes.is_empty() || args.nodes.contains(name);
-    let meant = request.spec.members.iter().filter(|it| named(&it.name));
-    host_identity::demand(&request.spec, meant)?;
+    let selected = request.spec.members.iter().filter(|it| named(&it.name));
+    node::identity::ensure(&request.spec, selected)?;
     let mut nodes = observe(&request).map_err(CliError::from)?;
-    look_here(args, &request, &mut nodes)?;
-    let plan = match args.remove {
-        true => plan_removal(&request, &nodes),
-        false => plan(&request, &nodes, ca(args.ca.as_deref())?.as_deref()),
+    observe_local_kernel(args, &request, &mut nodes)?;
+    let plan = if args.remove {
+        plan_removal(&request, &nodes)
+    } else {
+        plan(&request, &nodes, ca(args.ca.as_deref())?.as_deref())
     };
     let plan = plan.map_err(CliError::refusal)?;
     let change = Change {
@@ -113,15 +116,16 @@ pub(super) fn run(args: &InstallArgs, global: &GlobalArgs, output: &Output) -> O
         scope: Scope::cluster(&request.spec).and("frontend"),
     };
     let members = request.spec.members.iter();
-    let world = World {
+    let context = Context {
         nodes: members.map(local_node).collect(),
-        ..World::default()
+        ..Context::default()
     };
-    let next = match args.remove {
-        true => "Nothing of the front end is left on these nodes.",
-        false => "Next: etcdha frontend status on a node",
+    let next = if args.remove {
+        "Nothing of the front end is left on these nodes."
+    } else {
+        "Next: etcdha frontend status on a node"
     };
-    match block_on(change.run_and_report(world, output))?? {
+    match block_on(change.run_and_report(context, output))?? {
         Changed::DryRun => {}
         Changed::Nothing => output.note("Nothing to do: all nodes are as they should be."),
         Changed::Applied(_) => output.note(next),
@@ -129,30 +133,31 @@ pub(super) fn run(args: &InstallArgs, global: &GlobalArgs, output: &Output) -> O
     Ok(ExitCode::Done)
 }
 
-/// The kernel can be asked and changed where the node is this very host.
-fn look_here(
+/// Adds the kernel's state for the node that is this host; only there can it be read and changed.
+fn observe_local_kernel(
     args: &InstallArgs,
     request: &InstallRequest,
     nodes: &mut [ObservedNode],
 ) -> Result<(), CliError> {
-    let is_meant = |node: &ObservedNode| args.nodes.is_empty() || args.nodes.contains(&node.name);
+    let is_selected =
+        |node: &ObservedNode| args.nodes.is_empty() || args.nodes.contains(&node.name);
     let frontend = request.spec.node_frontend();
     let here = nodes
         .iter_mut()
-        .filter(|node| is_meant(node) && node.root.as_deref() == Some(Path::new("/")));
+        .filter(|node| is_selected(node) && node.root.as_deref() == Some(Path::new("/")));
     for node in here {
-        node.here = Some(match args.remove {
-            true => {
-                let frontend = with_own_file(&frontend, node);
-                this_host_holds(&frontend).map_err(told)?.0
-            }
-            // What is refused for want of a virtual address is refused for all nodes.
-            false if frontend.services.is_empty() => return Ok(()),
-            false => {
-                let drains = drains_file(&args.state.dir());
-                let drains = load_drains(&drains).map_err(CliError::from)?;
-                block_on(this_host(&frontend, drains))?.map_err(told)?
-            }
+        node.kernel = Some(if args.remove {
+            let frontend = with_own_file(&frontend, node);
+            observe_kernel_for_removal(&frontend)
+                .map_err(frontend_error)?
+                .0
+        } else if frontend.services.is_empty() {
+            // Without a virtual address, the plan is refused for all nodes.
+            return Ok(());
+        } else {
+            let drains = drains_file(&args.state.dir());
+            let drains = load_drains(&drains).map_err(CliError::from)?;
+            block_on(observe_kernel(&frontend, drains))?.map_err(frontend_error)?
         });
     }
     Ok(())

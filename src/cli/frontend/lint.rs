@@ -4,16 +4,17 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_manifest::frontend::lint::{Finding, LintReport, Severity};
+use etcdha_model::counted;
+use etcdha_workflow::frontend::lint::lint_files;
 use serde::Serialize;
 
 use crate::cli::args::GlobalArgs;
-use crate::cli::cluster_source::load_if_there;
+use crate::cli::cluster_source::load_optional;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Tone, clean};
-use crate::frontend::lint::{Finding, LintReport, Severity};
-use crate::ops::frontend_lint::lint_files;
+use crate::cli::output::{Output, Page, Report, Style, sanitize};
 
 /// Find known mistakes in configurations of haproxy, keepalived, nginx and kube-proxy
 ///
@@ -43,8 +44,8 @@ pub(super) struct LintArgs {
     strict: bool,
 }
 
-/// Most files without a verdict that are named; all are in the JSON.
-const MOST_NAMED: usize = 5;
+/// The most unchecked files to list by name; the JSON has all of them.
+const MAX_LISTED: usize = 5;
 
 struct Linted {
     report: LintReport,
@@ -57,7 +58,7 @@ impl Linted {
         found.filter(|it| it.rule.severity == severity).count()
     }
 
-    /// What was judged, by program: `haproxy (2 files, 6 servers)`.
+    /// Summarizes what was checked, by program: `haproxy (2 files, 6 servers)`.
     fn checked(&self) -> String {
         let mut kinds = BTreeMap::<_, [usize; 3]>::new();
         for file in &self.report.checked {
@@ -69,10 +70,10 @@ impl Linted {
         let kinds = kinds
             .into_iter()
             .map(|(kind, [files, servers, instances])| {
-                let mut text = format!("{kind} ({}", some(files, "file"));
+                let mut text = format!("{kind} ({}", counted(files, "file"));
                 for (count, noun) in [(servers, "server"), (instances, "VRRP instance")] {
                     if count > 0 {
-                        text += &format!(", {}", some(count, noun));
+                        text += &format!(", {}", counted(count, noun));
                     }
                 }
                 text + ")"
@@ -82,7 +83,7 @@ impl Linted {
 
     fn verdict(&self) -> String {
         let (errors, warnings) = (self.count(Severity::Error), self.count(Severity::Warning));
-        let files = some(self.files, "file");
+        let files = counted(self.files, "file");
         if errors + warnings > 0 {
             return format!(
                 "Errors: {errors}, warnings: {warnings}, files: {}.",
@@ -90,16 +91,10 @@ impl Linted {
             );
         }
         if self.report.checked.is_empty() {
-            return format!("{} ({files}).", Tone::Warn.paint("Nothing was checked"));
+            return format!("{} ({files}).", Style::Warn.paint("Nothing was checked"));
         }
-        format!("{} ({files}).", Tone::Good.paint("Nothing is wrong"))
+        format!("{} ({files}).", Style::Good.paint("Nothing is wrong"))
     }
-}
-
-/// `1 file`, `2 files`.
-fn some(count: usize, noun: &str) -> String {
-    let end = if count == 1 { "" } else { "s" };
-    format!("{count} {noun}{end}")
 }
 
 impl Report for Linted {
@@ -111,8 +106,8 @@ impl Report for Linted {
             rule: found.rule.id,
             name: found.rule.name,
             severity: found.rule.severity.as_str(),
-            path: &found.file,
-            line: found.line,
+            path: &found.location.file,
+            line: found.location.line,
             message: &found.message,
             why: found.rule.why,
             fix: found.rule.fix,
@@ -141,40 +136,36 @@ impl Report for Linted {
 
     fn page(&self, page: &mut Page) {
         for found in &self.report.findings {
-            draw(page, found);
+            print_finding(page, found);
         }
         if !self.report.checked.is_empty() {
             page.line(format!("Checked: {}.", self.checked()));
         }
         let unchecked = &self.report.unchecked;
-        for file in unchecked.iter().take(MOST_NAMED) {
-            let name = clean(&file.file);
+        for file in unchecked.iter().take(MAX_LISTED) {
+            let name = sanitize(&file.file);
             page.line(format!("Not checked: {name}: {}.", file.reason));
         }
-        if let Some(more) = unchecked.len().checked_sub(MOST_NAMED).filter(|it| *it > 0) {
-            page.line(format!("Not checked: {} more.", some(more, "file")));
+        if let Some(more) = unchecked.len().checked_sub(MAX_LISTED).filter(|it| *it > 0) {
+            page.line(format!("Not checked: {} more.", counted(more, "file")));
         }
         page.line(self.verdict());
     }
 }
 
-fn draw(page: &mut Page, found: &Finding) {
+fn print_finding(page: &mut Page, found: &Finding) {
     let rule = found.rule;
-    let tone = match rule.severity {
-        Severity::Error => Tone::Bad,
-        Severity::Warning => Tone::Warn,
-        Severity::Info => Tone::Quiet,
-    };
-    let place = format!("{}:{}", clean(&found.file), found.line);
-    let severity = tone.paint(&format!("{:<7}", rule.severity.as_str()));
-    let place = Tone::Strong.paint(&place);
-    page.line(format!("{place}  {severity}  {} {}", rule.id, rule.name));
-    page.line(format!("    {}: {}", clean(&found.message), rule.why));
-    page.line(format!("    {} {}", Tone::Good.paint("fix:"), rule.fix));
+    let style = Style::from(rule.severity);
+    let location = format!("{}:{}", sanitize(&found.location.file), found.location.line);
+    let severity = style.paint(&format!("{:<7}", rule.severity.as_str()));
+    let location = Style::Strong.paint(&location);
+    page.line(format!("{location}  {severity}  {} {}", rule.id, rule.name));
+    page.line(format!("    {}: {}", sanitize(&found.message), rule.why));
+    page.line(format!("    {} {}", Style::Good.paint("fix:"), rule.fix));
 }
 
 pub(super) fn run(args: &LintArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_if_there(global)?;
+    let spec = load_optional(global)?;
     let report = lint_files(&args.files, spec.as_ref()).map_err(CliError::from)?;
     let report = Linted {
         report,
@@ -185,9 +176,9 @@ pub(super) fn run(args: &LintArgs, global: &GlobalArgs, output: &Output) -> Outc
     } else {
         0
     };
-    let wrong = report.count(Severity::Error) + warnings;
+    let failures = report.count(Severity::Error) + warnings;
     output.emit(&report)?;
-    Ok(match wrong {
+    Ok(match failures {
         0 => ExitCode::Done,
         _ => ExitCode::Problems,
     })

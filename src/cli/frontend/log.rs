@@ -1,24 +1,24 @@
-//! What care writes to its log: changes only, and never more than a disk can bear.
+//! The controller's log: state changes only, and rate-limited so that it can't fill a disk.
 
 use std::time::{Duration, Instant};
 
+use etcdha_balancer::controller::Event;
+use etcdha_balancer::controller::report::format_drained_in_use;
+use etcdha_model::counted;
 use jiff::Timestamp;
 
-use crate::care::Event;
-use crate::care::report::lent_words;
-use crate::cli::output::{Output, clean};
-use crate::model::counted;
+use crate::cli::output::{Output, sanitize};
 
-/// Lines that may come at once.
+/// The number of lines that may be written in a burst.
 const BURST: u32 = 40;
-/// Time after which there may be one more.
-const PAUSE: Duration = Duration::from_secs(5);
+/// The time after which one more line is allowed.
+const REFILL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A log with a limit: two servers that flap, or a program that fights over a rule, write no more than a line
-/// every few seconds.
+/// A rate-limited log. Flapping servers, or a program that fights over a rule, cause at most one
+/// line every few seconds.
 pub(super) struct Log<'a> {
     output: &'a Output,
-    limit: Limit,
+    limit: RateLimiter,
     began: Instant,
 }
 
@@ -26,13 +26,13 @@ impl<'a> Log<'a> {
     pub(super) fn new(output: &'a Output) -> Self {
         Self {
             output,
-            limit: Limit::default(),
+            limit: RateLimiter::default(),
             began: Instant::now(),
         }
     }
 
-    /// One line for each change.
-    pub(super) fn tell(&mut self, event: &Event) {
+    /// Writes one line for a state change.
+    pub(super) fn record(&mut self, event: &Event) {
         let Some(line) = line(event) else {
             return;
         };
@@ -46,24 +46,24 @@ impl<'a> Log<'a> {
         let now = Timestamp::now()
             .strftime("%Y-%m-%dT%H:%M:%S%.3fZ")
             .to_string();
-        self.output.note(format!("{now} {}{more}", clean(&line)));
+        self.output.note(format!("{now} {}{more}", sanitize(&line)));
     }
 }
 
-/// A bucket of lines that fills again with time.
+/// A token bucket with one token per line.
 #[derive(Debug, Default)]
-struct Limit {
+struct RateLimiter {
     used: u32,
-    /// Until when the bucket was filled again.
+    /// The time up to which the bucket has been refilled.
     filled: Duration,
     suppressed: u64,
 }
 
-impl Limit {
-    /// How many were left out before, where one may be written now.
+impl RateLimiter {
+    /// If a line may be written now, returns how many were suppressed before it.
     fn allow(&mut self, now: Duration) -> Option<u64> {
-        while self.used > 0 && now.saturating_sub(self.filled) >= PAUSE {
-            self.filled += PAUSE;
+        while self.used > 0 && now.saturating_sub(self.filled) >= REFILL_INTERVAL {
+            self.filled += REFILL_INTERVAL;
             self.used -= 1;
         }
         if self.used == 0 {
@@ -82,7 +82,7 @@ fn line(event: &Event) -> Option<String> {
     Some(match event {
         Event::Started { plane, servers } => {
             let servers = counted(*servers, "server");
-            format!("looking after {servers}, plane {}", plane.as_str())
+            format!("managing {servers}, plane {}", plane.as_str())
         }
         Event::Health {
             service,
@@ -97,7 +97,7 @@ fn line(event: &Event) -> Option<String> {
         Event::Repaired {
             first,
             changes,
-            culprit,
+            drift_source: culprit,
         } => {
             let more = match changes {
                 0 | 1 => String::new(),
@@ -106,10 +106,13 @@ fn line(event: &Event) -> Option<String> {
             let culprit = culprit.describe();
             format!("repaired what somebody changed: {first}{more}; {culprit}")
         }
-        Event::FailedOpen { service, lent } => {
+        Event::FailedOpen {
+            service,
+            drained_in_use: lent,
+        } => {
             let lent: Vec<_> = lent.iter().map(ToString::to_string).collect();
             let lent: Vec<_> = lent.iter().map(String::as_str).collect();
-            match lent_words(&lent) {
+            match format_drained_in_use(&lent) {
                 Some(words) => format!("{service}: {words}"),
                 None => format!(
                     "{service}: no server is ready: trying those that answer, or all where none does"
@@ -119,15 +122,15 @@ fn line(event: &Event) -> Option<String> {
         Event::Blocked { service, why } => {
             format!("{service}: clients of this node do not always get through: {why}")
         }
-        Event::Free(service) => format!("{service}: clients of this node get through again"),
+        Event::Unblocked(service) => format!("{service}: clients of this node get through again"),
         Event::Recovered(service) => format!("{service}: a server is ready again"),
-        Event::Failed(why) => format!("the kernel could not be put right, trying again: {why}"),
-        Event::Works => "the kernel is put right again".to_owned(),
+        Event::KernelFailed(why) => format!("the kernel could not be updated, trying again: {why}"),
+        Event::KernelRecovered => "the kernel is in sync again".to_owned(),
         Event::Reloaded => "the new declaration is in force".to_owned(),
         Event::Rejected(why) => {
-            format!("what changed is not taken over, the old one stays in force: {why}")
+            format!("the change was not loaded, the old configuration stays in force: {why}")
         }
-        Event::Lacking(why) => {
+        Event::Unusable(why) => {
             format!("going on without this, until it can be used: {why}")
         }
         Event::Drained(servers) if servers.is_empty() => "no server is drained by hand".to_owned(),
@@ -137,9 +140,9 @@ fn line(event: &Event) -> Option<String> {
         }
         Event::NotListening { first: false, .. } => return None,
         Event::NotListening { address, why, .. } => {
-            format!("nobody can be told how it goes at {address}, trying again: {why}")
+            format!("can't serve the status at {address}, trying again: {why}")
         }
-        Event::Listening(address) => format!("telling how it goes at {address}"),
+        Event::Listening(address) => format!("serving the status at {address}"),
     })
 }
 
@@ -151,8 +154,8 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_flood_becomes_a_trickle_and_nothing_is_lost_uncounted(pauses in prop::collection::vec(0..3_000_u64, 1..400)) {
-            let (mut limit, mut now, mut written, mut counted) = (Limit::default(), Duration::ZERO, 0_u64, 0);
+        fn lines_are_rate_limited_and_suppressed_ones_are_counted(pauses in prop::collection::vec(0..3_000_u64, 1..400)) {
+            let (mut limit, mut now, mut written, mut counted) = (RateLimiter::default(), Duration::ZERO, 0_u64, 0);
             for pause in &pauses {
                 now += Duration::from_millis(*pause);
                 if let Some(before) = limit.allow(now) {
@@ -160,17 +163,17 @@ mod tests {
                     counted += before;
                 }
             }
-            let most = u64::from(BURST) + now.as_secs() / PAUSE.as_secs() + 1;
+            let most = u64::from(BURST) + now.as_secs() / REFILL_INTERVAL.as_secs() + 1;
             prop_assert!(written <= most, "{} > {}", written, most);
             prop_assert_eq!(written + counted + limit.suppressed, pauses.len() as u64);
         }
     }
 
     #[test]
-    fn calm_lines_all_come_through() {
-        let mut limit = Limit::default();
+    fn lines_below_the_rate_limit_are_all_written() {
+        let mut limit = RateLimiter::default();
         for number in 0..1_000 {
-            assert_eq!(limit.allow(PAUSE * number), Some(0));
+            assert_eq!(limit.allow(REFILL_INTERVAL * number), Some(0));
         }
     }
 }

@@ -1,9 +1,9 @@
 //! `etcdha frontend`: one virtual address for the apiservers, balanced by this node's kernel.
 
-mod ask_care;
-mod care;
 mod check;
 mod clean;
+mod controller;
+mod controller_client;
 mod drain;
 mod install;
 mod lint;
@@ -15,14 +15,13 @@ mod status;
 mod target;
 mod write;
 
-pub(super) use install::kind as parse_kind;
-
 use clap::{Args, Subcommand};
+use etcdha_workflow::frontend::local::FrontendError;
+pub(super) use install::kind as parse_kind;
 
 use super::args::GlobalArgs;
 use super::error::{CliError, Outcome};
 use super::output::Output;
-use crate::ops::frontend::FrontendError;
 
 /// Balance one virtual address over the apiservers, in this node's kernel
 #[derive(Args, Debug)]
@@ -33,7 +32,6 @@ pub(super) struct FrontendArgs {
 
 #[derive(Debug, Subcommand)]
 enum FrontendCommand {
-    Care(Box<care::CareArgs>),
     Check(Box<check::CheckArgs>),
     Clean(Box<clean::CleanArgs>),
     Drain(Box<drain::DrainArgs>),
@@ -41,6 +39,9 @@ enum FrontendCommand {
     Lint(lint::LintArgs),
     Once(Box<once::OnceArgs>),
     Probe(Box<probe::ProbeArgs>),
+    // Installed units and pods use the old name.
+    #[command(alias = "care")]
+    Run(Box<controller::ControllerArgs>),
     Status(Box<status::StatusArgs>),
     Undrain(Box<drain::UndrainArgs>),
     Write(Box<write::WriteArgs>),
@@ -48,7 +49,6 @@ enum FrontendCommand {
 
 pub(super) fn run(args: &FrontendArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     match &args.command {
-        FrontendCommand::Care(args) => care::run(args, global, output),
         FrontendCommand::Check(args) => check::run(args, global, output),
         FrontendCommand::Clean(args) => clean::run(args, global, output),
         FrontendCommand::Drain(args) => drain::drain(args, global, output),
@@ -56,6 +56,7 @@ pub(super) fn run(args: &FrontendArgs, global: &GlobalArgs, output: &Output) -> 
         FrontendCommand::Lint(args) => lint::run(args, global, output),
         FrontendCommand::Once(args) => once::run(args, global, output),
         FrontendCommand::Probe(args) => probe::run(args, output),
+        FrontendCommand::Run(args) => controller::run(args, global, output),
         FrontendCommand::Status(args) => status::run(args, global, output),
         FrontendCommand::Undrain(args) => drain::undrain(args, global, output),
         FrontendCommand::Write(args) => write::run(args, global, output),
@@ -63,7 +64,7 @@ pub(super) fn run(args: &FrontendArgs, global: &GlobalArgs, output: &Output) -> 
 }
 
 /// A refusal keeps its id; everything else is a failure with its causes.
-fn told(error: FrontendError) -> CliError {
+fn frontend_error(error: FrontendError) -> CliError {
     match error {
         FrontendError::Refused(refusal) => CliError::refusal(refusal),
         error => CliError::from(error),

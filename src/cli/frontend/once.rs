@@ -4,24 +4,25 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use clap::Args;
+use etcdha_balancer::dataplane::plan::DesiredState;
+use etcdha_host::tcp::TcpProbeResult;
+use etcdha_model::{Drains, Frontend, PlaneChoice, counted};
+use etcdha_workflow::frontend::local::{
+    Reachability, ServerOverrides, apply, drains_file, load_drains, plan_change, probe_servers,
+    probe_vips, servers, without_refusing,
+};
 use serde::Serialize;
 
+use super::frontend_error;
 use super::plan::PlanReport;
 use super::target::TargetArgs;
-use super::told;
 use crate::cli::args::{ChangeArgs, GlobalArgs, TimeoutArgs};
 use crate::cli::change::StateArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Consent, Output, Page, Report, Tone};
+use crate::cli::output::{Consent, Output, Page, Report, Style};
 use crate::cli::runtime::block_on;
-use crate::dataplane::plan::Wanted;
-use crate::model::{Drains, Frontend, PlaneChoice, counted};
-use crate::ops::frontend::{
-    Answer, Expected, Reach, apply, change_with, drains_file, load_drains, reach, reach_vips,
-    servers, without,
-};
 
 /// Set up the front end on this node, once
 ///
@@ -53,10 +54,10 @@ struct OnceReport<'a> {
     /// How many servers get connections, by virtual address.
     in_use: BTreeMap<SocketAddr, usize>,
     frontend: &'a Frontend,
-    servers: &'a Reach,
-    vips: &'a Reach,
+    servers: &'a Reachability,
+    vips: &'a Reachability,
     changes: usize,
-    /// Servers that somebody drained.
+    /// Manually drained servers.
     drained: Vec<String>,
 }
 
@@ -86,7 +87,7 @@ impl Report for OnceReport<'_> {
                 .iter()
                 .map(|(address, answer)| v1::FrontendAnswer {
                     address: address.to_string(),
-                    answers: *answer == Answer::Open,
+                    answers: *answer == TcpProbeResult::Open,
                 })
                 .collect(),
         }
@@ -98,14 +99,16 @@ impl Report for OnceReport<'_> {
             let plane = self.plane.as_str();
             let servers = counted(servers, "server");
             page.line(match answer {
-                Answer::Open => format!(
+                TcpProbeResult::Open => format!(
                     "{} {address} answers: {plane}, {servers}.",
-                    Tone::Good.paint("✓")
+                    Style::Good.paint("✓")
                 ),
-                Answer::Refused => {
-                    format!("{} {address} refuses connections.", Tone::Bad.paint("✗"))
+                TcpProbeResult::Refused => {
+                    format!("{} {address} refuses connections.", Style::Bad.paint("✗"))
                 }
-                Answer::Silent(why) => format!("{} {address}: {why}.", Tone::Bad.paint("✗")),
+                TcpProbeResult::NoResponse(why) => {
+                    format!("{} {address}: {why}.", Style::Bad.paint("✗"))
+                }
             });
         }
         let left_out = self.left_out();
@@ -122,7 +125,7 @@ impl Report for OnceReport<'_> {
             ));
         }
         if self.changes == 0 {
-            page.line("Nothing was changed: the kernel held all of it.");
+            page.line("Nothing was changed: the kernel was already up to date.");
         }
     }
 }
@@ -133,7 +136,7 @@ fn drained_of(frontend: &Frontend, drains: &Drains) -> Vec<String> {
     drained.map(ToString::to_string).collect()
 }
 
-fn in_use(wanted: &Wanted) -> BTreeMap<SocketAddr, usize> {
+fn in_use(wanted: &DesiredState) -> BTreeMap<SocketAddr, usize> {
     let services = wanted.services.values().map(|service| {
         let servers = service.servers.values().filter(|server| server.weight > 0);
         let address = SocketAddr::new(service.key.vip, service.key.port);
@@ -149,14 +152,15 @@ pub(super) fn run(args: &OnceArgs, global: &GlobalArgs, output: &Output) -> Outc
             CliError::usage("--vip names no apiservers").fix("add --server 10.0.0.11 for each")
         );
     }
-    let patience = args.timeout.timeout;
-    let reached = block_on(reach(&target.frontend, patience))?;
-    let frontend = without(&target.frontend, &reached);
+    let timeout = args.timeout.timeout;
+    let reached = block_on(probe_servers(&target.frontend, timeout))?;
+    let frontend = without_refusing(&target.frontend, &reached);
     let drains = load_drains(&drains_file(&args.state.dir())).map_err(CliError::from)?;
     let known = drained_of(&frontend, &drains);
-    let change = change_with(&frontend, &Expected::drained(drains)).map_err(told)?;
+    let change =
+        plan_change(&frontend, &ServerOverrides::drained(drains)).map_err(frontend_error)?;
     let (plane, changes) = (change.plane, change.operations.len());
-    let in_use = in_use(&change.wanted);
+    let in_use = in_use(&change.desired);
     let plan = PlanReport {
         headline: format!(
             "Plan: {} of this node's kernel ({})",
@@ -175,8 +179,8 @@ pub(super) fn run(args: &OnceArgs, global: &GlobalArgs, output: &Output) -> Outc
             return Ok(ExitCode::Done);
         }
     }
-    apply(change).map_err(told)?;
-    let vips = block_on(reach_vips(&frontend, patience))?;
+    apply(change).map_err(frontend_error)?;
+    let vips = block_on(probe_vips(&frontend, timeout))?;
     output.emit(&OnceReport {
         plane,
         frontend: &frontend,
@@ -186,7 +190,7 @@ pub(super) fn run(args: &OnceArgs, global: &GlobalArgs, output: &Output) -> Outc
         in_use,
         drained: known,
     })?;
-    let answers = vips.values().all(|answer| *answer == Answer::Open);
+    let answers = vips.values().all(|answer| *answer == TcpProbeResult::Open);
     Ok(if answers {
         ExitCode::Done
     } else {

@@ -1,13 +1,13 @@
-//! Changes of the kernel, as a plan is shown.
+//! Renders kernel changes as a plan.
 
+use etcdha_balancer::dataplane::plan::Operation;
+use etcdha_model::PlaneChoice;
 use serde::Serialize;
 
 use crate::cli::output::json::v1;
-use crate::cli::output::{Page, Report, Table, Tone};
-use crate::dataplane::plan::Operation;
-use crate::model::PlaneChoice;
+use crate::cli::output::{Page, Report, Style, Table};
 
-/// What is to be done.
+/// The kernel changes to make.
 pub(super) struct PlanReport<'a> {
     pub(super) headline: String,
     pub(super) plane: PlaneChoice,
@@ -25,7 +25,7 @@ impl Report for PlanReport<'_> {
     }
 
     fn page(&self, page: &mut Page) {
-        page.line(Tone::Strong.paint(&self.headline));
+        page.line(Style::Strong.paint(&self.headline));
         page.blank();
         let mut table = Table::new(["STEP", "WHAT"]);
         for (number, operation) in (1..).zip(self.operations) {
@@ -69,7 +69,7 @@ fn action(operation: &Operation) -> &'static str {
         Operation::AddServer { .. } => "addServer",
         Operation::SetServer { .. } => "setServer",
         Operation::DeleteServer { .. } => "deleteServer",
-        Operation::RenewTable { .. } => "renewTable",
+        Operation::RebuildTable { .. } => "renewTable",
         Operation::SetRemote { .. } => "setRemote",
         Operation::SetMasquerade { .. } => "setMasquerade",
         Operation::SetRoute { .. } => "setRoute",

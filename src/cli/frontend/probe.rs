@@ -1,14 +1,14 @@
 //! `etcdha frontend probe`.
 
 use clap::Args;
+use etcdha_model::EtcdUrl;
+use etcdha_workflow::frontend::local::get_status;
 
 use crate::cli::args::TimeoutArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
-use crate::model::EtcdUrl;
-use crate::ops::frontend::ask;
 
 /// Check the health of one address, once
 ///
@@ -37,14 +37,14 @@ fn parse_url(text: &str) -> Result<(EtcdUrl, String), String> {
     let (url, path) = text.split_at(at);
     let url = url
         .parse()
-        .map_err(|error: crate::model::UrlError| error.to_string())?;
+        .map_err(|error: etcdha_model::UrlError| error.to_string())?;
     let path = if path.is_empty() { "/" } else { path };
     Ok((url, path.to_owned()))
 }
 
 pub(super) fn run(args: &ProbeArgs, output: &Output) -> Outcome {
     let (url, path) = &args.url;
-    let status = block_on(ask(url, path, args.timeout.timeout))?;
+    let status = block_on(get_status(url, path, args.timeout.timeout))?;
     let status = status.map_err(|error| CliError::failed("ask").cause(&error))?;
     if (200..400).contains(&status) {
         return Ok(ExitCode::Done);

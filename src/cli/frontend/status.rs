@@ -3,77 +3,84 @@
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_balancer::controller::report::{ControllerReport, ServerReport, ServiceReport};
+use etcdha_workflow::frontend::local::{
+    ServerRow, ServerState, ServiceStatus, Status, controller_installed, from_kernel, read_status,
+};
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::ask_care::{Absence, AskCareArgs};
+use super::controller_client::{ControllerClientArgs, MissingController};
+use super::frontend_error;
 use super::target::TargetArgs;
-use super::told;
-use crate::care::report::{CareReport, ServerReport, ServiceReport};
 use crate::cli::args::GlobalArgs;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, Tone, bytes, clean, count, elapsed};
-use crate::ops::frontend::{
-    ServerRow, ServerState, ServiceStatus, Status, care_installed, held, look,
-};
+use crate::cli::output::{Output, Page, Report, Style, Table, bytes, count, elapsed, sanitize};
 
 /// Show the state of the front end on this node
 ///
-/// If care runs, also shows the apiservers' health and whether clients on this node get through.
-/// Reports mistakes in the front end's file, too. Bytes and total connections are counted only with
-/// IPVS.
+/// If the controller runs, also shows the apiservers' health and whether clients on this node get
+/// through. Reports errors in the front end's file, too. Bytes and total connections are counted
+/// only with IPVS.
 ///
 /// Example:
 ///   $ etcdha frontend status -o wide
 ///
 /// Exit codes: 0 the kernel's table is as it should be; 1 failed; 5 the table differs, clients do
-/// not get through, no apiserver is ready, a changed file was not loaded, or care does not answer
+/// not get through, no apiserver is ready, a changed file was not loaded, or the controller does
+/// not answer
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct StatusArgs {
     #[command(flatten)]
     target: TargetArgs,
     #[command(flatten)]
-    care: AskCareArgs,
+    care: ControllerClientArgs,
 }
 
 struct StatusReport {
     status: Status,
-    /// What care says, where it runs.
-    care: Option<CareReport>,
-    /// Why it says nothing, where it was asked.
-    absence: Option<Absence>,
+    /// The controller's report, if it runs.
+    controller: Option<ControllerReport>,
+    /// Why there is no report, if the controller was queried.
+    missing_controller: Option<MissingController>,
     /// What is wrong with the front end's file.
-    mistake: Option<String>,
+    file_error: Option<String>,
 }
 
 impl StatusReport {
-    /// True when nothing has to be done.
-    fn is_well(&self) -> bool {
-        let care = self.care.as_ref();
-        let fine = care.is_none_or(|report| {
+    /// True if nothing needs attention.
+    fn is_healthy(&self) -> bool {
+        let controller = self.controller.as_ref();
+        let fine = controller.is_none_or(|report| {
             let mut services = report.services.iter();
             let serves = services.all(|it| it.failed_open.is_none() && it.blocked.is_none());
             report.kernel_error.is_none() && serves
         });
-        let absent = self.absence.as_ref().is_some_and(|it| it.is_fault);
+        let absent = self
+            .missing_controller
+            .as_ref()
+            .is_some_and(|it| it.is_error);
         let status = &self.status;
-        let held = status.missing.is_empty() && status.taken.is_empty();
+        let held = status.missing.is_empty() && status.vip_conflicts.is_empty();
         held && fine && !absent && self.config_error().is_none()
     }
 
-    /// Why what the file says now is not in force.
+    /// Returns why the current contents of the file are not in effect.
     fn config_error(&self) -> Option<&str> {
-        let told = self.care.as_ref().and_then(|it| it.config.error.as_deref());
-        self.mistake.as_deref().or(told)
+        let service_report = self
+            .controller
+            .as_ref()
+            .and_then(|it| it.config.error.as_deref());
+        self.file_error.as_deref().or(service_report)
     }
 
-    /// What care says of a service.
-    fn told(&self, service: &ServiceStatus) -> Option<&ServiceReport> {
+    /// Returns the controller's report for a service.
+    fn service_report(&self, service: &ServiceStatus) -> Option<&ServiceReport> {
         let address = service.key.to_string();
-        let services = self.care.iter().flat_map(|it| &it.services);
+        let services = self.controller.iter().flat_map(|it| &it.services);
         services.into_iter().find(|it| it.address == address)
     }
 }
@@ -82,22 +89,25 @@ impl Report for StatusReport {
     const KIND: &'static str = "FrontendStatus";
 
     fn document(&self) -> impl Serialize {
-        let (status, care) = (&self.status, self.care.as_ref());
+        let (status, controller) = (&self.status, self.controller.as_ref());
         v1::FrontendStatus {
             plane: status.plane.as_str(),
             as_declared: status.missing.is_empty(),
             services: status
                 .services
                 .iter()
-                .map(|it| service_document(it, self.told(it)))
+                .map(|it| service_document(it, self.service_report(it)))
                 .collect(),
             missing: &status.missing,
             other_services: status.others,
-            care: care.is_some(),
-            repaired: care.map(|it| it.repaired),
-            since: care.map(|it| it.since.to_string()),
-            kernel_error: care.and_then(|it| it.kernel_error.clone()),
-            care_absent: self.absence.as_ref().map(|it| it.words.clone()),
+            care: controller.is_some(),
+            repaired: controller.map(|it| it.repaired),
+            since: controller.map(|it| it.since.to_string()),
+            kernel_error: controller.and_then(|it| it.kernel_error.clone()),
+            care_absent: self
+                .missing_controller
+                .as_ref()
+                .map(|it| it.message.clone()),
             config_error: self.config_error().map(str::to_owned),
         }
     }
@@ -105,13 +115,15 @@ impl Report for StatusReport {
     fn page(&self, page: &mut Page) {
         for service in &self.status.services {
             page.blank();
-            if let (Some(care), Some(told)) = (&self.care, self.told(service)) {
-                looked_after(page, care, told);
+            if let (Some(controller), Some(service_report)) =
+                (&self.controller, self.service_report(service))
+            {
+                print_managed_service(page, controller, service_report);
                 continue;
             }
             page.line(format!(
                 "VIP {}  {} {}  {} of {} in use",
-                Tone::Strong.paint(&service.key.to_string()),
+                Style::Strong.paint(&service.key.to_string()),
                 self.status.plane.as_str(),
                 service.scheduler.as_str(),
                 service.in_use(),
@@ -132,7 +144,7 @@ impl Report for StatusReport {
 }
 
 impl StatusReport {
-    /// What somebody should look at, beside the tables.
+    /// Prints warnings and hints below the tables.
     fn remarks(&self, page: &mut Page) {
         let missing = &self.status.missing;
         let to_do = missing.first().map(|first| match missing.len() - 1 {
@@ -141,19 +153,24 @@ impl StatusReport {
         });
         let file = self
             .config_error()
-            .map(|why| format!("the file is not taken over: {why}"));
-        // Care tells of an address that is taken, too.
-        let taken = self.status.taken.iter().filter(|_| self.care.is_none());
-        let absence = self.absence.as_ref();
+            .map(|why| format!("the file was not loaded: {why}"));
+        // The controller reports an address conflict itself.
+        let taken = self
+            .status
+            .vip_conflicts
+            .iter()
+            .filter(|_| self.controller.is_none());
+        let missing_controller = self.missing_controller.as_ref();
         let warnings = taken.cloned().chain(file).chain(to_do);
         let warnings: Vec<_> = warnings
-            .map(|it| (Tone::Warn.paint("warning:"), it))
-            .chain(absence.map(|it| {
-                let label = match it.is_fault {
-                    true => Tone::Bad.paint("nobody looks after it:"),
-                    false => "note:".to_owned(),
+            .map(|it| (Style::Warn.paint("warning:"), it))
+            .chain(missing_controller.map(|it| {
+                let label = if it.is_error {
+                    Style::Bad.paint("not managed:")
+                } else {
+                    "note:".to_owned()
                 };
-                (label, it.words.clone())
+                (label, it.message.clone())
             }))
             .collect();
         if !warnings.is_empty() {
@@ -162,30 +179,31 @@ impl StatusReport {
         for (label, text) in warnings {
             page.remark(&label, &text);
         }
-        if !missing.is_empty() && self.care.is_none() {
+        if !missing.is_empty() && self.controller.is_none() {
             page.hint("Next: etcdha frontend once");
         }
-        if let Some(path) = care_installed().filter(|_| absence.is_some()) {
+        if let Some(path) = controller_installed().filter(|_| missing_controller.is_some()) {
             let is_unit = path.extension().is_some_and(|it| it == "service");
-            page.hint(match is_unit {
-                true => "Next: systemctl status etcdha-frontend",
-                false => "Next: crictl ps -a --name etcdha-frontend, and the kubelet's log",
+            page.hint(if is_unit {
+                "Next: systemctl status etcdha-frontend"
+            } else {
+                "Next: crictl ps -a --name etcdha-frontend, and the kubelet's log"
             });
         }
     }
 }
 
-/// A service as care has it.
-fn looked_after(page: &mut Page, care: &CareReport, service: &ServiceReport) {
+/// Prints a service as the controller reports it.
+fn print_managed_service(page: &mut Page, controller: &ControllerReport, service: &ServiceReport) {
     page.line(format!(
         "VIP {}  {} {}  {} of {} ready   repaired {}   since {}",
-        Tone::Strong.paint(&service.address),
-        clean(&care.plane),
-        clean(&service.scheduler),
+        Style::Strong.paint(&service.address),
+        sanitize(&controller.plane),
+        sanitize(&service.scheduler),
         service.ready,
         service.servers.len(),
-        care.repaired,
-        ago(care.time, care.since),
+        controller.repaired,
+        ago(controller.time, controller.since),
     ));
     let mut table = Table::new([
         "SERVER",
@@ -198,43 +216,43 @@ fn looked_after(page: &mut Page, care: &CareReport, service: &ServiceReport) {
     ])
     .wide(["INACTIVE", "CONNECTIONS", "FROM CLIENTS", "TO CLIENTS"]);
     for server in &service.servers {
-        table.row(care_row(server, care.time));
+        table.row(controller_row(server, controller.time));
     }
     page.table(&table);
     if let Some(since) = service.failed_open {
-        let since = ago(care.time, since);
-        let words = match service.lent() {
+        let since = ago(controller.time, since);
+        let words = match service.drained_in_use_warning() {
             Some(words) => format!("{words} (for {since})"),
             None => format!("no server has been ready for {since}, so others are tried"),
         };
-        let label = Tone::Bad.paint("failed open:");
+        let label = Style::Bad.paint("failed open:");
         page.remark(&label, &words);
     }
     if let Some(why) = &service.blocked {
-        let label = Tone::Bad.paint("clients of this node do not always get through:");
+        let label = Style::Bad.paint("clients of this node do not always get through:");
         page.remark(&label, why);
     }
-    if let Some(why) = &care.kernel_error {
-        let label = Tone::Bad.paint("the kernel can't be put right:");
+    if let Some(why) = &controller.kernel_error {
+        let label = Style::Bad.paint("the kernel can't be updated:");
         page.remark(&label, why);
     }
 }
 
-fn care_row(server: &ServerReport, now: Timestamp) -> [String; 11] {
+fn controller_row(server: &ServerReport, now: Timestamp) -> [String; 11] {
     let is_used = server.weight.is_some_and(|weight| weight > 0);
     let word = match (server.by_hand, is_used) {
         (true, true) => "in use (drained by hand)".to_owned(),
         (true, false) => format!("{} (by hand)", server.state),
         (false, _) => server.state.clone(),
     };
-    let tone = match server.state.as_str() {
-        "ready" => Tone::Good,
-        "dead" | "unready" => Tone::Bad,
-        _ => Tone::Warn,
+    let style = match server.state.as_str() {
+        "ready" => Style::Good,
+        "dead" | "unready" => Style::Bad,
+        _ => Style::Warn,
     };
     let number = |number: Option<u32>| number.map(|it| it.to_string()).unwrap_or_default();
     let probe = server.probe_seconds.map(Duration::try_from_secs_f64);
-    // An error that is over is of less interest than that it is over.
+    // If the server has recovered, show how long ago the error was.
     let error = server.last_error.as_ref().map(|error| {
         let time = server.last_error_time.filter(|_| server.health == "ready");
         match time {
@@ -243,8 +261,8 @@ fn care_row(server: &ServerReport, now: Timestamp) -> [String; 11] {
         }
     });
     [
-        named(&server.address, server.name.as_deref()),
-        tone.paint(&word),
+        address_label(&server.address, server.name.as_deref()),
+        style.paint(&word),
         ago(now, server.since),
         number(server.weight),
         number(server.active),
@@ -261,16 +279,16 @@ fn ago(now: Timestamp, since: Timestamp) -> String {
     elapsed(Duration::try_from(now.duration_since(since)).unwrap_or_default())
 }
 
-/// An address with the name of its host.
-fn named(address: &str, name: Option<&str>) -> String {
+/// Formats an address with the name of its host.
+fn address_label(address: &str, name: Option<&str>) -> String {
     let name = name.map(|name| format!(" ({name})"));
     format!("{address}{}", name.unwrap_or_default())
 }
 
 fn row(server: &ServerRow) -> [String; 8] {
-    let by_hand = match (server.by_hand, server.state) {
+    let by_hand = match (server.is_drained, server.state) {
         (false, _) => "",
-        (true, ServerState::InUse) => " (drained by hand, and nobody else is left)",
+        (true, ServerState::InUse) => " (drained by hand, and no other server is left)",
         (true, _) => " (drained by hand)",
     };
     let state = &format!("{}{by_hand}", server.state.as_str());
@@ -278,12 +296,12 @@ fn row(server: &ServerRow) -> [String; 8] {
     let (active, inactive) = server.connections.unzip();
     let counters = server.counters;
     [
-        named(&server.address.to_string(), name.as_deref()),
+        address_label(&server.address.to_string(), name.as_deref()),
         match server.state {
-            ServerState::InUse if !server.by_hand => Tone::Good.paint(state),
-            ServerState::InUse | ServerState::Draining => Tone::Warn.paint(state),
-            ServerState::Out if server.by_hand => Tone::Warn.paint(state),
-            ServerState::Out | ServerState::Stranger => Tone::Bad.paint(state),
+            ServerState::InUse if !server.is_drained => Style::Good.paint(state),
+            ServerState::InUse | ServerState::Draining => Style::Warn.paint(state),
+            ServerState::Out if server.is_drained => Style::Warn.paint(state),
+            ServerState::Out | ServerState::Undeclared => Style::Bad.paint(state),
         },
         server.weight.map(|it| it.to_string()).unwrap_or_default(),
         active.map(|it| it.to_string()).unwrap_or_default(),
@@ -294,20 +312,23 @@ fn row(server: &ServerRow) -> [String; 8] {
     ]
 }
 
-fn service_document(service: &ServiceStatus, told: Option<&ServiceReport>) -> v1::FrontendService {
+fn service_document(
+    service: &ServiceStatus,
+    reported: Option<&ServiceReport>,
+) -> v1::FrontendService {
     let servers = service.servers.iter().map(|server| {
         let address = server.address.to_string();
-        let mut servers = told.into_iter().flat_map(|it| &it.servers);
-        let told = servers.find(|it| it.address == address);
+        let mut servers = reported.into_iter().flat_map(|it| &it.servers);
+        let reported = servers.find(|it| it.address == address);
         v1::FrontendServer {
             address,
             name: server.name.as_ref().map(ToString::to_string),
             state: server.state.as_str(),
-            health: told.map(|it| it.health.clone()),
-            since: told.map(|it| it.since.to_string()),
-            probe_seconds: told.and_then(|it| it.probe_seconds),
-            last_error: told.and_then(|it| it.last_error.clone()),
-            by_hand: server.by_hand,
+            health: reported.map(|it| it.health.clone()),
+            since: reported.map(|it| it.since.to_string()),
+            probe_seconds: reported.and_then(|it| it.probe_seconds),
+            last_error: reported.and_then(|it| it.last_error.clone()),
+            by_hand: server.is_drained,
             weight: server.weight,
             active: server.connections.map(|it| it.0),
             inactive: server.connections.map(|it| it.1),
@@ -317,8 +338,8 @@ fn service_document(service: &ServiceStatus, told: Option<&ServiceReport>) -> v1
         }
     });
     v1::FrontendService {
-        failed_open: told.map(|it| it.failed_open.is_some()),
-        blocked: told.and_then(|it| it.blocked.clone()),
+        failed_open: reported.map(|it| it.failed_open.is_some()),
+        blocked: reported.and_then(|it| it.blocked.clone()),
         address: service.key.to_string(),
         scheduler: service.scheduler.as_str(),
         servers: servers.collect(),
@@ -326,26 +347,26 @@ fn service_document(service: &ServiceStatus, told: Option<&ServiceReport>) -> v1
 }
 
 pub(super) fn run(args: &StatusArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let (frontend, mistake) = match args.target.resolve(global) {
+    let (frontend, file_error) = match args.target.resolve(global) {
         Ok(target) => (target.frontend, None),
-        // Whatever the file says, the kernel goes on balancing.
-        Err(error) => match args.target.is_by_file().then(held) {
+        // The kernel keeps balancing even if the file is invalid.
+        Err(error) => match args.target.uses_file().then(from_kernel) {
             Some(Ok(Some(frontend))) => (frontend, Some(error.one_line())),
             _ => return Err(error),
         },
     };
-    let care = args.care.ask(&frontend)?;
-    let expected = args.care.expected(care.as_ref())?;
-    let status = look(&frontend, &expected).map_err(told)?;
+    let controller = args.care.query(&frontend)?;
+    let expected = args.care.expected(controller.as_ref())?;
+    let status = read_status(&frontend, &expected).map_err(frontend_error)?;
     let report = StatusReport {
         status,
-        absence: args.care.absence(care.as_ref()),
-        care,
-        mistake,
+        missing_controller: args.care.missing_controller(controller.as_ref()),
+        controller,
+        file_error,
     };
-    let well = report.is_well();
+    let healthy = report.is_healthy();
     output.emit(&report)?;
-    Ok(if well {
+    Ok(if healthy {
         ExitCode::Done
     } else {
         ExitCode::Problems

@@ -1,20 +1,20 @@
-//! Which front end a command is about: a file's, or one from flags alone.
+//! Selects the front end that a command works on, from a file or from flags alone.
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_model::{
+    Diagnostic, Forward, Frontend, PlaneChoice, RealServer, Scheduler, ServiceKey, Settings,
+    VirtualService,
+};
+use etcdha_workflow::frontend::local::{DEFAULT_PATHS, load};
 
 use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_source::file_error;
 use crate::cli::error::CliError;
-use crate::model::{
-    Forward, Frontend, Mistake, PlaneChoice, RealServer, Scheduler, ServiceKey, Settings,
-    VirtualService,
-};
-use crate::ops::frontend::{PLACES, load};
 
-/// Port of kube-apiserver that kubeadm sets.
+/// kubeadm's default port for kube-apiserver.
 const PORT: u16 = 6443;
 
 /// A front end from flags.
@@ -38,19 +38,19 @@ pub(super) struct TargetArgs {
     scheduler: Option<Scheduler>,
 }
 
-/// A front end and what should be looked at in its file.
+/// A front end and the warnings about its file.
 pub(super) struct Target {
     pub(super) frontend: Frontend,
-    pub(super) warnings: Vec<Mistake>,
+    pub(super) warnings: Vec<Diagnostic>,
     /// The file it came from.
     pub(super) path: Option<PathBuf>,
 }
 
 impl TargetArgs {
-    /// Reads the file, or takes the flags in its place.
+    /// Reads the file, or uses the flags instead.
     pub(super) fn resolve(&self, global: &GlobalArgs) -> Result<Target, CliError> {
         let (mut frontend, warnings, path) = match self.vip {
-            Some(vip) => (self.alone(vip), Vec::new(), None),
+            Some(vip) => (self.frontend_from_flags(vip), Vec::new(), None),
             None => match load(global.config.as_deref()).map_err(file_error)? {
                 Some(file) => (file.frontend, file.warnings, Some(file.path)),
                 None => return Err(nothing_declared()),
@@ -63,16 +63,16 @@ impl TargetArgs {
             }
         }
         if self.vip.is_some() {
-            // As strictly as a file.
+            // Validate flags as strictly as a file.
             let checked = Frontend::parse(&frontend.render());
             if let (Err(error), false) = (&checked, self.server.is_empty()) {
                 let first = error.mistakes.first();
-                let mut told =
+                let mut usage =
                     CliError::usage(first.map_or_else(String::new, |it| it.message.clone()));
                 if let Some(fix) = first.and_then(|it| it.fix.clone()) {
-                    told = told.fix(fix);
+                    usage = usage.fix(fix);
                 }
-                return Err(told);
+                return Err(usage);
             }
         }
         Ok(Target {
@@ -82,8 +82,8 @@ impl TargetArgs {
         })
     }
 
-    /// As [`Self::resolve`]; an empty front end where nothing is declared, for there is none to be left.
-    pub(super) fn resolve_or_nothing(&self, global: &GlobalArgs) -> Result<Frontend, CliError> {
+    /// Like [`Self::resolve`], but returns an empty front end if none is declared.
+    pub(super) fn resolve_or_empty(&self, global: &GlobalArgs) -> Result<Frontend, CliError> {
         if self.vip.is_none() && global.config.is_none() {
             let file = load(None).map_err(file_error)?;
             return Ok(file.map(|file| file.frontend).unwrap_or_default());
@@ -91,17 +91,17 @@ impl TargetArgs {
         Ok(self.resolve(global)?.frontend)
     }
 
-    /// True where a file tells what is balanced.
-    pub(super) fn is_by_file(&self) -> bool {
+    /// True if the front end comes from a file.
+    pub(super) fn uses_file(&self) -> bool {
         self.vip.is_none()
     }
 
-    /// True where flags name no server.
+    /// True if `--vip` is given without `--server`.
     pub(super) fn lacks_servers(&self) -> bool {
         self.vip.is_some() && self.server.is_empty()
     }
 
-    fn alone(&self, vip: SocketAddr) -> Frontend {
+    fn frontend_from_flags(&self, vip: SocketAddr) -> Frontend {
         let key = ServiceKey {
             vip: vip.ip(),
             port: vip.port(),
@@ -126,20 +126,20 @@ impl TargetArgs {
     }
 }
 
-/// Neither a file nor flags.
+/// The error for when there is neither a file nor flags.
 fn nothing_declared() -> CliError {
     CliError::usage("there is no front end to work on")
-        .detail(format!("looked for {}", PLACES.join(", ")))
+        .detail(format!("looked for {}", DEFAULT_PATHS.join(", ")))
         .fix("name one: --vip 169.254.247.1 --server 10.0.0.11 --server …, or --config FILE")
 }
 
 fn address(text: &str) -> Result<SocketAddr, String> {
-    let (ip, port) = named(text)?;
+    let (ip, port) = parse_optional_port(text)?;
     Ok(SocketAddr::new(ip, port.unwrap_or(PORT)))
 }
 
-/// An address with or without a port.
-pub(super) fn named(text: &str) -> Result<(IpAddr, Option<u16>), String> {
+/// Parses an address with an optional port.
+pub(super) fn parse_optional_port(text: &str) -> Result<(IpAddr, Option<u16>), String> {
     let ip = text
         .trim_start_matches('[')
         .trim_end_matches(']')

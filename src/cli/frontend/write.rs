@@ -3,21 +3,23 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
+use etcdha_plan::Context;
+use etcdha_workflow::frontend::files::{FrontendKind, ProxyKind};
+use etcdha_workflow::frontend::write::{
+    WriteError, WriteKind, WriteRequest, obstacle, plan, rendered,
+};
+use etcdha_workflow::node;
+use etcdha_workflow::node::files::operator_node;
 
 use crate::cli::args::{ChangeArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
-use crate::cli::cluster_source::{load_if_there, no_file};
+use crate::cli::cluster_source::{load_optional, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-use crate::cli::installed::usual_program;
 use crate::cli::output::Output;
+use crate::cli::program_path::default_program_path;
 use crate::cli::runtime::block_on;
-use crate::model::{ClusterSpec, MemberSpec, NodeName};
-use crate::ops::frontend_files::{FrontendKind, ProxyKind};
-use crate::ops::frontend_write::{WriteError, WriteKind, WriteRequest, obstacle, plan, rendered};
-use crate::ops::host_identity;
-use crate::ops::node_files::operator_node;
-use crate::plan::World;
 
 /// Write the files of a node's front end, of the kind you name
 ///
@@ -25,7 +27,7 @@ use crate::plan::World;
 /// haproxy, keepalived (VRRP, beside haproxy), keepalived-lvs (IPVS on each node) and nginx are
 /// alternatives, as configuration of the distribution's service or, with --image, of a static pod.
 /// docs/frontend-proxies.md helps to choose. Only files written by etcdha are replaced.
-/// `etcdha undo` takes it back.
+/// `etcdha undo` reverts it.
 ///
 /// Examples:
 ///   $ etcdha frontend write haproxy --node m1 --stdout
@@ -52,16 +54,17 @@ pub(super) struct WriteArgs {
     #[arg(
         long,
         value_name = "FILE",
-        default_value = usual_program(),
+        default_value = default_program_path(),
         help_heading = "Target"
     )]
     binary: PathBuf,
 
-    /// The apiservers' CA, for pod, unit and haproxy [default: the node's /etc/kubernetes/pki/ca.crt]
+    /// The apiservers' CA, for pod, unit and haproxy [default: the node's
+    /// /etc/kubernetes/pki/ca.crt]
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     ca: Option<PathBuf>,
 
-    /// One directory for all files [default: each file's place on the node]
+    /// One directory for all files [default: each file's path on the node]
     #[arg(
         long,
         value_name = "DIR",
@@ -109,7 +112,7 @@ impl Kind {
 }
 
 pub(super) fn run(args: &WriteArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_if_there(global)?.ok_or_else(no_file)?;
+    let spec = load_optional(global)?.ok_or_else(no_file)?;
     let request = WriteRequest {
         spec: &spec,
         member: node(&spec, args.node.as_ref())?,
@@ -120,9 +123,9 @@ pub(super) fn run(args: &WriteArgs, global: &GlobalArgs, output: &Output) -> Out
         directory: args.dir.as_deref(),
     };
     if args.dir.is_none() && !args.stdout {
-        host_identity::demand(&spec, [request.member])?;
+        node::identity::ensure(&spec, [request.member])?;
     }
-    let files = rendered(&request).map_err(told)?;
+    let files = rendered(&request).map_err(write_error)?;
     if let Some(obstacle) = obstacle(&request).filter(|_| !args.stdout) {
         output.warn(obstacle);
     }
@@ -137,16 +140,16 @@ pub(super) fn run(args: &WriteArgs, global: &GlobalArgs, output: &Output) -> Out
         return Ok(ExitCode::Done);
     }
     let change = Change {
-        plan: plan(&request, files).map_err(told)?,
+        plan: plan(&request, files).map_err(write_error)?,
         args: args.change,
         state: &args.state.dir(),
-        scope: Scope::here("frontend-write"),
+        scope: Scope::local("frontend-write"),
     };
-    let world = World {
+    let context = Context {
         nodes: vec![operator_node()],
-        ..World::default()
+        ..Context::default()
     };
-    match block_on(change.run_and_report(world, output))?? {
+    match block_on(change.run_and_report(context, output))?? {
         Changed::DryRun => {}
         Changed::Nothing => output.note("It is in place already."),
         Changed::Applied(_) => {
@@ -183,16 +186,17 @@ fn node<'a>(spec: &'a ClusterSpec, name: Option<&NodeName>) -> Result<&'a Member
 fn absolute(path: &Path) -> Result<&Path, CliError> {
     let plain = |c: char| c.is_ascii_graphic() && c != '"';
     let text = path.to_string_lossy();
-    match path.is_absolute() && text.chars().all(plain) {
-        true => Ok(path),
-        false => Err(CliError::usage(format!(
+    if path.is_absolute() && text.chars().all(plain) {
+        Ok(path)
+    } else {
+        Err(CliError::usage(format!(
             "{text:?} is not an absolute path of printable characters"
         ))
-        .fix("name the program's place on the node, such as /usr/local/bin/etcdha")),
+        .fix("name the program's path on the node, such as /usr/local/bin/etcdha"))
     }
 }
 
-fn told(error: WriteError) -> CliError {
+fn write_error(error: WriteError) -> CliError {
     match error {
         WriteError::Refused(refusal) => CliError::refusal(refusal),
         error => CliError::from(error),

@@ -3,21 +3,21 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use etcdha_manifest::kubeadm::KubeadmApi;
+use etcdha_model::NodeName;
+use etcdha_workflow::kubeadm::config::{
+    KubeadmConfigError, KubeadmKind, KubeadmRequest, RenderedKubeadm, render_kubeadm_config,
+    store_kubeadm_config,
+};
 use serde::Serialize;
 
 use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::cluster_source::load_declared;
+use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
-use crate::manifest::kubeadm::KubeadmApi;
-use crate::model::NodeName;
-use crate::ops::kubeadm_config::{
-    KubeadmConfigError, KubeadmKind, KubeadmRequest, RenderedKubeadm, render_kubeadm_config,
-    store_kubeadm_config,
-};
 
 /// Print a configuration file for kubeadm
 ///
@@ -25,6 +25,9 @@ use crate::ops::kubeadm_config::{
 /// controlPlaneEndpoint; and the names of all control plane nodes for the apiservers' certificate.
 /// For a joining node, fill in the token and the CA's hash. The same cluster file always gives the
 /// same output.
+///
+/// Do not upload it to a running cluster: that drops every setting which the cluster file lacks,
+/// such as extra volumes. Use `etcdha kubeadm update` there.
 ///
 /// Examples:
 ///   $ etcdha kubeadm config --out kubeadm.yaml && kubeadm init --config kubeadm.yaml
@@ -51,7 +54,8 @@ pub(super) struct ConfigArgs {
     #[arg(long, value_name = "NAME", help_heading = "Target")]
     node: Option<NodeName>,
 
-    /// Form of the file: v1beta2, v1beta3, v1beta4 [default: the newest that kubernetes.version reads]
+    /// Form of the file: v1beta2, v1beta3, v1beta4 [default: the newest that kubernetes.version
+    /// reads]
     #[arg(
         long,
         value_enum,
@@ -110,17 +114,20 @@ impl Report for ConfigReport {
 }
 
 pub(super) fn run(args: &ConfigArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_declared(global, &args.cluster)?;
+    let spec = load_offline(global, &args.cluster)?;
     let request = KubeadmRequest {
         spec: &spec,
         kind: args.kind.into(),
         api: args.api.map(Into::into),
         node: args.node.as_ref(),
     };
-    let rendered = render_kubeadm_config(&request).map_err(|error| told(&error))?;
+    let rendered = render_kubeadm_config(&request).map_err(|error| config_error(&error))?;
     if let Some(path) = &args.out {
         store_kubeadm_config(path, &rendered.text, args.force)?.map_err(CliError::refusal)?;
         output.note(format!("Wrote {}.", path.display()));
+        if request.kind != KubeadmKind::Join {
+            output.note("It is for a new cluster. For a running one: etcdha kubeadm update");
+        }
         return Ok(ExitCode::Done);
     }
     let documents = documents(&rendered.text)?;
@@ -137,7 +144,7 @@ fn documents(text: &str) -> Result<Vec<serde_json::Value>, CliError> {
     documents.map_err(|error| CliError::failed("write the file as JSON").detail(error.to_string()))
 }
 
-fn told(error: &KubeadmConfigError) -> CliError {
+fn config_error(error: &KubeadmConfigError) -> CliError {
     let usage = CliError::usage(error.to_string());
     let one_of = |known: &[NodeName]| {
         let known: Vec<_> = known.iter().map(NodeName::as_str).collect();

@@ -3,16 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_model::is_ssh_destination;
+use etcdha_workflow::config::file::DEFAULT_PATHS;
+use etcdha_workflow::config::init::read_hosts;
 
 use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::cluster_source::reach_hosts;
+use crate::cli::cluster_source::connect_hosts;
 use crate::cli::error::Outcome;
-use crate::cli::init::{host_error, paths_for, told, write};
+use crate::cli::init::{host_error, overrides, paths_for, write};
 use crate::cli::output::Output;
-use crate::model::is_ssh_destination;
-use crate::ops::cluster_file::PLACES;
-use crate::ops::init::read_hosts;
 
 /// Read a kubeadm cluster's hosts into a cluster file
 ///
@@ -51,22 +51,26 @@ pub(super) struct DiscoverArgs {
 }
 
 fn destination(text: &str) -> Result<String, &'static str> {
-    match is_ssh_destination(text) {
-        true => Ok(text.to_owned()),
-        false => Err("expected a name that ssh knows, or USER@ADDRESS"),
+    if is_ssh_destination(text) {
+        Ok(text.to_owned())
+    } else {
+        Err("expected a name that ssh knows, or USER@ADDRESS")
     }
 }
 
 pub(super) fn run(args: &DiscoverArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let file = global.config.clone().unwrap_or_else(|| PLACES[0].into());
+    let file = global
+        .config
+        .clone()
+        .unwrap_or_else(|| DEFAULT_PATHS[0].into());
     let roots = match (args.hosts.as_slice(), args.root.as_slice()) {
         ([], []) => vec![Path::new("/").to_owned()],
         ([], roots) => roots.to_vec(),
-        (hosts, _) => reach_hosts(hosts, global)?,
+        (hosts, _) => connect_hosts(hosts, global)?,
     };
     let (cluster, roots) = paths_for(&file, &args.cluster, &roots)?;
-    let reading = read_hosts(&roots, &told(&cluster)).map_err(host_error)?;
-    let spec = cluster.over(reading.spec.clone());
+    let reading = read_hosts(&roots, &overrides(&cluster)).map_err(host_error)?;
+    let spec = cluster.apply_to(reading.spec.clone());
     write(
         file,
         spec,

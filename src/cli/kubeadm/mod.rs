@@ -1,7 +1,8 @@
-//! `etcdha kubeadm`: to kubeadm's files and from them.
+//! `etcdha kubeadm`: reads and generates kubeadm's configuration.
 
 mod config;
 mod discover;
+mod update;
 
 use clap::{Args, Subcommand};
 
@@ -20,11 +21,13 @@ pub(super) struct KubeadmArgs {
 enum KubeadmCommand {
     Config(Box<config::ConfigArgs>),
     Discover(Box<discover::DiscoverArgs>),
+    Update(update::UpdateArgs),
 }
 
 pub(super) fn run(args: &KubeadmArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     match &args.command {
         KubeadmCommand::Config(args) => config::run(args, global, output),
         KubeadmCommand::Discover(args) => discover::run(args, global, output),
+        KubeadmCommand::Update(args) => update::run(args, global, output),
     }
 }

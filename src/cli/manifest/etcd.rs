@@ -3,15 +3,15 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_workflow::manifest::render::{render_pod, store_pod};
 
 use super::member::MemberChoice;
 use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::cluster_source::load_declared;
+use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Format, Output};
-use crate::ops::manifest_render::{render_pod, store_pod};
 
 /// Print the static pod of an etcd member
 ///
@@ -47,7 +47,7 @@ pub(super) struct EtcdArgs {
 }
 
 pub(super) fn run(args: &EtcdArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_declared(global, &args.cluster)?;
+    let spec = load_offline(global, &args.cluster)?;
     let request = args.choice.resolve(&spec, "manifest etcd")?;
     let text =
         render_pod(&request, args.attempt).map_err(|error| CliError::usage(error.to_string()))?;
@@ -64,7 +64,7 @@ pub(super) fn run(args: &EtcdArgs, global: &GlobalArgs, output: &Output) -> Outc
     Ok(ExitCode::Done)
 }
 
-/// The pod as the JSON the kubelet takes as well.
+/// Converts the pod to JSON, which the kubelet also accepts.
 fn as_json(text: &str) -> Result<String, CliError> {
     let failed = |error: &dyn std::error::Error| {
         CliError::failed("write the manifest as JSON").detail(error.to_string())

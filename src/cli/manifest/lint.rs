@@ -4,16 +4,16 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_manifest::lint::{Finding, LintReport, Missing, Severity, Unchecked};
+use etcdha_model::{EtcdVersion, counted};
+use etcdha_workflow::manifest::lint::{HostFiles, LintError, LintRequest, lint_manifests};
 use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Tone, clean};
-use crate::manifest::lint::{Finding, LintReport, Severity, Unchecked};
-use crate::model::counted;
-use crate::ops::manifest_lint::{HostFiles, LintError, LintRequest, lint_manifests};
+use crate::cli::output::{Output, Page, Report, Style, sanitize};
 
 /// Find what would fail or be unsafe in manifests of etcd and kube-apiserver
 ///
@@ -71,24 +71,26 @@ impl Report for LintDocument {
     }
 
     fn page(&self, page: &mut Page) {
-        for (found, files) in alike(&self.0.findings) {
-            draw(page, found, files);
+        for (found, files) in collapse_repeated(&self.0.findings) {
+            print_finding(page, found, files);
         }
         page.line(summary(&self.0));
-        if let Some(hint) = unchecked_hint(&self.0) {
-            page.hint(hint);
+        for missing in [Missing::HostFiles, Missing::Release] {
+            if let Some(hint) = unchecked_hint(&self.0, missing) {
+                page.hint(hint);
+            }
         }
     }
 }
 
 fn finding(found: &Finding) -> v1::ManifestFinding {
     v1::ManifestFinding {
-        rule: found.rule,
-        name: found.name,
+        rule: found.rule.id,
+        name: found.rule.name,
         severity: found.severity.as_str(),
-        path: found.file.clone(),
-        line: found.line,
-        column: found.column,
+        path: found.location.file.clone(),
+        line: found.location.line,
+        column: found.location.column,
         message: found.message.clone(),
         fix: found.fix.clone(),
     }
@@ -99,54 +101,54 @@ fn unchecked(rule: &Unchecked) -> v1::UncheckedRule {
         rule: rule.rule,
         name: rule.name,
         path: rule.file.clone(),
+        missing: match rule.missing {
+            Missing::HostFiles => "host-files",
+            Missing::Release => "etcd-release",
+        },
     }
 }
 
-/// Up to so many files are told one by one where the same is wrong in each.
-const TOLD_APART: usize = 7;
+/// Identical findings are listed separately for up to this many files.
+const MAX_LISTED: usize = 7;
 
-/// The findings with the number of files that each stands for: what is wrong alike in many is told once.
-fn alike(findings: &[Finding]) -> Vec<(&Finding, usize)> {
+/// Collapses findings that repeat in many files. Returns each with the number that it stands for.
+fn collapse_repeated(findings: &[Finding]) -> Vec<(&Finding, usize)> {
     let key = |found: &Finding| (found.rule, found.message.clone());
     let mut counts = HashMap::new();
     for found in findings {
         *counts.entry(key(found)).or_insert(0) += 1;
     }
-    let mut told = Vec::new();
+    let mut collapsed = Vec::new();
     for found in findings {
         match counts.get_mut(&key(found)) {
             Some(0) => {}
-            Some(count) if *count > TOLD_APART => {
-                told.push((found, *count));
+            Some(count) if *count > MAX_LISTED => {
+                collapsed.push((found, *count));
                 *count = 0;
             }
-            _ => told.push((found, 1)),
+            _ => collapsed.push((found, 1)),
         }
     }
-    told
+    collapsed
 }
 
-fn draw(page: &mut Page, found: &Finding, files: usize) {
-    let tone = match found.severity {
-        Severity::Error => Tone::Bad,
-        Severity::Warning => Tone::Warn,
-        Severity::Info => Tone::Quiet,
-    };
-    let place = Tone::Strong.paint(&format!("{}:{}", found.file, found.line));
-    let severity = tone.paint(&format!("{:<7}", found.severity));
+fn print_finding(page: &mut Page, found: &Finding, files: usize) {
+    let style = Style::from(found.severity);
+    let location = Style::Strong.paint(&format!("{}:{}", found.location.file, found.location.line));
+    let severity = style.paint(&format!("{:<7}", found.severity));
     page.line(format!(
-        "{place}  {severity}  {} {}",
-        found.rule, found.name
+        "{location}  {severity}  {} {}",
+        found.rule.id, found.rule.name
     ));
-    page.line(format!("    {}", clean(&found.message)));
+    page.line(format!("    {}", sanitize(&found.message)));
     if files > 1 {
         let more = counted(files - 1, "more place");
         page.line(format!("    and the same in {more}"));
     }
     page.line(format!(
         "    {} {}",
-        Tone::Good.paint("fix:"),
-        clean(&found.fix)
+        Style::Good.paint("fix:"),
+        sanitize(&found.fix)
     ));
 }
 
@@ -156,7 +158,7 @@ fn summary(report: &LintReport) -> String {
     let errors = report.count(Severity::Error);
     let warnings = report.count(Severity::Warning);
     if errors + warnings == 0 {
-        return format!("{} in {files}", Tone::Good.paint("Nothing is wrong"));
+        return format!("{} in {files}", Style::Good.paint("Nothing is wrong"));
     }
     format!(
         "{}, {} in {files}",
@@ -165,21 +167,28 @@ fn summary(report: &LintReport) -> String {
     )
 }
 
-/// What was not looked at, and how to have it looked at.
-fn unchecked_hint(report: &LintReport) -> Option<String> {
+/// Describes which rules were skipped, and how to enable them.
+fn unchecked_hint(report: &LintReport, missing: Missing) -> Option<String> {
     let rules: BTreeSet<&str> = report
         .unchecked
         .iter()
+        .filter(|unchecked| unchecked.missing == missing)
         .map(|unchecked| unchecked.rule)
         .collect();
     if rules.is_empty() {
         return None;
     }
     let rules = counted(rules.len(), "rule");
-    Some(format!(
-        "{rules} not applied for lack of the hosts' files: --root DIR tells where they are, \
-         -o json lists the rules"
-    ))
+    Some(match missing {
+        Missing::HostFiles => format!(
+            "{rules} not applied for lack of the hosts' files: --root DIR tells where they are, \
+             -o json lists the rules"
+        ),
+        Missing::Release => format!(
+            "{rules} about flags or probes not applied: the image's tag is not a release of etcd {}",
+            EtcdVersion::SUPPORTED_RANGE
+        ),
+    })
 }
 
 pub(super) fn run(args: &LintArgs, output: &Output) -> Outcome {
@@ -199,14 +208,14 @@ pub(super) fn run(args: &LintArgs, output: &Output) -> Outcome {
             .findings
             .retain(|found| found.severity == Severity::Error);
     }
-    let wrong = report.count(Severity::Error)
+    let failures = report.count(Severity::Error)
         + if args.strict {
             report.count(Severity::Warning)
         } else {
             0
         };
     output.emit(&LintDocument(report))?;
-    Ok(match wrong {
+    Ok(match failures {
         0 => ExitCode::Done,
         _ => ExitCode::Problems,
     })
@@ -214,7 +223,7 @@ pub(super) fn run(args: &LintArgs, output: &Output) -> Outcome {
 
 fn lint_error(error: LintError) -> CliError {
     match &error {
-        LintError::Nothing { .. } => {
+        LintError::NoManifests { .. } => {
             CliError::usage(error.to_string()).fix("name the manifests to lint")
         }
         LintError::File(_) => CliError::from(error),

@@ -1,13 +1,13 @@
 //! Which member a manifest is for, and the cluster it starts in.
 
 use clap::Args;
+use etcdha_manifest::ClusterState;
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
+use etcdha_workflow::manifest::render::MemberRequest;
 
 use crate::cli::error::CliError;
-use crate::manifest::ClusterState;
-use crate::model::{ClusterSpec, MemberSpec, NodeName};
-use crate::ops::manifest_render::MemberRequest;
 
-/// A member and its start.
+/// Selects a member and how it starts.
 #[derive(Args, Clone, Debug)]
 pub(super) struct MemberChoice {
     /// Member of the cluster file; the only one if there is one
@@ -36,10 +36,10 @@ pub(super) struct MemberChoice {
 }
 
 impl MemberChoice {
-    /// The request these flags make of a declared cluster; `command` is named in advice.
+    /// Builds the request for a declared cluster. `command` is used in the suggested fix.
     ///
     /// # Errors
-    /// A name that is not in the declaration, or none where there are several. Exit 2.
+    /// An unknown name, or no name although there are several members. Exit 2.
     pub(super) fn resolve<'a>(
         &self,
         spec: &'a ClusterSpec,

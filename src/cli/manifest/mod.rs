@@ -1,4 +1,4 @@
-//! `etcdha manifest`: static pods and units, made and judged.
+//! `etcdha manifest`: renders and lints static pods and systemd units.
 
 mod etcd;
 mod lint;

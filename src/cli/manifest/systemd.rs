@@ -3,19 +3,19 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_manifest::UnitFiles;
+use etcdha_model::ServiceSpec;
+use etcdha_workflow::manifest::render::{UnitRequest, render_service, store_unit};
 use serde::Serialize;
 
 use super::member::MemberChoice;
 use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::cluster_source::load_declared;
+use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
-use crate::manifest::UnitFiles;
-use crate::model::ServiceSpec;
-use crate::ops::manifest_render::{UnitRequest, render_service, store_unit};
 
 /// Print the systemd unit of an etcd member on a host of its own
 ///
@@ -37,8 +37,8 @@ pub(super) struct SystemdArgs {
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     etcd_binary: Option<PathBuf>,
 
-    /// User that runs it; it reads the keys and owns the data directory [default: etcd.service.user,
-    /// etcd]
+    /// User that runs it; it reads the keys and owns the data directory [default:
+    /// etcd.service.user, etcd]
     #[arg(long, value_name = "USER", help_heading = "Target")]
     run_as: Option<String>,
 
@@ -87,10 +87,10 @@ impl Report for UnitReport {
 }
 
 pub(super) fn run(args: &SystemdArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_declared(global, &args.cluster)?;
+    let spec = load_offline(global, &args.cluster)?;
     let member = args.choice.resolve(&spec, "manifest systemd")?;
     let name = member.member.name.to_string();
-    let service = args.over(spec.etcd.service.clone());
+    let service = args.apply_to(spec.etcd.service.clone());
     let request = UnitRequest {
         member,
         service: &service,
@@ -122,15 +122,15 @@ pub(super) fn run(args: &SystemdArgs, global: &GlobalArgs, output: &Output) -> O
 }
 
 impl SystemdArgs {
-    /// These flags over what the cluster file says.
-    fn over(&self, mut service: ServiceSpec) -> ServiceSpec {
+    /// Applies these flags to the settings from the cluster file.
+    fn apply_to(&self, mut service: ServiceSpec) -> ServiceSpec {
         let paths = [
             (&mut service.binary, &self.etcd_binary),
             (&mut service.environment_file, &self.environment_file),
         ];
-        for (path, wish) in paths {
-            if let Some(wish) = wish {
-                path.clone_from(wish);
+        for (path, flag) in paths {
+            if let Some(flag) = flag {
+                path.clone_from(flag);
             }
         }
         if let Some(user) = &self.run_as {

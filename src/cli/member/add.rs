@@ -3,9 +3,20 @@
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_clients::etcd::{
+    AvailabilityProbe, AvailabilityReport, ClusterAccess, Quorum, verify_consistency,
+};
+use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName, Topology, counted};
+use etcdha_plan::{Action, Applied, Context, Outcome as StepOutcome, Plan};
+use etcdha_workflow::member::add::{
+    AddObservation, ExistingMembers, MemberAddRequest, observe, plan, update_kubeadm_config,
+};
+use etcdha_workflow::node::files::{local_node, operator_node};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::common::{CommonArgs, ExistingArgs};
+use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
 use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
@@ -14,15 +25,8 @@ use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, elapsed};
 use crate::cli::runtime::block_on;
 use crate::cli::{cluster_source, etcd, secrets};
-use crate::cluster::{ClusterAccess, Pulse, PulseReport, Quorum, verify_consistency};
-use crate::model::{ClientUrl, ClusterSpec, MemberSpec, NodeName, parse_duration};
-use crate::ops::member_add::{Looked, MemberAddRequest, observe, plan, tell_kubeadm};
-use crate::ops::node_files::{local_node, operator_node};
-use crate::plan::{Applied, Outcome as StepOutcome, Plan, World};
 
-use super::common::CommonArgs;
-
-/// Most entries a learner may be behind, unless told otherwise.
+/// The default for how many entries a learner may be behind.
 pub(super) const MAX_LAG: u64 = 1000;
 
 /// Grow the cluster by one or more members, data in place
@@ -31,6 +35,10 @@ pub(super) const MAX_LAG: u64 = 1000;
 /// the same data. All additions are prepared before the first one starts, because two voting
 /// members are worse than one. If a member never starts, it is removed and the cluster is as
 /// before. If the command is interrupted, run it again.
+///
+/// Once three members vote, a member that would bootstrap a second cluster on an empty disk is
+/// restarted with --initial-cluster-state=existing, and kubeadm's configuration gets that flag.
+/// Naming a member that votes already does only that.
 ///
 /// Example:
 ///   $ etcdha member add m2 m3 --dry-run
@@ -66,25 +74,25 @@ pub(super) struct AddArgs {
     #[arg(long, help_heading = "Behaviour")]
     pub(super) replace_certificates: bool,
 
+    /// The member that `member replace` removes next.
+    #[arg(skip)]
+    pub(super) replaced: Option<NodeName>,
+
+    #[command(flatten)]
+    pub(super) existing: ExistingArgs,
     #[command(flatten)]
     pub(super) common: CommonArgs,
 }
 
-fn parse_wait(text: &str) -> Result<Duration, String> {
-    match parse_duration(text) {
-        Ok(wait) if wait < Duration::from_secs(1) => Err("expected at least 1s".to_owned()),
-        Ok(wait) => Ok(wait),
-        Err(error) => Err(error.to_string()),
-    }
-}
-
-/// What is true once members were added.
+/// The result of adding members.
 struct GrowthReport {
     name: String,
     quorum: Quorum,
-    proof: Option<String>,
-    pulse: PulseReport,
+    verification: Option<String>,
+    availability: AvailabilityReport,
     added: Vec<String>,
+    restarted: Vec<String>,
+    next: &'static str,
     receipt: Option<String>,
 }
 
@@ -97,40 +105,41 @@ impl Report for GrowthReport {
             added: &self.added,
             voters: self.quorum.voters,
             tolerates_failures: self.quorum.tolerates(),
-            proof: self.proof.as_deref(),
-            longest_pause_millis: self.pulse.longest_gap.as_secs_f64() * 1e3,
+            proof: self.verification.as_deref(),
+            longest_pause_millis: self.availability.longest_gap.as_secs_f64() * 1e3,
             receipt: self.receipt.as_deref(),
         }
     }
 
     fn page(&self, page: &mut Page) {
-        let plural = |count: usize, word: &str| match count {
-            1 => format!("1 {word}"),
-            _ => format!("{count} {word}s"),
-        };
-        let proof = self
-            .proof
+        let verification = self
+            .verification
             .as_ref()
-            .map(|proof| format!(" {proof}."))
+            .map(|verification| format!(" {verification}."))
             .unwrap_or_default();
         page.line(format!(
-            "Cluster {}: {}, tolerates {}.{proof}",
+            "Cluster {}: {}, tolerates {}.{verification}",
             self.name,
-            plural(self.quorum.voters, "voting member"),
-            plural(self.quorum.tolerates(), "failure"),
+            counted(self.quorum.voters, "voting member"),
+            counted(self.quorum.tolerates(), "failure"),
         ));
+        for name in &self.restarted {
+            page.line(format!(
+                "{name} was restarted: clients that use no other member had to wait for it."
+            ));
+        }
         if self.added.is_empty() {
             page.line(match self.receipt {
-                Some(_) => "kubeadm knows of these members now.",
+                Some(_) => "No member was added: every one named votes already.",
                 None => "Nothing to do: every member named is a voting member already.",
             });
             return;
         }
         page.line(format!(
             "Longest pause for writers: {}.",
-            elapsed(self.pulse.longest_gap)
+            elapsed(self.availability.longest_gap)
         ));
-        page.hint("Next: etcdha apiserver repoint, then etcdha status");
+        page.hint(self.next);
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
         }
@@ -148,22 +157,33 @@ pub(super) fn run(args: &AddArgs, global: &GlobalArgs, output: &Output) -> Outco
         replace_certificates: args.replace_certificates,
         passphrase: secrets::ca_passphrase(),
         backup_dir: backups(&args.common.state.dir()),
+        existing: ExistingMembers {
+            replaced: args.replaced.clone(),
+            ..args.existing.options(&args.common.state.dir())
+        },
         spec,
     };
     block_on(async {
         let checking = output.progress("checking the cluster and the new hosts");
-        let looked = observe(&request, &access, Timestamp::now())
+        let observation = observe(&request, &access, Timestamp::now())
             .await
             .map_err(etcd::observe_error)?;
         checking.done();
-        let mut plan = plan(&request, &looked.observed).map_err(CliError::refusal)?;
+        let mut plan = plan(&request, &observation.observed).map_err(CliError::refusal)?;
         let kubeconfig = args.common.kubernetes.kubeconfig.as_deref();
-        tell_kubeadm(&request, kubeconfig, access.timeout, &mut plan).await;
-        grow(args, &request, looked, plan, output).await
+        update_kubeadm_config(
+            &request,
+            &observation.observed,
+            kubeconfig,
+            access.timeout,
+            &mut plan,
+        )
+        .await;
+        grow(args, &request, observation, plan, output).await
     })?
 }
 
-/// The members asked for; by default all of the cluster file that stay.
+/// Returns the requested members; by default all in the cluster file that are not leaving.
 fn names(args: &AddArgs, spec: &ClusterSpec) -> Result<Vec<NodeName>, CliError> {
     if args.names.is_empty() {
         let staying = spec.staying_members();
@@ -175,7 +195,7 @@ fn names(args: &AddArgs, spec: &ClusterSpec) -> Result<Vec<NodeName>, CliError> 
     Ok(args.names.clone())
 }
 
-/// The etcd member of the cluster file that the operator has named.
+/// Looks up an etcd member of the cluster file by name.
 pub(super) fn etcd_member<'s>(
     spec: &'s ClusterSpec,
     name: &NodeName,
@@ -196,7 +216,7 @@ pub(super) fn etcd_member<'s>(
 async fn grow(
     args: &AddArgs,
     request: &MemberAddRequest,
-    looked: Looked,
+    observation: AddObservation,
     plan: Plan,
     output: &Output,
 ) -> Outcome {
@@ -207,53 +227,61 @@ async fn grow(
         .members
         .iter()
         .filter(|member| is_needed(&member.name));
-    let world = World {
+    let context = Context {
         nodes: members.map(local_node).chain([operator_node()]).collect(),
-        access: Some(looked.access.clone()),
-        authority: looked.authority,
-        ..World::default()
+        access: Some(observation.access.clone()),
+        authority: observation.authority,
+        ..Context::default()
     };
-    let before = looked.observed.view.quorum();
+    let before = observation.observed.view.quorum();
     let quorum = plan.steps.iter().rev().find_map(|step| step.voters);
     let quorum = quorum.map_or(before, |after| Quorum {
         voters: after.voters,
     });
-    let added = looked
+    let added = observation
         .observed
         .targets
         .iter()
         .map(|target| target.name.to_string())
         .collect();
-    let access = looked.access.clone();
-    let members = looked.observed.view.members.iter();
+    let restarts = plan.steps.iter();
+    let restarts = restarts.filter(|step| matches!(step.action, Action::RestartMember(_)));
+    let restarted = restarts.map(|step| step.on.clone()).collect();
+    let next = next(&request.spec);
+    let access = observation.access.clone();
+    let members = observation.observed.view.members.iter();
     let endpoints = members.filter_map(|member| member.info.client_urls.first().cloned());
     let endpoints: Vec<_> = endpoints.collect();
-    let pulse = Pulse::start(looked.access);
+    let availability = AvailabilityProbe::start(observation.access);
     let change = Change {
         plan,
         args: args.common.change,
         state: &args.common.state.dir(),
         scope: Scope::cluster(&request.spec),
     };
-    let changed = change.run(world, output).await?;
-    let pulse = pulse.finish().await;
+    let changed = change.run(context, output).await?;
+    let availability = availability.finish().await;
     let name = request.spec.name.clone();
     let report = match changed {
         Changed::DryRun => return Ok(ExitCode::Done),
         Changed::Nothing => GrowthReport {
             name,
             quorum: before,
-            proof: Some(prove(&access, &endpoints).await?),
-            pulse,
+            verification: Some(verify(&access, &endpoints).await?),
+            availability,
             added: Vec::new(),
+            restarted,
+            next,
             receipt: None,
         },
         Changed::Applied(applied) => GrowthReport {
             name,
             quorum,
-            proof: proof(&applied),
-            pulse,
+            verification: verification(&applied),
+            availability,
             added,
+            restarted,
+            next,
             receipt: Some(applied.receipt_path.display().to_string()),
         },
     };
@@ -261,16 +289,27 @@ async fn grow(
     Ok(ExitCode::Done)
 }
 
-/// Proves what there was nothing to do for: an earlier run may have been killed before its last step.
-async fn prove(access: &ClusterAccess, endpoints: &[ClientUrl]) -> Result<String, CliError> {
-    let proof = verify_consistency(access, endpoints).await;
-    proof
-        .map(|proof| proof.to_string())
-        .map_err(|error| etcd::no_answer(&error))
+/// Returns the next step. Behind a control plane endpoint, a stacked apiserver should use only its
+/// local member.
+fn next(spec: &ClusterSpec) -> &'static str {
+    if spec.topology == Topology::Stacked && spec.control_plane_endpoint().is_some() {
+        "Next: etcdha status; if an apiserver uses other members: etcdha apiserver repoint --servers local"
+    } else {
+        "Next: etcdha apiserver repoint, then etcdha status"
+    }
 }
 
-/// What the last step proved.
-fn proof(applied: &Applied) -> Option<String> {
+/// Verifies consistency even if the plan is empty, because an earlier run may have been killed
+/// before its last step.
+async fn verify(access: &ClusterAccess, endpoints: &[ClientUrl]) -> Result<String, CliError> {
+    let verification = verify_consistency(access, endpoints).await;
+    verification
+        .map(|verification| verification.to_string())
+        .map_err(|error| etcd::cluster_error(&error))
+}
+
+/// Returns the verification result of the last step.
+fn verification(applied: &Applied) -> Option<String> {
     match applied.outcomes.last()? {
         StepOutcome::Noted { text } => Some(text.clone()),
         _ => None,

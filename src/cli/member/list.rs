@@ -1,10 +1,14 @@
 //! `etcdha member list`.
 
 use clap::Args;
+use etcdha_clients::apiserver::NodeState;
+use etcdha_workflow::cluster::inspect::observe_status;
+use etcdha_workflow::cluster::status::ClusterStatus;
+use etcdha_workflow::member::remarks::Remark;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::apiserver::NodeState;
+use super::{address, json_member};
 use crate::cli::args::{EtcdArgs, GlobalArgs, KubeconfigArgs};
 use crate::cli::change::{dir_of_this_run, receipts};
 use crate::cli::error::Outcome;
@@ -13,11 +17,6 @@ use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table};
 use crate::cli::runtime::block_on;
 use crate::cli::{cluster_source, etcd};
-use crate::ops::cluster_status::ClusterStatus;
-use crate::ops::look::look;
-use crate::ops::member_remarks::Remark;
-
-use super::{address, json_member};
 
 /// List the members of the cluster
 ///
@@ -74,20 +73,21 @@ impl Report for MemberList {
 }
 
 pub(super) fn run(args: &ListArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load_if_there(global)?;
+    let spec = cluster_source::load_optional(global)?;
     let access = etcd::access(&args.etcd, spec.as_ref())?;
     let (kubeconfig, receipts) = (
         args.kubernetes.kubeconfig.as_deref(),
         receipts(&dir_of_this_run()),
     );
-    let looking = look(
+    let observing = observe_status(
         &access,
         spec.as_ref(),
         kubeconfig,
         &receipts,
+        None,
         Timestamp::now(),
     );
-    let status = block_on(looking)?.map_err(|error| etcd::no_answer(&error))?;
+    let status = block_on(observing)?.map_err(|error| etcd::cluster_error(&error))?;
     output.emit(&MemberList(status))?;
     Ok(ExitCode::Done)
 }

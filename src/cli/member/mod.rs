@@ -1,4 +1,4 @@
-//! `etcdha member`: who belongs to the cluster.
+//! `etcdha member`: cluster membership.
 
 mod add;
 mod common;
@@ -11,16 +11,15 @@ mod row;
 mod update;
 
 use clap::{Args, Subcommand};
-
-use super::args::GlobalArgs;
-use super::change::of_several_plans;
-use super::error::Outcome;
-use super::output::Output;
-
-pub(super) use common::CommonArgs;
+pub(super) use common::{CommonArgs, ExistingArgs};
 pub(super) use remove::clean_hosts;
 pub(super) use resize::{GrowArgs, ShrinkArgs, grow, shrink};
 pub(super) use row::{address, json_member};
+
+use super::args::GlobalArgs;
+use super::change::with_applied_plans;
+use super::error::Outcome;
+use super::output::Output;
 
 /// Show and change the members of a cluster
 #[derive(Args, Debug)]
@@ -47,7 +46,7 @@ pub(super) fn run(args: &MemberArgs, global: &GlobalArgs, output: &Output) -> Ou
         MemberCommand::MoveLeader(args) => roles::move_leader(args, global, output),
         MemberCommand::Promote(args) => roles::promote(args, global, output),
         MemberCommand::Remove(args) => remove::run(args, global, output),
-        MemberCommand::Replace(args) => of_several_plans(replace::run(args, global, output)),
+        MemberCommand::Replace(args) => with_applied_plans(replace::run(args, global, output)),
         MemberCommand::Update(args) => update::run(args, global, output),
     }
 }

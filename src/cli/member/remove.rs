@@ -3,11 +3,21 @@
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport};
+use etcdha_model::{ClusterSpec, NodeName, counted};
+use etcdha_plan::{Context, VotersAfter};
+use etcdha_workflow::member::remove::{
+    Host, MemberRemoveRequest, RemoveObservation, name_of, observe, plan,
+};
+use etcdha_workflow::node::files::{local_node, operator_node};
 use serde::Serialize;
 
+use super::common::CommonArgs;
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::{Change, Changed, Scope, backups, learn, look_again, receipts};
+use crate::cli::change::{
+    Change, Changed, Scope, backups, fetch_remote_receipts, receipts, reset_baseline,
+};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -15,13 +25,6 @@ use crate::cli::output::{Output, Page, Report, elapsed};
 use crate::cli::runtime::block_on;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
-use crate::cluster::{Pulse, PulseReport};
-use crate::model::{ClusterSpec, NodeName, counted};
-use crate::ops::member_remove::{Host, Looked, MemberRemoveRequest, name_of, observe, plan};
-use crate::ops::node_files::{local_node, operator_node};
-use crate::plan::{VotersAfter, World};
-
-use super::common::CommonArgs;
 
 /// Remove a member from the cluster, whether or not its host is up
 ///
@@ -41,19 +44,19 @@ pub(super) struct RemoveArgs {
     /// The member: its node in the cluster file, its own name, or its id as member list shows it
     #[arg(value_name = "MEMBER")]
     pub(super) who: String,
-    /// True where `member replace` lets its host join again.
+    /// True if `member replace` adds its host again.
     #[arg(skip)]
     pub(super) rejoins: bool,
 
     #[command(flatten)]
-    pub(super) how: HowArgs,
+    pub(super) how: RemovalFlags,
     #[command(flatten)]
     pub(super) common: CommonArgs,
 }
 
 /// How a member is removed.
 #[derive(Args, Clone, Debug)]
-pub(super) struct HowArgs {
+pub(super) struct RemovalFlags {
     /// Remove it although the next failure would then stop all writes
     #[arg(long, help_heading = "Behaviour")]
     pub(super) allow_quorum_risk: bool,
@@ -68,17 +71,17 @@ pub(super) struct HowArgs {
     stop_wait: Duration,
 }
 
-/// What is true once a member was removed.
+/// The result of removing a member.
 struct RemovalReport {
     cluster: String,
     name: String,
     is_removed: bool,
-    /// True where its node has no place in the cluster file any more.
+    /// True if its node should now be removed from the cluster file.
     is_surplus: bool,
     after: VotersAfter,
-    /// Why its host is as it was.
-    left: Option<String>,
-    pulse: PulseReport,
+    /// Why its host was left unchanged.
+    host_skipped: Option<String>,
+    availability: AvailabilityReport,
     receipt: Option<String>,
 }
 
@@ -92,8 +95,8 @@ impl Report for RemovalReport {
             removed: self.is_removed,
             voters: self.after.voters,
             tolerates_failures: self.after.tolerates,
-            host_left_as_it_is: self.left.as_deref(),
-            longest_pause_millis: self.pulse.longest_gap.as_secs_f64() * 1e3,
+            host_left_as_it_is: self.host_skipped.as_deref(),
+            longest_pause_millis: self.availability.longest_gap.as_secs_f64() * 1e3,
             receipt: self.receipt.as_deref(),
         }
     }
@@ -106,21 +109,21 @@ impl Report for RemovalReport {
             counted(self.after.tolerates, "failure"),
         ));
         if !self.is_removed {
-            let host = match self.left {
+            let host = match self.host_skipped {
                 Some(_) => "its host is out of reach",
                 None => "nothing of it is on its host",
             };
             page.line(format!(
-                "Nothing to do: {} is no member, and {host}.",
+                "Nothing to do: {} is not a member, and {host}.",
                 self.name
             ));
             return;
         }
         page.line(format!(
             "Longest pause for writers: {}.",
-            elapsed(self.pulse.longest_gap)
+            elapsed(self.availability.longest_gap)
         ));
-        if self.left.is_some() {
+        if self.host_skipped.is_some() {
             page.hint(format!(
                 "Once {0} is back: etcdha node clean {0}",
                 self.name
@@ -137,14 +140,15 @@ impl Report for RemovalReport {
 
 pub(super) fn run(args: &RemoveArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let spec = cluster_source::load(global, &args.common.cluster)?;
-    let (request, looked) = look(args, spec, output)?;
-    if let Some(report) = block_on(apply(args, &request, looked, output))?? {
+    let (request, observation) = observe_removal(args, spec, output)?;
+    if let Some(report) = block_on(apply(args, &request, observation, output))?? {
         output.emit(&report)?;
     }
     Ok(ExitCode::Done)
 }
 
-/// Stops and sets aside what removed members have left on these hosts. A host that is a member, or still down, is left alone.
+/// Stops etcd and sets aside the files that removed members left on these hosts. Skips hosts that
+/// are members or still down.
 pub(in crate::cli) fn clean_hosts(
     names: &[NodeName],
     rejoins: bool,
@@ -156,7 +160,7 @@ pub(in crate::cli) fn clean_hosts(
         let args = RemoveArgs {
             who: name.to_string(),
             rejoins,
-            how: HowArgs {
+            how: RemovalFlags {
                 allow_quorum_risk: false,
                 keep_apiservers: false,
                 stop_wait: Duration::from_secs(180),
@@ -164,21 +168,21 @@ pub(in crate::cli) fn clean_hosts(
             common: common.clone(),
         };
         let spec = cluster_source::load(global, &common.cluster)?;
-        let (request, looked) = look(&args, spec, output)?;
-        if looked.observed.listed.is_none() {
-            block_on(apply(&args, &request, looked, output))??;
-            look_again(&common.state.dir());
+        let (request, observation) = observe_removal(&args, spec, output)?;
+        if observation.observed.listed.is_none() {
+            block_on(apply(&args, &request, observation, output))??;
+            reset_baseline(&common.state.dir());
         }
     }
     Ok(())
 }
 
-fn look(
+fn observe_removal(
     args: &RemoveArgs,
     spec: ClusterSpec,
     output: &Output,
-) -> Result<(MemberRemoveRequest, Looked), CliError> {
-    learn(&args.common.state.dir()).map_err(receipt_error)?;
+) -> Result<(MemberRemoveRequest, RemoveObservation), CliError> {
+    fetch_remote_receipts(&args.common.state.dir()).map_err(receipt_error)?;
     let access = etcd::access(&args.common.etcd, Some(&spec))?;
     let request = MemberRemoveRequest {
         who: args.who.clone(),
@@ -192,50 +196,50 @@ fn look(
         spec,
     };
     let checking = output.progress("checking the cluster, the host and the apiservers");
-    let looked = block_on(observe(&request, &access))?.map_err(etcd::observe_error)?;
+    let observation = block_on(observe(&request, &access))?.map_err(etcd::observe_error)?;
     checking.done();
-    Ok((request, looked))
+    Ok((request, observation))
 }
 
-/// Returns no report of a dry run.
+/// Plans and applies the removal. Returns `None` for a dry run.
 async fn apply(
     args: &RemoveArgs,
     request: &MemberRemoveRequest,
-    looked: Looked,
+    observation: RemoveObservation,
     output: &Output,
 ) -> Result<Option<RemovalReport>, CliError> {
-    let plan = plan(request, &looked.observed).map_err(CliError::refusal)?;
-    let (spec, observed) = (&request.spec, &looked.observed);
+    let plan = plan(request, &observation.observed).map_err(CliError::refusal)?;
+    let (spec, observed) = (&request.spec, &observation.observed);
     let name = name_of(request, observed);
-    let standing = observed.view.standing();
+    let quorum = observed.view.quorum_status();
     let after = plan.steps.last().and_then(|step| step.voters);
     let after = after.unwrap_or(VotersAfter {
-        voters: standing.voters,
-        tolerates: standing.spare().unwrap_or(0),
+        voters: quorum.voters,
+        tolerates: quorum.fault_tolerance().unwrap_or(0),
     });
-    let left = match &observed.host {
-        Host::Away(why) => Some(why.clone()),
+    let host_skipped = match &observed.host {
+        Host::Unreachable(why) => Some(why.clone()),
         Host::Unknown | Host::Found(_) => None,
     };
-    let world = World {
+    let context = Context {
         nodes: spec
             .members
             .iter()
             .map(local_node)
             .chain([operator_node()])
             .collect(),
-        access: Some(looked.access.clone()),
-        ..World::default()
+        access: Some(observation.access.clone()),
+        ..Context::default()
     };
-    let pulse = Pulse::start(looked.access);
+    let availability = AvailabilityProbe::start(observation.access);
     let change = Change {
         plan,
         args: args.common.change,
         state: &args.common.state.dir(),
         scope: Scope::cluster(spec),
     };
-    let changed = change.run(world, output).await?;
-    let pulse = pulse.finish().await;
+    let changed = change.run(context, output).await?;
+    let availability = availability.finish().await;
     let receipt = match changed {
         Changed::DryRun => return Ok(None),
         Changed::Nothing if args.common.change.dry_run => return Ok(None),
@@ -248,8 +252,8 @@ async fn apply(
         is_removed: receipt.is_some(),
         is_surplus: observed.node.is_some() && !request.rejoins,
         after,
-        left,
-        pulse,
+        host_skipped,
+        availability,
         receipt,
     }))
 }

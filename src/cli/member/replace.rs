@@ -1,31 +1,33 @@
-//! `etcdha member replace`: what `remove` and `add` do, in the order that keeps the quorum.
+//! `etcdha member replace`: runs `remove` and `add` in the order that preserves the quorum.
 
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_model::NodeName;
+use etcdha_workflow::cluster::second_cluster;
+use etcdha_workflow::member::pending_removals::PendingRemovals;
+use etcdha_workflow::member::replace::{ReplaceStrategy, choose_strategy};
+use etcdha_workflow::{member, node};
 
+use super::add::{self, AddArgs};
+use super::common::{CommonArgs, ExistingArgs};
+use super::remove::{self, RemovalFlags, RemoveArgs};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::{learn, look_again, receipts};
-use crate::cli::cluster_source;
+use crate::cli::change::{backups, fetch_remote_receipts, receipts, reset_baseline};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
+use crate::cli::runtime::block_on;
 use crate::cli::undo::receipt_error;
-use crate::model::NodeName;
-use crate::ops::departures::Departures;
-use crate::ops::host_identity;
-use crate::ops::member_replace::{Order, order};
-
-use super::add::{self, AddArgs};
-use super::common::CommonArgs;
-use super::remove::{self, HowArgs, RemoveArgs};
+use crate::cli::{cluster_source, etcd};
 
 /// Replace a dead member, or move a healthy one to another host
 ///
 /// A dead member is removed, then its host joins again with an empty data directory, or another
 /// host in its place. A healthy member stays until the other host votes, so that the cluster
-/// tolerates as many failures as before. If the command is interrupted, run it again.
+/// tolerates as many failures as before. A member that has bootstrapped a second cluster on an
+/// empty disk is stopped first. If the command is interrupted, run it again.
 ///
 /// Example:
 ///   $ etcdha member replace m2
@@ -49,7 +51,9 @@ pub(super) struct ReplaceArgs {
     wait: Duration,
 
     #[command(flatten)]
-    how: HowArgs,
+    how: RemovalFlags,
+    #[command(flatten)]
+    existing: ExistingArgs,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -57,37 +61,43 @@ pub(super) struct ReplaceArgs {
 pub(super) fn run(args: &ReplaceArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let spec = cluster_source::load(global, &args.common.cluster)?;
     let (who, with) = (&args.who, args.with.as_ref().unwrap_or(&args.who));
-    // Before anybody is removed: a slip in the successor's name would leave the cluster a member short.
+    // Check before removing: a typo in the successor's name would leave the cluster a member short.
     let new = add::etcd_member(&spec, with)?;
     let Some(old) = spec.member(who) else {
         let what = format!("{who} is not in the cluster file");
         return Err(CliError::usage(what).fix("name the node as the file does"));
     };
-    let view = args.common.look(&spec)?;
-    host_identity::demand_running(&spec, [new]).map_err(CliError::refusal)?;
     let state = args.common.state.dir();
-    learn(&state).map_err(receipt_error)?;
-    let earlier = Departures::read(&spec, &receipts(&state));
+    fetch_remote_receipts(&state).map_err(receipt_error)?;
+    let earlier = PendingRemovals::read(&spec, &receipts(&state));
+    let access = etcd::access(&args.common.etcd, Some(&spec))?;
+    let view = block_on(second_cluster::observe(&spec, &access, &earlier))?;
+    let view = view.map_err(|error| etcd::cluster_error(&error))?;
+    node::identity::ensure_running(&spec, [new]).map_err(CliError::refusal)?;
+    let mut staying = member::config::observe(&spec, &view, &backups(&state));
+    staying.retain(|config| config.node != *who);
+    member::config::ensure_no_lint_errors(&staying, &args.existing.lint.ignore_lint)
+        .map_err(CliError::refusal)?;
     let add = || add(args, with, global, output);
     let remove = |old: &str| remove(args, old, global, output);
-    match order(&spec, &view, (old, new), &earlier).map_err(CliError::refusal)? {
-        Order::Join => add(),
-        Order::CleanThenJoin => {
+    match choose_strategy(&spec, &view, (old, new), &earlier).map_err(CliError::refusal)? {
+        ReplaceStrategy::Join => add(),
+        ReplaceStrategy::CleanThenJoin => {
             let hosts = std::slice::from_ref(who);
             remove::clean_hosts(hosts, with == who, &args.common, global, output)?;
             add()
         }
-        Order::JoinThenRemove(old) => {
+        ReplaceStrategy::JoinThenRemove(old) => {
             let what = format!("{who} is removed");
             then(args, add()?, &what, output, || remove(&old))
         }
-        Order::RemoveThenJoin(old) => {
+        ReplaceStrategy::RemoveThenJoin(old) => {
             then(args, remove(&old)?, &format!("{with} joins"), output, add)
         }
     }
 }
 
-/// What follows is planned from what is there by then.
+/// Runs the second phase if the first succeeded. It is planned from the state at that time.
 fn then(
     args: &ReplaceArgs,
     first: ExitCode,
@@ -102,7 +112,7 @@ fn then(
     if args.common.change.dry_run {
         return Ok(first);
     }
-    look_again(&args.common.state.dir());
+    reset_baseline(&args.common.state.dir());
     next()
 }
 
@@ -121,9 +131,11 @@ fn add(args: &ReplaceArgs, with: &NodeName, global: &GlobalArgs, output: &Output
         names: vec![with.clone()],
         max_lag: add::MAX_LAG,
         wait: args.wait,
-        // There were as many before.
+        // The cluster had as many members before.
         allow_two: true,
         replace_certificates: false,
+        replaced: Some(args.who.clone()),
+        existing: args.existing.clone(),
         common: args.common.clone(),
     };
     add::run(&add, global, output)

@@ -1,24 +1,25 @@
-//! `etcdha cluster grow` and `etcdha cluster shrink`: what `member add` and `member remove` do, until there are as many as wished.
+//! `etcdha cluster grow` and `etcdha cluster shrink`: run `member add` or `member remove` until the
+//! cluster has the requested size.
 
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_clients::etcd::ClusterView;
+use etcdha_model::{MemberSpec, counted};
+use etcdha_workflow::cluster::size::{joining, leaving};
+use etcdha_workflow::member::add::is_restart_due;
+use etcdha_workflow::member::pending_removals::PendingRemovals;
 
+use super::add::{self, AddArgs};
+use super::common::{CommonArgs, ExistingArgs};
+use super::remove::{self, RemovalFlags, RemoveArgs};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::{self, look_again, receipts};
+use crate::cli::change::{self, backups, receipts, reset_baseline};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
-use crate::cluster::ClusterView;
-use crate::model::counted;
-use crate::ops::cluster_size::{joining, leaving};
-use crate::ops::departures::Departures;
-
-use super::add::{self, AddArgs};
-use super::common::CommonArgs;
-use super::remove::{self, HowArgs, RemoveArgs};
 
 /// Add members until the cluster has three or five, data in place
 ///
@@ -42,6 +43,8 @@ pub(in crate::cli) struct GrowArgs {
     wait: Duration,
 
     #[command(flatten)]
+    existing: ExistingArgs,
+    #[command(flatten)]
     common: CommonArgs,
 }
 
@@ -63,7 +66,7 @@ pub(in crate::cli) struct ShrinkArgs {
     to: usize,
 
     #[command(flatten)]
-    how: HowArgs,
+    how: RemovalFlags,
     #[command(flatten)]
     common: CommonArgs,
 }
@@ -86,8 +89,17 @@ fn nothing_to_do(view: &ClusterView, output: &Output) -> Outcome {
 
 pub(in crate::cli) fn grow(args: &GrowArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let spec = cluster_source::load(global, &args.common.cluster)?;
-    let view = args.common.look(&spec)?;
-    let names = joining(&spec, &view, args.to).map_err(CliError::refusal)?;
+    let view = args.common.observe(&spec)?;
+    let mut names = joining(&spec, &view, args.to).map_err(CliError::refusal)?;
+    let state = args.common.state.dir();
+    if names.is_empty() && is_restart_due(&spec, &view, &receipts(&state), &backups(&state)) {
+        // Adding a member that already votes only performs the pending restarts.
+        let votes = |node: &&MemberSpec| {
+            let url = spec.peer_url(node);
+            view.voters().any(|it| it.info.peer_urls.contains(&url))
+        };
+        names.extend(spec.staying_members().find(votes).map(|it| it.name.clone()));
+    }
     if names.is_empty() {
         return nothing_to_do(&view, output);
     }
@@ -97,6 +109,8 @@ pub(in crate::cli) fn grow(args: &GrowArgs, global: &GlobalArgs, output: &Output
         wait: args.wait,
         allow_two: false,
         replace_certificates: false,
+        replaced: None,
+        existing: args.existing.clone(),
         common: args.common.clone(),
     };
     add::run(&add, global, output)
@@ -104,35 +118,34 @@ pub(in crate::cli) fn grow(args: &GrowArgs, global: &GlobalArgs, output: &Output
 
 pub(in crate::cli) fn shrink(args: &ShrinkArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let spec = cluster_source::load(global, &args.common.cluster)?;
-    // A run may have ended between the member list and the host.
-    let begun = Departures::read(&spec, &receipts(&args.common.state.dir()));
+    // An earlier run may have ended after removing a member but before cleaning its host.
+    let begun = PendingRemovals::read(&spec, &receipts(&args.common.state.dir()));
     remove::clean_hosts(&begun.uncleaned, false, &args.common, global, output)?;
-    let view = args.common.look(&spec)?;
+    let view = args.common.observe(&spec)?;
     let first = leaving(&spec, &view, args.to);
     if first.is_empty() {
         return nothing_to_do(&view, output);
     }
-    // Each removal is judged on its own, which would stop five members only at three.
+    // Each removal is checked separately, so shrinking from five would only be refused at three.
     if args.to == 1 && first.len() > 1 && !args.how.allow_quorum_risk {
         let why = "one member tolerates no failure, and neither do the two before it";
         return Err(CliError::refused("quorum-at-risk", why)
             .fix("save a snapshot, then add --allow-quorum-risk"));
     }
     let mut next = first.first().cloned();
-    for place in 0..first.len() {
+    for index in 0..first.len() {
         let Some(who) = next else { break };
         let code = remove(args, who, global, output)?;
         if code != ExitCode::Done {
             return Ok(code);
         }
-        next = match args.common.change.dry_run {
-            true => first.get(place + 1).cloned(),
-            // Another one may lead by now, or have failed.
-            false => {
-                look_again(&args.common.state.dir());
-                let view = args.common.look(&spec)?;
-                leaving(&spec, &view, args.to).into_iter().next()
-            }
+        next = if args.common.change.dry_run {
+            first.get(index + 1).cloned()
+        } else {
+            // The leader may have changed by now, or a member may have failed.
+            reset_baseline(&args.common.state.dir());
+            let view = args.common.observe(&spec)?;
+            leaving(&spec, &view, args.to).into_iter().next()
         };
     }
     Ok(ExitCode::Done)

@@ -3,26 +3,26 @@
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_clients::etcd::{ClusterView, observe_settled};
+use etcdha_model::ClusterSpec;
+use etcdha_plan::{Context, Plan};
+use etcdha_workflow::Refusal;
+use etcdha_workflow::member;
+use etcdha_workflow::member::kubernetes_view::KubernetesView;
+use etcdha_workflow::member::roles::PromoteOptions;
+use etcdha_workflow::node::files::{local_node, operator_node};
 use serde::Serialize;
 
+use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::{Change, Changed, Scope};
+use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
 use crate::cli::runtime::block_on;
 use crate::cli::{cluster_source, etcd};
-use crate::cluster::{ClusterView, observe_settled};
-use crate::model::ClusterSpec;
-use crate::ops::Refusal;
-use crate::ops::kubernetes_view::KubernetesView;
-use crate::ops::member_roles::{self, Promotion};
-use crate::ops::node_files::{local_node, operator_node};
-use crate::plan::{Plan, World};
-
-use super::common::CommonArgs;
 
 /// Move leadership to another member
 ///
@@ -79,10 +79,12 @@ pub(super) struct PromoteArgs {
     allow_two: bool,
 
     #[command(flatten)]
+    lint: LintArgs,
+    #[command(flatten)]
     common: CommonArgs,
 }
 
-/// What is true afterwards.
+/// The result of a role change.
 struct RoleReport {
     kind: v1::MemberRole,
     cluster: String,
@@ -105,8 +107,8 @@ impl Report for RoleReport {
     }
 
     fn page(&self, page: &mut Page) {
-        let (member, was_so) = (&self.member, !self.is_changed);
-        page.line(match (self.kind, was_so) {
+        let (member, unchanged) = (&self.member, !self.is_changed);
+        page.line(match (self.kind, unchanged) {
             (v1::MemberRole::Leader, false) => format!("{member} leads."),
             (v1::MemberRole::Leader, true) => format!("Nothing to do: {member} leads already."),
             (v1::MemberRole::Voter, false) => format!("{member} votes."),
@@ -120,11 +122,11 @@ impl Report for RoleReport {
 
 pub(super) fn move_leader(args: &MoveLeaderArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let plan = |spec: &ClusterSpec, view: &ClusterView, kubernetes: &KubernetesView| {
-        let plan = member_roles::move_leader(
+        let plan = member::roles::move_leader(
             spec,
             view,
             args.who.as_deref(),
-            &kubernetes.shaky(spec, view),
+            &kubernetes.at_risk(spec, view),
         )?;
         let name = plan.headline.trim_end_matches(" leads").to_owned();
         Ok((plan, name))
@@ -133,15 +135,19 @@ pub(super) fn move_leader(args: &MoveLeaderArgs, global: &GlobalArgs, output: &O
 }
 
 pub(super) fn promote(args: &PromoteArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let wish = Promotion {
+    let options = PromoteOptions {
         max_lag: args.max_lag,
         wait_seconds: args.wait.as_secs(),
         allow_two: args.allow_two,
     };
     let plan = |spec: &ClusterSpec, view: &ClusterView, kubernetes: &KubernetesView| {
-        let mut plan = member_roles::promote(spec, view, &args.who, wish)?;
-        if let Some(member) = member_roles::listed(spec, view, &args.who) {
-            member_roles::tell_kubeadm(spec, member, kubernetes, &mut plan);
+        let mut plan = member::roles::promote(spec, view, &args.who, options)?;
+        if !plan.is_empty() {
+            let configs = member::config::observe(spec, view, &backups(&args.common.state.dir()));
+            member::config::ensure_no_lint_errors(&configs, &args.lint.ignore_lint)?;
+        }
+        if let Some(member) = member::roles::listed(spec, view, &args.who) {
+            member::roles::update_kubeadm_config(spec, member, kubernetes, &mut plan);
         }
         Ok((plan, args.who.clone()))
     };
@@ -159,15 +165,15 @@ fn run(
     let access = etcd::access(&args.etcd, Some(&spec))?;
     block_on(async {
         let view = observe_settled(&access).await;
-        let view = view.map_err(|error| etcd::no_answer(&error))?;
+        let view = view.map_err(|error| etcd::cluster_error(&error))?;
         let kubeconfig = args.kubernetes.kubeconfig.as_deref();
-        let kubernetes = KubernetesView::look(&spec, kubeconfig, access.timeout).await;
+        let kubernetes = KubernetesView::observe(&spec, kubeconfig, access.timeout).await;
         let (plan, member) = plan(&spec, &view, &kubernetes).map_err(CliError::refusal)?;
         let nodes = spec.members.iter().map(local_node);
-        let world = World {
+        let context = Context {
             nodes: nodes.chain([operator_node()]).collect(),
             access: Some(access.with_endpoints(view.live_endpoints())),
-            ..World::default()
+            ..Context::default()
         };
         let change = Change {
             plan,
@@ -175,7 +181,7 @@ fn run(
             state: &args.state.dir(),
             scope: Scope::cluster(&spec),
         };
-        let receipt = match change.run(world, output).await? {
+        let receipt = match change.run(context, output).await? {
             Changed::DryRun => return Ok(ExitCode::Done),
             Changed::Nothing if args.change.dry_run => return Ok(ExitCode::Done),
             Changed::Nothing => None,

@@ -1,9 +1,10 @@
-//! A member as a table row and as a document.
+//! Formats a member for tables and JSON.
 
-use crate::apiserver::NodeState;
+use etcdha_clients::apiserver::NodeState;
+use etcdha_workflow::cluster::status::MemberRow;
+use etcdha_workflow::member::remarks::Remark;
+
 use crate::cli::output::json::v1;
-use crate::ops::cluster_status::MemberRow;
-use crate::ops::member_remarks::Remark;
 
 /// The host part of the member's first peer URL.
 pub(in crate::cli) fn address(row: &MemberRow) -> String {
@@ -17,7 +18,7 @@ pub(in crate::cli) fn address(row: &MemberRow) -> String {
     host.unwrap_or_default().trim_matches(['[', ']']).to_owned()
 }
 
-/// The document of a member.
+/// Converts a member to its JSON form.
 pub(in crate::cli) fn json_member(row: &MemberRow) -> v1::Member {
     let live = row.live.as_ref();
     v1::Member {
@@ -25,8 +26,8 @@ pub(in crate::cli) fn json_member(row: &MemberRow) -> v1::Member {
         id: row.id.to_string(),
         role: row.role.as_str(),
         started: row.started,
-        healthy: row.complaint.is_none(),
-        complaint: row.complaint.clone(),
+        healthy: row.unhealthy_reason.is_none(),
+        complaint: row.unhealthy_reason.clone(),
         peer_urls: row.peer_urls.clone(),
         client_urls: row.client_urls.clone(),
         version: live.map(|live| live.version.clone()),
@@ -47,9 +48,10 @@ pub(in crate::cli) fn json_member(row: &MemberRow) -> v1::Member {
 
 #[cfg(test)]
 mod tests {
+    use etcdha_model::MemberId;
+    use etcdha_workflow::cluster::status::MemberRole;
+
     use super::*;
-    use crate::model::MemberId;
-    use crate::ops::cluster_status::MemberRole;
 
     #[test]
     fn the_address_is_the_bare_host() {
@@ -63,7 +65,7 @@ mod tests {
             live: None,
             alarms: vec![],
             certificate_days: None,
-            complaint: None,
+            unhealthy_reason: None,
             node: None,
             remark: None,
         };

@@ -4,23 +4,23 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_model::NodeName;
+use etcdha_plan::Context;
+use etcdha_workflow::member;
+use etcdha_workflow::member::update::{MemberUpdateRequest, declare, moved, observe, plan};
+use etcdha_workflow::node::files::{local_node, operator_node};
 
+use super::add::etcd_member;
+use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::{Change, Changed, Scope, backups, learn, receipts};
+use crate::cli::change::{Change, Changed, Scope, backups, fetch_remote_receipts, receipts};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd, secrets};
-use crate::model::NodeName;
-use crate::ops::member_update::{MemberUpdateRequest, declare, moved, observe, plan};
-use crate::ops::node_files::{local_node, operator_node};
-use crate::plan::World;
-
-use super::add::etcd_member;
-use super::common::CommonArgs;
 
 /// Move a member to another address, data in place
 ///
@@ -55,13 +55,15 @@ pub(super) struct UpdateArgs {
     wait: Duration,
 
     #[command(flatten)]
+    lint: LintArgs,
+    #[command(flatten)]
     common: CommonArgs,
 }
 
 pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Outcome {
     let mut spec = cluster_source::load(global, &args.common.cluster)?;
     etcd_member(&spec, &args.node)?;
-    learn(&args.common.state.dir()).map_err(receipt_error)?;
+    fetch_remote_receipts(&args.common.state.dir()).map_err(receipt_error)?;
     let mut declaration = None;
     if let Some(address) = args.address {
         let file = cluster_source::read(global)?.ok_or_else(cluster_source::no_file)?;
@@ -85,11 +87,20 @@ pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Ou
     };
     block_on(async {
         let checking = output.progress("checking the cluster and the host");
-        let looked = observe(&request, &member, &access).await;
-        let looked = looked.map_err(etcd::observe_error)?;
+        let observation = observe(&request, &member, &access).await;
+        let observation = observation.map_err(etcd::observe_error)?;
         checking.done();
-        let plan = plan(&request, &member, &looked.observed).map_err(CliError::refusal)?;
-        let world = World {
+        let plan = plan(&request, &member, &observation.observed).map_err(CliError::refusal)?;
+        if !plan.is_empty() {
+            let configs = member::config::observe(
+                &request.spec,
+                &observation.observed.view,
+                &request.backup_dir,
+            );
+            member::config::ensure_no_lint_errors(&configs, &args.lint.ignore_lint)
+                .map_err(CliError::refusal)?;
+        }
+        let context = Context {
             nodes: request
                 .spec
                 .members
@@ -97,9 +108,9 @@ pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Ou
                 .map(local_node)
                 .chain([operator_node()])
                 .collect(),
-            access: Some(looked.access),
-            authority: looked.authority,
-            ..World::default()
+            access: Some(observation.access),
+            authority: observation.authority,
+            ..Context::default()
         };
         let change = Change {
             plan,
@@ -107,7 +118,7 @@ pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Ou
             state: &args.common.state.dir(),
             scope: Scope::cluster(&request.spec),
         };
-        match change.run_and_report(world, output).await? {
+        match change.run_and_report(context, output).await? {
             Changed::DryRun => {}
             Changed::Nothing => output.note("Nothing to do: the member has these addresses."),
             Changed::Applied(_) => output.note("Next: etcdha status"),

@@ -1,24 +1,24 @@
 //! `etcdha node check`.
 
 use clap::Args;
+use etcdha_host::node::check::Finding;
+use etcdha_model::{NodeName, Severity, counted};
+use etcdha_workflow::node::check::{CheckedNode, NodeCheckReport, check};
 use serde::Serialize;
 
 use crate::cli::args::GlobalArgs;
-use crate::cli::cluster_source::{demand_known, load_if_there, no_file};
+use crate::cli::cluster_source::{ensure_known_nodes, load_optional, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, Tone, clean};
-use crate::model::{LintSeverity, NodeName, counted};
-use crate::node::check::Finding;
-use crate::ops::node_check::{CheckedNode, NodeCheckReport, check};
+use crate::cli::output::{Output, Page, Report, Style, Table, sanitize};
 
 /// Check whether hosts are ready for etcd and Kubernetes
 ///
-/// Checks swap, kernel modules, sysctls, ports, fsync latency, clocks, name resolution, the kubelet,
-/// the container runtime, firewalls between the nodes, and data left by an earlier member. It checks
-/// this machine and all hosts with ssh: in parallel. Nothing is changed; the disk is measured with
-/// a temporary file.
+/// Checks swap, kernel modules, sysctls, ports, fsync latency, clocks, name resolution, the
+/// kubelet, the container runtime, firewalls between the nodes, and data left by an earlier member.
+/// It checks this machine and all hosts with ssh: in parallel. Nothing is changed; the disk is
+/// measured with a temporary file.
 ///
 /// Examples:
 ///   $ etcdha node check
@@ -37,7 +37,7 @@ pub(super) struct CheckArgs {
 struct CheckDocument(NodeCheckReport);
 
 impl CheckDocument {
-    fn count(&self, severity: LintSeverity) -> usize {
+    fn count(&self, severity: Severity) -> usize {
         let findings = self.0.findings.iter();
         findings.filter(|found| found.severity == severity).count()
     }
@@ -50,8 +50,8 @@ impl Report for CheckDocument {
         let report = &self.0;
         v1::NodeCheck {
             healthy: report.findings.is_empty(),
-            errors: self.count(LintSeverity::Error),
-            warnings: self.count(LintSeverity::Warning),
+            errors: self.count(Severity::Error),
+            warnings: self.count(Severity::Warning),
             nodes: report.nodes.iter().map(node).collect(),
             not_checked: report.not_checked.iter().map(ToString::to_string).collect(),
             findings: report.findings.iter().map(finding).collect(),
@@ -64,15 +64,16 @@ impl Report for CheckDocument {
             page.blank();
         }
         for found in &self.0.findings {
-            draw(page, found);
+            print_finding(page, found);
         }
-        page.line(match self.0.findings.is_empty() {
-            true => format!("{}.", Tone::Good.paint("Nothing is wrong")),
-            false => format!(
+        page.line(if self.0.findings.is_empty() {
+            format!("{}.", Style::Good.paint("Nothing is wrong"))
+        } else {
+            format!(
                 "{}, {}",
-                counted(self.count(LintSeverity::Error), "error"),
-                counted(self.count(LintSeverity::Warning), "warning")
-            ),
+                counted(self.count(Severity::Error), "error"),
+                counted(self.count(Severity::Warning), "warning")
+            )
         });
         if !self.0.not_checked.is_empty() {
             let names: Vec<_> = self.0.not_checked.iter().map(NodeName::as_str).collect();
@@ -99,7 +100,7 @@ fn finding(found: &Finding) -> v1::NodeFinding {
         rule: found.rule.id(),
         name: found.rule.name(),
         severity: found.severity.as_str(),
-        node: found.node.to_string(),
+        node: found.location.to_string(),
         message: found.message.clone(),
         fix: found.fix.clone(),
     }
@@ -113,7 +114,7 @@ fn table(report: &NodeCheckReport) -> Table {
         let millis = |time: std::time::Duration| format!("{:.1} ms", time.as_secs_f64() * 1000.0);
         let count = |severity| {
             let found = report.findings.iter();
-            let found = found.filter(|it| it.node == node.name && it.severity == severity);
+            let found = found.filter(|it| it.location == node.name && it.severity == severity);
             found.count().to_string()
         };
         table.row([
@@ -121,39 +122,36 @@ fn table(report: &NodeCheckReport) -> Table {
             node.disk.map(|disk| millis(disk.p50)).unwrap_or_default(),
             node.disk.map(|disk| millis(disk.p99)).unwrap_or_default(),
             format!("{:+} ms", node.clock_ahead),
-            count(LintSeverity::Error),
-            count(LintSeverity::Warning),
+            count(Severity::Error),
+            count(Severity::Warning),
         ]);
     }
     table
 }
 
-fn draw(page: &mut Page, found: &Finding) {
-    let tone = match found.severity {
-        LintSeverity::Error => Tone::Bad,
-        _ => Tone::Warn,
-    };
+fn print_finding(page: &mut Page, found: &Finding) {
+    let style = Style::from(found.severity);
     page.line(format!(
         "{}  {}  {} {}",
-        Tone::Strong.paint(found.node.as_str()),
-        tone.paint(found.severity.as_str()),
+        Style::Strong.paint(found.location.as_str()),
+        style.paint(found.severity.as_str()),
         found.rule.id(),
         found.rule.name()
     ));
-    page.line(format!("    {}", clean(&found.message)));
+    page.line(format!("    {}", sanitize(&found.message)));
     page.line(format!(
         "    {} {}",
-        Tone::Good.paint("fix:"),
-        clean(&found.fix)
+        Style::Good.paint("fix:"),
+        sanitize(&found.fix)
     ));
 }
 
 pub(super) fn run(args: &CheckArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_if_there(global)?.ok_or_else(no_file)?;
-    demand_known(&args.nodes, &spec)?;
+    let spec = load_optional(global)?.ok_or_else(no_file)?;
+    ensure_known_nodes(&args.nodes, &spec)?;
     let report = CheckDocument(check(&spec, &args.nodes).map_err(CliError::from)?);
     output.emit(&report)?;
-    Ok(match report.count(LintSeverity::Error) {
+    Ok(match report.count(Severity::Error) {
         0 => ExitCode::Done,
         _ => ExitCode::Problems,
     })

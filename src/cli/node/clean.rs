@@ -1,30 +1,31 @@
 //! `etcdha node clean`.
 
 use clap::Args;
+use etcdha_model::is_ssh_destination;
+use etcdha_plan::Context;
+use etcdha_workflow::member::pending_removals::PendingRemovals;
+use etcdha_workflow::node;
+use etcdha_workflow::node::clean::Prepared;
+use etcdha_workflow::node::files::local_node;
+use etcdha_workflow::ssh::clean;
 use serde::Serialize;
 
 use crate::cli::args::GlobalArgs;
-use crate::cli::change::{Change, Scope, of_several_plans, receipts};
-use crate::cli::cluster_source::{declared, load, ssh_error, ssh_wish};
+use crate::cli::change::{Change, Scope, receipts, with_applied_plans};
+use crate::cli::cluster_source::{load, load_optional_offline, ssh_error, ssh_options};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::member::{CommonArgs, clean_hosts};
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
 use crate::cli::runtime::block_on;
-use crate::model::is_ssh_destination;
-use crate::ops::departures::Departures;
-use crate::ops::node_clean::{self, Prepared};
-use crate::ops::node_files::local_node;
-use crate::ops::ssh_hosts::clean;
-use crate::plan::World;
 
 /// Remove what former members and etcdha have left on hosts
 ///
-/// If a member was removed while its host was down, its etcd is stopped, and its manifest and data
-/// are set aside. On hosts that have neither Kubernetes nor etcd, the changes of `node prepare` are
-/// reverted. Finally, the copy of etcdha that was uploaded over ssh is deleted. Receipts and
-/// backups stay.
+/// If a member was removed while its host was down, or left out of a restore, its etcd is stopped,
+/// and its manifest and data are set aside. On hosts that have neither Kubernetes nor etcd, the
+/// changes of `node prepare` are reverted. Finally, the copy of etcdha that was uploaded over ssh
+/// is deleted. Receipts and backups stay.
 ///
 /// Examples:
 ///   $ etcdha node clean
@@ -72,47 +73,49 @@ impl Report for CleanReport {
 }
 
 pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    if let Some(odd) = args.hosts.iter().find(|name| !is_ssh_destination(name)) {
-        return Err(CliError::usage(format!("{odd:?} is no name of a host"))
-            .expected("a member, a name that ssh knows, or USER@ADDRESS"));
+    if let Some(invalid) = args.hosts.iter().find(|name| !is_ssh_destination(name)) {
+        return Err(
+            CliError::usage(format!("{invalid:?} is not a valid host name"))
+                .expected("a member, a name that ssh knows, or USER@ADDRESS"),
+        );
     }
-    let spec = declared(global)?;
+    let spec = load_optional_offline(global)?;
     let receipts = receipts(&args.common.state.dir());
     let mut removed = spec
         .as_ref()
-        .map(|spec| Departures::read(spec, &receipts))
+        .map(|spec| PendingRemovals::read(spec, &receipts))
         .unwrap_or_default()
         .uncleaned;
     removed.retain(|name| args.hosts.is_empty() || args.hosts.contains(&name.to_string()));
     let (mut done, mut failed) = (Vec::new(), Vec::new());
     match clean_hosts(&removed, false, &args.common, global, output) {
-        // The copies can go although etcd does not answer.
+        // The uploaded binaries can be deleted even if etcd does not answer.
         Err(error) if error.exit_code() == ExitCode::Failed && !args.common.change.dry_run => {
             failed.push(error);
         }
-        ended => of_several_plans(ended)?,
+        ended => with_applied_plans(ended)?,
     }
-    let meant = spec.as_ref().filter(|_| !args.keep_prepared);
-    let mut prepared = meant
-        .map(|spec| node_clean::prepared(spec, &receipts))
+    let selected = spec.as_ref().filter(|_| !args.keep_prepared);
+    let mut prepared = selected
+        .map(|spec| node::clean::prepared(spec, &receipts))
         .unwrap_or_default();
     prepared.retain(|name, _| args.hosts.is_empty() || args.hosts.contains(name));
     if !prepared.is_empty() {
         let unprepared = unprepare(&prepared, &args.common, global, output);
-        failed.extend(of_several_plans(unprepared)?);
+        failed.extend(with_applied_plans(unprepared)?);
     }
     if args.common.change.dry_run {
         output.note("The copies of etcdha would be deleted.");
         return CliError::all(failed).map_or(Ok(ExitCode::Done), Err);
     }
-    for (name, cleaned) in clean(spec.as_ref(), &args.hosts, &ssh_wish(global)) {
+    for (name, cleaned) in clean(spec.as_ref(), &args.hosts, &ssh_options(global)) {
         match cleaned {
             Ok(removed) => done.push((name, removed)),
             Err(error) => failed.push(ssh_error(error)),
         }
     }
-    let is_none_meant = removed.is_empty() && prepared.is_empty() && args.hosts.is_empty();
-    if done.is_empty() && failed.is_empty() && is_none_meant {
+    let is_none_selected = removed.is_empty() && prepared.is_empty() && args.hosts.is_empty();
+    if done.is_empty() && failed.is_empty() && is_none_selected {
         return Err(CliError::usage("no member has ssh: in the cluster file")
             .fix("name the hosts: etcdha node clean HOST…"));
     }
@@ -120,7 +123,8 @@ pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Out
     CliError::all(failed).map_or(Ok(ExitCode::Done), Err)
 }
 
-/// Takes back `node prepare`. Returns why some hosts could not be looked at: they don't hold up the others.
+/// Reverts `node prepare`. Returns the errors of hosts that could not be observed; they don't block
+/// the others.
 fn unprepare(
     prepared: &Prepared,
     common: &CommonArgs,
@@ -129,13 +133,13 @@ fn unprepare(
 ) -> Result<Vec<CliError>, CliError> {
     let spec = load(global, &common.cluster)?;
     let (mut hosts, mut failed) = (Vec::new(), Vec::new());
-    for looked in node_clean::observe(&spec, prepared) {
-        match looked {
+    for observation in node::clean::observe(&spec, prepared) {
+        match observation {
             Ok(host) => hosts.push(host),
             Err(error) => failed.push(CliError::failed("a host stays prepared").cause(&error)),
         }
     }
-    let plan = node_clean::plan(&hosts).map_err(CliError::refusal)?;
+    let plan = node::clean::plan(&hosts).map_err(CliError::refusal)?;
     if plan.is_empty() {
         plan.notes.iter().for_each(|note| output.note(note));
         return Ok(failed);
@@ -146,10 +150,10 @@ fn unprepare(
         state: &common.state.dir(),
         scope: Scope::cluster(&spec).and("nodes"),
     };
-    let world = World {
+    let context = Context {
         nodes: spec.members.iter().map(local_node).collect(),
-        ..World::default()
+        ..Context::default()
     };
-    block_on(change.run(world, output))??;
+    block_on(change.run(context, output))??;
     Ok(failed)
 }

@@ -7,12 +7,12 @@ mod prepare;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use etcdha_workflow::{node, ssh};
 
 use super::args::GlobalArgs;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::Output;
-use crate::ops::{node_serve, node_sudo, ssh_hosts};
 
 /// Check and prepare hosts, or remove etcdha from them
 #[derive(Args, Debug)]
@@ -26,19 +26,19 @@ enum NodeCommand {
     Check(check::CheckArgs),
     Prepare(prepare::PrepareArgs),
     Clean(Box<clean::CleanArgs>),
-    /// Do what a run on another machine wants done here; etcdha starts itself so
+    /// Run as the agent of an etcdha on another machine; for internal use
     #[command(hide = true)]
     Serve,
-    /// Check that this copy is the one that was sent
+    /// Check that this copy is the one that was uploaded
     #[command(hide = true)]
     Arrived {
         /// Release and digest
         proof: String,
     },
-    /// Serve as root, by sudo
+    /// Run the agent as root, using sudo
     #[command(hide = true)]
     BecomeRoot,
-    /// Become sudo on a terminal of its own
+    /// Exec sudo on a separate terminal
     #[command(hide = true)]
     Sudo {
         /// The terminal
@@ -51,10 +51,12 @@ pub(super) fn run(args: &NodeArgs, global: &GlobalArgs, output: &Output) -> Outc
         NodeCommand::Check(args) => return check::run(args, global, output),
         NodeCommand::Prepare(args) => return prepare::run(args, global, output),
         NodeCommand::Clean(args) => return clean::run(args, global, output),
-        NodeCommand::Serve => node_serve::serve().map_err(CliError::from)?,
-        NodeCommand::Arrived { proof } => ssh_hosts::arrived(proof).map_err(CliError::from)?,
-        NodeCommand::BecomeRoot => node_sudo::serve_as_root().map_err(CliError::from)?,
-        NodeCommand::Sudo { terminal } => return Err(node_sudo::ask_on(terminal).into()),
+        NodeCommand::Serve => node::serve::serve().map_err(CliError::from)?,
+        NodeCommand::Arrived { proof } => {
+            ssh::verify_upload(proof).map_err(CliError::from)?;
+        }
+        NodeCommand::BecomeRoot => node::sudo::serve_as_root().map_err(CliError::from)?,
+        NodeCommand::Sudo { terminal } => return Err(node::sudo::exec_sudo(terminal).into()),
     }
     Ok(ExitCode::Done)
 }

@@ -1,19 +1,19 @@
 //! `etcdha node prepare`.
 
 use clap::Args;
+use etcdha_model::NodeName;
+use etcdha_plan::Context;
+use etcdha_workflow::node;
+use etcdha_workflow::node::files::local_node;
+use etcdha_workflow::node::prepare::{observe, plan};
 
 use crate::cli::args::{ChangeArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
-use crate::cli::cluster_source::{demand_known, load_if_there, no_file};
+use crate::cli::cluster_source::{ensure_known_nodes, load_optional, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
-use crate::model::NodeName;
-use crate::ops::host_identity;
-use crate::ops::node_files::local_node;
-use crate::ops::node_prepare::{observe, plan};
-use crate::plan::World;
 
 /// Prepare hosts for Kubernetes: kernel modules, settings, swap and names
 ///
@@ -21,6 +21,10 @@ use crate::plan::World;
 /// reboots. On hosts that run no pods, the kernel is left alone. Run it before kubeadm init or
 /// join. All hosts are changed in parallel. `etcdha undo` reverts everything; so does
 /// `etcdha node clean`, once a host has left the cluster.
+///
+/// Swap stays on if the kubelet allows it. A link with routes from IPv6 router advertisements gets
+/// accept_ra=2 before forwarding is turned on. /etc/hosts gets only names of nodes that the host
+/// can't resolve, never extraNames.
 ///
 /// Examples:
 ///   $ etcdha node prepare --dry-run
@@ -41,11 +45,14 @@ pub(super) struct PrepareArgs {
 }
 
 pub(super) fn run(args: &PrepareArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_if_there(global)?.ok_or_else(no_file)?;
-    demand_known(&args.nodes, &spec)?;
-    let is_meant = |name: &NodeName| args.nodes.is_empty() || args.nodes.contains(name);
-    let meant = spec.members.iter().filter(|member| is_meant(&member.name));
-    host_identity::demand(&spec, meant)?;
+    let spec = load_optional(global)?.ok_or_else(no_file)?;
+    ensure_known_nodes(&args.nodes, &spec)?;
+    let is_selected = |name: &NodeName| args.nodes.is_empty() || args.nodes.contains(name);
+    let selected = spec
+        .members
+        .iter()
+        .filter(|member| is_selected(&member.name));
+    node::identity::ensure(&spec, selected)?;
     let hosts = observe(&spec, &args.nodes).map_err(CliError::from)?;
     let change = Change {
         plan: plan(&spec, &hosts).map_err(CliError::refusal)?,
@@ -53,12 +60,14 @@ pub(super) fn run(args: &PrepareArgs, global: &GlobalArgs, output: &Output) -> O
         state: &args.state.dir(),
         scope: Scope::cluster(&spec).and("nodes"),
     };
-    let world = World {
+    let notes = change.plan.notes.clone();
+    let context = Context {
         nodes: spec.members.iter().map(local_node).collect(),
-        ..World::default()
+        ..Context::default()
     };
-    match block_on(change.run_and_report(world, output))?? {
+    match block_on(change.run_and_report(context, output))?? {
         Changed::DryRun => {}
+        Changed::Nothing if !notes.is_empty() => notes.iter().for_each(|note| output.warn(note)),
         Changed::Nothing => output.note("Nothing to do: the hosts are prepared."),
         Changed::Applied(_) => output.note("Next: etcdha node check"),
     }

@@ -1,6 +1,7 @@
-//! The one question before a change.
+//! The confirmation prompt before a change.
 //!
-//! Invariant: without a terminal nothing changes unless `--yes` was given, and `--dry-run` never asks.
+//! Invariant: without a terminal nothing changes unless `--yes` was given, and `--dry-run` never
+//! prompts.
 
 use std::io::{self, BufRead};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -8,32 +9,32 @@ use std::thread;
 use std::time::Duration;
 
 use super::report::Report;
-use super::tone::Tone;
+use super::style::Style;
 use super::writer::Output;
 use crate::cli::args::ChangeArgs;
 use crate::cli::error::CliError;
 use crate::cli::runtime::was_signalled;
 
-/// How often a waiting question looks for a signal.
-const LOOK: Duration = Duration::from_millis(50);
+/// How often a waiting prompt checks for a signal.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What was answered.
+/// The outcome of a confirmation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Consent {
-    /// Go on.
+    /// Apply the plan.
     Apply,
-    /// The plan was all that was wanted.
+    /// Only the plan was requested.
     DryRun,
 }
 
 impl Output {
     /// Shows a plan and asks whether to apply it.
     ///
-    /// With `--dry-run` the plan is the result and goes to stdout in the form that was asked for.
-    /// Otherwise it goes to stderr where stdout is kept for the report's document.
+    /// With `--dry-run` the plan is the result and goes to stdout in the requested format.
+    /// Otherwise it goes to stderr if stdout is reserved for a JSON or YAML report.
     ///
     /// # Errors
-    /// Exit 3 when the answer is no, exit 2 when nobody can be asked.
+    /// Exit 3 if the answer is no, exit 2 if there is no terminal.
     pub fn propose<P: Report>(
         &self,
         plan: &P,
@@ -47,22 +48,22 @@ impl Output {
         if !self.format.is_machine() {
             self.emit(plan)?;
         } else if !change.yes {
-            self.emit_aside(plan);
+            self.emit_to_stderr(plan);
         }
         self.consent(change, question)
     }
 
-    /// Asks a question that `y` or `yes` answers.
+    /// Asks a yes/no question; `y` or `yes` confirms.
     ///
     /// # Errors
     /// As [`Output::propose`].
     pub fn consent(&self, change: ChangeArgs, question: &str) -> Result<Consent, CliError> {
-        self.answered(change, &format!("{question} [y/N] "), |answer| {
+        self.prompt(change, &format!("{question} [y/N] "), |answer| {
             answer.eq_ignore_ascii_case("y") || answer.eq_ignore_ascii_case("yes")
         })
     }
 
-    /// Asks for a word to be typed, for changes that destroy something.
+    /// Requires the user to type a word, for destructive changes.
     ///
     /// # Errors
     /// As [`Output::propose`].
@@ -72,10 +73,10 @@ impl Output {
         question: &str,
         word: &str,
     ) -> Result<Consent, CliError> {
-        self.answered(change, &format!("{question} "), |answer| answer == word)
+        self.prompt(change, &format!("{question} "), |answer| answer == word)
     }
 
-    fn answered(
+    fn prompt(
         &self,
         change: ChangeArgs,
         question: &str,
@@ -88,15 +89,15 @@ impl Output {
             return Ok(Consent::Apply);
         }
         if !self.is_interactive() {
-            return Err(
-                CliError::usage("there is no terminal to ask at, so nothing was changed")
-                    .fix("add --yes to apply it, or --dry-run to only see the plan"),
-            );
+            return Err(CliError::usage(
+                "there is no terminal to ask for confirmation, so nothing was changed",
+            )
+            .fix("add --yes to apply it, or --dry-run to only see the plan"));
         }
-        self.aside(&Tone::Strong.paint(question));
-        let answer = read_answer().inspect_err(|_| self.aside("\n"))?;
+        self.write_stderr(&Style::Strong.paint(question));
+        let answer = read_answer().inspect_err(|_| self.write_stderr("\n"))?;
         if !answer.ends_with('\n') {
-            self.aside("\n");
+            self.write_stderr("\n");
         }
         if agrees(answer.trim()) {
             Ok(Consent::Apply)
@@ -106,18 +107,18 @@ impl Output {
     }
 }
 
-/// Reads a line from stdin on a thread of its own: inside the runtime a signal no longer ends the
-/// process by itself, so waiting for the answer has to look for one.
+/// Reads a line from stdin on a separate thread. Inside the runtime a signal no longer ends the
+/// process by itself, so this thread has to poll for one while it waits.
 fn read_answer() -> Result<String, CliError> {
     let (send, answers) = mpsc::channel();
     thread::spawn(move || {
         let mut answer = String::new();
         let read = io::stdin().lock().read_line(&mut answer);
-        // Nobody listens once a signal has ended the question.
+        // The receiver is gone if a signal has ended the prompt.
         let _ = send.send(read.map(|_| answer));
     });
     loop {
-        match answers.recv_timeout(LOOK) {
+        match answers.recv_timeout(POLL_INTERVAL) {
             Ok(read) => {
                 return read.map_err(|error| CliError::failed("read the answer").cause(&error));
             }

@@ -1,4 +1,4 @@
-//! The forms a result can take.
+//! Output formats.
 
 use clap::ValueEnum;
 
@@ -17,7 +17,7 @@ pub enum Format {
 }
 
 impl Format {
-    /// True for the forms that programs read.
+    /// True for the machine-readable formats.
     pub fn is_machine(self) -> bool {
         matches!(self, Self::Json | Self::Yaml)
     }

@@ -1,9 +1,9 @@
-//! A page for a person: lines and tables, put together by a report and written by [`super::Output`].
+//! Human-readable output: lines and tables, built by a report and written by [`super::Output`].
 
 use std::fmt::Display;
 
+use super::style::{sanitize, strip_marks};
 use super::table::Table;
-use super::tone::{clean, strip_marks};
 
 /// Text under construction.
 #[derive(Debug)]
@@ -14,7 +14,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// An empty page. `wide` shows more columns, `hints` keeps the lines that only give advice.
+    /// Creates an empty page. `wide` shows more columns, `hints` keeps the lines that give advice.
     pub fn new(wide: bool, hints: bool) -> Self {
         Self {
             text: String::new(),
@@ -23,23 +23,23 @@ impl Page {
         }
     }
 
-    /// Adds a line. Foreign values in it should be painted or cleaned by the table; a line break
-    /// inside is kept.
+    /// Adds a line. Untrusted values in it should be styled or sanitized first; line breaks are
+    /// kept.
     pub fn line(&mut self, line: impl Display) {
         let line = line.to_string();
         self.text.push_str(line.trim_end());
         self.text.push('\n');
     }
 
-    /// Adds what somebody should look at, behind a painted label.
+    /// Adds a wrapped message after a styled label, such as `warning:`.
     pub fn remark(&mut self, label: &str, text: &str) {
-        let line = format!("{label} {}", clean(text));
-        self.line(filled(line.split(' '), " ", "  "));
+        let line = format!("{label} {}", sanitize(text));
+        self.line(join_wrapped(line.split(' '), " ", "  "));
     }
 
-    /// Adds a line of parts, which goes on in the next one where it is too long.
+    /// Adds a line of parts, wrapped between parts if it is too long.
     pub fn parts(&mut self, parts: &[String]) {
-        self.line(filled(parts.iter().map(String::as_str), "  ", "  "));
+        self.line(join_wrapped(parts.iter().map(String::as_str), "  ", "  "));
     }
 
     /// Adds an empty line, unless the page is empty.
@@ -49,7 +49,7 @@ impl Page {
         }
     }
 
-    /// Adds a table; one without rows leaves no trace.
+    /// Adds a table, unless it has no rows.
     pub fn table(&mut self, table: &Table) {
         if table.is_empty() {
             return;
@@ -66,58 +66,58 @@ impl Page {
         }
     }
 
-    /// True when more detail is wanted.
+    /// True for `-o wide`.
     pub fn is_wide(&self) -> bool {
         self.wide
     }
 
-    /// The text with its marks for colours.
+    /// Returns the text, with its colour marks.
     pub(super) fn into_text(self) -> String {
         self.text
     }
 }
 
-/// Width of a line: a terminal that nobody has widened has 80 columns.
+/// The line width, to fit a default terminal of 80 columns.
 const COLUMNS: usize = 78;
 
-/// Breaks a long line at spaces, so that 80 columns are enough.
+/// Wraps a long line at spaces to fit 80 columns.
 pub fn wrapped(text: &str) -> String {
-    filled(text.split(' '), " ", "")
+    join_wrapped(text.split(' '), " ", "")
 }
 
-/// Puts parts side by side, in as many lines as it takes; all but the first are indented.
-fn filled<'a>(parts: impl IntoIterator<Item = &'a str>, gap: &str, indent: &str) -> String {
-    let mut filled = String::new();
+/// Joins parts and wraps between them. All lines but the first are indented.
+fn join_wrapped<'a>(parts: impl IntoIterator<Item = &'a str>, gap: &str, indent: &str) -> String {
+    let mut join_wrapped = String::new();
     let mut width = 0;
     for part in parts {
         let part_width = strip_marks(part).chars().count();
         if width > indent.len() && width + gap.len() + part_width > COLUMNS {
-            filled.push('\n');
-            filled.push_str(indent);
+            join_wrapped.push('\n');
+            join_wrapped.push_str(indent);
             width = indent.len();
         } else if width > 0 {
-            filled.push_str(gap);
+            join_wrapped.push_str(gap);
             width += gap.len();
         }
-        filled.push_str(part);
+        join_wrapped.push_str(part);
         width += part_width;
     }
-    filled
+    join_wrapped
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::output::Tone;
+    use crate::cli::output::Style;
 
     #[test]
-    fn lines_fit_a_terminal_and_marks_take_no_room() {
+    fn lines_fit_a_terminal_and_marks_have_no_width() {
         let mut page = Page::new(false, true);
         let long = "word ".repeat(28);
-        page.remark(&Tone::Warn.paint("warning:"), long.trim());
+        page.remark(&Style::Warn.paint("warning:"), long.trim());
         let id = "0123456789abcdef";
         let parts = [
-            Tone::Strong.paint(&"x".repeat(30)),
+            Style::Strong.paint(&"x".repeat(30)),
             "y".repeat(46),
             id.into(),
         ];

@@ -1,19 +1,19 @@
-//! What is seen while something takes its time: a spinner or bar on a terminal, otherwise one line
-//! at the start and one at the end, without control characters.
+//! Progress output: a spinner or bar on a terminal, otherwise one line at the start and one at the
+//! end, without control characters.
 
 use std::io::{self, IsTerminal};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
 
-use super::tone::{Tone, clean};
+use super::style::{Style, sanitize};
 use super::units::elapsed;
 use super::writer::Output;
 
-/// How often the spinner turns.
+/// The tick interval of the spinner.
 const TICK: Duration = Duration::from_millis(120);
 
-/// One running piece of work. Dropping it unfinished takes it off the terminal.
+/// The progress of one task. Dropping it unfinished clears it from the terminal.
 #[derive(Debug)]
 pub struct Progress {
     output: Output,
@@ -25,7 +25,7 @@ pub struct Progress {
 impl Progress {
     pub(super) fn start(output: Output, label: &str) -> Self {
         let on_terminal = io::stderr().is_terminal() && !output.quiet;
-        let label = clean(label).into_owned();
+        let label = sanitize(label).into_owned();
         let bar = on_terminal.then(|| spinner(&label));
         if bar.is_none() {
             output.note(format!("{label} …"));
@@ -38,14 +38,15 @@ impl Progress {
         }
     }
 
-    /// Work that runs at the same time and is ended after this one. A terminal has one spinner for both.
-    pub fn beside(&self, label: &str) -> Self {
+    /// Starts a concurrent task that is finished after this one. On a terminal both share a
+    /// spinner.
+    pub fn concurrent(&self, label: &str) -> Self {
         if self.bar.is_none() {
             return Self::start(self.output.clone(), label);
         }
         Self {
             output: self.output.clone(),
-            label: clean(label).into_owned(),
+            label: sanitize(label).into_owned(),
             since: Instant::now(),
             bar: Some(ProgressBar::hidden()),
         }
@@ -66,29 +67,29 @@ impl Progress {
         }
     }
 
-    /// Says how far it is, in words; only a terminal shows it.
+    /// Sets the status message; only a terminal shows it.
     pub fn message(&self, text: impl Into<String>) {
         if let Some(bar) = &self.bar {
-            bar.set_message(clean(&text.into()).into_owned());
+            bar.set_message(sanitize(&text.into()).into_owned());
         }
     }
 
-    /// Ends well.
+    /// Marks the task as done.
     pub fn done(self) {
-        self.end(Tone::Good, "✓", "done");
+        self.end(Style::Good, "✓", "done");
     }
 
-    /// Ends badly; the error itself is shown by whoever handles it.
+    /// Marks the task as failed. The caller reports the error itself.
     pub fn failed(self) {
-        self.end(Tone::Bad, "✗", "failed");
+        self.end(Style::Bad, "✗", "failed");
     }
 
-    fn end(mut self, tone: Tone, mark: &str, word: &str) {
+    fn end(mut self, line_style: Style, mark: &str, word: &str) {
         let time = elapsed(self.since.elapsed());
         let line = match self.bar.take() {
             Some(bar) => {
                 bar.finish_and_clear();
-                format!("{} {}  {time}", tone.paint(mark), self.label)
+                format!("{} {}  {time}", line_style.paint(mark), self.label)
             }
             None => format!("{}: {word} in {time}", self.label),
         };
@@ -111,7 +112,7 @@ fn spinner(label: &str) -> ProgressBar {
     bar
 }
 
-/// A template of ours; one that indicatif can't read would only look plain.
+/// Builds a style from a template, or the default spinner if indicatif can't parse it.
 fn style(template: &str) -> ProgressStyle {
     ProgressStyle::with_template(template)
         .unwrap_or_else(|_| ProgressStyle::default_spinner())

@@ -2,21 +2,21 @@
 
 use comfy_table::{ContentArrangement, presets};
 
-use super::tone::{clean, strip_marks};
+use super::style::{sanitize, strip_marks};
 
-/// Columns of a terminal that nobody has widened.
-const TERMINAL: usize = 80;
+/// The width of a default terminal.
+const TERMINAL_WIDTH: usize = 80;
 
-/// Between two columns.
+/// The gap between two columns.
 const GAP: u16 = 2;
 
-/// Wider cells of the last column don't count.
-const LONGEST_LAST: usize = 16;
+/// At most this much of the last column's width counts towards the table's width.
+const MAX_LAST_WIDTH: usize = 16;
 
-/// The first column is never made narrower.
-const NARROWEST: usize = 32;
+/// The minimum width of the first column.
+const MIN_FIRST_WIDTH: usize = 32;
 
-/// A table under construction. Cells may be painted with [`super::Tone`]; an empty one shows `-`.
+/// A table under construction. Cells may be styled with [`super::Style`]; an empty one shows `-`.
 #[derive(Clone, Debug)]
 pub struct Table {
     narrow: Vec<&'static str>,
@@ -26,7 +26,7 @@ pub struct Table {
 }
 
 impl Table {
-    /// A table with these headers, upper case.
+    /// Creates a table with these upper-case headers.
     pub fn new<const N: usize>(headers: [&'static str; N]) -> Self {
         Self {
             narrow: headers.to_vec(),
@@ -36,15 +36,15 @@ impl Table {
         }
     }
 
-    /// Breaks the first column at blanks where the table is wider than a terminal; what hangs over is
-    /// indented by so many columns. The other cells stand in the first line.
+    /// Wraps the first column at spaces if the table is wider than a terminal, with a hanging
+    /// indent of `indent` columns. The other cells stay on the first line.
     #[must_use]
     pub fn hanging(mut self, indent: usize) -> Self {
         self.hanging = Some(indent);
         self
     }
 
-    /// Adds columns that only `-o wide` shows, behind the others.
+    /// Adds columns that only `-o wide` shows, after the others.
     #[must_use]
     pub fn wide<const N: usize>(mut self, headers: [&'static str; N]) -> Self {
         self.wide = headers.to_vec();
@@ -61,7 +61,7 @@ impl Table {
         self.rows.push(cells.into());
     }
 
-    /// True without any row.
+    /// True if there are no rows.
     pub fn is_empty(&self) -> bool {
         self.rows.is_empty()
     }
@@ -76,12 +76,16 @@ impl Table {
         let columns = self.narrow.len() + extra.len();
         table.set_header(self.narrow.iter().chain(extra));
         for row in &self.rows {
-            let mut cells: Vec<_> = row.iter().take(columns).map(|cell| shown(cell)).collect();
+            let mut cells: Vec<_> = row
+                .iter()
+                .take(columns)
+                .map(|cell| display_cell(cell))
+                .collect();
             let Some(indent) = self.hanging.filter(|_| !wide) else {
                 table.add_row(cells);
                 continue;
             };
-            let mut lines = wrap(&cells[0], self.room(), indent).into_iter();
+            let mut lines = wrap(&cells[0], self.first_column_width(), indent).into_iter();
             cells[0] = lines.next().unwrap_or_default();
             table.add_row(cells);
             for line in lines {
@@ -97,26 +101,30 @@ impl Table {
 }
 
 impl Table {
-    /// What the other columns leave of a terminal's width to the first one. A long cell of the last column
-    /// stands out at the end of its own line; it does not make all others narrow.
-    fn room(&self) -> usize {
+    /// Returns the width that the other columns leave for the first one. A long cell in the last
+    /// column overflows its own line instead of narrowing all rows.
+    fn first_column_width(&self) -> usize {
         let last = self.narrow.len() - 1;
         let width = |cell: &str| strip_marks(cell).chars().count();
         let others = (1..self.narrow.len()).map(|column| {
             let cells = self.rows.iter().map(|row| width(&row[column]));
             let widest = cells.max().unwrap_or_default();
-            let counts = match column == last {
-                true => widest.min(LONGEST_LAST),
-                false => widest,
+            let counts = if column == last {
+                widest.min(MAX_LAST_WIDTH)
+            } else {
+                widest
             };
             counts.max(width(self.narrow[column])) + usize::from(GAP)
         });
-        TERMINAL.saturating_sub(others.sum()).max(NARROWEST) - usize::from(GAP)
+        TERMINAL_WIDTH
+            .saturating_sub(others.sum())
+            .max(MIN_FIRST_WIDTH)
+            - usize::from(GAP)
     }
 }
 
-/// Breaks a text at blanks into lines of at most `width` columns; all but the first are indented. A word
-/// that is longer stays whole, so that it can be copied.
+/// Wraps text at spaces into lines of at most `width` columns; all but the first are indented. A
+/// longer word is not split, so that it can be copied.
 fn wrap(text: &str, width: usize, indent: usize) -> Vec<String> {
     let mut lines = Vec::new();
     let mut line = String::new();
@@ -132,14 +140,14 @@ fn wrap(text: &str, width: usize, indent: usize) -> Vec<String> {
     lines
 }
 
-/// Cleans a cell and keeps the marks of its tone.
-fn shown(cell: &str) -> String {
+/// Sanitizes a cell, keeping its style marks.
+fn display_cell(cell: &str) -> String {
     let plain = strip_marks(cell);
     if plain.is_empty() {
         return "-".to_owned();
     }
     if plain.len() == cell.len() {
-        clean(cell).into_owned()
+        sanitize(cell).into_owned()
     } else {
         cell.to_owned()
     }
@@ -148,23 +156,26 @@ fn shown(cell: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::output::Tone;
+    use crate::cli::output::Style;
 
     #[test]
-    fn a_long_first_column_hangs_over() {
+    fn a_long_first_column_wraps() {
         let mut table = Table::new(["STEP", "ON"]).hanging(4);
         table.row([format!(" 1  {}end", "word ".repeat(20)), "m1".into()]);
         table.row([" 2  short".into(), "m2".into()]);
         let lines = table.lines(false);
         assert_eq!(lines.len(), 4, "{lines:?}");
-        assert!(lines.iter().all(|line| line.len() <= TERMINAL), "{lines:?}");
+        assert!(
+            lines.iter().all(|line| line.len() <= TERMINAL_WIDTH),
+            "{lines:?}"
+        );
         assert!(lines[1].ends_with(" m1") && lines[2].starts_with("    word"));
     }
 
     #[test]
     fn columns_line_up_whatever_is_in_them() {
         let mut table = Table::new(["NODE", "STATE"]).wide(["ID"]);
-        table.row(["m1".into(), Tone::Good.paint("ready"), "8e".into()]);
+        table.row(["m1".into(), Style::Good.paint("ready"), "8e".into()]);
         table.row(["größer-名".into(), String::new(), "9\n".into()]);
         let plain = |wide| strip_marks(&table.lines(wide).join("\n"));
         insta::assert_snapshot!(plain(false), @r"

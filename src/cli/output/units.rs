@@ -17,11 +17,11 @@ pub fn count(number: u64) -> String {
 
 /// A count with its noun: `1 key`, `1,097,611 keys`.
 pub fn counted(number: u64, noun: &str) -> String {
-    let text = crate::model::counted(number, noun);
+    let text = etcdha_model::counted(number, noun);
     text.replacen(&number.to_string(), &count(number), 1)
 }
 
-/// A stretch of time, its two largest parts: `12ms`, `0.3s`, `2m 3s`, `2h 11m`, `3d 4h`.
+/// Formats a duration with its two largest units: `12ms`, `0.3s`, `2m 3s`, `2h 11m`, `3d 4h`.
 pub fn elapsed(time: Duration) -> String {
     let seconds = time.as_secs();
     if time < Duration::from_millis(100) {

@@ -1,25 +1,26 @@
 //! The one place that writes to stdout and stderr.
 //!
-//! Invariant: a result goes to stdout in the form that was asked for; everything else goes to stderr.
+//! Invariant: a result goes to stdout in the requested format; everything else goes to stderr.
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 
 use anstream::{AutoStream, ColorChoice};
+use etcdha_model::without_private_keys;
+use etcdha_workflow::ssh::with_host_paths;
 
 use super::format::Format;
 use super::json;
 use super::page::Page;
 use super::progress::Progress;
 use super::report::Report;
-use super::tone::{Tone, colour_marks, tame};
+use super::style::{Style, colour_marks, sanitize_page};
 use crate::cli::error::CliError;
-use crate::ops::ssh_hosts::shown;
 
-/// How this run talks: form, volume and colour.
+/// The output settings of this run: format, verbosity and colour.
 #[derive(Clone, Debug)]
 pub struct Output {
-    /// The form of results.
+    /// The format of results.
     pub format: Format,
     /// True when only results and errors are wanted.
     pub quiet: bool,
@@ -27,7 +28,7 @@ pub struct Output {
 }
 
 impl Output {
-    /// An output with the choices of the command line.
+    /// Creates an output from the command line's settings.
     pub fn new(format: Format, quiet: bool, colour: clap::ColorChoice) -> Self {
         let colour = match colour {
             clap::ColorChoice::Auto => ColorChoice::Auto,
@@ -41,31 +42,31 @@ impl Output {
         }
     }
 
-    /// Prints a result to stdout in the form that was asked for.
+    /// Prints a result to stdout in the requested format.
     ///
     /// # Errors
-    /// A closed pipe, which ends the run quietly, or the stream's own failure.
+    /// A closed pipe, which ends the run quietly, or a write error.
     pub fn emit<R: Report>(&self, report: &R) -> Result<(), CliError> {
         let text = match self.format {
             Format::Table | Format::Wide => self.page(report),
             Format::Json => json::to_json(report)?,
             Format::Yaml => json::to_yaml(report)?,
         };
-        self.raw(&shown(&text))
+        self.raw(&without_private_keys(&with_host_paths(&text)))
     }
 
-    /// Prints a result for a person to stderr, where stdout is kept for a document.
-    pub(super) fn emit_aside<R: Report>(&self, report: &R) {
-        self.aside(&self.page(report));
+    /// Prints a human-readable result to stderr, for when stdout is reserved for a document.
+    pub(super) fn emit_to_stderr<R: Report>(&self, report: &R) {
+        self.write_stderr(&self.page(report));
     }
 
     fn page<R: Report>(&self, report: &R) -> String {
         let mut page = Page::new(self.format == Format::Wide, !self.quiet);
         report.page(&mut page);
-        tame(&page.into_text()).into_owned()
+        sanitize_page(&page.into_text()).into_owned()
     }
 
-    /// Prints a text as it is to stdout: a generated file, a manifest, a schema.
+    /// Prints text verbatim to stdout: a generated file, a manifest, a schema.
     ///
     /// # Errors
     /// As [`Output::emit`].
@@ -82,38 +83,39 @@ impl Output {
         }
     }
 
-    /// Tells something on the way to stderr, unless quiet.
+    /// Prints an informational line to stderr, unless quiet.
     pub fn note(&self, line: impl Display) {
         if !self.quiet {
-            self.aside(&tame(&format!("{line}\n")));
+            self.write_stderr(&sanitize_page(&format!("{line}\n")));
         }
     }
 
     /// Warns on stderr.
     pub fn warn(&self, line: impl Display) {
-        let line = format!("{} {line}\n", Tone::Warn.paint("warning:"));
-        self.aside(&tame(&line));
+        let line = format!("{} {line}\n", Style::Warn.paint("warning:"));
+        self.write_stderr(&sanitize_page(&line));
     }
 
     /// Shows an error on stderr.
     pub fn error(&self, error: &CliError) {
-        self.aside(&error.render());
+        self.write_stderr(&error.render());
     }
 
-    /// Writes to stderr. That nobody reads it is no reason to stop.
-    pub(super) fn aside(&self, text: &str) {
-        let text = &shown(text);
+    /// Writes to stderr, ignoring write errors.
+    pub(super) fn write_stderr(&self, text: &str) {
+        let text = with_host_paths(text);
+        let text = &without_private_keys(&text);
         let mut stream = AutoStream::new(io::stderr().lock(), self.colour);
         let _ = stream.write_all(colour_marks(text).as_bytes());
         let _ = stream.flush();
     }
 
-    /// Starts to show that something takes its time.
+    /// Starts a progress indicator.
     pub fn progress(&self, label: impl Into<String>) -> Progress {
         Progress::start(self.clone(), &label.into())
     }
 
-    /// True when a person can be asked: questions go to stderr, answers come from stdin.
+    /// True if the user can be prompted: prompts go to stderr, answers come from stdin.
     pub fn is_interactive(&self) -> bool {
         io::stdin().is_terminal() && io::stderr().is_terminal()
     }

@@ -1,6 +1,8 @@
 //! `etcdha snapshot hashkv`.
 
 use clap::Args;
+use etcdha_formats::snapshot::HashKv;
+use etcdha_workflow::snapshot::inspect::snapshot_hash_kv;
 use serde::Serialize;
 
 use super::show;
@@ -8,8 +10,6 @@ use super::source::SourceArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table, count};
-use crate::ops::snapshot_look::snapshot_hash_kv;
-use crate::snapshot::HashKv;
 
 /// Compute the HashKV of a snapshot, to compare it with a running member's
 ///

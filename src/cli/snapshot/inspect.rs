@@ -1,6 +1,8 @@
 //! `etcdha snapshot inspect`.
 
 use clap::Args;
+use etcdha_formats::snapshot::inspect::{InspectOptions, Inspection};
+use etcdha_workflow::snapshot::inspect::snapshot_inspect;
 use serde::Serialize;
 
 use super::show;
@@ -8,8 +10,6 @@ use super::source::SourceArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table, bytes, count, counted};
-use crate::ops::snapshot_look::snapshot_inspect;
-use crate::snapshot::inspect::{InspectOptions, Inspection};
 
 /// Show what is in a snapshot: buckets, keys by prefix, the largest keys, leases, alarms, members
 ///
@@ -19,7 +19,7 @@ use crate::snapshot::inspect::{InspectOptions, Inspection};
 ///   $ etcdha snapshot inspect backup.db
 ///   $ etcdha snapshot inspect backup.db --depth 3 --largest 50
 ///
-/// Exit codes: 0 shown, 1 the file cannot be read, 5 it is damaged or no snapshot
+/// Exit codes: 0 shown, 1 the file cannot be read, 5 it is damaged or not a snapshot
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct InspectArgs {
@@ -58,9 +58,9 @@ impl Report for InspectReport {
             image_bytes: found.image_bytes,
             page_bytes: found.page_bytes,
             revision: found.revision,
-            compact_revision: found.marks.compacted().unwrap_or(-1),
-            consistent_index: found.marks.consistent_index,
-            storage_version: found.marks.version().to_string(),
+            compact_revision: found.meta.compacted().unwrap_or(-1),
+            consistent_index: found.meta.consistent_index,
+            storage_version: found.meta.version().to_string(),
             cluster_version: found.cluster_version.clone(),
             live_keys: found.live_keys,
             history_entries: found.history,
@@ -82,7 +82,7 @@ impl Report for InspectReport {
         page.line(format!(
             "Revision {}, compacted at {}, {}, {} and deletes, {}",
             found.revision,
-            found.marks.compacted().unwrap_or(-1),
+            found.meta.compacted().unwrap_or(-1),
             counted(found.live_keys, "live key"),
             counted(found.history, "older change"),
             bytes(found.image_bytes)
@@ -90,7 +90,7 @@ impl Report for InspectReport {
         page.line(format!(
             "Cluster version {}, storage {}, authentication {}, {}, {}",
             found.cluster_version.as_deref().unwrap_or("unknown"),
-            found.marks.version(),
+            found.meta.version(),
             if found.auth_enabled { "on" } else { "off" },
             counted(found.users, "user"),
             counted(found.roles, "role")

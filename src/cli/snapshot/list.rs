@@ -1,21 +1,20 @@
 //! `etcdha snapshot list`.
 
 use clap::Args;
+use etcdha_formats::snapshot::SnapshotRecord;
+use etcdha_formats::snapshot::packing::UnsupportedFormat;
+use etcdha_model::SnapshotLocation;
+use etcdha_workflow::snapshot::store::{ListError, State, StoredSnapshot, list_snapshots};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::store_args::{self, StoreArgs};
 use crate::cli::args::GlobalArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Table, Tone, bytes, clean, count};
+use crate::cli::output::{Output, Page, Report, Style, Table, bytes, count, sanitize};
 use crate::cli::runtime::block_on;
-use crate::model::SnapshotPlace;
-use crate::ops::snapshot_store::{LookError, State, Stored, look_at};
-use crate::snapshot::SnapshotRecord;
-use crate::snapshot::packing::Foreign;
-
-use super::store_args::{self, StoreArgs};
 
 /// List the snapshots in a directory or a store, oldest first
 ///
@@ -33,16 +32,16 @@ use super::store_args::{self, StoreArgs};
 #[command(verbatim_doc_comment)]
 pub(super) struct ListArgs {
     /// A directory, or s3://BUCKET/PREFIX
-    #[arg(value_name = "PLACE", default_value = ".", value_parser = store_args::place())]
-    place: SnapshotPlace,
+    #[arg(value_name = "PLACE", default_value = ".", value_parser = store_args::location_parser())]
+    place: SnapshotLocation,
 
     #[command(flatten)]
     store: StoreArgs,
 }
 
 struct SnapshotList {
-    snapshots: Vec<Stored>,
-    others: Vec<(String, Option<Foreign>)>,
+    snapshots: Vec<StoredSnapshot>,
+    others: Vec<(String, Option<UnsupportedFormat>)>,
 }
 
 impl Report for SnapshotList {
@@ -64,7 +63,7 @@ impl Report for SnapshotList {
                     count(many as u64)
                 ),
             });
-            self.wrapped(page);
+            self.print_archives(page);
             return;
         }
         let header = ["TAKEN", "FILE", "CLUSTER", "REVISION", "SIZE", "STATE"];
@@ -73,18 +72,18 @@ impl Report for SnapshotList {
             table.row(cells(stored));
         }
         page.table(&table);
-        self.wrapped(page);
+        self.print_archives(page);
     }
 }
 
 impl SnapshotList {
-    /// Names what may be a snapshot once somebody else's program has unpacked it.
-    fn wrapped(&self, page: &mut Page) {
+    /// Lists files that may contain a snapshot but must be unpacked with another tool first.
+    fn print_archives(&self, page: &mut Page) {
         for (name, foreign) in &self.others {
-            if let Some(foreign) = foreign.filter(|it| it.is_packed()) {
+            if let Some(foreign) = foreign.filter(|it| it.may_contain_snapshot()) {
                 page.hint(format!(
                     "{} is {foreign}: {}",
-                    clean(name),
+                    sanitize(name),
                     foreign.advice()
                 ));
             }
@@ -92,9 +91,9 @@ impl SnapshotList {
     }
 }
 
-fn cells(stored: &Stored) -> [String; 11] {
+fn cells(stored: &StoredSnapshot) -> [String; 11] {
     let record = stored.record.as_ref();
-    let name = stored.place.name();
+    let name = stored.location.name();
     let cluster = record.map(|record| {
         let cluster = &record.cluster;
         cluster.name.clone().unwrap_or_else(|| cluster.id.clone())
@@ -108,11 +107,11 @@ fn cells(stored: &Stored) -> [String; 11] {
         revision.unwrap_or_default(),
         bytes(stored.size),
         match stored.state {
-            State::Proven => Tone::Good.paint(&state),
+            State::Proven => Style::Good.paint(&state),
             State::Unproven | State::Unrecorded => state,
-            State::Damaged(_) => Tone::Bad.paint(&clean(&state)),
+            State::Damaged(_) => Style::Bad.paint(&sanitize(&state)),
         },
-        record.map(packed).unwrap_or_default(),
+        record.map(encoding).unwrap_or_default(),
         record
             .map(|record| record.member.clone())
             .unwrap_or_default(),
@@ -128,8 +127,8 @@ fn cells(stored: &Stored) -> [String; 11] {
     ]
 }
 
-/// `zstd:3 age`, or nothing.
-fn packed(record: &SnapshotRecord) -> String {
+/// Describes compression and encryption, such as `zstd:3 age`; empty if there is neither.
+fn encoding(record: &SnapshotRecord) -> String {
     let stored = record.stored.as_ref();
     let compression = stored.and_then(|stored| stored.compression.clone());
     let is_encrypted = stored.is_some_and(|stored| !stored.recipients.is_empty());
@@ -139,13 +138,13 @@ fn packed(record: &SnapshotRecord) -> String {
     words.collect::<Vec<_>>().join(" ")
 }
 
-/// A time as tables show it, in UTC to the second.
+/// Formats a time for tables, in UTC to the second.
 pub(super) fn time(at: Timestamp) -> String {
     at.strftime("%Y-%m-%d %H:%M:%SZ").to_string()
 }
 
-/// A stored snapshot for programs.
-pub(super) fn item(stored: &Stored) -> v1::SnapshotItem {
+/// Converts a stored snapshot to its JSON form.
+pub(super) fn item(stored: &StoredSnapshot) -> v1::SnapshotItem {
     let (state, problem) = match &stored.state {
         State::Proven => ("proven", None),
         State::Unproven => ("unproven", None),
@@ -153,7 +152,7 @@ pub(super) fn item(stored: &Stored) -> v1::SnapshotItem {
         State::Damaged(why) => ("damaged", Some(why.clone())),
     };
     v1::SnapshotItem {
-        path: stored.place.to_string(),
+        path: stored.location.to_string(),
         taken_at: stored.taken_at.to_string(),
         size_bytes: stored.size,
         state: state.to_owned(),
@@ -162,17 +161,17 @@ pub(super) fn item(stored: &Stored) -> v1::SnapshotItem {
     }
 }
 
-/// Tells of snapshots that say that they were taken later than now.
-pub(super) fn warn_of_times(found: &[Stored], now: Timestamp, output: &Output) {
-    let ahead = found.iter().filter(|stored| stored.is_ahead(now));
-    let names: Vec<_> = ahead.map(|stored| stored.place.name()).collect();
+/// Warns about snapshots that are dated in the future.
+pub(super) fn warn_of_future_dates(found: &[StoredSnapshot], now: Timestamp, output: &Output) {
+    let ahead = found.iter().filter(|stored| stored.is_future_dated(now));
+    let names: Vec<_> = ahead.map(|stored| stored.location.name()).collect();
     let (Some(first), more) = (names.first(), names.len().saturating_sub(1)) else {
         return;
     };
     let (who, they) = match more {
-        0 => (clean(first).into_owned(), "it says that it was"),
+        0 => (sanitize(first).into_owned(), "it says that it was"),
         more => (
-            format!("{} and {more} more", clean(first)),
+            format!("{} and {more} more", sanitize(first)),
             "they say that they were",
         ),
     };
@@ -183,25 +182,26 @@ pub(super) fn warn_of_times(found: &[Stored], now: Timestamp, output: &Output) {
     ));
 }
 
-/// A place that can't be looked at.
-pub(super) fn unseen(error: LookError) -> CliError {
+/// Converts an error from listing a location.
+pub(super) fn list_error(error: ListError) -> CliError {
     match error {
-        LookError::Store(error) => store_args::refused(&error),
-        LookError::File(_) | LookError::NoStore(_) => CliError::from(error),
+        ListError::Store(error) => store_args::store_error(&error),
+        ListError::File(_) | ListError::NoStore(_) => CliError::from(error),
     }
 }
 
 pub(super) fn run(args: &ListArgs, _global: &GlobalArgs, output: &Output) -> Outcome {
     let store = args.store.access([&args.place])?;
     let now = Timestamp::now();
-    let found = block_on(look_at(&args.place, store.as_ref(), now))?.map_err(unseen)?;
+    let found = block_on(list_snapshots(&args.place, store.as_ref(), now))?.map_err(list_error)?;
     let others = found.others;
     let snapshots = found.snapshots;
-    warn_of_times(&snapshots, now, output);
-    let damaged = |stored: &Stored| matches!(stored.state, State::Damaged(_));
-    let code = match snapshots.iter().any(damaged) {
-        true => ExitCode::Problems,
-        false => ExitCode::Done,
+    warn_of_future_dates(&snapshots, now, output);
+    let damaged = |stored: &StoredSnapshot| matches!(stored.state, State::Damaged(_));
+    let code = if snapshots.iter().any(damaged) {
+        ExitCode::Problems
+    } else {
+        ExitCode::Done
     };
     output.emit(&SnapshotList { snapshots, others })?;
     Ok(code)

@@ -1,4 +1,4 @@
-//! `etcdha snapshot`: one file a subcommand.
+//! `etcdha snapshot`: one file per subcommand.
 
 mod drill;
 mod hashkv;
@@ -15,20 +15,20 @@ mod store_args;
 mod verify;
 
 use clap::{Args, Subcommand};
+use etcdha_model::shell_word;
+use etcdha_workflow::Refusal;
+use etcdha_workflow::snapshot::inspect::SnapshotReadError;
+use etcdha_workflow::snapshot::source::Source;
+pub(super) use restore::{ClusterRestore, ensure_members_remain};
+pub(super) use save::{SavedReport, save_unreported};
+use source::SourceArgs;
 
 use super::args::GlobalArgs;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::{Output, Report};
-use crate::model::shell_word;
-use crate::ops::Refusal;
-use crate::ops::snapshot_look::LookError;
-use crate::ops::snapshot_source::Source;
-pub(super) use restore::{ClusterRestore, demand_somebody};
-pub(super) use save::{SavedReport, save_unreported};
-use source::SourceArgs;
 
-/// Save snapshots, prove that they are sound, restore members from them
+/// Save snapshots, verify them, restore members from them
 #[derive(Args, Debug)]
 pub(super) struct SnapshotArgs {
     #[command(subcommand)]
@@ -64,29 +64,35 @@ pub(super) fn run(args: &SnapshotArgs, global: &GlobalArgs, output: &Output) -> 
     }
 }
 
-/// Opens the snapshot, and shows what is found in it. A file that is damaged is a problem found, not a
-/// failure of ours.
+/// Opens the snapshot, reads it and prints the report. A damaged file counts as a problem found
+/// (exit 5), not as a failure.
 fn show<T, R: Report>(
     source: &SourceArgs,
-    look: impl FnOnce(&Source) -> Result<T, LookError>,
+    read: impl FnOnce(&Source) -> Result<T, SnapshotReadError>,
     report: impl FnOnce(T) -> R,
     output: &Output,
 ) -> Outcome {
     let source = match source::open(source, output) {
         Ok(source) => source,
-        Err(unopened) => return unopened.end(output),
+        Err(open_error) => return open_error.end(output),
     };
-    match look(&source) {
+    match read(&source) {
         Ok(found) => {
             output.emit(&report(found))?;
             Ok(ExitCode::Done)
         }
-        Err(LookError::Damaged { place, source }) => {
+        Err(SnapshotReadError::Damaged {
+            location: place,
+            source,
+        }) => {
             let verify = format!(
                 "see all that is wrong: etcdha snapshot verify {}",
                 shell_word(place.to_string())
             );
-            let error = LookError::Damaged { place, source };
+            let error = SnapshotReadError::Damaged {
+                location: place,
+                source,
+            };
             output.error(&CliError::from(error).fix(verify));
             Ok(ExitCode::Problems)
         }
@@ -94,10 +100,12 @@ fn show<T, R: Report>(
     }
 }
 
-/// What is wrong with the file itself ends as `snapshot verify` would.
+/// Converts a refusal. One about a damaged file gets the exit code of `snapshot verify`.
 fn refused(refusal: Refusal) -> CliError {
     match refusal.id {
-        "snapshot-damaged" | "digest-mismatch" | "digest-missing" => CliError::unfit(refusal),
+        "snapshot-damaged" | "digest-mismatch" | "digest-missing" => {
+            CliError::invalid_input(refusal)
+        }
         _ => CliError::refusal(refusal),
     }
 }

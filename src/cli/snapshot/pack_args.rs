@@ -1,16 +1,16 @@
-//! How a snapshot is stored: shared by the commands that save one.
+//! Compression and encryption flags, shared by the commands that save a snapshot.
 
 use std::path::PathBuf;
 
 use clap::Args;
+use etcdha_formats::snapshot::packing::{Compression, PackOptions, Recipient};
 
 use crate::cli::error::CliError;
-use crate::cli::recipients::named;
-use crate::snapshot::packing::{Compression, Packing, Recipient};
+use crate::cli::recipients::from_flags;
 
-/// How the snapshot is stored. Whoever reads it has it unpacked by itself.
+/// How the snapshot is stored. Commands that read it decode it automatically.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Packing")]
+#[command(next_help_heading = "Compression and encryption")]
 pub(super) struct PackArgs {
     /// Compress it: zstd, gzip, or with a level, such as zstd:19 or gzip:9
     #[arg(long, value_name = "METHOD")]
@@ -20,7 +20,7 @@ pub(super) struct PackArgs {
     #[arg(long, value_name = "AGE1…")]
     pub(super) recipient: Vec<Recipient>,
 
-    /// Encrypt it to the age recipients in this file, one a line
+    /// Encrypt it to the age recipients in this file, one per line
     #[arg(long, value_name = "FILE")]
     pub(super) recipients_file: Option<PathBuf>,
 
@@ -30,14 +30,14 @@ pub(super) struct PackArgs {
 }
 
 impl PackArgs {
-    /// The packing that these flags ask for.
+    /// Returns the compression and encryption that these flags select.
     ///
     /// # Errors
-    /// A file of recipients that can't be read, or that holds something else. Exit 2.
-    pub(super) fn packing(&self) -> Result<Packing, CliError> {
-        Ok(Packing {
+    /// The recipients file can't be read or does not contain recipients. Exit 2.
+    pub(super) fn packing(&self) -> Result<PackOptions, CliError> {
+        Ok(PackOptions {
             compression: self.compress,
-            recipients: named(&self.recipient, self.recipients_file.as_deref())?,
+            recipients: from_flags(&self.recipient, self.recipients_file.as_deref())?,
         })
     }
 }

@@ -4,9 +4,19 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_clients::s3::S3Access;
+use etcdha_formats::snapshot::Retention;
+use etcdha_model::{SnapshotLocation, parse_duration};
+use etcdha_plan::Context;
+use etcdha_workflow::node::files::operator_node;
+use etcdha_workflow::snapshot::store::{
+    PruneDecision, PruneRequest, StoredSnapshot, is_intact, list_snapshots, plan,
+};
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 
+use super::list::{item, list_error, time, warn_of_future_dates};
+use super::store_args::{self, StoreArgs};
 use crate::cli::args::{ChangeArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::error::{CliError, Outcome};
@@ -14,15 +24,6 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table};
 use crate::cli::runtime::block_on;
-use crate::model::{SnapshotPlace, parse_duration};
-use crate::ops::node_files::operator_node;
-use crate::ops::snapshot_store::{Judged, PruneRequest, Stored, is_sound, look_at, plan};
-use crate::plan::World;
-use crate::s3::S3Access;
-use crate::snapshot::Retention;
-
-use super::list::{item, time, unseen, warn_of_times};
-use super::store_args::{self, StoreArgs};
 
 /// Remove old snapshots, never the newest good one
 ///
@@ -40,8 +41,8 @@ use super::store_args::{self, StoreArgs};
 #[command(verbatim_doc_comment)]
 pub(super) struct PruneArgs {
     /// A directory, or s3://BUCKET/PREFIX
-    #[arg(value_name = "PLACE", value_parser = store_args::place())]
-    place: SnapshotPlace,
+    #[arg(value_name = "PLACE", value_parser = store_args::location_parser())]
+    place: SnapshotLocation,
 
     #[command(flatten)]
     keep: KeepArgs,
@@ -85,7 +86,7 @@ pub(super) struct KeepArgs {
 }
 
 impl KeepArgs {
-    /// The flags and their numbers.
+    /// Returns each flag with its count.
     pub(super) fn rules(self) -> [(&'static str, usize); 4] {
         [
             ("--keep-last", self.keep_last),
@@ -105,16 +106,16 @@ impl KeepArgs {
     }
 }
 
-struct PruneReport(Vec<Judged>);
+struct PruneReport(Vec<PruneDecision>);
 
-fn becomes(judged: &Judged) -> String {
-    if !judged.is_ours {
+fn result_label(evaluated: &PruneDecision) -> String {
+    if !evaluated.is_ours {
         return "left alone".to_owned();
     }
-    if judged.reasons.is_empty() {
+    if evaluated.reasons.is_empty() {
         return "removed".to_owned();
     }
-    let reasons: Vec<_> = judged.reasons.iter().map(ToString::to_string).collect();
+    let reasons: Vec<_> = evaluated.reasons.iter().map(ToString::to_string).collect();
     format!("kept: {}", reasons.join(", "))
 }
 
@@ -122,25 +123,25 @@ impl Report for PruneReport {
     const KIND: &'static str = "SnapshotPruning";
 
     fn document(&self) -> impl Serialize {
-        let judged = self.0.iter().map(|judged| v1::PrunedSnapshot {
-            snapshot: item(&judged.stored),
-            removed: judged.is_ours && judged.reasons.is_empty(),
-            reasons: judged.reasons.iter().map(ToString::to_string).collect(),
+        let evaluated = self.0.iter().map(|evaluated| v1::PrunedSnapshot {
+            snapshot: item(&evaluated.stored),
+            removed: evaluated.is_ours && evaluated.reasons.is_empty(),
+            reasons: evaluated.reasons.iter().map(ToString::to_string).collect(),
         });
         v1::SnapshotPruning {
-            snapshots: judged.collect(),
+            snapshots: evaluated.collect(),
         }
     }
 
     fn page(&self, page: &mut Page) {
         let mut table = Table::new(["TAKEN", "FILE", "STATE", "RESULT"]);
-        for judged in &self.0 {
-            let stored = &judged.stored;
+        for evaluated in &self.0 {
+            let stored = &evaluated.stored;
             table.row([
                 time(stored.taken_at),
-                stored.place.name(),
+                stored.location.name(),
                 stored.state.to_string(),
-                becomes(judged),
+                result_label(evaluated),
             ]);
         }
         page.table(&table);
@@ -169,7 +170,7 @@ pub(super) fn run(args: &PruneArgs, _global: &GlobalArgs, output: &Output) -> Ou
     ))?
 }
 
-/// Looks, plans, and removes; also for whoever saves at set times.
+/// Lists, plans and removes snapshots. Also used by scheduled jobs.
 pub(super) async fn prune(
     request: &PruneRequest,
     store: Option<&S3Access>,
@@ -177,37 +178,38 @@ pub(super) async fn prune(
     state: &Path,
     output: &Output,
 ) -> Outcome {
-    let found = look_at(&request.directory, store, request.now).await;
-    let found = found.map_err(unseen)?;
-    warn_of_times(&found.snapshots, request.now, output);
-    let is_good = async |stored: &Stored| is_good(stored, store, output).await;
+    let found = list_snapshots(&request.directory, store, request.now).await;
+    let found = found.map_err(list_error)?;
+    warn_of_future_dates(&found.snapshots, request.now, output);
+    let is_good = async |stored: &StoredSnapshot| is_good(stored, store, output).await;
     let pruning = plan(request, found, is_good).await;
     let pruning = pruning.map_err(CliError::refusal)?;
-    let world = World {
+    let context = Context {
         nodes: vec![operator_node()],
         store: store.cloned(),
-        ..World::default()
+        ..Context::default()
     };
     let change = Change {
         plan: pruning.plan,
         args,
         state,
-        scope: Scope::here("snapshots"),
+        scope: Scope::local("snapshots"),
     };
-    let changed = change.run(world, output).await?;
+    let changed = change.run(context, output).await?;
     if !matches!(changed, Changed::DryRun) && !args.dry_run {
-        output.emit(&PruneReport(pruning.judged))?;
+        output.emit(&PruneReport(pruning.decisions))?;
     }
     Ok(ExitCode::Done)
 }
 
-/// Reads the snapshot whole.
-async fn is_good(stored: &Stored, store: Option<&S3Access>, output: &Output) -> bool {
-    let progress = output.progress(format!("verify {}", stored.place.name()));
-    let is_good = is_sound(stored, store).await;
-    match is_good {
-        true => progress.done(),
-        false => progress.failed(),
+/// Verifies the snapshot by reading all of it.
+async fn is_good(stored: &StoredSnapshot, store: Option<&S3Access>, output: &Output) -> bool {
+    let progress = output.progress(format!("verify {}", stored.location.name()));
+    let is_good = is_intact(stored, store).await;
+    if is_good {
+        progress.done();
+    } else {
+        progress.failed();
     }
     is_good
 }

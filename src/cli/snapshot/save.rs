@@ -6,27 +6,27 @@ use std::sync::Mutex;
 use std::time::Instant;
 
 use clap::Args;
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_formats::snapshot::packing::PackOptions;
+use etcdha_model::{ClientUrl, SnapshotLocation};
+use etcdha_workflow::snapshot;
+use etcdha_workflow::snapshot::save::{
+    Candidate, FailedMember, ObserveError, SaveError, SaveEvents, SavePlan, SaveRequest, Saved,
+    Transfer,
+};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::pack_args::PackArgs;
+use super::store_args::{self, StoreArgs};
 use crate::cli::args::{EtcdArgs, GlobalArgs};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::etcd;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Progress, Report, Table, Tone, bytes, clean, count};
+use crate::cli::output::{Output, Page, Progress, Report, Style, Table, bytes, count, sanitize};
 use crate::cli::runtime::block_on;
-use crate::cluster::ClusterAccess;
-use crate::model::{ClientUrl, SnapshotPlace};
-use crate::ops::snapshot_save::{
-    self, Candidate, Failed, ObserveError, SaveError, SaveEvents, SavePlan, SaveRequest, Saved,
-    Transfer,
-};
-use crate::snapshot::packing::Packing;
-
-use super::pack_args::PackArgs;
-use super::store_args::{self, StoreArgs};
 
 /// Save a snapshot of the cluster and verify it against the members
 ///
@@ -50,12 +50,12 @@ use super::store_args::{self, StoreArgs};
 pub(super) struct SaveArgs {
     /// A new file, a directory or s3://BUCKET/PREFIX. In a directory, the file is named after the
     /// cluster and the time. End a directory with / to have it created
-    #[arg(value_name = "PATH", value_parser = store_args::place())]
-    path: SnapshotPlace,
+    #[arg(value_name = "PATH", value_parser = store_args::location_parser())]
+    path: SnapshotLocation,
 
     /// Put a copy into this directory or s3://BUCKET/PREFIX, too; may be repeated
-    #[arg(long, value_name = "PLACE", value_parser = store_args::place(), help_heading = "Target")]
-    to: Vec<SnapshotPlace>,
+    #[arg(long, value_name = "PLACE", value_parser = store_args::location_parser(), help_heading = "Target")]
+    to: Vec<SnapshotLocation>,
 
     #[command(flatten)]
     pack: PackArgs,
@@ -64,7 +64,7 @@ pub(super) struct SaveArgs {
     #[arg(long, value_name = "URL", help_heading = "Behaviour")]
     endpoint: Option<ClientUrl>,
 
-    /// Print the member that would be asked and the file's place, and stop
+    /// Print the member that would be asked and the file's path, and stop
     #[arg(long, help_heading = "Behaviour")]
     dry_run: bool,
 
@@ -75,16 +75,16 @@ pub(super) struct SaveArgs {
 }
 
 pub(super) fn run(args: &SaveArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load_if_there(global)?;
+    let spec = cluster_source::load_optional(global)?;
     let mut access = etcd::access(&args.etcd, spec.as_ref())?;
     if let (Some(endpoint), true) = (&args.endpoint, args.etcd.endpoints.is_empty()) {
-        // One that was named and is reached is asked for the others as well.
+        // If the given endpoint is reachable, it also provides the list of the other members.
         access.endpoints.insert(0, endpoint.clone());
     }
     let request = SaveRequest {
-        place: args.path.clone(),
+        location: args.path.clone(),
         copies: args.to.clone(),
-        packing: args.pack.packing()?,
+        encoding: args.pack.packing()?,
         scratch: args.pack.scratch.clone(),
         store: args.store.access(args.to.iter().chain([&args.path]))?,
         endpoint: args.endpoint.clone(),
@@ -92,18 +92,21 @@ pub(super) fn run(args: &SaveArgs, global: &GlobalArgs, output: &Output) -> Outc
         now: Timestamp::now(),
     };
     block_on(async {
-        let plan = planned(&request, &access, output).await?;
+        let plan = make_plan(&request, &access, output).await?;
         if args.dry_run {
             output.emit(&PlanReport(&plan))?;
             return Ok(ExitCode::Done);
         }
-        let saved = carried_out(&plan, &request, &access, output).await?;
+        let saved = execute(&plan, &request, &access, output).await?;
         output.emit(&SavedReport {
             saved: &saved,
             is_complete: None,
         })?;
         Ok(
-            match (saved.proof.different.as_slice(), saved.missing.as_slice()) {
+            match (
+                saved.comparison.different.as_slice(),
+                saved.missing.as_slice(),
+            ) {
                 ([], []) => ExitCode::Done,
                 ([], _) => ExitCode::Failed,
                 _ => ExitCode::Problems,
@@ -112,44 +115,44 @@ pub(super) fn run(args: &SaveArgs, global: &GlobalArgs, output: &Output) -> Outc
     })?
 }
 
-/// Looks at the cluster and the places, and plans; tells what is worth knowing.
-async fn planned(
+/// Observes the cluster and the destinations, plans, and prints the plan's warnings.
+async fn make_plan(
     request: &SaveRequest,
     access: &ClusterAccess,
     output: &Output,
 ) -> Result<SavePlan, CliError> {
-    let observed = snapshot_save::observe(request, access).await;
+    let observed = snapshot::save::observe(request, access).await;
     let observed = observed.map_err(|error| match error {
-        ObserveError::Cluster(error) => etcd::no_answer(&error),
-        ObserveError::File(error) => disk(
+        ObserveError::Cluster(error) => etcd::cluster_error(&error),
+        ObserveError::File(error) => file_error(
             error,
-            "move what is there away, or name another place for the snapshot",
+            "move what is there away, or name another path for the snapshot",
         ),
-        ObserveError::Store(error) => store_args::refused(&error),
+        ObserveError::Store(error) => store_args::store_error(&error),
         ObserveError::NoStore(_) => CliError::from(error),
     })?;
-    let plan = snapshot_save::plan(request, observed).map_err(CliError::refusal)?;
+    let plan = snapshot::save::plan(request, observed).map_err(CliError::refusal)?;
     for warning in &plan.warnings {
         output.warn(warning);
     }
     Ok(plan)
 }
 
-async fn carried_out(
+async fn execute(
     plan: &SavePlan,
     request: &SaveRequest,
     access: &ClusterAccess,
     output: &Output,
 ) -> Result<Saved, CliError> {
-    let events = ShownEvents::new(output);
+    let events = ProgressEvents::new(output);
     let store = request.store.as_ref();
-    let saved = snapshot_save::save(plan, access, store, request.now, &events).await;
-    let saved = saved.map_err(nothing_saved)?;
+    let saved = snapshot::save::save(plan, access, store, request.now, &events).await;
+    let saved = saved.map_err(save_error)?;
     events.done();
     Ok(saved)
 }
 
-/// Saves a snapshot and tells of it, as the command does.
+/// Saves a snapshot and prints the report, as the command does.
 pub(super) async fn save_now(
     request: &SaveRequest,
     access: &ClusterAccess,
@@ -163,18 +166,19 @@ pub(super) async fn save_now(
     Ok(saved)
 }
 
-/// The same for a command that has a result of its own.
+/// Saves a snapshot without printing a report, for commands that have their own.
 pub(in crate::cli) async fn save_unreported(
     request: &SaveRequest,
     access: &ClusterAccess,
     output: &Output,
 ) -> Result<Saved, CliError> {
-    let plan = planned(request, access, output).await?;
-    carried_out(&plan, request, access, output).await
+    let plan = make_plan(request, access, output).await?;
+    execute(&plan, request, access, output).await
 }
 
-/// A file that fails. A full disk or a missing permission has its own advice already.
-pub(super) fn disk(error: impl Error + 'static, fix: &str) -> CliError {
+/// Converts a file error and adds `fix`, unless it has generic advice already, as a full disk or a
+/// missing permission does.
+pub(super) fn file_error(error: impl Error + 'static, fix: &str) -> CliError {
     let cause = error
         .source()
         .and_then(|cause| cause.downcast_ref::<io::Error>());
@@ -182,36 +186,38 @@ pub(super) fn disk(error: impl Error + 'static, fix: &str) -> CliError {
         cause.map(io::Error::kind),
         Some(ErrorKind::PermissionDenied | ErrorKind::StorageFull | ErrorKind::ReadOnlyFilesystem)
     );
-    match is_advised {
-        true => CliError::from(error),
-        false => CliError::from(error).fix(fix),
+    if is_advised {
+        CliError::from(error)
+    } else {
+        CliError::from(error).fix(fix)
     }
 }
 
-fn nothing_saved(error: SaveError) -> CliError {
+fn save_error(error: SaveError) -> CliError {
     match error {
-        SaveError::File(error) => disk(error, "name another place, then run it again"),
-        SaveError::Store(error) => store_args::refused(&error),
+        SaveError::File(error) => file_error(error, "name another path, then run it again"),
+        SaveError::Store(error) => store_args::store_error(&error),
         SaveError::AllFailed(failed) => {
             let shown = CliError::failed("no member gave a good snapshot; nothing was saved");
             let shown = failed.iter().fold(shown, |shown, failed| {
                 shown.detail(format!("{}: {}", failed.member, failed.why))
             });
-            shown.fix(match failed.iter().any(|failed| is_late(&failed.why)) {
-                true => "give the members more time: --timeout 60s",
-                false => "look at etcdha status, and run it again",
+            shown.fix(if failed.iter().any(|failed| is_timeout(&failed.why)) {
+                "give the members more time: --timeout 60s"
+            } else {
+                "look at etcdha status, and run it again"
             })
         }
     }
 }
 
-/// True where a member did not answer in time.
-fn is_late(why: &str) -> bool {
+/// True if a member did not answer in time.
+fn is_timeout(why: &str) -> bool {
     why.contains("no answer within")
 }
 
-/// How it is stored, in words.
-fn packing(packing: &Packing) -> Option<String> {
+/// Describes the compression and encryption.
+fn packing(packing: &PackOptions) -> Option<String> {
     let compressed = packing.compression.map(|it| format!("compressed ({it})"));
     let encrypted = match packing.recipients.as_slice() {
         [] => None,
@@ -232,9 +238,9 @@ impl Report for PlanReport<'_> {
     fn document(&self) -> impl Serialize {
         let asked = self.0.candidates.iter();
         v1::SnapshotSavePlan {
-            path: self.0.place.to_string(),
+            path: self.0.location.to_string(),
             copies: self.0.copies.iter().map(ToString::to_string).collect(),
-            packing: packing(&self.0.packing),
+            packing: packing(&self.0.encoding),
             ask: asked
                 .map(|candidate| candidate.endpoint.to_string())
                 .collect(),
@@ -245,13 +251,13 @@ impl Report for PlanReport<'_> {
     fn page(&self, page: &mut Page) {
         page.line(format!(
             "{} save a snapshot to {}",
-            Tone::Strong.paint("Plan:"),
-            clean(&self.0.place.to_string())
+            Style::Strong.paint("Plan:"),
+            sanitize(&self.0.location.to_string())
         ));
         for copy in &self.0.copies {
-            page.line(format!("and a copy to {}", clean(&copy.to_string())));
+            page.line(format!("and a copy to {}", sanitize(&copy.to_string())));
         }
-        if let Some(packing) = packing(&self.0.packing) {
+        if let Some(packing) = packing(&self.0.encoding) {
             page.line(format!("{packing}."));
         }
         page.blank();
@@ -266,22 +272,22 @@ impl Report for PlanReport<'_> {
         }
         page.table(&table);
         page.blank();
-        page.line("The next one is asked only where the one before fails.");
+        page.line("The next one is asked only if the one before fails.");
     }
 }
 
 fn role(candidate: &Candidate) -> &'static str {
-    if candidate.leads {
+    if candidate.is_leader {
         "leader"
     } else {
         "follower"
     }
 }
 
-/// What is told of a snapshot that was saved.
+/// The report of a saved snapshot.
 pub(in crate::cli) struct SavedReport<'a> {
     pub(in crate::cli) saved: &'a Saved,
-    /// Of a recovery: whether every acknowledged write is certain to be in it.
+    /// For a recovery: whether it is certain to contain every acknowledged write.
     pub(in crate::cli) is_complete: Option<bool>,
 }
 
@@ -290,15 +296,15 @@ impl Report for SavedReport<'_> {
 
     fn document(&self) -> impl Serialize {
         let Saved {
-            place,
+            location: place,
             copies,
             missing,
             record,
             transfer,
-            proof,
+            comparison: proof,
             failed,
         } = self.saved;
-        let told = |pairs: &[(String, String)]| {
+        let member_reasons = |pairs: &[(String, String)]| {
             let reasons = pairs.iter();
             reasons
                 .map(|(member, why)| v1::MemberReason {
@@ -322,7 +328,7 @@ impl Report for SavedReport<'_> {
             proven: proof.different.is_empty() && !proof.equal.is_empty(),
             complete: self.is_complete,
             different: proof.different.clone(),
-            not_compared: told(&proof.silent),
+            not_compared: member_reasons(&proof.not_compared),
             failed: failed
                 .iter()
                 .map(|failed| v1::MemberReason {
@@ -335,24 +341,24 @@ impl Report for SavedReport<'_> {
 
     fn page(&self, page: &mut Page) {
         let Saved {
-            place,
+            location: place,
             record,
-            proof,
+            comparison: proof,
             ..
         } = self.saved;
         for place in [place].into_iter().chain(&self.saved.copies) {
             page.line(format!(
                 "{} {}",
-                Tone::Good.paint("Saved"),
-                Tone::Strong.paint(&clean(&place.to_string()))
+                Style::Good.paint("Saved"),
+                Style::Strong.paint(&sanitize(&place.to_string()))
             ));
         }
         for (place, why) in &self.saved.missing {
             page.line(format!(
                 "{} no copy is in {}: {}",
-                Tone::Bad.paint("problem:"),
-                clean(&place.to_string()),
-                clean(why)
+                Style::Bad.paint("problem:"),
+                sanitize(&place.to_string()),
+                sanitize(why)
             ));
         }
         let mut table = Table::new(["REVISION", "SIZE", "STORED", "FROM", "ETCD", "HASHKV"]);
@@ -369,8 +375,8 @@ impl Report for SavedReport<'_> {
         page.blank();
         match (proof.equal.as_slice(), proof.different.as_slice()) {
             ([], []) => page.line(format!(
-                "{} not proven: it is whole and sound, but no member could be compared with it",
-                Tone::Warn.paint("warning:")
+                "{} not proven: it is complete and intact, but no member could be compared with it",
+                Style::Warn.paint("warning:")
             )),
             (equal, []) => page.line(format!(
                 "Proven: HashKV is the same on {}.",
@@ -378,7 +384,7 @@ impl Report for SavedReport<'_> {
             )),
             (equal, different) => page.line(format!(
                 "{} members disagree about revision {}: {} have the snapshot's HashKV, {} not",
-                Tone::Bad.paint("problem:"),
+                Style::Bad.paint("problem:"),
                 record.hash_kv.revision,
                 if equal.is_empty() {
                     "none".to_owned()
@@ -388,25 +394,25 @@ impl Report for SavedReport<'_> {
                 different.join(", ")
             )),
         }
-        for (member, why) in &proof.silent {
+        for (member, why) in &proof.not_compared {
             page.line(format!(
                 "{} {member} was not compared: {}",
-                Tone::Warn.paint("warning:"),
-                clean(why)
+                Style::Warn.paint("warning:"),
+                sanitize(why)
             ));
         }
-        if proof.silent.iter().any(|(_, why)| is_late(why)) {
+        if proof.not_compared.iter().any(|(_, why)| is_timeout(why)) {
             page.hint("Next: give the members more time: --timeout 60s");
         }
-        let is_away = |place: &SnapshotPlace| place.path().is_none();
-        if !is_away(place) && !self.saved.copies.iter().any(is_away) {
+        let is_remote = |place: &SnapshotLocation| place.path().is_none();
+        if !is_remote(place) && !self.saved.copies.iter().any(is_remote) {
             page.hint("Next: keep a copy on another machine, with its record (--to s3://…)");
         }
     }
 }
 
-/// Shows on stderr how far a save is.
-struct ShownEvents<'a> {
+/// Shows the progress of a save on stderr.
+struct ProgressEvents<'a> {
     output: &'a Output,
     running: Mutex<Option<Running>>,
 }
@@ -416,14 +422,14 @@ struct Running {
     since: Instant,
 }
 
-impl<'a> ShownEvents<'a> {
+impl<'a> ProgressEvents<'a> {
     fn new(output: &'a Output) -> Self {
         let running = Mutex::new(None);
         Self { output, running }
     }
 
-    /// Ends what is shown, and begins to show something else.
-    fn turn_to(&self, label: Option<String>) {
+    /// Finishes the current progress indicator and starts the next, if any.
+    fn switch_to(&self, label: Option<String>) {
         let Ok(mut running) = self.running.lock() else {
             return;
         };
@@ -437,14 +443,14 @@ impl<'a> ShownEvents<'a> {
     }
 
     fn done(&self) {
-        self.turn_to(None);
+        self.switch_to(None);
     }
 }
 
-impl SaveEvents for ShownEvents<'_> {
-    fn asking(&self, candidate: &Candidate) {
+impl SaveEvents for ProgressEvents<'_> {
+    fn fetching(&self, candidate: &Candidate) {
         let Candidate { name, endpoint, .. } = candidate;
-        self.turn_to(Some(format!(
+        self.switch_to(Some(format!(
             "fetch from {name} ({}) {endpoint}",
             role(candidate)
         )));
@@ -464,30 +470,30 @@ impl SaveEvents for ShownEvents<'_> {
             .message(rate(transfer, running.since.elapsed().as_secs_f64()));
     }
 
-    fn failed(&self, failed: &Failed) {
+    fn failed(&self, failed: &FailedMember) {
         if let Ok(mut running) = self.running.lock()
             && let Some(before) = running.take()
         {
             before.progress.failed();
         }
         self.output
-            .warn(format!("{}: {}", failed.member, clean(&failed.why)));
+            .warn(format!("{}: {}", failed.member, sanitize(&failed.why)));
     }
 
     fn verifying(&self) {
-        self.turn_to(Some("read back and verify".to_owned()));
+        self.switch_to(Some("read back and verify".to_owned()));
     }
 
     fn comparing(&self) {
-        self.turn_to(Some("compare HashKV with every member".to_owned()));
+        self.switch_to(Some("compare HashKV with every member".to_owned()));
     }
 
-    fn packing(&self) {
-        self.turn_to(Some("pack".to_owned()));
+    fn encoding(&self) {
+        self.switch_to(Some("pack".to_owned()));
     }
 
-    fn storing(&self, place: &SnapshotPlace) {
-        self.turn_to(Some(format!("put {}", clean(&place.to_string()))));
+    fn storing(&self, place: &SnapshotLocation) {
+        self.switch_to(Some(format!("put {}", sanitize(&place.to_string()))));
     }
 }
 
@@ -514,7 +520,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_rate_is_told_once_it_is_known() {
+    fn the_rate_is_shown_once_it_is_known() {
         let transfer = Transfer {
             received: 120 << 20,
             total: 360 << 20,

@@ -1,30 +1,30 @@
-//! The snapshot that a command reads, and what it takes to read it: shared by all that do.
+//! Flags and code for opening a snapshot, shared by all commands that read one.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_formats::snapshot::packing::UnpackError;
+use etcdha_model::SnapshotLocation;
+use etcdha_workflow::snapshot;
+use etcdha_workflow::snapshot::inspect::COPY_INSTEAD;
+use etcdha_workflow::snapshot::source::{Source, SourceError, SourceProgress, SourceRequest};
+use etcdha_workflow::snapshot::store::list_snapshots;
 use jiff::Timestamp;
 
+use super::list::{list_error, warn_of_future_dates};
+use super::store_args::{self, StoreArgs};
 use crate::cli::error::CliError;
 use crate::cli::exit_code::ExitCode;
-use crate::cli::output::{Output, Progress, bytes, clean};
+use crate::cli::output::{Output, Progress, bytes, sanitize};
 use crate::cli::runtime::{block_on, was_signalled};
-use crate::model::SnapshotPlace;
-use crate::ops::snapshot_look::COPY_INSTEAD;
-use crate::ops::snapshot_source::{self, Opening, Source, SourceError, SourceRequest};
-use crate::ops::snapshot_store::look_at;
-use crate::snapshot::packing::UnpackError;
 
-use super::list::{unseen, warn_of_times};
-use super::store_args::{self, StoreArgs};
-
-/// The snapshot, and what reading one that is packed or in a store takes.
+/// The snapshot, and the flags for reading one that is compressed, encrypted or in a store.
 #[derive(Args, Clone, Debug)]
 pub(super) struct SourceArgs {
     /// A snapshot or a copy of a member's database, as a file or s3://BUCKET/KEY; it may be
     /// compressed or encrypted. A directory or s3://BUCKET/PREFIX/ stands for its newest snapshot
-    #[arg(value_name = "FILE", value_parser = store_args::place_to_read())]
-    pub(super) file: SnapshotPlace,
+    #[arg(value_name = "FILE", value_parser = store_args::read_location_parser())]
+    pub(super) file: SnapshotLocation,
 
     #[command(flatten)]
     unpack: UnpackArgs,
@@ -32,9 +32,9 @@ pub(super) struct SourceArgs {
     store: StoreArgs,
 }
 
-/// What reading a packed snapshot takes.
+/// Flags for reading a compressed or encrypted snapshot.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Packed snapshots")]
+#[command(next_help_heading = "Compressed or encrypted snapshots")]
 struct UnpackArgs {
     /// Secret key that the snapshot is encrypted to, as age-keygen writes it; mode 0600
     #[arg(long, value_name = "FILE")]
@@ -48,7 +48,7 @@ struct UnpackArgs {
 impl SourceArgs {
     fn request(&self) -> Result<SourceRequest, CliError> {
         Ok(SourceRequest {
-            place: self.file.clone(),
+            location: self.file.clone(),
             store: self.store.access([&self.file])?,
             identity: self.unpack.identity.clone(),
             scratch: self.unpack.scratch.clone(),
@@ -56,17 +56,17 @@ impl SourceArgs {
     }
 }
 
-/// Why there is no snapshot to read, and how the run ends: damage is a problem found, not a failure.
-pub(super) struct Unopened {
+/// Why a snapshot could not be opened. Damage counts as a problem found (exit 5), not a failure.
+pub(super) struct OpenError {
     pub(super) error: CliError,
     pub(super) is_damage: bool,
 }
 
-impl Unopened {
-    /// Shows it.
+impl OpenError {
+    /// Ends the command. Damage is printed and gives exit 5.
     ///
     /// # Errors
-    /// Itself, where it is no damage.
+    /// The error itself, unless the snapshot is damaged.
     pub(super) fn end(self, output: &Output) -> Result<ExitCode, CliError> {
         if !self.is_damage {
             return Err(self.error);
@@ -76,66 +76,68 @@ impl Unopened {
     }
 }
 
-impl Unopened {
-    /// As an error: damage ends as `snapshot verify` would.
-    pub(super) fn into_unfit(self) -> CliError {
-        match self.is_damage {
-            false => self.error,
-            true => self.error.as_unfit("snapshot-damaged"),
+impl OpenError {
+    /// Converts to an error. Damage gets the exit code of `snapshot verify`.
+    pub(super) fn into_cli_error(self) -> CliError {
+        if self.is_damage {
+            self.error.as_invalid_input("snapshot-damaged")
+        } else {
+            self.error
         }
     }
 }
 
-impl From<CliError> for Unopened {
+impl From<CliError> for OpenError {
     fn from(error: CliError) -> Self {
         let is_damage = false;
         Self { error, is_damage }
     }
 }
 
-/// Opens the snapshot, with a word about how far it is where it has to be fetched or unpacked.
-pub(super) fn open(args: &SourceArgs, output: &Output) -> Result<Source, Unopened> {
+/// Opens the snapshot, showing progress if it has to be fetched or decoded.
+pub(super) fn open(args: &SourceArgs, output: &Output) -> Result<Source, OpenError> {
     let mut request = args.request()?;
-    let is_many = match &request.place {
-        SnapshotPlace::Path(path) => path.is_dir(),
-        SnapshotPlace::Object(object) => object.key.is_empty() || object.key.ends_with('/'),
+    let is_directory = match &request.location {
+        SnapshotLocation::Path(path) => path.is_dir(),
+        SnapshotLocation::Object(object) => object.key.is_empty() || object.key.ends_with('/'),
     };
-    if is_many {
-        request.place = newest(&request, output)?;
+    if is_directory {
+        request.location = newest(&request, output)?;
         output.note(format!(
             "The newest is {}.",
-            clean(&request.place.to_string())
+            sanitize(&request.location.to_string())
         ));
     }
     open_at(&request, output)
 }
 
-/// The newest snapshot of a directory or below a prefix, where all of them are of one cluster.
-fn newest(request: &SourceRequest, output: &Output) -> Result<SnapshotPlace, CliError> {
-    let (place, now) = (&request.place, Timestamp::now());
+/// Finds the newest snapshot in a directory or below a prefix. All must be of the same cluster.
+fn newest(request: &SourceRequest, output: &Output) -> Result<SnapshotLocation, CliError> {
+    let (place, now) = (&request.location, Timestamp::now());
     if let Some(data) = place.path().filter(|path| is_data_directory(path)) {
         let what = format!(
-            "{} is an etcd's data directory, no snapshot",
+            "{} is an etcd data directory, not a snapshot",
             data.display()
         );
         return Err(CliError::usage(what).fix(COPY_INSTEAD));
     }
-    let found = block_on(look_at(place, request.store.as_ref(), now))?.map_err(unseen)?;
-    warn_of_times(&found.snapshots, now, output);
+    let found =
+        block_on(list_snapshots(place, request.store.as_ref(), now))?.map_err(list_error)?;
+    warn_of_future_dates(&found.snapshots, now, output);
     let Some(newest) = found.snapshots.last() else {
         return Err(CliError::failed(format!("{place} holds no snapshot"))
             .fix("name the file, or see what is there: etcdha snapshot list PLACE"));
     };
-    let stranger = found.snapshots.iter().find(|other| {
+    let foreign = found.snapshots.iter().find(|other| {
         let records = other.record.as_ref().zip(newest.record.as_ref());
-        records.is_some_and(|(one, other)| !one.cluster.may_be(&other.cluster))
+        records.is_some_and(|(one, other)| !one.cluster.may_be_same_as(&other.cluster))
     });
-    if let Some(stranger) = stranger {
-        let names = [newest, stranger].map(|it| it.place.name()).join(" and ");
+    if let Some(foreign) = foreign {
+        let names = [newest, foreign].map(|it| it.location.name()).join(" and ");
         let what = format!("{place} holds snapshots of several clusters, such as {names}");
         return Err(CliError::usage(what).fix("name the snapshot itself"));
     }
-    Ok(newest.place.clone())
+    Ok(newest.location.clone())
 }
 
 /// True for `/var/lib/etcd`, and for the `member` within.
@@ -143,21 +145,21 @@ fn is_data_directory(path: &Path) -> bool {
     path.join("member/snap/db").is_file() || path.join("snap/db").is_file()
 }
 
-/// As [`open`], for a place that was found on the way.
-pub(super) fn open_at(request: &SourceRequest, output: &Output) -> Result<Source, Unopened> {
-    let mut shown = Shown {
+/// Like [`open`], for a location that is already resolved.
+pub(super) fn open_at(request: &SourceRequest, output: &Output) -> Result<Source, OpenError> {
+    let mut shown = OpenProgress {
         output,
-        place: request.place.to_string(),
+        place: request.location.to_string(),
         running: None,
     };
-    // On the runtime, since that is what hears signals.
-    let opened = block_on(snapshot_source::open(request, |opening| {
-        shown.tell(opening);
+    // Run inside the runtime, which handles signals.
+    let opened = block_on(snapshot::source::open(request, |opening| {
+        shown.update(opening);
         !was_signalled()
     }))?;
     match opened {
         Ok(source) => {
-            shown.turn_to(None);
+            shown.switch_to(None);
             Ok(source)
         }
         Err(error) => {
@@ -165,31 +167,31 @@ pub(super) fn open_at(request: &SourceRequest, output: &Output) -> Result<Source
                 progress.failed();
             }
             let is_damage = error.is_damage();
-            let error = explained(error);
-            Err(Unopened { error, is_damage })
+            let error = source_error(error);
+            Err(OpenError { error, is_damage })
         }
     }
 }
 
-/// Shows on stderr how far opening is.
-struct Shown<'a> {
+/// Shows the progress of opening a snapshot on stderr.
+struct OpenProgress<'a> {
     output: &'a Output,
     place: String,
     running: Option<(&'static str, Progress)>,
 }
 
-impl Shown<'_> {
-    fn tell(&mut self, opening: Opening) {
+impl OpenProgress<'_> {
+    fn update(&mut self, opening: SourceProgress) {
         let (word, done, total) = match opening {
-            Opening::Fetched(done, total) => ("fetch", done, total),
-            Opening::Unpacked(done) => ("unpack", done, None),
+            SourceProgress::Fetched(done, total) => ("fetch", done, total),
+            SourceProgress::Decoded(done) => ("unpack", done, None),
         };
         if self
             .running
             .as_ref()
             .is_none_or(|(running, _)| *running != word)
         {
-            self.turn_to(Some(word));
+            self.switch_to(Some(word));
         }
         if let Some((_, progress)) = &self.running {
             if let Some(total) = total {
@@ -200,20 +202,20 @@ impl Shown<'_> {
         }
     }
 
-    fn turn_to(&mut self, word: Option<&'static str>) {
+    fn switch_to(&mut self, word: Option<&'static str>) {
         if let Some((_, progress)) = self.running.take() {
             progress.done();
         }
-        let label = |word| format!("{word} {}", clean(&self.place));
+        let label = |word| format!("{word} {}", sanitize(&self.place));
         self.running = word.map(|word| (word, self.output.progress(label(word))));
     }
 }
 
-fn explained(error: SourceError) -> CliError {
+fn source_error(error: SourceError) -> CliError {
     match error {
         SourceError::Interrupted => CliError::interrupted(),
-        SourceError::Secret(error) => store_args::secret(error),
-        SourceError::Store(error) => store_args::refused(&error),
+        SourceError::Secret(error) => store_args::secret_file_error(error),
+        SourceError::Store(error) => store_args::store_error(&error),
         SourceError::NoStore(_) | SourceError::Missing(_) => CliError::failed(error.to_string())
             .fix("see what is there: etcdha snapshot list s3://BUCKET/PREFIX"),
         SourceError::NotRecorded {
@@ -228,21 +230,21 @@ fn explained(error: SourceError) -> CliError {
             CliError::usage(format!("{}: {source}", path.display()))
                 .fix("name the file that age-keygen wrote, with the line AGE-SECRET-KEY-1…")
         }
-        SourceError::Unpack {
-            place,
+        SourceError::Decode {
+            location: place,
             source,
             recipients,
         } => unpack(&place.to_string(), &source, &recipients),
         SourceError::MoreThanRecorded { .. } => CliError::failed(error.to_string())
             .fix("it is not what was saved; take another snapshot"),
-        SourceError::NoRoom {
+        SourceError::NoSpace {
             ref why,
             ref directory,
             ..
         } => CliError::failed(error.to_string())
             .detail(why.clone())
             .fix(format!(
-                "make room in {}, or name a directory that has it: --scratch DIR",
+                "free up space in {}, or name another directory: --scratch DIR",
                 directory.display()
             )),
         SourceError::File(error) => CliError::from(error),
@@ -260,7 +262,7 @@ fn unpack(path: &str, source: &UnpackError, recipients: &[String]) -> CliError {
     match source {
         UnpackError::NoIdentity => shown(format!("{path} is encrypted"))
             .fix("name the file with the secret key: --identity FILE"),
-        UnpackError::Stranger(found) => {
+        UnpackError::NoMatchingIdentity(found) => {
             let found: Vec<_> = found.iter().map(ToString::to_string).collect();
             shown(format!("{path} is encrypted to others"))
                 .found(format!("the identity of {}", found.join(", ")))
@@ -268,15 +270,15 @@ fn unpack(path: &str, source: &UnpackError, recipients: &[String]) -> CliError {
         }
         UnpackError::Passphrase => CliError::failed(format!("{path}: {source}"))
             .fix("decrypt it first: age --decrypt -o FILE.db, which asks for the passphrase"),
-        UnpackError::Foreign(foreign) => {
-            CliError::failed(format!("{path} is {foreign}, no snapshot")).fix(foreign.advice())
+        UnpackError::Unsupported(foreign) => {
+            CliError::failed(format!("{path} is {foreign}, not a snapshot")).fix(foreign.advice())
         }
         UnpackError::Archive(..) => CliError::failed(format!("{path} is {source}"))
             .fix("unpack it (unzip, tar -x), and name the snapshot that comes out of it"),
         source => {
             let text = source.to_string();
             CliError::failed(format!("{path} is damaged"))
-                .detail(clean(&text))
+                .detail(sanitize(&text))
                 .fix("take another snapshot, or another copy of this one")
         }
     }

@@ -1,6 +1,9 @@
 //! `etcdha snapshot status`.
 
 use clap::Args;
+use etcdha_formats::snapshot::{Status, StorageVersion};
+use etcdha_workflow::snapshot::inspect::{COPY_INSTEAD, COPY_LACKS, lacks_digest, snapshot_status};
+use etcdha_workflow::snapshot::source::Source;
 use serde::Serialize;
 
 use super::show;
@@ -8,22 +11,19 @@ use super::source::SourceArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table};
-use crate::ops::snapshot_look::{COPY_INSTEAD, COPY_LACKS, lacks_digest, snapshot_status};
-use crate::ops::snapshot_source::Source;
-use crate::snapshot::{Status, StorageVersion};
 
 /// Show hash, revision, keys and size of a snapshot, as etcdutl does
 ///
-/// The numbers are those that etcdutl of the snapshot's own version prints, and the fields of -o json
-/// have the same names. TOTAL KEYS counts the entries of all buckets up to 3.5, and the existing
-/// keys from 3.6 on. Pages and the freelist are checked as by etcdutl. To check the digest and the
-/// entries too, use `etcdha snapshot verify`.
+/// The numbers are those that etcdutl of the snapshot's own version prints, and the fields of -o
+/// json have the same names. TOTAL KEYS counts the entries of all buckets up to 3.5, and the
+/// existing keys from 3.6 on. Pages and the freelist are checked as by etcdutl. To check the digest
+/// and the entries too, use `etcdha snapshot verify`.
 ///
 /// Examples:
 ///   $ etcdha snapshot status backup.db
 ///   $ etcdha snapshot status backup.db -o json | jq .revision
 ///
-/// Exit codes: 0 shown, 1 the file cannot be read, 5 it is damaged or no snapshot
+/// Exit codes: 0 shown, 1 the file cannot be read, 5 it is damaged or not a snapshot
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct StatusArgs {
@@ -90,8 +90,7 @@ fn si_bytes(bytes: u64) -> String {
         scale *= 1000;
         unit += 1;
     }
-    // Rounded to tenths; from ten on without them, to the even whole where it is just between, as Go
-    // formats.
+    // Round to tenths. From ten on, round to a whole number with ties to even, as Go does.
     let tenths = (u128::from(bytes) * 20 / u128::from(scale)).div_ceil(2);
     if bytes < 10 {
         format!("{bytes} B")

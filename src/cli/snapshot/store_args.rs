@@ -1,4 +1,4 @@
-//! How an S3-compatible store is reached: shared by every command that takes `s3://` places.
+//! Flags for S3-compatible stores, shared by every command that accepts `s3://` locations.
 
 use std::error::Error;
 use std::ffi::OsString;
@@ -7,14 +7,15 @@ use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args, ValueEnum};
+use etcdha_clients::s3::{AccessError, S3Access, S3Credentials, S3Error, S3Settings};
+use etcdha_model::{SnapshotLocation, shell_word};
+use etcdha_workflow::config::operator_file::{self, SecretFileError};
 use zeroize::Zeroizing;
 
 use crate::cli::error::CliError;
-use crate::model::{SnapshotPlace, shell_word};
-use crate::ops::operator_file::{self, SecretFileError};
-use crate::s3::{AccessError, S3Access, S3Credentials, S3Error, S3Settings};
+use crate::cli::etcdctl::variable;
 
-/// Longest wait for an answer of a store.
+/// The timeout for a response from a store.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How an S3-compatible store is reached. Credentials come from AWS_ACCESS_KEY_ID and
@@ -32,7 +33,7 @@ pub(super) struct StoreArgs {
 
     /// Where the bucket is named: path or host [default: host for Amazon, path for others]
     #[arg(long, value_enum, value_name = "STYLE", hide_possible_values = true)]
-    pub(super) s3_style: Option<Style>,
+    pub(super) s3_style: Option<AddressingStyle>,
 
     /// CA certificates to verify the server with (PEM) [default: the system's]
     #[arg(long, value_name = "FILE")]
@@ -44,57 +45,48 @@ pub(super) struct StoreArgs {
     pub(super) s3_credentials: Option<PathBuf>,
 }
 
-/// Where a bucket's name stands.
+/// Where the bucket name goes in the URL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Style {
+pub(super) enum AddressingStyle {
     Path,
     Host,
 }
 
-/// Reads a place that is written to, listed or pruned. A path is absolute from here on: what is done there may
-/// be done by steps that begin at a node's root.
-pub(super) fn place() -> impl TypedValueParser<Value = SnapshotPlace> {
+/// Parses a location that is written to, listed or pruned. A path is made absolute, because plan
+/// steps resolve paths from a node's root.
+pub(super) fn location_parser() -> impl TypedValueParser<Value = SnapshotLocation> {
     OsStringValueParser::new().try_map(
         |text: OsString| -> Result<_, Box<dyn Error + Send + Sync>> {
-            Ok(match SnapshotPlace::parse(&text)? {
-                SnapshotPlace::Path(path) => SnapshotPlace::Path(std::path::absolute(path)?),
-                object @ SnapshotPlace::Object(_) => object,
+            Ok(match SnapshotLocation::parse(&text)? {
+                SnapshotLocation::Path(path) => SnapshotLocation::Path(std::path::absolute(path)?),
+                object @ SnapshotLocation::Object(_) => object,
             })
         },
     )
 }
 
-/// Reads a place that this process opens itself, and that is shown as it was typed.
-pub(super) fn place_to_read() -> impl TypedValueParser<Value = SnapshotPlace> {
-    OsStringValueParser::new().try_map(|text: OsString| SnapshotPlace::parse(&text))
+/// Parses a location that this process opens itself, and that is shown as it was typed.
+pub(super) fn read_location_parser() -> impl TypedValueParser<Value = SnapshotLocation> {
+    OsStringValueParser::new().try_map(|text: OsString| SnapshotLocation::parse(&text))
 }
 
 impl StoreArgs {
-    /// How the store is reached, where one of the places is in one.
+    /// Returns the S3 connection settings, if one of the locations is in a store.
     ///
     /// # Errors
     /// No credentials, or files and settings that can't be used. Exit 2.
     pub(super) fn access<'a>(
         &self,
-        places: impl IntoIterator<Item = &'a SnapshotPlace>,
+        places: impl IntoIterator<Item = &'a SnapshotLocation>,
     ) -> Result<Option<S3Access>, CliError> {
         let mut places = places.into_iter();
-        if !places.any(|place| matches!(place, SnapshotPlace::Object(_))) {
+        if !places.any(|location| matches!(location, SnapshotLocation::Object(_))) {
             return Ok(None);
         }
-        let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let settings = S3Settings {
-            endpoint: self
-                .s3_endpoint
-                .clone()
-                .or_else(|| variable("AWS_ENDPOINT_URL_S3"))
-                .or_else(|| variable("AWS_ENDPOINT_URL")),
-            region: self
-                .s3_region
-                .clone()
-                .or_else(|| variable("AWS_REGION"))
-                .or_else(|| variable("AWS_DEFAULT_REGION")),
-            virtual_hosts: self.s3_style.map(|style| style == Style::Host),
+            endpoint: self.endpoint(),
+            region: self.region(),
+            virtual_hosts: self.s3_style.map(|style| style == AddressingStyle::Host),
             ca: self.s3_ca.clone(),
             credentials: self.credentials()?,
             timeout: TIMEOUT,
@@ -111,9 +103,21 @@ impl StoreArgs {
         })
     }
 
+    /// Returns the endpoint from the flag or the environment.
+    pub(super) fn endpoint(&self) -> Option<String> {
+        let named = self.s3_endpoint.clone();
+        named.or_else(|| variable("AWS_ENDPOINT_URL_S3").or_else(|| variable("AWS_ENDPOINT_URL")))
+    }
+
+    /// Returns the region from the flag or the environment.
+    pub(super) fn region(&self) -> Option<String> {
+        let named = self.s3_region.clone();
+        named.or_else(|| variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION")))
+    }
+
     fn credentials(&self) -> Result<Option<S3Credentials>, CliError> {
         if let Some(path) = &self.s3_credentials {
-            let text = operator_file::read_secret(path).map_err(secret)?;
+            let text = operator_file::read_secret(path).map_err(secret_file_error)?;
             return S3Credentials::parse(&text).map(Some).map_err(|error| {
                 CliError::usage(format!("{}: {error}", path.display()))
                     .expected("[default] with aws_access_key_id and aws_secret_access_key")
@@ -124,18 +128,18 @@ impl StoreArgs {
             value.map(Zeroizing::new)
         };
         let pair = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"));
-        Ok(pair.map(|(key_id, secret)| S3Credentials {
+        Ok(pair.map(|(key_id, secret_key)| S3Credentials {
             key_id,
-            secret,
+            secret: secret_key,
             session_token: variable("AWS_SESSION_TOKEN"),
         }))
     }
 }
 
-/// A secret that is not read.
-pub(super) fn secret(error: SecretFileError) -> CliError {
+/// Converts an error from reading a secret file.
+pub(super) fn secret_file_error(error: SecretFileError) -> CliError {
     match error {
-        SecretFileError::Open { path, mode } => {
+        SecretFileError::TooPermissive { path, mode } => {
             CliError::usage(format!("{} can be read by others", path.display()))
                 .found(format!("mode {mode:04o}"))
                 .expected("mode 0600: it is a secret")
@@ -145,11 +149,11 @@ pub(super) fn secret(error: SecretFileError) -> CliError {
     }
 }
 
-/// What a store refuses, with what may help.
-pub(super) fn refused(error: &S3Error) -> CliError {
+/// Converts an S3 error, adding a likely fix.
+pub(super) fn store_error(error: &S3Error) -> CliError {
     if let Some(region) = error.region() {
         let fix = format!(
-            "the bucket is in another region: --s3-region {region}, and that region's --s3-endpoint where one is named"
+            "the bucket is in another region: --s3-region {region}, and that region's --s3-endpoint if one is named"
         );
         return CliError::failed(error.to_string()).cause(error).fix(fix);
     }
@@ -167,7 +171,7 @@ pub(super) fn refused(error: &S3Error) -> CliError {
         }
         (_, Some(301 | 307 | 400)) => "check --s3-region, --s3-endpoint and --s3-style",
         (None, None) => "check --s3-endpoint and --s3-ca, and whether the store runs",
-        _ => "run it again; where it fails again, look at the store's own log",
+        _ => "run it again; if it fails again, look at the store's own log",
     };
     CliError::failed(error.to_string()).cause(error).fix(fix)
 }

@@ -3,6 +3,12 @@
 use std::fmt::Write as _;
 
 use clap::Args;
+use etcdha_formats::snapshot::verify::{
+    Finding, Rule, Severity, Verification, VerifiedContents, VerifyOptions,
+};
+use etcdha_model::SnapshotLocation;
+use etcdha_model::hex;
+use etcdha_workflow::snapshot::inspect::{COPY_INSTEAD, COPY_LACKS, snapshot_verify};
 use serde::Serialize;
 
 use super::hashkv;
@@ -10,18 +16,12 @@ use super::source::{SourceArgs, open};
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Output, Page, Report, Tone, bytes, clean, count, counted};
-use crate::model::SnapshotPlace;
-use crate::model::hex;
-use crate::ops::snapshot_look::{COPY_INSTEAD, COPY_LACKS, snapshot_verify};
-use crate::snapshot::verify::{
-    Finding, Rule, Severity, Verification, VerifiedContents, VerifyOptions,
-};
+use crate::cli::output::{Output, Page, Report, Style, bytes, count, counted, sanitize};
 
-/// Check whether a snapshot is sound and can be restored
+/// Check whether a snapshot is intact and can be restored
 ///
-/// Checks the SHA-256, every page, the order of every tree, every revision, lease, member and mark.
-/// Names the offset of each defect. The rules are listed in docs/snapshot-rules.md.
+/// Checks the SHA-256, every page, the order of every tree, every revision, lease, member and meta
+/// entry. Names the offset of each defect. The rules are listed in docs/snapshot-rules.md.
 ///
 /// Examples:
 ///   $ etcdha snapshot verify backup.db
@@ -52,7 +52,7 @@ pub(super) struct VerifyArgs {
 }
 
 struct VerifyReport {
-    place: SnapshotPlace,
+    place: SnapshotLocation,
     found: Verification,
 }
 
@@ -72,7 +72,7 @@ impl Report for VerifyReport {
             sha256: found.sha256.as_ref().map(|sum| hex(sum)),
             revision: hash_kv.map(|hash_kv| hash_kv.current_revision),
             hash_kv: hash_kv.map(hashkv::document),
-            storage_version: contents.map(|contents| contents.marks.version().to_string()),
+            storage_version: contents.map(|contents| contents.meta.version().to_string()),
             cluster_version: contents.and_then(|contents| contents.cluster_version.clone()),
             entries: contents.map(|contents| contents.entries),
             members: contents.map(|contents| contents.members.len() as u64),
@@ -111,58 +111,52 @@ fn finding(found: &Finding) -> v1::SnapshotFinding {
     v1::SnapshotFinding {
         rule: found.rule.id(),
         name: found.rule.name(),
-        severity: word(found.severity),
-        offset: found.offset,
-        bucket: found.bucket.clone(),
+        severity: found.severity.as_str(),
+        offset: found.location.offset,
+        bucket: found.location.bucket.clone(),
         message: found.message.clone(),
     }
 }
 
-fn word(severity: Severity) -> &'static str {
-    match severity {
-        Severity::Error => "error",
-        Severity::Warning => "warning",
-    }
-}
-
 fn draw(page: &mut Page, found: &Finding) {
-    let tone = match found.severity {
-        Severity::Error => Tone::Bad,
-        Severity::Warning => Tone::Warn,
-    };
-    let place = match found.offset {
+    let style = Style::from(found.severity);
+    let location = match found.location.offset {
         Some(offset) => format!("offset {offset}"),
         None => "file".to_owned(),
     };
     page.line(format!(
         "{}  {}  {} {}",
-        Tone::Strong.paint(&place),
-        tone.paint(word(found.severity)),
+        Style::Strong.paint(&location),
+        style.paint(found.severity.as_str()),
         found.rule.id(),
         found.rule.name()
     ));
-    let bucket = found.bucket.as_ref();
+    let bucket = found.location.bucket.as_ref();
     let bucket = bucket.map_or(String::new(), |name| format!("bucket {name}: "));
-    page.line(format!("    {}{}", clean(&bucket), clean(&found.message)));
+    page.line(format!(
+        "    {}{}",
+        sanitize(&bucket),
+        sanitize(&found.message)
+    ));
 }
 
-/// The one line that counts.
-fn verdict(place: &SnapshotPlace, found: &Verification) -> String {
+/// Returns the summary line.
+fn verdict(place: &SnapshotLocation, found: &Verification) -> String {
     let path = place.to_string();
-    let path = clean(&path);
+    let path = sanitize(&path);
     let warnings = match found.warnings {
         0 => String::new(),
         many => format!(", {}", counted(many, "warning")),
     };
     let (true, Some(contents)) = (found.is_restorable(), &found.contents) else {
         let errors = counted(found.errors, "error");
-        let bad = Tone::Bad.paint("Cannot be restored");
+        let bad = Style::Bad.paint("Cannot be restored");
         return format!("{bad}: {path}: {errors}{warnings}");
     };
-    let good = Tone::Good.paint("Can be restored");
+    let good = Style::Good.paint("Can be restored");
     let mut text = format!("{good}: {path}: {}", facts(contents));
     if found.sha256.is_some() && found.warnings == 0 {
-        text.push_str(", SHA-256 fits");
+        text.push_str(", SHA-256 matches");
     }
     text + &warnings
 }
@@ -182,7 +176,7 @@ fn facts(contents: &VerifiedContents) -> String {
     }
     let version = match &contents.cluster_version {
         Some(version) => version.clone(),
-        None => contents.marks.version().to_string(),
+        None => contents.meta.version().to_string(),
     };
     let _ = write!(text, "etcd {version}, {}", bytes(contents.image_bytes));
     let free = free_percent(contents);
@@ -217,16 +211,17 @@ pub(super) fn run(args: &VerifyArgs, output: &Output) -> Outcome {
     };
     let source = match open(&args.source, output) {
         Ok(source) => source,
-        Err(unopened) => return unopened.end(output),
+        Err(open_error) => return open_error.end(output),
     };
     let found = snapshot_verify(&source, options)?;
     let report = VerifyReport {
-        place: source.place,
+        place: source.location,
         found,
     };
     output.emit(&report)?;
-    Ok(match report.found.is_restorable() {
-        true => ExitCode::Done,
-        false => ExitCode::Problems,
+    Ok(if report.found.is_restorable() {
+        ExitCode::Done
+    } else {
+        ExitCode::Problems
     })
 }

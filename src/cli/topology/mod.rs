@@ -1,4 +1,4 @@
-//! `etcdha topology`: where the members of etcd live.
+//! `etcdha topology`: whether etcd is stacked or external.
 
 mod moving;
 

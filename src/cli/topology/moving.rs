@@ -4,28 +4,33 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, Quorum};
+use etcdha_model::{ClusterSpec, NodeName, Topology};
+use etcdha_plan::{Applied, Context, Plan};
+use etcdha_workflow::apiserver::nodes::control_plane;
+use etcdha_workflow::apiserver::repoint::{RepointRequest, ServerSelection};
+use etcdha_workflow::cluster::topology::{
+    MoveObservation, TopologyMoveRequest, observe, plan, still_voting,
+};
+use etcdha_workflow::member::add::MemberAddRequest;
+use etcdha_workflow::node::files::{local_node, operator_node};
 use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::cli::apiserver::{EtcdFileArgs, Row, parse_wait, rows};
 use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs};
-use crate::cli::change::{Change, Changed, Scope, StateArgs, backups, learn, receipts};
+use crate::cli::change::{
+    Change, Changed, Scope, StateArgs, backups, fetch_remote_receipts, receipts,
+};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
+use crate::cli::member::ExistingArgs;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, elapsed};
 use crate::cli::runtime::block_on;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd, secrets};
-use crate::cluster::{Pulse, PulseReport, Quorum};
-use crate::model::{ClusterSpec, NodeName, Topology};
-use crate::ops::apiserver_nodes::control_plane;
-use crate::ops::apiserver_repoint::{RepointRequest, Wish};
-use crate::ops::member_add::MemberAddRequest;
-use crate::ops::node_files::{local_node, operator_node};
-use crate::ops::topology_move::{Looked, TopologyMoveRequest, observe, plan, still_voting};
-use crate::plan::{Applied, Plan, World};
 
 /// Move etcd between stacked and external, and repoint the apiservers
 ///
@@ -71,6 +76,8 @@ pub(super) struct MoveArgs {
     kubeconfig: Option<PathBuf>,
 
     #[command(flatten)]
+    existing: ExistingArgs,
+    #[command(flatten)]
     files: EtcdFileArgs,
     #[command(flatten)]
     change: ChangeArgs,
@@ -82,12 +89,12 @@ pub(super) struct MoveArgs {
     cluster: ClusterArgs,
 }
 
-/// What is true once etcd has moved.
+/// The result of a topology move.
 struct MoveReport {
     name: String,
     topology: &'static str,
     quorum: Quorum,
-    pulse: PulseReport,
+    availability: AvailabilityReport,
     rows: Vec<Row>,
     still_voting: Vec<String>,
     receipt: Option<String>,
@@ -102,7 +109,7 @@ impl Report for MoveReport {
             topology: self.topology,
             voters: self.quorum.voters,
             tolerates_failures: self.quorum.tolerates(),
-            longest_pause_millis: self.pulse.longest_gap.as_secs_f64() * 1e3,
+            longest_pause_millis: self.availability.longest_gap.as_secs_f64() * 1e3,
             apiservers: self.rows.iter().map(Row::document).collect(),
             still_voting: &self.still_voting,
             receipt: self.receipt.as_deref(),
@@ -119,19 +126,20 @@ impl Report for MoveReport {
         ));
         match &self.receipt {
             None => {
-                page.line("Nothing to do: the members to be vote, and every apiserver uses them.");
+                page.line("Nothing to do: the new members vote, and every apiserver uses them.");
             }
             Some(_) => page.line(format!(
                 "Longest pause for writers: {}.",
-                elapsed(self.pulse.longest_gap)
+                elapsed(self.availability.longest_gap)
             )),
         }
-        match self.still_voting.is_empty() {
-            true => page.hint("Next: look at it with etcdha status"),
-            false => page.hint(format!(
+        if self.still_voting.is_empty() {
+            page.hint("Next: check it with etcdha status");
+        } else {
+            page.hint(format!(
                 "Next: remove {}, one after the other (docs/topology.md)",
                 self.still_voting.join(", ")
-            )),
+            ));
         }
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
@@ -148,14 +156,18 @@ pub(super) fn run(args: &MoveArgs, global: &GlobalArgs, output: &Output) -> Outc
     let request = request(args, spec)?;
     block_on(async {
         let checking = output.progress("checking the cluster, the hosts and the apiservers");
-        let looked = observe(&request, &access, Timestamp::now()).await;
-        let looked = looked.map_err(etcd::observe_error)?;
+        let observation = observe(&request, &access, Timestamp::now()).await;
+        let observation = observation.map_err(etcd::observe_error)?;
         checking.done();
-        let plan = plan(&request, &looked.members.observed, &looked.apiservers);
+        let plan = plan(
+            &request,
+            &observation.members.observed,
+            &observation.apiservers,
+        );
         apply(
             args,
             &request,
-            looked,
+            observation,
             plan.map_err(CliError::refusal)?,
             output,
         )
@@ -171,9 +183,9 @@ fn nothing_moves(spec: &ClusterSpec) -> CliError {
     let what =
         format!("the cluster is {topology}, and so is every etcd member of the cluster file");
     CliError::usage(what)
-        .expected("members that live elsewhere yet, and the topology to be")
+        .expected("members that are still in the old topology, and the target topology")
         .fix(format!(
-            "set topology: {other} for the cluster, add the members to be, and give each present one \
+            "set topology: {other} for the cluster, add the new members, and give each present one \
              topology: {topology}"
         ))
 }
@@ -193,13 +205,13 @@ fn request(args: &MoveArgs, spec: ClusterSpec) -> Result<TopologyMoveRequest, Cl
         );
     }
     let state = args.state.dir();
-    learn(&state).map_err(receipt_error)?;
+    fetch_remote_receipts(&state).map_err(receipt_error)?;
     let kubeconfig = args.kubeconfig.as_ref();
     Ok(TopologyMoveRequest {
         repoint: RepointRequest {
             names,
-            wish: Wish::of(spec.topology),
-            files: args.files.wish(),
+            selection: ServerSelection::of(spec.topology),
+            files: args.files.options(),
             joining: staying.clone(),
             moved: None,
             migrate: false,
@@ -217,6 +229,7 @@ fn request(args: &MoveArgs, spec: ClusterSpec) -> Result<TopologyMoveRequest, Cl
             replace_certificates: args.replace_certificates,
             passphrase: secrets::ca_passphrase(),
             backup_dir: backups(&state),
+            existing: args.existing.options(&state),
             spec,
         },
     })
@@ -225,38 +238,38 @@ fn request(args: &MoveArgs, spec: ClusterSpec) -> Result<TopologyMoveRequest, Cl
 async fn apply(
     args: &MoveArgs,
     request: &TopologyMoveRequest,
-    looked: Looked,
+    observation: MoveObservation,
     plan: Plan,
     output: &Output,
 ) -> Outcome {
     let spec = &request.add.spec;
-    let view = &looked.members.observed.view;
+    let view = &observation.members.observed.view;
     let before = view.quorum();
     let voters = plan.steps.iter().rev().find_map(|step| step.voters);
     let quorum = voters.map_or(before, |after| Quorum {
         voters: after.voters,
     });
     let still_voting = still_voting(spec, view);
-    let world = World {
+    let context = Context {
         nodes: spec
             .members
             .iter()
             .map(local_node)
             .chain([operator_node()])
             .collect(),
-        access: Some(looked.members.access.clone()),
-        authority: looked.members.authority,
-        ..World::default()
+        access: Some(observation.members.access.clone()),
+        authority: observation.members.authority,
+        ..Context::default()
     };
-    let pulse = Pulse::start(looked.members.access);
+    let availability = AvailabilityProbe::start(observation.members.access);
     let change = Change {
         plan: plan.clone(),
         args: args.change,
         state: &args.state.dir(),
         scope: Scope::cluster(spec),
     };
-    let changed = change.run(world, output).await?;
-    let pulse = pulse.finish().await;
+    let changed = change.run(context, output).await?;
+    let availability = availability.finish().await;
     let applied: Option<Applied> = match changed {
         Changed::DryRun => return Ok(ExitCode::Done),
         Changed::Nothing if args.change.dry_run => return Ok(ExitCode::Done),
@@ -267,8 +280,8 @@ async fn apply(
         name: spec.name.clone(),
         topology: spec.topology.as_str(),
         quorum,
-        pulse,
-        rows: rows(&looked.apiservers, &plan, applied.as_ref()),
+        availability,
+        rows: rows(&observation.apiservers, &plan, applied.as_ref()),
         still_voting,
         receipt: applied.map(|applied| applied.receipt_path.display().to_string()),
     })?;

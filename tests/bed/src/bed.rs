@@ -1,6 +1,6 @@
-//! A bed: some hosts that see each other and that the machine can reach.
+//! A test bed: a set of hosts that can reach each other and be reached from the machine.
 //!
-//! Invariant: two beds, in one program or in two, share nothing.
+//! Invariant: two beds share nothing, whether they are in one process or in two.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -14,10 +14,10 @@ use crate::net::Names;
 use crate::program::Program;
 use crate::registry::{Slot, sweep};
 
-/// How much of each log a failing test shows.
+/// Number of lines of each log that a failing test prints.
 const LOG_TAIL: usize = 25;
 
-/// What a bed is to be like.
+/// Configuration of a bed.
 #[derive(Debug, Clone)]
 pub struct BedConfig {
     program: Program,
@@ -25,7 +25,7 @@ pub struct BedConfig {
 }
 
 impl BedConfig {
-    /// Describes a bed without hosts.
+    /// Creates a configuration without hosts.
     pub fn new(program: Program) -> BedConfig {
         BedConfig {
             program,
@@ -40,15 +40,23 @@ impl BedConfig {
         self
     }
 
-    /// Adds plain hosts of these names.
+    /// Adds plain hosts with these names.
     #[must_use]
     pub fn hosts<const N: usize>(mut self, names: [&str; N]) -> BedConfig {
         self.hosts.extend(names.map(HostConfig::named));
         self
     }
+
+    /// Adds hosts with these names that boot systemd: see [`HostConfig::systemd`].
+    #[must_use]
+    pub fn systemd_hosts(mut self, names: &[&str]) -> BedConfig {
+        self.hosts
+            .extend(names.iter().copied().map(HostConfig::systemd));
+        self
+    }
 }
 
-/// Some hosts on a network of their own. They vanish with this value, and with this program.
+/// Hosts on a private network. They are removed when this value is dropped or the process exits.
 #[derive(Debug)]
 pub struct Bed {
     hosts: Vec<Host>,
@@ -56,15 +64,15 @@ pub struct Bed {
 }
 
 impl Bed {
-    /// Makes the hosts and starts them. Sweeps first what killed runs left behind.
+    /// Creates and starts the hosts, after sweeping up what killed runs left behind.
     ///
     /// # Errors
-    /// This is not root, or a tool is missing, or the kernel refuses.
+    /// The process is not root, a tool is missing, or a system call fails.
     pub fn new(config: BedConfig) -> Result<Bed> {
         sweep()?;
         let slot = Slot::take()?;
         let names = Names::of(slot.number());
-        // From here on a failure drops the value, which removes what was made.
+        // From here on, a failure drops `bed`, which removes everything created so far.
         let mut bed = Bed {
             hosts: Vec::new(),
             slot,
@@ -79,12 +87,13 @@ impl Bed {
         }
         bed.write_hosts_files()?;
         for host in &bed.hosts {
-            host.start()?;
+            host.launch()?;
         }
+        bed.hosts.iter().try_for_each(Host::wait_booted)?;
         Ok(bed)
     }
 
-    /// Returns the number that the bed's names and addresses are made of.
+    /// Returns the slot number, from which the bed's names and addresses are derived.
     pub fn slot(&self) -> u8 {
         self.slot.number()
     }
@@ -92,7 +101,7 @@ impl Bed {
     /// Returns a host by its name.
     ///
     /// # Panics
-    /// There is none of this name.
+    /// There is no host with this name.
     pub fn host(&self, name: &str) -> &Host {
         self.hosts
             .iter()
@@ -100,38 +109,40 @@ impl Bed {
             .unwrap_or_else(|| panic!("the bed has no host {name}"))
     }
 
-    /// Returns all hosts, in the order in which they were named.
+    /// Returns all hosts, in the order in which they were configured.
     pub fn hosts(&self) -> &[Host] {
         &self.hosts
     }
 
-    /// Returns a directory on the machine for the test's own files, which vanishes with the bed.
+    /// Returns a directory on the machine for the test's own files. It is removed with the bed.
     ///
     /// # Errors
-    /// It cannot be made.
+    /// It cannot be created.
     pub fn scratch(&self) -> Result<PathBuf> {
-        // Host names have no dot, so this is nobody's directory.
+        // Host names have no dot, so this can't collide with a host's directory.
         let path = self.slot.data().join("scratch.d");
         fs::create_dir_all(&path).context("make the scratch directory")?;
         Ok(path)
     }
 
-    /// Names every host on every host.
+    /// Lists all hosts in `/etc/hosts` of every host without systemd. Real hosts often know only
+    /// their own name.
     fn write_hosts_files(&self) -> Result<()> {
         let mut text = "127.0.0.1 localhost\n::1 localhost\n".to_owned();
         for host in &self.hosts {
             let _ = writeln!(text, "{} {}", host.address(), host.name());
             let _ = writeln!(text, "{} {}", host.address6(), host.name());
         }
-        for host in &self.hosts {
+        for host in self.hosts.iter().filter(|host| !host.has_systemd()) {
             fs::write(host.path("/etc/hosts"), &text).context("write /etc/hosts")?;
         }
         Ok(())
     }
 
-    /// Shows the ends of all logs, which are about to be removed.
-    fn show_logs(&self) {
+    /// Prints the tail of every log before the logs are removed.
+    fn print_logs(&self) {
         for host in &self.hosts {
+            host.collect_logs();
             let Ok(entries) = fs::read_dir(host.logs()) else {
                 continue;
             };
@@ -151,10 +162,10 @@ impl Bed {
 impl Drop for Bed {
     fn drop(&mut self) {
         if thread::panicking() {
-            self.show_logs();
+            self.print_logs();
         }
         for host in &self.hosts {
-            host.demolish();
+            host.tear_down();
         }
         if let Err(error) = self.slot.release() {
             eprintln!("the test bed left something behind: {error:#}");

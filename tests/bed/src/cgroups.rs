@@ -1,9 +1,9 @@
-//! The control groups that the containers of test hosts leave behind.
+//! Removes the cgroups that containers on test hosts leave behind.
 //!
-//! Each host with a real kubelet has, in every hierarchy of the machine, one group that serves as
-//! its root group: see `host/seclusion.rs`.
+//! Each host with a real kubelet has one group in every hierarchy of the machine, which serves as
+//! its root group: see `host/isolation.rs`.
 //!
-//! Invariant: only groups without a process can be removed, so no living container is hurt.
+//! Invariant: only empty groups can be removed, so no running container is affected.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -14,12 +14,12 @@ use anyhow::{Context, Result};
 
 use crate::wait;
 
-/// Where the kernel shows control groups.
+/// Mount point of the cgroup file system.
 const ROOT: &str = "/sys/fs/cgroup";
 /// How long killed processes may take to leave their groups.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Removes the machine's control groups of these names, with all that is in them.
+/// Recursively removes the machine's cgroups whose names match `owned`.
 pub(crate) fn remove(owned: impl Fn(&str) -> bool) -> Result<()> {
     // cgroups(7): with version 1 each hierarchy is a directory here, with version 2 there is one.
     let mut hierarchies = subdirectories(Path::new(ROOT));
@@ -27,7 +27,7 @@ pub(crate) fn remove(owned: impl Fn(&str) -> bool) -> Result<()> {
     for group in hierarchies.iter().flat_map(|path| subdirectories(path)) {
         let name = group.file_name().and_then(|name| name.to_str());
         if name.is_some_and(&owned) {
-            wait::until("a control group to be empty", PATIENCE, || {
+            wait::until("a control group to be empty", TIMEOUT, || {
                 remove_tree(&group)
             })?;
         }

@@ -1,6 +1,6 @@
-//! The command line of the bed's program.
+//! The command line of the `testbed` binary.
 //!
-//! Invariant: a failure is told on standard error and ends with status 1.
+//! Invariant: a failure is printed to standard error and exits with status 1.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use clap::{Parser, Subcommand};
 
 use crate::bed::{Bed, BedConfig};
 use crate::host::HostConfig;
-use crate::kubernetes::{ETCD, Kubeadm, KubernetesConfig};
+use crate::kubernetes::kubeadm_init;
 use crate::program::Program;
 use crate::{bench, demo, front, host_init, kubelet, registry};
 
@@ -27,49 +27,49 @@ struct Cli {
 enum Command {
     /// Run static pods as the kubelet would, in the namespaces this is started in
     Kubelet(kubelet::Options),
-    /// Run static pods right here, in a container that plays a host
+    /// Run static pods as plain processes, in a container that acts as a host
     Pods {
         /// The manifest directory
         manifests: PathBuf,
     },
-    /// Do nothing until told to end: the first process of a container that others enter
+    /// Wait for SIGTERM, as the first process of a container that others enter
     Idle,
     /// Show the main job: grow a real etcd from one member to three while a writer writes
     Demo(demo::Options),
-    /// Race etcdha against kubeadm: one master's etcd joins another's
+    /// Benchmark etcdha against kubeadm: one master's etcd joins another's
     BenchJoin(bench::Options),
-    /// Race etcdha on mounted root directories against itself by ssh
+    /// Benchmark etcdha on mounted root directories against etcdha over ssh
     BenchSsh(bench::SshOptions),
-    /// Race a growth by etcdha against one by etcdctl, and measure the pauses of every change of members
+    /// Benchmark growth by etcdha against etcdctl, and the pause of each membership change
     BenchMembers(bench::MembersOptions),
-    /// Answer over TLS as an apiserver does: health as a file says, and its own name
+    /// Run a mock apiserver over TLS: serves its name, and the health given in a file
     Apiserver(front::ApiserverOptions),
-    /// Open so many new TLS connections a second, and write down what became of each
+    /// Open new TLS connections at a fixed rate, and record the result of each
     Load(front::LoadOptions),
-    /// Answer as Kubernetes' API does those who list and watch, from files
+    /// Serve Kubernetes list and watch requests from files
     Lists(front::ListsOptions),
-    /// Keep one TLS connection busy, and tell when it ended
+    /// Keep one TLS connection busy, and report when it ended
     Hold(front::HoldOptions),
-    /// Make test hosts and keep them until standard input ends
+    /// Create test hosts and keep them until standard input is closed
     Up {
         /// The hosts' names
         #[arg(required = true)]
         names: Vec<String>,
-        /// Make each host a kubeadm master of its own, with the real kubelet and etcd 3.4
+        /// Boot systemd on each host, and run kubeadm init there
         #[arg(long)]
         kubernetes: bool,
     },
     /// Remove what killed test beds left: namespaces, links, mounts, directories
     Sweep,
-    /// Be the first process of a test host
+    /// Run as the first process of a test host
     #[command(hide = true)]
     HostInit { spec: PathBuf },
-    /// Become the program of a container
+    /// Set up a container and exec its program
     #[command(hide = true)]
     ContainerInit { spec: PathBuf },
 }
 
-/// Runs the bed's program with the arguments, the first of which is the program's own name.
+/// Runs the `testbed` command line. The first argument is the program name.
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     ExitCode::from(run(arguments))
 }
@@ -113,17 +113,21 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> u8 {
     }
 }
 
-/// Makes hosts and tells a person, or a test, how to reach them.
+/// Creates hosts and prints how to reach them, for a person or a test.
 fn up(names: &[String], kubernetes: bool) -> Result<()> {
+    let describe = if kubernetes {
+        HostConfig::systemd
+    } else {
+        HostConfig::named
+    };
     let config = names
         .iter()
-        .map(|name| HostConfig::named(name))
+        .map(|name| describe(name))
         .fold(BedConfig::new(Program::current()), BedConfig::host);
     let bed = Bed::new(config)?;
     for host in bed.hosts() {
         if kubernetes {
-            host.start_kubernetes(KubernetesConfig::new(ETCD).control_plane())?;
-            Kubeadm::new(host, ETCD)?.init()?;
+            kubeadm_init(host, "")?;
         }
         println!(
             "host {} slot={} address={} address6={} init={} root={}",

@@ -1,16 +1,16 @@
-//! How can the wall clock of one host be wrong, while the machine's is right?
+//! Skews the wall clock of one host without changing the machine's.
 //!
-//! Linux has no namespace for the wall clock, and a preloaded library does not reach Go programs,
-//! which ask the kernel's vDSO directly. So the vDSO of each of the host's processes is changed:
-//! its three functions jump to code that asks the kernel by system call and adds the skew. The
-//! page belongs to the process alone, and the kernel lets root write it as it lets a debugger set
-//! a breakpoint there.
+//! Linux has no namespace for the wall clock, and a preloaded library does not affect Go programs,
+//! which call the kernel's vDSO directly. So the vDSO of each of the host's processes is patched:
+//! its three functions jump to code that makes the system call and adds the skew. The page is
+//! private to the process, and the kernel lets root write to it, just as it lets a debugger set a
+//! breakpoint there.
 //!
-//! Programs that ask by system call directly are not reached; none that the tests use does. A
-//! process has the true time for its first milliseconds, until it is found.
+//! Programs that make the system call directly are not affected; the tests use none. A new process
+//! sees the true time for its first milliseconds, until it is found.
 //!
-//! Invariant: a process either has its vDSO as the kernel made it, or the whole of the change: the
-//! code lies in the unused end of the page before the first jump to it is written.
+//! Invariant: a process sees either the original vDSO or the complete patch: the code is written to
+//! the unused end of the page before the first jump to it.
 
 use std::collections::HashMap;
 use std::fs::{self, File};
@@ -23,56 +23,56 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::proc;
 
-/// The file that holds the wished skew in seconds, and the one that says it is in force.
-const WISH: &str = "clock";
-pub(crate) const IN_FORCE: &str = "clock-in-force";
+/// The file with the requested skew in seconds, and the one that confirms it has been applied.
+const REQUESTED: &str = "clock";
+pub(crate) const APPLIED: &str = "clock-in-force";
 
-/// How often a host without a skew looks whether it is to have one, and how often one with a skew
-/// looks for new processes.
+/// How often a host without a skew polls for a request, and how often one with a skew polls for new
+/// processes.
 const IDLE: Duration = Duration::from_millis(500);
 const BUSY: Duration = Duration::from_millis(2);
 
-/// The room for one function's replacement at the end of the vDSO.
-const ROOM: usize = 64;
-/// A jump with a 32-bit distance.
-const JUMP: usize = 5;
+/// Bytes reserved for one function's replacement at the end of the vDSO.
+const PATCH_BYTES: usize = 64;
+/// Length of a jump instruction with a 32-bit offset.
+const JUMP_BYTES: usize = 5;
 
-/// Asks the host whose directory this is for a skew.
-pub(crate) fn wish(host: &Path, seconds: i32) -> Result<()> {
+/// Requests a skew for the host that owns this directory.
+pub(crate) fn request_skew(host: &Path, seconds: i32) -> Result<()> {
     if cfg!(not(target_arch = "x86_64")) {
         bail!("a skewed clock needs x86_64: the replacement is machine code");
     }
-    let staged = host.join(format!("{WISH}.new"));
-    fs::write(&staged, seconds.to_string()).context("write the wished clock skew")?;
-    fs::rename(&staged, host.join(WISH)).context("write the wished clock skew")
+    let staged = host.join(format!("{REQUESTED}.new"));
+    fs::write(&staged, seconds.to_string()).context("write the requested clock skew")?;
+    fs::rename(&staged, host.join(REQUESTED)).context("write the requested clock skew")
 }
 
-/// Returns the skew that all processes of the host have, or why they cannot.
-pub(crate) fn in_force(host: &Path) -> Result<i32> {
-    let text = fs::read_to_string(host.join(IN_FORCE)).context("no skew is in force")?;
+/// Returns the skew applied to all processes of the host, or why it could not be applied.
+pub(crate) fn applied_skew(host: &Path) -> Result<i32> {
+    let text = fs::read_to_string(host.join(APPLIED)).context("no skew is applied")?;
     text.parse()
         .map_err(|_| anyhow::anyhow!("the host's clock: {text}"))
 }
 
-/// Keeps the clocks of this PID namespace as wished, for ever. Runs on the host, as process 1.
-pub(crate) fn keep(host: &Path) {
-    let mut told = String::new();
+/// Keeps applying the requested skew in this PID namespace, forever. Runs in the host's PID 1.
+pub(crate) fn maintain_skew(host: &Path) {
+    let mut reported = String::new();
     loop {
-        let wished = fs::read_to_string(host.join(WISH))
+        let requested = fs::read_to_string(host.join(REQUESTED))
             .ok()
             .and_then(|text| text.parse::<i32>().ok());
-        let Some(seconds) = wished else {
+        let Some(seconds) = requested else {
             thread::sleep(IDLE);
             continue;
         };
-        let told_now = match skew_all(seconds) {
+        let status = match skew_all(seconds) {
             Ok(()) => seconds.to_string(),
             Err(error) => format!("{error:#}"),
         };
-        if told != told_now {
-            // Without the answer the one who asked gives up by itself.
-            let _ = fs::write(host.join(IN_FORCE), &told_now);
-            told = told_now;
+        if reported != status {
+            // If this write fails, the requester times out.
+            let _ = fs::write(host.join(APPLIED), &status);
+            reported = status;
         }
         thread::sleep(if seconds == 0 { IDLE } else { BUSY });
     }
@@ -80,7 +80,7 @@ pub(crate) fn keep(host: &Path) {
 
 fn skew_all(seconds: i32) -> Result<()> {
     for pid in proc::all() {
-        // Process 1 has nothing to do with the time of day.
+        // PID 1 does not use the wall clock.
         if pid == 1 {
             continue;
         }
@@ -93,7 +93,7 @@ fn skew_all(seconds: i32) -> Result<()> {
     Ok(())
 }
 
-/// Changes one process, unless it is as wished already. A new program begins with a fresh vDSO.
+/// Patches one process, unless it has this skew already. Each exec starts with a fresh vDSO.
 fn skew(pid: i32, seconds: i32) -> Result<()> {
     let Some((start, end)) = vdso_of(pid)? else {
         return Ok(());
@@ -112,7 +112,7 @@ fn skew(pid: i32, seconds: i32) -> Result<()> {
         let Some(entry) = symbols.get(function.symbol()).copied() else {
             continue;
         };
-        let body_at = image.len() - (index + 1) * ROOM;
+        let body_at = image.len() - (index + 1) * PATCH_BYTES;
         let body = function.replacement(seconds);
         let jump = jump(entry, body_at)?;
         let is = |at: usize, bytes: &[u8]| image.get(at..at + bytes.len()) == Some(bytes);
@@ -120,7 +120,7 @@ fn skew(pid: i32, seconds: i32) -> Result<()> {
             continue;
         }
         let unused = image
-            .get(body_at..body_at + ROOM)
+            .get(body_at..body_at + PATCH_BYTES)
             .is_some_and(|room| room.iter().all(|byte| *byte == 0));
         ensure!(
             unused || is(entry, &jump),
@@ -135,7 +135,7 @@ fn skew(pid: i32, seconds: i32) -> Result<()> {
     Ok(())
 }
 
-/// Returns where the vDSO lies in a process, if it has one: kernel threads and the dead have none.
+/// Returns the address range of a process's vDSO. Kernel threads and zombies have none.
 fn vdso_of(pid: i32) -> Result<Option<(u64, u64)>> {
     let maps = fs::read_to_string(PathBuf::from(format!("/proc/{pid}/maps")))
         .context("read its memory map")?;
@@ -148,7 +148,7 @@ fn vdso_of(pid: i32) -> Result<Option<(u64, u64)>> {
     Ok(Some((number(start)?, number(end)?)))
 }
 
-/// The functions of the vDSO that tell the time of day (vdso(7)).
+/// The vDSO functions that return the wall-clock time (vdso(7)).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Function {
     ClockGettime,
@@ -207,8 +207,8 @@ impl Function {
     }
 }
 
-fn jump(from: usize, to: usize) -> Result<[u8; JUMP]> {
-    let distance = i64::try_from(to)? - i64::try_from(from + JUMP)?;
+fn jump(from: usize, to: usize) -> Result<[u8; JUMP_BYTES]> {
+    let distance = i64::try_from(to)? - i64::try_from(from + JUMP_BYTES)?;
     let [a, b, c, d] = i32::try_from(distance)?.to_le_bytes();
     Ok([0xe9, a, b, c, d])
 }
@@ -236,7 +236,7 @@ fn symbols(image: &[u8]) -> Option<HashMap<String, usize>> {
             .find_map(|(tag, value)| (tag == wanted).then_some(value))
     };
     let (names, table) = (entry(DT_STRTAB)?, entry(DT_SYMTAB)?);
-    // The table's length is nowhere written; in every vDSO the names follow it.
+    // The table's length is not stored; in every vDSO the string table follows it.
     let found = rows(table, 24)
         .take_while(|at| *at < names)
         .map_while(|at| {
@@ -249,12 +249,12 @@ fn symbols(image: &[u8]) -> Option<HashMap<String, usize>> {
     Some(found.filter(|(_, value)| *value != 0).collect())
 }
 
-/// Returns the offsets of a table's rows, without an end.
+/// Returns the offsets of a table's rows, as an endless iterator.
 fn rows(start: u64, size: u64) -> impl Iterator<Item = u64> {
     (0..).map(move |index| start.saturating_add(size.saturating_mul(index)))
 }
 
-/// Reads a little-endian number of some bytes.
+/// Reads a little-endian number that is `bytes` bytes wide.
 fn number(image: &[u8], at: u64, bytes: u64) -> Option<u64> {
     let at = usize::try_from(at).ok()?;
     let bytes = image.get(at..at.checked_add(usize::try_from(bytes).ok()?)?)?;
@@ -280,7 +280,7 @@ mod tests {
         let symbols = symbols(&image).unwrap();
         for function in Function::ALL {
             assert!(symbols.contains_key(function.symbol()), "{symbols:?}");
-            assert!(function.replacement(-1).len() <= ROOM);
+            assert!(function.replacement(-1).len() <= PATCH_BYTES);
         }
     }
 

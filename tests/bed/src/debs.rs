@@ -1,18 +1,25 @@
-//! Where are the programs that Debian's packages were unpacked to?
+//! Locates the programs unpacked from Debian packages.
 //!
 //! Invariant: a missing program is an error that names the package and the script that fetches it.
 
 use std::env;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::OnceLock;
 
 use anyhow::{Context, Result, bail};
+
+use crate::exec;
+
+/// Names a directory with `etcd` and `etcdctl` of any release, which replace Debian's 3.5.
+const OWN_ETCD: &str = "ETCDHA_ETCD_BIN";
 
 /// The etcd releases that the tests run against.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EtcdRelease {
     /// 3.4, from Debian bookworm.
     V3_4,
-    /// 3.5, from Debian trixie.
+    /// 3.5, from Debian trixie, which most tests use; or the release in `ETCDHA_ETCD_BIN`.
     V3_5,
 }
 
@@ -27,6 +34,42 @@ impl EtcdRelease {
             EtcdRelease::V3_5 => "etcd-3.5",
         }
     }
+
+    /// Returns the full version of the etcd that [`Binaries::etcd`] gives, such as `3.5.16`.
+    pub fn version(self) -> &'static str {
+        self.own_version().unwrap_or(match self {
+            EtcdRelease::V3_4 => "3.4.23",
+            EtcdRelease::V3_5 => "3.5.16",
+        })
+    }
+
+    /// Returns the version of the etcd in `ETCDHA_ETCD_BIN`, if that replaces this release. One
+    /// that doesn't run is reported by [`Binaries::etcd`].
+    pub(crate) fn own_version(self) -> Option<&'static str> {
+        static VERSION: OnceLock<Option<String>> = OnceLock::new();
+        let etcd = self.own_program("etcd")?.ok()?;
+        VERSION.get_or_init(|| etcd_version(&etcd).ok()).as_deref()
+    }
+
+    fn own_program(self, program: &str) -> Option<Result<PathBuf>> {
+        let directory =
+            env::var_os(OWN_ETCD).filter(|dir| !dir.is_empty() && self == Self::V3_5)?;
+        let path = Path::new(&directory).join(program);
+        let found = path.canonicalize();
+        Some(found.with_context(|| format!("{OWN_ETCD}: {} is missing", path.display())))
+    }
+}
+
+/// Returns the version that an etcd binary reports.
+///
+/// # Errors
+/// The program does not run, or is not etcd.
+pub fn etcd_version(etcd: &Path) -> Result<String> {
+    let output = exec::run(Command::new(etcd).arg("--version"))?;
+    let version = output.stdout.lines().next();
+    let version = version.and_then(|line| line.strip_prefix("etcd Version: "));
+    let unexpected = || format!("{} --version says {:?}", etcd.display(), output.stdout);
+    Ok(version.with_context(unexpected)?.to_owned())
 }
 
 /// The unpacked programs.
@@ -49,8 +92,20 @@ impl Binaries {
     /// Returns etcd itself.
     ///
     /// # Errors
-    /// It was not fetched.
+    /// It was not fetched, or `ETCDHA_ETCD_BIN` has none that runs.
     pub fn etcd(&self, release: EtcdRelease) -> Result<PathBuf> {
+        let Some(own) = release.own_program("etcd").transpose()? else {
+            return self.debian_etcd(release);
+        };
+        etcd_version(&own)?;
+        Ok(own)
+    }
+
+    /// Returns Debian's etcd regardless of `ETCDHA_ETCD_BIN`, for tests of that specific release.
+    ///
+    /// # Errors
+    /// It was not fetched.
+    pub fn debian_etcd(&self, release: EtcdRelease) -> Result<PathBuf> {
         self.program(release.directory(), "etcd", "etcd-server")
     }
 
@@ -67,14 +122,18 @@ impl Binaries {
     /// # Errors
     /// It was not fetched.
     pub fn etcdctl(&self, release: EtcdRelease) -> Result<PathBuf> {
-        self.program(release.directory(), "etcdctl", "etcd-client")
+        let own = release.own_program("etcdctl");
+        own.unwrap_or_else(|| self.program(release.directory(), "etcdctl", "etcd-client"))
     }
 
-    /// Returns etcdutl, which came with 3.5.
+    /// Returns etcdutl, which came with 3.5: Debian's, unless `ETCDHA_ETCD_BIN` has one.
     ///
     /// # Errors
     /// It was not fetched.
     pub fn etcdutl(&self) -> Result<PathBuf> {
+        if let Some(Ok(own)) = EtcdRelease::V3_5.own_program("etcdutl") {
+            return Ok(own);
+        }
         self.program(EtcdRelease::V3_5.directory(), "etcdutl", "etcd-server")
     }
 
@@ -102,7 +161,8 @@ impl Binaries {
         self.find_in("containerd/usr/sbin/runc", "runc")
     }
 
-    /// Returns haproxy, keepalived or nginx. They run with [`Binaries::proxy_libraries`] as `LD_LIBRARY_PATH`.
+    /// Returns haproxy, keepalived or nginx. Run them with [`Binaries::proxy_libraries`] as
+    /// `LD_LIBRARY_PATH`.
     ///
     /// # Errors
     /// It was not fetched.
@@ -115,8 +175,8 @@ impl Binaries {
     /// # Errors
     /// It was not fetched.
     pub fn nginx_stream(&self) -> Result<PathBuf> {
-        let place = "proxies/usr/lib/nginx/modules/ngx_stream_module.so";
-        self.find_in(place, "libnginx-mod-stream")
+        let relative = "proxies/usr/lib/nginx/modules/ngx_stream_module.so";
+        self.find_in(relative, "libnginx-mod-stream")
     }
 
     /// Returns the directory of the libraries that came with the proxies.
@@ -124,8 +184,8 @@ impl Binaries {
     /// # Errors
     /// They were not fetched.
     pub fn proxy_libraries(&self) -> Result<PathBuf> {
-        let place = format!("proxies/usr/lib/{}-linux-gnu", env::consts::ARCH);
-        self.find_in(&place, "liblua5.3-0")
+        let relative = format!("proxies/usr/lib/{}-linux-gnu", env::consts::ARCH);
+        self.find_in(&relative, "liblua5.3-0")
     }
 
     /// Returns sshd, and the directory of the libraries that came with it.
@@ -144,8 +204,8 @@ impl Binaries {
         self.find_in(&format!("{directory}/usr/bin/{program}"), package)
     }
 
-    fn find_in(&self, place: &str, package: &str) -> Result<PathBuf> {
-        let path = self.root.join(place);
+    fn find_in(&self, relative: &str, package: &str) -> Result<PathBuf> {
+        let path = self.root.join(relative);
         path.canonicalize().with_context(|| {
             format!(
                 "{} is missing: run scripts/fetch, which unpacks Debian's package {package} there",
@@ -155,7 +215,7 @@ impl Binaries {
     }
 }
 
-/// Returns the path of a tool of the machine, such as openssl.
+/// Returns the path of a tool installed on the machine, such as openssl.
 ///
 /// # Errors
 /// It is not installed; the error names its package.

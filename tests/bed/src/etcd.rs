@@ -1,6 +1,6 @@
 //! Talking to one etcd member at a time: connect, load keys, wait until it answers.
 //!
-//! Invariant: a client has exactly one endpoint, so an answer says which member gave it.
+//! Invariant: a client has exactly one endpoint, so it is known which member responded.
 
 use std::fs;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ const OPERATIONS_PER_TXN: usize = 128;
 /// How long one attempt of [`wait_healthy`] may take.
 const ATTEMPT: Duration = Duration::from_secs(2);
 
-/// The files that a client authenticates itself and the members with.
+/// The TLS files with which a client authenticates itself and verifies the members.
 #[derive(Debug, Clone)]
 pub struct ClientTls {
     /// The certificate authority of the members.
@@ -38,11 +38,10 @@ pub struct Acked {
     pub revision: i64,
 }
 
-/// Makes a client of one member. The connection itself is made with the first call, each of which
-/// may take `deadline`.
+/// Creates a client for one member. It connects on the first call; each call may take `deadline`.
 ///
 /// # Errors
-/// A certificate file cannot be read, or the endpoint is no URL.
+/// A certificate file cannot be read, or the endpoint is not a URL.
 pub async fn connect(
     endpoint: &str,
     tls: Option<&ClientTls>,
@@ -108,11 +107,11 @@ pub async fn load(
             .iter()
             .map(|(key, value)| TxnOp::put(key.as_str(), value.as_str(), None))
             .collect();
-        let answer = client
+        let response = client
             .txn(Txn::new().and_then(puts))
             .await
             .with_context(|| format!("load keys into {endpoint}"))?;
-        let revision = answer
+        let revision = response
             .header()
             .map_or(0, etcd_client::ResponseHeader::revision);
         acked.extend(chunk.iter().map(|(key, value)| Acked {
@@ -125,7 +124,7 @@ pub async fn load(
 }
 
 /// Writes `count` keys `PREFIX000000`… with values of `size` bytes one by one, as Kubernetes does,
-/// `at_once` of them on their way at a time.
+/// with `concurrency` writes in flight.
 ///
 /// # Errors
 /// A write fails.
@@ -135,14 +134,14 @@ pub(crate) async fn load_singly(
     prefix: &str,
     count: usize,
     size: usize,
-    at_once: usize,
+    concurrency: usize,
 ) -> Result<()> {
     let client = connect(endpoint, Some(tls), Duration::from_secs(30)).await?;
     let mut loading = tokio::task::JoinSet::new();
-    for first in 0..at_once {
+    for first in 0..concurrency {
         let (mut client, prefix) = (client.clone(), prefix.to_owned());
         loading.spawn(async move {
-            for number in (first..count).step_by(at_once) {
+            for number in (first..count).step_by(concurrency) {
                 let key = format!("{prefix}{number:06}");
                 client.put(key, vec![b'x'; size], None).await?;
             }

@@ -1,4 +1,4 @@
-//! How a program is run so that its failure explains itself?
+//! Runs programs, with errors that explain the failure.
 //!
 //! Invariant: a program that fails is reported with its command line, status and both outputs.
 
@@ -7,10 +7,10 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-/// What a finished program left behind.
+/// Exit status and output of a finished program.
 #[derive(Debug, Clone)]
 pub struct Output {
-    /// How it ended.
+    /// The exit status.
     pub status: ExitStatus,
     /// What it wrote to standard output, invalid UTF-8 replaced.
     pub stdout: String,
@@ -28,7 +28,7 @@ impl From<std::process::Output> for Output {
     }
 }
 
-/// Runs a program to its end and returns what it left, whatever its exit status.
+/// Runs a program to completion and returns its output, whatever its exit status.
 ///
 /// # Errors
 /// The program cannot be started; a missing one is named together with its Debian package.
@@ -43,7 +43,7 @@ pub fn capture(command: &mut Command) -> Result<Output> {
 /// Runs a program that must succeed.
 ///
 /// # Errors
-/// It cannot be started, or ends with another status than 0.
+/// It cannot be started, or exits with a non-zero status.
 pub fn run(command: &mut Command) -> Result<Output> {
     let output = capture(command)?;
     if !output.status.success() {
@@ -71,7 +71,7 @@ pub(crate) fn ip_batch(netns: Option<&str>, lines: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Turns "no such file" into the name of the package that brings the program.
+/// Adds the name of the package that provides the program to a spawn error.
 pub(crate) fn explain_start(command: &Command, error: io::Error) -> anyhow::Error {
     let program = command.get_program().to_string_lossy().into_owned();
     let package = match program.as_str() {

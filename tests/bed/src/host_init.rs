@@ -1,8 +1,8 @@
-//! The first process of a test host: gives the host its own files, then waits for the end.
+//! The first process of a test host: sets up the host's private files, then waits.
 //!
-//! It runs as process 1 of the host's PID namespace. Its standard input is a pipe whose other end
-//! the bed's program holds: when that program ends, for whatever reason, the read returns, this
-//! process ends, and the kernel kills every other process of the namespace.
+//! It runs as PID 1 of the host's PID namespace. Its standard input is a pipe whose other end is
+//! held by the process that created the bed. When that process exits, for whatever reason, the read
+//! returns, this process exits, and the kernel kills every other process of the namespace.
 //!
 //! Invariant: nothing it mounts or writes is seen by the machine, except below the host's root.
 
@@ -40,7 +40,7 @@ pub(crate) const PRIVATE_FILES: [&str; 3] = ["hosts", "resolv.conf", "hostname"]
 /// Where the host sees the directory that holds [`PRIVATE_FILES`].
 const PRIVATE_ETC: &str = "/run/host-etc";
 
-/// Sets the host up and stays until the bed's program ends.
+/// Sets the host up and runs until the process that created the bed exits.
 pub(crate) fn main(spec: &Path) -> Result<()> {
     let text = fs::read(spec).with_context(|| format!("read {}", spec.display()))?;
     let spec: HostSpec = serde_json::from_slice(&text).context("parse the host's description")?;
@@ -48,7 +48,7 @@ pub(crate) fn main(spec: &Path) -> Result<()> {
     fs::write(&spec.ready, []).context("say that the host is ready")?;
     thread::spawn(reap_orphans);
     if let Some(host) = spec.ready.parent().map(Path::to_owned) {
-        thread::spawn(move || clock::keep(&host));
+        thread::spawn(move || clock::maintain_skew(&host));
     }
     io::stdin()
         .read_to_end(&mut Vec::new())
@@ -64,27 +64,27 @@ fn set_up(spec: &HostSpec) -> Result<()> {
     )
     .context("make the mounts private")?;
     mount_tmpfs(Path::new("/run"))?;
-    // Mount points that the machine lacks are made in an overlay, so that the machine never sees
+    // Mount points that the machine lacks are created in an overlay, so that the machine never gets
     // an empty /etc/kubernetes.
-    cover(Path::new("/etc"))?;
-    cover(Path::new("/var/lib"))?;
-    // kubeadm's controller-manager mounts a directory that the kubelet makes in here.
+    mount_overlay(Path::new("/etc"))?;
+    mount_overlay(Path::new("/var/lib"))?;
+    // kubeadm's controller-manager mounts a directory that the kubelet creates in here.
     let libexec = Path::new("/usr/libexec");
     if libexec.is_dir() {
-        cover(libexec)?;
+        mount_overlay(libexec)?;
     }
     let etc = Path::new(PRIVATE_ETC);
     bind(&spec.root.join("etc"), etc)?;
     for file in PRIVATE_FILES {
-        let place = Path::new("/etc").join(file);
-        remove_file(&place)?;
-        symlink(etc.join(file), &place).with_context(|| format!("link {}", place.display()))?;
+        let link = Path::new("/etc").join(file);
+        remove_file(&link)?;
+        symlink(etc.join(file), &link).with_context(|| format!("link {}", link.display()))?;
     }
     for directory in &spec.directories {
         let inside = directory.strip_prefix("/").unwrap_or(directory);
         bind(&spec.root.join(inside), directory)?;
     }
-    // A container runtime on the host hands mounts on to its containers.
+    // A container runtime on the host propagates mounts to its containers.
     mount_change(
         "/",
         MountPropagationFlags::SHARED | MountPropagationFlags::REC,
@@ -97,8 +97,8 @@ fn mount_tmpfs(target: &Path) -> Result<()> {
         .with_context(|| format!("mount a tmpfs on {}", target.display()))
 }
 
-/// Lays a writable, vanishing layer over a directory of the machine.
-fn cover(directory: &Path) -> Result<()> {
+/// Mounts a temporary writable overlay on a directory of the machine.
+fn mount_overlay(directory: &Path) -> Result<()> {
     let name = directory.to_string_lossy().replace('/', "-");
     let layer = Path::new("/run/overlay").join(name.trim_matches('-'));
     let (upper, work) = (layer.join("upper"), layer.join("work"));
@@ -119,7 +119,7 @@ fn cover(directory: &Path) -> Result<()> {
         MountFlags::empty(),
         options.as_c_str(),
     )
-    .with_context(|| format!("lay an overlay over {}", directory.display()))
+    .with_context(|| format!("mount an overlay on {}", directory.display()))
 }
 
 fn bind(source: &Path, target: &Path) -> Result<()> {
@@ -137,7 +137,7 @@ fn remove_file(path: &Path) -> Result<()> {
     }
 }
 
-/// Process 1 inherits the children of processes that died and must collect them.
+/// PID 1 inherits orphaned processes and must reap them.
 fn reap_orphans() {
     loop {
         match wait(WaitOptions::empty()) {

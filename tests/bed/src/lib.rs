@@ -1,13 +1,15 @@
 //! A test bed for etcdha: hosts on one machine, a stand-in for the kubelet, and workloads.
 //!
-//! [`Bed`] makes test hosts ([`Host`]) out of network, mount, UTS and PID namespaces, joined by a
-//! bridge in a namespace of its own. [`kubelet`] runs static pods on them as the kubelet would, and
-//! [`kubernetes`] runs the real kubelet and a real control plane.
-//! [`Writer`] and [`verify`] keep books about every write that etcd acknowledged.
+//! [`Bed`] builds test hosts ([`Host`]) from network, mount, UTS and PID namespaces, joined by a
+//! bridge in its own namespace. [`kubelet`] runs static pods on them as the kubelet would, and
+//! [`kubernetes`] runs the real kubelet and a real control plane. A host with
+//! [`HostConfig::systemd`] boots Debian instead, ready for a plain `kubeadm init`, and an
+//! [`Operator`] reaches it with ssh and sudo. [`Writer`] records every write that etcd
+//! acknowledged, and [`verify`] checks them.
 //!
-//! Invariant: nothing a bed makes outlives it. Processes die with the program that made the bed,
-//! whatever killed it; what the kernel keeps (namespaces, links, mounts, directories) has names
-//! that the next bed derives from a free slot, and sweeps. Needs root.
+//! Invariant: nothing that a bed creates outlives it. Processes die with the process that created
+//! the bed, however it is killed. What the kernel keeps (namespaces, links, mounts, directories) is
+//! named after the bed's slot, so the next bed can find it in a free slot and sweep it. Needs root.
 
 mod bed;
 mod bench;
@@ -27,30 +29,32 @@ mod logins;
 pub mod manifest;
 mod net;
 mod offline;
+mod operator;
 mod paced;
 pub mod pki;
 mod proc;
 mod program;
 mod registers;
 mod registry;
-mod strike;
+mod syscall_kill;
 pub mod verify;
 pub mod wait;
 mod watcher;
 mod writer;
 
 pub use bed::{Bed, BedConfig};
-pub use debs::{Binaries, EtcdRelease, require_tool};
+pub use debs::{Binaries, EtcdRelease, etcd_version, require_tool};
 pub use exec::{Output, capture, run};
 pub use host::{Daemon, Host, HostConfig};
 pub use kubelet::{ContainerStatus, KubeletConfig, PodStatus, Status};
-pub use logins::open_logins;
+pub use logins::set_up_ssh;
 pub use offline::go_offline;
+pub use operator::Operator;
 pub use paced::PacedLines;
 pub use pki::KubeadmPki;
 pub use program::{Program, entry};
 pub use registers::{Registers, RegistersReport};
 pub use registry::sweep;
-pub use strike::{Call, strike};
+pub use syscall_kill::{Call, kill_at_syscall};
 pub use watcher::Watcher;
 pub use writer::{Writer, WriterConfig, WriterReport};

@@ -1,4 +1,5 @@
-//! The test bed's program: what runs inside the test hosts, and `sweep` for what killed runs left.
+//! The `testbed` binary: what runs inside the test hosts, and `sweep` to clean up after killed
+//! runs.
 
 use std::process::ExitCode;
 

@@ -1,7 +1,8 @@
 //! The etcd static pod as kubeadm writes it, without etcdha.
 //!
 //! Invariant: fields, flags and their order are kubeadm's of the time of the etcd release
-//! (`cmd/kubeadm/app/phases/etcd/local.go`): 1.20 for etcd 3.4, 1.31 for etcd 3.5.
+//! (`cmd/kubeadm/app/phases/etcd/local.go`): 1.20 for etcd 3.4, 1.31 for etcd 3.5,
+//! and the flags of 1.34 for later ones.
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
@@ -36,6 +37,16 @@ pub fn kubeadm_etcd_joining(
 
 /// Returns the manifest of a single member.
 pub fn render(name: &str, address: IpAddr, release: EtcdRelease) -> String {
+    let version = release.own_version().unwrap_or(match release {
+        EtcdRelease::V3_4 => "3.4.13",
+        EtcdRelease::V3_5 => "3.5.15",
+    });
+    render_for(name, address, version)
+}
+
+/// Returns the manifest of a single member with the image of a version, such as `3.5.15`.
+pub fn render_for(name: &str, address: IpAddr, version: &str) -> String {
+    let is_3_4 = version.starts_with("3.4.");
     let (bracketed, loopback) = match address {
         IpAddr::V4(address) => (address.to_string(), "127.0.0.1"),
         IpAddr::V6(address) => (format!("[{address}]"), "[::1]"),
@@ -59,16 +70,17 @@ spec:
     - etcd
 "
     );
-    for flag in flags(name, &bracketed, loopback, release) {
+    for flag in flags(name, &bracketed, loopback, version) {
         let _ = writeln!(text, "    - --{flag}");
     }
-    let (version, liveness, startup) = match release {
-        EtcdRelease::V3_4 => ("3.4.13-0", "/health", "/health"),
-        EtcdRelease::V3_5 => ("3.5.15-0", "/livez", "/readyz"),
+    let (liveness, startup) = if is_3_4 {
+        ("/health", "/health")
+    } else {
+        ("/livez", "/readyz")
     };
     let _ = write!(
         text,
-        "    image: registry.k8s.io/etcd:{version}
+        "    image: registry.k8s.io/etcd:{version}-0
     imagePullPolicy: IfNotPresent
 {liveness}    name: etcd
 {readiness}    resources:
@@ -98,9 +110,10 @@ spec:
 status: {{}}
 ",
         liveness = probe("liveness", probe_host, liveness, [8, 10, 10, 15]),
-        readiness = match release {
-            EtcdRelease::V3_4 => String::new(),
-            EtcdRelease::V3_5 => probe("readiness", probe_host, "/readyz", [3, 0, 1, 15]),
+        readiness = if is_3_4 {
+            String::new()
+        } else {
+            probe("readiness", probe_host, "/readyz", [3, 0, 1, 15])
         },
         startup = probe("startup", probe_host, startup, [24, 10, 10, 15]),
     );
@@ -129,7 +142,7 @@ fn probe(kind: &str, host: &str, path: &str, numbers: [u32; 4]) -> String {
     )
 }
 
-fn flags(name: &str, address: &str, loopback: &str, release: EtcdRelease) -> Vec<String> {
+fn flags(name: &str, address: &str, loopback: &str, version: &str) -> Vec<String> {
     let pki = "/etc/kubernetes/pki/etcd";
     let mut flags = vec![
         format!("advertise-client-urls=https://{address}:2379"),
@@ -150,9 +163,13 @@ fn flags(name: &str, address: &str, loopback: &str, release: EtcdRelease) -> Vec
         "snapshot-count=10000".to_owned(),
         format!("trusted-ca-file={pki}/ca.crt"),
     ];
-    if release == EtcdRelease::V3_5 {
+    if version.starts_with("3.5.") {
         flags.push("experimental-initial-corrupt-check=true".to_owned());
         flags.push("experimental-watch-progress-notify-interval=5s".to_owned());
+        flags.sort();
+    } else if !version.starts_with("3.4.") {
+        flags.push("feature-gates=InitialCorruptCheck=true".to_owned());
+        flags.push("watch-progress-notify-interval=5s".to_owned());
         flags.sort();
     }
     flags

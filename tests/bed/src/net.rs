@@ -1,8 +1,8 @@
-//! How the hosts of a bed are wired, and what everything is called.
+//! The network of a bed, and the names of its namespaces, links and cgroups.
 //!
-//! Each host has one link into a bridge that lives in a namespace of its own: a bridge in the
-//! machine's own namespace loses every frame between hosts once Docker runs there. The machine
-//! joins by one more link.
+//! Each host has one link to a bridge that lives in its own namespace: a bridge in the machine's
+//! namespace drops every frame between hosts once Docker runs there. The machine joins by one more
+//! link.
 //!
 //! Invariant: every name starts with the slot's, so a sweep finds it without any record.
 
@@ -87,7 +87,7 @@ impl Names {
         Ipv6Addr::new(0xfd98, 0xac5a, u16::from(self.slot), 0, 0, 0, 0, interface)
     }
 
-    /// Makes the bridge and joins the machine to it.
+    /// Creates the bridge and connects the machine to it.
     pub(crate) fn make_switch(self) -> Result<()> {
         let (switch, machine) = (self.switch(), self.machine_link());
         let address = Ipv4Addr::new(198, 18, self.slot, 1);
@@ -111,14 +111,18 @@ impl Names {
         )
     }
 
-    /// Makes a host's namespace and joins it to the bridge.
+    /// Creates a host's namespace and connects it to the bridge.
     pub(crate) fn make_host(self, name: &str, index: u8) -> Result<()> {
         let (switch, host, port) = (self.switch(), self.host(name), self.port(index));
+        // Stable across boots, because neighbours cache it.
+        let mac = format!("02:00:00:01:{:02x}:{index:02x}", self.slot);
         ip_batch(None, &[format!("netns add {host}")])?;
         ip_batch(
             Some(&switch),
             &[
-                format!("link add {port} type veth peer name {HOST_LINK} netns {host}"),
+                format!(
+                    "link add {port} type veth peer name {HOST_LINK} address {mac} netns {host}"
+                ),
                 format!("link set {port} master {BRIDGE} up"),
             ],
         )?;
@@ -134,6 +138,25 @@ impl Names {
         )
     }
 
+    /// Replaces a host's namespace with a new one, as a boot does with the kernel's network state.
+    pub(crate) fn remake_host(self, name: &str, index: u8) -> Result<()> {
+        let link = format!("link del {}", self.port(index));
+        ip_batch(Some(&self.switch()), &[link])?;
+        ip_batch(None, &[format!("netns del {}", self.host(name))])?;
+        self.make_host(name, index)
+    }
+
+    /// Gives a host the default route that kubeadm takes its address from. Nobody has the gateway's
+    /// hardware address, so nothing leaves the bed.
+    pub(crate) fn add_gateway(self, name: &str) -> Result<()> {
+        let gateway = Ipv4Addr::new(198, 18, self.slot, 254);
+        let lines = [
+            format!("neigh add {gateway} lladdr 02:00:00:00:00:fe nud permanent dev {HOST_LINK}"),
+            format!("route add default via {gateway}"),
+        ];
+        ip_batch(Some(&self.host(name)), &lines)
+    }
+
     /// Pulls a host's cable, or plugs it in again.
     pub(crate) fn set_port(self, index: u8, up: bool) -> Result<()> {
         let state = if up { "up" } else { "down" };
@@ -143,9 +166,9 @@ impl Names {
         )
     }
 
-    /// Makes a host lose whatever it sends to another: the neighbour gets a hardware address that
-    /// nobody has, so frames vanish silently, as on a broken path.
-    pub(crate) fn lose_towards(self, name: &str, other: u8) -> Result<()> {
+    /// Makes a host drop everything it sends to another: the neighbour entry gets a hardware
+    /// address that nobody has, so frames vanish silently, as on a broken path.
+    pub(crate) fn blackhole(self, name: &str, other: u8) -> Result<()> {
         let neighbours = self.neighbours(other).map(|address| {
             format!(
                 "neigh replace {address} lladdr 02:00:00:00:00:fe nud permanent dev {HOST_LINK}"
@@ -154,8 +177,8 @@ impl Names {
         ip_batch(Some(&self.host(name)), &neighbours)
     }
 
-    /// Undoes [`Names::lose_towards`].
-    pub(crate) fn find_again(self, name: &str, other: u8) -> Result<()> {
+    /// Undoes [`Names::blackhole`].
+    pub(crate) fn remove_blackhole(self, name: &str, other: u8) -> Result<()> {
         let neighbours = self
             .neighbours(other)
             .map(|address| format!("neigh del {address} dev {HOST_LINK}"));

@@ -1,7 +1,7 @@
-//! How is a test kept from reaching other machines?
+//! Keeps a test from reaching other machines.
 //!
-//! Many commands are tried with the addresses of hosts that are not there, and ask them. On a network that has such an address, or a way to
-//! it, somebody else would be asked.
+//! Many commands are tested with addresses of hosts that don't exist, and connect to them. On a
+//! network that has such an address or a route to it, they would reach a real machine.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader};
@@ -14,11 +14,12 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use crate::exec;
 
-/// Its end of the pipe ends it: what keeps the network is that its file is open.
+/// Exits when its stdin is closed. The open namespace file then keeps the network alive.
 const SCRIPT: &str = "ip link set lo up && echo up && read -r _";
 
-/// Moves this thread, and whatever it starts from now on, into a network with a loopback address and nothing else. Only who may make one
-/// can do that; others are told, and stay where they are.
+/// Moves this thread, and whatever it starts from now on, into a network namespace with only a
+/// loopback interface. Without the privilege to create one, it prints a warning and changes
+/// nothing.
 pub fn go_offline() {
     static NETWORK: OnceLock<Option<File>> = OnceLock::new();
     let network = NETWORK.get_or_init(|| match make() {
@@ -44,14 +45,14 @@ fn make() -> Result<File> {
     let mut keeper = command
         .spawn()
         .map_err(|error| exec::explain_start(&command, error))?;
-    let mut said = String::new();
+    let mut line = String::new();
     if let Some(stdout) = keeper.stdout.take() {
-        let read = BufReader::new(stdout).read_line(&mut said);
+        let read = BufReader::new(stdout).read_line(&mut line);
         read.context("wait for a network")?;
     }
     let network = File::open(format!("/proc/{}/ns/net", keeper.id()));
     drop(keeper.stdin.take());
     let status = keeper.wait().context("wait for unshare")?;
-    ensure!(said == "up\n", "unshare --net ended with {status}");
+    ensure!(line == "up\n", "unshare --net ended with {status}");
     network.context("open the network")
 }

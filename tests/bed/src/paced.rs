@@ -1,10 +1,11 @@
-//! What a program says, line by line, to somebody whom it can't run ahead of.
+//! Reads a program's output line by line, with back-pressure so that it can't run ahead.
 //!
-//! A test that kills a program "as step 3 begins" must not depend on how soon the kill comes. So its messages go
-//! through a pipe with room for one message, and a message is only looked at (tee(2)) until the next line is
-//! wanted: whatever the program wants to say next has to wait for that.
+//! A test that kills a program "as step 3 begins" must not depend on how soon the kill arrives. So
+//! the output goes through a pipe that holds one message, and a message is only peeked at (tee(2))
+//! until the next line is requested: the program's next write blocks until then.
 //!
-//! Invariant: between two calls of [`PacedLines::next`] the program gets no further than to its next message.
+//! Invariant: between two calls of [`PacedLines::next`] the program gets no further than its next
+//! message.
 
 use std::collections::VecDeque;
 use std::os::fd::OwnedFd;
@@ -22,7 +23,7 @@ const ONE_MESSAGE: usize = 4096;
 #[derive(Debug)]
 pub struct PacedLines {
     messages: OwnedFd,
-    /// Where a message is copied to, to be read there while it keeps its place in the other pipe.
+    /// A message is copied to this pipe and read here, while the original stays in the other pipe.
     copy: (OwnedFd, OwnedFd),
     is_held: bool,
     begun: Vec<u8>,
@@ -30,10 +31,10 @@ pub struct PacedLines {
 }
 
 impl PacedLines {
-    /// Makes the pipe; the second value is the end for the program's stderr or stdout.
+    /// Creates the pipe; the second value is the write end, for the program's stderr or stdout.
     ///
     /// # Errors
-    /// The kernel refuses a pipe.
+    /// The pipe can't be created.
     pub fn new() -> Result<(Self, OwnedFd)> {
         let flags = PipeFlags::CLOEXEC | PipeFlags::DIRECT;
         let (messages, program) = pipe_with(flags).context("make a pipe")?;
@@ -54,13 +55,13 @@ impl PacedLines {
         Ok((lines, program))
     }
 
-    /// Lets the program go on, and gives its next line; none once it has ended.
+    /// Lets the program continue and returns its next line, or `None` once it has exited.
     ///
     /// # Errors
-    /// It was silent for longer than `patience`.
-    pub fn next(&mut self, patience: Duration) -> Result<Option<String>> {
+    /// It printed nothing for longer than `timeout`.
+    pub fn next(&mut self, timeout: Duration) -> Result<Option<String>> {
         while self.lines.is_empty() {
-            let message = self.message(patience)?;
+            let message = self.message(timeout)?;
             if message.is_empty() {
                 let rest = std::mem::take(&mut self.begun);
                 return Ok((!rest.is_empty()).then(|| text(&rest)));
@@ -74,13 +75,13 @@ impl PacedLines {
         Ok(self.lines.pop_front())
     }
 
-    /// Takes the last message away, and looks at the next one. Empty at the end.
-    fn message(&mut self, patience: Duration) -> Result<Vec<u8>> {
+    /// Consumes the previous message and peeks at the next one. Empty at EOF.
+    fn message(&mut self, timeout: Duration) -> Result<Vec<u8>> {
         let mut bytes = [0; ONE_MESSAGE];
         if std::mem::take(&mut self.is_held) {
             read(&self.messages, &mut bytes)?;
         }
-        wait_readable(&self.messages, patience)?;
+        wait_readable(&self.messages, timeout)?;
         let length = tee(
             &self.messages,
             &self.copy.1,
@@ -97,16 +98,16 @@ impl PacedLines {
     }
 }
 
-fn wait_readable(pipe: &OwnedFd, patience: Duration) -> Result<()> {
-    let deadline = Instant::now() + patience;
+fn wait_readable(pipe: &OwnedFd, timeout: Duration) -> Result<()> {
+    let deadline = Instant::now() + timeout;
     loop {
         let left = deadline.saturating_duration_since(Instant::now());
-        let left = Timespec::try_from(left).context("a patience that long")?;
+        let left = Timespec::try_from(left).context("the timeout is too long")?;
         match poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(&left)) {
-            Ok(0) => bail!("no word for {patience:?}"),
+            Ok(0) => bail!("no output for {timeout:?}"),
             Ok(_) => return Ok(()),
             Err(Errno::INTR) => {}
-            Err(error) => return Err(error).context("wait for a program's words"),
+            Err(error) => return Err(error).context("wait for a program's output"),
         }
     }
 }
@@ -123,7 +124,7 @@ mod tests {
     use super::*;
     use crate::wait;
 
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
     #[test]
     fn a_program_waits_for_its_reader() {
@@ -138,10 +139,10 @@ mod tests {
         let mut child = command.spawn().expect("a shell");
         drop(command);
         let is_there = |name: &str| directory.path().join(name).exists();
-        let mut next = || lines.next(PATIENCE).expect("a line");
+        let mut next = || lines.next(TIMEOUT).expect("a line");
 
         let does_only = |this: &str, next: &str| {
-            wait::until_true(this, PATIENCE, || is_there(this)).expect("that it goes on");
+            wait::until_true(this, TIMEOUT, || is_there(this)).expect("that it goes on");
             // Long enough for a shell to do the rest.
             sleep(Duration::from_millis(200));
             assert!(!is_there(next), "it ran ahead");

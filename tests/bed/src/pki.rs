@@ -1,8 +1,8 @@
 //! The certificates of a kubeadm host, made with openssl and without etcdha.
 //!
-//! Names, SANs, key usages and file modes are kubeadm's (`cmd/kubeadm/app/phases/certs/certlist.go`):
-//! an RSA authority `etcd-ca`, and per host server, peer, healthcheck-client and
-//! apiserver-etcd-client.
+//! Names, SANs, key usages and file modes are kubeadm's
+//! (`cmd/kubeadm/app/phases/certs/certlist.go`): an RSA CA `etcd-ca`, and per host server, peer,
+//! healthcheck-client and apiserver-etcd-client.
 //!
 //! Invariant: keys are written with mode 0600.
 
@@ -43,7 +43,7 @@ pub struct KubeadmPki {
 }
 
 impl KubeadmPki {
-    /// Makes the authority in `dir`, as `etcd/ca.crt` and `etcd/ca.key`.
+    /// Creates the CA in `dir`, as `etcd/ca.crt` and `etcd/ca.key`.
     ///
     /// # Errors
     /// openssl fails or is missing.
@@ -75,14 +75,14 @@ impl KubeadmPki {
         Ok(pki)
     }
 
-    /// Takes a directory that holds an authority already.
+    /// Uses a directory that already holds a CA.
     pub fn adopt(dir: &Path) -> KubeadmPki {
         KubeadmPki {
             dir: dir.to_owned(),
         }
     }
 
-    /// Makes the authority and all certificates of a kubeadm host in its `/etc/kubernetes/pki`.
+    /// Creates the CA and all certificates of a kubeadm host in its `/etc/kubernetes/pki`.
     ///
     /// # Errors
     /// openssl fails or is missing.
@@ -92,7 +92,7 @@ impl KubeadmPki {
         Ok(pki)
     }
 
-    /// Issues the four leafs of a node, into this directory.
+    /// Issues the four leaf certificates of a node, into this directory.
     ///
     /// # Errors
     /// openssl fails.
@@ -175,12 +175,12 @@ impl KubeadmPki {
         &self.dir
     }
 
-    /// Returns the authority's certificate.
+    /// Returns the path of the CA certificate.
     pub fn ca(&self) -> PathBuf {
         self.dir.join("etcd/ca.crt")
     }
 
-    /// Returns the authority's private key.
+    /// Returns the path of the CA's private key.
     pub fn ca_key(&self) -> PathBuf {
         self.dir.join("etcd/ca.key")
     }
@@ -202,30 +202,35 @@ fn openssl() -> Command {
     command
 }
 
-/// How many keys are made: as many as a bed of five hosts has.
+/// Size of the key pool: as many keys as a bed of five hosts has.
 const KEYS: usize = 25;
 
-/// Where they are kept until the machine is started anew, for each user.
-const KEPT: &str = "/run/etcdha-testbed-keys";
+/// Where the keys are cached until the machine reboots.
+const KEY_CACHE: &str = "/run/etcdha-testbed-keys";
 
 /// Writes an RSA key in PKCS#1, as Go's `x509.MarshalPKCS1PrivateKey` does.
 fn generate_key(path: &Path) -> Result<()> {
     write_key(path, &any_key()?).with_context(|| format!("write {}", path.display()))
 }
 
-/// To make a key takes a processor for a third of a second, which was a quarter of what the end-to-end tests did: so the
-/// test programs of a machine make some, and each hands them out in turn.
+/// Returns the next key of a pool that all test processes on the machine share. Generating a key
+/// takes a third of a second of CPU time, which would be a quarter of the end-to-end tests' total.
 fn any_key() -> Result<String> {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed) % KEYS;
-    let path = Path::new(KEPT).join(format!("{number}.key"));
+    let path = Path::new(KEY_CACHE).join(format!("{number}.key"));
     if let Ok(key) = fs::read_to_string(&path) {
         return Ok(key);
     }
     let key = exec::run(openssl().args(["genrsa", "-traditional", RSA_BITS]))?.stdout;
-    // Without such a directory each program makes its own.
+    // Without the cache directory, each process generates its own keys.
     let mut directory = fs::DirBuilder::new();
-    if directory.recursive(true).mode(0o700).create(KEPT).is_ok() {
+    if directory
+        .recursive(true)
+        .mode(0o700)
+        .create(KEY_CACHE)
+        .is_ok()
+    {
         let part = path.with_extension(format!("part-{}", std::process::id()));
         write_key(&part, &key).and_then(|()| fs::rename(&part, &path))?;
     }
@@ -233,7 +238,7 @@ fn any_key() -> Result<String> {
 }
 
 fn write_key(path: &Path, key: &str) -> std::io::Result<()> {
-    // A key that is there may be readable for others.
+    // An existing key file may be readable by others.
     let _ = fs::remove_file(path);
     let file = fs::OpenOptions::new()
         .write(true)

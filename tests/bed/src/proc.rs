@@ -1,13 +1,13 @@
-//! Which processes live where, read from /proc.
+//! Finds processes and their namespaces through /proc.
 //!
-//! Invariant: a process that vanishes while it is looked at is not an error.
+//! Invariant: a process that vanishes while it is read is not an error.
 
 use std::fs;
 use std::path::PathBuf;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Returns the numbers of all processes that this PID namespace sees.
+/// Returns the PIDs of all processes that this PID namespace sees.
 pub(crate) fn all() -> Vec<i32> {
     let Ok(entries) = fs::read_dir("/proc") else {
         return Vec::new();
@@ -42,10 +42,11 @@ pub(crate) fn is_stopped_or_dead(pid: i32) -> bool {
     state_and_parent(pid).is_none_or(|(state, _)| matches!(state, 'T' | 't' | 'Z' | 'X'))
 }
 
-/// Returns the processes of the host whose first process is `init`, itself included: those on its
-/// network that live in a PID namespace of their own, be it the host's or, below that, a container's.
-/// The `nsenter` that waits for one of them is on the network too, but in the machine's namespace.
-pub(crate) fn inhabitants(init: i32) -> Vec<i32> {
+/// Returns the processes of the host whose first process is `init`, including itself: those in its
+/// network namespace that are not in the machine's PID namespace, but in the host's or a
+/// container's. The `nsenter` that waits for one of them is in the network namespace too, but in
+/// the machine's PID namespace.
+pub(crate) fn host_processes(init: i32) -> Vec<i32> {
     let namespace = |pid: &str, kind: &str| -> Option<PathBuf> {
         fs::read_link(format!("/proc/{pid}/ns/{kind}")).ok()
     };
@@ -62,8 +63,8 @@ pub(crate) fn inhabitants(init: i32) -> Vec<i32> {
         .collect()
 }
 
-/// Wakes the programs outside a PID namespace that wait for a process inside it. `nsenter` stops
-/// itself when its child is stopped, and then would never collect it.
+/// Resumes the processes outside a PID namespace that wait for a process inside it. `nsenter` stops
+/// itself when its child is stopped, and then would never reap it.
 pub(crate) fn wake_parents(inside: &[i32]) {
     for parent in inside.iter().filter_map(|pid| state_and_parent(*pid)) {
         if let (_, parent) = parent

@@ -1,9 +1,9 @@
-//! Which program runs inside the test hosts?
+//! Selects the executable that acts as `testbed` inside the test hosts.
 //!
-//! The hosts need a program of the bed's own: their first process, the kubelet stand-in, and the
-//! step that enters a pod's root directory. Cargo does not build the binaries of a development
-//! dependency, so a test binary serves as that program itself: one of its tests calls [`entry`],
-//! and is run again with an environment variable that holds the arguments.
+//! The hosts need a helper program for their first process, the kubelet stand-in, and the step that
+//! enters a pod's root directory. Cargo does not build the binaries of a dev-dependency, so a test
+//! binary serves as that program itself: one of its tests calls [`entry`], and is run again with an
+//! environment variable that holds the arguments.
 //!
 //! Invariant: the program is always the running executable, so it can never be stale.
 
@@ -14,13 +14,13 @@ use std::sync::OnceLock;
 
 use anyhow::{Context, Result};
 
-/// Carries the arguments, as a JSON list, to a test binary that is to act as the bed's program.
+/// Carries the arguments, as a JSON list, to a test binary that is to act as `testbed`.
 const ARGUMENTS: &str = "ETCDHA_TESTBED_ARGS";
 
-/// What this process is, once it acts as the bed's program.
+/// How this process was started, once it acts as `testbed`.
 static CURRENT: OnceLock<Program> = OnceLock::new();
 
-/// How the running executable is started as the bed's program.
+/// How the running executable is started as `testbed`.
 #[derive(Debug, Clone)]
 pub enum Program {
     /// It is the `testbed` binary, or another whose `main` hands its arguments to
@@ -31,12 +31,12 @@ pub enum Program {
 }
 
 impl Program {
-    /// Returns how this process, acting as the bed's program, starts itself again.
+    /// Returns how this process, acting as `testbed`, starts itself again.
     pub(crate) fn current() -> Program {
         CURRENT.get().cloned().unwrap_or(Program::Itself)
     }
 
-    /// Returns the command that runs the bed's program with `args`.
+    /// Returns the command that runs `testbed` with `args`.
     ///
     /// # Errors
     /// The running executable has no path, because it was deleted meanwhile.
@@ -75,11 +75,11 @@ impl Program {
 
 type Parts = (OsString, Vec<OsString>, Vec<(OsString, OsString)>);
 
-/// Acts as the bed's program if the test binary was started for that, and does not return then.
-/// Otherwise checks that this binary, started so, does answer as the bed's program.
+/// Acts as `testbed` and never returns, if the test binary was started for that. Otherwise checks
+/// that this binary does act as `testbed` when it is started that way.
 ///
 /// # Panics
-/// The answer is not the bed's version line.
+/// The output is not the version line of `testbed`.
 pub fn entry(test_name: &'static str) {
     if let Some(arguments) = env::var(ARGUMENTS)
         .ok()

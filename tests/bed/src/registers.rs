@@ -1,8 +1,9 @@
-//! Keys that are written over and over, and a reader that watches them: does a read ever go back?
+//! Keys that are overwritten continuously, and a reader that detects stale reads.
 //!
-//! Invariant: a write only ever raises a key's number (a transaction compares it first), so one whose
-//! answer was lost and which takes effect late changes nothing. A linearizable read must therefore
-//! show at least what was acknowledged before it began, and at least what an earlier read showed.
+//! Invariant: a write only ever raises a key's number (a transaction compares it first), so one
+//! whose response was lost and which takes effect late changes nothing. A linearizable read must
+//! therefore show at least what was acknowledged before it began, and at least what an earlier read
+//! showed.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -26,41 +27,41 @@ const CALL: Duration = Duration::from_secs(1);
 pub struct RegistersReport {
     /// Acknowledged writes.
     pub writes: usize,
-    /// Answered reads.
+    /// Successful reads.
     pub reads: usize,
-    /// Reads that showed less than they had to, in words.
-    pub went_back: Vec<String>,
-    /// The longest time without an answered read.
+    /// Descriptions of the reads that returned too old a value.
+    pub stale_reads: Vec<String>,
+    /// The longest time without a successful read.
     pub longest_read_gap: Duration,
 }
 
 #[derive(Debug)]
-struct Books {
+struct History {
     acked: [u64; KEYS],
     read: [u64; KEYS],
     last_read: Instant,
     report: RegistersReport,
 }
 
-/// The running writer and reader. They end when this value is dropped.
+/// The running writer and reader. They stop when this value is dropped.
 #[derive(Debug)]
 pub struct Registers {
-    books: Arc<Mutex<Books>>,
+    history: Arc<Mutex<History>>,
     tasks: [JoinHandle<()>; 2],
 }
 
 impl Registers {
-    /// Makes the keys and starts to write and read them; each read asks the next endpoint.
+    /// Creates the keys and starts to write and read them; each read uses the next endpoint.
     ///
     /// # Errors
-    /// The first endpoint does not take the keys.
+    /// The keys can't be written to the first endpoint.
     pub async fn start(endpoints: Vec<String>, tls: ClientTls) -> Result<Registers> {
         let first = endpoints.first().context("there is no endpoint")?;
         let mut client = connect(first, Some(&tls), CALL).await?;
         for key in 0..KEYS {
             client.put(name(key), number(0), None).await?;
         }
-        let books = Arc::new(Mutex::new(Books {
+        let history = Arc::new(Mutex::new(History {
             acked: [0; KEYS],
             read: [0; KEYS],
             last_read: Instant::now(),
@@ -68,24 +69,24 @@ impl Registers {
         }));
         let clients = || Clients::new(endpoints.clone(), tls.clone());
         let tasks = [
-            tokio::spawn(write(clients(), Arc::clone(&books))),
-            tokio::spawn(read(clients(), Arc::clone(&books))),
+            tokio::spawn(write(clients(), Arc::clone(&history))),
+            tokio::spawn(read(clients(), Arc::clone(&history))),
         ];
-        Ok(Registers { books, tasks })
+        Ok(Registers { history, tasks })
     }
 
     /// Returns what was seen so far.
     pub fn report(&self) -> RegistersReport {
-        let mut books = lock(&self.books);
-        books.note_gap();
-        books.report.clone()
+        let mut history = lock(&self.history);
+        history.record_gap();
+        history.report.clone()
     }
 
-    /// Begins to measure gaps anew.
-    pub fn forget_gaps(&self) {
-        let mut books = lock(&self.books);
-        books.last_read = Instant::now();
-        books.report.longest_read_gap = Duration::ZERO;
+    /// Resets the gap measurement.
+    pub fn reset_gaps(&self) {
+        let mut history = lock(&self.history);
+        history.last_read = Instant::now();
+        history.report.longest_read_gap = Duration::ZERO;
     }
 }
 
@@ -97,20 +98,21 @@ impl Drop for Registers {
     }
 }
 
-impl Books {
-    fn note_gap(&mut self) {
+impl History {
+    fn record_gap(&mut self) {
         let gap = self.last_read.elapsed();
         self.report.longest_read_gap = self.report.longest_read_gap.max(gap);
     }
 
-    fn note_read(&mut self, key: usize, floor: u64, found: u64, endpoint: &str) {
-        self.note_gap();
+    fn record_read(&mut self, key: usize, floor: u64, found: u64, endpoint: &str) {
+        self.record_gap();
         self.last_read = Instant::now();
         self.report.reads += 1;
         if found < floor {
             let name = name(key);
-            let told = format!("{endpoint} shows {found} for {name}, and {floor} was there before");
-            self.report.went_back.push(told);
+            let description =
+                format!("{endpoint} shows {found} for {name}, and {floor} was there before");
+            self.report.stale_reads.push(description);
         }
         self.read[key] = self.read[key].max(found);
     }
@@ -143,33 +145,33 @@ impl Clients {
     }
 
     async fn client(&mut self) -> Result<&mut Client> {
-        let place = self.turn % self.endpoints.len();
-        if self.made[place].is_none() {
-            let client = connect(&self.endpoints[place], Some(&self.tls), CALL).await?;
-            self.made[place] = Some(client);
+        let index = self.turn % self.endpoints.len();
+        if self.made[index].is_none() {
+            let client = connect(&self.endpoints[index], Some(&self.tls), CALL).await?;
+            self.made[index] = Some(client);
         }
-        self.made[place].as_mut().context("a client was just made")
+        self.made[index].as_mut().context("a client was just made")
     }
 
-    /// A connection that failed is made anew: the host may have another life behind it.
-    fn forget(&mut self) {
-        let place = self.turn % self.endpoints.len();
-        self.made[place] = None;
+    /// Drops a failed connection, so that the next call reconnects: the host may have restarted.
+    fn disconnect(&mut self) {
+        let index = self.turn % self.endpoints.len();
+        self.made[index] = None;
     }
 }
 
-async fn write(mut clients: Clients, books: Arc<Mutex<Books>>) {
+async fn write(mut clients: Clients, history: Arc<Mutex<History>>) {
     for value in 1u64.. {
         for key in 0..KEYS {
             tokio::time::sleep(PAUSE).await;
-            match within(raise(&mut clients, key, value)).await {
+            match with_timeout(raise(&mut clients, key, value)).await {
                 Ok(()) => {
-                    let mut books = lock(&books);
-                    books.acked[key] = value;
-                    books.report.writes += 1;
+                    let mut history = lock(&history);
+                    history.acked[key] = value;
+                    history.report.writes += 1;
                 }
                 Err(_) => {
-                    clients.forget();
+                    clients.disconnect();
                     clients.next();
                 }
             }
@@ -181,35 +183,35 @@ async fn raise(clients: &mut Clients, key: usize, value: u64) -> Result<()> {
     let client = clients.client().await?;
     let lower = Compare::value(name(key), CompareOp::Less, number(value));
     let put = TxnOp::put(name(key), number(value), None);
-    let answer = client.txn(Txn::new().when([lower]).and_then([put])).await?;
-    ensure!(answer.succeeded(), "{} is higher already", name(key));
+    let response = client.txn(Txn::new().when([lower]).and_then([put])).await?;
+    ensure!(response.succeeded(), "{} is higher already", name(key));
     Ok(())
 }
 
-async fn read(mut clients: Clients, books: Arc<Mutex<Books>>) {
+async fn read(mut clients: Clients, history: Arc<Mutex<History>>) {
     for turn in 0usize.. {
         tokio::time::sleep(PAUSE).await;
         let key = turn % KEYS;
         let floor = {
-            let books = lock(&books);
-            books.acked[key].max(books.read[key])
+            let history = lock(&history);
+            history.acked[key].max(history.read[key])
         };
-        match within(look(&mut clients, key)).await {
-            Ok(found) => lock(&books).note_read(key, floor, found, clients.endpoint()),
-            Err(_) => clients.forget(),
+        match with_timeout(read_value(&mut clients, key)).await {
+            Ok(found) => lock(&history).record_read(key, floor, found, clients.endpoint()),
+            Err(_) => clients.disconnect(),
         }
         clients.next();
     }
 }
 
-async fn look(clients: &mut Clients, key: usize) -> Result<u64> {
-    let answer = clients.client().await?.get(name(key), None).await?;
-    let pair = answer.kvs().first();
-    // A key that is not there any more has gone back to nothing.
+async fn read_value(clients: &mut Clients, key: usize) -> Result<u64> {
+    let response = clients.client().await?.get(name(key), None).await?;
+    let pair = response.kvs().first();
+    // A missing key counts as having gone back to zero.
     pair.map_or(Ok(0), |pair| Ok(pair.value_str()?.parse()?))
 }
 
-async fn within<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
+async fn with_timeout<T>(call: impl Future<Output = Result<T>>) -> Result<T> {
     tokio::time::timeout(CALL, call)
         .await
         .unwrap_or_else(|_| Err(anyhow!("no answer within {CALL:?}")))
@@ -224,6 +226,6 @@ fn number(value: u64) -> String {
     format!("{value:012}")
 }
 
-fn lock(books: &Mutex<Books>) -> MutexGuard<'_, Books> {
-    books.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(history: &Mutex<History>) -> MutexGuard<'_, History> {
+    history.lock().unwrap_or_else(PoisonError::into_inner)
 }

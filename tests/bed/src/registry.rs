@@ -1,10 +1,10 @@
-//! Which numbered slot does a bed own, and what did killed beds leave in theirs?
+//! Allocates a numbered slot to each bed, and cleans up what killed beds left in theirs.
 //!
 //! Everything a bed leaves in the kernel or on disk is named after its slot. A slot is owned by
-//! whoever holds the lock on its file; the kernel gives the lock up when the owner dies.
+//! whoever holds the lock on its file; the kernel releases the lock when the owner dies.
 //!
-//! Invariant: nothing of a slot is touched without holding its lock, so a sweep meets dead beds
-//! only.
+//! Invariant: nothing in a slot is touched without holding its lock, so a sweep only affects dead
+//! beds.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -24,13 +24,13 @@ use crate::{cgroups, exec, proc, wait};
 
 /// Where the lock files are.
 const LOCKS: &str = "/run/etcdha-testbed";
-/// Where the hosts' files are: on a real disk, as /run often is not, so that fsync costs something.
+/// Where the hosts' files are: on a real disk, unlike /run, so that fsync has a realistic cost.
 const DATA: &str = "/var/tmp/etcdha-testbed";
 /// Where `ip netns` keeps namespaces.
 const NAMESPACES: &str = "/run/netns";
-/// How long killed processes may take to end.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// How many beds may live at once; each has a third byte of its own in 198.18.0.0/16.
+/// How long killed processes may take to exit.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How many beds may exist at the same time; each has its own third byte in 198.18.0.0/16.
 const SLOTS: u8 = 255;
 
 /// A slot and the lock on it.
@@ -48,7 +48,7 @@ impl Slot {
                 "test hosts are made of namespaces and mounts, which only root may make: run this as root"
             );
         }
-        // Slot 0 is left out so that no address of a bed ends in a network of zeros.
+        // Slot 0 is skipped so that no bed gets the all-zero subnet.
         for number in 1..=SLOTS {
             if let Some(slot) = Slot::try_take(number)? {
                 slot.sweep()
@@ -57,7 +57,7 @@ impl Slot {
                 return Ok(slot);
             }
         }
-        bail!("all {SLOTS} slots in {LOCKS} are owned by living beds")
+        bail!("all {SLOTS} slots in {LOCKS} are owned by running beds")
     }
 
     fn try_take(number: u8) -> Result<Option<Slot>> {
@@ -85,7 +85,7 @@ impl Slot {
                     return Err(error).with_context(|| format!("lock {}", path.display()));
                 }
             }
-            if is_still(&lock, &path) {
+            if is_same_file(&lock, &path) {
                 return Ok(Some(Slot { number, lock }));
             }
         }
@@ -102,13 +102,14 @@ impl Slot {
     }
 
     /// Removes everything that has the slot's name. Nearly all processes are gone already: each
-    /// host's first process ends when its bed's program does, and takes the others along. What was
-    /// frozen just then, or entered a namespace by other ways, is killed.
+    /// host's first process exits with the process that created its bed, and takes the others with
+    /// it. Processes that were frozen at that moment, or entered a namespace in another way, are
+    /// killed.
     pub(crate) fn sweep(&self) -> Result<()> {
         let names = Names::of(self.number);
-        kill_inhabitants(names)?;
+        kill_processes(names)?;
         for link in links()?.iter().filter(|link| names.owns_link(link)) {
-            // Deleting one end deletes the pair; the other end may have come first.
+            // Deleting one end deletes the pair; the other end may have been deleted first.
             let _ = exec::capture(Command::new("ip").args(["link", "del", link]))?;
         }
         for netns in namespaces().iter().filter(|netns| names.owns_netns(netns)) {
@@ -128,10 +129,10 @@ impl Slot {
         }
     }
 
-    /// Sweeps, and gives the slot back.
+    /// Sweeps and releases the slot.
     pub(crate) fn release(&self) -> Result<()> {
         let swept = self.sweep();
-        // Removed under the lock; `try_take` notices when the file it locked has lost its name.
+        // Removed under the lock; `try_take` notices when the file it locked has been unlinked.
         let _ = fs::remove_file(lock_path(self.number));
         let _ = fs::remove_dir(LOCKS);
         let _ = fs::remove_dir(DATA);
@@ -140,7 +141,7 @@ impl Slot {
     }
 }
 
-/// Removes what killed beds left, in every slot that no living bed owns. Returns the slots' numbers.
+/// Removes what killed beds left in every slot that no running bed owns. Returns the slot numbers.
 ///
 /// # Errors
 /// Something could not be removed.
@@ -175,16 +176,16 @@ fn lock_path(number: u8) -> PathBuf {
     Path::new(LOCKS).join(format!("{number}.lock"))
 }
 
-/// Returns whether the open file is the one that now has this name.
-fn is_still(file: &File, path: &Path) -> bool {
+/// Returns whether `path` still refers to the open file.
+fn is_same_file(file: &File, path: &Path) -> bool {
     match (file.metadata(), fs::metadata(path)) {
         (Ok(held), Ok(named)) => held.ino() == named.ino() && held.dev() == named.dev(),
         _ => false,
     }
 }
 
-/// Kills the processes in the slot's network namespaces and waits for their end.
-fn kill_inhabitants(names: Names) -> Result<()> {
+/// Kills the processes in the slot's network namespaces and waits for them to exit.
+fn kill_processes(names: Names) -> Result<()> {
     let owned: Vec<(u64, u64)> = namespaces()
         .iter()
         .filter(|netns| names.owns_netns(netns))
@@ -193,7 +194,7 @@ fn kill_inhabitants(names: Names) -> Result<()> {
     if owned.is_empty() {
         return Ok(());
     }
-    wait::until("the processes of a killed run to end", PATIENCE, || {
+    wait::until("the processes of a killed run to end", TIMEOUT, || {
         let left: Vec<i32> = proc::all()
             .into_iter()
             .filter(|pid| {
@@ -204,12 +205,12 @@ fn kill_inhabitants(names: Names) -> Result<()> {
         for pid in &left {
             proc::signal(*pid, Signal::KILL);
         }
-        ensure!(left.is_empty(), "left are {left:?}");
+        ensure!(left.is_empty(), "still running: {left:?}");
         Ok(())
     })
 }
 
-/// Returns what tells two namespaces apart: namespaces(7), device and inode.
+/// Returns the device and inode that identify a namespace (namespaces(7)).
 fn identity(namespace: &Path) -> Option<(u64, u64)> {
     let found = fs::metadata(namespace).ok()?;
     Some((found.dev(), found.ino()))

@@ -1,7 +1,8 @@
-//! Is every acknowledged write there, on every member?
+//! Verifies that every acknowledged write is on every member.
 //!
-//! Invariant: each member is asked by itself, both for what the cluster agrees on (linearizable)
-//! and for what the member itself holds (serializable), and all must hash alike at one revision.
+//! Invariant: each member is read separately, both for what the cluster agrees on (linearizable)
+//! and for what the member itself holds (serializable), and all must have the same hash at one
+//! revision.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,15 +13,15 @@ use etcd_client::{Client, GetOptions};
 use crate::etcd::{Acked, ClientTls, connect};
 use crate::wait;
 
-/// Answers above 4 MiB are refused by the client, so a range is read in pages.
+/// The client rejects responses above 4 MiB, so a range is read in pages.
 const PAGE: i64 = 1000;
 /// How long a member may lag behind before its own copy counts as incomplete.
 const LAG: Duration = Duration::from_secs(10);
 const CALL: Duration = Duration::from_secs(10);
 
-/// What was proven.
+/// The result of a successful verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Proof {
+pub struct Verification {
     /// How many keys were compared on each member.
     pub keys: usize,
     /// The revision at which the members agree.
@@ -29,8 +30,8 @@ pub struct Proof {
     pub hash: u32,
 }
 
-/// Proves that every acknowledged write is readable from each of the endpoints and that their
-/// hashes agree. The keys must be written once only.
+/// Verifies that every acknowledged write is readable from each of the endpoints and that their
+/// hashes agree. Each key must have been written only once.
 ///
 /// # Errors
 /// A write is missing or different, the hashes differ, or a member does not answer.
@@ -38,7 +39,7 @@ pub async fn acked(
     endpoints: &[String],
     tls: Option<&ClientTls>,
     writes: &[Acked],
-) -> Result<Proof> {
+) -> Result<Verification> {
     let revision = writes.iter().map(|write| write.revision).max().unwrap_or(1);
     for endpoint in endpoints {
         let mut client = connect(endpoint, tls, CALL).await?;
@@ -60,7 +61,7 @@ pub async fn acked(
         compare(writes, &own).with_context(|| format!("{endpoint}'s own data"))?;
     }
     let hash = same_hash(endpoints, tls, revision).await?;
-    Ok(Proof {
+    Ok(Verification {
         keys: writes.len(),
         revision,
         hash,
@@ -80,12 +81,12 @@ pub async fn same_hash(
     for endpoint in endpoints {
         let client = connect(endpoint, tls, CALL).await?;
         let what = format!("HashKV of {endpoint} at revision {revision}");
-        let answer = wait::until_async(&what, LAG, || {
+        let response = wait::until_async(&what, LAG, || {
             let mut client = client.clone();
             async move { Ok(client.hash_kv(revision).await?) }
         })
         .await?;
-        let found = (endpoint, answer.hash(), answer.compact_version());
+        let found = (endpoint, response.hash(), response.compact_version());
         let (other, hash, compacted) = *first.get_or_insert(found);
         ensure!(
             compacted == found.2,
@@ -110,17 +111,16 @@ async fn read_all(client: &mut Client, options: GetOptions) -> Result<Found> {
     let mut from = vec![0];
     loop {
         let options = options.clone().with_from_key().with_limit(PAGE);
-        let mut answer = client.get(from, Some(options)).await?;
-        for pair in answer.take_kvs() {
+        let mut response = client.get(from, Some(options)).await?;
+        for pair in response.take_kvs() {
             let (key, value) = (pair.key().to_vec(), pair.value().to_vec());
             found.insert(key, (value, pair.mod_revision()));
         }
-        match answer.more() {
-            true => {
-                from = found.keys().max().cloned().unwrap_or_default();
-                from.push(0);
-            }
-            false => return Ok(found),
+        if response.more() {
+            from = found.keys().max().cloned().unwrap_or_default();
+            from.push(0);
+        } else {
+            return Ok(found);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A client that writes all the time and keeps books.
+//! A client that writes continuously and records the results.
 //!
 //! Invariant: every key is written once, so an acknowledged write is either there, as it was
 //! written, or lost.
@@ -14,16 +14,16 @@ use tokio::time::MissedTickBehavior;
 
 use crate::etcd::{Acked, ClientTls, connect};
 
-/// How a writer writes.
+/// Configuration of a writer.
 #[derive(Debug, Clone)]
 pub struct WriterConfig {
     /// The members, of which one is used until a write to it fails.
     pub endpoints: Vec<String>,
     /// The client's certificate.
     pub tls: Option<ClientTls>,
-    /// The beginning of every key.
+    /// The prefix of every key.
     pub prefix: String,
-    /// How many writes a second are tried, one after the other.
+    /// How many writes per second are attempted, one after the other.
     pub rate: u32,
     /// How long a write may take before it counts as failed.
     pub deadline: Duration,
@@ -56,16 +56,16 @@ pub struct WriterReport {
 }
 
 #[derive(Debug)]
-struct Books {
+struct History {
     start: Instant,
     last: Instant,
     report: WriterReport,
 }
 
-/// A running writer. It ends when this value is dropped.
+/// A running writer. It stops when this value is dropped.
 #[derive(Debug)]
 pub struct Writer {
-    books: Arc<Mutex<Books>>,
+    history: Arc<Mutex<History>>,
     endpoints: watch::Sender<Vec<String>>,
     task: JoinHandle<()>,
 }
@@ -77,7 +77,7 @@ impl Writer {
     /// No write succeeds within 20 deadlines.
     pub async fn start(config: WriterConfig) -> Result<Writer> {
         let now = Instant::now();
-        let books = Arc::new(Mutex::new(Books {
+        let history = Arc::new(Mutex::new(History {
             start: now,
             last: now,
             report: WriterReport {
@@ -87,48 +87,48 @@ impl Writer {
                 gap_at: Duration::ZERO,
             },
         }));
-        let patience = config.deadline * 20;
+        let timeout = config.deadline * 20;
         let (endpoints, receiver) = watch::channel(config.endpoints.clone());
-        let task = tokio::spawn(write(config, receiver, Arc::clone(&books)));
+        let task = tokio::spawn(write(config, receiver, Arc::clone(&history)));
         let writer = Writer {
-            books,
+            history,
             endpoints,
             task,
         };
-        crate::wait::until_async("the first acknowledged write", patience, async || {
+        crate::wait::until_async("the first acknowledged write", timeout, async || {
             let report = writer.report();
             let failure = report.failed.last().cloned().unwrap_or_default();
             (!report.acked.is_empty()).then_some(()).context(failure)
         })
         .await?;
-        writer.forget_gaps();
+        writer.reset_gaps();
         Ok(writer)
     }
 
-    /// Gives the writer other members; it changes to them when its present one fails.
+    /// Replaces the writer's endpoints; it switches to them when its current one fails.
     pub fn set_endpoints(&self, endpoints: Vec<String>) {
         self.endpoints.send_replace(endpoints);
     }
 
-    /// Returns what was seen so far, with a gap that is still open.
+    /// Returns the results so far, including a gap that is still open.
     pub fn report(&self) -> WriterReport {
-        let mut books = lock(&self.books);
-        let open = books.last.elapsed();
-        if !self.task.is_finished() && open > books.report.longest_gap {
-            books.report.longest_gap = open;
-            books.report.gap_at = books.last - books.start;
+        let mut history = lock(&self.history);
+        let open = history.last.elapsed();
+        if !self.task.is_finished() && open > history.report.longest_gap {
+            history.report.longest_gap = open;
+            history.report.gap_at = history.last - history.start;
         }
-        books.report.clone()
+        history.report.clone()
     }
 
     /// Returns how many writes were acknowledged.
     pub fn acked(&self) -> usize {
-        lock(&self.books).report.acked.len()
+        lock(&self.history).report.acked.len()
     }
 
-    /// Begins to measure gaps anew.
-    pub fn forget_gaps(&self) {
-        lock(&self.books).report.longest_gap = Duration::ZERO;
+    /// Resets the gap measurement.
+    pub fn reset_gaps(&self) {
+        lock(&self.history).report.longest_gap = Duration::ZERO;
     }
 
     /// Waits until `more` further writes are acknowledged.
@@ -147,7 +147,7 @@ impl Writer {
         .await
     }
 
-    /// Stops and returns everything that was seen. A write on its way is not waited for.
+    /// Stops and returns all results. Does not wait for a write in flight.
     pub fn stop(self) -> WriterReport {
         self.task.abort();
         self.report()
@@ -160,17 +160,17 @@ impl Drop for Writer {
     }
 }
 
-fn lock(books: &Mutex<Books>) -> MutexGuard<'_, Books> {
-    books.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock(history: &Mutex<History>) -> MutexGuard<'_, History> {
+    history.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn write(
     config: WriterConfig,
     endpoints: watch::Receiver<Vec<String>>,
-    books: Arc<Mutex<Books>>,
+    history: Arc<Mutex<History>>,
 ) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1) / config.rate.max(1));
-    // After a gap the writer goes on at its rate instead of catching up in a burst.
+    // After a gap the writer continues at its rate instead of catching up in a burst.
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut client = None;
     let mut turn = 0usize;
@@ -185,16 +185,16 @@ async fn write(
         let result = tokio::time::timeout(config.deadline, put)
             .await
             .unwrap_or_else(|_| Err(anyhow::anyhow!("no answer within {:?}", config.deadline)));
-        let mut books = lock(&books);
+        let mut history = lock(&history);
         match result {
-            Ok(revision) => books.note(Acked {
+            Ok(revision) => history.record(Acked {
                 value: value_of(&key),
                 key,
                 revision,
             }),
             Err(error) => {
                 let endpoint = endpoint.unwrap_or_default();
-                books.report.failed.push(format!("{endpoint}: {error:#}"));
+                history.report.failed.push(format!("{endpoint}: {error:#}"));
                 client = None;
                 turn += 1;
             }
@@ -213,8 +213,8 @@ async fn put(
         Some(client) => client,
         None => client.insert(connect(endpoint, config.tls.as_ref(), config.deadline).await?),
     };
-    let answer = client.put(key, value_of(key), None).await?;
-    let header = answer.header().context("the answer has no header")?;
+    let response = client.put(key, value_of(key), None).await?;
+    let header = response.header().context("the answer has no header")?;
     Ok(header.revision())
 }
 
@@ -222,8 +222,8 @@ fn value_of(key: &str) -> String {
     format!("value of {key}")
 }
 
-impl Books {
-    fn note(&mut self, write: Acked) {
+impl History {
+    fn record(&mut self, write: Acked) {
         let now = Instant::now();
         let gap = now - self.last;
         if gap > self.report.longest_gap {

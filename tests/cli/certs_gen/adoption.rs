@@ -1,11 +1,11 @@
-//! CAs that others made: openssl in each form of key, and cfssl. They sign, and are left as they are.
+//! Existing CAs from openssl, in every key format, and from cfssl. They sign and stay unchanged.
 
 use std::fs;
 
 use super::leaves::{LAYOUTS, field, leaves, verify};
 use crate::cfssl::{certinfo, gencert};
 use crate::harness::{Run, Sandbox, expect};
-use crate::openssl::{demand, sign_between};
+use crate::openssl::{openssl_ok, sign_between};
 
 const MEMBER: &str = "--member m1=10.0.0.11";
 const PASSPHRASE: &str = "open sesame";
@@ -15,7 +15,7 @@ struct Form {
     name: &'static str,
     make: &'static str,
     write: &'static str,
-    /// The first line of the file that comes of it.
+    /// The PEM label of the resulting file.
     label: &'static str,
 }
 
@@ -124,31 +124,31 @@ subjectKeyIdentifier = hash
 fn openssl_ca(sandbox: &Sandbox, form: &Form) {
     sandbox.file("ca/pass", &format!("{PASSPHRASE}\n"));
     sandbox.file("ca/req.cnf", SUBJECT);
-    demand(sandbox, form.make);
-    demand(sandbox, form.write);
+    openssl_ok(sandbox, form.make);
+    openssl_ok(sandbox, form.write);
     let first = sandbox.read("ca/ca.key");
     let label = first.lines().next().unwrap();
     assert_eq!(label, format!("-----BEGIN {}-----", form.label));
-    demand(
+    openssl_ok(
         sandbox,
         "req -x509 -utf8 -days 3650 -config ca/req.cnf -key ca/made.key -out ca/ca.crt",
     );
     fs::remove_file(sandbox.path().join("ca/made.key")).unwrap();
 }
 
-/// The DER of a name as openssl dumps it: what must be the same byte for byte.
-fn name_bytes(sandbox: &Sandbox, cert: &str, word: &str) -> String {
+/// The DER of a name as openssl dumps it, for byte-for-byte comparison.
+fn name_bytes(sandbox: &Sandbox, cert: &str, option: &str) -> String {
     let form = "-nameopt dump_all,dump_der,RFC2253";
-    field(sandbox, cert, &format!("{word} {form}"))
+    field(sandbox, cert, &format!("{option} {form}"))
 }
 
 fn generate(sandbox: &Sandbox, layout: &str) -> Run {
     let ca = "--pki-ca-cert ca/ca.crt --pki-ca-key ca/ca.key";
-    let words = format!("certs gen {MEMBER} {ca} --pki-dir {layout} --pki-layout {layout}");
-    sandbox.run(&words)
+    let args = format!("certs gen {MEMBER} {ca} --pki-dir {layout} --pki-layout {layout}");
+    sandbox.run(&args)
 }
 
-/// Every file of a directory with what is in it.
+/// The name and contents of every file in a directory.
 fn contents(sandbox: &Sandbox, dir: &str) -> Vec<(String, Vec<u8>)> {
     let files = sandbox.files_below(dir).into_iter();
     let read = |file: String| {
@@ -158,7 +158,7 @@ fn contents(sandbox: &Sandbox, dir: &str) -> Vec<(String, Vec<u8>)> {
     files.map(read).collect()
 }
 
-/// The CA in `ca/` signs in both layouts, its name is taken over as it is, and its files stay.
+/// Asserts that the CA in `ca/` signs in both layouts, with its exact name, and stays unchanged.
 fn adopted(sandbox: &Sandbox, name: &str) {
     let before = contents(sandbox, "ca");
     for layout in LAYOUTS {
@@ -166,7 +166,7 @@ fn adopted(sandbox: &Sandbox, name: &str) {
         assert!(run.stdout.contains("adopted"), "{name}\n{}", run.stdout);
         for leaf in leaves(layout, 1) {
             let cert = format!("{layout}/nodes/m1/{}", leaf.cert);
-            verify(sandbox, "ca/ca.crt", &cert, leaf.is_dialled);
+            verify(sandbox, "ca/ca.crt", &cert, leaf.is_server);
             assert_eq!(
                 name_bytes(sandbox, &cert, "-issuer"),
                 name_bytes(sandbox, "ca/ca.crt", "-subject"),
@@ -248,7 +248,7 @@ fn cfssl_s_ca_signs() {
     }
 }
 
-/// The CA is found where the layout puts it, as well as where it is named.
+/// A CA is found at the layout's default path, not only at an explicit one.
 #[test]
 fn a_ca_that_lies_in_the_pki_directory_is_adopted() {
     let sandbox = Sandbox::with_state();
@@ -265,22 +265,22 @@ fn a_ca_that_lies_in_the_pki_directory_is_adopted() {
     assert_eq!(contents(&sandbox, "pki/etcd"), before);
 }
 
-/// Makes the CA in `ca/` anew, valid between two dates.
+/// Reissues the CA in `ca/`, valid between two dates.
 fn redate(sandbox: &Sandbox, from: &str, until: &str) {
-    demand(
+    openssl_ok(
         sandbox,
         "req -new -key ca/ca.key -subj /CN=of-another-time -out ca/ca.csr",
     );
     sandbox.file("ca/ca.cnf", "basicConstraints = critical,CA:TRUE\n");
-    let words = "-selfsign -keyfile ca/ca.key -in ca/ca.csr -extfile ca/ca.cnf -out ca/ca.crt";
-    sign_between(sandbox, from, until, words);
+    let args = "-selfsign -keyfile ca/ca.key -in ca/ca.csr -extfile ca/ca.cnf -out ca/ca.crt";
+    sign_between(sandbox, from, until, args);
 }
 
-/// Refused by name, with nothing written.
+/// Asserts that the command is refused with this message and writes nothing.
 fn refused(sandbox: &Sandbox, said: &str) {
-    for words in ["", " --dry-run"] {
+    for args in ["", " --dry-run"] {
         let before = contents(sandbox, "ca");
-        let run = match words {
+        let run = match args {
             "" => generate(sandbox, "kubeadm"),
             _ => sandbox.run(&format!(
                 "certs gen {MEMBER} --pki-ca-cert ca/ca.crt --pki-ca-key ca/ca.key \
@@ -313,7 +313,7 @@ fn a_ca_that_can_t_sign_is_refused_by_name() {
         "the CA CN=of-another-time is valid from 2100-01-01T00:00:00Z, and it is",
     );
 
-    demand(
+    openssl_ok(
         &sandbox,
         "req -x509 -key ca/ca.key -subj /CN=leaf -days 9 -out ca/ca.crt \
          -addext basicConstraints=critical,CA:FALSE",
@@ -322,7 +322,7 @@ fn a_ca_that_can_t_sign_is_refused_by_name() {
         &sandbox,
         "ca/ca.crt: CN=leaf is not a CA: its basicConstraints do not say CA:TRUE",
     );
-    demand(
+    openssl_ok(
         &sandbox,
         "req -x509 -key ca/ca.key -subj /CN=mute -days 9 -out ca/ca.crt \
          -addext basicConstraints=critical,CA:TRUE -addext keyUsage=critical,digitalSignature",
@@ -331,7 +331,7 @@ fn a_ca_that_can_t_sign_is_refused_by_name() {
         &sandbox,
         "ca/ca.crt: CN=mute may not sign certificates: its key usage lacks keyCertSign",
     );
-    demand(
+    openssl_ok(
         &sandbox,
         "ecparam -name secp384r1 -genkey -noout -out ca/ca.key",
     );
@@ -343,7 +343,7 @@ fn a_ca_that_can_t_sign_is_refused_by_name() {
     refused(&sandbox, "ca/ca.crt: no PEM block found");
 }
 
-/// A slip of the pen in the name of a CA must not make a second CA.
+/// A typo in the CA's path must not create a second CA.
 #[test]
 fn a_ca_that_was_named_and_is_not_there_is_not_made() {
     let sandbox = Sandbox::with_state();

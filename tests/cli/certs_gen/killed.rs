@@ -1,5 +1,5 @@
-//! Killed at any moment: no certificate without its key, no pair that is none, and the next run
-//! completes.
+//! `certs gen` killed at any moment leaves no certificate without its key and no mismatched pair,
+//! and the next run completes.
 
 use std::fs;
 use std::os::unix::process::ExitStatusExt;
@@ -12,29 +12,29 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::leaves::leaves;
 use crate::harness::{Run, Sandbox, expect};
-use crate::openssl::demand;
+use crate::openssl::openssl_ok;
 
 const NODES: usize = 75;
 const KILLS: usize = 32;
-/// Attempts that ended before their kill; each of them teaches how long a run takes.
+/// The most runs that may end before they are killed. Each refines the estimated duration.
 const MISSES: usize = 200;
 
-fn words(dir: &str) -> Vec<String> {
-    let mut words: Vec<String> = ["certs", "gen", "--pki-dir", dir].map(str::to_owned).into();
+fn args(dir: &str) -> Vec<String> {
+    let mut args: Vec<String> = ["certs", "gen", "--pki-dir", dir].map(str::to_owned).into();
     for number in 1..=NODES {
-        words.push(format!("--member=m{number}=10.0.1.{number}"));
+        args.push(format!("--member=m{number}=10.0.1.{number}"));
     }
-    words
+    args
 }
 
 fn run(sandbox: &Sandbox, dir: &str) -> Run {
-    let words = words(dir);
-    sandbox.run_words(&words.iter().map(String::as_str).collect::<Vec<_>>())
+    let args = args(dir);
+    sandbox.run_args(&args.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 fn start(sandbox: &Sandbox, dir: &str) -> Child {
-    let words = words(dir);
-    sandbox.start(&words.iter().map(String::as_str).collect::<Vec<_>>())
+    let args = args(dir);
+    sandbox.start(&args.iter().map(String::as_str).collect::<Vec<_>>())
 }
 
 /// When a run is killed.
@@ -42,13 +42,13 @@ fn start(sandbox: &Sandbox, dir: &str) -> Child {
 enum Moment {
     /// After this share of the time an undisturbed run takes.
     Share(f64),
-    /// As soon as this node's last certificate can be seen: the pairs appear all at once at the end,
-    /// which a clock would hardly hit.
+    /// As soon as this node's last certificate appears. The pairs all appear together at the end,
+    /// which a timer would rarely hit.
     Seen(usize),
 }
 
 impl Moment {
-    /// The kills, spread evenly over the whole run in an order that jumps about.
+    /// Spreads the kills evenly over the run, in a scattered order.
     fn of(kill: usize) -> Self {
         const GOLDEN: f64 = 0.618_033_988_749_895;
         let share = (kill as f64 * GOLDEN).fract();
@@ -58,12 +58,12 @@ impl Moment {
         }
     }
 
-    /// Waits for it; false where the run ended before.
-    fn is_met(self, child: &mut Child, dir: &Path, whole: Duration) -> bool {
+    /// Waits for this moment. Returns false if the run ended first.
+    fn wait_for(self, child: &mut Child, dir: &Path, full_duration: Duration) -> bool {
         let started = Instant::now();
         while child.try_wait().unwrap().is_none() {
             let is_now = match self {
-                Self::Share(share) => started.elapsed() >= whole.mul_f64(share),
+                Self::Share(share) => started.elapsed() >= full_duration.mul_f64(share),
                 Self::Seen(node) => dir
                     .join(format!("nodes/m{node}/apiserver-etcd-client.crt"))
                     .exists(),
@@ -77,9 +77,9 @@ impl Moment {
     }
 }
 
-/// Certificate and key below `dir`, where there is a certificate, belong together and are whole.
-/// Whatever else is there is whole or has a name that starts with a dot.
-fn sound_pairs(sandbox: &Sandbox, dir: &str, when: &str) -> usize {
+/// Asserts that every certificate below `dir` is complete and matches its key, and that every other
+/// file is complete or starts with a dot. Returns the number of pairs.
+fn assert_valid_pairs(sandbox: &Sandbox, dir: &str, when: &str) -> usize {
     let root = sandbox.path().join(dir);
     let mut pairs = 0;
     for file in sandbox.files_below(dir) {
@@ -120,12 +120,16 @@ fn sound_pairs(sandbox: &Sandbox, dir: &str, when: &str) -> usize {
 fn completes(sandbox: &Sandbox, dir: &str, when: &str) {
     let ca = fs::read(sandbox.path().join(dir).join("etcd/ca.crt"));
     expect(0, run(sandbox, dir));
-    assert_eq!(sound_pairs(sandbox, dir, when), 1 + 4 * NODES, "{when}");
+    assert_eq!(
+        assert_valid_pairs(sandbox, dir, when),
+        1 + 4 * NODES,
+        "{when}"
+    );
     let files = sandbox.files_below(dir);
     assert_eq!(files.len(), 2 + 9 * NODES, "{when}");
     if let Ok(ca) = ca {
         let now = fs::read(sandbox.path().join(dir).join("etcd/ca.crt")).unwrap();
-        assert_eq!(now, ca, "the CA was made anew {when}");
+        assert_eq!(now, ca, "the CA was made again {when}");
     }
     let all = (1..=NODES).flat_map(|node| {
         let leaves = leaves("kubeadm", 1).into_iter();
@@ -133,13 +137,13 @@ fn completes(sandbox: &Sandbox, dir: &str, when: &str) {
     });
     let all: Vec<String> = all.collect();
     let ca = format!("-x509_strict -purpose sslclient -CAfile {dir}/etcd/ca.crt");
-    demand(sandbox, &format!("verify {ca} {}", all.join(" ")));
+    openssl_ok(sandbox, &format!("verify {ca} {}", all.join(" ")));
 }
 
-/// Starts a run and kills it; false where it ended before.
-fn kill(sandbox: &Sandbox, dir: &str, moment: Moment, whole: Duration) -> bool {
+/// Starts a run and kills it. Returns false if it ended first.
+fn kill(sandbox: &Sandbox, dir: &str, moment: Moment, full_duration: Duration) -> bool {
     let mut child = start(sandbox, dir);
-    let is_met = moment.is_met(&mut child, &sandbox.path().join(dir), whole);
+    let is_met = moment.wait_for(&mut child, &sandbox.path().join(dir), full_duration);
     let _ = child.kill();
     let is_killed = child.wait().unwrap().signal() == Some(9);
     is_met && is_killed
@@ -150,27 +154,27 @@ fn a_kill_at_any_moment_leaves_whole_pairs_and_the_next_run_completes() {
     let sandbox = Sandbox::with_state();
     let started = Instant::now();
     expect(0, run(&sandbox, "undisturbed"));
-    let mut whole = started.elapsed();
+    let mut full_duration = started.elapsed();
     let (mut kills, mut misses) = (0, 0);
     while kills < KILLS {
         let moment = Moment::of(kills + misses);
         let dir = format!("run{kills}.{misses}");
         let started = Instant::now();
-        if !kill(&sandbox, &dir, moment, whole) {
+        if !kill(&sandbox, &dir, moment, full_duration) {
             misses += 1;
             assert!(misses < MISSES, "runs end before they are killed");
-            whole = whole.min(started.elapsed());
+            full_duration = full_duration.min(started.elapsed());
             continue;
         }
         kills += 1;
-        let mut when = format!("after kill {kills}, {moment:?} of {whole:?}");
-        sound_pairs(&sandbox, &dir, &when);
-        // Every third is killed once more on its way to the end, with what the first one left.
+        let mut when = format!("after kill {kills}, {moment:?} of {full_duration:?}");
+        assert_valid_pairs(&sandbox, &dir, &when);
+        // Every third time, also kill the run that continues from what the first one left.
         if kills.is_multiple_of(3) {
             let again = Moment::of(kills * 7);
-            kill(&sandbox, &dir, again, whole);
+            kill(&sandbox, &dir, again, full_duration);
             when = format!("{when} and again {again:?}");
-            sound_pairs(&sandbox, &dir, &when);
+            assert_valid_pairs(&sandbox, &dir, &when);
         }
         if kills.is_multiple_of(4) {
             completes(&sandbox, &dir, &when);

@@ -1,7 +1,7 @@
-//! Which files a node's folder must hold, and what is demanded of each certificate in it.
+//! The files that a node's folder must hold, and the checks on each certificate.
 
 use crate::harness::Sandbox;
-use crate::openssl::{demand, openssl};
+use crate::openssl::{openssl, openssl_ok};
 
 /// The two ways of naming files.
 pub(super) const LAYOUTS: [&str; 2] = ["kubeadm", "cfssl"];
@@ -10,13 +10,13 @@ pub(super) const LAYOUTS: [&str; 2] = ["kubeadm", "cfssl"];
 pub(super) struct Leaf {
     pub(super) cert: String,
     pub(super) key: String,
-    /// True where others dial the host that shows it.
-    pub(super) is_dialled: bool,
-    /// The common name, where it is not the node's.
+    /// True if the certificate is presented by a server.
+    pub(super) is_server: bool,
+    /// The common name, if it is not the node's name.
     pub(super) common_name: Option<&'static str>,
 }
 
-/// The leaves of a node; `number` is its place in the cluster, from 1.
+/// The leaves of a node; `number` is its position in the cluster, from 1.
 pub(super) fn leaves(layout: &str, number: usize) -> [Leaf; 4] {
     let peer = format!("peer{number}");
     let [server, peer, client, apiserver] = match layout {
@@ -28,7 +28,7 @@ pub(super) fn leaves(layout: &str, number: usize) -> [Leaf; 4] {
         ],
         _ => ["server", &peer, "client", "apiserver-etcd-client"],
     };
-    let leaf = |stem: &str, is_dialled, common_name| {
+    let leaf = |stem: &str, is_server, common_name| {
         let (cert, key) = match layout {
             "kubeadm" => (format!("{stem}.crt"), format!("{stem}.key")),
             _ => (format!("{stem}.pem"), format!("{stem}-key.pem")),
@@ -36,7 +36,7 @@ pub(super) fn leaves(layout: &str, number: usize) -> [Leaf; 4] {
         Leaf {
             cert,
             key,
-            is_dialled,
+            is_server,
             common_name,
         }
     };
@@ -56,24 +56,24 @@ pub(super) fn ca(layout: &str) -> (&'static str, &'static str) {
     }
 }
 
-/// openssl verifies a leaf for all that it is used as, and for nothing else.
-pub(super) fn verify(sandbox: &Sandbox, ca: &str, cert: &str, is_dialled: bool) {
-    let words = format!("verify -x509_strict -CAfile {ca} -purpose");
-    demand(sandbox, &format!("{words} sslclient {cert}"));
-    let serves = openssl(sandbox, &format!("{words} sslserver {cert}"));
-    assert_eq!(serves.is_good, is_dialled, "{cert}: {}", serves.text);
+/// Asserts that openssl accepts a leaf for its intended purposes and for no others.
+pub(super) fn verify(sandbox: &Sandbox, ca: &str, cert: &str, is_server: bool) {
+    let args = format!("verify -x509_strict -CAfile {ca} -purpose");
+    openssl_ok(sandbox, &format!("{args} sslclient {cert}"));
+    let serves = openssl(sandbox, &format!("{args} sslserver {cert}"));
+    assert_eq!(serves.success, is_server, "{cert}: {}", serves.text);
 }
 
-/// Certificate and key are a pair: openssl derives the same public key from both.
-pub(super) fn demand_pair(sandbox: &Sandbox, cert: &str, key: &str) {
-    let of_cert = demand(sandbox, &format!("x509 -noout -pubkey -in {cert}"));
-    let of_key = demand(sandbox, &format!("pkey -pubout -in {key}"));
+/// Asserts that openssl derives the same public key from the certificate and the key.
+pub(super) fn assert_pair(sandbox: &Sandbox, cert: &str, key: &str) {
+    let of_cert = openssl_ok(sandbox, &format!("x509 -noout -pubkey -in {cert}"));
+    let of_key = openssl_ok(sandbox, &format!("pkey -pubout -in {key}"));
     assert_eq!(of_cert, of_key, "{cert} and {key} are no pair");
 }
 
-/// The line of a certificate that openssl prints for a word such as `-issuer`, without its label.
-pub(super) fn field(sandbox: &Sandbox, cert: &str, word: &str) -> String {
-    let text = demand(sandbox, &format!("x509 -noout {word} -in {cert}"));
+/// The value that `openssl x509` prints for an option such as `-issuer`, without its label.
+pub(super) fn field(sandbox: &Sandbox, cert: &str, option: &str) -> String {
+    let text = openssl_ok(sandbox, &format!("x509 -noout {option} -in {cert}"));
     let (_, value) = text.trim().split_once('=').unwrap();
     value.trim().to_owned()
 }

@@ -1,22 +1,22 @@
-//! From when to when: encodings on both sides of 2050, and no leaf beyond its CA.
+//! Validity periods: date encodings before and after 2050, and no leaf outliving its CA.
 
 use super::leaves::{field, leaves};
 use crate::harness::{Run, Sandbox, expect};
-use crate::openssl::{demand, openssl};
+use crate::openssl::{openssl, openssl_ok};
 
 const CERT: &str = "pki/nodes/m1/etcd/server.crt";
 const CA: &str = "pki/etcd/ca.crt";
 
-fn generate(sandbox: &Sandbox, words: &str) -> Run {
+fn generate(sandbox: &Sandbox, args: &str) -> Run {
     expect(
         0,
-        sandbox.run(&format!("certs gen --member m1=10.0.0.11 {words}")),
+        sandbox.run(&format!("certs gen --member m1=10.0.0.11 {args}")),
     )
 }
 
 /// How the two dates are encoded, as openssl's plain ASN.1 listing names it.
 fn encodings(sandbox: &Sandbox, cert: &str) -> Vec<String> {
-    let listing = demand(sandbox, &format!("asn1parse -in {cert}"));
+    let listing = openssl_ok(sandbox, &format!("asn1parse -in {cert}"));
     let times = listing.lines().filter(|line| line.contains("TIME"));
     let kinds = times.filter_map(|line| line.split_whitespace().find(|word| word.contains("TIME")));
     kinds
@@ -41,15 +41,15 @@ fn dates_from_2050_on_are_generalized_times() {
         // 99 times 365 days end a month before 99 calendar years.
         assert!((now + 98..=now + 99).contains(&year), "{end}");
     }
-    demand(
+    openssl_ok(
         &sandbox,
         &format!("verify -x509_strict -CAfile {CA} {CERT}"),
     );
-    // Valid in 90 years, over in 99.
+    // Still valid in 90 years, expired in 99.
     let in_years = |years: u64| jiff::Timestamp::now().as_second() + years as i64 * 365 * 86_400;
     let at = |when: i64| {
-        let words = format!("verify -x509_strict -attime {when} -CAfile {CA} {CERT}");
-        openssl(&sandbox, &words).is_good
+        let args = format!("verify -x509_strict -attime {when} -CAfile {CA} {CERT}");
+        openssl(&sandbox, &args).success
     };
     assert!(at(in_years(90)));
     assert!(!at(in_years(99)));
@@ -65,7 +65,7 @@ fn dates_before_2050_are_utc_times() {
 }
 
 #[test]
-fn a_leaf_ends_with_its_ca_and_that_is_told() {
+fn a_leaf_is_capped_at_its_ca_s_expiry_with_a_note() {
     let sandbox = Sandbox::with_state();
     let run = generate(&sandbox, "--ca-validity 5y --leaf-validity 10y");
     let notes = run.stdout.matches("ends with its CA instead of at").count();
@@ -75,22 +75,22 @@ fn a_leaf_ends_with_its_ca_and_that_is_told() {
         let cert = format!("pki/nodes/m1/{}", leaf.cert);
         assert_eq!(field(&sandbox, &cert, "-enddate"), end);
     }
-    // Nothing is left to do: what a CA can't give is not asked for again.
+    // Nothing to do: a validity that the CA can't grant is not requested again.
     let run = generate(&sandbox, "--ca-validity 5y --leaf-validity 10y --replace");
     assert!(run.stdout.contains("4 kept."), "{}", run.stdout);
 }
 
-/// A short lifetime that was asked for is no defect: a certificate nears its end in the last third
-/// of its life, not before.
+/// A deliberately short lifetime is not a defect: a certificate counts as expiring only in the last
+/// third of its lifetime.
 #[test]
-fn certificates_that_were_asked_for_short_are_not_near_their_end_at_once() {
+fn short_lived_certificates_are_not_immediately_expiring() {
     let sandbox = Sandbox::with_state();
-    let words = "--leaf-validity 7d";
-    generate(&sandbox, words);
+    let args = "--leaf-validity 7d";
+    generate(&sandbox, args);
     let before = sandbox.read(CERT);
-    let run = generate(&sandbox, &format!("{words} --replace"));
+    let run = generate(&sandbox, &format!("{args} --replace"));
     assert!(run.stdout.contains("4 kept."), "{}", run.stdout);
-    // Who names a number of days gets it.
+    // An explicit number of days overrides that.
     let named = "certs gen --member m1=10.0.0.11 --leaf-validity 7d --expiring 8";
     let run = expect(5, sandbox.run(named));
     assert!(run.stdout.contains("it expires on"), "{}", run.stdout);
@@ -98,16 +98,16 @@ fn certificates_that_were_asked_for_short_are_not_near_their_end_at_once() {
 }
 
 #[test]
-fn lifetimes_that_are_none_are_refused_before_anything_is_written() {
+fn invalid_lifetimes_are_refused_before_anything_is_written() {
     let sandbox = Sandbox::with_state();
-    for (words, said) in [
+    for (args, said) in [
         ("--leaf-validity 0s", "is zero"),
         ("--leaf-validity 101y", "is too long"),
         ("--ca-validity soon", "is not a valid duration"),
         ("--leaf-validity -5m", "is not a valid duration"),
     ] {
-        let words = words.replacen(' ', "=", 1);
-        let run = sandbox.run(&format!("certs gen --member m1=10.0.0.11 {words}"));
+        let args = args.replacen(' ', "=", 1);
+        let run = sandbox.run(&format!("certs gen --member m1=10.0.0.11 {args}"));
         let run = expect(2, run);
         assert!(run.stderr.contains(said), "{}", run.stderr);
         assert!(!sandbox.has("pki"));

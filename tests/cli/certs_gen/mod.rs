@@ -1,11 +1,11 @@
-//! `certs gen` and `certs renew`, with openssl and Debian's cfssl as the judges.
+//! `certs gen` and `certs renew`, checked with openssl and Debian's cfssl.
 
 mod adoption;
-mod judges;
+mod algorithms;
+mod distribution;
 mod killed;
 mod leaves;
 mod lifetimes;
-mod places;
 mod renew;
 mod second_run;
 mod templates;

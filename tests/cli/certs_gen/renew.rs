@@ -1,10 +1,10 @@
-//! `certs renew`: issued anew in place, by the same CA, with names from the cluster file as it is now.
+//! `certs renew` reissues in place, with the same CA and the names in the current cluster file.
 
 use std::fs;
 
-use super::leaves::{LAYOUTS, demand_pair, field, leaves, verify};
+use super::leaves::{LAYOUTS, assert_pair, field, leaves, verify};
 use crate::harness::{Run, Sandbox, expect};
-use crate::openssl::demand;
+use crate::openssl::openssl_ok;
 
 /// A cluster of two whose hosts are directories of the sandbox.
 fn cluster(sandbox: &Sandbox, layout: &str, address: &str) {
@@ -23,8 +23,8 @@ fn cluster(sandbox: &Sandbox, layout: &str, address: &str) {
     sandbox.file("etcdha.yaml", &text);
 }
 
-fn renew(sandbox: &Sandbox, code: i32, words: &str) -> Run {
-    expect(code, sandbox.run(&format!("certs renew {words}")))
+fn renew(sandbox: &Sandbox, code: i32, args: &str) -> Run {
+    expect(code, sandbox.run(&format!("certs renew {args}")))
 }
 
 const DIR: &str = "etc/kubernetes/pki";
@@ -73,13 +73,13 @@ fn a_new_address_in_the_cluster_file_is_in_the_renewed_certificate() {
                 "kubeadm" => "pki/etcd/ca.crt",
                 _ => "pki/ca.pem",
             };
-            verify(&sandbox, ca, &cert, leaf.is_dialled);
-            demand_pair(&sandbox, &cert, &key);
+            verify(&sandbox, ca, &cert, leaf.is_server);
+            assert_pair(&sandbox, &cert, &key);
             assert_eq!((sandbox.mode(&cert), sandbox.mode(&key)), (0o644, 0o600));
             for address in ["10.0.0.11", "fd00::11", "10.9.9.11"] {
-                let words = format!("x509 -noout -checkip {address} -in {cert}");
-                let is_in = demand(&sandbox, &words).contains("does match");
-                assert_eq!(is_in, leaf.is_dialled, "{cert} {address}");
+                let args = format!("x509 -noout -checkip {address} -in {cert}");
+                let is_in = openssl_ok(&sandbox, &args).contains("does match");
+                assert_eq!(is_in, leaf.is_server, "{cert} {address}");
             }
         }
         assert_eq!(serials(&sandbox, layout, 2), other, "m2 was not asked for");
@@ -101,21 +101,21 @@ fn files(sandbox: &Sandbox, host: &str) -> Vec<(String, String, u32)> {
 
 #[test]
 fn undo_brings_back_what_was_renewed_with_its_keys() {
-    for words in ["", "--new-key"] {
+    for args in ["", "--new-key"] {
         let sandbox = Sandbox::with_state();
         cluster(&sandbox, "kubeadm", "10.0.0.11");
         expect(0, sandbox.run("certs gen --hosts"));
         let before = files(&sandbox, "m1");
-        let run = renew(&sandbox, 0, &format!("m1 --yes {words}"));
-        let is_told = run.stdout.contains("take two renames");
-        assert_eq!(is_told, !words.is_empty(), "{}", run.stdout);
+        let run = renew(&sandbox, 0, &format!("m1 --yes {args}"));
+        let is_reported = run.stdout.contains("take two renames");
+        assert_eq!(is_reported, !args.is_empty(), "{}", run.stdout);
         let after = files(&sandbox, "m1");
         for (old, new) in before.iter().zip(&after) {
             let stays = match old.0.rsplit_once('.').unwrap().1 {
-                "key" => words.is_empty(),
+                "key" => args.is_empty(),
                 _ => old.0 == "etcd/ca.crt",
             };
-            assert_eq!(old == new, stays, "{} {words}", old.0);
+            assert_eq!(old == new, stays, "{} {args}", old.0);
         }
         for copy in sandbox.files_below("state/backups") {
             assert_eq!(
@@ -131,15 +131,15 @@ fn undo_brings_back_what_was_renewed_with_its_keys() {
 }
 
 #[test]
-fn a_key_that_cannot_stay_is_replaced_and_that_is_told() {
+fn a_key_that_cannot_be_kept_is_replaced_with_a_note() {
     let sandbox = Sandbox::with_state();
     cluster(&sandbox, "kubeadm", "10.0.0.11");
     expect(0, sandbox.run("certs gen --hosts --key-algorithm rsa-2048"));
     let etcd = format!("m1/{DIR}/etcd");
     let place = |file: &str| format!("{etcd}/{file}");
     let (server, peer) = (place("server.key"), place("peer.key"));
-    let words = format!("pkey -aes256 -passout pass:hush -in {server} -out encrypted.key");
-    demand(&sandbox, &words);
+    let args = format!("pkey -aes256 -passout pass:hush -in {server} -out encrypted.key");
+    openssl_ok(&sandbox, &args);
     fs::rename(
         sandbox.path().join("encrypted.key"),
         sandbox.path().join(&server),
@@ -156,8 +156,8 @@ fn a_key_that_cannot_stay_is_replaced_and_that_is_told() {
     let run = renew(&sandbox, 0, "m1 --key-algorithm ecdsa-p384 --yes");
     let text = run.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
     for said in [
-        "m1 server gets a new key, the old one can't stay: the private key is encrypted",
-        "m1 peer gets a new key, the old one can't stay: it has mode 0644",
+        "m1 server gets a new key, the old one can't be reused: the private key is encrypted",
+        "m1 peer gets a new key, the old one can't be reused: it has mode 0644",
         "m1 apiserver-etcd-client keeps its key, RSA 2048; --new-key makes it ECDSA P-384",
         "keys that stay readable to their group: m1 healthcheck-client",
     ] {
@@ -165,11 +165,11 @@ fn a_key_that_cannot_stay_is_replaced_and_that_is_told() {
     }
     for (key, old) in [&server, &peer].into_iter().zip(keys) {
         assert_ne!(sandbox.read(key), old);
-        demand_pair(&sandbox, &key.replace(".key", ".crt"), key);
+        assert_pair(&sandbox, &key.replace(".key", ".crt"), key);
     }
     assert_eq!(sandbox.mode(&peer), 0o600, "nobody else reads it any more");
     assert_eq!(sandbox.mode(&place("healthcheck-client.key")), 0o640);
-    // All is well now: nothing is due.
+    // Everything is valid now, so nothing is due.
     let run = renew(&sandbox, 0, "m1 --within 30 --yes");
     assert!(run.stdout.contains("4 kept."), "{}", run.stdout);
 }
@@ -185,11 +185,11 @@ fn replacing_what_is_not_valid_keeps_keys_as_renewing_does() {
         0,
         sandbox.run("certs gen m1 --hosts --replace --expiring 30 --leaf-validity 90d --yes"),
     );
-    demand_pair(&sandbox, &cert, &key);
+    assert_pair(&sandbox, &cert, &key);
     assert_eq!(sandbox.read(&key), before);
-    let words = "certs gen m1 --hosts --replace --new-key --expiring 300 --yes";
-    expect(0, sandbox.run(words));
-    demand_pair(&sandbox, &cert, &key);
+    let args = "certs gen m1 --hosts --replace --new-key --expiring 300 --yes";
+    expect(0, sandbox.run(args));
+    assert_pair(&sandbox, &cert, &key);
     assert_ne!(sandbox.read(&key), before);
     expect(2, sandbox.run("certs gen m1 --hosts --new-key"));
 }
@@ -280,4 +280,40 @@ fn a_host_that_has_no_use_for_a_kind_is_not_said_to_lack_it() {
     let run = renew(&sandbox, 0, "--kind apiserver-etcd-client --yes");
     assert!(run.stdout.contains("1 renewed."), "{}", run.stdout);
     assert!(!run.stdout.contains("has none"), "{}", run.stdout);
+}
+
+#[test]
+fn an_outdated_cluster_file_takes_no_name_away_that_the_member_uses() {
+    let manifest = include_str!("../../data/manifests/etcd-kubeadm-1.20.yaml");
+    let variables = "ETCD_NAME=m1\nETCD_LISTEN_PEER_URLS=https://10.0.0.11:2380\n";
+    for (file, text) in [
+        ("m1/etc/kubernetes/manifests/etcd.yaml", manifest),
+        ("m1/etc/etcd/etcd.env", variables),
+    ] {
+        let sandbox = Sandbox::with_state();
+        cluster(&sandbox, "kubeadm", "10.0.0.11, extraNames: [unused.test]");
+        expect(0, sandbox.run("certs gen --hosts"));
+        sandbox.file(file, text);
+        cluster(&sandbox, "kubeadm", "10.9.0.11");
+        let plan = renew(&sandbox, 0, "m1 --dry-run").stdout;
+        assert!(
+            plan.contains("m1 keeps 10.0.0.11") && plan.contains("unused.test"),
+            "{plan}"
+        );
+        for line in [
+            "certs gen m1 --hosts --replace --yes",
+            "certs renew m1 --yes",
+        ] {
+            expect(0, sandbox.run(line));
+            for name in ["server", "peer"] {
+                let args = format!("x509 -noout -ext subjectAltName -in m1/{DIR}/etcd/{name}.crt");
+                let names = openssl_ok(&sandbox, &args);
+                assert!(
+                    names.contains("10.0.0.11") && names.contains("10.9.0.11"),
+                    "{names}"
+                );
+                assert!(!names.contains("unused.test"), "{names}");
+            }
+        }
+    }
 }

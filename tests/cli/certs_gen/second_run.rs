@@ -1,23 +1,23 @@
-//! The second run: nothing to do where all is well; what is not well is named, and replaced only when
-//! asked.
+//! A second `certs gen` leaves valid files alone, reports invalid ones, and replaces them only on
+//! request.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 
-use super::leaves::{LAYOUTS, demand_pair, leaves, verify};
+use super::leaves::{LAYOUTS, assert_pair, leaves, verify};
 use crate::harness::{Run, Sandbox, expect};
-use crate::openssl::{demand, sign_between};
+use crate::openssl::{openssl_ok, sign_between};
 
 const MEMBERS: &str = "--member m1=10.0.0.11 --member m2=10.0.0.12";
 
-fn generate(sandbox: &Sandbox, words: &str) -> Run {
-    sandbox.run(&format!("certs gen {MEMBERS} {words}"))
+fn generate(sandbox: &Sandbox, args: &str) -> Run {
+    sandbox.run(&format!("certs gen {MEMBERS} {args}"))
 }
 
-/// Path, inode, time of the last change and contents of every file: what tells that none was touched.
-type Traces = Vec<(String, u64, i64, i64, Vec<u8>)>;
+/// The path, inode, modification time and contents of every file, to show that none was touched.
+type FileStates = Vec<(String, u64, i64, i64, Vec<u8>)>;
 
-fn traces(sandbox: &Sandbox) -> Traces {
+fn file_states(sandbox: &Sandbox) -> FileStates {
     let files = sandbox.files_below("pki").into_iter();
     let trace = |file: String| {
         let path = sandbox.path().join("pki").join(&file);
@@ -35,7 +35,7 @@ fn traces(sandbox: &Sandbox) -> Traces {
 }
 
 /// The files that differ.
-fn touched(before: &Traces, after: &Traces) -> Vec<String> {
+fn touched(before: &FileStates, after: &FileStates) -> Vec<String> {
     assert_eq!(before.len(), after.len());
     let pairs = before.iter().zip(after);
     let touched = pairs.filter(|(before, after)| before != after);
@@ -43,25 +43,25 @@ fn touched(before: &Traces, after: &Traces) -> Vec<String> {
 }
 
 #[test]
-fn where_all_is_well_nothing_is_touched() {
+fn valid_files_are_not_touched() {
     for layout in LAYOUTS {
         let sandbox = Sandbox::with_state();
-        let words = format!("--pki-layout {layout}");
-        expect(0, generate(&sandbox, &words));
-        let before = traces(&sandbox);
+        let args = format!("--pki-layout {layout}");
+        expect(0, generate(&sandbox, &args));
+        let before = file_states(&sandbox);
         for more in ["", " --replace", " --replace --yes", " --dry-run"] {
-            let run = expect(0, generate(&sandbox, &format!("{words}{more}")));
+            let run = expect(0, generate(&sandbox, &format!("{args}{more}")));
             let said = run.stdout + &run.stderr;
             assert!(
                 said.contains("8 kept.") || said.contains("othing to do"),
                 "{said}"
             );
-            assert_eq!(touched(&before, &traces(&sandbox)), [""; 0]);
+            assert_eq!(touched(&before, &file_states(&sandbox)), [""; 0]);
         }
         // Nothing was due, and without a terminal nothing was asked.
         let run = expect(
             0,
-            sandbox.run(&format!("certs gen {MEMBERS} {words} -o json")),
+            sandbox.run(&format!("certs gen {MEMBERS} {args} -o json")),
         );
         let json: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
         assert_eq!(json["ca"]["result"], "adopted");
@@ -70,10 +70,10 @@ fn where_all_is_well_nothing_is_touched() {
     }
 }
 
-/// openssl's extensions of a server certificate of m1, and one thing that is wrong with it.
+/// A server certificate for m1 with one defect, as openssl extensions.
 struct Defect {
     extensions: &'static str,
-    /// How long it is still valid, after 300 days.
+    /// The days of validity left; it was issued 300 days ago.
     days: i64,
     /// Who signs: the CA, or another of the same name.
     ca: &'static str,
@@ -106,7 +106,7 @@ const DEFECTS: [Defect; 5] = [
         extensions: "NAMES\nBOTH",
         days: 365,
         ca: "other/openssl",
-        said: "reads like a trusted CA and is written in other bytes",
+        said: "looks like a trusted CA but is encoded differently",
     },
     Defect {
         extensions: "NAMES\nBOTH",
@@ -118,7 +118,7 @@ const DEFECTS: [Defect; 5] = [
 
 const SERVER: &str = "pki/nodes/m1/etcd/server";
 
-/// Puts a certificate in place of m1's, for the key that is there.
+/// Replaces m1's certificate with a defective one for the existing key.
 fn put(sandbox: &Sandbox, defect: &Defect) {
     let extensions = defect
         .extensions
@@ -128,7 +128,7 @@ fn put(sandbox: &Sandbox, defect: &Defect) {
         "defect.cnf",
         &format!("{extensions}\nkeyUsage=digitalSignature\n"),
     );
-    demand(
+    openssl_ok(
         sandbox,
         &format!("req -new -key {SERVER}.key -subj /CN=m1 -out defect.csr"),
     );
@@ -138,16 +138,17 @@ fn put(sandbox: &Sandbox, defect: &Defect) {
     };
     let ca = defect.ca;
     let files = format!("-cert {ca}.crt -keyfile {ca}.key -extfile defect.cnf -in defect.csr");
-    let words = format!("{files} -out {SERVER}.crt");
-    sign_between(sandbox, &in_days(-300), &in_days(defect.days), &words);
+    let args = format!("{files} -out {SERVER}.crt");
+    sign_between(sandbox, &in_days(-300), &in_days(defect.days), &args);
 }
 
 const CERTIFICATE: &[&str] = &["nodes/m1/etcd/server.crt"];
 const PAIR: &[&str] = &["nodes/m1/etcd/server.crt", "nodes/m1/etcd/server.key"];
 
-/// Named, with exit 5; nothing is touched until that is asked for, and then these files alone.
+/// Asserts that the defect is reported with exit code 5, that nothing is touched until a
+/// replacement is requested, and that only the files in `replaced` change then.
 fn named_then_replaced(sandbox: &Sandbox, said: &str, replaced: &[&str]) {
-    let before = traces(sandbox);
+    let before = file_states(sandbox);
     let run = expect(5, generate(sandbox, ""));
     assert!(run.stdout.contains("8 kept."), "{}", run.stdout);
     let warning = format!("warning: m1 {}.crt: ", "etcd/server");
@@ -171,14 +172,14 @@ fn named_then_replaced(sandbox: &Sandbox, said: &str, replaced: &[&str]) {
     let run = expect(2, generate(sandbox, "--replace"));
     assert!(run.stderr.contains("--yes"), "{}", run.stderr);
     expect(0, generate(sandbox, "--replace --dry-run"));
-    assert_eq!(touched(&before, &traces(sandbox)), [""; 0]);
+    assert_eq!(touched(&before, &file_states(sandbox)), [""; 0]);
 
     let run = expect(0, generate(sandbox, "--replace --yes"));
     assert!(run.stdout.contains("7 kept, 1 renewed."), "{}", run.stdout);
-    assert_eq!(touched(&before, &traces(sandbox)), replaced);
+    assert_eq!(touched(&before, &file_states(sandbox)), replaced);
     let (cert, key) = (format!("{SERVER}.crt"), format!("{SERVER}.key"));
     verify(sandbox, "pki/etcd/ca.crt", &cert, true);
-    demand_pair(sandbox, &cert, &key);
+    assert_pair(sandbox, &cert, &key);
     assert_eq!((sandbox.mode(&cert), sandbox.mode(&key)), (0o644, 0o600));
 }
 
@@ -191,7 +192,7 @@ fn a_certificate_that_does_not_fit_is_named_and_replaced_when_asked() {
         0,
         sandbox.run("certs gen --member m1=10.0.0.11 --pki-dir other"),
     );
-    demand(
+    openssl_ok(
         &sandbox,
         "req -x509 -newkey rsa:2048 -nodes -days 3650 -subj /CN=etcd-ca \
          -addext basicConstraints=critical,CA:TRUE -keyout other/openssl.key -out other/openssl.crt",
@@ -206,11 +207,11 @@ fn a_certificate_that_does_not_fit_is_named_and_replaced_when_asked() {
 fn a_key_that_is_not_the_certificate_s_is_named_and_replaced_when_asked() {
     let sandbox = Sandbox::with_state();
     expect(0, generate(&sandbox, ""));
-    demand(
+    openssl_ok(
         &sandbox,
         &format!("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out {SERVER}.key"),
     );
-    // What is there is whole: it gets a certificate.
+    // The new key is valid, so it is kept and gets a certificate.
     named_then_replaced(&sandbox, "key", CERTIFICATE);
 }
 
@@ -228,18 +229,18 @@ fn a_key_that_others_may_read_is_named_and_replaced_when_asked() {
 fn what_is_missing_is_issued_and_the_others_stay() {
     for layout in LAYOUTS {
         let sandbox = Sandbox::with_state();
-        let words = format!("--pki-layout {layout}");
-        expect(0, generate(&sandbox, &words));
-        let before = traces(&sandbox);
+        let args = format!("--pki-layout {layout}");
+        expect(0, generate(&sandbox, &args));
+        let before = file_states(&sandbox);
         let [_, peer, ..] = leaves(layout, 2);
         for file in [&peer.cert, &peer.key] {
             fs::remove_file(sandbox.path().join("pki/nodes/m2").join(file)).unwrap();
         }
-        let run = expect(0, generate(&sandbox, &words));
+        let run = expect(0, generate(&sandbox, &args));
         assert!(run.stdout.contains("7 kept, 1 issued."), "{}", run.stdout);
         let mut pair = [&peer.cert, &peer.key].map(|file| format!("nodes/m2/{file}"));
         pair.sort();
-        assert_eq!(touched(&before, &traces(&sandbox)), pair);
+        assert_eq!(touched(&before, &file_states(&sandbox)), pair);
     }
 }
 
@@ -248,32 +249,32 @@ fn a_certificate_without_its_key_is_named_and_never_replaced_unasked() {
     let sandbox = Sandbox::with_state();
     expect(0, generate(&sandbox, ""));
     fs::remove_file(sandbox.path().join(format!("{SERVER}.key"))).unwrap();
-    let before = traces(&sandbox);
+    let before = file_states(&sandbox);
     let run = expect(5, generate(&sandbox, ""));
     assert!(run.stdout.contains("server.key"), "{}", run.stdout);
-    assert_eq!(touched(&before, &traces(&sandbox)), [""; 0]);
+    assert_eq!(touched(&before, &file_states(&sandbox)), [""; 0]);
     expect(0, generate(&sandbox, "--replace --yes"));
-    demand_pair(&sandbox, &format!("{SERVER}.crt"), &format!("{SERVER}.key"));
+    assert_pair(&sandbox, &format!("{SERVER}.crt"), &format!("{SERVER}.key"));
 }
 
-/// Another CA's certificate in a node's folder: that node trusts another CA, which is nothing to
-/// write over.
+/// A different CA certificate in a node's folder means that the node trusts another CA, so it must
+/// not be overwritten.
 #[test]
 fn another_ca_in_a_node_s_folder_is_refused() {
     let sandbox = Sandbox::with_state();
     expect(0, generate(&sandbox, ""));
     sandbox.file("other/x", "");
-    demand(
+    openssl_ok(
         &sandbox,
         "req -x509 -newkey rsa:2048 -nodes -days 3650 -subj /CN=etcd-ca \
          -addext basicConstraints=critical,CA:TRUE -keyout other/ca.key \
          -out pki/nodes/m2/etcd/ca.crt",
     );
-    let before = traces(&sandbox);
-    for words in ["", "--replace --yes"] {
-        let run = expect(3, generate(&sandbox, words));
+    let before = file_states(&sandbox);
+    for args in ["", "--replace --yes"] {
+        let run = expect(3, generate(&sandbox, args));
         let said = "refused [foreign-ca]: nothing was changed\n  m2: ";
         assert!(run.stderr.starts_with(said), "{}", run.stderr);
-        assert_eq!(touched(&before, &traces(&sandbox)), [""; 0]);
+        assert_eq!(touched(&before, &file_states(&sandbox)), [""; 0]);
     }
 }

@@ -1,13 +1,13 @@
-//! An operator's own cfssl files: etcdha and Debian's cfssl make the same of them.
+//! An operator's own cfssl files: etcdha and Debian's cfssl issue the same certificates from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::leaves::{field, leaves};
 use crate::cfssl::{certinfo, gencert};
 use crate::harness::{Run, Sandbox, expect};
-use crate::openssl::demand;
+use crate::openssl::openssl_ok;
 
-/// Older than what it signs: cfssl rounds to the minute, and a leaf begins no earlier than its CA.
+/// Backdated, because cfssl rounds to the minute and a leaf may not start before its CA.
 const CA_CSR: &str = r#"{
   "CN": "Own CA",
   "key": {"algo": "rsa", "size": 2048},
@@ -98,21 +98,21 @@ fn put(sandbox: &Sandbox, profile: &str, csr: &str) {
     sandbox.file("own/client.json", csr);
 }
 
-fn generate(sandbox: &Sandbox, words: &str) -> Run {
+fn generate(sandbox: &Sandbox, args: &str) -> Run {
     sandbox.run(&format!(
-        "certs gen --member m1=10.0.0.11 --templates own {words}"
+        "certs gen --member m1=10.0.0.11 --templates own {args}"
     ))
 }
 
 const ADOPT: &str = "--pki-ca-cert own/ca.pem --pki-ca-key own/ca-key.pem";
 
-/// What a certificate says, apart from its key, its serial number and its dates: each part under the
-/// heading that openssl prints it under, with lists in the order of the alphabet. Names are compared
-/// as texts: an e-mail address is an IA5String here (RFC 5280 section 4.1.2.6), a UTF8String in cfssl.
+/// A certificate's contents except its key, serial number and dates, grouped by openssl's headings
+/// and with lists sorted. Names are compared as text, because an e-mail address is an IA5String
+/// here (RFC 5280 section 4.1.2.6) and a UTF8String in cfssl.
 fn described(sandbox: &Sandbox, cert: &str) -> BTreeMap<String, BTreeSet<String>> {
     const LEFT_OUT: &str = "no_header,no_version,no_serial,no_pubkey,no_sigdump,no_validity";
-    let words = format!("x509 -noout -text -certopt {LEFT_OUT} -nameopt RFC2253,-esc_msb");
-    let text = demand(sandbox, &format!("{words} -in {cert}"));
+    let args = format!("x509 -noout -text -certopt {LEFT_OUT} -nameopt RFC2253,-esc_msb");
+    let text = openssl_ok(sandbox, &format!("{args} -in {cert}"));
     let mut parts: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     let mut heading = String::new();
     for line in text
@@ -137,7 +137,7 @@ fn described(sandbox: &Sandbox, cert: &str) -> BTreeMap<String, BTreeSet<String>
     parts
 }
 
-/// The seconds of its validity, and its end.
+/// The length of its validity in seconds, and its end.
 fn validity(sandbox: &Sandbox, cert: &str) -> (i64, jiff::Timestamp) {
     let date = |word: &str| -> jiff::Timestamp {
         let text = field(sandbox, cert, &format!("{word} -dateopt iso_8601"));
@@ -147,7 +147,7 @@ fn validity(sandbox: &Sandbox, cert: &str) -> (i64, jiff::Timestamp) {
     (end.as_second() - start.as_second(), end)
 }
 
-/// Both certificates say the same.
+/// Asserts that both certificates have the same contents.
 fn compare(sandbox: &Sandbox, name: &str, ours: &str, theirs: &str) {
     assert_eq!(
         described(sandbox, ours),
@@ -185,7 +185,7 @@ fn cfssl_makes_the_same_of_every_file() {
         let run = generate(&sandbox, ADOPT);
         assert_eq!(run.code, 0, "{}\n{}", case.name, run.all());
         let leaves = leaves("kubeadm", 1);
-        for leaf in leaves.iter().filter(|leaf| !leaf.is_dialled) {
+        for leaf in leaves.iter().filter(|leaf| !leaf.is_server) {
             let ours = format!("pki/nodes/m1/{}", leaf.cert);
             compare(&sandbox, case.name, &ours, "own/client.pem");
         }
@@ -205,9 +205,10 @@ fn cfssl_makes_the_same_ca() {
     ] {
         let sandbox = Sandbox::with_state();
         let names = &CA_CSR[..CA_CSR.find(r#""ca":"#).unwrap()];
-        let names = match ca.contains("key") {
-            true => names.replace(r#""key": {"algo": "rsa", "size": 2048},"#, ""),
-            false => names.to_owned(),
+        let names = if ca.contains("key") {
+            names.replace(r#""key": {"algo": "rsa", "size": 2048},"#, "")
+        } else {
+            names.to_owned()
         };
         sandbox.file("own/ca-csr.json", &format!("{names}{ca}}}"));
         gencert(&sandbox, "own", "-initca ca-csr.json", "ca");
@@ -232,7 +233,7 @@ fn a_server_s_file_is_taken_over_and_the_node_s_names_are_added() {
     gencert(&sandbox, "own", "-initca ca-csr.json", "ca");
     expect(0, generate(&sandbox, ADOPT));
     for (profile, ours) in [("server", "server"), ("peer", "peer")] {
-        let words = "-ca ca.pem -ca-key ca-key.pem -config ca-config.json";
+        let args = "-ca ca.pem -ca-key ca-key.pem -config ca-config.json";
         let csr = match profile {
             "server" => "server.json",
             _ => "member.json",
@@ -240,7 +241,7 @@ fn a_server_s_file_is_taken_over_and_the_node_s_names_are_added() {
         gencert(
             &sandbox,
             "own",
-            &format!("{words} -profile {profile} {csr}"),
+            &format!("{args} -profile {profile} {csr}"),
             profile,
         );
         let ours = format!("pki/nodes/m1/etcd/{ours}.crt");
@@ -268,7 +269,7 @@ fn a_server_s_file_is_taken_over_and_the_node_s_names_are_added() {
 }
 
 #[test]
-fn a_key_that_stands_twice_is_a_warning_that_names_what_is_lost() {
+fn a_duplicate_key_is_a_warning_that_names_the_lost_value() {
     let sandbox = Sandbox::with_state();
     let profile = format!(r#""expiry": "8760h", {USAGES}"#);
     put(
@@ -290,14 +291,14 @@ fn a_key_that_stands_twice_is_a_warning_that_names_what_is_lost() {
     let cert = "pki/nodes/m1/apiserver-etcd-client.crt";
     let subject = field(&sandbox, cert, "-subject -nameopt RFC2253");
     assert_eq!(subject, "CN=kept");
-    // That is what cfssl keeps, without a word.
+    // cfssl silently keeps the same value.
     gencert(&sandbox, "own", "-initca client.json", "same");
     let subject = field(&sandbox, "own/same.pem", "-subject -nameopt RFC2253");
     assert_eq!(subject, "CN=kept");
 }
 
 #[test]
-fn what_cfssl_would_pass_over_is_named() {
+fn what_cfssl_would_ignore_is_reported() {
     for (profile, csr, said) in [
         (
             r#""expiry": "8760h", "expriy": "1h", USAGES"#,
@@ -396,8 +397,8 @@ fn a_name_that_the_profile_keeps_out_is_refused_before_anything_is_written() {
     assert!(!sandbox.has("pki"));
 }
 
-/// The guides' profile for servers lacks client auth. What the file says is issued, and what etcd will
-/// make of it is told; issuing it anew from the same file would not help.
+/// The server profile in common guides lacks client auth. It is issued as written, with a warning
+/// about the effect on etcd; reissuing from the same file would not help.
 #[test]
 fn a_profile_that_is_not_enough_for_etcd_is_named() {
     let sandbox = Sandbox::with_state();
@@ -419,9 +420,9 @@ fn a_profile_that_is_not_enough_for_etcd_is_named() {
     assert!(!run.stdout.contains("fix: --replace"), "{}", run.stdout);
 }
 
-/// Guides that have one profile, called after the cluster, sign everything with it.
+/// Some guides have a single profile, named after the cluster, and sign everything with it.
 #[test]
-fn the_only_profile_of_a_file_issues_everything_and_that_is_told() {
+fn a_single_profile_issues_everything_with_a_warning() {
     let sandbox = Sandbox::with_state();
     let config = r#"{"signing": {"default": {"expiry": "8760h"}, "profiles": {"kubernetes": {
         "usages": ["signing", "key encipherment", "server auth", "client auth"],

@@ -1,10 +1,10 @@
-//! `etcdha snapshot restore --cluster` without a server: what is refused, what is only shown.
+//! `etcdha snapshot restore --cluster` without a server: refusals and dry runs.
 
 use std::fs;
 
 use sha2::{Digest, Sha256};
 
-use super::{place, sandbox};
+use super::{sandbox, write_file};
 use crate::harness::{Sandbox, expect};
 
 /// kubeadm's own manifest, as a host of this name and address has it.
@@ -52,13 +52,14 @@ fn everything(sandbox: &Sandbox) -> Vec<(String, Vec<u8>)> {
         .to_vec();
     left.retain(|path| path.exists());
     while let Some(path) = left.pop() {
-        match path.is_dir() {
-            true => left.extend(
+        if path.is_dir() {
+            left.extend(
                 fs::read_dir(&path)
                     .unwrap()
                     .map(|entry| entry.unwrap().path()),
-            ),
-            false => found.push((path.display().to_string(), fs::read(&path).unwrap())),
+            );
+        } else {
+            found.push((path.display().to_string(), fs::read(&path).unwrap()));
         }
     }
     found.sort();
@@ -67,8 +68,8 @@ fn everything(sandbox: &Sandbox) -> Vec<(String, Vec<u8>)> {
 
 fn refused(sandbox: &Sandbox, code: i32, id: &str, more: &str) {
     let before = everything(sandbox);
-    let words = format!("snapshot restore --cluster s.db --yes --timeout 1s {more}");
-    let run = expect(code, sandbox.run(&words));
+    let args = format!("snapshot restore --cluster s.db --yes --timeout 1s {more}");
+    let run = expect(code, sandbox.run(&args));
     assert!(run.stderr.contains(&format!("[{id}]")), "{}", run.stderr);
     assert!(run.stderr.contains("fix: "), "{}", run.stderr);
     assert_eq!(everything(sandbox), before, "{id}");
@@ -78,26 +79,26 @@ fn refused(sandbox: &Sandbox, code: i32, id: &str, more: &str) {
 fn a_dry_run_shows_the_whole_plan_and_touches_nothing() {
     let sandbox = hosts();
     let before = everything(&sandbox);
-    let words = "snapshot restore --cluster s.db --dry-run --timeout 1s";
-    let run = expect(0, sandbox.run(words));
+    let args = "snapshot restore --cluster s.db --dry-run --timeout 1s";
+    let run = expect(0, sandbox.run(args));
     for word in [
         "make its new data beside /var/lib/etcd",
         "set etcd.yaml aside",
         "wait until no etcd runs",
         "swap data, old to",
         "/var/lib/etcd.etcdha-before-",
-        "prove: HashKV",
+        "verify: HashKV",
         "none: old data is kept",
         "clients list again",
         "no member answers",
     ] {
         assert!(run.stdout.contains(word), "{word}:\n{}", run.stdout);
     }
-    let json = expect(0, sandbox.run(&format!("{words} -o json")));
+    let json = expect(0, sandbox.run(&format!("{args} -o json")));
     let plan: serde_json::Value = serde_json::from_str(&json.stdout).unwrap();
     assert_eq!(plan["command"], "snapshot restore --cluster");
-    // Three hosts without an apiserver: build, stop, change, start; two waits and the proof.
-    assert_eq!(plan["steps"].as_array().unwrap().len(), 4 * 3 + 3);
+    // Three hosts without an apiserver: build, stop, change, start; two waits and two checks.
+    assert_eq!(plan["steps"].as_array().unwrap().len(), 4 * 3 + 4);
     assert_eq!(everything(&sandbox), before);
     let asked = expect(
         2,
@@ -111,12 +112,12 @@ fn database_of_two(network: &str) -> Vec<u8> {
     let elsewhere = sandbox("etcd-3.5-nocompact.snapshot.db");
     let url = |number: u32| format!("https://{network}.{number}:2380");
     let members = format!("m1={},m4={}", url(1), url(4));
-    let words = format!(
+    let args = format!(
         "snapshot restore s.db --name m1 --initial-cluster {members} \
          --initial-advertise-peer-urls {} --data-dir two --yes",
         url(1)
     );
-    expect(0, elsewhere.run(&words));
+    expect(0, elsewhere.run(&args));
     fs::read(elsewhere.path().join("two/member/snap/db")).unwrap()
 }
 
@@ -128,11 +129,11 @@ fn as_sent(mut database: Vec<u8>) -> Vec<u8> {
 }
 
 #[test]
-fn members_that_only_the_data_or_the_snapshot_names_are_missed() {
+fn members_named_only_by_the_data_or_the_snapshot_are_reported() {
     let sandbox = hosts();
     let two = database_of_two("192.0.2");
     sandbox.file("m2/var/lib/etcd/member/snap/x", "");
-    place(&sandbox, "m2/var/lib/etcd/member/snap/db", &two);
+    write_file(&sandbox, "m2/var/lib/etcd/member/snap/db", &two);
     let told = |who: &str| {
         let run = sandbox.run("snapshot restore --cluster s.db --dry-run --timeout 1s");
         let run = expect(3, run);
@@ -145,17 +146,17 @@ fn members_that_only_the_data_or_the_snapshot_names_are_missed() {
     };
     told("the data on m2");
     fs::remove_file(sandbox.path().join("m2/var/lib/etcd/member/snap/db")).unwrap();
-    place(&sandbox, "s.db", &as_sent(two));
+    write_file(&sandbox, "s.db", &as_sent(two));
     told("the snapshot");
 }
 
 #[test]
-fn a_copy_of_a_cluster_is_restored_elsewhere_without_a_word_of_its_members() {
+fn a_snapshot_of_an_unrelated_cluster_is_restored_without_a_member_check() {
     let sandbox = hosts();
     let two = database_of_two("198.51.100");
-    place(&sandbox, "s.db", &as_sent(two));
-    let words = "snapshot restore --cluster s.db --dry-run --timeout 1s";
-    expect(0, sandbox.run(words));
+    write_file(&sandbox, "s.db", &as_sent(two));
+    let args = "snapshot restore --cluster s.db --dry-run --timeout 1s";
+    expect(0, sandbox.run(args));
 }
 
 #[test]
@@ -167,15 +168,15 @@ fn files_that_can_not_be_trusted_are_refused_as_for_one_member() {
         (whole[..whole.len() / 2].to_vec(), "snapshot-damaged"),
         (Vec::new(), "snapshot-damaged"),
     ] {
-        place(&sandbox, "s.db", &bytes);
+        write_file(&sandbox, "s.db", &bytes);
         refused(&sandbox, 5, id, "");
     }
     let mut flipped = whole.clone();
     let last = flipped.len() - 1;
     flipped[last] ^= 1;
-    place(&sandbox, "s.db", &flipped);
+    write_file(&sandbox, "s.db", &flipped);
     refused(&sandbox, 5, "digest-mismatch", "");
-    place(&sandbox, "s.db", &whole);
+    write_file(&sandbox, "s.db", &whole);
     refused(
         &sandbox,
         3,
@@ -211,9 +212,9 @@ fn hosts_that_are_not_ready_are_named_and_nothing_is_touched() {
     let sandbox = hosts();
     fs::rename(sandbox.path().join("m3"), sandbox.path().join("gone")).unwrap();
     refused(&sandbox, 3, "host-root-missing", "");
-    // A host that is lost is no obstacle where it is left out.
-    let words = "snapshot restore --cluster s.db --dry-run --timeout 1s --without m3";
-    let run = expect(0, sandbox.run(words));
+    // A lost host is not a problem if it is excluded.
+    let args = "snapshot restore --cluster s.db --dry-run --timeout 1s --without m3";
+    let run = expect(0, sandbox.run(args));
     assert!(
         run.stdout.contains("Left out for good: m3"),
         "{}",
@@ -222,7 +223,7 @@ fn hosts_that_are_not_ready_are_named_and_nothing_is_touched() {
 }
 
 #[test]
-fn members_that_etcd_calls_otherwise_are_restored_by_the_name_in_the_file() {
+fn members_are_restored_under_their_etcd_name() {
     let sandbox = hosts();
     sandbox.file(
         "m2/etc/kubernetes/manifests/etcd.yaml",
@@ -232,7 +233,7 @@ fn members_that_etcd_calls_otherwise_are_restored_by_the_name_in_the_file() {
     let run = expect(3, sandbox.run(dry));
     assert!(
         run.stderr
-            .contains("say it in the cluster file: etcdName: Infra_1 at m2"),
+            .contains("say so in the cluster file: etcdName: Infra_1 at m2"),
         "{}",
         run.stderr
     );
@@ -251,6 +252,83 @@ fn members_that_etcd_calls_otherwise_are_restored_by_the_name_in_the_file() {
 }
 
 #[test]
+fn urls_come_from_the_manifest() {
+    let sandbox = hosts();
+    let flag = "    - --cert-file";
+    for (name, client) in [
+        ("m1", "https://localhost:2379"),
+        ("m2", "http://m2.test:12379"),
+    ] {
+        let manifest = etcd_manifest(name, &format!("{name}.test"));
+        let advertise = format!("    - --advertise-client-urls={client}\n{flag}");
+        let path = format!("{name}/etc/kubernetes/manifests/etcd.yaml");
+        sandbox.file(&path, &manifest.replace(flag, &advertise));
+    }
+    let dry = "snapshot restore --cluster s.db --dry-run --timeout 1s -o json";
+    let run = expect(0, sandbox.run(dry));
+    let plan: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
+    let steps = plan["steps"].as_array().unwrap();
+    let initial_members = &steps[0]["action"]["order"]["members"];
+    assert_eq!(initial_members[0]["peerUrls"][0], "https://m1.test:2380");
+    let members = &steps.last().unwrap()["action"]["members"];
+    assert_eq!(members[0]["clientUrl"], "https://192.0.2.1:2379");
+    assert_eq!(members[1]["clientUrl"], "http://192.0.2.2:12379");
+
+    // A restore of one host can't know the other hosts' URLs.
+    for name in ["m1", "m3"] {
+        fs::remove_dir_all(sandbox.path().join(name).join("var/lib/etcd")).unwrap();
+        let args = format!("snapshot restore s.db --name {name} --dry-run");
+        let said = expect(0, sandbox.run(&args)).stderr;
+        assert_eq!(said.contains("advertises"), name == "m1", "{said}");
+    }
+}
+
+#[test]
+fn the_release_comes_from_the_manifest() {
+    let sandbox = hosts();
+    let newer = super::sandbox("etcd-3.6-nocompact.snapshot.db");
+    write_file(
+        &sandbox,
+        "s.db",
+        &fs::read(newer.path().join("s.db")).unwrap(),
+    );
+    refused(&sandbox, 3, "snapshot-newer", "");
+    for name in ["m1", "m2", "m3"] {
+        let path = format!("{name}/etc/kubernetes/manifests/etcd.yaml");
+        let upgraded = sandbox
+            .read(&path)
+            .replace("image: etcd", "image: etcd:3.6.14-0");
+        sandbox.file(&path, &upgraded);
+    }
+    expect(
+        0,
+        sandbox.run("snapshot restore --cluster s.db --dry-run --timeout 1s"),
+    );
+    fs::remove_dir_all(sandbox.path().join("m1/var/lib/etcd")).unwrap();
+    expect(0, sandbox.run("snapshot restore s.db --name m1 --dry-run"));
+}
+
+#[test]
+fn a_pending_downgrade_in_the_snapshot_is_reported() {
+    let sandbox = hosts();
+    let dry = "snapshot restore --cluster s.db --dry-run --timeout 1s --allow-newer";
+    assert!(!expect(0, sandbox.run(dry)).stdout.contains("downgrade"));
+    let pending = include_bytes!("../../data/restores/downgrade-enabled-3.6.db");
+    write_file(&sandbox, "s.db", pending);
+    for args in [
+        dry,
+        "snapshot restore s.db --name m1 --data-dir new --allow-newer --dry-run",
+    ] {
+        let run = expect(0, sandbox.run(args));
+        assert!(
+            run.stdout.contains("A downgrade to etcd 3.5"),
+            "{}",
+            run.stdout
+        );
+    }
+}
+
+#[test]
 fn members_without_roots_of_their_own_are_refused() {
     let sandbox = hosts();
     let file = fs::read_to_string(sandbox.path().join("etcdha.yaml")).unwrap();
@@ -263,7 +341,7 @@ fn members_without_roots_of_their_own_are_refused() {
 }
 
 #[test]
-fn flags_that_make_no_sense_together_are_usage() {
+fn conflicting_flags_are_usage_errors() {
     let sandbox = hosts();
     for more in [
         "--name m1",
@@ -273,8 +351,8 @@ fn flags_that_make_no_sense_together_are_usage() {
         "--bump-revision 5",
         "--wait 0s",
     ] {
-        let words = format!("snapshot restore --cluster s.db --dry-run {more}");
-        expect(2, sandbox.run(&words));
+        let args = format!("snapshot restore --cluster s.db --dry-run {more}");
+        expect(2, sandbox.run(&args));
     }
     expect(2, sandbox.run("snapshot restore s.db --without m1"));
     fs::remove_file(sandbox.path().join("etcdha.yaml")).unwrap();

@@ -1,4 +1,4 @@
-//! Places that can't be written to, ends by signal, and two runs at once.
+//! Unwritable destinations, file ownership, and the leftovers of killed runs.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -22,17 +22,17 @@ fn a_run_that_fails_leaves_nothing() {
 }
 
 #[test]
-fn files_are_given_to_their_owner() {
+fn files_are_chowned_to_their_owner() {
     let sandbox = sandbox("etcd-3.5-auth.snapshot.db");
     let is_root = rustix::process::geteuid().is_root();
-    let words = "snapshot restore s.db --yes --data-dir etcd --owner nobody";
+    let args = "snapshot restore s.db --yes --data-dir etcd --owner nobody";
     if !is_root {
-        let run = expect(3, sandbox.run(words));
+        let run = expect(3, sandbox.run(args));
         assert!(run.stderr.contains("[owner-needs-root]"), "{}", run.stderr);
         return;
     }
-    expect(0, sandbox.run(words));
-    let nobody = etcdha::node::LocalNode {
+    expect(0, sandbox.run(args));
+    let nobody = etcdha_host::node::LocalNode {
         name: "here".parse().unwrap(),
         root: "/".into(),
     };

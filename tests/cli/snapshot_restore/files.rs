@@ -1,4 +1,4 @@
-//! What a restore writes, where, and whose it is; that it is taken back, and not done twice.
+//! The files that a restore writes and their modes; a restore can be undone and is idempotent.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -16,12 +16,12 @@ const FILES: [&str; 3] = [
 fn the_files_are_those_of_etcdutl_and_nobody_elses_to_read() {
     for version in ["3.4", "3.5", "3.6"] {
         let sandbox = sandbox(&format!("etcd-{version}-compact44tomb.snapshot.db"));
-        let words = format!(
+        let args = format!(
             "snapshot restore s.db --yes --name m1 --initial-cluster {THREE} \
              --initial-advertise-peer-urls http://127.0.0.1:7380 --initial-cluster-token newtok \
              --data-dir lib/etcd -o json"
         );
-        let run = expect(0, sandbox.run(&words));
+        let run = expect(0, sandbox.run(&args));
         assert!(
             run.stdout.contains(r#""memberId": "bdd9228d0ad6358c""#),
             "{}",
@@ -44,7 +44,7 @@ fn the_files_are_those_of_etcdutl_and_nobody_elses_to_read() {
         }
         let read = |file: &str| fs::read(sandbox.path().join("lib/etcd").join(file)).unwrap();
         let snap = match version {
-            // 3.6 counts one failed read more.
+            // 3.6 counts one more failed read.
             "3.6" => "3.5",
             same => same,
         };
@@ -55,18 +55,18 @@ fn the_files_are_those_of_etcdutl_and_nobody_elses_to_read() {
         let head = fs::read(data("restores/restore-3.5.wal.head")).unwrap();
         assert_eq!(segment[..head.len()], head);
         assert!(segment[head.len()..].iter().all(|byte| *byte == 0));
-        // Without its digest, and with nothing behind the last page.
+        // No digest, and nothing else after the last page.
         assert_eq!(read(FILES[1]).len() % 4096, 0);
     }
 }
 
 #[test]
-fn a_second_run_changes_nothing_and_undo_takes_it_back() {
+fn a_second_run_changes_nothing_and_undo_reverts_it() {
     let sandbox = sandbox("etcd-3.5-auth.snapshot.db");
-    let words = "snapshot restore s.db --yes --data-dir etcd";
-    expect(0, sandbox.run(words));
+    let args = "snapshot restore s.db --yes --data-dir etcd";
+    expect(0, sandbox.run(args));
     let before = fs::metadata(sandbox.path().join("etcd")).unwrap().ino();
-    let again = expect(0, sandbox.run(words));
+    let again = expect(0, sandbox.run(args));
     assert!(
         again.stdout.contains("Restored before, and not used since"),
         "{}",
@@ -76,8 +76,8 @@ fn a_second_run_changes_nothing_and_undo_takes_it_back() {
         fs::metadata(sandbox.path().join("etcd")).unwrap().ino(),
         before
     );
-    // Another bump is another restore.
-    let bumped = format!("{words} --bump-revision 1000 --mark-compacted");
+    // A different bump makes it a different restore.
+    let bumped = format!("{args} --bump-revision 1000 --mark-compacted");
     expect(3, sandbox.run(&bumped));
     expect(0, sandbox.run("undo --yes"));
     assert_eq!(names(&sandbox), [""; 0]);
@@ -85,7 +85,7 @@ fn a_second_run_changes_nothing_and_undo_takes_it_back() {
 }
 
 #[test]
-fn data_that_etcd_has_worked_on_is_not_taken_back() {
+fn undo_keeps_data_that_etcd_has_used() {
     let sandbox = sandbox("etcd-3.5-auth.snapshot.db");
     expect(
         0,
@@ -101,14 +101,14 @@ fn data_that_etcd_has_worked_on_is_not_taken_back() {
         .unwrap()
         .next_multiple_of(8);
     bytes[used] = 24;
-    etcdha::sys::files::write_atomic(&segment, &bytes, 0o600).unwrap();
+    etcdha_host::files::write_atomic(&segment, &bytes, 0o600).unwrap();
     let run = expect(4, sandbox.run("undo --yes"));
     assert!(run.stderr.contains("etcd has worked on"), "{}", run.stderr);
     assert!(sandbox.has("etcd/member/snap/db"));
 }
 
 #[test]
-fn directories_that_are_there_keep_what_they_are() {
+fn existing_directories_and_links_are_preserved() {
     let sandbox = sandbox("etcd-3.5-auth.snapshot.db");
     let disk = sandbox.path().join("disk");
     fs::create_dir_all(disk.join("lost+found")).unwrap();
@@ -129,13 +129,13 @@ fn directories_that_are_there_keep_what_they_are() {
     assert!(sandbox.has("fast/0000000000000000-0000000000000000.wal"));
     assert!(!sandbox.has("disk/member/wal"));
     assert_eq!(
-        etcdha::sys::files::list(&disk).unwrap(),
+        etcdha_host::files::list(&disk).unwrap(),
         ["lost+found", "member"]
     );
     assert_eq!(fs::metadata(&disk).unwrap().ino(), before);
     assert_eq!(sandbox.mode("disk"), 0o700);
     expect(0, sandbox.run("undo --yes"));
-    assert_eq!(etcdha::sys::files::list(&disk).unwrap(), ["lost+found"]);
+    assert_eq!(etcdha_host::files::list(&disk).unwrap(), ["lost+found"]);
     assert_eq!(sandbox.mode("disk"), mode);
     assert_eq!(names(&sandbox), ["disk", "etcd", "fast", "wal"]);
 }
@@ -144,11 +144,11 @@ fn directories_that_are_there_keep_what_they_are() {
 fn members_restored_from_different_files_or_bumps_are_of_different_clusters() {
     let sandbox = sandbox("etcd-3.5-compact30.snapshot.db");
     let other = fs::read(data("snapshots/etcd-3.5-compactlast.snapshot.db")).unwrap();
-    super::place(&sandbox, "other.db", &other);
-    let cluster = |words: &str| {
+    super::write_file(&sandbox, "other.db", &other);
+    let cluster = |args: &str| {
         let run = expect(
             0,
-            sandbox.run(&format!("{words} --initial-cluster {THREE} --yes -o json")),
+            sandbox.run(&format!("{args} --initial-cluster {THREE} --yes -o json")),
         );
         let mut documents = serde_json::Deserializer::from_str(&run.stdout).into_iter();
         let last: serde_json::Value = documents.by_ref().map(Result::unwrap).last().unwrap();
@@ -176,8 +176,8 @@ fn a_member_has_the_name_that_etcd_goes_by() {
          - {name: m1, etcdName: etcd-one, address: 192.0.2.1}\n- {name: m2, address: 192.0.2.2}\n",
     );
     let restored = |name: &str| {
-        let words = format!("snapshot restore s.db --yes --name {name} --data-dir of-{name}");
-        expect(0, sandbox.run(&words));
+        let args = format!("snapshot restore s.db --yes --name {name} --data-dir of-{name}");
+        expect(0, sandbox.run(&args));
         let log = fs::read(sandbox.path().join(format!("of-{name}")).join(FILES[2])).unwrap();
         log[..4096].to_vec()
     };

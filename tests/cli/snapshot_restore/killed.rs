@@ -1,4 +1,4 @@
-//! Killed at any moment: the directory is not there or whole, and the next run completes.
+//! A restore killed at any moment leaves the directory complete or absent; the next run finishes.
 
 use std::fs;
 use std::io::Cursor;
@@ -8,15 +8,15 @@ use std::process::Child;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use etcdha::datadir::bolt::Writer;
-use etcdha::datadir::schema::RevisionKey;
+use etcdha_formats::datadir::bolt::Writer;
+use etcdha_formats::datadir::schema::RevisionKey;
 use sha2::{Digest, Sha256};
 
-use super::{names, place};
+use super::{names, write_file};
 use crate::harness::{Run, Sandbox, expect};
 
 const KILLS: usize = 12;
-/// Attempts that ended before their kill; each of them teaches how long a run takes.
+/// The most runs that may end before they are killed. Each refines the estimated duration.
 const MISSES: usize = 100;
 
 /// A snapshot of some 8 MB.
@@ -49,20 +49,20 @@ fn large_snapshot() -> Vec<u8> {
     bytes
 }
 
-fn words(has_wal: bool) -> Vec<&'static str> {
-    let mut words = vec!["snapshot", "restore", "s.db", "--yes", "--data-dir", "etcd"];
+fn args(has_wal: bool) -> Vec<&'static str> {
+    let mut args = vec!["snapshot", "restore", "s.db", "--yes", "--data-dir", "etcd"];
     if has_wal {
-        words.extend(["--wal-dir", "wal"]);
+        args.extend(["--wal-dir", "wal"]);
     }
-    words
+    args
 }
 
 fn run(sandbox: &Sandbox, has_wal: bool) -> Run {
-    sandbox.run_words(&words(has_wal))
+    sandbox.run_args(&args(has_wal))
 }
 
 fn start(sandbox: &Sandbox, has_wal: bool) -> Child {
-    sandbox.start(&words(has_wal))
+    sandbox.start(&args(has_wal))
 }
 
 fn clear(sandbox: &Sandbox) {
@@ -76,14 +76,14 @@ fn db(sandbox: &Sandbox) -> Vec<u8> {
 }
 
 fn segment(sandbox: &Sandbox, has_wal: bool) -> std::path::PathBuf {
-    let place = if has_wal { "wal" } else { "etcd/member/wal" };
+    let wal_dir = if has_wal { "wal" } else { "etcd/member/wal" };
     sandbox
         .path()
-        .join(place)
+        .join(wal_dir)
         .join("0000000000000000-0000000000000000.wal")
 }
 
-/// What is seen under the directory's name is the whole or nothing; never data without its log.
+/// Asserts that the directory is complete or absent, never data without its WAL. True if present.
 fn is_whole_or_nothing(sandbox: &Sandbox, has_wal: bool, expected: &[u8], when: &str) -> bool {
     let member = sandbox.path().join("etcd/member");
     if !member.exists() {
@@ -95,8 +95,8 @@ fn is_whole_or_nothing(sandbox: &Sandbox, has_wal: bool, expected: &[u8], when: 
     true
 }
 
-/// Waits for the moment; false where the run ended before.
-fn is_met(child: &mut Child, moment: Duration) -> bool {
+/// Waits for the moment. Returns false if the run ended first.
+fn wait_for(child: &mut Child, moment: Duration) -> bool {
     let started = Instant::now();
     while child.try_wait().unwrap().is_none() {
         if started.elapsed() >= moment {
@@ -111,7 +111,7 @@ fn is_met(child: &mut Child, moment: Duration) -> bool {
 fn a_killed_run_leaves_the_whole_directory_or_none() {
     const GOLDEN: f64 = 0.618_033_988_749_895;
     let sandbox = Sandbox::with_state();
-    place(&sandbox, "s.db", &large_snapshot());
+    write_file(&sandbox, "s.db", &large_snapshot());
     let started = Instant::now();
     expect(0, run(&sandbox, false));
     let mut whole = started.elapsed();
@@ -120,14 +120,14 @@ fn a_killed_run_leaves_the_whole_directory_or_none() {
     while kills < KILLS {
         clear(&sandbox);
         let has_wal = kills % 2 == 1;
-        // An empty directory that is there is filled from within.
+        // An existing empty directory is filled in place.
         if kills % 3 == 2 {
             fs::create_dir(sandbox.path().join("etcd")).unwrap();
         }
         let share = (kills as f64 * GOLDEN).fract();
         let mut child = start(&sandbox, has_wal);
         let started = Instant::now();
-        if !is_met(&mut child, whole.mul_f64(share)) {
+        if !wait_for(&mut child, whole.mul_f64(share)) {
             whole = (whole + started.elapsed()) / 2;
             misses += 1;
             assert!(misses < MISSES, "no run is slow enough to be killed");
@@ -150,7 +150,7 @@ fn a_killed_run_leaves_the_whole_directory_or_none() {
         let expected_names: &[&str] = if has_wal { &["etcd", "wal"] } else { &["etcd"] };
         assert_eq!(names(&sandbox), expected_names, "{when}");
         assert_eq!(
-            etcdha::sys::files::list(Path::new(&sandbox.path().join("etcd"))).unwrap(),
+            etcdha_host::files::list(Path::new(&sandbox.path().join("etcd"))).unwrap(),
             ["member"]
         );
     }
@@ -160,7 +160,7 @@ fn a_killed_run_leaves_the_whole_directory_or_none() {
 #[test]
 fn a_run_that_is_interrupted_tidies_up() {
     let sandbox = Sandbox::with_state();
-    place(&sandbox, "s.db", &large_snapshot());
+    write_file(&sandbox, "s.db", &large_snapshot());
     for round in 0..4 {
         clear(&sandbox);
         let mut child = start(&sandbox, round % 2 == 1);
@@ -186,14 +186,14 @@ fn a_run_that_is_interrupted_tidies_up() {
 #[test]
 fn of_two_runs_at_once_one_restores() {
     let sandbox = Sandbox::with_state();
-    place(&sandbox, "s.db", &large_snapshot());
+    write_file(&sandbox, "s.db", &large_snapshot());
     for other_state in [false, true] {
         clear(&sandbox);
         let mut first = start(&sandbox, false);
         let state = if other_state { "state/other" } else { "state" };
         let mut second = sandbox.command();
         second
-            .args(words(false))
+            .args(args(false))
             .env("ETCDHA_STATE_DIR", sandbox.path().join(state));
         let second = second.output().unwrap();
         let first = first.wait().unwrap().code();

@@ -1,8 +1,8 @@
-//! What is not restored, in whose words, and that nothing is left of the attempt.
+//! Refused restores: their messages, and that they leave nothing behind.
 
 use std::fs;
 
-use super::{data, names, place, sandbox};
+use super::{data, names, sandbox, write_file};
 use crate::harness::{Run, Sandbox, expect};
 
 fn refused(sandbox: &Sandbox, id: &str, more: &str) -> Run {
@@ -27,9 +27,9 @@ fn damaged_files_are_named_and_nothing_is_written() {
     let whole = fs::read(data("snapshots/etcd-3.5-auth.snapshot.db")).unwrap();
     let sandbox = Sandbox::with_state();
     let run = whole.windows(64).position(|run| run == [b'A'; 64]).unwrap();
-    let flipped = |place: usize| {
+    let flipped = |offset: usize| {
         let mut bytes = whole.clone();
-        bytes[place] ^= 1;
+        bytes[offset] ^= 1;
         bytes
     };
     let image = whole.len() - 32;
@@ -57,14 +57,14 @@ fn damaged_files_are_named_and_nothing_is_written() {
             "truncated",
         ),
         (Vec::new(), "snapshot-damaged", "empty"),
-        (vec![0; 70_000], "snapshot-damaged", "no bbolt database"),
+        (vec![0; 70_000], "snapshot-damaged", "not a bbolt database"),
         (
             [whole.as_slice(), b"more"].concat(),
             "digest-missing",
             "follow the pages",
         ),
     ] {
-        place(&sandbox, "s.db", &bytes);
+        write_file(&sandbox, "s.db", &bytes);
         let run = refused_with(5, &sandbox, id, "");
         assert!(run.stderr.contains(word), "{word}: {}", run.stderr);
         assert_eq!(names(&sandbox), [""; 0]);
@@ -72,9 +72,9 @@ fn damaged_files_are_named_and_nothing_is_written() {
     // A copy of a database file has no digest; a second meta page takes the first one's place.
     let mut copy = whole[..image].to_vec();
     copy[..4096].fill(0);
-    place(&sandbox, "s.db", &copy);
-    let words = "snapshot restore s.db --yes --data-dir etcd --skip-hash-check";
-    let run = expect(0, sandbox.run(words));
+    write_file(&sandbox, "s.db", &copy);
+    let args = "snapshot restore s.db --yes --data-dir etcd --skip-hash-check";
+    let run = expect(0, sandbox.run(args));
     assert!(
         run.stdout.contains("Nothing vouches for the values"),
         "{}",
@@ -110,8 +110,8 @@ fn newer_snapshots_large_bumps_and_unknown_owners_are_refused() {
     refused(&sandbox, "user-unknown", "--owner nobody-of-this-name");
     refused(&sandbox, "user-unknown", "--owner root:nobody-of-this-name");
     assert_eq!(names(&sandbox), [""; 0]);
-    let words = "snapshot restore s.db --yes --data-dir etcd --etcd-version 3.5.16 --allow-newer";
-    expect(0, sandbox.run(words));
+    let args = "snapshot restore s.db --yes --data-dir etcd --etcd-version 3.5.16 --allow-newer";
+    expect(0, sandbox.run(args));
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn flags_that_contradict_each_other_are_wrong_usage() {
             "--name m1 --initial-cluster m1=http://a:1 --initial-advertise-peer-urls http://b:1",
             "not those in the initial cluster",
         ),
-        ("--data-dir d --wal-dir d/wal", "within the data directory"),
+        ("--data-dir d --wal-dir d/wal", "inside the data directory"),
         ("--owner :etcd", "USER:GROUP"),
     ] {
         let run = expect(
@@ -155,12 +155,12 @@ fn the_cluster_file_says_what_flags_leave_out() {
          - {{name: m2, address: 10.0.0.12, root: {root}/m2}}\n"
     );
     sandbox.file("etcdha.yaml", &file);
-    let words = "snapshot restore s.db --yes";
-    let run = expect(2, sandbox.run(words));
+    let args = "snapshot restore s.db --yes";
+    let run = expect(2, sandbox.run(args));
     assert!(run.stderr.contains("one of m1, m2"), "{}", run.stderr);
-    let run = expect(3, sandbox.run(&format!("{words} --name m2")));
+    let run = expect(3, sandbox.run(&format!("{args} --name m2")));
     assert!(run.stderr.contains("[snapshot-newer]"), "{}", run.stderr);
-    let run = expect(0, sandbox.run(&format!("{words} --name m2 --allow-newer")));
+    let run = expect(0, sandbox.run(&format!("{args} --name m2 --allow-newer")));
     assert!(run.stdout.contains("of 2 from"), "{}", run.stdout);
     assert!(sandbox.has("m2/var/lib/etcd/member/snap/0000000000000001-0000000000000002.snap"));
     expect(0, sandbox.run("undo --yes"));

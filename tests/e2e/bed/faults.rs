@@ -1,10 +1,10 @@
-//! Power failures, pulled cables, frozen hosts and full disks, as real etcd feels them.
+//! The effect of power failures, pulled cables, frozen hosts and full disks on real etcd.
 
 use std::time::Duration;
 
 use etcdha_testbed::{EtcdRelease, Host, Writer, WriterConfig, etcd, run, verify, wait};
 
-use crate::support::{Member, PATIENCE, bed, bed_with_disk};
+use crate::support::{Member, TIMEOUT, bed, bed_with_disk};
 
 async fn survives_a_power_failure(release: EtcdRelease) {
     let bed = bed(["m1"]);
@@ -23,8 +23,8 @@ async fn survives_a_power_failure(release: EtcdRelease) {
     host.start().unwrap();
     member.healthy().await;
     let endpoints = [member.endpoint.clone()];
-    let proof = verify::acked(&endpoints, tls, &acked).await.unwrap();
-    assert_eq!(proof.keys, 500);
+    let verified = verify::acked(&endpoints, tls, &acked).await.unwrap();
+    assert_eq!(verified.keys, 500);
 }
 
 #[tokio::test]
@@ -38,14 +38,14 @@ async fn a_member_of_3_5_comes_back_with_its_data_after_a_power_failure() {
 }
 
 #[tokio::test]
-async fn a_writer_feels_a_pulled_cable_and_a_frozen_host_and_loses_nothing() {
+async fn a_writer_notices_a_pulled_cable_and_a_frozen_host_and_loses_nothing() {
     let bed = bed(["m1"]);
     let host = bed.host("m1");
     let member = Member::start(host, EtcdRelease::V3_5).await;
     let mut config = WriterConfig::new(vec![member.endpoint.clone()], Some(member.tls.clone()));
     config.deadline = Duration::from_millis(300);
     let writer = Writer::start(config).await.unwrap();
-    writer.wait_for(20, PATIENCE).await.unwrap();
+    writer.wait_for(20, TIMEOUT).await.unwrap();
 
     for (begin, end) in [
         (Host::cut as fn(&_) -> _, Host::heal as fn(&_) -> _),
@@ -53,14 +53,14 @@ async fn a_writer_feels_a_pulled_cable_and_a_frozen_host_and_loses_nothing() {
     ] {
         let failures = writer.report().failed.len();
         begin(host).unwrap();
-        wait::until_async("a write to fail", PATIENCE, async || {
+        wait::until_async("a write to fail", TIMEOUT, async || {
             anyhow::ensure!(writer.report().failed.len() > failures);
             Ok(())
         })
         .await
         .unwrap();
         end(host).unwrap();
-        writer.wait_for(20, PATIENCE).await.unwrap();
+        writer.wait_for(20, TIMEOUT).await.unwrap();
     }
     let report = writer.stop();
     assert!(
@@ -73,7 +73,7 @@ async fn a_writer_feels_a_pulled_cable_and_a_frozen_host_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn a_full_disk_stops_etcd_and_room_brings_it_back() {
+async fn a_full_disk_stops_etcd_and_free_space_brings_it_back() {
     let bed = bed_with_disk("m1", 160 << 20);
     let host = bed.host("m1");
     let member = Member::start(host, EtcdRelease::V3_5).await;
@@ -82,9 +82,9 @@ async fn a_full_disk_stops_etcd_and_room_brings_it_back() {
         .await
         .unwrap();
     host.fill_disk().unwrap();
-    // What is set aside for the write-ahead log takes 64 MiB before the disk's end is felt.
-    wait::until_async("etcd to die of the full disk", PATIENCE, async || {
-        // A thousand of them, which are read at once in the end, are as much as a client accepts.
+    // etcd first uses up the 64 MiB preallocated for the write-ahead log.
+    wait::until_async("etcd to die of the full disk", TIMEOUT, async || {
+        // A page of 1,000 such values, as read at the end, is as much as a client accepts.
         let _ = etcd::load(&member.endpoint, tls, "/more/", 2400, 3500).await;
         anyhow::ensure!(host.log("etcd").contains("no space left on device"));
         let pod = host.pod("etcd")?;
@@ -95,7 +95,7 @@ async fn a_full_disk_stops_etcd_and_room_brings_it_back() {
     .await
     .unwrap();
     host.free_disk().unwrap();
-    // The container may have crashed twice and be waiting; a new start of the host forgets that.
+    // The container may be in back-off after two crashes; restarting the host resets that.
     host.kill_all();
     host.start().unwrap();
     member.healthy().await;
@@ -105,27 +105,27 @@ async fn a_full_disk_stops_etcd_and_room_brings_it_back() {
 }
 
 #[tokio::test]
-async fn a_host_with_a_wrong_clock_says_so_and_the_machine_does_not() {
+async fn a_clock_skew_affects_the_host_and_not_the_machine() {
     const AHEAD: i32 = 7200;
     let bed = bed(["m1"]);
     let host = bed.host("m1");
     let member = Member::start(host, EtcdRelease::V3_5).await;
-    let member_says = || date_of_member(host);
-    assert!(member_says().abs_diff(now()) <= 5);
+    let member_time = || date_of_member(host);
+    assert!(member_time().abs_diff(now()) <= 5);
 
     host.skew_clock(AHEAD).unwrap();
     let ahead = |time: u64| time.abs_diff(now() + 7200) <= 5;
-    assert!(ahead(member_says()), "{}", member_says());
-    // A new start of the host, and of etcd, keeps the wrong clock; the data does not suffer.
+    assert!(ahead(member_time()), "{}", member_time());
+    // The skew survives a restart of the host and of etcd, and does not harm the data.
     host.kill_all();
     host.start().unwrap();
     member.healthy().await;
-    assert!(ahead(member_says()), "{}", member_says());
+    assert!(ahead(member_time()), "{}", member_time());
 
     host.skew_clock(-AHEAD).unwrap();
-    assert!(member_says().abs_diff(now() - 7200) <= 5);
+    assert!(member_time().abs_diff(now() - 7200) <= 5);
     host.skew_clock(0).unwrap();
-    assert!(member_says().abs_diff(now()) <= 5);
+    assert!(member_time().abs_diff(now()) <= 5);
 }
 
 /// Returns the machine's time in seconds since 1970.
@@ -138,11 +138,11 @@ fn now() -> u64 {
 fn date_of_member(host: &Host) -> u64 {
     let script = "exec 3<>/dev/tcp/127.0.0.1/2381; \
         printf 'GET /health HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3";
-    let answer = host.run(&["bash", "-c", script]).unwrap().stdout;
-    let date = answer
+    let response = host.run(&["bash", "-c", script]).unwrap().stdout;
+    let date = response
         .lines()
         .find_map(|line| line.strip_prefix("Date: "))
-        .unwrap_or_else(|| panic!("no date in {answer:?}"));
+        .unwrap_or_else(|| panic!("no date in {response:?}"));
     let seconds = run(std::process::Command::new("date").args(["+%s", "--date", date])).unwrap();
     seconds.stdout.trim().parse().unwrap()
 }

@@ -5,21 +5,21 @@ use std::time::Duration;
 
 use etcdha_testbed::{ContainerStatus, EtcdRelease, Host, manifest, wait};
 
-use crate::support::{Member, PATIENCE, bed, start_kubelet};
+use crate::support::{Member, TIMEOUT, bed, start_kubelet};
 
-/// Waits until the etcd container's state is as wished.
-fn wait_for(host: &Host, what: &str, wish: impl Fn(&ContainerStatus) -> bool) {
-    wait::until(what, PATIENCE, || {
+/// Waits until the etcd container's status satisfies `condition`.
+fn wait_for(host: &Host, what: &str, condition: impl Fn(&ContainerStatus) -> bool) {
+    wait::until(what, TIMEOUT, || {
         let pod = host.pod("etcd")?;
         let found = pod.map(|pod| pod.containers[0].clone());
-        anyhow::ensure!(found.as_ref().is_some_and(&wish), "found {found:?}");
+        anyhow::ensure!(found.as_ref().is_some_and(&condition), "found {found:?}");
         Ok(())
     })
     .unwrap();
 }
 
 fn wait_gone(host: &Host) {
-    wait::until("the pod to be gone", PATIENCE, || {
+    wait::until("the pod to be gone", TIMEOUT, || {
         anyhow::ensure!(host.pod("etcd")?.is_none());
         Ok(())
     })
@@ -124,7 +124,7 @@ fn every_file_is_a_manifest_and_a_broken_one_is_named() {
     host.write_manifest("a.yaml.bak", &pod("backup")).unwrap();
     host.write_manifest(".b.yaml", &pod("hidden")).unwrap();
     host.write_manifest("c.txt", "not a pod").unwrap();
-    wait::until("the files to be seen", PATIENCE, || {
+    wait::until("the files to be seen", TIMEOUT, || {
         let status = host.status()?;
         anyhow::ensure!(status.pods.len() == 1 && status.pods[0].name == "backup");
         anyhow::ensure!(status.refused.len() == 1 && status.refused[0].file == "c.txt");

@@ -1,4 +1,4 @@
-//! What a killed run leaves, and who removes it.
+//! Cleanup of what a killed run leaves behind.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Lines};
@@ -7,16 +7,16 @@ use std::process::{Child, ChildStdout, Command, Stdio};
 
 use etcdha_testbed::{capture, run, sweep, wait};
 
-use crate::support::{PATIENCE, PROGRAM, bed};
+use crate::support::{PROGRAM, TIMEOUT, bed};
 
-/// Another program that makes a bed with host m1, and says where it lives.
+/// Another process that creates a bed with host m1 and prints where it is.
 struct Other {
     child: Child,
     init: i32,
-    // The next bed may take the same slot and so the same names: marks tell them apart.
+    // The next bed may take the same slot and thus the same names; markers tell them apart.
     netns: String,
     mark: PathBuf,
-    // Open as long as the program, which would die of a broken pipe.
+    // Kept open while the process runs, or it would die of a broken pipe.
     _output: Lines<BufReader<ChildStdout>>,
 }
 
@@ -33,7 +33,7 @@ impl Other {
         let line = lines
             .by_ref()
             .map(Result::unwrap)
-            // The test harness begins the line.
+            // The line starts with output of the test harness.
             .find(|line| line.contains("host m1 "))
             .unwrap();
         let field = |name: &str| {
@@ -56,8 +56,8 @@ impl Other {
 
     /// Returns whether its namespaces and its files are still there.
     fn left_something(&self) -> bool {
-        let look = capture(Command::new("ip").args(["-n", &self.netns, "link", "show", "mark"]));
-        self.mark.exists() || look.unwrap().status.success()
+        let link = capture(Command::new("ip").args(["-n", &self.netns, "link", "show", "mark"]));
+        self.mark.exists() || link.unwrap().status.success()
     }
 
     fn is_alive(&self) -> bool {
@@ -69,23 +69,23 @@ impl Other {
 fn a_killed_run_takes_its_processes_along_and_the_next_one_sweeps_the_rest() {
     let mut victim = Other::start();
     let mut survivor = Other::start();
-    // This one is no child of the host's first process, and stays.
+    // This process is not a child of the host's first process, so it survives.
     let mut stray = Command::new("ip")
         .args(["netns", "exec", &victim.netns, "sleep", "1000"])
         .spawn()
         .unwrap();
     let name = || fs::read_to_string(format!("/proc/{}/comm", stray.id())).unwrap();
-    wait::until_true("it to be in there", PATIENCE, || name() == "sleep\n").unwrap();
+    wait::until_true("it to be in there", TIMEOUT, || name() == "sleep\n").unwrap();
     victim.child.kill().unwrap();
     victim.child.wait().unwrap();
-    wait::until_true("the host's processes to die", PATIENCE, || {
+    wait::until_true("the host's processes to die", TIMEOUT, || {
         !victim.is_alive()
     })
     .unwrap();
 
-    // Any bed sweeps. One that another test makes at the same time may come first.
+    // Every new bed sweeps, so a concurrent test's bed may do it first.
     let bed = bed(["m1"]);
-    wait::until_true("the leftovers to be swept", PATIENCE, || {
+    wait::until_true("the leftovers to be swept", TIMEOUT, || {
         sweep().unwrap();
         !victim.left_something()
     })
@@ -94,7 +94,7 @@ fn a_killed_run_takes_its_processes_along_and_the_next_one_sweeps_the_rest() {
     assert!(survivor.is_alive() && survivor.left_something());
     assert!(bed.host("m1").run(&["true"]).unwrap().status.success());
 
-    // The end of its input is a survivor's regular end.
+    // Closing its stdin makes the survivor exit normally.
     drop(survivor.child.stdin.take());
     assert!(survivor.child.wait().unwrap().success());
     assert!(!survivor.is_alive() && !survivor.left_something());

@@ -1,7 +1,8 @@
-//! Does the test bed itself keep what it promises?
+//! Tests of the test bed itself.
 
 mod faults;
 mod growth;
 mod kubelet;
 mod leftovers;
 mod network;
+mod systemd;

@@ -1,16 +1,16 @@
-//! Who reaches whom: hosts of one bed, of two beds, the machine; IPv4 and IPv6.
+//! Connectivity between hosts of one bed, of two beds, and the machine, over IPv4 and IPv6.
 
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use etcdha_testbed::{EtcdRelease, Host, KubeadmPki, etcd, manifest, wait};
 
-use crate::support::{PATIENCE, bed, start_kubelet};
+use crate::support::{TIMEOUT, bed, start_kubelet};
 
 /// A port that nothing else on a host uses.
 const PORT: u16 = 7000;
 
-/// Returns whether a packet from the host gets an answer: a refused connection is one.
+/// Returns whether a packet from the host gets a response; a refused connection counts.
 fn reaches(from: &Host, to: IpAddr) -> bool {
     let script = format!("exec 3<>/dev/tcp/{to}/{PORT}");
     let output = from.run(&["timeout", "1", "bash", "-c", &script]).unwrap();
@@ -45,8 +45,8 @@ fn a_partition_cuts_two_hosts_and_no_third() {
     assert!(!reaches(m2, m1.address6().into()));
     assert!(reaches(m1, m3.address().into()));
     assert!(reaches(m3, m2.address().into()));
-    m1.reunite(m2).unwrap();
-    wait::until_true("the partition to end", PATIENCE, || {
+    m1.heal_partition(m2).unwrap();
+    wait::until_true("the partition to end", TIMEOUT, || {
         reaches(m1, m2.address().into()) && reaches(m2, m1.address6().into())
     })
     .unwrap();
@@ -59,18 +59,18 @@ fn two_beds_share_nothing() {
     assert_ne!(here.address(), there.address());
     assert!(!reaches(here, there.address().into()));
     std::fs::write(here.path("/etc/kubernetes/mark"), "here").unwrap();
-    let look = |host: &Host| host.run(&["cat", "/etc/kubernetes/mark"]).unwrap();
-    assert_eq!(look(here).stdout, "here");
-    assert!(!look(there).status.success());
+    let read_marker = |host: &Host| host.run(&["cat", "/etc/kubernetes/mark"]).unwrap();
+    assert_eq!(read_marker(here).stdout, "here");
+    assert!(!read_marker(there).status.success());
     there.kill_all();
-    assert_eq!(look(here).stdout, "here");
+    assert_eq!(read_marker(here).stdout, "here");
 }
 
 #[test]
 fn a_host_has_ports_and_files_of_its_own() {
     let bed = bed(["m1"]);
     let host = bed.host("m1");
-    // The machine's listener on all addresses takes no port from the host.
+    // A wildcard listener on the machine does not occupy the port on the host.
     let taken = TcpListener::bind("0.0.0.0:0").unwrap();
     let port = taken.local_addr().unwrap().port();
     let mut server = host
@@ -86,7 +86,7 @@ fn a_host_has_ports_and_files_of_its_own() {
         )
         .unwrap();
     let address = SocketAddr::new(host.address().into(), port);
-    wait::until("the host's own listener", PATIENCE, || {
+    wait::until("the host's own listener", TIMEOUT, || {
         Ok(TcpStream::connect_timeout(
             &address,
             Duration::from_secs(1),
@@ -101,7 +101,7 @@ fn a_host_has_ports_and_files_of_its_own() {
         assert!(host.path(path).exists());
         assert!(!std::path::Path::new(path).exists());
     }
-    // A program on the machine replaces the file, as a careful one does.
+    // A program on the machine replaces the file atomically, by rename.
     let staged = host.path("/etc/.hosts.new");
     std::fs::write(&staged, "192.0.2.1 replaced\n").unwrap();
     std::fs::rename(&staged, host.path("/etc/hosts")).unwrap();
@@ -120,7 +120,7 @@ async fn a_member_serves_on_ipv6_alone() {
     let text = manifest::render("m1", address, EtcdRelease::V3_5);
     host.write_manifest("etcd.yaml", &text).unwrap();
     let endpoint = format!("https://[{address}]:2379");
-    etcd::wait_healthy(&endpoint, Some(&pki.client()), PATIENCE)
+    etcd::wait_healthy(&endpoint, Some(&pki.client()), TIMEOUT)
         .await
         .unwrap();
 }

@@ -1,6 +1,6 @@
-//! Three living members whose certificates are renewed again and again, while clients make new connections
-//! to them. etcd reads certificate and key at each handshake, one file after the other: were
-//! there a moment at which they don't fit, some of these handshakes would fall into it.
+//! The certificates of three running members are renewed repeatedly while clients open new
+//! connections. etcd reads certificate and key at each handshake, one file after the other: if
+//! there were a moment at which they don't match, some of these handshakes would hit it.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpStream};
@@ -20,14 +20,16 @@ use crate::cluster::Cluster;
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
-/// Renewals of all pairs of all members, one run after the other.
+/// All pairs of all members are renewed at least this often, and until this many connections were
+/// made meanwhile.
 const RENEWALS: usize = 20;
+const CONNECTIONS: usize = 400;
 
-/// Between two connections of a client: without it, six clients would take all processors, and renewing would take ten
-/// times longer.
+/// Pause between two connections of a client. Without it, six clients would saturate the CPUs and
+/// renewing would take ten times longer.
 const PAUSE: Duration = Duration::from_millis(10);
 
-/// A client whose own pair lies where it is renewed, too, as that of a kube-apiserver.
+/// A client whose own certificate is renewed too, like that of a kube-apiserver.
 #[derive(Clone)]
 struct Client {
     address: SocketAddr,
@@ -35,9 +37,9 @@ struct Client {
 }
 
 impl Client {
-    /// A new connection with the pair that is there now, and one request over it: only its answer tells
-    /// that the server, too, was content.
-    fn ask(&self) -> Result<()> {
+    /// Connects with the current certificate and sends one request: only the response shows that
+    /// the server accepted the handshake too.
+    fn request(&self) -> Result<()> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(self.pki.join("etcd/ca.crt"))?)?;
         let pair = |ending| self.pki.join(format!("apiserver-etcd-client.{ending}"));
@@ -50,9 +52,9 @@ impl Client {
             .context("its own pair")?;
         let name = ServerName::from(self.address.ip());
         let mut connection = ClientConnection::new(Arc::new(config), name)?;
-        let patience = Duration::from_secs(30);
-        let mut socket = TcpStream::connect_timeout(&self.address, patience)?;
-        socket.set_read_timeout(Some(patience))?;
+        let timeout = Duration::from_secs(30);
+        let mut socket = TcpStream::connect_timeout(&self.address, timeout)?;
+        socket.set_read_timeout(Some(timeout))?;
         let mut stream = Stream::new(&mut connection, &mut socket);
         let request = format!(
             "GET /version HTTP/1.1\r\nHost: {}\r\nConnection: close\r\n\r\n",
@@ -67,21 +69,21 @@ impl Client {
     }
 }
 
-/// What the clients have seen.
+/// State shared with the client threads.
 #[derive(Default)]
-struct Seen {
-    is_over: AtomicBool,
-    asked: AtomicUsize,
+struct Shared {
+    is_stopped: AtomicBool,
+    requests: AtomicUsize,
 }
 
-/// Asks until it is over; returns what failed.
-fn ask_on(client: &Client, seen: &Seen) -> Vec<String> {
+/// Sends requests until told to stop, and returns the failures.
+fn request_until_stopped(client: &Client, shared: &Shared) -> Vec<String> {
     let mut failed = Vec::new();
-    while !seen.is_over.load(Ordering::Relaxed) {
-        if let Err(error) = client.ask() {
+    while !shared.is_stopped.load(Ordering::Relaxed) {
+        if let Err(error) = client.request() {
             failed.push(format!("{}: {error:#}", client.address));
         }
-        seen.asked.fetch_add(1, Ordering::Relaxed);
+        shared.requests.fetch_add(1, Ordering::Relaxed);
         thread::sleep(PAUSE);
     }
     failed
@@ -102,25 +104,26 @@ async fn no_handshake_fails_while_certificates_are_renewed() {
     });
     let clients: Vec<Client> = clients.collect();
     for client in &clients {
-        client.ask().unwrap();
+        client.request().unwrap();
     }
-    let seen = Arc::new(Seen::default());
-    let asking = clients.into_iter().map(|client| {
-        let seen = Arc::clone(&seen);
-        thread::spawn(move || ask_on(&client, &seen))
+    let shared = Arc::new(Shared::default());
+    let threads = clients.into_iter().map(|client| {
+        let shared = Arc::clone(&shared);
+        thread::spawn(move || request_until_stopped(&client, &shared))
     });
-    let asking: Vec<_> = asking.collect();
+    let threads: Vec<_> = threads.collect();
 
-    for _ in 0..RENEWALS {
+    let mut renewals = 0;
+    while renewals < RENEWALS || shared.requests.load(Ordering::Relaxed) < CONNECTIONS {
+        renewals += 1;
         let run = cluster.run_expecting(0, &["certs", "renew", "--yes"]);
         assert!(run.stdout.contains("12 renewed."), "{}", run.stdout);
     }
 
-    seen.is_over.store(true, Ordering::Relaxed);
-    let failed = asking.into_iter().flat_map(|it| it.join().unwrap());
+    shared.is_stopped.store(true, Ordering::Relaxed);
+    let failed = threads.into_iter().flat_map(|it| it.join().unwrap());
     let failed: Vec<String> = failed.collect();
-    let asked = seen.asked.load(Ordering::Relaxed);
-    eprintln!("{asked} new connections during {RENEWALS} renewals");
-    assert_eq!(failed, Vec::<String>::new(), "of {asked}");
-    assert!(asked > RENEWALS * 20, "only {asked} connections were made");
+    let requests = shared.requests.load(Ordering::Relaxed);
+    eprintln!("{requests} new connections during {renewals} renewals");
+    assert_eq!(failed, Vec::<String>::new(), "of {requests}");
 }

@@ -1,4 +1,4 @@
-//! What etcd makes of certificates and lists that etcdha made.
+//! How etcd handles the certificates and CRLs that etcdha issues.
 
 mod handshakes;
 mod renew;

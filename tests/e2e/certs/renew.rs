@@ -1,5 +1,5 @@
-//! A living member serves what `certs renew` put in place, to each new connection, while it goes on
-//! writing.
+//! A running member serves the certificates from `certs renew` to each new connection, without
+//! interrupting writes.
 
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -9,19 +9,19 @@ use etcdha_testbed::etcd::{ClientTls, connect};
 use etcdha_testbed::{EtcdRelease, capture, require_tool, wait};
 
 use crate::cluster::Cluster;
-use crate::support::{PATIENCE, bed};
+use crate::support::{TIMEOUT, bed};
 
 /// The serial number of a certificate file, as openssl reads it.
 fn serial_of(path: &std::path::Path) -> String {
     let openssl = require_tool("openssl", "openssl").unwrap();
     let mut command = Command::new(openssl);
     command.args(["x509", "-noout", "-serial", "-in"]).arg(path);
-    let said = capture(&mut command).unwrap();
-    assert!(said.stdout.starts_with("serial="), "{}", said.stderr);
-    said.stdout.trim().to_owned()
+    let output = capture(&mut command).unwrap();
+    assert!(output.stdout.starts_with("serial="), "{}", output.stderr);
+    output.stdout.trim().to_owned()
 }
 
-/// The serial number of the certificate that a port shows to a connection made now, as openssl sees it.
+/// The serial number of the certificate that a port presents to a new openssl connection.
 fn served(cluster: &Cluster, port: u16) -> Result<String> {
     let address = format!("{}:{port}", cluster.host("m1").address());
     let openssl = require_tool("openssl", "openssl")?;
@@ -73,19 +73,19 @@ async fn new_connections_see_the_renewed_certificates_and_no_write_fails() {
     assert!(started > 0);
     let mut writes = cluster.load(200).await;
     let writer = cluster.writer().await;
-    writer.wait_for(20, PATIENCE).await.unwrap();
+    writer.wait_for(20, TIMEOUT).await.unwrap();
 
-    let words = ["certs", "renew", "m1", "--kind", "server", "--kind", "peer"];
-    let dry = [&words[..], &["--dry-run"]].concat();
+    let args = ["certs", "renew", "m1", "--kind", "server", "--kind", "peer"];
+    let dry = [&args[..], &["--dry-run"]].concat();
     cluster.run_expecting(0, &dry);
-    let yes = [&words[..], &["--yes"]].concat();
+    let yes = [&args[..], &["--yes"]].concat();
     let run = cluster.run_expecting(0, &yes);
     assert!(run.stdout.contains("2 renewed."), "{}", run.stdout);
 
     for ((port, file), before) in ports.into_iter().zip(before) {
         let renewed = serial_of(&pki.join(file));
         assert_ne!(renewed, before);
-        let seen = wait::until("the new certificate", PATIENCE, || {
+        let seen = wait::until("the new certificate", TIMEOUT, || {
             let seen = served(&cluster, port)?;
             ensure!(seen == renewed, "{port} still shows {seen}");
             Ok(seen)
@@ -94,7 +94,7 @@ async fn new_connections_see_the_renewed_certificates_and_no_write_fails() {
     }
     read(&cluster, &cluster.tls).await.unwrap();
 
-    // The clients' own certificates, under the same connection and the same writer.
+    // Now the client certificates, with the same connection and the same writer.
     let run = cluster.run_expecting(0, &["certs", "renew", "m1", "--yes"]);
     assert!(run.stdout.contains("4 renewed."), "{}", run.stdout);
     let renewed = ClientTls {
@@ -104,11 +104,11 @@ async fn new_connections_see_the_renewed_certificates_and_no_write_fails() {
     };
     read(&cluster, &renewed).await.unwrap();
 
-    writer.wait_for(20, PATIENCE).await.unwrap();
+    writer.wait_for(20, TIMEOUT).await.unwrap();
     let report = writer.stop();
     assert_eq!(report.failed, Vec::<String>::new(), "no write fails");
     writes.extend(report.acked);
-    cluster.prove(&["m1"], &writes).await;
+    cluster.verify(&["m1"], &writes).await;
     assert_eq!(starts(&cluster), started, "etcd was not restarted");
     let pki = pki.display().to_string();
     cluster.run_expecting(0, &["certs", "check", &pki, "--node", "m1"]);

@@ -1,4 +1,4 @@
-//! A revoked client is refused by a running member, and no other.
+//! A running member rejects a revoked client, and no other.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use etcdha_testbed::etcd::{ClientTls, connect};
 use etcdha_testbed::{EtcdRelease, manifest, wait};
 
 use crate::cluster::Cluster;
-use crate::support::{PATIENCE, bed};
+use crate::support::{TIMEOUT, bed};
 
 const CRL: &str = "/etc/kubernetes/pki/etcd/ca.crl";
 
-/// One linearizable read over a new connection: lists count for new connections only.
+/// One linearizable read over a new connection, because CRLs apply only to new connections.
 async fn read(cluster: &Cluster, tls: &ClientTls) -> Result<()> {
     let endpoint = &cluster.endpoints(&["m1"])[0];
     let mut client = connect(endpoint, Some(tls), Duration::from_secs(2)).await?;
@@ -20,7 +20,7 @@ async fn read(cluster: &Cluster, tls: &ClientTls) -> Result<()> {
 }
 
 async fn wait_until_read(cluster: &Cluster, tls: &ClientTls) {
-    wait::until_async("a read", PATIENCE, async || read(cluster, tls).await)
+    wait::until_async("a read", TIMEOUT, async || read(cluster, tls).await)
         .await
         .unwrap();
 }
@@ -38,7 +38,7 @@ async fn a_revoked_client_is_refused_and_another_is_not() {
         key: pki.join("apiserver-etcd-client.key"),
     };
 
-    // etcd refuses everybody while the file is missing, so an empty list comes first.
+    // etcd rejects every client while the file is missing, so write an empty CRL first.
     let crl = host.path(CRL).display().to_string();
     let made = cluster.run_expecting(0, &["certs", "revoke", "--refresh", "--crl", &crl, "--yes"]);
     // The CA is kubeadm's.
@@ -48,7 +48,7 @@ async fn a_revoked_client_is_refused_and_another_is_not() {
     let text = plain.replace(flag, &format!("{flag}    - --client-crl-file={CRL}\n"));
     assert_ne!(plain, text);
     host.write_manifest("etcd.yaml", &text).unwrap();
-    wait::until_true("etcd to start with the list", PATIENCE, || {
+    wait::until_true("etcd to start with the list", TIMEOUT, || {
         host.log("etcd").contains("--client-crl-file")
     })
     .unwrap();
@@ -56,15 +56,15 @@ async fn a_revoked_client_is_refused_and_another_is_not() {
     wait_until_read(&cluster, &apiserver).await;
 
     let cert = probe.cert.display().to_string();
-    let words = ["certs", "revoke", &cert, "--crl", &crl, "--yes"];
-    let revoked = cluster.run_expecting(0, &words);
+    let args = ["certs", "revoke", &cert, "--crl", &crl, "--yes"];
+    let revoked = cluster.run_expecting(0, &args);
     assert!(
         revoked.stdout.contains("list 2, 1 revoked"),
         "{}",
         revoked.stdout
     );
 
-    let refused = wait::until_async("the refusal", PATIENCE, async || {
+    let refused = wait::until_async("the refusal", TIMEOUT, async || {
         match read(&cluster, &probe).await {
             Ok(()) => bail!("the revoked client was let in"),
             Err(_) => Ok(()),
@@ -72,7 +72,7 @@ async fn a_revoked_client_is_refused_and_another_is_not() {
     });
     refused.await.unwrap();
     wait_until_read(&cluster, &apiserver).await;
-    // It is the list that keeps it out, for good.
+    // The rejection is permanent, and caused by the CRL.
     assert!(read(&cluster, &probe).await.is_err());
     let log = host.log("etcd");
     assert!(log.contains("revoked"), "{log}");

@@ -1,15 +1,15 @@
-//! More keys than one answer holds: etcd's client library takes 4 MiB.
+//! More keys than fit into one response: etcd's client library accepts 4 MiB.
 
 use std::time::Duration;
 
 use etcd_client::DeleteOptions;
-use etcdha::cluster::{ClusterAccess, Connection};
-use etcdha::model::Revision;
+use etcdha_clients::etcd::{ClusterAccess, Connection};
+use etcdha_model::Revision;
 use etcdha_testbed::EtcdRelease;
 use etcdha_testbed::etcd::{connect, load};
 
 use crate::cluster::Cluster;
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 /// Their names alone have more than 5 MiB.
 const KEYS: usize = 25_000;
@@ -34,7 +34,7 @@ async fn changes_are_counted_however_many_there_are() {
         put(&format!("/registry/pods/{long}"), KEYS).await;
         put(&format!("/registry/events/{long}"), 20).await;
         put("/registry/pods/old-", 5).await;
-        let mut client = connect(&endpoint, Some(&cluster.tls), PATIENCE)
+        let mut client = connect(&endpoint, Some(&cluster.tls), TIMEOUT)
             .await
             .unwrap();
         let ten = DeleteOptions::new().with_prefix();

@@ -1,7 +1,7 @@
-//! What releases of etcd do differently, played with them.
+//! Differences between etcd releases, tested against the real binaries.
 
+mod fixture;
 mod many_keys;
 mod password;
 mod promotions;
 mod quorum_of_3_4;
-mod stage;

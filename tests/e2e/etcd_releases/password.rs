@@ -1,19 +1,19 @@
-//! A cluster with etcd's own authentication: who may ask what changed with 3.5.28, and a learner gives nobody a
-//! token.
+//! A cluster with etcd's own authentication: the permissions changed with 3.5.28, and a learner
+//! issues no tokens.
 
-use super::stage::{NAMES, Program, Stage};
+use super::fixture::{Fixture, NAMES, Program};
 
 const PASSWORD: &str = "open-sesame";
 
 async fn grows_with_a_password(program: Program) {
-    let stage = Stage::with(program).await;
-    stage.etcdctl(&["user", "add", &format!("root:{PASSWORD}")]);
-    stage.etcdctl(&["user", "grant-role", "root", "root"]);
-    stage.etcdctl(&["auth", "enable"]);
+    let fixture = Fixture::with(program).await;
+    fixture.etcdctl(&["user", "add", &format!("root:{PASSWORD}")]);
+    fixture.etcdctl(&["user", "grant-role", "root", "root"]);
+    fixture.etcdctl(&["auth", "enable"]);
 
-    let status = stage.as_root(0, PASSWORD, &["status"]);
+    let status = fixture.as_root(0, PASSWORD, &["status"]);
     assert!(status.stdout.contains("healthy"), "{}", status.stdout);
-    let refused = stage.as_root(1, "wrong", &["status"]);
+    let refused = fixture.as_root(1, "wrong", &["status"]);
     assert!(
         refused.stderr.contains("invalid user ID or password"),
         "{}",
@@ -21,13 +21,13 @@ async fn grows_with_a_password(program: Program) {
     );
 
     let grow = ["member", "add", "m2", "m3", "--yes", "--wait=60s"];
-    let grown = stage.as_root(0, PASSWORD, &grow);
+    let grown = fixture.as_root(0, PASSWORD, &grow);
     assert!(
         grown.stdout.contains("3 voting members"),
         "{}",
         grown.stdout
     );
-    let status = stage.as_root(0, PASSWORD, &["status", "-o", "json"]);
+    let status = fixture.as_root(0, PASSWORD, &["status", "-o", "json"]);
     let status: serde_json::Value = serde_json::from_str(&status.stdout).unwrap();
     let members = status["members"].as_array().unwrap();
     assert_eq!(members.len(), NAMES.len());
@@ -35,13 +35,13 @@ async fn grows_with_a_password(program: Program) {
         members.iter().all(|member| member["healthy"] == true),
         "{status}"
     );
-    stage.as_root(0, PASSWORD, &["snapshot", "save", "with-user.db"]);
+    fixture.as_root(0, PASSWORD, &["snapshot", "save", "with-user.db"]);
 
-    // Nobody gives a token without a quorum; what needs none is answered still.
+    // Without a quorum no token is issued; requests that need none are still answered.
     for name in ["m2", "m3"] {
-        stage.cluster.host(name).kill_all();
+        fixture.cluster.host(name).kill_all();
     }
-    let lost = stage.as_root(5, PASSWORD, &["status", "--timeout=3s"]);
+    let lost = fixture.as_root(5, PASSWORD, &["status", "--timeout=3s"]);
     assert!(lost.stdout.contains("no quorum"), "{}", lost.stdout);
 }
 

@@ -1,18 +1,19 @@
-//! etcd 3.5.16 forgets in its database that a learner was promoted, and starts with a later 3.5 repair it.
+//! etcd 3.5.16 does not record a learner's promotion in its database. Restarts with a later 3.5
+//! repair that.
 
 use std::fs::File;
 
 use anyhow::{Context, ensure};
-use etcdha::datadir::bolt::Image;
-use etcdha::datadir::schema::MemberJson;
+use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::datadir::schema::MemberJson;
 use etcdha_testbed::wait;
 
-use super::stage::{NAMES, Program, Stage};
-use crate::support::PATIENCE;
+use super::fixture::{Fixture, NAMES, Program};
+use crate::support::TIMEOUT;
 
-/// How many learners the database of a host lists, of how many members.
-fn learners(stage: &Stage, name: &str) -> anyhow::Result<(usize, usize)> {
-    let path = stage
+/// Returns the number of learners and of all members in a host's database.
+fn learners(fixture: &Fixture, name: &str) -> anyhow::Result<(usize, usize)> {
+    let path = fixture
         .cluster
         .host(name)
         .path("/var/lib/etcd/member/snap/db");
@@ -30,10 +31,10 @@ fn learners(stage: &Stage, name: &str) -> anyhow::Result<(usize, usize)> {
     Ok((learners, all))
 }
 
-fn wait_for_learners(stage: &Stage, name: &str, count: usize) {
+fn wait_for_learners(fixture: &Fixture, name: &str, count: usize) {
     let what = format!("{count} learners in the database of {name}");
-    wait::until(&what, PATIENCE, || {
-        let found = learners(stage, name)?;
+    wait::until(&what, TIMEOUT, || {
+        let found = learners(fixture, name)?;
         ensure!(found == (count, NAMES.len()), "{found:?}");
         Ok(())
     })
@@ -41,10 +42,10 @@ fn wait_for_learners(stage: &Stage, name: &str, count: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_3_5_16_forgets_is_told_and_starts_with_a_later_release_repair_it() {
-    let stage = Stage::with(Program::Old).await;
-    let cluster = &stage.cluster;
-    // An upgrade by the way would leave members that can't follow.
+async fn promotions_forgotten_by_3_5_16_are_reported_and_a_later_release_repairs_them() {
+    let fixture = Fixture::with(Program::Old).await;
+    let cluster = &fixture.cluster;
+    // Upgrading as part of the growth would leave members that can't follow.
     let newer = ["member", "add", "--dry-run", "--etcd-version=3.6.9"];
     let refused = cluster.run_expecting(3, &newer);
     assert!(
@@ -54,20 +55,20 @@ async fn what_3_5_16_forgets_is_told_and_starts_with_a_later_release_repair_it()
     );
 
     let grown = cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
-    let told = "start every member twice with etcd 3.5.26";
-    let is_told = |text: &str| text.replace('\n', " ").contains(told);
+    let advice = "start every member twice with etcd 3.5.26";
+    let has_advice = |text: &str| text.replace('\n', " ").contains(advice);
     let text = format!("{}{}", grown.stdout, grown.stderr);
-    assert!(is_told(&text), "{text}");
+    assert!(has_advice(&text), "{text}");
     let status = cluster.run_expecting(0, &["status"]);
-    assert!(is_told(&status.stdout), "{}", status.stdout);
+    assert!(has_advice(&status.stdout), "{}", status.stdout);
     for name in NAMES {
-        wait_for_learners(&stage, name, 2);
+        wait_for_learners(&fixture, name, 2);
     }
 
-    // Twice: the last one to start has missed what the others said.
+    // Twice, because the last member to start has missed what the others published.
     for name in [NAMES, NAMES].concat() {
-        stage.restart(name, Program::New);
-        wait::until("every member to be healthy", PATIENCE, || {
+        fixture.restart(name, Program::New);
+        wait::until("every member to be healthy", TIMEOUT, || {
             let status = cluster.run(&["status", "-o", "json"]);
             let status: serde_json::Value = serde_json::from_str(&status.stdout)?;
             let members = status["members"].as_array().context("no members")?;
@@ -78,8 +79,8 @@ async fn what_3_5_16_forgets_is_told_and_starts_with_a_later_release_repair_it()
         .unwrap();
     }
     for name in NAMES {
-        wait_for_learners(&stage, name, 0);
+        wait_for_learners(&fixture, name, 0);
     }
     let status = cluster.run_expecting(0, &["status"]);
-    assert!(!is_told(&status.stdout), "{}", status.stdout);
+    assert!(!has_advice(&status.stdout), "{}", status.stdout);
 }

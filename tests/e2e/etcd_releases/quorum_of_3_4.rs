@@ -1,15 +1,16 @@
-//! etcd 3.4 lists members without asking a quorum, and gives no hash of the revision that it was compacted at.
+//! etcd 3.4 lists members without consulting a quorum, and returns no hash for the revision at
+//! which it was compacted.
 
 use etcdha_testbed::EtcdRelease;
 
-use super::stage::etcdctl;
+use super::fixture::etcdctl;
 use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compacted_3_4_grows_and_its_survivor_is_saved() {
     let cluster = Cluster::single(EtcdRelease::V3_4).await;
     let writes = cluster.load(10).await;
-    // At the newest revision: nobody has written since.
+    // Compact at the newest revision: nothing has been written since.
     let newest = writes.last().unwrap().revision.to_string();
     etcdctl(&cluster, EtcdRelease::V3_4, &["compact", &newest]);
     cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);

@@ -1,13 +1,14 @@
-//! The front end on nftables: a worker reaches three masters through a virtual address, as nft(8) and curl(1) see it.
+//! The front end on nftables: a worker reaches three masters through a virtual address, as seen by
+//! nft(8) and curl(1).
 //!
-//! The plane ipvs is tested in a guest (`tests/ipvs`), since not every kernel has it.
+//! IPVS mode is tested in a VM guest (`tests/ipvs`), since not every kernel has it.
 
-mod care;
+mod controller;
+mod fixture;
 mod once;
 mod programs;
-mod stage;
 mod this_host;
-mod through;
+mod vip_probe;
 
+pub(crate) use fixture::{Fixture, SOON, VIP};
 pub(crate) use programs::TLS_SERVER;
-pub(crate) use stage::{SOON, Stage, VIP};

@@ -1,6 +1,6 @@
-//! What answers on a master and what asks, in Python.
+//! Test servers for the masters and a test client, in Python.
 
-/// Answers every request with its own name and the peer's address; SLOW is a path that takes half a minute.
+/// Answers every request with its own name and the peer's address. `/slow` streams without end.
 pub(super) const SERVER: &str = r#"
 import http.server, socket, sys, time
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -19,7 +19,7 @@ class Server(http.server.ThreadingHTTPServer):
 Server(("::", 6443), Handler).serve_forever()
 "#;
 
-/// The same over TLS, answering 200 to /readyz, with a certificate of its own making.
+/// The same over TLS, answering 200 to /readyz, with a self-signed certificate.
 pub(crate) const TLS_SERVER: &str = r#"
 import http.server, ssl, subprocess, sys, tempfile
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -41,7 +41,7 @@ server.socket = context.wrap_socket(server.socket, server_side=True, do_handshak
 server.serve_forever()
 "#;
 
-/// Opens a connection, says so, keeps sending, and ends when it is reset.
+/// Opens a connection, prints the response, keeps sending, and exits when it is reset.
 pub(super) const CLIENT: &str = r#"
 import socket, sys, time
 connection = socket.create_connection((sys.argv[1], 6443), 3)

@@ -2,22 +2,22 @@
 
 use etcdha_testbed::Output;
 
-use super::stage::{EVEN, Stage, VIP};
+use super::fixture::{EVEN, Fixture, VIP};
 use crate::support::BINARY;
 
-/// A worker that is this very host: the plan sets its kernel up, too.
+/// A worker on which etcdha runs locally, so the plan configures its kernel too.
 struct Worker<'s> {
-    stage: &'s Stage,
+    fixture: &'s Fixture,
 }
 
 impl Worker<'_> {
     const NAME: &'static str = "api.prod.test";
     const HOSTS: &'static str = "127.0.0.1 localhost\n10.9.9.9 other # no line feed";
 
-    fn new(stage: &Stage) -> Worker<'_> {
-        let state = stage.worker().path("/var/lib/etcdha");
+    fn new(fixture: &Fixture) -> Worker<'_> {
+        let state = fixture.worker().path("/var/lib/etcdha");
         let masters = ["m1", "m2", "m3"].map(|name| {
-            let (address, root) = (stage.host(name).address(), stage.host(name).root());
+            let (address, root) = (fixture.host(name).address(), fixture.host(name).root());
             format!(
                 "- {{name: {name}, address: {address}, root: {}}}\n",
                 root.display()
@@ -29,10 +29,10 @@ impl Worker<'_> {
              members:\n{}- {{name: w1, address: {}, roles: [worker]}}\n",
             Self::NAME,
             masters.concat(),
-            stage.worker().address()
+            fixture.worker().address()
         );
         std::fs::write(state.join("etcdha.yaml"), text).unwrap();
-        std::fs::write(stage.worker().path("/etc/hosts"), Self::HOSTS).unwrap();
+        std::fs::write(fixture.worker().path("/etc/hosts"), Self::HOSTS).unwrap();
         let ca = state.join("ca.crt");
         let ca = ca.to_string_lossy();
         let make = [
@@ -53,63 +53,65 @@ impl Worker<'_> {
             "-days",
             "2",
         ];
-        let made = stage.worker().run(&make).unwrap();
+        let made = fixture.worker().run(&make).unwrap();
         assert!(made.status.success(), "{made:?}");
-        Worker { stage }
+        Worker { fixture }
     }
 
-    fn words(command: &str) -> Vec<String> {
-        let words = format!("{command} --config /var/lib/etcdha/etcdha.yaml --yes");
+    fn arguments(command: &str) -> Vec<String> {
+        let arguments = format!("{command} --config /var/lib/etcdha/etcdha.yaml --yes");
         let ca = command
             .contains("install")
             .then_some(" --nodes w1 --ca /var/lib/etcdha/ca.crt");
-        let words = words + ca.unwrap_or_default();
-        words.split_whitespace().map(str::to_owned).collect()
+        let arguments = arguments + ca.unwrap_or_default();
+        arguments.split_whitespace().map(str::to_owned).collect()
     }
 
     fn run(&self, command: &str) -> Output {
-        let words = Self::words(command);
+        let arguments = Self::arguments(command);
         let program = [BINARY].into_iter();
-        let argv: Vec<_> = program.chain(words.iter().map(String::as_str)).collect();
-        let output = self.stage.worker().run(&argv).unwrap();
+        let argv: Vec<_> = program
+            .chain(arguments.iter().map(String::as_str))
+            .collect();
+        let output = self.fixture.worker().run(&argv).unwrap();
         assert!(output.status.success(), "{command}: {output:?}");
         output
     }
 
-    /// Kills the command after so many milliseconds.
+    /// Runs the command and kills it after `millis` milliseconds.
     fn killed(&self, command: &str, millis: u32) {
-        let (words, time) = (Self::words(command), format!("0.{millis:03}"));
+        let (arguments, time) = (Self::arguments(command), format!("0.{millis:03}"));
         let program = ["timeout", "--signal=KILL", &time, BINARY];
         let argv: Vec<_> = program
             .into_iter()
-            .chain(words.iter().map(String::as_str))
+            .chain(arguments.iter().map(String::as_str))
             .collect();
-        self.stage.worker().run(&argv).unwrap();
+        self.fixture.worker().run(&argv).unwrap();
     }
 
     fn hosts(&self) -> String {
-        let output = self.stage.worker().run(&["cat", "/etc/hosts"]);
+        let output = self.fixture.worker().run(&["cat", "/etc/hosts"]);
         output.unwrap().stdout
     }
 
-    /// Every trace that is left.
+    /// Lists every file, route and table that is left.
     fn traces(&self) -> String {
         let find = "find /etc/etcdha /etc/kubernetes/manifests /etc/sysctl.d /etc/modules-load.d /etc/systemd/system \
                     /var/lib/etcdha/frontend -type f -path '*frontend*' 2>/dev/null; \
                     ip route show table local | grep 169.254.247; nft list tables | grep etcdha";
-        let output = self.stage.worker().run(&["sh", "-c", find]);
+        let output = self.fixture.worker().run(&["sh", "-c", find]);
         output.unwrap().stdout
     }
 }
 
 #[test]
-fn this_very_host_is_installed_on_killed_undone_and_left_without_a_trace() {
-    let stage = Stage::new();
-    let worker = Worker::new(&stage);
+fn a_local_install_survives_kills_and_is_removed_without_a_trace() {
+    let fixture = Fixture::new();
+    let worker = Worker::new(&fixture);
     worker.run("frontend install");
     let pod = "/etc/kubernetes/manifests/etcdha-frontend.yaml";
     assert!(worker.traces().contains(pod), "{}", worker.traces());
-    assert_eq!(stage.answers("w1", Worker::NAME, 6), EVEN);
+    assert_eq!(fixture.answers("w1", Worker::NAME, 6), EVEN);
     let again = worker.run("frontend install");
     assert!(again.stderr.contains("Nothing to do"), "{again:?}");
     worker.run("undo");
@@ -122,7 +124,7 @@ fn this_very_host_is_installed_on_killed_undone_and_left_without_a_trace() {
         worker.killed("frontend install", millis);
     }
     worker.run("frontend install");
-    assert_eq!(stage.answers("w1", Worker::NAME, 6), EVEN);
+    assert_eq!(fixture.answers("w1", Worker::NAME, 6), EVEN);
     for millis in [10, 20, 30, 45, 60, 90] {
         worker.killed("frontend install --remove", millis);
     }
@@ -133,11 +135,11 @@ fn this_very_host_is_installed_on_killed_undone_and_left_without_a_trace() {
     );
 
     worker.run("frontend install --by unit");
-    stage.front(0, "clean --yes");
+    fixture.frontend(0, "clean --yes");
     assert_eq!(
         (worker.traces().as_str(), worker.hosts().as_str()),
         ("", Worker::HOSTS)
     );
-    let nothing = stage.front(0, "clean --yes");
+    let nothing = fixture.frontend(0, "clean --yes");
     assert!(nothing.stdout.contains("Nothing was there"), "{nothing:?}");
 }

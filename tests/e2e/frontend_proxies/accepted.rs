@@ -1,8 +1,8 @@
-//! Each program takes its text, for every number of masters and both families.
+//! Each proxy accepts its generated configuration, for any number of masters and both IP families.
 
 use std::fmt::Write as _;
 
-use super::stage::{Stage, check, etcdha};
+use super::fixture::{Fixture, check, etcdha};
 
 fn cluster(masters: usize, families: &str) -> String {
     let vips = match families {
@@ -30,13 +30,13 @@ fn cluster(masters: usize, families: &str) -> String {
 }
 
 #[test]
-fn each_program_accepts_its_text() {
-    let stage = Stage::new();
-    let host = stage.host("m1");
+fn each_proxy_accepts_its_configuration() {
+    let fixture = Fixture::new();
+    let host = fixture.host("m1");
     let mut wrong = Vec::new();
     for masters in [1, 3, 5] {
         for families in ["IPv4", "IPv6", "both"] {
-            let file = stage.place("checked.yaml");
+            let file = fixture.scratch_path("checked.yaml");
             std::fs::write(&file, cluster(masters, families)).unwrap();
             let file = file.display().to_string();
             let checks: [(&str, &str, &[&str]); 4] = [
@@ -70,19 +70,20 @@ fn each_program_accepts_its_text() {
                     output.stdout,
                     output.stderr
                 );
-                if let Err(told) = check(host, program, words) {
-                    wrong.push(format!("{kind}, {masters} masters, {families}: {told}"));
+                if let Err(message) = check(host, program, words) {
+                    wrong.push(format!("{kind}, {masters} masters, {families}: {message}"));
                 }
             }
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 
-    // keepalived-lvs and keepalived have one place: the later replaces the earlier, and a stranger's stays.
-    let stranger = "echo 'global_defs { }' >/run/keepalived.conf";
-    host.run(&["sh", "-c", stranger]).unwrap();
+    // keepalived-lvs and keepalived share a path: the later replaces the earlier, but a foreign
+    // file is not overwritten.
+    let foreign = "echo 'global_defs { }' >/run/keepalived.conf";
+    host.run(&["sh", "-c", foreign]).unwrap();
     let binary = etcdha().display().to_string();
-    let file = stage.place("checked.yaml").display().to_string();
+    let file = fixture.scratch_path("checked.yaml").display().to_string();
     let output = host.run(&[
         &binary,
         "frontend",

@@ -1,10 +1,10 @@
 //! haproxy, keepalived and nginx as `frontend write` renders them, run by the real programs.
 //!
-//! keepalived with IPVS is tested in a guest (`tests/ipvs`), since not every kernel has it.
+//! keepalived with IPVS is tested in a VM guest (`tests/ipvs`), since not every kernel has it.
 
 mod accepted;
-mod books;
+mod fixture;
 mod haproxy;
+mod history;
 mod keepalived;
-mod stage;
 mod verdicts;

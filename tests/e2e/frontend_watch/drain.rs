@@ -5,10 +5,10 @@ use std::os::unix::fs::PermissionsExt;
 use etcdha_testbed::wait;
 use rustix::process::Signal;
 
-use super::{Cared, TICK};
+use super::{ControlledNode, TICK};
 use crate::frontend::{SOON, VIP};
 
-/// Keeps one connection and says again and again who answers on it.
+/// Keeps one connection open and repeatedly prints which server answers on it.
 const KEEPER: &str = r#"
 import socket, ssl, sys, time
 context = ssl.create_default_context()
@@ -28,101 +28,102 @@ while True:
 
 #[test]
 fn a_drained_server_keeps_its_connections_and_gets_no_new_ones_until_it_is_undrained() {
-    let mut cared = Cared::new("");
-    let mut keeper = cared
-        .stage
+    let mut node = ControlledNode::new("");
+    let mut keeper = node
+        .fixture
         .worker()
         .spawn("keeper", &["python3", "-c", KEEPER, VIP])
         .unwrap();
-    let told = |cared: &Cared| cared.stage.worker().log("keeper");
-    wait::until_true("an answer", SOON, || told(&cared).lines().count() > 1).unwrap();
-    let name = told(&cared).lines().next().unwrap().to_owned();
+    let keeper_log = |node: &ControlledNode| node.fixture.worker().log("keeper");
+    wait::until_true("an answer", SOON, || keeper_log(&node).lines().count() > 1).unwrap();
+    let name = keeper_log(&node).lines().next().unwrap().to_owned();
     let others: Vec<_> = ["m1", "m2", "m3"]
         .into_iter()
         .filter(|it| *it != name)
         .collect();
-    let address = cared.address(&name);
+    let address = node.address(&name);
 
-    let plan = cared.front(0, &format!("drain {address} --dry-run"));
+    let plan = node.frontend(0, &format!("drain {address} --dry-run"));
     assert!(
-        plan.stdout.contains("care on this node follows the list"),
+        plan.stdout
+            .contains("the controller on this node applies the list"),
         "{}",
         plan.stdout
     );
-    assert_eq!(cared.answers(6).len(), 3, "a dry run drains nobody");
-    let done = cared.front(0, &format!("drain {address} --yes"));
+    assert_eq!(node.answers(6).len(), 3, "a dry run drains nobody");
+    let done = node.frontend(0, &format!("drain {address} --yes"));
     assert!(
         done.stdout.contains("gets no new connections"),
         "{}",
         done.stdout
     );
-    assert_eq!(cared.answers(8), others);
-    let mode = std::fs::metadata(format!("{}/frontend/drained.json", cared.state)).unwrap();
+    assert_eq!(node.answers(8), others);
+    let mode = std::fs::metadata(format!("{}/frontend/drained.json", node.state)).unwrap();
     assert_eq!(mode.permissions().mode() & 0o777, 0o600);
 
-    // Also after care was killed and started again.
-    cared.stop(Signal::KILL);
-    cared.start();
+    // Also after the controller was killed and restarted.
+    node.stop(Signal::KILL);
+    node.start();
     std::thread::sleep(TICK);
-    assert_eq!(cared.answers(8), others);
-    let status = cared.front(0, "status");
+    assert_eq!(node.answers(8), others);
+    let status = node.frontend(0, "status");
     assert!(
         status.stdout.contains("draining (by hand)"),
         "{}",
         status.stdout
     );
-    let before = told(&cared).lines().count();
+    let before = keeper_log(&node).lines().count();
     wait::until_true("the old connection to go on", SOON, || {
-        told(&cared).lines().count() > before + 3
+        keeper_log(&node).lines().count() > before + 3
     })
-    .unwrap_or_else(|error| panic!("{error}\n{}\n{}", told(&cared), cared.log()));
+    .unwrap_or_else(|error| panic!("{error}\n{}\n{}", keeper_log(&node), node.log()));
 
-    // When its last connection has ended, it goes; nothing has to wait for the limit of a minute.
+    // It is removed as soon as its last connection closes, without waiting for the one-minute
+    // limit.
     keeper.kill().unwrap();
     wait::until_true("the server to go", SOON, || {
-        cared
-            .front(0, "status")
+        node.frontend(0, "status")
             .stdout
             .contains("drained (by hand)")
     })
-    .unwrap_or_else(|error| panic!("{error}\n{}", cared.front(0, "status").stdout));
-    let checked = cared.front(0, "check");
+    .unwrap_or_else(|error| panic!("{error}\n{}", node.frontend(0, "status").stdout));
+    let checked = node.frontend(0, "check");
     assert!(
         checked.stdout.contains("server-drained"),
         "{}",
         checked.stdout
     );
 
-    what_is_refused(&cared, &others);
-    cared.front(
+    what_is_refused(&node, &others);
+    node.frontend(
         0,
         &format!(
             "undrain {} {} {} --yes",
             address,
-            cared.address(others[0]),
-            cared.address(others[1])
+            node.address(others[0]),
+            node.address(others[1])
         ),
     );
-    assert_eq!(cared.answers(9), ["m1", "m2", "m3"]);
-    without_care(&mut cared);
+    assert_eq!(node.answers(9), ["m1", "m2", "m3"]);
+    without_controller(&mut node);
 }
 
-fn what_is_refused(cared: &Cared, others: &[&str]) {
-    let refused = cared.front(3, "drain 192.0.2.1 --yes");
+fn what_is_refused(node: &ControlledNode, others: &[&str]) {
+    let refused = node.frontend(3, "drain 192.0.2.1 --yes");
     assert!(
-        refused.stderr.contains("unknown-server") && refused.stderr.contains(&cared.address("m2")),
+        refused.stderr.contains("unknown-server") && refused.stderr.contains(&node.address("m2")),
         "{}",
         refused.stderr
     );
-    cared.front(0, &format!("drain {} --yes", cared.address(others[0])));
-    let last = cared.address(others[1]);
-    let refused = cared.front(3, &format!("drain {last} --yes"));
+    node.frontend(0, &format!("drain {} --yes", node.address(others[0])));
+    let last = node.address(others[1]);
+    let refused = node.frontend(3, &format!("drain {last} --yes"));
     assert!(refused.stderr.contains("last-server"), "{}", refused.stderr);
-    // One who insists leaves none: then those that are drained are used all the same.
-    cared.front(0, &format!("drain {last} --yes --allow-last"));
-    assert!(!cared.answers(4).is_empty());
-    let status = cared.front(5, "status").stdout;
-    // Long remarks go on in the next line.
+    // Draining the last server by force leaves none, so the drained ones are used anyway.
+    node.frontend(0, &format!("drain {last} --yes --allow-last"));
+    assert!(!node.answers(4).is_empty());
+    let status = node.frontend(5, "status").stdout;
+    // Long remarks wrap to the next line.
     let status = status.replace("\n  ", " ");
     let words = "are drained, and used because nothing else answers: undrain them";
     assert!(
@@ -131,23 +132,23 @@ fn what_is_refused(cared: &Cared, others: &[&str]) {
     );
 }
 
-/// A list that nobody follows is followed by whoever sets the table up.
-fn without_care(cared: &mut Cared) {
-    cared.stop(Signal::TERM);
-    let address = cared.address("m1");
-    let done = cared.front(0, &format!("drain {address} --yes"));
+/// Without a controller, the commands that set up the table apply the drain list themselves.
+fn without_controller(node: &mut ControlledNode) {
+    node.stop(Signal::TERM);
+    let address = node.address("m1");
+    let done = node.frontend(0, &format!("drain {address} --yes"));
     assert!(done.stdout.contains("set server"), "{}", done.stdout);
-    assert_eq!(cared.answers(6), ["m2", "m3"]);
-    let once = cared.front(0, "once --yes");
+    assert_eq!(node.answers(6), ["m2", "m3"]);
+    let once = node.frontend(0, "once --yes");
     assert!(
         once.stdout.contains("Nothing was changed"),
         "{}",
         once.stdout
     );
-    cared.stage.nft("delete table inet etcdha");
-    cared.front(0, "once --yes");
-    assert_eq!(cared.answers(6), ["m2", "m3"]);
-    cared.front(0, "status");
-    cared.front(0, &format!("undrain {address}:6443 --yes"));
-    assert_eq!(cared.answers(6), ["m1", "m2", "m3"]);
+    node.fixture.nft("delete table inet etcdha");
+    node.frontend(0, "once --yes");
+    assert_eq!(node.answers(6), ["m2", "m3"]);
+    node.frontend(0, "status");
+    node.frontend(0, &format!("undrain {address}:6443 --yes"));
+    assert_eq!(node.answers(6), ["m1", "m2", "m3"]);
 }

@@ -1,11 +1,12 @@
-//! A client that only listens, as a watch does: it hears of its server's end although nobody can tell it but its own kernel.
+//! A client that only reads, like a watch, learns that its server is gone, although only its own
+//! kernel can tell it.
 
 use etcdha_testbed::wait;
 
-use crate::frontend::{SOON, Stage, VIP};
+use crate::frontend::{Fixture, SOON, VIP};
 
-/// Asks once, then listens for as long as the connection lasts. The server talks twenty times a second, and is stopped before
-/// it is taken out, as one that is cut off.
+/// Sends one request, then reads for as long as the connection lasts. The server writes twenty
+/// times a second, and is cut off before it is taken out of use.
 const LISTENER: &str = r#"
 import socket, sys
 connection = socket.create_connection((sys.argv[1], 6443), 3)
@@ -18,25 +19,25 @@ except OSError as error:
 "#;
 
 #[test]
-fn a_client_that_only_listens_hears_at_once_that_its_server_was_taken_out() {
-    let stage = Stage::new();
-    stage.front(0, &format!("once {} --yes", stage.before(&["m1"])));
-    let mut client = stage
+fn a_read_only_client_is_disconnected_as_soon_as_its_server_is_removed() {
+    let fixture = Fixture::new();
+    fixture.frontend(0, &format!("once {} --yes", fixture.flags_for(&["m1"])));
+    let mut client = fixture
         .worker()
         .spawn("listener", &["python3", "-c", LISTENER, VIP])
         .unwrap();
     wait::until_true("an answer", SOON, || {
-        stage.worker().log("listener").contains("heard")
+        fixture.worker().log("listener").contains("heard")
     })
     .unwrap();
-    stage.host("m1").cut().unwrap();
-    stage.front(0, &format!("once {} --yes", stage.before(&["m2"])));
+    fixture.host("m1").cut().unwrap();
+    fixture.frontend(0, &format!("once {} --yes", fixture.flags_for(&["m2"])));
     wait::until_true("the end", SOON, || {
-        stage.worker().log("listener").contains("ended")
+        fixture.worker().log("listener").contains("ended")
     })
     .unwrap();
     client.wait().unwrap();
-    // Its own patience of three seconds would be another end.
-    let log = stage.worker().log("listener");
+    // The client's own three-second timeout would end the connection too.
+    let log = fixture.worker().log("listener");
     assert!(!log.contains("timed out"), "{log}");
 }

@@ -1,4 +1,5 @@
-//! What care of the front end lets people see and steer: drains, the page, metrics, news of the kernel.
+//! What the front end's controller lets users see and control: drains, the status page, metrics,
+//! kernel notifications.
 
 mod drain;
 mod listener;
@@ -8,40 +9,40 @@ use std::time::Duration;
 
 use etcdha_testbed::{Daemon, Output, wait};
 
-use crate::frontend::{SOON, Stage, TLS_SERVER, VIP};
+use crate::frontend::{Fixture, SOON, TLS_SERVER, VIP};
 use crate::support::BINARY;
 
-/// Where care of a host listens.
-const CARE: &str = "http://127.0.0.1:10269";
+/// Where the controller listens on a host.
+const CONTROLLER_URL: &str = "http://127.0.0.1:10269";
 
-/// A worker on which care runs.
-struct Cared {
-    stage: Stage,
+/// A worker on which the controller runs.
+struct ControlledNode {
+    fixture: Fixture,
     file: String,
     state: String,
-    care: Option<Daemon>,
+    controller: Option<Daemon>,
 }
 
-impl Cared {
+impl ControlledNode {
     fn new(probe: &str) -> Self {
-        let stage = Stage::with(TLS_SERVER);
-        let file = stage.file("care", [1, 1, 1], &declared(probe));
-        let state = stage.bed.scratch().unwrap().join("state");
-        let mut cared = Self {
-            stage,
+        let fixture = Fixture::with(TLS_SERVER);
+        let file = fixture.file("care", [1, 1, 1], &probe_line(probe));
+        let state = fixture.bed.scratch().unwrap().join("state");
+        let mut node = Self {
+            fixture,
             file,
             state: state.display().to_string(),
-            care: None,
+            controller: None,
         };
-        cared.start();
-        cared
+        node.start();
+        node
     }
 
-    /// Starts care and waits until it answers and knows every server.
+    /// Starts the controller and waits until it responds and knows the health of every server.
     fn start(&mut self) {
-        let care = self.spawn("care");
-        self.care = Some(care);
-        wait::until_true("care to know the servers", SOON, || {
+        let controller = self.spawn("care");
+        self.controller = Some(controller);
+        wait::until_true("the controller to know the servers", SOON, || {
             let status = self.get("/status.json");
             !status.is_empty() && !status.contains("\"unknown\"")
         })
@@ -49,23 +50,23 @@ impl Cared {
     }
 
     fn spawn(&self, name: &str) -> Daemon {
-        let words = format!(
-            "frontend care --config {} --state-dir {}",
+        let args = format!(
+            "frontend run --config {} --state-dir {}",
             self.file, self.state
         );
         let mut command = vec![BINARY];
-        command.extend(words.split(' '));
-        self.stage.worker().spawn(name, &command).unwrap()
+        command.extend(args.split(' '));
+        self.fixture.worker().spawn(name, &command).unwrap()
     }
 
     fn stop(&mut self, signal: rustix::process::Signal) {
-        let mut care = self.care.take().unwrap();
-        care.signal(signal);
-        care.wait().unwrap();
+        let mut controller = self.controller.take().unwrap();
+        controller.signal(signal);
+        controller.wait().unwrap();
     }
 
     fn log(&self) -> String {
-        self.stage.worker().log("care")
+        self.fixture.worker().log("care")
     }
 
     fn wait_log(&self, text: &str) {
@@ -73,25 +74,25 @@ impl Cared {
             .unwrap_or_else(|error| panic!("{error}\n{}", self.log()));
     }
 
-    /// Runs `etcdha frontend` on the worker and demands an exit code.
-    fn front(&self, code: i32, words: &str) -> Output {
-        let more = format!("{words} --config {} --state-dir {}", self.file, self.state);
-        self.stage.front(code, &more)
+    /// Runs `etcdha frontend` on the worker and asserts its exit code.
+    fn frontend(&self, code: i32, args: &str) -> Output {
+        let more = format!("{args} --config {} --state-dir {}", self.file, self.state);
+        self.fixture.frontend(code, &more)
     }
 
-    /// A text that care serves; empty where it serves none.
+    /// Fetches a path from the controller; empty if there is no response.
     fn get(&self, path: &str) -> String {
-        let url = format!("{CARE}{path}");
-        let output = self.stage.worker().run(&["curl", "-s", "-m", "3", &url]);
+        let url = format!("{CONTROLLER_URL}{path}");
+        let output = self.fixture.worker().run(&["curl", "-s", "-m", "3", &url]);
         output.unwrap().stdout
     }
 
-    /// The masters that answer to `count` new connections, in order of the alphabet.
+    /// The masters that answer `count` new connections, sorted.
     fn answers(&self, count: usize) -> Vec<String> {
         let url = format!("https://{VIP}:6443/");
         let answers = (0..count).map(|_| {
             let curl = ["curl", "-ksS", "-m", "3", &url];
-            let output = self.stage.worker().run(&curl).unwrap();
+            let output = self.fixture.worker().run(&curl).unwrap();
             assert!(output.status.success(), "{}", output.stderr);
             output.stdout.trim().to_owned()
         });
@@ -102,12 +103,12 @@ impl Cared {
     }
 
     fn address(&self, master: &str) -> String {
-        self.stage.host(master).address().to_string()
+        self.fixture.host(master).address().to_string()
     }
 }
 
-/// Lines of a front end's file.
-fn declared(probe: &str) -> String {
+/// The `probe` line of a front end file.
+fn probe_line(probe: &str) -> String {
     format!("probe: {{insecure: true{probe}}}\n")
 }
 

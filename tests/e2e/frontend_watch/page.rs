@@ -1,34 +1,34 @@
-//! What care tells: the page in a browser, numbers for Prometheus, and who is told what went wrong.
+//! What the controller reports: the page in a browser, Prometheus metrics, and errors.
 
 use std::time::{Duration, Instant};
 
 use etcdha_testbed::{require_tool, wait};
 
-use super::{CARE, Cared, declared};
+use super::{CONTROLLER_URL, ControlledNode, probe_line};
 use crate::frontend::SOON;
 
-/// Chromium without a screen, without a sandbox of its own (the test is root, in namespaces), and without any wish of its own to
-/// look around in the network.
+/// Flags for Chromium: headless, without its own sandbox (the test runs as root, in namespaces),
+/// and without background networking.
 const BROWSER: &str = "--headless --no-sandbox --disable-gpu --disable-dev-shm-usage --no-first-run \
     --disable-background-networking --disable-component-update --disable-sync --disable-extensions \
     --disable-default-apps --metrics-recording-only --timeout=10000 --enable-logging=stderr --v=0";
 
-impl Cared {
-    /// What a browser makes of the page; what it asks for goes to a log.
+impl ControlledNode {
+    /// Loads the page in a browser. Returns the DOM, the browser's stderr and its network log.
     fn browse(&self, name: &str) -> (String, String, String) {
-        let scratch = self.stage.bed.scratch().unwrap();
+        let scratch = self.fixture.bed.scratch().unwrap();
         let log = scratch.join(format!("{name}-net.json"));
         let flags = format!(
-            "{BROWSER} --user-data-dir={} --log-net-log={} --dump-dom {CARE}/",
+            "{BROWSER} --user-data-dir={} --log-net-log={} --dump-dom {CONTROLLER_URL}/",
             scratch.join(name).display(),
             log.display()
         );
         let mut command = vec!["chromium"];
         command.extend(flags.split_whitespace());
-        let output = self.stage.worker().run(&command).unwrap();
+        let output = self.fixture.worker().run(&command).unwrap();
         assert!(output.status.success(), "{}", output.stderr);
-        let asked = std::fs::read_to_string(log).unwrap();
-        (output.stdout, output.stderr, asked)
+        let net_log = std::fs::read_to_string(log).unwrap();
+        (output.stdout, output.stderr, net_log)
     }
 
     fn metric(&self, name: &str) -> String {
@@ -39,68 +39,69 @@ impl Cared {
 }
 
 #[test]
-fn a_browser_shows_the_page_and_prometheus_the_numbers() {
+fn a_browser_shows_the_page_and_prometheus_gets_metrics() {
     require_tool("chromium", "chromium").unwrap();
-    // So seldom that only the kernel's news can be the reason of a quick repair.
-    let mut cared = Cared::new(", interval: 20s");
-    cared.stop(rustix::process::Signal::TERM);
-    // Somebody else has the address: care looks after the kernel all the same.
-    let mut squatter = cared
-        .stage
+    // Such a long interval that only a kernel notification can explain a quick repair.
+    let mut node = ControlledNode::new(", interval: 20s");
+    node.stop(rustix::process::Signal::TERM);
+    // Another process has the listen address; the controller maintains the kernel's state anyway.
+    let mut squatter = node
+        .fixture
         .worker()
         .spawn(
             "squatter",
             &["python3", "-m", "http.server", "-b", "127.0.0.1", "10269"],
         )
         .unwrap();
-    wait::until_true("the squatter", SOON, || !cared.get("/").is_empty()).unwrap();
-    cared.care = Some(cared.spawn("care"));
-    cared.wait_log("nobody can be told how it goes at 127.0.0.1:10269");
-    repaired_at_once(&cared);
+    wait::until_true("the squatter", SOON, || !node.get("/").is_empty()).unwrap();
+    node.controller = Some(node.spawn("care"));
+    node.wait_log("can't serve the status at 127.0.0.1:10269");
+    repaired_immediately(&node);
     squatter.kill().unwrap();
-    cared.wait_log("telling how it goes at 127.0.0.1:10269");
+    node.wait_log("serving the status at 127.0.0.1:10269");
     assert!(
-        !cared
+        !node
             .metric("etcdha_frontend_listen_failures_total")
             .ends_with(" 0")
     );
     assert_eq!(
-        cared
-            .metric("etcdha_frontend_repairs_total{culprit=\"unknown\"}")
+        node.metric("etcdha_frontend_repairs_total{culprit=\"unknown\"}")
             .split(' ')
             .next_back(),
         Some("2")
     );
 
-    let (page, errors, asked) = cared.browse("well");
+    let (page, errors, net_log) = node.browse("well");
     for text in [
         "All 3 apiservers ready",
         "169.254.247.1:6443",
         "3 of 3 ready",
         "repaired 2",
-        &cared.address("m2"),
+        &node.address("m2"),
     ] {
         assert!(page.contains(text), "{text}\n{page}");
     }
     assert!(!errors.contains("CONSOLE"), "{errors}");
-    let requests = requests(&asked);
+    let requests = requests(&net_log);
     assert!(
-        requests.iter().any(|(_, url)| url.starts_with(CARE)),
+        requests
+            .iter()
+            .any(|(_, url)| url.starts_with(CONTROLLER_URL)),
         "{requests:?}"
     );
-    // The browser asks its maker for the time and more; the page asks for nothing.
+    // The browser itself contacts its vendor for the time and more; the page requests nothing.
     let by_page: Vec<_> = requests
         .iter()
-        .filter(|(by, _)| by.starts_with(CARE))
+        .filter(|(by, _)| by.starts_with(CONTROLLER_URL))
         .collect();
     assert!(by_page.is_empty(), "{by_page:?}");
 
-    numbers(&cared);
-    reloads(&cared);
-    headers(&cared);
+    metrics(&node);
+    reloads(&node);
+    headers(&node);
 }
 
-/// Who asked for what, in a log of Chromium's network.
+/// Returns the initiator and URL of each request in Chromium's network log.
 fn requests(log: &str) -> Vec<(String, String)> {
     let log: serde_json::Value = serde_json::from_str(log).unwrap();
     let events = log["events"].as_array().unwrap().iter();
@@ -111,25 +112,28 @@ fn requests(log: &str) -> Vec<(String, String)> {
     requests.collect()
 }
 
-/// A route and a table that somebody deletes are back before the next interval.
-fn repaired_at_once(cared: &Cared) {
-    let worker = cared.stage.worker();
-    cared.wait_log("looking after 3 servers");
-    let there = |route: bool| match route {
-        true => worker
-            .run(&["ip", "route", "show", "table", "local"])
-            .unwrap()
-            .stdout
-            .contains("169.254.247.1"),
-        false => worker
-            .run(&["nft", "list", "table", "inet", "etcdha"])
-            .unwrap()
-            .status
-            .success(),
+/// A deleted route and a deleted table are restored before the next interval.
+fn repaired_immediately(node: &ControlledNode) {
+    let worker = node.fixture.worker();
+    node.wait_log("managing 3 servers");
+    let there = |route: bool| {
+        if route {
+            worker
+                .run(&["ip", "route", "show", "table", "local"])
+                .unwrap()
+                .stdout
+                .contains("169.254.247.1")
+        } else {
+            worker
+                .run(&["nft", "list", "table", "inet", "etcdha"])
+                .unwrap()
+                .status
+                .success()
+        }
     };
     for route in [true, false] {
-        let command: &[&str] = match route {
-            true => &[
+        let command: &[&str] = if route {
+            &[
                 "ip",
                 "route",
                 "del",
@@ -139,8 +143,9 @@ fn repaired_at_once(cared: &Cared) {
                 "lo",
                 "table",
                 "local",
-            ],
-            false => &["nft", "delete", "table", "inet", "etcdha"],
+            ]
+        } else {
+            &["nft", "delete", "table", "inet", "etcdha"]
         };
         assert!(worker.run(command).unwrap().status.success());
         let began = Instant::now();
@@ -151,18 +156,18 @@ fn repaired_at_once(cared: &Cared) {
             began.elapsed()
         );
     }
-    cared.wait_log("another program changed it");
+    node.wait_log("another program changed it");
 }
 
-fn numbers(cared: &Cared) {
-    let text = cared.get("/metrics");
+fn metrics(node: &ControlledNode) {
+    let text = node.get("/metrics");
     for line in text.lines() {
         let is_sample = line
             .split_once(' ')
             .is_some_and(|(_, value)| value.parse::<f64>().is_ok());
         assert!(line.starts_with("# ") || is_sample, "{line}");
     }
-    let m1 = format!("server=\"{}:6443\"", cared.address("m1"));
+    let m1 = format!("server=\"{}:6443\"", node.address("m1"));
     for expected in [
         format!("etcdha_frontend_server_up{{service=\"169.254.247.1:6443\",{m1}}} 1"),
         format!(
@@ -176,41 +181,40 @@ fn numbers(cared: &Cared) {
     ] {
         assert!(text.contains(&expected), "{expected}\n{text}");
     }
-    assert_eq!(cared.get("/healthz"), "ok\n");
+    assert_eq!(node.get("/healthz"), "ok\n");
 }
 
-/// A broken file changes nothing and is told everywhere; a good one ends that.
-fn reloads(cared: &Cared) {
+/// An invalid file changes nothing and is reported everywhere; a valid one clears the error.
+fn reloads(node: &ControlledNode) {
     let successful = "etcdha_frontend_config_last_reload_successful";
-    std::fs::write(&cared.file, "kind: Frontend\n<script>alert(1)</script>\n").unwrap();
-    cared.wait_log("the old one stays in force");
-    assert!(cared.metric(successful).ends_with(" 0"));
-    let page = cared.get("/");
+    std::fs::write(&node.file, "kind: Frontend\n<script>alert(1)</script>\n").unwrap();
+    node.wait_log("the old configuration stays in force");
+    assert!(node.metric(successful).ends_with(" 0"));
+    let page = node.get("/");
     assert!(
-        page.contains("A changed file is not taken over") && !page.contains("<script"),
+        page.contains("A changed file was rejected") && !page.contains("<script"),
         "{page}"
     );
-    cared.stage.file("care", [1, 1, 1], &declared(""));
+    node.fixture.file("care", [1, 1, 1], &probe_line(""));
     wait::until_true("the good file", SOON, || {
-        cared.metric(successful).ends_with(" 1")
+        node.metric(successful).ends_with(" 1")
     })
     .unwrap();
     assert!(
-        cared
-            .metric("etcdha_frontend_config_reloads_total{result=\"taken\"}")
+        node.metric("etcdha_frontend_config_reloads_total{result=\"taken\"}")
             .ends_with(" 1")
     );
 }
 
-fn headers(cared: &Cared) {
+fn headers(node: &ControlledNode) {
     for (path, kind) in [
         ("/", "text/html"),
         ("/status.json", "application/json"),
         ("/metrics", "text/plain; version=0.0.4"),
     ] {
-        let url = format!("{CARE}{path}");
-        let head = cared
-            .stage
+        let url = format!("{CONTROLLER_URL}{path}");
+        let head = node
+            .fixture
             .worker()
             .run(&["curl", "-sI", &url])
             .unwrap()

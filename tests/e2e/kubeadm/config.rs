@@ -1,4 +1,4 @@
-//! kubeadm reads what `etcdha kubeadm config` writes, and makes of it what etcdha makes.
+//! kubeadm reads what `etcdha kubeadm config` writes, and produces the same result as etcdha.
 
 use super::master::{Masters, flag, flags, pod};
 
@@ -48,8 +48,8 @@ fn init(text: &str, phases: &[&str]) -> Masters {
     masters.write("m1/etc/kubernetes/keep", "");
     masters.etcdha(&format!("kubeadm config --out {CONFIG}"));
     for phase in phases {
-        let words = format!("init phase {phase} --config /etc/kubernetes/kubeadm.yaml");
-        masters.demand("m1", &words);
+        let args = format!("init phase {phase} --config /etc/kubernetes/kubeadm.yaml");
+        masters.ensure_kubeadm("m1", &args);
     }
     masters
 }
@@ -149,8 +149,8 @@ fn every_apiserver_of_an_external_etcd_lists_all_its_members() {
 #[test]
 fn kubeadm_lists_the_images_that_are_declared() {
     let masters = init(STACKED, &[]);
-    let words = "config images list --config /etc/kubernetes/kubeadm.yaml";
-    let images = masters.demand("m1", words);
+    let args = "config images list --config /etc/kubernetes/kubeadm.yaml";
+    let images = masters.ensure_kubeadm("m1", args);
     assert!(images.contains("registry.local/etcd:3.4.23\n"), "{images}");
     assert!(
         images.contains("registry.local/kube-apiserver:v1."),
@@ -171,7 +171,7 @@ fn a_joining_node_needs_its_token_filled_in_and_nothing_else() {
         .replace("token: \"\"", "token: abcdef.0123456789abcdef")
         .replace("caCertHashes: []", &hash);
     masters.write("m2/join.yaml", &filled);
-    let migrated = masters.demand("m2", "config migrate --old-config /join.yaml");
+    let migrated = masters.ensure_kubeadm("m2", "config migrate --old-config /join.yaml");
     assert!(
         migrated.contains("apiServerEndpoint: 10.0.0.100:6443"),
         "{migrated}"

@@ -1,4 +1,4 @@
-//! What kubeadm made of a cluster file, `etcdha kubeadm discover` reads back.
+//! `etcdha kubeadm discover` reads back what kubeadm created from a cluster file.
 
 use serde_json::Value;
 
@@ -52,8 +52,8 @@ fn set_up(masters: &Masters, name: &str) {
         "etcd local",
         "control-plane all",
     ] {
-        let words = format!("init phase {phase} --config /etc/kubernetes/kubeadm.yaml");
-        masters.demand(name, &words);
+        let args = format!("init phase {phase} --config /etc/kubernetes/kubeadm.yaml");
+        masters.ensure_kubeadm(name, &args);
     }
 }
 
@@ -78,11 +78,11 @@ const ROOTS: &str = "--root m1 --root m2 --root m3";
 #[test]
 fn a_cluster_that_kubeadm_made_is_read_back() {
     let masters = three_masters();
-    let told = masters.etcdha(&format!("kubeadm discover {ROOTS} -c found.yaml"));
-    assert!(told.contains("hosts: m1, m2, m3"), "{told}");
+    let output = masters.etcdha(&format!("kubeadm discover {ROOTS} -c found.yaml"));
+    assert!(output.contains("hosts: m1, m2, m3"), "{output}");
     let declared = shown(&masters, "etcdha.yaml");
     let found = shown(&masters, "found.yaml");
-    // kubeadm was told flags that etcdha sets by itself; both say so.
+    // kubeadm was given flags that etcdha sets by default; both files must resolve to the same.
     assert_eq!(found, declared);
     let again = masters.etcdha("kubeadm config --kind cluster -c found.yaml");
     assert_eq!(again, masters.etcdha("kubeadm config --kind cluster"));
@@ -123,7 +123,7 @@ fn hosts_that_contradict_each_other_are_named() {
 }
 
 #[test]
-fn control_planes_of_an_external_etcd_are_told_from_its_members() {
+fn control_planes_of_an_external_etcd_are_distinguished_from_its_members() {
     let masters = Masters::declare(
         "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\ntopology: external\n\
          etcd: {version: 3.4.23, image: 'registry.local/etcd:3.4.23'}\nmembers:\n\
@@ -136,14 +136,14 @@ fn control_planes_of_an_external_etcd_are_told_from_its_members() {
     masters.write("e1/etc/kubernetes/manifests/keep", "");
     masters.etcdha("kubeadm config --out m1/etc/kubernetes/kubeadm.yaml");
     for phase in ["certs ca", "certs apiserver", "control-plane apiserver"] {
-        let words = format!("init phase {phase} --config /etc/kubernetes/kubeadm.yaml");
-        masters.demand("m1", &words);
+        let args = format!("init phase {phase} --config /etc/kubernetes/kubeadm.yaml");
+        masters.ensure_kubeadm("m1", &args);
     }
     masters.etcdha(
         "manifest etcd e1 --initial-members e1 --out e1/etc/kubernetes/manifests/etcd.yaml",
     );
-    let told = masters.etcdha("kubeadm discover --root m1 --root e1 --dry-run -o json");
-    let document: Value = serde_json::from_str(&told).unwrap();
+    let output = masters.etcdha("kubeadm discover --root m1 --root e1 --dry-run -o json");
+    let document: Value = serde_json::from_str(&output).unwrap();
     let text = document["content"].as_str().unwrap();
     masters.write("found.yaml", text);
     let found = shown(&masters, "found.yaml");

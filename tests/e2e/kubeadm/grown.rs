@@ -9,7 +9,7 @@ use etcdha_testbed::{EtcdRelease, Host, Output, capture};
 use super::master::{Masters, flag, flags, pod};
 use crate::cluster::Cluster;
 
-/// What kubeadm calls the certificates of etcd that a member needs.
+/// kubeadm's names for the etcd certificates that a member needs.
 const OF_ETCD: [&str; 4] = [
     "apiserver-etcd-client",
     "etcd-healthcheck-client",
@@ -19,16 +19,16 @@ const OF_ETCD: [&str; 4] = [
 
 const PKI: &str = "/etc/kubernetes/pki";
 
-fn kubeadm(host: &Host, words: &str) -> Output {
+fn kubeadm(host: &Host, args: &str) -> Output {
     let program = Kubernetes::find().program("kubeadm").unwrap();
     let mut command = host.command(program).unwrap();
-    capture(command.args(words.split_whitespace())).unwrap()
+    capture(command.args(args.split_whitespace())).unwrap()
 }
 
 /// The lines of `kubeadm certs check-expiration` by certificate.
 fn expirations(host: &Host) -> BTreeMap<String, String> {
-    let words = format!("certs check-expiration --cert-dir {PKI}");
-    let output = kubeadm(host, &words);
+    let args = format!("certs check-expiration --cert-dir {PKI}");
+    let output = kubeadm(host, &args);
     assert!(output.status.success(), "{output:?}");
     let lines = output.stdout.lines().filter_map(|line| {
         let name = line.split_whitespace().next()?;
@@ -37,7 +37,7 @@ fn expirations(host: &Host) -> BTreeMap<String, String> {
     lines.collect()
 }
 
-/// The pairs that etcdha made, to see that kubeadm takes them over as they are.
+/// The certificates and keys that etcdha issued, to check that kubeadm keeps them unchanged.
 fn pairs(host: &Host) -> Vec<Vec<u8>> {
     let stems = [
         "etcd/server",
@@ -100,12 +100,12 @@ async fn kubeadm_takes_over_what_etcdha_has_grown() {
 
         kubeadm_would_find(host, release);
     }
-    // etcd reads pairs anew for each connection: those that kubeadm renewed serve, too.
+    // etcd rereads certificates for each connection, so those that kubeadm renewed work too.
     cluster.run_expecting(0, &["status"]);
 }
 
-/// `kubeadm join` and `kubeadm upgrade` list the pods with these labels and dial what this annotation
-/// says; `kubeadm upgrade` writes the manifest anew with these names, addresses and paths.
+/// `kubeadm join` and `kubeadm upgrade` list the pods with these labels and dial the URL in this
+/// annotation; `kubeadm upgrade` rewrites the manifest with these names, addresses and paths.
 fn kubeadm_would_find(host: &Host, release: EtcdRelease) {
     let path = host.manifest_path("etcd.yaml");
     let grown = pod(&std::fs::read_to_string(&path).unwrap());
@@ -113,7 +113,7 @@ fn kubeadm_would_find(host: &Host, release: EtcdRelease) {
     let elsewhere = Masters::empty();
     let config = Kubeadm::new(host, release).unwrap().configuration();
     elsewhere.write("host/etc/kubernetes/kubeadm.yaml", &config);
-    elsewhere.demand(
+    elsewhere.ensure_kubeadm(
         "host",
         "init phase etcd local --config /etc/kubernetes/kubeadm.yaml",
     );

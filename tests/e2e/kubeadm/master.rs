@@ -1,4 +1,4 @@
-//! A directory that kubeadm takes for a host's root, and etcdha for one of its hosts.
+//! Directories that both kubeadm and etcdha treat as the root directories of hosts.
 //!
 //! Invariant: kubeadm runs with `--rootfs`, so it sees nothing of this machine.
 
@@ -51,14 +51,14 @@ impl Masters {
         fs::write(path, text).unwrap();
     }
 
-    /// Runs etcdha and demands success.
+    /// Runs etcdha and asserts success.
     pub(super) fn etcdha(&self, words: &str) -> String {
         let output = self.run_etcdha(words);
         assert!(output.status.success(), "etcdha {words}: {output:?}");
         output.stdout
     }
 
-    /// Runs etcdha, demands an exit code, and returns what it complained of.
+    /// Runs etcdha, asserts its exit code, and returns its stderr.
     pub(super) fn refused(&self, code: i32, words: &str) -> String {
         let output = self.run_etcdha(words);
         assert_eq!(
@@ -91,8 +91,8 @@ impl Masters {
         capture(&mut command).unwrap()
     }
 
-    /// Runs kubeadm and demands that it is content: no error, and no field that it does not know.
-    pub(super) fn demand(&self, root: &str, words: &str) -> String {
+    /// Runs kubeadm and asserts that it reports no error and no unknown field.
+    pub(super) fn ensure_kubeadm(&self, root: &str, words: &str) -> String {
         let output = self.kubeadm(root, words);
         let complaint = ["strict decoding", "unknown field", "deprecated API"]
             .into_iter()

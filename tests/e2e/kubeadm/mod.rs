@@ -1,4 +1,4 @@
-//! The real kubeadm as a judge of what etcdha writes for it, and of what etcdha leaves on its hosts.
+//! Checks with the real kubeadm what etcdha writes for it, and what etcdha leaves on its hosts.
 
 mod config;
 mod discover;

@@ -1,67 +1,92 @@
-//! A living master's kubeadm-config says what its cluster file says, once it is told.
+//! `kubeadm update` on a running master: the cluster file's settings arrive in the ConfigMap
+//! `kubeadm-config`, and the cluster's own settings stay.
 
-use std::time::Duration;
+use std::fs;
 
-use etcdha_testbed::kubernetes::{ETCD, Kubeadm, Kubectl, Kubernetes, KubernetesConfig};
-use serde_json::Value;
+use etcdha_testbed::BedConfig;
+use etcdha_testbed::kubernetes::Kubernetes;
+use serde_json::{Value, json};
 
-use super::master::Masters;
-use crate::support::bed;
+use crate::kubernetes::masters::Masters;
+use crate::support::PROGRAM;
 
-/// An apiserver is there within 30 s; on a machine busy with compilers much later.
-const READY: Duration = Duration::from_secs(240);
+const POLICY: &str = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: None}]\n";
 
-const FILE: &str = "/etc/kubernetes/etcdha-kubeadm.yaml";
+/// Settings for which the cluster file has no field. One of them is a secret.
+const SETTINGS: &str = "\
+apiServer:
+  extraArgs: [{name: audit-policy-file, value: /etc/kubernetes/audit/policy.yaml}]
+  extraVolumes:
+  - {name: audit, hostPath: /etc/kubernetes/audit, mountPath: /etc/kubernetes/audit, readOnly: true}
+controllerManager:
+  extraArgs: [{name: terminated-pod-gc-threshold, value: '100'}]
+scheduler:
+  extraEnvs: [{name: PLUGIN_PASSWORD, value: hush-hush}]";
 
-#[test]
-fn the_cluster_configuration_of_a_living_master_follows_the_cluster_file() {
-    let bed = bed(["m1"]);
-    let host = bed.host("m1");
-    host.start_kubernetes(KubernetesConfig::new(ETCD).control_plane())
-        .unwrap();
-    let kubeadm = Kubeadm::new(host, ETCD).unwrap();
-    kubeadm.init().unwrap();
-    let kubectl = Kubectl::admin(host).unwrap();
-    kubectl.wait_ready(READY).unwrap();
-    kubeadm.phase(&["upload-config", "kubeadm"]).unwrap();
+const UPDATE: [&str; 3] = ["kubeadm", "update", "--yes"];
 
-    let operator = Masters::empty();
-    let root = host.root();
-    operator.etcdha(&format!("kubeadm discover --root {}", root.display()));
-    let found = operator.read("etcdha.yaml");
+fn stored_text(masters: &Masters) -> String {
+    let map = ["-n", "kube-system", "configmap", "kubeadm-config"];
+    let map = masters.kubectl("m1").get_json(&map).unwrap();
+    let text = map["data"]["ClusterConfiguration"].as_str();
+    text.unwrap().to_owned()
+}
+
+fn declare_quota_and_endpoint(masters: &Masters) {
+    masters.run_expecting(0, &["kubeadm", "discover", "m1"]);
+    let found = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
     let file = found
         .replace("# quotaBackendBytes: 8Gi", "quotaBackendBytes: 4Gi")
         .replace("# vip: 169.254.247.1", "vip: 10.0.0.100");
     assert_ne!(file, found);
-    operator.write("etcdha.yaml", &file);
-    let out = host.path(FILE);
-    operator.etcdha(&format!("kubeadm config --out {}", out.display()));
-    let program = Kubernetes::find().program("kubeadm").unwrap();
-    let words = [
-        "init",
-        "phase",
-        "upload-config",
-        "kubeadm",
-        "--config",
-        FILE,
-    ];
-    let argv = [&[program.to_str().unwrap()][..], &words].concat();
-    let output = host.run(&argv).unwrap();
-    assert!(output.status.success(), "{output:?}");
+    masters.operator().write("etcdha.yaml", &file).unwrap();
+}
 
-    let map = ["-n", "kube-system", "configmap", "kubeadm-config"];
-    let map = kubectl.get_json(&map).unwrap();
-    let text = map["data"]["ClusterConfiguration"].as_str().unwrap();
-    let stored: Value = serde_saphyr::from_str(text).unwrap();
-    assert_eq!(stored["controlPlaneEndpoint"], "10.0.0.100:6443", "{text}");
-    let etcd = &stored["etcd"]["local"];
-    let args = serde_json::to_string(&etcd["extraArgs"]).unwrap();
-    assert!(
-        args.contains("quota-backend-bytes") && args.contains("4294967296"),
-        "{text}"
-    );
-    let tag = Kubernetes::find().etcd_tag(ETCD).unwrap();
-    assert_eq!(etcd["imageTag"], tag, "{text}");
-    let names = stored["apiServer"]["certSANs"].as_array().unwrap();
-    assert!(names.contains(&Value::from("10.0.0.100")), "{text}");
+fn only_the_declared_fields_differ(before: &str, after: &str) {
+    let [mut expected, stored]: [Value; 2] =
+        [before, after].map(|text| serde_saphyr::from_str(text).unwrap());
+    let names = &stored["apiServer"]["certSANs"];
+    assert!(names.as_array().unwrap().contains(&json!("10.0.0.100")));
+    expected["apiServer"]["certSANs"] = names.clone();
+    expected["controlPlaneEndpoint"] = json!("10.0.0.100:6443");
+    expected["etcd"]["local"]["extraArgs"] =
+        json!([{"name": "quota-backend-bytes", "value": "4294967296"}]);
+    assert_eq!(stored, expected, "{after}");
+}
+
+/// kubeadm reads the new text, and would take nothing out of the manifests.
+fn an_upgrade_loses_nothing(masters: &Masters) {
+    let version = Kubernetes::find().version().unwrap().to_string();
+    let args = ["kubeadm", "upgrade", "diff", &version];
+    let diff = masters.host("m1").check(&args).unwrap().stdout;
+    let is_lost = |line: &str| line.starts_with('-') && !line.starts_with("---");
+    assert!(!diff.lines().any(is_lost), "{diff}");
+}
+
+#[test]
+fn the_cluster_configuration_follows_the_cluster_file_and_keeps_all_else() {
+    let mut masters = Masters::booted(BedConfig::new(PROGRAM).systemd_hosts(&["m1"]));
+    let policy = "/etc/kubernetes/audit/policy.yaml";
+    masters.host("m1").write(policy, POLICY).unwrap();
+    masters.init(SETTINGS);
+    let before = stored_text(&masters);
+    declare_quota_and_endpoint(&masters);
+
+    let plan = masters.run_expecting(0, &["kubeadm", "update", "--dry-run", "-o", "json"]);
+    assert!(plan.stdout.contains("10.0.0.100:6443"), "{plan:?}");
+    assert!(!plan.stdout.contains("hush"), "{plan:?}");
+    assert_eq!(stored_text(&masters), before);
+
+    masters.run_expecting(0, &UPDATE);
+    only_the_declared_fields_differ(&before, &stored_text(&masters));
+    an_upgrade_loses_nothing(&masters);
+    let again = masters.run_expecting(0, &UPDATE);
+    assert!(again.stderr.contains("Nothing to do"), "{again:?}");
+
+    let receipts = fs::read_dir(masters.host("m1").path("/var/lib/etcdha/receipts")).unwrap();
+    let receipts = receipts.map(|entry| fs::read_to_string(entry.unwrap().path()).unwrap());
+    let receipts: String = receipts.collect();
+    assert!(receipts.contains("kubeadm update") && !receipts.contains("hush"));
+    masters.run_expecting(0, &["undo", "--yes"]);
+    assert_eq!(stored_text(&masters), before);
 }

@@ -1,6 +1,6 @@
-//! What does a container's process see? Read from outside, in /proc of its host.
+//! What a container's process sees, read from outside through its host's /proc.
 //!
-//! Invariant: what differs between two hosts by nature (name, address, process number) is replaced.
+//! Invariant: values that naturally differ between hosts (name, address, PID) are replaced.
 
 use std::collections::BTreeMap;
 
@@ -17,12 +17,12 @@ pub(super) struct Facts {
     pub(super) env: BTreeMap<String, String>,
     /// Its working directory.
     pub(super) directory: String,
-    /// Each place that was asked for, with its kind, its mode and whether it can be written.
-    pub(super) places: BTreeMap<String, String>,
+    /// Each requested path, with its file type, its mode and whether it is writable.
+    pub(super) paths: BTreeMap<String, String>,
 }
 
-/// Runs on the host with the process and the places; empty lines part the answers.
-const LOOK: &str = r#"
+/// Runs on the host with the PID and the paths as arguments, and prints one line for each.
+const INSPECT: &str = r#"
 pid=$1; shift
 readlink "/proc/$pid/cwd"
 for place in "$@"; do
@@ -34,48 +34,48 @@ done
 "#;
 
 impl Facts {
-    /// Looks at the process `pid` of a host, and at these absolute paths as it sees them.
-    pub(super) fn of(host: &Host, pid: u32, places: &[&str]) -> Facts {
+    /// Inspects the process `pid` of a host, and these absolute paths as it sees them.
+    pub(super) fn of(host: &Host, pid: u32, paths: &[&str]) -> Facts {
         let pid = pid.to_string();
-        // Until it becomes the program it is the runtime's, and sees what that sees.
+        // Until its exec, the process belongs to the runtime and sees the runtime's files.
         wait::until("the container's program to run", SOON, || {
             let exe = host.run(&["readlink", &format!("/proc/{pid}/exe")])?;
             anyhow::ensure!(exe.stdout.trim().ends_with("/etcd"), "found {exe:?}");
             Ok(())
         })
         .unwrap();
-        let mut command = vec!["sh", "-c", LOOK, "look", &pid];
-        command.extend(places);
+        let mut command = vec!["sh", "-c", INSPECT, "look", &pid];
+        command.extend(paths);
         let answer = host.run(&command).unwrap();
         assert!(answer.status.success(), "{answer:?}");
         let mut lines = answer.stdout.lines().map(str::to_owned);
         let directory = lines.next().unwrap();
         Facts {
-            argv: words(host, &format!("/proc/{pid}/cmdline")),
-            env: words(host, &format!("/proc/{pid}/environ"))
+            argv: read_strings(host, &format!("/proc/{pid}/cmdline")),
+            env: read_strings(host, &format!("/proc/{pid}/environ"))
                 .iter()
                 .filter_map(|word| word.split_once('='))
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
                 .collect(),
             directory,
-            places: places
+            paths: paths
                 .iter()
-                .map(|place| (*place).to_owned())
+                .map(|path| (*path).to_owned())
                 .zip(lines)
                 .collect(),
         }
     }
 }
 
-/// Reads a list of words, each of which ends with a zero.
-fn words(host: &Host, path: &str) -> Vec<String> {
+/// Reads a list of NUL-terminated strings.
+fn read_strings(host: &Host, path: &str) -> Vec<String> {
     let text = host.run(&["cat", path]).unwrap().stdout;
     let text = text.trim_end_matches('\0');
-    text.split('\0').map(|word| neutral(host, word)).collect()
+    text.split('\0').map(|word| normalize(host, word)).collect()
 }
 
-/// Replaces what is the host's own.
-pub(super) fn neutral(host: &Host, text: &str) -> String {
+/// Replaces the host's name and address with placeholders.
+pub(super) fn normalize(host: &Host, text: &str) -> String {
     text.replace(&host.address().to_string(), "ADDRESS")
         .replace(host.name(), "NAME")
 }

@@ -1,4 +1,4 @@
-//! Do the real kubelet and the stand-in take the same files of the manifest directory for the same pods?
+//! The real kubelet and the stand-in turn the same manifest files into the same pods.
 
 use std::fs;
 
@@ -7,13 +7,13 @@ use super::pair::{Pair, etcd_command, manifest, wait_for, wait_gone, wait_runnin
 #[test]
 fn files_become_pods_alike() {
     let pair = Pair::new();
-    // Any port, because a changed pod may start beside the old one that is still ending.
+    // Any port, because a changed pod may start while the old one is still terminating.
     let text = manifest("one", &etcd_command(0));
     pair.write("one.yaml", &text);
     pair.write("two.yaml.bak", &manifest("two", &etcd_command(0)));
     pair.write(".hidden.yaml", &manifest("hidden", &etcd_command(0)));
     pair.write("notes.txt", "no pod");
-    let started = pair.same("the pods", |host| {
+    let started = pair.assert_same("the pods", |host| {
         wait_running(host, "two");
         wait_running(host, "one");
         let status = host.status().unwrap();
@@ -25,9 +25,9 @@ fn files_become_pods_alike() {
     });
     assert_eq!(started, ["one", "two"]);
 
-    pair.same("only what is decoded makes the identity", |host| {
+    pair.assert_same("only what is decoded makes the identity", |host| {
         let (before, process) = wait_running(host, "one");
-        // Other quotes, other order of keys and a comment, by a rename from outside the directory.
+        // Different quotes and a comment, written by a rename from outside the directory.
         let same = format!(
             "# a comment\n{}",
             text.replace("mark: one", "mark: \"one\"")
@@ -47,7 +47,7 @@ fn files_become_pods_alike() {
         )
     });
 
-    pair.same("a file written in place", |host| {
+    pair.assert_same("a file written in place", |host| {
         let (before, _) = wait_running(host, "one");
         fs::write(
             host.manifest_path("one.yaml"),
@@ -59,12 +59,12 @@ fn files_become_pods_alike() {
         });
     });
 
-    pair.same("a comment", |host| {
+    pair.assert_same("a comment", |host| {
         let (before, process) = wait_running(host, "one");
         let text = fs::read_to_string(host.manifest_path("one.yaml")).unwrap();
         host.write_manifest("one.yaml", &format!("# again\n{text}\n"))
             .unwrap();
-        // Whatever the kubelet makes of that, it makes before it sees the next change.
+        // The kubelet has handled that change by the time it handles the next one.
         host.remove_manifest("two.yaml.bak").unwrap();
         wait_gone(host, "two");
         let (after, again) = wait_running(host, "one");
@@ -76,7 +76,7 @@ fn files_become_pods_alike() {
     });
 
     pair.remove("one.yaml");
-    pair.same("removal", |host| {
+    pair.assert_same("removal", |host| {
         wait_gone(host, "one");
         let processes = host
             .run(&["sh", "-c", "cat /proc/[0-9]*/comm"])

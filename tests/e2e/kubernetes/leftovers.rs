@@ -1,4 +1,4 @@
-//! What is left of a real master whose bed was killed?
+//! Nothing is left of a real master after its bed was killed.
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
@@ -10,8 +10,8 @@ use etcdha_testbed::{run, sweep, wait};
 use super::pair::SOON;
 use crate::support::PROGRAM;
 
-/// Makes a directory in the host's group of each hierarchy, because the next bed may take the same
-/// slot and so the same names.
+/// Creates a marker directory in the host's group of each hierarchy, because the next bed may take
+/// the same slot and thus the same names.
 fn mark_cgroups(group: &str) -> Vec<PathBuf> {
     let root = Path::new("/sys/fs/cgroup");
     let hierarchies = fs::read_dir(root).unwrap().flatten();
@@ -23,7 +23,7 @@ fn mark_cgroups(group: &str) -> Vec<PathBuf> {
         .map(|group| group.join("mark"))
         .collect();
     for mark in &marks {
-        // cpu and cpuacct may be two names of one.
+        // cpu and cpuacct may be the same hierarchy.
         let _ = fs::create_dir(mark);
     }
     marks
@@ -49,7 +49,7 @@ fn nothing_of_a_real_master_outlives_its_bed() {
         fields.find_map(|field| field.strip_prefix(name)).unwrap()
     };
     let slot = field("slot=");
-    let inhabitants = || -> Vec<PathBuf> {
+    let list_processes = || -> Vec<PathBuf> {
         let netns = format!("eha{slot}-h-m1");
         let pids = run(Command::new("ip").args(["netns", "pids", &netns])).unwrap();
         let pids = pids.stdout.lines().map(|pid| Path::new("/proc").join(pid));
@@ -57,7 +57,7 @@ fn nothing_of_a_real_master_outlives_its_bed() {
     };
     let mut processes = Vec::new();
     wait::until_true("four pods to run", SOON, || {
-        processes = inhabitants();
+        processes = list_processes();
         let is_shim = |process: &&PathBuf| {
             fs::read_to_string(process.join("comm"))
                 .is_ok_and(|name| name.starts_with("containerd-shim"))
@@ -78,7 +78,7 @@ fn nothing_of_a_real_master_outlives_its_bed() {
         sweep()?;
         let left = processes.iter().chain(&marks).filter(|path| path.exists());
         let left: Vec<&PathBuf> = left.collect();
-        anyhow::ensure!(left.is_empty(), "left are {left:?}");
+        anyhow::ensure!(left.is_empty(), "left behind: {left:?}");
         Ok(())
     })
     .unwrap();

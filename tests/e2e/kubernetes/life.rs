@@ -1,14 +1,15 @@
-//! Do containers that end, crash or fall ill live on alike under the real kubelet and the stand-in?
+//! The real kubelet and the stand-in treat containers that exit, crash or fail probes alike.
 //!
-//! Times are compared with what the kubelet promises at least, never with how long it took.
+//! Times are compared with the kubelet's guaranteed minimum, never with measured durations.
 
 use std::time::{Duration, Instant};
 
+use etcdha_testbed::kubernetes::{ETCD, Kubernetes};
 use etcdha_testbed::{ContainerStatus, Host, wait};
 
 use super::pair::{Pair, SOON, etcd_command, manifest, wait_for, wait_gone, wait_running};
 
-/// Whether a container's life so far shows a start that was seen, and when it can have been.
+/// An observed start of a container, with the bounds of when it can have happened.
 #[derive(Debug, Clone, Copy)]
 struct Start {
     not_before: Instant,
@@ -52,14 +53,14 @@ fn a_crashing_container_waits_alike() {
     let crashing = manifest("crash", "    command: [etcd, --no-such-flag]\n");
     for (file, command) in [
         ("crash", "    command: [etcd, --no-such-flag]\n"),
-        // The end without a failure is a crash too for a pod that is to run for ever.
+        // A successful exit counts as a crash too, for a pod that should always run.
         ("leave", "    command: [etcd, --version]\n"),
     ] {
         pair.write(&format!("{file}.yaml"), &manifest(file, command));
     }
-    let facts = pair.same("ends and waits", |host| {
+    let facts = pair.assert_same("ends and waits", |host| {
         let (starts, crash) = starts(host, "crash", 4);
-        // The same text goes on waiting. Each host has a clock of its own for that.
+        // The same manifest stays in back-off. Each host has its own timer for that.
         host.remove_manifest("crash.yaml").unwrap();
         wait_gone(host, "crash");
         host.write_manifest("crash.yaml", &crashing).unwrap();
@@ -82,12 +83,12 @@ fn a_crashing_container_waits_alike() {
     assert_eq!(facts.2[1].as_deref(), Some("exit status: 0"));
 
     let changed = crashing.replace("mark: one", "mark: two");
-    let old = pair.same("no start yet", |host| {
+    let old = pair.assert_same("no start yet", |host| {
         host.pod("crash").unwrap().map(|_| ())
     });
     assert_eq!(old, Some(()));
     pair.write("crash.yaml", &changed);
-    pair.same("a changed text starts anew", |host| {
+    pair.assert_same("a changed manifest resets the back-off", |host| {
         let (_, container) = wait_for(host, "crash", "its second start", |_, container| {
             container.backing_off && container.starts >= 2
         });
@@ -96,10 +97,10 @@ fn a_crashing_container_waits_alike() {
 }
 
 #[test]
-fn a_container_that_is_found_ill_is_restarted_alike() {
+fn a_container_that_fails_its_probe_is_restarted_alike() {
     let pair = Pair::new();
-    // The kubelet of 1.20 starts a changed pod beside the old one that is still ending, so each has
-    // a port of its own.
+    // The kubelet of 1.20 starts a changed pod while the old one is still terminating, so each has
+    // its own port.
     let pod = |port: u16, path: &str, kind: &str| {
         let probe = format!(
             "    {kind}:
@@ -112,7 +113,7 @@ fn a_container_that_is_found_ill_is_restarted_alike() {
         manifest("sick", &(etcd_command(port) + &probe))
     };
     pair.write("sick.yaml", &pod(12379, "/no-such-path", "livenessProbe"));
-    pair.same("the end of the ill one", |host| {
+    pair.assert_same("the end of the ill one", |host| {
         let (_, first) = wait_running(host, "sick");
         let (_, second) = wait_for(host, "sick", "another process", |_, container| {
             container.pid.is_some() && container.pid != first.pid
@@ -120,28 +121,28 @@ fn a_container_that_is_found_ill_is_restarted_alike() {
         (second.last_end, second.starts)
     });
     pair.write("sick.yaml", &pod(13379, "/no-such-path", "readinessProbe"));
-    pair.same("one that is not ready is left alone", |host| {
+    pair.assert_same("one that is not ready is left alone", |host| {
         let (_, container) = wait_for(host, "sick", "to run unready", |_, container| {
             container.pid.is_some() && container.starts == 1 && !container.ready
         });
         container.started
     });
     pair.write("sick.yaml", &pod(14379, "/health", "readinessProbe"));
-    pair.same("one that answers is ready", |host| {
+    pair.assert_same("one that answers is ready", |host| {
         let (_, container) = wait_for(host, "sick", "to be ready", |_, container| container.ready);
         (container.starts, container.started)
     });
 }
 
 #[test]
-fn a_changed_pod_and_the_old_one_that_is_still_ending_meet_alike() {
+fn a_changed_pod_overlaps_with_the_terminating_one_alike() {
     let pair = Pair::new();
     let text = manifest("slow", &etcd_command(0));
     pair.write("slow.yaml", &text);
-    let overlap = pair.same("whether they meet", |host| {
+    let overlap = pair.assert_same("whether they meet", |host| {
         let (before, old) = wait_running(host, "slow");
         let process = old.pid.unwrap().to_string();
-        // What is stopped takes no SIGTERM, and so has all of its grace period.
+        // A stopped process can't handle SIGTERM, so it uses its whole grace period.
         host.run(&["kill", "-STOP", &process]).unwrap();
         host.write_manifest("slow.yaml", &text.replace("mark: one", "mark: two"))
             .unwrap();
@@ -152,6 +153,59 @@ fn a_changed_pod_and_the_old_one_that_is_still_ending_meet_alike() {
         exists.unwrap().status.success()
     });
     // Which of the two it is depends on the kubelet's release alone.
-    let release = etcdha_testbed::kubernetes::Kubernetes::find().version();
+    let release = Kubernetes::find().version();
     assert_eq!(overlap, release.unwrap().minor < 22);
+}
+
+#[test]
+fn without_an_apiserver_a_pod_is_replaced_only_by_a_restart_alike() {
+    const PORTS: [u16; 2] = [12379, 13379];
+    let pair = Pair::without_apiserver();
+    // A host with systemd has the image under kubeadm's name.
+    let tag = Kubernetes::find().etcd_tag(ETCD).unwrap();
+    let text = |name: &str, port| {
+        let image = format!("registry.k8s.io/etcd:{tag}-0");
+        manifest(name, &etcd_command(port)).replace(&format!("registry.local/etcd:{tag}"), &image)
+    };
+    let [old, new] = PORTS.map(|port| text("stuck", port));
+    let runs = |host: &Host| {
+        PORTS.map(|port| {
+            let found = host.run(&["pgrep", "-f", &format!("^etcd .*:{port}")]);
+            found.unwrap().status.success()
+        })
+    };
+    // A kubelet that has started a later pod has also seen what came before.
+    let catch_up = |host: &Host, name: &str| {
+        host.write_manifest(&format!("{name}.yaml"), &text(name, 0))
+            .unwrap();
+        wait_running(host, name);
+    };
+    pair.write("stuck.yaml", &old);
+    let facts = pair.assert_same("what runs, and what is left of the old pod", |host| {
+        let (pod, container) = wait_running(host, "stuck");
+        wait::until_true("the old process", SOON, || runs(host)[0]).unwrap();
+        let (uid, pid) = (pod.uid, container.pid.unwrap().to_string());
+        let mounts = host.run(&["cat", &format!("/proc/{pid}/mountinfo")]);
+        let own = format!("/pods/{uid}/containers/stuck/");
+        let is_known = mounts.unwrap().stdout.contains(&own);
+
+        host.write_manifest("stuck.yaml", &new).unwrap();
+        catch_up(host, "first");
+        let changed = runs(host);
+        host.run(&["kill", "-KILL", &pid]).unwrap();
+        wait::until_true("the old process to end", SOON, || !runs(host)[0]).unwrap();
+        catch_up(host, "second");
+        let ended = runs(host);
+        let node = host.name();
+        let left = [
+            format!("/var/lib/kubelet/pods/{uid}"),
+            format!("/var/log/pods/kube-system_stuck-{node}_{uid}/stuck/0.log"),
+        ];
+        let left = left.map(|path| host.path(&path).exists());
+
+        host.restart_kubelet().unwrap();
+        wait::until_true("the new process", SOON, || runs(host) == [false, true]).unwrap();
+        (is_known, changed, ended, left)
+    });
+    assert_eq!(facts, (true, [true, false], [false; 2], [true; 2]));
 }

@@ -1,74 +1,66 @@
-//! A single master as kubeadm makes it: does it serve, and what is left of it after a power failure?
+//! A single master as kubeadm sets it up serves, and survives a power failure.
 
-use std::time::Duration;
+use etcdha_testbed::kubernetes::{ETCD, Kubeadm, Kubectl};
+use etcdha_testbed::{Host, capture, wait};
 
-use etcdha_testbed::kubernetes::{ETCD, Kubeadm, Kubectl, KubernetesConfig};
-use etcdha_testbed::{Host, wait};
+use super::masters::{Masters, READY};
+use crate::support::bed;
 
-use crate::support::{PATIENCE, bed};
-
-/// An apiserver is there within 30 s; on a machine busy with compilers much later, and one crash of
-/// it costs a back-off.
-const READY: Duration = Duration::from_secs(240);
+const CONTROL_PLANE: [&str; 4] = [
+    "etcd",
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-scheduler",
+];
 
 fn read_back(kubectl: &Kubectl<'_>) -> String {
     let map = kubectl.get_json(&["configmap", "kept"]).unwrap();
     map["data"]["word"].as_str().unwrap().to_owned()
 }
 
-/// Waits until the startup probes of the control plane's pods have succeeded. The kubelet calls a
-/// pod ready only when it next looks at it, which may be a minute later.
-fn wait_for_pods(host: &Host) {
-    wait::until("the control plane's pods to be started", READY, || {
-        let pods = host.status()?.pods;
-        let started = |name: &str| {
-            let pod = pods.iter().find(|pod| pod.name == name);
-            pod.is_some_and(|pod| pod.containers.iter().all(|container| container.started))
-        };
-        anyhow::ensure!(
-            [
-                "etcd",
-                "kube-apiserver",
-                "kube-controller-manager",
-                "kube-scheduler"
-            ]
-            .into_iter()
-            .all(started),
-            "the pods are {pods:?}"
-        );
-        Ok(())
+/// Waits until the control plane's pods run, and returns their UIDs.
+fn running_pods(host: &Host) -> [String; 4] {
+    CONTROL_PLANE.map(|name| {
+        wait::until(&format!("{name} to run"), READY, || {
+            let pod = host.pod(name)?.filter(|pod| !pod.containers.is_empty());
+            Ok(pod.ok_or_else(|| anyhow::anyhow!("it has no process"))?.uid)
+        })
+        .unwrap()
     })
-    .unwrap();
 }
 
 #[test]
 fn a_single_master_serves_and_keeps_its_data_through_a_power_failure() {
-    let bed = bed(["m1"]);
-    let host = bed.host("m1");
-    host.start_kubernetes(KubernetesConfig::new(ETCD).control_plane())
-        .unwrap();
-    Kubeadm::new(host, ETCD).unwrap().init().unwrap();
-    let kubectl = Kubectl::admin(host).unwrap();
-    kubectl.wait_ready(READY).unwrap();
+    let masters = Masters::initialized(&["m1"]);
+    let (host, kubectl) = (masters.host("m1"), masters.kubectl("m1"));
+    let mut whoami = masters.operator().command("sh");
+    whoami.args(["-c", "id -un; ssh m1 'id -un; sudo -n id -un'"]);
+    let users = capture(&mut whoami).unwrap();
+    assert_eq!(users.stdout, "admin\nadmin\nroot\n", "{users:?}");
+    masters.run_expecting(0, &["kubeadm", "discover", "m1"]);
     kubectl
         .run(&["create", "configmap", "kept", "--from-literal=word=here"])
         .unwrap();
     assert_eq!(read_back(&kubectl), "here");
-    wait_for_pods(host);
-    let before = host.status().unwrap();
+    let before = running_pods(host);
+    host.check(&["nft", "add", "table", "ip", "volatile"])
+        .unwrap();
 
-    host.kill_all();
-    host.start().unwrap();
+    host.power_off().unwrap();
+    assert!(host.path("/var/lib/etcd/member/snap/db").exists());
+    host.power_on().unwrap();
+    let tables = host.check(&["nft", "list", "tables"]).unwrap().stdout;
+    assert!(!tables.contains("volatile"), "{tables}");
     kubectl.wait_ready(READY).unwrap();
     assert_eq!(read_back(&kubectl), "here");
-    wait_for_pods(host);
-    let uids = |status: &etcdha_testbed::Status| -> Vec<String> {
-        status.pods.iter().map(|pod| pod.uid.clone()).collect()
-    };
-    assert_eq!(uids(&host.status().unwrap()), uids(&before));
+    assert_eq!(running_pods(host), before);
+    let members = masters.run_expecting(0, &["member", "list"]).stdout;
+    assert!(members.contains("leader"), "{members}");
+    let node = ["wait", "--for=condition=Ready", "--timeout=240s", "node/m1"];
+    kubectl.run(&node).unwrap();
 
     host.remove_manifest("kube-scheduler.yaml").unwrap();
-    wait::until("the scheduler to be gone", PATIENCE, || {
+    wait::until("the scheduler to be gone", READY, || {
         let found = host.pod("kube-scheduler")?;
         anyhow::ensure!(found.is_none(), "found {found:?}");
         Ok(())

@@ -1,96 +1,126 @@
-//! Masters that kubeadm made, with the cluster file that names them: what the tests of the apiservers
-//! start from.
+//! The fixture for tests with real Kubernetes: a cluster from a plain `kubeadm init` on hosts with
+//! systemd, and its non-root operator.
 
-use std::path::PathBuf;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 pub(crate) use etcdha_testbed::kubernetes::ETCD;
-use etcdha_testbed::kubernetes::{ControlPlane, Kubectl, Kubernetes, add_master, single_master};
-use etcdha_testbed::{Bed, BedConfig, Binaries, Daemon, Host, Output, capture, wait};
+use etcdha_testbed::kubernetes::{JoinCommand, Kubectl, Kubernetes, kubeadm_init};
+use etcdha_testbed::{
+    Bed, BedConfig, Binaries, Daemon, Host, HostConfig, Operator, Output, capture, wait,
+};
 
 use crate::member_add::run::Run;
-use crate::member_add::services::{PROGRAM_DIR, host_with_etcd, install};
 use crate::operator;
-use crate::support::{PROGRAM, bed};
+use crate::support::{BINARY, PROGRAM};
 
-/// An apiserver is there within 30 s; on a machine busy with compilers much later, and one crash of
-/// it costs a back-off.
+/// An apiserver starts within 30 s; much later on a machine busy with compilers, and each crash
+/// adds a back-off.
 pub(crate) const READY: Duration = Duration::from_secs(240);
 
-/// The masters and the operator's directory. No controllers and no scheduler run on them.
+const PKI: &str = "/etc/kubernetes/pki/etcd";
+
+/// The hosts and the operator.
 pub(crate) struct Masters {
     pub(crate) bed: Bed,
-    dir: PathBuf,
+    operator: Operator,
+    join: Option<JoinCommand>,
 }
 
 impl Masters {
-    /// `m1` is a single master; the other hosts have a kubelet, and certificates of the same
-    /// authorities. All are reached by ssh.
-    pub(crate) fn single<const N: usize>(names: [&str; N]) -> Masters {
-        Self::on(bed(names), &names).by_ssh()
-    }
-
-    /// `m1` is a single master, and the others are hosts on which etcd is installed.
-    pub(crate) fn beside<const N: usize>(services: [&str; N]) -> Masters {
-        let config = BedConfig::new(PROGRAM).hosts(["m1"]);
-        let hosts = services.map(host_with_etcd).into_iter();
-        let bed = Bed::new(hosts.fold(config, BedConfig::host)).unwrap();
-        for name in services {
-            install(bed.host(name), ETCD);
+    /// Hosts with systemd on which nothing is set up yet, and the operator's machine `op`.
+    pub(crate) fn booted(hosts: BedConfig) -> Masters {
+        let bed = Bed::new(hosts.host(HostConfig::workstation("op"))).unwrap();
+        let operator = Operator::new(&bed, "op", Path::new(BINARY)).unwrap();
+        let (_, nodes) = bed.hosts().split_last().unwrap();
+        operator::preinstall_binary(nodes);
+        Masters {
+            bed,
+            operator,
+            join: None,
         }
-        Self::on(bed, &["m1"])
     }
 
-    /// Hosts on which nothing runs yet, and an operator's directory.
-    pub(crate) fn none(bed: Bed) -> Masters {
-        let dir = bed.scratch().unwrap();
-        Masters { bed, dir }
-    }
-
-    /// From now on the hosts are reached by ssh.
-    pub(crate) fn by_ssh(self) -> Masters {
-        operator::go_by_ssh(&self.dir, self.bed.hosts());
-        self
-    }
-
-    /// From now on their root directories are mounted here.
-    pub(crate) fn by_mounts(&self) {
-        operator::go_by_mounts(&self.dir);
-    }
-
-    fn on(bed: Bed, names: &[&str]) -> Masters {
-        let masters = Self::none(bed);
-        let waiting: Vec<&Host> = names[1..].iter().map(|name| masters.host(name)).collect();
-        let parts = ControlPlane::Apiserver;
-        single_master(masters.host("m1"), &waiting, ETCD, parts).unwrap();
-        let members: Vec<_> = names.iter().map(|name| (*name, "")).collect();
-        masters.declare("stacked", &members);
-        masters.kubectl("m1").wait_ready(READY).unwrap();
+    /// A plain `kubeadm init` on `m1`; the other hosts wait. There is no cluster file yet.
+    pub(crate) fn initialized(names: &[&str]) -> Masters {
+        let mut masters = Self::booted(BedConfig::new(PROGRAM).systemd_hosts(names));
+        // kubeadm accepts no second master without an endpoint.
+        let endpoint = format!(
+            "controlPlaneEndpoint: {}:6443",
+            masters.host("m1").address()
+        );
+        masters.init(if names.len() > 1 { &endpoint } else { "" });
         masters
     }
 
-    /// Every host is a master: etcd was grown to all of them, and each has an apiserver that asks
+    /// Masters from a plain `kubeadm init` and `kubeadm join --control-plane`, and their cluster
+    /// file.
+    pub(crate) fn stock(names: &[&str]) -> Masters {
+        let masters = Self::initialized(names);
+        for name in &names[1..] {
+            masters.join().master(masters.host(name)).unwrap();
+        }
+        masters.declare_stacked(names);
+        for name in names {
+            masters.kubectl(name).wait_ready(READY).unwrap();
+        }
+        masters
+    }
+
+    /// Runs `kubeadm init` on `m1`, with more lines in its ClusterConfiguration.
+    pub(crate) fn init(&mut self, settings: &str) {
+        self.join = Some(kubeadm_init(self.host("m1"), settings).unwrap());
+    }
+
+    /// Joins other hosts to `m1`.
+    pub(crate) fn join(&self) -> &JoinCommand {
+        self.join.as_ref().unwrap()
+    }
+
+    /// The user who runs etcdha.
+    pub(crate) fn operator(&self) -> &Operator {
+        &self.operator
+    }
+
+    /// Writes the cluster file of stacked masters.
+    pub(crate) fn declare_stacked(&self, names: &[&str]) {
+        let members: Vec<_> = names.iter().map(|name| (*name, "")).collect();
+        self.declare("stacked", &members);
+    }
+
+    /// `m1` is a single master, and the other hosts are its workers. The cluster file names all as
+    /// members.
+    pub(crate) fn single<const N: usize>(names: [&str; N]) -> Masters {
+        let masters = Self::initialized(&names);
+        let workers = names.map(|name| masters.host(name));
+        masters.join().workers(&workers[1..]).unwrap();
+        masters.declare_stacked(&names);
+        masters
+    }
+
+    /// Every host is a master: etcd was grown to all of them, and each has an apiserver that uses
     /// its own member.
     pub(crate) fn grown<const N: usize>(names: [&str; N]) -> Masters {
         let masters = Self::single(names);
         masters.grow(&names[1..]);
-        masters.add_apiservers(&names[1..]);
-        masters.kubectl("m1").wait_ready(READY).unwrap();
+        masters.run_expecting(0, &["member", "add", "m1", "--yes"]);
         masters
     }
 
-    /// Grows etcd to these hosts.
+    /// Turns these workers into masters as docs/kubeadm.md describes, except for the restart of m1.
     pub(crate) fn grow(&self, names: &[&str]) {
-        let mut add = vec!["member", "add", "--yes", "--allow-two"];
+        let mut add = vec!["member", "add", "--yes", "--no-restart"];
         add.extend(names);
         self.run_expecting(0, &add);
+        self.add_apiservers(names);
     }
 
-    /// Makes these hosts masters, whose apiservers ask their own members.
+    /// Turns these workers into masters whose apiservers use their own members.
     pub(crate) fn add_apiservers(&self, names: &[&str]) {
         for name in names {
-            add_master(self.host(name), ETCD, ControlPlane::Apiserver).unwrap();
+            self.join().promote(self.host(name)).unwrap();
         }
         for name in names {
             self.kubectl(name).wait_ready(READY).unwrap();
@@ -98,49 +128,63 @@ impl Masters {
     }
 
     /// Waits until `etcdha status` finds nothing wrong.
-    pub(crate) fn settled(&self) {
+    pub(crate) fn wait_healthy(&self) {
         wait::until("a healthy cluster", READY, || self.run_quietly(&["status"])).unwrap();
     }
 
-    /// Writes the cluster file: where etcd is to live, and the hosts, each with what is said about it
-    /// besides its name, address and root, such as `topology: stacked`.
+    /// Writes the cluster file with etcd's topology and the hosts, each with an optional line
+    /// besides its name and address, such as `topology: stacked`.
     pub(crate) fn declare(&self, topology: &str, members: &[(&str, &str)]) {
-        let m1 = self.host("m1");
         let tag = Kubernetes::find().etcd_tag(ETCD).unwrap();
         let mut text = format!(
             "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\ntopology: {topology}\n\
-             etcd:\n  version: {tag}\n  image: registry.local/etcd:{tag}\n\
-             \x20 service: {{binary: {PROGRAM_DIR}/etcd}}\n\
-             pki:\n  ca:\n    cert: {}\n    key: {}\nmembers:\n",
-            m1.path("/etc/kubernetes/pki/etcd/ca.crt").display(),
-            m1.path("/etc/kubernetes/pki/etcd/ca.key").display(),
+             etcd:\n  version: {tag}\n  image: registry.k8s.io/etcd:{tag}-0\n\
+             \x20 service: {{binary: /usr/local/bin/etcd}}\n\
+             pki:\n  ca:\n    cert: m1:{PKI}/ca.crt\n    key: m1:{PKI}/ca.key\nmembers:\n",
         );
         for (name, more) in members {
-            let host = self.host(name);
-            text.push_str(&format!(
-                "- name: {name}\n  address: {}\n  root: {}\n",
-                host.address(),
-                host.root().display()
-            ));
+            let address = self.host(name).address();
+            text += &format!("- name: {name}\n  address: {address}\n  ssh: {name}\n");
             if !more.is_empty() {
-                text.push_str(&format!("  {more}\n"));
+                text += &format!("  {more}\n");
             }
         }
-        operator::declare(&self.dir, self.bed.hosts(), &text);
+        self.operator.write("etcdha.yaml", &text).unwrap();
     }
 
-    /// Starts an etcd of another cluster on a host, with the files that kubeadm made for its member, and
-    /// returns when it serves.
+    /// Copies etcd to a host, and returns its path there.
+    pub(crate) fn install_etcd(&self, name: &str) -> String {
+        let etcd = Binaries::find().etcd(ETCD).unwrap();
+        self.host(name)
+            .install(&etcd)
+            .unwrap()
+            .display()
+            .to_string()
+    }
+
+    /// Starts an etcd of another cluster on a worker, with a certificate from m1's CA, and returns
+    /// when it serves.
     pub(crate) fn foreign_etcd(&self, name: &str, data_dir: &str) -> Daemon {
         let host = self.host(name);
-        let etcd = Binaries::find().etcd(ETCD).unwrap();
-        let pki = "/etc/kubernetes/pki/etcd";
+        // In its own directory, kubeadm would take the worker's ca.crt for an external CA.
+        let pki = "/root/foreign/etcd";
+        for file in ["ca.crt", "ca.key"] {
+            let text = fs::read_to_string(self.host("m1").path(PKI).join(file)).unwrap();
+            host.write(&format!("{pki}/{file}"), &text).unwrap();
+        }
+        let version = format!(
+            "--kubernetes-version={}",
+            Kubernetes::find().version().unwrap()
+        );
+        let phase = ["kubeadm", "init", "phase", "certs", "etcd-server"];
+        host.check(&[&phase[..], &["--cert-dir=/root/foreign", &version]].concat())
+            .unwrap();
         let url = self.urls(&[name]);
         let log = format!("etcd{}", data_dir.replace('/', "-"));
         let daemon = host.spawn(
             &log,
             &[
-                &etcd.to_string_lossy(),
+                &self.install_etcd(name),
                 &format!("--data-dir={data_dir}"),
                 &format!("--listen-client-urls={url}"),
                 &format!("--advertise-client-urls={url}"),
@@ -159,7 +203,7 @@ impl Masters {
 
     /// etcdctl with the files of the first master's etcd.
     pub(crate) fn etcdctl(&self, endpoint: &str, arguments: &[&str]) -> Output {
-        let pki = self.host("m1").path("/etc/kubernetes/pki/etcd");
+        let pki = self.host("m1").path(PKI);
         let mut command = Command::new(Binaries::find().etcdctl(ETCD).unwrap());
         command
             .env("ETCDCTL_API", "3")
@@ -178,32 +222,30 @@ impl Masters {
     }
 
     pub(crate) fn kubectl(&self, name: &str) -> Kubectl<'_> {
-        let host = self.host(name);
-        let url = format!("https://{}:6443", host.address());
-        Kubectl::admin(host).unwrap().server(&url)
+        Kubectl::admin(self.host(name)).unwrap()
     }
 
-    /// etcdha in the operator's directory, with an environment of its own.
-    fn etcdha(&self, arguments: &[&str]) -> Command {
-        operator::etcdha(&self.dir, arguments)
+    /// An etcdha command in the operator's directory, with a clean environment.
+    pub(crate) fn etcdha(&self, arguments: &[&str]) -> Command {
+        self.operator.etcdha(arguments)
     }
 
     /// A file in the operator's directory.
     pub(crate) fn file(&self, name: &str) -> PathBuf {
-        self.dir.join(name)
+        self.operator.path(name)
     }
 
-    /// Starts etcdha, to be watched.
+    /// Starts etcdha so that its progress can be followed.
     pub(crate) fn start(&self, arguments: &[&str]) -> Run {
         Run::of(self.etcdha(arguments), READY)
     }
 
-    /// Runs etcdha and demands an exit code.
+    /// Runs etcdha and asserts its exit code.
     pub(crate) fn run_expecting(&self, code: i32, arguments: &[&str]) -> Output {
-        operator::run_expecting(&self.dir, code, arguments)
+        operator::expect_code(self.etcdha(arguments), code, arguments)
     }
 
-    /// Runs etcdha, and tells what it said where it did not end well.
+    /// Runs etcdha, and returns its stderr as an error if it fails.
     pub(crate) fn run_quietly(&self, arguments: &[&str]) -> anyhow::Result<()> {
         let output = capture(&mut self.etcdha(arguments))?;
         anyhow::ensure!(output.status.success(), "{}", output.stderr);
@@ -220,10 +262,10 @@ impl Masters {
     /// The manifest of a host's apiserver.
     pub(crate) fn manifest(&self, name: &str) -> String {
         let path = self.host(name).manifest_path("kube-apiserver.yaml");
-        std::fs::read_to_string(path).unwrap()
+        fs::read_to_string(path).unwrap()
     }
 
-    /// `--etcd-servers` in it.
+    /// The value of `--etcd-servers` in that manifest.
     pub(crate) fn servers(&self, name: &str) -> String {
         let text = self.manifest(name);
         let mut lines = text.lines();
@@ -233,13 +275,13 @@ impl Masters {
             .to_owned()
     }
 
-    /// Client URLs of these members, as the flag has them.
+    /// Client URLs of these members, comma-separated as in the flag.
     pub(crate) fn urls(&self, names: &[&str]) -> String {
         let url = |name: &&str| format!("https://{}:2379", self.host(name).address());
         names.iter().map(url).collect::<Vec<_>>().join(",")
     }
 
-    /// The process of a host's apiserver, as numbered on the machine.
+    /// The PID of a host's apiserver, in the host's namespace.
     pub(crate) fn apiserver_pid(&self, name: &str) -> u32 {
         wait::until("a process of the apiserver", READY, || {
             let pod = self.host(name).pod("kube-apiserver")?;
@@ -250,7 +292,7 @@ impl Masters {
         .unwrap()
     }
 
-    /// Names of the objects that a proof writes and removes.
+    /// Names of the objects that a verification should have removed again.
     pub(crate) fn leftovers(&self, name: &str) -> Vec<String> {
         let maps = self
             .kubectl(name)

@@ -1,7 +1,8 @@
-//! The real Kubernetes on the test hosts, and the stand-in held against it.
+//! The real Kubernetes on the test hosts, and comparisons of the stand-in with the real kubelet.
 
 mod facts;
 mod files;
+mod installed;
 mod kubeadm_live;
 mod leftovers;
 mod life;
@@ -13,4 +14,5 @@ mod repoint_foreign;
 mod repoint_killed;
 mod repoint_migrate;
 mod repoint_without;
+mod static_pods;
 mod topology;

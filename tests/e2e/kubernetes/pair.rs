@@ -5,13 +5,17 @@
 use std::fmt::Debug;
 use std::time::Duration;
 
-use etcdha_testbed::kubernetes::{ETCD, Kubernetes, KubernetesConfig};
-use etcdha_testbed::{Bed, Binaries, ContainerStatus, Host, KubeletConfig, PodStatus, wait};
+use etcdha_testbed::kubernetes::{
+    ETCD, KUBEADM_CONFIG, Kubernetes, KubernetesConfig, write_kubeadm_config,
+};
+use etcdha_testbed::{
+    Bed, BedConfig, Binaries, ContainerStatus, Host, HostConfig, KubeletConfig, PodStatus, wait,
+};
 
-use crate::support::bed;
+use crate::support::{PROGRAM, bed};
 
-/// The kubelet looks at a pod once a minute unless something happens, and waits 10 to 15 s after each
-/// refusal; a busy machine doubles both.
+/// The kubelet syncs a pod once a minute unless something happens, and waits 10 to 15 s after each
+/// failure; a busy machine doubles both.
 pub(super) const SOON: Duration = Duration::from_secs(240);
 
 /// A bed with the hosts `real` and `like`.
@@ -25,28 +29,45 @@ impl Pair {
         bed.host("real")
             .start_kubernetes(KubernetesConfig::new(ETCD))
             .unwrap();
-        let etcd = Binaries::find().etcd(ETCD).unwrap();
-        let mut like = KubeletConfig::new().program("etcd", &etcd);
-        if Kubernetes::find().version().unwrap().minor < 22 {
-            like = like.overlapping();
+        Self::with_stand_in(bed, KubeletConfig::new())
+    }
+
+    /// The real kubelet is kubeadm's, with a kubeconfig whose apiserver was never started.
+    pub(super) fn without_apiserver() -> Pair {
+        let hosts = BedConfig::new(PROGRAM).systemd_hosts(&["real"]);
+        let bed = Bed::new(hosts.host(HostConfig::named("like"))).unwrap();
+        let real = bed.host("real");
+        write_kubeadm_config(real, "").unwrap();
+        for phase in ["certs ca", "kubeconfig kubelet", "kubelet-start"] {
+            let line = format!("kubeadm init phase {phase} --config {KUBEADM_CONFIG}");
+            real.check(&line.split(' ').collect::<Vec<_>>()).unwrap();
         }
-        bed.host("like").start_kubelet(like).unwrap();
+        Self::with_stand_in(bed, KubeletConfig::new().without_apiserver())
+    }
+
+    fn with_stand_in(bed: Bed, stand_in: KubeletConfig) -> Pair {
+        let etcd = Binaries::find().etcd(ETCD).unwrap();
+        let mut stand_in = stand_in.program("etcd", &etcd);
+        if Kubernetes::find().version().unwrap().minor < 22 {
+            stand_in = stand_in.overlapping();
+        }
+        bed.host("like").start_kubelet(stand_in).unwrap();
         Pair { bed }
     }
 
-    /// Does the same on both hosts at once and demands the same outcome, which it returns.
-    pub(super) fn same<T, F>(&self, what: &str, find: F) -> T
+    /// Runs `find` on both hosts in parallel, asserts that the results are equal, and returns one.
+    pub(super) fn assert_same<T, F>(&self, what: &str, find: F) -> T
     where
         T: PartialEq + Debug + Send,
         F: Fn(&Host) -> T + Sync,
     {
-        let (real, like) = std::thread::scope(|scope| {
+        let (real, stand_in) = std::thread::scope(|scope| {
             let real = scope.spawn(|| find(self.bed.host("real")));
-            let like = find(self.bed.host("like"));
-            (real.join().unwrap(), like)
+            let stand_in = find(self.bed.host("like"));
+            (real.join().unwrap(), stand_in)
         });
         assert_eq!(
-            like, real,
+            stand_in, real,
             "{what}: the stand-in's is left, the real kubelet's right"
         );
         real
@@ -59,7 +80,7 @@ impl Pair {
         }
     }
 
-    /// Takes a manifest away on both hosts.
+    /// Removes a manifest on both hosts.
     pub(super) fn remove(&self, file: &str) {
         for host in self.bed.hosts() {
             host.remove_manifest(file).unwrap();
@@ -67,8 +88,9 @@ impl Pair {
     }
 }
 
-/// Returns a pod on the host's network that runs etcd's image. `body` is what its only container says
-/// besides its name and image, and what follows in the pod's spec, indented by two and four.
+/// Returns a pod on the host's network that runs etcd's image. `body` holds the fields of its only
+/// container besides name and image, and the rest of the pod's spec, indented by four and two
+/// spaces.
 pub(super) fn manifest(name: &str, body: &str) -> String {
     let tag = Kubernetes::find().etcd_tag(ETCD).unwrap();
     format!(
@@ -102,20 +124,20 @@ pub(super) fn etcd_command(port: u16) -> String {
     )
 }
 
-/// Waits until the pod's only container is as wished, and returns both.
+/// Waits until the pod and its only container satisfy `condition`, and returns both.
 pub(super) fn wait_for(
     host: &Host,
     pod: &str,
     what: &str,
-    wish: impl Fn(&PodStatus, &ContainerStatus) -> bool,
+    condition: impl Fn(&PodStatus, &ContainerStatus) -> bool,
 ) -> (PodStatus, ContainerStatus) {
     wait::until(&format!("{pod} on {}: {what}", host.name()), SOON, || {
         let found = host.pod(pod)?;
-        let wished = found.as_ref().and_then(|found| {
+        let matching = found.as_ref().and_then(|found| {
             let container = found.containers.first()?;
-            wish(found, container).then(|| (found.clone(), container.clone()))
+            condition(found, container).then(|| (found.clone(), container.clone()))
         });
-        wished.ok_or_else(|| anyhow::anyhow!("found {found:?}"))
+        matching.ok_or_else(|| anyhow::anyhow!("found {found:?}"))
     })
     .unwrap()
 }

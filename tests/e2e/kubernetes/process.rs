@@ -1,4 +1,4 @@
-//! Do the real kubelet and the stand-in give a container the same command line, environment and files?
+//! The real kubelet and the stand-in give a container the same arguments, environment and files.
 
 use std::fs;
 
@@ -38,7 +38,7 @@ const EVERYTHING: &str = "    command: [etcd, --name=$(WHO), --data-dir=/data/d]
 #[test]
 fn a_process_is_given_the_same_by_the_stand_in_and_by_the_real_kubelet() {
     let pair = Pair::new();
-    pair.same("files on the host", |host| {
+    pair.assert_same("files on the host", |host| {
         let certs = host.path("/etc/kubernetes/pki/etcd");
         fs::create_dir_all(&certs).unwrap();
         fs::write(certs.join("ca.crt"), "a certificate").unwrap();
@@ -47,9 +47,9 @@ fn a_process_is_given_the_same_by_the_stand_in_and_by_the_real_kubelet() {
         fs::write(host.path("/etc/kubernetes/admin.conf"), "not for pods").unwrap();
     });
     pair.write("everything.yaml", &manifest("everything", EVERYTHING));
-    let facts = pair.same("facts", |host| {
+    let facts = pair.assert_same("facts", |host| {
         let (_, container) = wait_running(host, "everything");
-        let places = [
+        let paths = [
             "/data",
             "/data/d",
             "/etc/kubernetes/admin.conf",
@@ -62,14 +62,14 @@ fn a_process_is_given_the_same_by_the_stand_in_and_by_the_real_kubelet() {
             "/var/lib/etcd",
         ];
         let pid = container.pid.unwrap();
-        // etcd makes it when it has read its command line.
+        // etcd creates this directory once it has parsed its command line.
         etcdha_testbed::wait::until("etcd to run", super::pair::SOON, || {
             let made = format!("/proc/{pid}/root/data/d/member");
             anyhow::ensure!(host.run(&["test", "-e", &made])?.status.success());
             Ok(())
         })
         .unwrap();
-        Facts::of(host, pid, &places)
+        Facts::of(host, pid, &paths)
     });
     assert_eq!(facts.argv[1], "--name=it is 127.0.0.1");
     assert_eq!(
@@ -77,25 +77,25 @@ fn a_process_is_given_the_same_by_the_stand_in_and_by_the_real_kubelet() {
         "--initial-cluster-token=$(WHO) $(UNKNOWN)"
     );
     assert_eq!(facts.env["EMPTY"], "");
-    assert_eq!(facts.places["/etc/kubernetes/admin.conf"], "nothing");
+    assert_eq!(facts.paths["/etc/kubernetes/admin.conf"], "nothing");
 }
 
 #[test]
 fn kubeadms_etcd_is_given_the_same_and_becomes_ready_under_both() {
     let pair = Pair::new();
-    let facts = pair.same("facts", |host| {
+    let facts = pair.assert_same("facts", |host| {
         let kubeadm = Kubeadm::new(host, ETCD).unwrap();
         kubeadm.phase(&["certs", "all"]).unwrap();
         kubeadm.phase(&["etcd", "local"]).unwrap();
         let (_, container) = wait_running(host, "etcd");
-        let places = [
+        let paths = [
             "/etc/kubernetes/manifests",
             "/etc/kubernetes/pki/ca.crt",
             "/etc/kubernetes/pki/etcd",
             "/etc/kubernetes/pki/etcd/server.key",
             "/var/lib/etcd",
         ];
-        let facts = Facts::of(host, container.pid.unwrap(), &places);
+        let facts = Facts::of(host, container.pid.unwrap(), &paths);
         wait_for(host, "etcd", "to be started", |_, container| {
             container.started
         });
@@ -103,5 +103,5 @@ fn kubeadms_etcd_is_given_the_same_and_becomes_ready_under_both() {
         facts
     });
     assert_eq!(facts.argv[0], "etcd");
-    assert_eq!(facts.places["/etc/kubernetes/pki/ca.crt"], "nothing");
+    assert_eq!(facts.paths["/etc/kubernetes/pki/ca.crt"], "nothing");
 }

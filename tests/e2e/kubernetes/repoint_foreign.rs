@@ -38,7 +38,7 @@ fn an_empty_etcd_of_another_cluster_is_refused() {
 
     // While it answers, the cluster file names members of two clusters.
     foreign.kill().unwrap();
-    // The file of another authority costs nothing here: it is found before anything is written.
+    // A wrong CA file does no harm: it is detected before anything is written.
     let wrong = "--etcd-cafile=/etc/kubernetes/pki/ca.crt";
     let refused = masters.run_expecting(3, &["apiserver", "repoint", "m1", "--yes", wrong]);
     assert!(

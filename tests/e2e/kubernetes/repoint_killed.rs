@@ -1,40 +1,51 @@
-//! etcdha is killed at every step of a repoint and of a rollback: the manifest is whole at any time,
-//! and running the command again finishes it, or `undo` takes it back.
+//! etcdha is killed at every step of a repoint and of a rollback. The manifest is always complete;
+//! running the command again finishes the job, and `undo` reverts it.
+
+use etcdha_testbed::wait;
 
 use super::masters::{Masters, READY};
 
-/// The beginning and the end of each step of a plan for one node: manifest, wait, proof. The end of
-/// the last may coincide with the end of the run.
-const MARKS: usize = 5;
+/// The start and the end of each step of a plan for one node: manifest, wait, verification. The end
+/// of the last may coincide with the end of the run.
+const EVENTS: usize = 5;
+
+const ATTEMPT: &str = "etcdha.dev/attempt";
 
 #[test]
-fn a_roll_that_is_killed_can_be_taken_back_and_is_finished_by_the_next_run() {
-    let masters = Masters::single(["m1"]);
-    it_is_taken_back(&masters);
+fn a_killed_repoint_can_be_undone_or_finished_by_the_next_run() {
+    let masters = Masters::stock(&["m1"]);
+    it_is_undone(&masters);
+    it_is_killed_while_the_old_pod_stops(&masters);
     it_is_finished_from_any_step(&masters);
+}
+
+/// The old pod is stopped by its own manifest with one more annotation.
+fn without_attempt(text: &str) -> String {
+    let lines = text.split_inclusive('\n');
+    lines.filter(|line| !line.contains(ATTEMPT)).collect()
 }
 
 fn it_is_finished_from_any_step(masters: &Masters) {
     let old = masters.manifest("m1");
     masters.run_expecting(0, &["apiserver", "repoint", "--yes"]);
     let new = masters.manifest("m1");
-    // Back and forth in turn: going back is killed at the odd marks, going on at the even ones.
-    for round in 0..MARKS {
+    // Alternate: the rollback is killed at the odd events, the repoint at the even ones.
+    for round in 0..EVENTS {
         let (command, before, after) = match round % 2 {
             0 => ("rollback", &new, &old),
             _ => ("repoint", &old, &new),
         };
-        let kill_after = round % MARKS + 1;
+        let kill_after = round % EVENTS + 1;
         let mut run = masters.start(&["apiserver", command, "--yes"]);
-        let marks = (0..kill_after).map_while(|_| run.next()).count();
+        let events = (0..kill_after).map_while(|_| run.next()).count();
         run.kill();
         assert_eq!(
-            marks, kill_after,
+            events, kill_after,
             "{command} ended before it could be killed"
         );
-        let between = masters.manifest("m1");
+        let between = without_attempt(&masters.manifest("m1"));
         assert!(
-            [before, after].contains(&&between),
+            [without_attempt(before), without_attempt(after)].contains(&between),
             "half written:\n{between}"
         );
 
@@ -46,7 +57,7 @@ fn it_is_finished_from_any_step(masters: &Masters) {
     }
 }
 
-fn it_is_taken_back(masters: &Masters) {
+fn it_is_undone(masters: &Masters) {
     let old = masters.manifest("m1");
     let mut run = masters.start(&["apiserver", "repoint", "--yes"]);
     run.wait_for(true, &["wait until"]);
@@ -55,4 +66,22 @@ fn it_is_taken_back(masters: &Masters) {
     masters.run_expecting(0, &["undo", "--yes"]);
     assert_eq!(masters.manifest("m1"), old);
     masters.kubectl("m1").wait_ready(READY).unwrap();
+}
+
+fn it_is_killed_while_the_old_pod_stops(masters: &Masters) {
+    let old = masters.manifest("m1");
+    let kill = || {
+        let mut run = masters.start(&["apiserver", "repoint", "--yes"]);
+        run.wait_for(true, &["write"]);
+        wait::until_true("another manifest", READY, || masters.manifest("m1") != old).unwrap();
+        run.kill();
+    };
+    kill();
+    masters.run_expecting(0, &["undo", "--yes"]);
+    assert_eq!(masters.manifest("m1"), old);
+    kill();
+    masters.run_expecting(0, &["apiserver", "repoint", "--yes"]);
+    assert_eq!(masters.servers("m1"), masters.urls(&["m1"]));
+    masters.run_expecting(0, &["apiserver", "rollback", "--yes"]);
+    assert_eq!(masters.manifest("m1"), old);
 }

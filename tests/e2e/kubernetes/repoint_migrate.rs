@@ -1,4 +1,4 @@
-//! The data was moved to another cluster on purpose: the apiserver follows when nothing would be lost.
+//! The data was moved to another cluster on purpose: the apiserver follows if nothing is lost.
 
 use std::process::Command;
 
@@ -37,9 +37,9 @@ fn an_apiserver_follows_its_data_to_another_cluster() {
     // A change that the copy does not have would be lost.
     let mut daemon = copy(&masters, 0);
     m1.run(&["create", "configmap", "later"]).unwrap();
-    let told = refusal();
-    assert!(told.contains("[migration-differs]"), "{told}");
-    assert!(told.contains("what would be lost:"), "{told}");
+    let output = refusal();
+    assert!(output.contains("[migration-differs]"), "{output}");
+    assert!(output.contains("what would be lost:"), "{output}");
     daemon.kill().unwrap();
 
     // One key differs.
@@ -48,12 +48,15 @@ fn an_apiserver_follows_its_data_to_another_cluster() {
         &target,
         &["put", "/registry/configmaps/default/kept", "other"],
     );
-    let told = refusal();
-    assert!(told.contains("hold different data at revision"), "{told}");
+    let output = refusal();
+    assert!(
+        output.contains("hold different data at revision"),
+        "{output}"
+    );
     daemon.kill().unwrap();
     assert_eq!(masters.manifest("m1"), old);
 
-    // A new control plane writes for a while what nobody asked for; then the copy is faithful.
+    // A new control plane keeps writing by itself for a while; retry until the copy is current.
     let mut number = 1;
     let mut current = None;
     wait::until("a faithful copy", READY, || {
@@ -79,7 +82,7 @@ fn an_apiserver_follows_its_data_to_another_cluster() {
     assert!(stored(&target) && !stored(&masters.urls(&["m1"])));
 }
 
-/// A copy that ends with its value.
+/// A copy whose etcd is killed on drop.
 struct Copied(Daemon);
 
 impl Drop for Copied {

@@ -1,12 +1,11 @@
-//! An apiserver whose events are in an etcd of their own, on a host without any file of an
-//! administrator.
+//! An apiserver that stores events in a separate etcd, on a host without any admin credentials.
 
 use std::path::Path;
 use std::process::Command;
 
-use etcdha_testbed::{Binaries, Daemon, run, wait};
+use etcdha_testbed::{Daemon, run, wait};
 
-use super::masters::{ETCD, Masters, READY};
+use super::masters::{Masters, READY};
 
 const PKI: &str = "/etc/kubernetes/pki";
 
@@ -14,11 +13,10 @@ const PKI: &str = "/etc/kubernetes/pki";
 fn events_etcd(masters: &Masters, data_dir: &str) -> Daemon {
     let m1 = masters.host("m1");
     let url = events_url(masters);
-    let etcd = Binaries::find().etcd(ETCD).unwrap();
     let daemon = m1.spawn(
         "events",
         &[
-            &etcd.to_string_lossy(),
+            &masters.install_etcd("m1"),
             &format!("--data-dir={data_dir}"),
             &format!("--listen-client-urls={url}"),
             &format!("--advertise-client-urls={url}"),
@@ -36,7 +34,8 @@ fn events_url(masters: &Masters) -> String {
     format!("https://{}:12379", masters.host("m1").address())
 }
 
-/// Asks m1's apiserver with its own pair as a client of kubelets, which kubeadm makes an administrator's.
+/// Sends a request to m1's apiserver with its kubelet client certificate, to which kubeadm gives
+/// admin rights.
 fn api(masters: &Masters, pair: &Path, path: &str, body: &str) -> bool {
     let mut curl = Command::new("curl");
     curl.args(["--silent", "--fail", "--max-time", "10", "--cacert"])
@@ -53,12 +52,12 @@ fn api(masters: &Masters, pair: &Path, path: &str, body: &str) -> bool {
 }
 
 #[test]
-fn without_a_kubeconfig_a_key_of_our_own_proves_it_and_overrides_stay() {
+fn without_a_kubeconfig_an_etcd_key_verifies_it_and_overrides_stay() {
     let masters = Masters::single(["m1"]);
     let m1 = masters.host("m1");
     let mut events = events_etcd(&masters, "/var/lib/etcd/events");
     let over = format!("--etcd-servers-overrides=/events#{}", events_url(&masters));
-    // No pair of a client of kubelets, and events elsewhere.
+    // Remove the kubelet client certificate, and store events elsewhere.
     let kubeadm = masters.manifest("m1");
     let mut plain = String::new();
     for line in kubeadm

@@ -1,17 +1,17 @@
-//! A master's etcd moves to hosts of its own, and back, while the API is written to.
+//! A master's etcd moves to dedicated hosts and back, while the API is written to.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 
-use etcdha_testbed::Host;
 use etcdha_testbed::kubernetes::{Api, ApiClients};
+use etcdha_testbed::{BedConfig, Host, HostConfig};
 
 use super::masters::{Masters, READY};
-use crate::member_add::services::UNIT;
+use crate::support::PROGRAM;
 
 const HOSTS: [&str; 3] = ["e1", "e2", "e3"];
 
-/// The members as `member list` has them, without those that are not listed.
+/// Name and ID of each member in `member list`.
 fn listed(masters: &Masters) -> Vec<(String, String)> {
     let output = masters.run_expecting(0, &["member", "list", "-o", "json"]);
     let list: serde_json::Value = serde_json::from_str(&output.stdout).unwrap();
@@ -22,22 +22,22 @@ fn listed(masters: &Masters) -> Vec<(String, String)> {
         .collect()
 }
 
-/// What docs/topology.md has a person do for a member: remove it first, then stop it.
+/// The manual procedure of docs/topology.md: remove the member first, then stop it.
 fn remove_by_hand(masters: &Masters, name: &str, via: &str) {
     let members = listed(masters);
     let (_, id) = members.iter().find(|(member, _)| member == name).unwrap();
     masters.etcdctl(&masters.urls(&[via]), &["member", "remove", id]);
 }
 
-/// Where members keep their data: on the hosts of their own it is a link to another disk.
+/// The members' data directory. On the dedicated hosts it is a link to another disk.
 const DATA: &str = "/var/lib/etcd/data";
 const DISK: &str = "/var/lib/etcd/disk";
 
-/// Makes the link as the host's administrator does it, named from the host's root.
+/// Creates the link as an administrator would, with an absolute path on the host.
 fn link_data(host: &Host) {
-    fs::create_dir(host.path(DISK)).unwrap();
+    fs::create_dir_all(host.path(DISK)).unwrap();
     symlink(DISK, host.path(DATA)).unwrap();
-    // etcd has a user of its own there, who has to get through.
+    // etcd runs as its own user there, who must be able to traverse the directory.
     fs::set_permissions(host.path("/var/lib/etcd"), Permissions::from_mode(0o755)).unwrap();
 }
 
@@ -50,15 +50,28 @@ fn declare(masters: &Masters, topology: &str, m1: &str, others: &str) {
     fs::write(file, text.replace("\netcd:\n", &etcd)).unwrap();
 }
 
-/// `topology move`, with a person who starts the services when told.
-fn move_to_services(masters: &Masters) {
-    let mut run = masters.start(&["topology", "move", "--yes"]);
+/// `m1` is a single master. The other hosts have etcd's program and user, as from a package.
+fn master_and_etcd_hosts() -> Masters {
+    let config = BedConfig::new(PROGRAM).systemd_hosts(&["m1"]);
+    let hosts = HOSTS.map(HostConfig::workstation).into_iter();
+    let mut masters = Masters::booted(hosts.fold(config, BedConfig::host));
+    masters.init("");
     for name in HOSTS {
-        run.wait_for(true, &["wait until it tries to join", name]);
-        masters.host(name).start_service(UNIT).unwrap();
+        masters.install_etcd(name);
+        let host = masters.host(name);
+        host.check(&["useradd", "--system", "etcd"]).unwrap();
+        link_data(host);
     }
-    let (status, told) = run.end();
-    assert!(status.success(), "{told}");
+    masters
+}
+
+fn unmanaged_units_are_left_to_the_operator(masters: &Masters) {
+    let text = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
+    let text = text.replace("service: {", "service: {manage: false, ");
+    masters.operator().write("unmanaged.yaml", &text).unwrap();
+    let args = ["topology", "move", "--dry-run", "--config=unmanaged.yaml"];
+    let plan = masters.run_expecting(0, &args).stdout;
+    assert!(plan.contains("systemctl enable --now etcd"), "{plan}");
 }
 
 fn runs_with(masters: &Masters, servers: &str) {
@@ -73,29 +86,29 @@ fn runs_with(masters: &Masters, servers: &str) {
     );
 }
 
-/// Its list has a member that has left, and lacks two that have joined.
-fn kubeadm_is_told_of_members(masters: &Masters) {
+/// kubeadm's endpoint list has a member that has left, and lacks two that have joined.
+fn kubeadm_config_follows_the_members(masters: &Masters) {
     let (kubectl, map) = (
         masters.kubectl("m1"),
         ["configmap", "kubeadm-config", "--namespace=kube-system"],
     );
     let urls = masters.urls(&["m1", "e1"]).replace(',', "\n    - ");
-    let text = format!(
-        "--from-literal=ClusterConfiguration=etcd:\n  external:\n    endpoints:\n    - {urls}\nkind: ClusterConfiguration\n"
-    );
+    let text =
+        format!("etcd:\n  external:\n    endpoints:\n    - {urls}\nkind: ClusterConfiguration\n");
+    let patch = serde_json::json!({"data": {"ClusterConfiguration": text}}).to_string();
     kubectl
-        .run(&[&["create"], &map[..], &[&text]].concat())
+        .run(&[&["patch"], &map[..], &["--patch", &patch]].concat())
         .unwrap();
     for (command, left) in [
         (["remove", "m1"], &HOSTS[..1]),
         (["promote", "e2"], &HOSTS[..2]),
         (["add", "e3"], &HOSTS[..]),
     ] {
-        let words = ["member", command[0], command[1], "--yes"];
-        let mut run = masters.start(&words);
+        let args = ["member", command[0], command[1], "--yes"];
+        let mut run = masters.start(&args);
         run.wait_for(true, &["kubeadm-config"]);
         run.kill();
-        masters.run_expecting(0, &words);
+        masters.run_expecting(0, &args);
         let found = kubectl.get_json(&map).unwrap();
         let found: serde_json::Value =
             serde_saphyr::from_str(found["data"]["ClusterConfiguration"].as_str().unwrap())
@@ -110,12 +123,9 @@ fn kubeadm_is_told_of_members(masters: &Masters) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
-    let masters = Masters::beside(HOSTS);
+    let masters = master_and_etcd_hosts();
     let stacked = masters.manifest("m1");
     let external = masters.urls(&HOSTS);
-    for name in HOSTS {
-        link_data(masters.host(name));
-    }
     declare(&masters, "external", "topology: stacked", "");
     let clients = ApiClients::start(Api::new(masters.host("m1"), &[masters.host("m1")])).unwrap();
     clients.wait_for(5, READY).await.unwrap();
@@ -128,7 +138,6 @@ async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
     );
     let dry = masters.run_expecting(0, &["topology", "move", "--dry-run"]);
     for part in [
-        "systemctl enable --now etcd",
         "promote e3",
         "write kube-apiserver.yaml (etcd:",
         "e1 e2 e3)",
@@ -136,12 +145,14 @@ async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
     ] {
         assert!(dry.stdout.contains(part), "{part}: {}", dry.stdout);
     }
+    unmanaged_units_are_left_to_the_operator(&masters);
     assert_eq!(masters.manifest("m1"), stacked);
 
-    move_to_services(&masters);
+    masters.run_expecting(0, &["topology", "move", "--yes"]);
     runs_with(&masters, &external);
     for name in HOSTS {
         let host = masters.host(name);
+        host.check(&["systemctl", "is-enabled", "etcd"]).unwrap();
         let link = fs::symlink_metadata(host.path(DATA)).unwrap();
         assert!(link.is_symlink() && host.path(DISK).join("member/wal").is_dir());
     }
@@ -160,11 +171,11 @@ async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
     let m1 = masters.host("m1");
     m1.remove_manifest("etcd.yaml").unwrap();
     declare(&masters, "external", "roles: [control-plane]", "");
-    masters.settled();
+    masters.wait_healthy();
     clients.wait_for(5, READY).await.unwrap();
     fs::remove_dir_all(m1.path("/var/lib/etcd/member")).unwrap();
 
-    kubeadm_is_told_of_members(&masters);
+    kubeadm_config_follows_the_members(&masters);
 
     declare(&masters, "stacked", "", "topology: external");
     masters.run_expecting(0, &["topology", "move", "--yes"]);
@@ -174,8 +185,8 @@ async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
         masters.host(name).kill_all();
     }
     masters.declare("stacked", &[("m1", "")]);
-    masters.settled();
+    masters.wait_healthy();
     clients.wait_for(5, READY).await.unwrap();
-    let written = clients.prove_stored(&[m1]).unwrap();
+    let written = clients.verify_stored(&[m1]).unwrap();
     println!("{written} objects acknowledged, none lost");
 }

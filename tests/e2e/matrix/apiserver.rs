@@ -1,10 +1,10 @@
-//! The steps that commands have only where a kube-apiserver uses the members.
+//! The steps that commands have only if a kube-apiserver uses the members.
 
 use std::fs;
 
 use etcdha_testbed::kubernetes::{ETCD, Kubeadm, Kubectl};
 
-use super::stage::{MASTER, Stage};
+use super::fixture::{Fixture, MASTER};
 use super::{ALL, lose_disk};
 use crate::cluster::Cluster;
 use crate::cluster_recover::etcd_flag;
@@ -12,7 +12,7 @@ use crate::kubernetes::masters::READY;
 
 const STEPS: [&str; 3] = [
     "kube-apiserver.yaml",
-    "its pod is replaced",
+    "the new apiserver is ready",
     "a write through it",
 ];
 const MAP: [&str; 3] = ["configmap", "kubeadm-config", "--namespace=kube-system"];
@@ -57,18 +57,18 @@ fn declare(cluster: &Cluster, file: &str, more: &str) {
 }
 
 /// All five hosts vote at first.
-pub(super) async fn play(stage: &mut Stage) {
-    let cluster = &stage.cluster;
+pub(super) async fn run(fixture: &mut Fixture) {
+    let cluster = &fixture.cluster;
     let kubectl = start(cluster);
     let address = cluster.host(MASTER).add_address().unwrap();
-    stage.strike(
+    fixture.run_with_faults(
         &format!("member update {MASTER} --address={address}"),
         MASTER,
         &STEPS,
     );
-    stage.prove(&ALL).await;
-    stage.strike(&format!("member remove {MASTER}"), MASTER, &STEPS);
-    stage.prove(&ALL[..4]).await;
+    fixture.verify(&ALL).await;
+    fixture.run_with_faults(&format!("member remove {MASTER}"), MASTER, &STEPS);
+    fixture.verify(&ALL[..4]).await;
 
     let urls = cluster.endpoints(&ALL[..2]);
     let text = |urls: &[String]| {
@@ -83,26 +83,26 @@ pub(super) async fn play(stage: &mut Stage) {
         .run(&[&["create"], &MAP[..], &[&literal]].concat())
         .unwrap();
     declare(cluster, "external.yaml", "topology: external\n");
-    stage.strike(
+    fixture.run_with_faults(
         "member promote m2 --config=external.yaml",
         "m2",
         &["kubeadm-config"],
     );
-    let writes = stage.writer.report().acked;
-    stage.prove(&ALL[..4]).await;
+    let writes = fixture.writer.report().acked;
+    fixture.verify(&ALL[..4]).await;
 
-    stage.has_quorum = false;
+    fixture.has_quorum = false;
     for name in &ALL[2..4] {
         lose_disk(cluster.host(name));
     }
     declare(cluster, "etcdha.yaml", "");
-    stage.strike(
+    fixture.run_with_faults(
         &format!("cluster recover rescued.db {} --timeout=2s", etcd_flag()),
         "m1",
         &STEPS,
     );
     kubectl.wait_ready(READY).unwrap();
-    cluster.has_all("m2", &writes).await;
+    cluster.assert_has_writes("m2", &writes).await;
     let found = kubectl.get_json(&MAP).unwrap();
     let found = found["data"]["ClusterConfiguration"].as_str().unwrap();
     assert!(urls.iter().all(|url| found.contains(url)), "{found}");

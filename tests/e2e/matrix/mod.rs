@@ -1,20 +1,21 @@
-//! The kill matrix of the commands that change members: each step meets a fault, and the same command, run again, finishes the job.
+//! The fault matrix of the membership commands: a fault is injected at each step, and running the
+//! same command again finishes the job.
 //!
-//! One run gives each step one of five faults. `scripts/matrix` runs the five turns that give it all, and adds the steps at an
-//! apiserver, which take minutes.
+//! One run injects one of five faults into a sample of the steps. `scripts/soak` runs the five
+//! turns that give every step every fault, and adds the apiserver steps, which take minutes.
 
 mod apiserver;
-mod stage;
+mod fixture;
 
 use std::fs;
 
 use etcdha_testbed::Host;
+use fixture::Fixture;
 
 use crate::cluster_recover::etcd_flag;
 use crate::member_add::run::Run;
-use crate::member_remove::is_retired;
-use crate::support::PATIENCE;
-use stage::Stage;
+use crate::member_remove::assert_retired;
+use crate::support::TIMEOUT;
 
 const ALL: [&str; 5] = ["m1", "m2", "m3", "m4", "m5"];
 
@@ -25,101 +26,104 @@ fn lose_disk(host: &Host) {
     host.start().unwrap();
 }
 
-fn kill_at(stage: &Stage, line: &str, step: &str) {
-    let words: Vec<_> = line.split(' ').collect();
-    let mut run = Run::of(stage.cluster.etcdha(&words), PATIENCE);
+fn kill_at(fixture: &Fixture, line: &str, step: &str) {
+    let args: Vec<_> = line.split(' ').collect();
+    let mut run = Run::of(fixture.cluster.etcdha(&args), TIMEOUT);
     run.wait_for(false, &[step]);
     run.kill();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_join_move_and_are_replaced_whatever_fails() {
-    let mut stage = Stage::new(3).await;
+    let mut fixture = Fixture::new(3).await;
     let closed =
-        stage
+        fixture
             .cluster
             .host("m5")
             .run(&["sh", "-c", "echo 0 >/proc/sys/net/ipv4/ip_forward"]);
     assert!(closed.unwrap().status.success());
-    stage.strike("node prepare m5", "m5", &["kernel settings", "ip_forward"]);
-    let again = stage
+    fixture.run_with_faults("node prepare m5", "m5", &["kernel settings", "ip_forward"]);
+    let again = fixture
         .cluster
         .run_expecting(0, &["node", "prepare", "m5", "--yes"]);
     assert!(again.stderr.contains("Nothing to do"), "{again:?}");
-    stage.strike("node clean m5", "m5", &["sysctl.d", "ip_forward"]);
-    let forwards = stage
+    fixture.run_with_faults("node clean m5", "m5", &["sysctl.d", "ip_forward"]);
+    let forwards = fixture
         .cluster
         .host("m5")
         .run(&["cat", "/proc/sys/net/ipv4/ip_forward"]);
     assert_eq!(forwards.unwrap().stdout.trim(), "0");
 
-    kill_at(&stage, "member add m4 --yes", "wait until started");
-    stage.strike("member promote m4", "m4", &["promote"]);
-    stage.strike("cluster grow --to=5", "m5", &["add learner", "promote"]);
-    stage.prove(&ALL).await;
+    kill_at(&fixture, "member add m4 --yes", "wait until started");
+    fixture.run_with_faults("member promote m4", "m4", &["promote"]);
+    let steps = ["add learner", "promote", "state: existing"];
+    fixture.run_with_faults("cluster grow --to=5", "m5", &steps);
+    fixture.verify(&ALL).await;
+    fixture.cluster.wait_healthy();
 
-    let address = stage.cluster.host("m4").add_address().unwrap();
+    let address = fixture.cluster.host("m4").add_address().unwrap();
     let steps = [
         "certificates",
         "etcd.yaml",
         "tell the members",
         "cluster file",
     ];
-    stage.strike(
+    fixture.run_with_faults(
         &format!("member update m4 --address={address}"),
         "m4",
         &steps,
     );
-    stage.prove(&ALL).await;
-    let members = stage.cluster.members();
+    fixture.verify(&ALL).await;
+    let members = fixture.cluster.members();
     assert_eq!(members[3]["peerUrls"][0], format!("https://{address}:2380"));
-    let file = fs::read_to_string(stage.cluster.dir.join("etcdha.yaml")).unwrap();
+    let file = fs::read_to_string(fixture.cluster.dir.join("etcdha.yaml")).unwrap();
     assert!(file.contains(&format!("address: {address}\n")), "{file}");
 
-    stage.broken.push(members[2]["id"].clone());
-    lose_disk(stage.cluster.host("m3"));
-    stage.strike("member replace m3", "m3", &["remove member", "promote"]);
-    stage.prove(&ALL).await;
-    assert_ne!(stage.cluster.members()[2]["id"], members[2]["id"]);
-    if stage::turn().is_some() {
-        apiserver::play(&mut stage).await;
+    fixture.broken.push(members[2]["id"].clone());
+    lose_disk(fixture.cluster.host("m3"));
+    fixture.run_with_faults("member replace m3", "m3", &["remove member", "promote"]);
+    fixture.verify(&ALL).await;
+    assert_ne!(fixture.cluster.members()[2]["id"], members[2]["id"]);
+    if fixture::turn().is_some() {
+        apiserver::run(&mut fixture).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_leave_and_a_lost_cluster_is_recovered_whatever_fails() {
-    let mut stage = Stage::new(5).await;
-    let cluster = &stage.cluster;
+    let mut fixture = Fixture::new(5).await;
+    let cluster = &fixture.cluster;
     let lead = |name| cluster.run_expecting(0, &["member", "move-leader", name, "--yes"]);
+    cluster.run_expecting(0, &["member", "add", "m1", "--yes"]);
     lead("m1");
-    stage.strike("member move-leader m2", "m2", &["move leadership"]);
-    stage.working();
+    fixture.run_with_faults("member move-leader m2", "m2", &["move leadership"]);
+    fixture.healthy_voters();
     lead("m2");
-    kill_at(&stage, "member remove m2 --yes", "move leadership");
+    kill_at(&fixture, "member remove m2 --yes", "move leadership");
     assert_eq!(cluster.members()[1]["remark"], "leaving");
     lead("m2");
     let steps = ["move leadership", "remove member", "data aside"];
-    stage.strike("member remove m2", "m2", &steps);
-    stage.prove(&["m1", "m3", "m4", "m5"]).await;
-    is_retired(cluster.host("m2"));
+    fixture.run_with_faults("member remove m2", "m2", &steps);
+    fixture.verify(&["m1", "m3", "m4", "m5"]).await;
+    assert_retired(cluster.host("m2"));
     let refused = cluster.run_expecting(3, &["init", "--from-host", "m2", "--dry-run"]);
     assert!(refused.stderr.contains("[member-removed]"), "{refused:?}");
 
-    stage.strike(
+    fixture.run_with_faults(
         "member replace m5 --with=m2",
         "m5",
         &["promote", "remove member"],
     );
-    stage.prove(&ALL[..4]).await;
-    is_retired(cluster.host("m5"));
+    fixture.verify(&ALL[..4]).await;
+    assert_retired(cluster.host("m5"));
     lead("m1");
-    stage.strike("cluster shrink --to=3", "m4", &steps[1..]);
-    let mut left = stage.working();
+    fixture.run_with_faults("cluster shrink --to=3", "m4", &steps[1..]);
+    let mut left = fixture.healthy_voters();
     left.sort();
     let left: Vec<_> = left.iter().map(String::as_str).collect();
     assert_eq!(left.len(), 3);
     for name in ALL.into_iter().filter(|name| !left.contains(name)) {
-        is_retired(cluster.host(name));
+        assert_retired(cluster.host(name));
     }
 
     cluster.run_expecting(0, &["member", "add", "m5", "--yes"]);
@@ -130,12 +134,12 @@ async fn members_leave_and_a_lost_cluster_is_recovered_whatever_fails() {
         "{removed:?}"
     );
     cluster.host("m5").start().unwrap();
-    stage.strike("node clean m5", "m5", &steps[2..]);
-    is_retired(cluster.host("m5"));
-    let writes = stage.writer.report().acked;
-    stage.prove(&left).await;
+    fixture.run_with_faults("node clean m5", "m5", &steps[2..]);
+    assert_retired(cluster.host("m5"));
+    let writes = fixture.writer.report().acked;
+    fixture.verify(&left).await;
 
-    stage.has_quorum = false;
+    fixture.has_quorum = false;
     lose_disk(cluster.host(left[1]));
     cluster.host(left[2]).kill_all();
     let recover = format!("cluster recover rescued.db {} --timeout=2s", etcd_flag());
@@ -145,6 +149,6 @@ async fn members_leave_and_a_lost_cluster_is_recovered_whatever_fails() {
         "{refused:?}"
     );
     let recover = format!("{recover} --without={}", left[2]);
-    stage.strike(&recover, left[0], &["etcd.yaml", "new data", "HashKV"]);
-    cluster.has_all(left[0], &writes).await;
+    fixture.run_with_faults(&recover, left[0], &["etcd.yaml", "new data", "HashKV"]);
+    cluster.assert_has_writes(left[0], &writes).await;
 }

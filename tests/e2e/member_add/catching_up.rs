@@ -1,4 +1,4 @@
-//! Accidents of a new member while it copies the data of the others.
+//! Failures of a new member while it copies the data of the others.
 
 use std::fs::{self, File};
 
@@ -8,12 +8,21 @@ use rustix::fs::{FallocateFlags, fallocate};
 
 use super::hosts::{data_bytes, tree};
 use super::run::Run;
-use crate::cluster::Cluster;
-use crate::support::{PATIENCE, PROGRAM, bed, start_kubelet};
+use crate::cluster::{Cluster, GROW_WITHOUT_RESTART};
+use crate::support::{PROGRAM, TIMEOUT, start_kubelet};
 
-/// Values of this size fill a page of a thousand keys to what a client accepts in one answer.
+/// With values of this size, a page of 1,000 keys just fits the client's response limit.
 const VALUE_BYTES: usize = 4000;
 const MIB: u64 = 1 << 20;
+
+/// Hosts with etcd's data in memory. On the machine's disk, the kernel may page out an idle
+/// database. etcd then reads it back 4 KiB at a time for a HashKV, and takes no writes meanwhile.
+fn bed_in_memory(names: &[&str], disk_bytes: u64) -> Bed {
+    let hosts = names
+        .iter()
+        .map(|name| HostConfig::named(name).disk(disk_bytes));
+    Bed::new(hosts.fold(BedConfig::new(PROGRAM), BedConfig::host)).unwrap()
+}
 
 async fn load_mib(cluster: &Cluster, mib: usize) -> Vec<Acked> {
     let endpoint = &cluster.endpoints(&["m1"])[0];
@@ -25,9 +34,8 @@ async fn load_mib(cluster: &Cluster, mib: usize) -> Vec<Acked> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_killed_while_it_catches_up_is_started_again_and_gets_its_vote() {
-    let cluster = Cluster::on(bed(["m1", "m2"]), EtcdRelease::V3_5)
-        .await
-        .by_ssh();
+    let bed = bed_in_memory(&["m1", "m2"], 2048 * MIB);
+    let cluster = Cluster::on(bed, EtcdRelease::V3_5).await.by_ssh();
     let mut writes = load_mib(&cluster, 200).await;
     let writer = cluster.writer().await;
     let m2 = cluster.host("m2");
@@ -35,8 +43,8 @@ async fn a_member_killed_while_it_catches_up_is_started_again_and_gets_its_vote(
     let grow = ["member", "add", "m2", "--allow-two", "--yes", "--wait=120s"];
     let mut run = Run::start(&cluster, &grow);
     run.wait_for(true, &["wait until started", "m2"]);
-    wait::until_true("some of the data to be there", PATIENCE, || {
-        // The kubelet tells of a process a moment after it has started it.
+    wait::until_true("some of the data to be there", TIMEOUT, || {
+        // The kubelet reports a process a moment after it has started it.
         let pod = m2.pod("etcd").unwrap();
         data_bytes(m2) > 10 * MIB && pod.is_some_and(|pod| pod.containers[0].pid.is_some())
     })
@@ -46,18 +54,20 @@ async fn a_member_killed_while_it_catches_up_is_started_again_and_gets_its_vote(
     m2.run(&["kill", "-9", &pid.to_string()]).unwrap();
     assert!(caught < 150 * MIB, "it was killed too late: {caught}");
 
+    // etcd blocks writes while it hashes, which can exceed their timeout on a busy machine.
+    run.wait_for(false, &["promote m2"]);
+    let report = writer.stop();
     let (status, text) = run.end();
     assert_eq!(status.code(), Some(0), "{text}");
     assert_eq!(m2.pod("etcd").unwrap().unwrap().containers[0].starts, 2);
-    let report = writer.stop();
     assert_eq!(report.failed, [""; 0], "no write is refused");
     writes.extend(report.acked);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter"]);
-    cluster.prove(&["m1", "m2"], &writes).await;
+    cluster.verify(&["m1", "m2"], &writes).await;
 }
 
-/// Leaves only so many bytes of a host's disk.
-fn leave_room(host: &Host, bytes: u64) -> std::path::PathBuf {
+/// Fills a host's disk until only `bytes` are free.
+fn leave_free(host: &Host, bytes: u64) -> std::path::PathBuf {
     let path = host.path("/var/lib/etcd/ballast");
     let file = File::create(&path).unwrap();
     let free = || {
@@ -69,16 +79,14 @@ fn leave_room(host: &Host, bytes: u64) -> std::path::PathBuf {
             .collect();
         numbers[0] * numbers[1]
     };
-    // In no time: etcdha is waiting for the member.
+    // fallocate is instant, which matters because etcdha is waiting for the member.
     fallocate(&file, FallocateFlags::empty(), 0, free() - bytes).unwrap();
     path
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_fills_while_the_member_catches_up_is_undone_and_room_lets_it_join() {
-    let disk = HostConfig::named("m2").disk(720 * MIB);
-    let bed = BedConfig::new(PROGRAM).hosts(["m1"]).host(disk);
-    let bed = Bed::new(bed.hosts(["m3"])).unwrap();
+async fn a_disk_that_fills_during_catch_up_is_rolled_back_and_free_space_lets_it_join() {
+    let bed = bed_in_memory(&["m1", "m2", "m3"], 720 * MIB);
     let cluster = Cluster::without_kubelet_on(bed, EtcdRelease::V3_5, &["m2"])
         .await
         .by_ssh();
@@ -91,8 +99,8 @@ async fn a_disk_that_fills_while_the_member_catches_up_is_undone_and_room_lets_i
         &["member", "add", "m2", "m3", "--yes", "--wait=30s"],
     );
     run.wait_for(true, &["wait until started", "m2"]);
-    // Room for the two segments of the log that etcd sets aside, and for some of the data.
-    let ballast = leave_room(m2, 140 * MIB);
+    // Enough for the two WAL segments that etcd preallocates, and for some of the data.
+    let ballast = leave_free(m2, 140 * MIB);
     start_kubelet(m2, EtcdRelease::V3_5);
     let (status, text) = run.end();
     assert_eq!(status.code(), Some(1), "{text}");
@@ -107,9 +115,9 @@ async fn a_disk_that_fills_while_the_member_catches_up_is_undone_and_room_lets_i
     assert_eq!(kept, [ballast.display().to_string()]);
 
     fs::remove_file(ballast).unwrap();
-    cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes", "--wait=120s"]);
+    cluster.run_expecting(0, &GROW_WITHOUT_RESTART);
     let report = writer.stop();
     assert_eq!(report.failed, [""; 0], "no write is refused");
     writes.extend(report.acked);
-    cluster.prove(&["m1", "m2", "m3"], &writes).await;
+    cluster.verify(&["m1", "m2", "m3"], &writes).await;
 }

@@ -1,4 +1,4 @@
-//! Members on hosts of their own, under systemd units that a person starts.
+//! Members on dedicated hosts, under systemd units that are started manually.
 //!
 //! No systemd runs on the test hosts: the bed runs what the unit says, as the user it names.
 
@@ -12,7 +12,7 @@ use etcdha_testbed::{Bed, BedConfig, Daemon, EtcdRelease, Host, KubeadmPki, wait
 use super::run::Run;
 use super::services::{ETCD, PROGRAM_DIR, UNIT, host_with_etcd, install};
 use crate::cluster::Cluster;
-use crate::support::{PATIENCE, PROGRAM};
+use crate::support::{PROGRAM, TIMEOUT};
 
 /// Three hosts with etcd installed and nothing running.
 fn hosts() -> Bed {
@@ -25,10 +25,11 @@ fn hosts() -> Bed {
 }
 
 fn cluster_file(bed: &Bed) -> String {
+    let version = EtcdRelease::V3_5.version();
     let ca = bed.host("e1").path("/etc/kubernetes/pki/etcd");
     let mut text = format!(
         "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\ntopology: external\n\
-         etcd:\n  version: 3.5.16\n  service: {{binary: {PROGRAM_DIR}/etcd}}\n\
+         etcd:\n  version: {version}\n  service: {{binary: {PROGRAM_DIR}/etcd}}\n\
          pki:\n  ca: {{cert: {0}/ca.crt, key: {0}/ca.key}}\nmembers:\n",
         ca.display()
     );
@@ -40,16 +41,16 @@ fn cluster_file(bed: &Bed) -> String {
     text
 }
 
-/// The first member, set up with `manifest systemd` as a person would.
+/// Sets up the first member manually, with `manifest systemd`.
 pub(crate) async fn single() -> (Cluster, Daemon) {
     let bed = hosts();
     let e1 = bed.host("e1");
     let pki = KubeadmPki::on(e1).unwrap();
     let tls = pki.client();
-    let cluster = Cluster::around(bed, tls);
+    let cluster = Cluster::from_bed(bed, tls);
     cluster.write_file(&cluster_file(&cluster.bed));
-    let words = ["manifest", "systemd", "e1", "--initial-members", "e1"];
-    cluster.run_expecting(0, &[&words[..], &["--out-dir", "units"]].concat());
+    let args = ["manifest", "systemd", "e1", "--initial-members", "e1"];
+    cluster.run_expecting(0, &[&args[..], &["--out-dir", "units"]].concat());
     let e1 = cluster.host("e1");
     for (name, path) in [("etcd.service", UNIT), ("etcd.env", "/etc/etcd/etcd.env")] {
         fs::copy(cluster.dir.join("units").join(name), e1.path(path)).unwrap();
@@ -59,7 +60,7 @@ pub(crate) async fn single() -> (Cluster, Daemon) {
     }
     chown(e1.path("/var/lib/etcd"), Some(ETCD), Some(ETCD)).unwrap();
     let daemon = e1.start_service(UNIT).unwrap();
-    wait_healthy(&cluster.endpoints(&["e1"])[0], Some(&cluster.tls), PATIENCE)
+    wait_healthy(&cluster.endpoints(&["e1"])[0], Some(&cluster.tls), TIMEOUT)
         .await
         .unwrap();
     (cluster.by_ssh(), daemon)
@@ -70,15 +71,16 @@ fn files_below(directory: &Path) -> Vec<PathBuf> {
     let mut found = vec![directory.to_owned()];
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
-        match path.is_dir() {
-            true => found.extend(files_below(&path)),
-            false => found.push(path),
+        if path.is_dir() {
+            found.extend(files_below(&path));
+        } else {
+            found.push(path);
         }
     }
     found
 }
 
-/// The keys that etcd serves with, and its data, are its own and nobody else's.
+/// Asserts that etcd's server keys and data belong to its user and are private.
 fn etcd_owns_its_files(host: &Host) {
     let pki = host.path("/etc/kubernetes/pki/etcd");
     for (name, owner) in [
@@ -92,7 +94,7 @@ fn etcd_owns_its_files(host: &Host) {
     let directory = fs::metadata(&pki).unwrap();
     assert_eq!((directory.uid(), directory.gid()), (0, ETCD));
     assert_eq!(directory.permissions().mode() & 0o777, 0o750);
-    // etcd made this itself, as the user of its unit.
+    // etcd created this itself, as the user of its unit.
     let member = fs::metadata(host.path("/var/lib/etcd/member")).unwrap();
     assert_eq!(member.uid(), ETCD);
 }
@@ -121,23 +123,25 @@ async fn services_that_a_person_starts_grow_to_three() {
         );
         services.push(cluster.host(name).start_service(UNIT).unwrap());
     }
-    let (status, told) = run.end();
-    assert!(status.success(), "{told}");
+    let (status, output) = run.end();
+    assert!(status.success(), "{output}");
     assert!(
-        told.contains(
+        output.contains(
             "now run on e2 as root: systemctl daemon-reload && systemctl enable --now etcd"
         ),
-        "{told}"
+        "{output}"
     );
-    writer.wait_for(20, PATIENCE).await.unwrap();
+    writer.wait_for(20, TIMEOUT).await.unwrap();
     let report = writer.stop();
     assert_eq!(report.failed, Vec::<String>::new(), "no write is refused");
     writes.extend(report.acked);
-    cluster.prove(&["e1", "e2", "e3"], &writes).await;
+    cluster.verify(&["e1", "e2", "e3"], &writes).await;
     assert_eq!(cluster.roles(), ["e1:voter", "e2:voter", "e3:voter"]);
     for name in ["e2", "e3"] {
         etcd_owns_its_files(cluster.host(name));
     }
+    let first = fs::read_to_string(cluster.host("e1").path("/etc/etcd/etcd.env")).unwrap();
+    assert!(first.contains("CLUSTER_STATE=existing\n"), "{first}");
     let again = cluster.run_expecting(0, &["member", "add", "e2", "e3", "--yes"]);
     assert!(again.stdout.contains("Nothing to do"), "{}", again.stdout);
 }
@@ -154,8 +158,8 @@ async fn a_run_killed_while_services_wait_is_finished_by_the_next() {
     let mut run = Run::start(&cluster, &["member", "add", "e2", "e3", "--yes"]);
     run.wait_for(true, &["wait until it tries to join", "e3"]);
     let _e3 = cluster.host("e3").start_service(UNIT).unwrap();
-    let (status, told) = run.end();
-    assert!(status.success(), "{told}");
+    let (status, output) = run.end();
+    assert!(status.success(), "{output}");
     assert_eq!(cluster.roles(), ["e1:voter", "e2:voter", "e3:voter"]);
 }
 
@@ -163,8 +167,8 @@ async fn a_run_killed_while_services_wait_is_finished_by_the_next() {
 async fn what_nobody_starts_never_touches_the_cluster() {
     let (cluster, _e1) = single().await;
     let before = cluster.identities();
-    let words = ["member", "add", "e2", "e3", "--yes", "--wait", "2s"];
-    let failed = cluster.run(&words);
+    let args = ["member", "add", "e2", "e3", "--yes", "--wait", "2s"];
+    let failed = cluster.run(&args);
     assert!(!failed.status.success(), "{failed:?}");
     assert!(
         failed.stderr.contains("nobody has started it"),
@@ -173,7 +177,7 @@ async fn what_nobody_starts_never_touches_the_cluster() {
     );
     assert_eq!(cluster.identities(), before);
     let e2 = cluster.host("e2");
-    wait::until_true("the unit to be gone", PATIENCE, || !e2.path(UNIT).exists()).unwrap();
+    wait::until_true("the unit to be gone", TIMEOUT, || !e2.path(UNIT).exists()).unwrap();
     assert!(!e2.path("/etc/etcd/etcd.env").exists());
 
     e2.run(&["sed", "-i", "/^etcd:/d", "/etc/passwd"]).unwrap();

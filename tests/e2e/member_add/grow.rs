@@ -2,8 +2,8 @@
 
 use etcdha_testbed::{Binaries, EtcdRelease, capture};
 
-use crate::cluster::Cluster;
-use crate::support::PATIENCE;
+use crate::cluster::{Cluster, GROW_WITHOUT_RESTART};
+use crate::support::TIMEOUT;
 
 async fn grows_to_three(cluster: Cluster, release: EtcdRelease) {
     let mut writes = cluster.load(2000).await;
@@ -13,7 +13,7 @@ async fn grows_to_three(cluster: Cluster, release: EtcdRelease) {
     assert!(dry.stdout.contains("promote m3"), "{}", dry.stdout);
     assert_eq!(cluster.roles(), ["m1:voter"], "a dry run changes nothing");
 
-    let grown = cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
+    let grown = cluster.run_expecting(0, &GROW_WITHOUT_RESTART);
     assert!(
         grown
             .stdout
@@ -21,11 +21,16 @@ async fn grows_to_three(cluster: Cluster, release: EtcdRelease) {
         "{}",
         grown.stdout
     );
-    writer.wait_for(20, PATIENCE).await.unwrap();
+    writer.wait_for(20, TIMEOUT).await.unwrap();
     let report = writer.stop();
     assert_eq!(report.failed, Vec::<String>::new(), "no write is refused");
     writes.extend(report.acked);
-    cluster.prove(&["m1", "m2", "m3"], &writes).await;
+    let restarted = cluster.run_expecting(0, &["member", "add", "--yes"]);
+    assert!(
+        restarted.stdout.contains("m1 was restarted"),
+        "{restarted:?}"
+    );
+    cluster.verify(&["m1", "m2", "m3"], &writes).await;
 
     let status = cluster.run_expecting(0, &["status"]);
     assert!(
@@ -44,9 +49,9 @@ async fn grows_to_three(cluster: Cluster, release: EtcdRelease) {
     let mut config = etcdha_testbed::WriterConfig::new(survivors, Some(cluster.tls.clone()));
     config.prefix = "after/".to_owned();
     let after = etcdha_testbed::Writer::start(config).await.unwrap();
-    after.wait_for(20, PATIENCE).await.unwrap();
+    after.wait_for(20, TIMEOUT).await.unwrap();
     writes.extend(after.stop().acked);
-    cluster.prove(&["m2", "m3"], &writes).await;
+    cluster.verify(&["m2", "m3"], &writes).await;
     let status = cluster.run_expecting(5, &["status", "--timeout", "1s"]);
     assert!(
         status.stdout.contains("m1 is not healthy"),
@@ -90,7 +95,7 @@ fn etcdctl_agrees(cluster: &Cluster, release: EtcdRelease) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_member_of_3_4_grows_to_three() {
-    // From a laptop, without anything of the hosts but a login.
+    // As from a laptop, with nothing but ssh access to the hosts.
     let cluster = Cluster::single(EtcdRelease::V3_4).await.by_ssh();
     grows_to_three(cluster, EtcdRelease::V3_4).await;
 }

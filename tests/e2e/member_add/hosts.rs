@@ -1,4 +1,4 @@
-//! What is on the hosts: trees to compare, halves of pairs, leftovers.
+//! Inspects the hosts: file trees to compare, certificates without keys, leftovers.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,7 +6,7 @@ use std::path::Path;
 
 use etcdha_testbed::{Binaries, Daemon, EtcdRelease, Host, wait};
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 /// Directories that `member add` writes to, besides the one for etcdha's own records.
 const TOUCHED: [&str; 2] = ["/etc/kubernetes", "/var/lib/etcd"];
@@ -27,28 +27,29 @@ pub(super) fn tree<'a>(hosts: impl IntoIterator<Item = &'a Host>) -> BTreeMap<St
 fn walk(directory: &Path, visit: &mut impl FnMut(&Path)) {
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let path = entry.path();
-        match path.is_dir() {
-            true => walk(&path, visit),
-            false => visit(&path),
+        if path.is_dir() {
+            walk(&path, visit);
+        } else {
+            visit(&path);
         }
     }
 }
 
 /// Certificates that are visible without their key. A key alone is harmless: nothing names it yet.
-pub(super) fn half_pairs(host: &Host) -> Vec<String> {
-    let mut halves = Vec::new();
+pub(super) fn certs_without_key(host: &Host) -> Vec<String> {
+    let mut certs = Vec::new();
     walk(&host.path("/etc/kubernetes"), &mut |path| {
         let is_leaf = path.extension().is_some_and(|extension| extension == "crt")
             && !path.ends_with("ca.crt");
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         if is_leaf && !name.starts_with('.') && !path.with_extension("key").exists() {
-            halves.push(shown(path));
+            certs.push(shown(path));
         }
     });
-    halves
+    certs
 }
 
-/// Files that etcdha was writing and did not put in their place.
+/// Temporary files that etcdha was writing and never renamed into place.
 pub(super) fn leftovers(directory: &Path) -> Vec<String> {
     let mut found = Vec::new();
     walk(directory, &mut |path| {
@@ -70,8 +71,8 @@ pub(super) fn data_bytes(host: &Host) -> u64 {
     bytes
 }
 
-/// Takes `ADDRESS:PORT` on a host: another etcd serves its clients there.
-pub(super) fn squat(host: &Host, address: &str) -> Daemon {
+/// Occupies `ADDRESS:PORT` on a host by starting another etcd that serves clients there.
+pub(crate) fn squat(host: &Host, address: &str) -> Daemon {
     let etcd = Binaries::find().etcd(EtcdRelease::V3_5).unwrap();
     let data = format!("/var/lib/kubelet/squatter-{address}");
     let url = format!("http://{address}");
@@ -89,7 +90,7 @@ pub(super) fn squat(host: &Host, address: &str) -> Daemon {
             &format!("--initial-cluster=default={peer}"),
         ],
     );
-    wait::until_true("the port to be taken", PATIENCE, || {
+    wait::until_true("the port to be taken", TIMEOUT, || {
         host.log(&log).contains("serving client traffic")
     })
     .unwrap();

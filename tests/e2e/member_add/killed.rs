@@ -1,25 +1,23 @@
 //! etcdha is killed at the beginning and at the end of every step; the same command, run again,
-//! finishes the job.
+//! finishes the job. Without `ETCDHA_SOAK`, that is tried at a sample of the steps.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Stdio;
 use std::time::Duration;
 
-use etcdha::ops::receipts::list;
 use etcdha_testbed::etcd::Acked;
 use etcdha_testbed::{EtcdRelease, KubeadmPki, Writer};
+use etcdha_workflow::receipts::store::list;
 
-use super::hosts::{half_pairs, leftovers};
-use super::run::{Mark, Run};
-use crate::cluster::Cluster;
-use crate::support::{PATIENCE, bed};
+use super::hosts::{certs_without_key, leftovers};
+use super::run::{Run, StepEvent};
+use crate::cluster::{Cluster, GROW_WITHOUT_RESTART as GROW};
+use crate::support::{StepSample, TIMEOUT, bed};
 
-const GROW: [&str; 6] = ["member", "add", "m2", "m3", "--wait=120s", "--yes"];
-
-/// What every step of the plan is called, as its lines on stderr say.
+/// The name of every step of the plan, as printed on stderr.
 fn steps(cluster: &Cluster) -> Vec<String> {
-    let mut dry = GROW[..5].to_vec();
+    let mut dry = GROW[..6].to_vec();
     dry.extend(["--dry-run", "-o", "json"]);
     let dry = cluster.run_expecting(0, &dry);
     let plan: serde_json::Value = serde_json::from_str(&dry.stdout).unwrap();
@@ -32,8 +30,9 @@ fn steps(cluster: &Cluster) -> Vec<String> {
         .collect()
 }
 
-/// An adopted learner is the same step, and so is one that another leader adds.
-fn normal(step: &str) -> String {
+/// Normalizes a step's name: adopting a learner, or adding it through another leader, is the same
+/// step.
+fn normalize(step: &str) -> String {
     let step = step.replace("take over learner", "add learner");
     match step.rsplit_once(' ') {
         Some((what, _)) if step.starts_with("add learner") => what.to_owned(),
@@ -41,16 +40,16 @@ fn normal(step: &str) -> String {
     }
 }
 
-/// Runs until a mark of the wished kind comes that no run was killed at before, and kills there.
-/// False once the run came to its end.
-fn run_and_kill(cluster: &Cluster, at_start: bool, killed_at: &mut BTreeSet<String>) -> bool {
-    let wished = |mark| match mark {
-        Mark::Started(step) => at_start.then(|| normal(&step)),
-        Mark::Done(step) => (!at_start).then(|| normal(&step)),
+/// Runs until the sample chooses a step's start (or end, unless `at_start`), and kills the run
+/// there. Returns false if the run finished instead.
+fn run_and_kill(cluster: &Cluster, at_start: bool, sample: &mut StepSample) -> bool {
+    let step_of = |event| match event {
+        StepEvent::Started(step) => at_start.then(|| normalize(&step)),
+        StepEvent::Done(step) => (!at_start).then(|| normalize(&step)),
     };
     let mut run = Run::start(cluster, &GROW);
-    while let Some(mark) = run.next() {
-        if wished(mark).is_some_and(|step| killed_at.insert(step)) {
+    while let Some(event) = run.next() {
+        if step_of(event).is_some_and(|step| sample.should_inject(step)) {
             run.kill();
             return true;
         }
@@ -80,20 +79,20 @@ impl Growth {
         }
     }
 
-    /// After a kill, no certificate is there without its key.
-    fn has_no_half_pair(&self) {
+    /// Asserts that no certificate exists without its key after a kill.
+    fn assert_no_cert_without_key(&self) {
         for name in ["m2", "m3"] {
-            assert_eq!(half_pairs(self.cluster.host(name)), [""; 0]);
+            assert_eq!(certs_without_key(self.cluster.host(name)), [""; 0]);
         }
     }
 
     /// Three members vote and hold every write; the killed runs left receipts and nothing else.
-    async fn has_ended_well(mut self, fewest_receipts: usize) {
-        self.writer.wait_for(20, PATIENCE).await.unwrap();
+    async fn assert_finished(mut self, fewest_receipts: usize) {
+        self.writer.wait_for(20, TIMEOUT).await.unwrap();
         let report = self.writer.stop();
         self.writes.extend(report.acked);
         let cluster = &self.cluster;
-        cluster.prove(&["m1", "m2", "m3"], &self.writes).await;
+        cluster.verify(&["m1", "m2", "m3"], &self.writes).await;
         assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
         let again = cluster.run_expecting(0, &GROW);
         assert!(again.stdout.contains("Nothing to do"), "{}", again.stdout);
@@ -111,19 +110,20 @@ impl Growth {
 async fn killed_at_every_step(growth: Growth, at_start: bool) {
     let expected: BTreeSet<String> = steps(&growth.cluster)
         .iter()
-        .map(|step| normal(step))
+        .map(|step| normalize(step))
         .collect();
-    let mut killed_at = BTreeSet::new();
+    let mut sample = StepSample::new(usize::from(at_start));
     let mut is_grown = false;
-    while run_and_kill(&growth.cluster, at_start, &mut killed_at) {
-        growth.has_no_half_pair();
+    while run_and_kill(&growth.cluster, at_start, &mut sample) {
+        growth.assert_no_cert_without_key();
         is_grown |= growth.cluster.roles() == ["m1:voter", "m2:voter", "m3:voter"];
     }
-    let mut missed: Vec<_> = expected.difference(&killed_at).collect();
-    // Killed when the last promotion was through, the next run has nothing to do but this proof.
+    let mut missed: Vec<_> = expected.difference(&sample.seen).collect();
+    // If it was killed after the last promotion, the next run only has this verification to do.
     missed.retain(|step| !is_grown || !step.starts_with("verify"));
-    assert_eq!(missed, [""; 0], "every step was killed at");
-    growth.has_ended_well(killed_at.len()).await;
+    assert_eq!(missed, [""; 0], "every step was seen");
+    assert!(sample.chosen >= 2, "{sample:?}");
+    growth.assert_finished(sample.chosen).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -133,12 +133,12 @@ async fn a_run_killed_as_any_step_begins_is_finished_by_the_next() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_run_killed_as_any_step_ends_is_finished_by_the_next() {
-    // What is under way on a host when the laptop is closed ends there.
+    // Work in progress on a host stops when the laptop disconnects.
     let cluster = Cluster::single(EtcdRelease::V3_4).await.by_ssh();
     killed_at_every_step(Growth::of(cluster).await, false).await;
 }
 
-/// How many runs have left a receipt without an end.
+/// How many runs have left an unfinished receipt.
 fn unfinished(cluster: &Cluster) -> usize {
     let receipts = list(&cluster.dir.join("state/receipts")).unwrap();
     let unfinished = receipts.iter().filter(|it| it.receipt.is_unfinished());
@@ -148,8 +148,8 @@ fn unfinished(cluster: &Cluster) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 async fn runs_killed_at_any_moment_are_finished_by_the_last() {
     let growth = Growth::start(EtcdRelease::V3_4).await;
-    // The first kills find it looking, the later ones at work: there has to be some of those, however
-    // slow the machine.
+    // The first kills hit it while it observes, the later ones while it applies the plan. There
+    // must be some of the latter, however slow the machine is.
     let mut run = 0;
     while run < 25 || unfinished(&growth.cluster) < 3 {
         let mut killed = growth.cluster.etcdha(&GROW);
@@ -161,12 +161,12 @@ async fn runs_killed_at_any_moment_are_finished_by_the_last() {
         tokio::time::sleep(Duration::from_millis(60 + 13 * run)).await;
         killed.kill().unwrap();
         killed.wait().unwrap();
-        growth.has_no_half_pair();
+        growth.assert_no_cert_without_key();
         run += 1;
         assert!(run < 200, "no kill hit a run at work");
     }
     growth.cluster.run_expecting(0, &GROW);
-    growth.has_ended_well(1).await;
+    growth.assert_finished(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,8 +3,8 @@
 use etcdha_testbed::EtcdRelease;
 
 use super::run::Run;
-use crate::cluster::Cluster;
-use crate::support::{PATIENCE, bed, start_kubelet};
+use crate::cluster::{Cluster, GROW_WITHOUT_RESTART};
+use crate::support::{TIMEOUT, bed, start_kubelet};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_lost_between_two_votes_stops_the_growth_and_its_return_lets_it_finish() {
@@ -30,14 +30,14 @@ async fn a_leader_lost_between_two_votes_stops_the_growth_and_its_return_lets_it
     let (status, text) = run.end();
     assert_eq!(status.code(), Some(4), "{text}");
     for part in [
-        "the start of m3 did not happen within 10 s",
+        "m3 did not start within 10 s",
         "still in effect: step ",
         "receipt: ",
         "fix: ",
     ] {
         assert!(text.contains(part), "{part}:\n{text}");
     }
-    // What m3 needs stays, for nobody can tell whether it votes.
+    // m3 keeps its files, because it is unknown whether it votes.
     assert!(cluster.host("m3").manifest_path("etcd.yaml").exists());
     assert!(cluster.host("m2").manifest_path("etcd.yaml").exists());
     let refused = cluster.run_expecting(3, &grow);
@@ -45,11 +45,11 @@ async fn a_leader_lost_between_two_votes_stops_the_growth_and_its_return_lets_it
 
     cluster.host("m1").start().unwrap();
     start_kubelet(cluster.host("m3"), EtcdRelease::V3_5);
-    writer.wait_for(10, PATIENCE).await.unwrap();
+    writer.wait_for(10, TIMEOUT).await.unwrap();
     cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes", "--wait=120s"]);
     writes.extend(writer.stop().acked);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
-    cluster.prove(&["m1", "m2", "m3"], &writes).await;
+    cluster.verify(&["m1", "m2", "m3"], &writes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +69,7 @@ async fn a_promotion_whose_answer_is_lost_takes_nothing_from_the_member() {
             "--timeout=1s",
         ],
     );
-    // Whether m1 has still heard of it or not, m2 may be half of the quorum now.
+    // Whether or not m1 still got the request, m2 may be half of the quorum now.
     run.wait_for(true, &["promote m2"]);
     cluster.host("m1").kill_all();
     let (status, text) = run.end();
@@ -77,15 +77,15 @@ async fn a_promotion_whose_answer_is_lost_takes_nothing_from_the_member() {
     assert!(cluster.host("m2").manifest_path("etcd.yaml").exists());
 
     cluster.host("m1").start().unwrap();
-    writer.wait_for(10, PATIENCE).await.unwrap();
+    writer.wait_for(10, TIMEOUT).await.unwrap();
     cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes", "--wait=120s"]);
     writes.extend(writer.stop().acked);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
-    cluster.prove(&["m1", "m2", "m3"], &writes).await;
+    cluster.verify(&["m1", "m2", "m3"], &writes).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_host_that_never_starts_is_taken_back_and_the_first_keeps_its_vote() {
+async fn a_second_host_that_never_starts_is_rolled_back_and_the_first_keeps_its_vote() {
     let bed = bed(["m1", "m2", "m3"]);
     let cluster = Cluster::without_kubelet_on(bed, EtcdRelease::V3_5, &["m3"])
         .await
@@ -95,7 +95,7 @@ async fn a_second_host_that_never_starts_is_taken_back_and_the_first_keeps_its_v
 
     let failed = cluster.run_expecting(4, &grow);
     for part in [
-        "the start of m3 did not happen within 10 s",
+        "m3 did not start within 10 s",
         "still in effect: step ",
         "fix: ",
     ] {
@@ -104,8 +104,8 @@ async fn a_second_host_that_never_starts_is_taken_back_and_the_first_keeps_its_v
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter"]);
     assert!(!cluster.host("m3").manifest_path("etcd.yaml").exists());
     start_kubelet(cluster.host("m3"), EtcdRelease::V3_5);
-    cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes", "--wait=120s"]);
+    cluster.run_expecting(0, &GROW_WITHOUT_RESTART);
     let report = writer.stop();
     assert_eq!(report.failed, [""; 0]);
-    cluster.prove(&["m1", "m2", "m3"], &report.acked).await;
+    cluster.verify(&["m1", "m2", "m3"], &report.acked).await;
 }

@@ -1,9 +1,9 @@
-//! Growing a living cluster: `etcdha member add` against real etcd, with a writer that keeps books.
+//! Growing a running cluster: `etcdha member add` against real etcd, while a writer records writes.
 
 mod catching_up;
 pub(crate) mod external;
 mod grow;
-mod hosts;
+pub(crate) mod hosts;
 mod killed;
 mod leader_lost;
 mod learner_lost;

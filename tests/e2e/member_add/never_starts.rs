@@ -1,9 +1,9 @@
-//! A new member that never starts is taken back, and a retry starts at once.
+//! A new member that never starts is rolled back, and a retry starts it without back-off.
 
 use etcdha_testbed::{EtcdRelease, Host, Output};
 
 use super::hosts::{squat, tree};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, GROW_WITHOUT_RESTART};
 use crate::support::{bed, start_kubelet};
 
 fn has_no_files_of_etcdha(host: &Host) {
@@ -11,9 +11,9 @@ fn has_no_files_of_etcdha(host: &Host) {
     assert_eq!(kept, [""; 0], "everything is taken back");
 }
 
-fn says_it_is_as_before(failed: &Output) {
+fn assert_rolled_back(failed: &Output) {
     for part in [
-        "the start of m2 did not happen within",
+        "m2 did not start within",
         "everything is as before",
         "fix: ",
     ] {
@@ -22,7 +22,7 @@ fn says_it_is_as_before(failed: &Output) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_without_kubelet_is_taken_back_and_joins_once_it_has_one() {
+async fn a_host_without_kubelet_is_rolled_back_and_joins_once_it_has_one() {
     for release in EtcdRelease::ALL {
         joins_once_it_has_a_kubelet(release).await;
     }
@@ -37,17 +37,17 @@ async fn joins_once_it_has_a_kubelet(release: EtcdRelease) {
     let before = cluster.identities();
 
     let failed = cluster.run_expecting(1, &["member", "add", "m2", "m3", "--yes", "--wait=3s"]);
-    says_it_is_as_before(&failed);
+    assert_rolled_back(&failed);
     assert_eq!(cluster.identities(), before, "the member list is as before");
     has_no_files_of_etcdha(cluster.host("m2"));
     has_no_files_of_etcdha(cluster.host("m3"));
 
     start_kubelet(cluster.host("m2"), release);
-    cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes", "--wait=120s"]);
+    cluster.run_expecting(0, &GROW_WITHOUT_RESTART);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
     let report = writer.stop();
     assert_eq!(report.failed, [""; 0], "the writer saw nothing of it");
-    cluster.prove(&["m1", "m2", "m3"], &report.acked).await;
+    cluster.verify(&["m1", "m2", "m3"], &report.acked).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,11 +55,11 @@ async fn a_retry_does_not_wait_for_the_back_off_of_the_member_that_crashed() {
     let cluster = Cluster::single(EtcdRelease::V3_5).await.by_ssh();
     let m2 = cluster.host("m2");
     let before = cluster.identities();
-    // etcd starts, writes its log, and ends for want of the port of its metrics.
+    // etcd starts, writes its log, and exits because its metrics port is in use.
     let mut squatter = squat(m2, "127.0.0.1:2381");
 
     let failed = cluster.run_expecting(1, &["member", "add", "m2", "m3", "--yes", "--wait=10s"]);
-    says_it_is_as_before(&failed);
+    assert_rolled_back(&failed);
     assert!(
         m2.log("etcd").contains("address already in use"),
         "{}",

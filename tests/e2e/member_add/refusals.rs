@@ -11,7 +11,7 @@ use etcdha_testbed::{
 use super::hosts::{squat, tree};
 use super::run::Run;
 use crate::cluster::Cluster;
-use crate::support::{PATIENCE, PROGRAM, bed, start_kubelet};
+use crate::support::{PROGRAM, TIMEOUT, bed, start_kubelet};
 
 const GROW: [&str; 5] = ["member", "add", "m2", "m3", "--yes"];
 
@@ -46,9 +46,10 @@ fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         let target = to.join(entry.file_name());
-        match entry.path().is_dir() {
-            true => copy_tree(&entry.path(), &target),
-            false => drop(fs::copy(entry.path(), target).unwrap()),
+        if entry.path().is_dir() {
+            copy_tree(&entry.path(), &target);
+        } else {
+            fs::copy(entry.path(), target).unwrap();
         }
     }
 }
@@ -237,7 +238,7 @@ async fn a_wrong_certificate_is_replaced_when_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_runs_at_once_do_not_meet() {
+async fn concurrent_runs_exclude_each_other() {
     let bed = bed(["m1", "m2", "m3"]);
     let cluster = Cluster::without_kubelet_on(bed, EtcdRelease::V3_5, &["m2"])
         .await
@@ -282,7 +283,7 @@ async fn a_member_that_can_not_be_reached_must_be_repaired_first() {
 
     m2.start().unwrap();
     m3.heal().unwrap();
-    wait::until("every member to be healthy", PATIENCE, || {
+    wait::until("every member to be healthy", TIMEOUT, || {
         let status = cluster.run(&["status", "--timeout=1s"]);
         anyhow::ensure!(status.status.success(), "{}", status.stdout);
         Ok(())

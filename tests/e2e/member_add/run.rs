@@ -1,4 +1,4 @@
-//! A run of etcdha that is watched line by line, and ended from outside if a test wishes so.
+//! An etcdha process whose output is followed line by line, and which a test can kill at any step.
 
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -7,33 +7,33 @@ use etcdha_testbed::PacedLines;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::Cluster;
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
-/// A running etcdha. It gets no further than to its next line while nobody reads that.
+/// A running etcdha. It blocks at its next line of output until that line is read.
 pub(crate) struct Run {
     child: Child,
     lines: PacedLines,
     seen: Vec<String>,
-    patience: Duration,
+    timeout: Duration,
 }
 
-/// What a line of a run without a terminal says about a step.
+/// A step's progress, parsed from a line of non-terminal output.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Mark {
-    /// It begins.
+pub(crate) enum StepEvent {
+    /// The step has started.
     Started(String),
-    /// It has ended well.
+    /// The step has succeeded.
     Done(String),
 }
 
 impl Run {
     /// Starts etcdha.
     pub(super) fn start(cluster: &Cluster, arguments: &[&str]) -> Run {
-        Self::of(cluster.etcdha(arguments), PATIENCE)
+        Self::of(cluster.etcdha(arguments), TIMEOUT)
     }
 
-    /// Starts a command that may be silent for as long as `patience`.
-    pub(crate) fn of(mut command: Command, patience: Duration) -> Run {
+    /// Starts a command that may be silent for as long as `timeout`.
+    pub(crate) fn of(mut command: Command, timeout: Duration) -> Run {
         let (lines, stderr) = PacedLines::new().unwrap();
         command.stdout(Stdio::null()).stderr(stderr);
         let child = command.spawn().unwrap();
@@ -41,34 +41,34 @@ impl Run {
             child,
             lines,
             seen: Vec::new(),
-            patience,
+            timeout,
         }
     }
 
-    /// The next step's mark; none once the run has ended.
-    pub(crate) fn next(&mut self) -> Option<Mark> {
+    /// Returns the next step event, or `None` once the run has ended.
+    pub(crate) fn next(&mut self) -> Option<StepEvent> {
         while let Some(line) = self.line() {
             self.seen.push(line.clone());
-            if let Some(mark) = mark(&line) {
-                return Some(mark);
+            if let Some(event) = parse_event(&line) {
+                return Some(event);
             }
         }
         None
     }
 
     fn line(&mut self) -> Option<String> {
-        match self.lines.next(self.patience) {
+        match self.lines.next(self.timeout) {
             Ok(line) => line,
             Err(error) => panic!("{error}; before that:\n{}", self.text()),
         }
     }
 
-    /// Waits for a mark whose step contains all these words.
+    /// Waits for the start (or end, unless `started`) of a step that contains all these words.
     pub(crate) fn wait_for(&mut self, started: bool, words: &[&str]) {
-        while let Some(mark) = self.next() {
-            let (is_start, step) = match &mark {
-                Mark::Started(step) => (true, step),
-                Mark::Done(step) => (false, step),
+        while let Some(event) = self.next() {
+            let (is_start, step) = match &event {
+                StepEvent::Started(step) => (true, step),
+                StepEvent::Done(step) => (false, step),
             };
             if is_start == started && words.iter().all(|word| step.contains(word)) {
                 return;
@@ -77,30 +77,30 @@ impl Run {
         panic!("the run ended before {words:?}:\n{}", self.text());
     }
 
-    /// Kills etcdha as a power failure would: within the step whose beginning was read last, or between the
-    /// one whose end was read last and the next.
+    /// Kills etcdha as a power failure would: within the step whose start was read last, or between
+    /// the one whose end was read last and the next.
     pub(crate) fn kill(mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 
-    /// Holds etcdha where it is while something happens: most steps are over sooner than a host is down.
-    pub(crate) fn held<T>(&self, meanwhile: impl FnOnce() -> T) -> T {
+    /// Suspends etcdha while `action` runs: most steps finish faster than a host goes down.
+    pub(crate) fn while_suspended<T>(&self, action: impl FnOnce() -> T) -> T {
         kill_process(Pid::from_child(&self.child), Signal::STOP).unwrap();
-        let happened = meanwhile();
+        let result = action();
         kill_process(Pid::from_child(&self.child), Signal::CONT).unwrap();
-        happened
+        result
     }
 
-    /// Asks etcdha to end, as Ctrl-C and a service manager do, and returns how it did.
+    /// Sends SIGTERM, as a service manager does, and returns the exit status and stderr.
     pub(crate) fn terminate(self) -> (ExitStatus, String) {
         kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
         self.end()
     }
 
-    /// Waits for the end, for longer than any step waits by itself.
+    /// Waits for the process to exit, with a timeout longer than that of any step.
     pub(crate) fn end(mut self) -> (ExitStatus, String) {
-        self.patience = Duration::from_secs(660);
+        self.timeout = Duration::from_secs(660);
         while self.next().is_some() {}
         let status = self.child.wait().unwrap();
         (status, self.text())
@@ -120,13 +120,13 @@ impl Drop for Run {
 
 /// Reads ` 7  add learner https://…  m1 …` and ` 7  add learner https://…  m1: done in 12 ms`. The
 /// number is left out: it changes from plan to plan.
-fn mark(line: &str) -> Option<Mark> {
+fn parse_event(line: &str) -> Option<StepEvent> {
     let (number, rest) = line.trim_start().split_once("  ")?;
     number.parse::<u32>().ok()?;
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
     if let Some(step) = rest.strip_suffix(" …") {
-        return Some(Mark::Started(words(step)));
+        return Some(StepEvent::Started(words(step)));
     }
     let (step, _) = rest.split_once(": done in ")?;
-    Some(Mark::Done(words(step)))
+    Some(StepEvent::Done(words(step)))
 }

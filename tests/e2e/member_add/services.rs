@@ -4,7 +4,7 @@ use std::fs;
 
 use etcdha_testbed::{Binaries, EtcdRelease, Host, HostConfig};
 
-/// The user etcd of the test hosts.
+/// UID and GID of the user `etcd` on the test hosts.
 pub(crate) const ETCD: u32 = 4242;
 
 /// Where etcdha writes the unit.
@@ -13,7 +13,7 @@ pub(crate) const UNIT: &str = "/etc/systemd/system/etcd.service";
 /// Where the program is.
 pub(crate) const PROGRAM_DIR: &str = "/var/lib/etcd-program";
 
-/// A host with directories of its own for the unit, its variables and the program.
+/// A host with private directories for the unit, its environment file and the binary.
 pub(crate) fn host_with_etcd(name: &str) -> HostConfig {
     HostConfig::named(name)
         .private("/etc/etcd")
@@ -21,12 +21,12 @@ pub(crate) fn host_with_etcd(name: &str) -> HostConfig {
         .private(PROGRAM_DIR)
 }
 
-/// Puts the program and its user there, as a package does. Nothing runs.
+/// Installs the binary and its user, as a package does, without starting anything.
 pub(crate) fn install(host: &Host, release: EtcdRelease) {
     let etcd = Binaries::find().etcd(release).unwrap();
     let line = format!("root:x:0:0::/root:/bin/sh\netcd:x:{ETCD}:{ETCD}::/:/bin/false\n");
     fs::write(host.path("/etc/passwd"), line).unwrap();
-    // The host itself sees another /etc than who has its root mounted.
+    // The host sees a different /etc than the one below its mounted root.
     let user = format!(
         "sed -i /^etcd:/d /etc/passwd; echo etcd:x:{ETCD}:{ETCD}::/:/bin/false >>/etc/passwd"
     );

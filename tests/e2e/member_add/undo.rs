@@ -1,4 +1,4 @@
-//! A growth that was killed is taken back by `etcdha undo`, or finished by `etcdha resume`.
+//! A growth that was killed is rolled back by `etcdha undo`, or finished by `etcdha resume`.
 
 use etcdha_testbed::EtcdRelease;
 
@@ -36,7 +36,7 @@ async fn a_killed_growth_is_undone_or_resumed() {
     kill_growth_at(&cluster, "promote m2");
     cluster.run_expecting(0, &["resume", "--yes"]);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
-    cluster.prove(&["m1", "m2", "m3"], &writes).await;
+    cluster.verify(&["m1", "m2", "m3"], &writes).await;
 
     let refused = cluster.run_expecting(3, &["undo", "--yes"]);
     assert!(

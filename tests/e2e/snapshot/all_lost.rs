@@ -1,5 +1,5 @@
-//! What the tests of `etcdha snapshot restore --cluster` start from: three members with data, a snapshot,
-//! changes after it, and a disaster.
+//! The fixture for `etcdha snapshot restore --cluster`: three members with data, a snapshot, later
+//! changes, and a disaster.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -13,19 +13,19 @@ use serde_json::Value;
 
 use crate::cluster::Cluster;
 use crate::member_add::run::Run;
-use crate::operator::Way;
-use crate::support::{PATIENCE, PROGRAM};
+use crate::operator::Access;
+use crate::support::{PROGRAM, TIMEOUT};
 
 pub(super) const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
-/// How far a restore moves revisions on.
+/// How far a restore bumps the revision.
 pub(super) const BUMP: i64 = 1_000_000_000;
 
-/// Room for the old data, the new data beside it, and a member that joins after them.
+/// Space for the old data, the new data next to it, and a member that joins later.
 const DISK: u64 = 800 << 20;
 
 /// Three members, their snapshot, and what they held then.
-pub(super) struct Scene {
+pub(super) struct Fixture {
     pub(super) cluster: Cluster,
     pub(super) before: Vec<Acked>,
     pub(super) later: Vec<Acked>,
@@ -33,20 +33,20 @@ pub(super) struct Scene {
     pub(super) revision: i64,
 }
 
-impl Scene {
-    /// Grows a cluster, saves a snapshot, and changes more. m3 has a disk of its own.
-    pub(super) async fn new(release: EtcdRelease) -> Scene {
-        Self::reached(release, Way::Ssh).await
+impl Fixture {
+    /// Grows a cluster, saves a snapshot, and writes more. m3 has its own disk.
+    pub(super) async fn new(release: EtcdRelease) -> Fixture {
+        Self::with_access(release, Access::Ssh).await
     }
 
-    /// The same, with the hosts reached in this way.
-    pub(super) async fn reached(release: EtcdRelease, way: Way) -> Scene {
+    /// The same, with this method of accessing the hosts.
+    pub(super) async fn with_access(release: EtcdRelease, access: Access) -> Fixture {
         let config = BedConfig::new(PROGRAM).hosts(["m1", "m2"]);
         let config = config.host(HostConfig::named("m3").disk(DISK));
         let bed = etcdha_testbed::Bed::new(config).unwrap();
         let mut cluster = Cluster::on(bed, release).await;
         cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
-        if way == Way::Ssh {
+        if access == Access::Ssh {
             cluster = cluster.by_ssh();
         }
         let before = cluster.load(500).await;
@@ -54,7 +54,7 @@ impl Scene {
         let saved: Value = serde_json::from_str(&saved.stdout).unwrap();
         let endpoint = &cluster.endpoints(&["m2"])[0];
         let later = load(endpoint, Some(&cluster.tls), "later/", 40, 100).await;
-        Scene {
+        Fixture {
             revision: saved["record"]["revision"].as_i64().unwrap(),
             later: later.unwrap(),
             before,
@@ -64,13 +64,13 @@ impl Scene {
 
     pub(super) async fn client(&self, name: &str) -> Client {
         let endpoint = &self.cluster.endpoints(&[name])[0];
-        connect(endpoint, Some(&self.cluster.tls), PATIENCE)
+        connect(endpoint, Some(&self.cluster.tls), TIMEOUT)
             .await
             .unwrap()
     }
 
-    /// Every host loses its power, and all of etcd's data.
-    pub(super) fn all_is_lost(&self) {
+    /// Every host loses power and all of etcd's data.
+    pub(super) fn lose_all_data(&self) {
         for name in NAMES {
             self.lose(name);
         }
@@ -85,8 +85,8 @@ impl Scene {
         let _ = fs::remove_dir_all(host.path("/var/lib/etcd/member"));
     }
 
-    /// Moves a member's data to another directory of its host and leaves a link, named from the host's root as its
-    /// administrator would. Gives the link and where the data are, as paths on the host.
+    /// Moves a member's data to another directory on its host and leaves an absolute symlink, as an
+    /// administrator would. Returns the link and the data directory, as paths on the host.
     pub(super) fn link_data(&self, name: &str) -> [&'static str; 2] {
         let [link, disk] = ["/var/lib/etcd/data", "/var/lib/etcd/disk"];
         let host = self.cluster.host(name);
@@ -106,9 +106,9 @@ impl Scene {
     }
 
     pub(super) fn restore<'a>(&self, more: &[&'a str]) -> Vec<&'a str> {
-        let mut words = vec!["snapshot", "restore", "--cluster", "etcd.db", "--yes"];
-        words.extend(more);
-        words
+        let mut args = vec!["snapshot", "restore", "--cluster", "etcd.db", "--yes"];
+        args.extend(more);
+        args
     }
 
     pub(super) fn command(&self, more: &[&str]) -> Command {
@@ -116,19 +116,19 @@ impl Scene {
     }
 
     pub(super) fn start(&self, more: &[&str]) -> Run {
-        Run::of(self.command(more), PATIENCE * 2)
+        Run::of(self.command(more), TIMEOUT * 2)
     }
 
-    /// The snapshot's keys are on these members, later ones are not, and all have one hash.
-    pub(super) async fn is_the_snapshots(&self, names: &[&str]) {
+    /// Asserts that these members have the snapshot's keys, no later ones, and the same hash.
+    pub(super) async fn assert_restored(&self, names: &[&str]) {
         let tls = Some(&self.cluster.tls);
         for endpoint in self.cluster.endpoints(names) {
-            wait_healthy(&endpoint, tls, PATIENCE).await.unwrap();
+            wait_healthy(&endpoint, tls, TIMEOUT).await.unwrap();
         }
         let endpoints = self.cluster.endpoints(names);
         for name in names {
             let mut client = self.client(name).await;
-            self.cluster.has_all(name, &self.before).await;
+            self.cluster.assert_has_writes(name, &self.before).await;
             let later = client.get(self.later[0].key.as_str(), None).await.unwrap();
             assert_eq!(later.count(), 0, "{name}");
             assert_eq!(
@@ -137,23 +137,24 @@ impl Scene {
             );
         }
         let mut client = self.client(names[0]).await;
-        let answer = client.put("after", "x", None).await.unwrap();
-        let newest = answer.header().unwrap().revision();
+        let response = client.put("after", "x", None).await.unwrap();
+        let newest = response.header().unwrap().revision();
         assert!(newest > self.revision + BUMP, "{newest}");
         verify::same_hash(&endpoints, tls, newest).await.unwrap();
     }
 
-    /// Everything is as before the restore: every key, the later ones, too, and nothing is left.
-    pub(super) async fn is_as_before(&self) {
+    /// Asserts that all is as before the restore: every key, including the later ones, and no
+    /// leftovers.
+    pub(super) async fn assert_unchanged(&self) {
         let tls = Some(&self.cluster.tls);
         for endpoint in self.cluster.endpoints(&NAMES) {
-            wait_healthy(&endpoint, tls, PATIENCE).await.unwrap();
+            wait_healthy(&endpoint, tls, TIMEOUT).await.unwrap();
         }
         let mut all = self.before.clone();
         all.extend(self.later.iter().cloned());
-        self.cluster.prove(&NAMES, &all).await;
+        self.cluster.verify(&NAMES, &all).await;
         for name in NAMES {
-            assert_eq!(self.beside(name), Vec::<PathBuf>::new(), "{name}");
+            assert_eq!(self.leftovers(name), Vec::<PathBuf>::new(), "{name}");
             // On a mounted root, and by ssh.
             for state in [self.cluster.dir.join("state"), "/var/lib/etcdha".into()] {
                 let aside = self
@@ -161,18 +162,18 @@ impl Scene {
                     .host(name)
                     .path(state)
                     .join("backups/set-aside");
-                assert_eq!(etcdha::sys::files::list(&aside).unwrap(), [""; 0], "{name}");
+                assert_eq!(etcdha_host::files::list(&aside).unwrap(), [""; 0], "{name}");
             }
         }
     }
 
-    /// What etcdha has put beside a member's data, or into its mount.
-    pub(super) fn beside(&self, name: &str) -> Vec<PathBuf> {
+    /// The directories that etcdha has created next to a member's data, or inside its mount.
+    pub(super) fn leftovers(&self, name: &str) -> Vec<PathBuf> {
         let host = self.cluster.host(name);
         let mut found = Vec::new();
         for directory in ["/var/lib", "/var/lib/etcd"] {
             let directory = host.path(directory);
-            for name in etcdha::sys::files::list(&directory).unwrap() {
+            for name in etcdha_host::files::list(&directory).unwrap() {
                 if name.contains(".etcdha-") || name.contains(".part-") {
                     found.push(directory.join(name));
                 }
@@ -181,16 +182,16 @@ impl Scene {
         found
     }
 
-    /// A watch from the snapshot's revision on, opened anew, is told that it is too old.
+    /// Asserts that a new watch from the snapshot's revision is cancelled as compacted.
     pub(super) async fn old_watches_fail(&self) {
         let mut client = self.client("m1").await;
         let old = WatchOptions::new().with_start_revision(self.revision + 1);
         let mut watch = client.watch("later/", Some(old)).await.unwrap();
         loop {
-            let answer = watch.message().await.unwrap().unwrap();
-            assert!(answer.events().is_empty(), "{answer:?}");
-            if answer.canceled() {
-                assert_eq!(answer.compact_revision(), self.revision + BUMP);
+            let response = watch.message().await.unwrap().unwrap();
+            assert!(response.events().is_empty(), "{response:?}");
+            if response.canceled() {
+                assert_eq!(response.compact_revision(), self.revision + BUMP);
                 return;
             }
         }

@@ -1,4 +1,4 @@
-//! Members under systemd: a person stops and starts them, etcdha waits and sees.
+//! Members under systemd that are stopped and started manually, while etcdha waits and checks.
 
 use std::fs;
 
@@ -8,7 +8,7 @@ use etcdha_testbed::verify;
 use crate::member_add::external::single;
 use crate::member_add::run::Run;
 use crate::member_add::services::{ETCD, UNIT};
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_person_stops_and_starts_the_service_of_a_member() {
@@ -22,7 +22,7 @@ async fn a_person_stops_and_starts_the_service_of_a_member() {
         .await
         .unwrap();
 
-    let words = [
+    let args = [
         "snapshot",
         "restore",
         "--cluster",
@@ -30,9 +30,9 @@ async fn a_person_stops_and_starts_the_service_of_a_member() {
         "--yes",
         "--without",
         "e2,e3",
-        "--replace-living",
+        "--replace-running",
     ];
-    let mut run = Run::of(cluster.etcdha(&words), PATIENCE);
+    let mut run = Run::of(cluster.etcdha(&args), TIMEOUT);
     run.wait_for(true, &["wait until no etcd runs"]);
     // `systemctl stop` ends the program; the harness's service would start it again.
     e1.signal(rustix::process::Signal::KILL);
@@ -43,34 +43,40 @@ async fn a_person_stops_and_starts_the_service_of_a_member() {
         .unwrap();
     run.wait_for(true, &["wait until 1 member of the new cluster"]);
     let _e1 = cluster.host("e1").start_service(UNIT).unwrap();
-    let (status, told) = run.end();
-    assert!(status.success(), "{told}");
+    let (status, output) = run.end();
+    assert!(status.success(), "{output}");
     assert!(
-        told.contains("now run on e1 as root: systemctl stop etcd"),
-        "{told}"
+        output.contains("now run on e1 as root: systemctl stop etcd"),
+        "{output}"
     );
     assert!(
-        told.contains("now run on e1 as root: systemctl start etcd"),
-        "{told}"
+        output.contains("now run on e1 as root: systemctl start etcd"),
+        "{output}"
     );
 
-    wait_healthy(&endpoint, Some(&cluster.tls), PATIENCE)
+    wait_healthy(&endpoint, Some(&cluster.tls), TIMEOUT)
         .await
         .unwrap();
-    // Reads at the revision of a write need one that was not compacted by the restore.
+    // Verification reads at the newest write's revision, which must be later than the restore's
+    // compaction.
     let after = load(&endpoint, Some(&cluster.tls), "after/", 1, 10).await;
     writes.extend(after.unwrap());
     let endpoints = [endpoint.clone()];
     verify::acked(&endpoints, Some(&cluster.tls), &writes)
         .await
         .unwrap();
-    let found = etcdha_testbed::etcd::connect(&endpoint, Some(&cluster.tls), PATIENCE).await;
+    let found = etcdha_testbed::etcd::connect(&endpoint, Some(&cluster.tls), TIMEOUT).await;
     let answer = found
         .unwrap()
         .get(later[0].key.as_str(), None)
         .await
         .unwrap();
     assert_eq!(answer.count(), 0);
+    let variables = fs::read_to_string(cluster.host("e1").path("/etc/etcd/etcd.env")).unwrap();
+    assert!(
+        variables.contains("CLUSTER_STATE=existing\n"),
+        "{variables}"
+    );
     let db = cluster.host("e1").path("/var/lib/etcd/member/snap/db");
     assert_eq!(fs::metadata(db).unwrap().uid(), ETCD);
 }

@@ -1,5 +1,5 @@
-//! `etcdha snapshot drill` with the real etcd: what it proves, what it finds, and that nobody else gets at
-//! what it boots.
+//! `etcdha snapshot drill` with real etcd: what it verifies, what it detects, and that nobody else
+//! can access the etcd that it starts.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -9,16 +9,16 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use etcdha::snapshot::{RecordedCluster, RecordedHash, SnapshotRecord, record_path};
+use etcdha_formats::snapshot::{RecordedCluster, RecordedHash, SnapshotRecord, record_path};
 use etcdha_testbed::{BedConfig, Binaries, EtcdRelease, HostConfig, Output, capture};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
+use super::fixture::Fixture;
 use super::restore::source;
-use super::stage::Stage;
-use crate::support::{BINARY, PATIENCE, PROGRAM};
+use crate::support::{BINARY, PROGRAM, TIMEOUT};
 
-/// A place to drill in, and what is drilled there.
+/// A snapshot to drill, and the directories for the drill.
 struct Drill {
     snapshot: PathBuf,
     scratch: PathBuf,
@@ -36,7 +36,7 @@ impl Drill {
         }
     }
 
-    /// A snapshot that a real server wrote once.
+    /// A snapshot from the test data, written by a real server.
     fn recorded(dir: &Path) -> Self {
         let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/snapshots");
         Self::of(&data.join("etcd-3.5-auth.snapshot.db"), dir)
@@ -53,7 +53,7 @@ impl Drill {
             .arg(&self.scratch)
             .args(more)
             .env_clear()
-            // None of the drill's etcd's business.
+            // The drill's etcd must not inherit these.
             .env("ETCD_NAME", "other")
             .env("ETCD_LISTEN_METRICS_URLS", "http://0.0.0.0:9999")
             .current_dir(&self.dir)
@@ -68,7 +68,7 @@ impl Drill {
     }
 
     fn left(&self) -> Vec<String> {
-        etcdha::sys::files::list(&self.scratch).unwrap()
+        etcdha_host::files::list(&self.scratch).unwrap()
     }
 
     fn start(&self) -> Child {
@@ -77,23 +77,23 @@ impl Drill {
         command.spawn().unwrap()
     }
 
-    /// The etcd of a drill that runs, and its words.
+    /// Waits for the etcd of a running drill, and returns its PID and arguments.
     fn etcd(&self) -> (u32, Vec<String>) {
         let wanted = format!("--data-dir={}/", self.scratch.display());
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             for entry in fs::read_dir("/proc").unwrap().flatten() {
                 let Ok(pid) = entry.file_name().to_string_lossy().parse() else {
                     continue;
                 };
                 let line = fs::read(entry.path().join("cmdline")).unwrap_or_default();
-                let words: Vec<String> = line
+                let args: Vec<String> = line
                     .split(|byte| *byte == 0)
                     .map(|word| String::from_utf8_lossy(word).into_owned())
                     .collect();
-                // Not etcdha on its way to become it.
-                if words[0].ends_with("/etcd") && words.iter().any(|w| w.starts_with(&wanted)) {
-                    return (pid, words);
+                // Skip etcdha's wrapper, which has not exec'd etcd yet.
+                if args[0].ends_with("/etcd") && args.iter().any(|w| w.starts_with(&wanted)) {
+                    return (pid, args);
                 }
             }
             assert!(Instant::now() < deadline, "no etcd was started");
@@ -111,12 +111,12 @@ fn digest(value: &str) -> String {
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-async fn is_proven_by(written_by: EtcdRelease, booted: &[EtcdRelease]) {
-    let stage = Stage::new(["m1"]);
-    let source = source(&stage, written_by).await;
-    let drill = Drill::of(&source.snapshot, &stage.dir);
+async fn is_verified_by(written_by: EtcdRelease, booted: &[EtcdRelease]) {
+    let fixture = Fixture::new(["m1"]);
+    let source = source(&fixture, written_by).await;
+    let drill = Drill::of(&source.snapshot, &fixture.dir);
     let often = format!("/often=sha256:{}", digest("29"));
-    let metrics = stage.dir.join("drill.prom");
+    let metrics = fixture.dir.join("drill.prom");
     let keys = [
         "--spot-key",
         &often,
@@ -172,29 +172,29 @@ async fn is_proven_by(written_by: EtcdRelease, booted: &[EtcdRelease]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_of_3_4_is_proven_by_3_4_and_3_5() {
-    is_proven_by(EtcdRelease::V3_4, &EtcdRelease::ALL).await;
+async fn a_snapshot_of_3_4_is_verified_by_3_4_and_3_5() {
+    is_verified_by(EtcdRelease::V3_4, &EtcdRelease::ALL).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_of_3_5_is_proven_by_3_5() {
-    is_proven_by(EtcdRelease::V3_5, &[EtcdRelease::V3_5]).await;
+async fn a_snapshot_of_3_5_is_verified_by_3_5() {
+    is_verified_by(EtcdRelease::V3_5, &[EtcdRelease::V3_5]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn authentication_keeps_nobody_from_a_drill() {
+async fn authentication_does_not_prevent_a_drill() {
     for release in EtcdRelease::ALL {
-        let stage = Stage::new(["m1"]);
-        let server = stage.start("m1", release, &stage.dir.join("source"), &["m1"], &[]);
-        stage.healthy(&server).await;
-        stage.etcdctl(&server, &["put", "/secret", "hush"]);
-        stage.etcdctl(&server, &["user", "add", "root:hush"]);
-        stage.etcdctl(&server, &["user", "add", "ada:hush"]);
-        stage.etcdctl(&server, &["auth", "enable"]);
-        let snapshot = stage.dir.join("auth.db");
+        let fixture = Fixture::new(["m1"]);
+        let server = fixture.start("m1", release, &fixture.dir.join("source"), &["m1"], &[]);
+        fixture.healthy(&server).await;
+        fixture.etcdctl(&server, &["put", "/secret", "hush"]);
+        fixture.etcdctl(&server, &["user", "add", "root:hush"]);
+        fixture.etcdctl(&server, &["user", "add", "ada:hush"]);
+        fixture.etcdctl(&server, &["auth", "enable"]);
+        let snapshot = fixture.dir.join("auth.db");
         let path = snapshot.display().to_string();
-        stage.etcdctl(&server, &["--user=root:hush", "snapshot", "save", &path]);
-        let drill = Drill::of(&snapshot, &stage.dir);
+        fixture.etcdctl(&server, &["--user=root:hush", "snapshot", "save", &path]);
+        let drill = Drill::of(&snapshot, &fixture.dir);
         let output = drill.run(release, &["--spot-key", "/secret"]);
         assert_eq!(output.status.code(), Some(0), "{}", output.stderr);
         let found = json(&output);
@@ -205,8 +205,8 @@ async fn authentication_keeps_nobody_from_a_drill() {
     }
 }
 
-/// True where a client without a certificate of the drill's CA gets an answer.
-fn strangers_are_answered(port: &str) -> bool {
+/// Whether a client without a certificate from the drill's CA gets a response.
+fn accepts_anonymous_clients(port: &str) -> bool {
     let etcdctl = Binaries::find().etcdctl(EtcdRelease::V3_5).unwrap();
     ["https", "http"].into_iter().any(|scheme| {
         let mut command = Command::new(&etcdctl);
@@ -219,14 +219,14 @@ fn strangers_are_answered(port: &str) -> bool {
     })
 }
 
-fn port_of(words: &[String], flag: &str) -> String {
+fn port_of(args: &[String], flag: &str) -> String {
     let start = format!("--{flag}=https://127.0.0.1:");
-    let port = words.iter().find_map(|word| word.strip_prefix(&start));
+    let port = args.iter().find_map(|word| word.strip_prefix(&start));
     port.unwrap().to_owned()
 }
 
 fn wait_until_it_listens(port: &str) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let port: u16 = port.parse().unwrap();
     while std::net::TcpStream::connect(("127.0.0.1", port)).is_err() {
         assert!(Instant::now() < deadline, "it never listened");
@@ -235,18 +235,18 @@ fn wait_until_it_listens(port: &str) {
 }
 
 #[test]
-fn nobody_else_reaches_its_etcd_and_that_dies_with_a_killed_drill() {
+fn its_etcd_is_private_and_dies_with_a_killed_drill() {
     let dir = tempfile::tempdir().unwrap();
     let drill = Drill::recorded(dir.path());
     let mut run = drill.start();
-    let (etcd, words) = drill.etcd();
+    let (etcd, args) = drill.etcd();
     let target = rustix::process::Pid::from_child(&run);
     rustix::process::kill_process(target, rustix::process::Signal::STOP).unwrap();
-    let port = port_of(&words, "listen-client-urls");
+    let port = port_of(&args, "listen-client-urls");
     wait_until_it_listens(&port);
-    assert!(!strangers_are_answered(&port));
-    assert!(!strangers_are_answered(&port_of(
-        &words,
+    assert!(!accepts_anonymous_clients(&port));
+    assert!(!accepts_anonymous_clients(&port_of(
+        &args,
         "listen-peer-urls"
     )));
     let environment = fs::read(format!("/proc/{etcd}/environ")).unwrap();
@@ -261,10 +261,10 @@ fn nobody_else_reaches_its_etcd_and_that_dies_with_a_killed_drill() {
 
     run.kill().unwrap();
     assert_eq!(run.wait().unwrap().signal(), Some(9));
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while Path::new(&format!("/proc/{etcd}")).exists() {
         let stat = fs::read_to_string(format!("/proc/{etcd}/stat")).unwrap_or_default();
-        // Without its parent it waits for nobody but the first process.
+        // An orphaned zombie is dead, and only waits for PID 1 to reap it.
         if stat.contains(") Z ") {
             break;
         }
@@ -282,7 +282,7 @@ fn nobody_else_reaches_its_etcd_and_that_dies_with_a_killed_drill() {
 }
 
 #[test]
-fn two_drills_at_once_are_two_drills() {
+fn concurrent_drills_do_not_interfere() {
     let dir = tempfile::tempdir().unwrap();
     let drill = Drill::recorded(dir.path());
     let runs = [(); 2].map(|()| drill.start());
@@ -292,7 +292,7 @@ fn two_drills_at_once_are_two_drills() {
     assert_eq!(drill.left(), [""; 0]);
 }
 
-/// A copy with a record that says that the members answered something else when it was saved.
+/// Copies a snapshot, with a record in which the members reported another hash when it was saved.
 fn recorded_otherwise(snapshot: &Path, dir: &Path) -> PathBuf {
     let copy = dir.join("saved.db");
     fs::copy(snapshot, &copy).unwrap();
@@ -327,7 +327,7 @@ fn recorded_otherwise(snapshot: &Path, dir: &Path) -> PathBuf {
 }
 
 #[test]
-fn another_release_a_stale_record_and_a_small_disk_are_told() {
+fn another_release_a_stale_record_and_a_small_disk_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let drill = Drill::recorded(dir.path());
     let output = drill.run(EtcdRelease::V3_4, &[]);

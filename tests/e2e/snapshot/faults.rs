@@ -1,5 +1,5 @@
-//! Disks that fill or can't be written to in the midst of a restore, and saves that are killed as they
-//! make their file durable and give it its name.
+//! Disks that fill up or become read-only during a restore, and saves that are killed as they sync
+//! and rename their file.
 
 use std::fs;
 use std::io::Cursor;
@@ -8,16 +8,18 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use etcdha::datadir::bolt::Writer;
-use etcdha::datadir::schema::RevisionKey;
-use etcdha_testbed::{Bed, BedConfig, Call, EtcdRelease, Host, HostConfig, Output, strike};
+use etcdha_formats::datadir::bolt::Writer;
+use etcdha_formats::datadir::schema::RevisionKey;
+use etcdha_testbed::{
+    Bed, BedConfig, Call, EtcdRelease, Host, HostConfig, Output, kill_at_syscall,
+};
 use sha2::{Digest, Sha256};
 
 use super::save::remount;
 use crate::cluster::Cluster;
-use crate::support::{BINARY, PATIENCE, PROGRAM};
+use crate::support::{BINARY, PROGRAM, TIMEOUT};
 
-/// A snapshot of some 48 MB, so that a restore can be met in its midst.
+/// Writes a snapshot of some 48 MB, so that a restore can be interrupted halfway.
 fn large_snapshot(path: &Path) {
     let mut writer = Writer::new(Cursor::new(Vec::new()), 4096).unwrap();
     writer.bucket(b"key", 0).unwrap();
@@ -46,7 +48,7 @@ fn large_snapshot(path: &Path) {
     fs::write(path, bytes).unwrap();
 }
 
-/// A host whose disk is filled, and a snapshot beside it.
+/// A host with a disk to fill, and a snapshot outside it.
 struct Disk {
     bed: Bed,
     dir: PathBuf,
@@ -65,23 +67,23 @@ impl Disk {
         self.bed.host("m1")
     }
 
-    fn place(&self) -> PathBuf {
+    fn mount_point(&self) -> PathBuf {
         self.host().path("/var/lib/etcd")
     }
 
     fn names(&self, directory: &Path) -> Vec<String> {
-        let mut names = etcdha::sys::files::list(directory).unwrap();
+        let mut names = etcdha_host::files::list(directory).unwrap();
         names.retain(|name| {
             !matches!(name.as_str(), "lost+found" | "s.db" | "state") && !name.starts_with("fill")
         });
         names
     }
 
-    fn start(&self, words: &[&str]) -> Child {
+    fn start(&self, args: &[&str]) -> Child {
         let mut command = Command::new(BINARY);
         command
             .args(["snapshot", "restore", "s.db", "--yes"])
-            .args(words)
+            .args(args)
             .env_clear()
             .env("ETCDHA_STATE_DIR", self.dir.join("state"))
             .current_dir(&self.dir)
@@ -91,14 +93,14 @@ impl Disk {
         command.spawn().unwrap()
     }
 
-    fn run(&self, words: &[&str]) -> Output {
-        end(self.start(words))
+    fn run(&self, args: &[&str]) -> Output {
+        end(self.start(args))
     }
 
-    /// Fills the disk once the new database has a megabyte, and lets the run go on then.
-    fn filled_in_the_midst(&self, directory: &Path, words: &[&str]) -> Output {
-        let run = self.start(words);
-        let deadline = Instant::now() + PATIENCE;
+    /// Suspends the run once the new database has a megabyte, fills the disk, and resumes the run.
+    fn run_while_disk_fills(&self, directory: &Path, args: &[&str]) -> Output {
+        let run = self.start(args);
+        let deadline = Instant::now() + TIMEOUT;
         while new_database_bytes(directory) < 1 << 20 {
             assert!(Instant::now() < deadline, "it never began to write");
             thread::sleep(Duration::from_micros(200));
@@ -109,10 +111,10 @@ impl Disk {
         let output = end(run);
         self.host().free_disk().unwrap();
         assert_eq!(output.status.code(), Some(1), "{}", output.stderr);
-        let told = "No space left on device";
-        assert!(output.stderr.contains(told), "{}", output.stderr);
+        let expected = "No space left on device";
+        assert!(output.stderr.contains(expected), "{}", output.stderr);
         assert!(
-            output.stderr.contains("fix: make room"),
+            output.stderr.contains("fix: free up space"),
             "{}",
             output.stderr
         );
@@ -141,41 +143,41 @@ fn new_database_bytes(directory: &Path) -> u64 {
         let database = part.path().join("contents/member/snap/db");
         fs::metadata(database).ok()
     });
-    sizes.map(|about| about.len()).max().unwrap_or(0)
+    sizes.map(|metadata| metadata.len()).max().unwrap_or(0)
 }
 
 #[test]
-fn a_disk_that_fills_in_the_midst_is_told_and_nothing_is_left() {
+fn a_disk_that_fills_during_a_restore_is_reported_and_nothing_is_left() {
     let disk = Disk::new();
-    let place = disk.place();
-    fs::create_dir_all(place.join("old/member")).unwrap();
-    fs::write(place.join("old/member/x"), "old data").unwrap();
-    let target = place.join("etcd").display().to_string();
-    let words = ["--data-dir", &target];
-    disk.filled_in_the_midst(&place, &words);
-    assert_eq!(disk.names(&place), ["old"]);
+    let mount_point = disk.mount_point();
+    fs::create_dir_all(mount_point.join("old/member")).unwrap();
+    fs::write(mount_point.join("old/member/x"), "old data").unwrap();
+    let target = mount_point.join("etcd").display().to_string();
+    let args = ["--data-dir", &target];
+    disk.run_while_disk_fills(&mount_point, &args);
+    assert_eq!(disk.names(&mount_point), ["old"]);
 
     // Its log on the full disk, its data on another one.
-    let wal = place.join("wal").display().to_string();
+    let wal = mount_point.join("wal").display().to_string();
     let apart = ["--data-dir", "elsewhere", "--wal-dir", &wal];
-    let output = disk.filled_in_the_midst(&disk.dir, &apart);
+    let output = disk.run_while_disk_fills(&disk.dir, &apart);
     assert!(output.stderr.contains(".wal"), "{}", output.stderr);
-    assert_eq!(disk.names(&place), ["old"]);
+    assert_eq!(disk.names(&mount_point), ["old"]);
     assert!(!disk.dir.join("elsewhere").exists());
 
-    remount(&place, "ro");
-    let output = disk.run(&words);
-    remount(&place, "rw");
+    remount(&mount_point, "ro");
+    let output = disk.run(&args);
+    remount(&mount_point, "rw");
     assert_eq!(output.status.code(), Some(1), "{}", output.stderr);
-    let told = "Read-only file system";
-    assert!(output.stderr.contains(told), "{}", output.stderr);
+    let expected = "Read-only file system";
+    assert!(output.stderr.contains(expected), "{}", output.stderr);
 
-    for words in [&words[..], &apart] {
-        let output = disk.run(words);
+    for args in [&args[..], &apart] {
+        let output = disk.run(args);
         assert_eq!(output.status.code(), Some(0), "{}", output.stderr);
     }
-    assert_eq!(disk.names(&place), ["etcd", "old", "wal"]);
-    let old = fs::read_to_string(place.join("old/member/x")).unwrap();
+    assert_eq!(disk.names(&mount_point), ["etcd", "old", "wal"]);
+    let old = fs::read_to_string(mount_point.join("old/member/x")).unwrap();
     assert_eq!(old, "old data");
 }
 
@@ -192,7 +194,7 @@ async fn a_save_killed_at_any_call_leaves_a_good_snapshot_or_none() {
             let path = directory.join(format!("{kills}.db"));
             let path = path.to_str().unwrap();
             let command = cluster.etcdha(&["snapshot", "save", path]);
-            let ended = strike(&command, call, number).unwrap();
+            let ended = kill_at_syscall(&command, call, number).unwrap();
             if let Some(output) = ended {
                 assert_eq!(output.status.code(), Some(0), "{}", output.stderr);
                 for path in [path.to_owned(), format!("{path}.json")] {
@@ -213,10 +215,10 @@ async fn a_save_killed_at_any_call_leaves_a_good_snapshot_or_none() {
         }
     }
     assert!(kills >= 6 && saved < kills, "{kills} {saved}");
-    // What the killed runs left is old enough to be nobody's.
+    // Let the leftovers of the killed runs get old enough to count as abandoned.
     thread::sleep(Duration::from_millis(200));
     let last = directory.join("last.db");
     cluster.run_expecting(0, &["snapshot", "save", last.to_str().unwrap()]);
-    let names = etcdha::sys::files::list(&directory).unwrap();
+    let names = etcdha_host::files::list(&directory).unwrap();
     assert!(names.iter().all(|name| !name.starts_with('.')), "{names:?}");
 }

@@ -1,5 +1,5 @@
-//! The first backups of a new cluster: nothing was written to etcd yet, the directory is not there, and the clock was
-//! wrong once.
+//! The first backups of a new cluster: nothing was written to etcd yet, the directory does not
+//! exist, and the clock was once wrong.
 
 use std::fs;
 
@@ -11,17 +11,17 @@ use crate::cluster::Cluster;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_etcd_is_saved_into_directories_that_are_made() {
     let cluster = Cluster::single(EtcdRelease::V3_4).await;
-    let place = format!("{}/backup/etcd/", cluster.dir.display());
-    let saved = json(&cluster.run_expecting(0, &["snapshot", "save", &place, "-o", "json"]));
+    let directory = format!("{}/backup/etcd/", cluster.dir.display());
+    let saved = json(&cluster.run_expecting(0, &["snapshot", "save", &directory, "-o", "json"]));
     assert_eq!(saved["proven"], true, "{saved}");
     assert!(
-        saved["path"].as_str().unwrap().starts_with(&place),
+        saved["path"].as_str().unwrap().starts_with(&directory),
         "{saved}"
     );
-    cluster.run_expecting(0, &["snapshot", "verify", &place]);
+    cluster.run_expecting(0, &["snapshot", "verify", &directory]);
 
     let run = || {
-        let words = [
+        let args = [
             "snapshot",
             "schedule",
             "run",
@@ -30,7 +30,7 @@ async fn a_new_etcd_is_saved_into_directories_that_are_made() {
             "--keep-last",
             "1",
         ];
-        let mut command = cluster.etcdha(&words);
+        let mut command = cluster.etcdha(&args);
         let done = capture(command.current_dir(&cluster.dir)).unwrap();
         assert_eq!(
             done.status.code(),
@@ -58,7 +58,7 @@ async fn a_new_etcd_is_saved_into_directories_that_are_made() {
     record["takenAt"] = "9000-01-01T00:00:00Z".into();
     fs::write(nightly.join(format!("{ahead}.json")), record.to_string()).unwrap();
 
-    // Two within a second, too, have names of their own, and the newer one stays.
+    // Two snapshots within one second get distinct names too, and the newer one is kept.
     for _ in 0..2 {
         let before = names();
         assert!(run().contains("later than now"));

@@ -1,5 +1,5 @@
-//! Members that `etcdha snapshot restore` makes of real snapshots: what boots from them, and what
-//! they hold then.
+//! Members that `etcdha snapshot restore` creates from real snapshots: which releases boot from
+//! them, and what they hold.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,8 +8,8 @@ use etcd_client::{Client, DeleteOptions, GetOptions, PutOptions, WatchOptions};
 use etcdha_testbed::etcd::{Acked, connect, load};
 use etcdha_testbed::{Binaries, EtcdRelease, run, verify};
 
-use super::stage::{Server, Stage};
-use crate::support::PATIENCE;
+use super::fixture::{Fixture, Server};
+use crate::support::TIMEOUT;
 
 const LEASE: i64 = 0x7a5e;
 const LEASED_SECONDS: i64 = 36_000;
@@ -22,19 +22,19 @@ pub(super) struct Source {
     pub(super) hash: u32,
 }
 
-async fn client(stage: &Stage, server: &Server) -> Client {
-    connect(&server.endpoint, Some(&stage.tls), PATIENCE)
+async fn client(fixture: &Fixture, server: &Server) -> Client {
+    connect(&server.endpoint, Some(&fixture.tls), TIMEOUT)
         .await
         .unwrap()
 }
 
-/// A server with keys, deletes, a lease, a user, a role and a compaction behind it; its snapshot.
-pub(super) async fn source(stage: &Stage, release: EtcdRelease) -> Source {
-    let data = stage.dir.join("source");
-    let server = stage.start("m1", release, &data, &["m1"], &[]);
-    stage.healthy(&server).await;
-    let tls = Some(&stage.tls);
-    let mut client = client(stage, &server).await;
+/// Saves a snapshot of a server with keys, deletes, a lease, a user, a role and a compaction.
+pub(super) async fn source(fixture: &Fixture, release: EtcdRelease) -> Source {
+    let data = fixture.dir.join("source");
+    let server = fixture.start("m1", release, &data, &["m1"], &[]);
+    fixture.healthy(&server).await;
+    let tls = Some(&fixture.tls);
+    let mut client = client(fixture, &server).await;
     load(&server.endpoint, tls, "/gone/", 40, 300)
         .await
         .unwrap();
@@ -52,8 +52,8 @@ pub(super) async fn source(stage: &Stage, release: EtcdRelease) -> Source {
         .await
         .unwrap();
     let leased = PutOptions::new().with_lease(LEASE);
-    let answer = client.put("/leased", "x", Some(leased)).await.unwrap();
-    let revision = answer.header().unwrap().revision();
+    let response = client.put("/leased", "x", Some(leased)).await.unwrap();
+    let revision = response.header().unwrap().revision();
     client.compact(revision - 10, None).await.unwrap();
     client.role_add("reader").await.unwrap();
     client.user_add("ada", "hush", None).await.unwrap();
@@ -66,9 +66,9 @@ pub(super) async fn source(stage: &Stage, release: EtcdRelease) -> Source {
             .await
             .unwrap(),
     );
-    let snapshot = stage.dir.join("snapshot.db");
+    let snapshot = fixture.dir.join("snapshot.db");
     let path = snapshot.display().to_string();
-    stage.etcdctl(&server, &["snapshot", "save", &path]);
+    fixture.etcdctl(&server, &["snapshot", "save", &path]);
     let hashed = client.hash_kv(0).await.unwrap();
     let revision = hashed.header().unwrap().revision();
     Source {
@@ -79,13 +79,13 @@ pub(super) async fn source(stage: &Stage, release: EtcdRelease) -> Source {
     }
 }
 
-/// Everything that was there is there.
-async fn holds_everything(stage: &Stage, server: &Server, source: &Source) {
-    let mut client = client(stage, server).await;
+/// Asserts that the server holds everything that the source held.
+async fn holds_everything(fixture: &Fixture, server: &Server, source: &Source) {
+    let mut client = client(fixture, server).await;
     // At the newest revision: a bump counts the older ones as compacted.
     for write in &source.acked {
-        let answer = client.get(write.key.as_str(), None).await.unwrap();
-        let found = answer.kvs().first();
+        let response = client.get(write.key.as_str(), None).await.unwrap();
+        let found = response.kvs().first();
         let found = found.map(|pair| (pair.value(), pair.mod_revision()));
         let expected = (write.value.as_bytes(), write.revision);
         assert!(found == Some(expected), "{}", write.key);
@@ -115,16 +115,16 @@ fn etcdutl_takes(data: &Path) {
 
 /// Restores a single member and boots it under each of these releases, one after the other.
 async fn boots_under(source_release: EtcdRelease, releases: &[EtcdRelease]) {
-    let stage = Stage::new(["m1"]);
-    let source = source(&stage, source_release).await;
-    let (data, restored) = stage.restored(&source.snapshot, "m1", &["m1"], &[]);
+    let fixture = Fixture::new(["m1"]);
+    let source = source(&fixture, source_release).await;
+    let (data, restored) = fixture.restored(&source.snapshot, "m1", &["m1"], &[]);
     assert_eq!(restored["revision"], source.revision);
     assert_eq!(restored["hashKv"], source.hash);
     etcdutl_takes(&data);
     for release in releases {
-        let server = stage.start("m1", *release, &data, &["m1"], &[]);
-        stage.healthy(&server).await;
-        let mut client = client(&stage, &server).await;
+        let server = fixture.start("m1", *release, &data, &["m1"], &[]);
+        fixture.healthy(&server).await;
+        let mut client = client(&fixture, &server).await;
         let hashed = client.hash_kv(source.revision).await.unwrap();
         assert_eq!(hashed.hash(), source.hash, "{release:?}");
         let members = client.member_list().await.unwrap();
@@ -133,7 +133,7 @@ async fn boots_under(source_release: EtcdRelease, releases: &[EtcdRelease]) {
             (members.members().len(), restored["memberId"].as_str()),
             (1, Some(id.as_str()))
         );
-        holds_everything(&stage, &server, &source).await;
+        holds_everything(&fixture, &server, &source).await;
         client.put("/after", "x", None).await.unwrap();
     }
 }
@@ -156,23 +156,23 @@ async fn a_snapshot_of_3_5_boots_under_3_5_again_and_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn three_members_of_one_file_reach_quorum_and_old_watches_fail() {
     const NAMES: [&str; 3] = ["m1", "m2", "m3"];
-    let stage = Stage::new(NAMES);
-    let source = source(&stage, EtcdRelease::V3_5).await;
+    let fixture = Fixture::new(NAMES);
+    let source = source(&fixture, EtcdRelease::V3_5).await;
     let bump = ["--bump-revision", "1000000", "--mark-compacted"];
     let mut servers = Vec::new();
     let mut clusters = Vec::new();
     for name in NAMES {
-        let (data, restored) = stage.restored(&source.snapshot, name, &NAMES, &bump);
+        let (data, restored) = fixture.restored(&source.snapshot, name, &NAMES, &bump);
         assert_eq!(restored["revision"], source.revision + 1_000_000);
         clusters.push(restored["clusterId"].clone());
-        servers.push(stage.start(name, EtcdRelease::V3_5, &data, &NAMES, &[]));
+        servers.push(fixture.start(name, EtcdRelease::V3_5, &data, &NAMES, &[]));
     }
     assert!(clusters.iter().all(|id| *id == clusters[0]), "{clusters:?}");
     for server in &servers {
-        stage.healthy(server).await;
-        holds_everything(&stage, server, &source).await;
+        fixture.healthy(server).await;
+        holds_everything(&fixture, server, &source).await;
     }
-    let tls = Some(&stage.tls);
+    let tls = Some(&fixture.tls);
     let acked = load(&servers[1].endpoint, tls, "/after/", 100, 100)
         .await
         .unwrap();
@@ -180,76 +180,79 @@ async fn three_members_of_one_file_reach_quorum_and_old_watches_fail() {
     let newest = acked.iter().map(|write| write.revision).max().unwrap();
     assert!(newest > source.revision + 1_000_000);
     verify::same_hash(&endpoints, tls, newest).await.unwrap();
-    let mut client = client(&stage, &servers[0]).await;
+    let mut client = client(&fixture, &servers[0]).await;
     assert_eq!(client.member_list().await.unwrap().members().len(), 3);
     let old = WatchOptions::new().with_start_revision(source.revision);
     let mut watch = client.watch("/kept/", Some(old)).await.unwrap();
-    let answer = loop {
-        let answer = watch.message().await.unwrap().unwrap();
-        if answer.canceled() {
-            break answer;
+    let response = loop {
+        let response = watch.message().await.unwrap().unwrap();
+        if response.canceled() {
+            break response;
         }
-        assert!(answer.created() && answer.events().is_empty(), "{answer:?}");
+        assert!(
+            response.created() && response.events().is_empty(),
+            "{response:?}"
+        );
     };
-    assert_eq!(answer.compact_revision(), source.revision + 1_000_000);
+    assert_eq!(response.compact_revision(), source.revision + 1_000_000);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_log_may_have_a_directory_of_its_own_behind_a_link() {
-    let stage = Stage::new(["m1"]);
-    let source = source(&stage, EtcdRelease::V3_5).await;
-    let fast = stage.dir.join("fast");
+    let fixture = Fixture::new(["m1"]);
+    let source = source(&fixture, EtcdRelease::V3_5).await;
+    let fast = fixture.dir.join("fast");
     std::fs::create_dir(&fast).unwrap();
-    std::os::unix::fs::symlink(&fast, stage.dir.join("wal")).unwrap();
-    let wal = stage.dir.join("wal").display().to_string();
-    let (data, _) = stage.restored(&source.snapshot, "m1", &["m1"], &["--wal-dir", &wal]);
+    std::os::unix::fs::symlink(&fast, fixture.dir.join("wal")).unwrap();
+    let wal = fixture.dir.join("wal").display().to_string();
+    let (data, _) = fixture.restored(&source.snapshot, "m1", &["m1"], &["--wal-dir", &wal]);
     assert!(fast.join("0000000000000000-0000000000000000.wal").is_file());
     assert!(!data.join("member/wal").exists());
     let flag = format!("--wal-dir={wal}");
-    let server = stage.start("m1", EtcdRelease::V3_5, &data, &["m1"], &[&flag]);
-    stage.healthy(&server).await;
-    holds_everything(&stage, &server, &source).await;
+    let server = fixture.start("m1", EtcdRelease::V3_5, &data, &["m1"], &[&flag]);
+    fixture.healthy(&server).await;
+    holds_everything(&fixture, &server, &source).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_of_its_own_is_filled_from_within_and_a_small_one_refused() {
     let disk = |bytes| {
         let host = etcdha_testbed::HostConfig::named("m1").disk(bytes);
-        Stage::on(etcdha_testbed::BedConfig::new(crate::support::PROGRAM).host(host))
+        Fixture::on(etcdha_testbed::BedConfig::new(crate::support::PROGRAM).host(host))
     };
-    let stage = disk(160 << 20);
-    let source = source(&stage, EtcdRelease::V3_5).await;
-    let mounted = stage.host("m1").path("/var/lib/etcd");
-    let place = mounted.display().to_string();
-    let cluster = stage.initial_cluster(&["m1"]);
-    let words = [
+    let fixture = disk(160 << 20);
+    let source = source(&fixture, EtcdRelease::V3_5).await;
+    let mounted = fixture.host("m1").path("/var/lib/etcd");
+    let data_dir = mounted.display().to_string();
+    let cluster = fixture.initial_cluster(&["m1"]);
+    let args = [
         "--name",
         "m1",
         "--initial-cluster",
         &cluster,
         "--data-dir",
-        &place,
+        &data_dir,
     ];
-    let output = stage.restore(&source.snapshot, &words);
+    let output = fixture.restore(&source.snapshot, &args);
     assert_eq!(output.status.code(), Some(0), "{}", output.stderr);
-    let mut names = etcdha::sys::files::list(&mounted).unwrap();
+    let mut names = etcdha_host::files::list(&mounted).unwrap();
     names.retain(|name| name != "lost+found");
     assert_eq!(names, ["member"]);
-    let server = stage.start("m1", EtcdRelease::V3_5, &mounted, &["m1"], &[]);
-    stage.healthy(&server).await;
-    holds_everything(&stage, &server, &source).await;
+    let server = fixture.start("m1", EtcdRelease::V3_5, &mounted, &["m1"], &[]);
+    fixture.healthy(&server).await;
+    holds_everything(&fixture, &server, &source).await;
 
     let small = disk(40 << 20);
-    let place = small.host("m1").path("/var/lib/etcd").display().to_string();
-    let words = [
+    let data_dir = small.host("m1").path("/var/lib/etcd").display().to_string();
+    let args = [
         "--name",
         "m1",
         "--initial-cluster",
         &cluster,
         "--data-dir",
-        &place,
+        &data_dir,
     ];
-    let output = small.restore(&source.snapshot, &words);
+    let output = small.restore(&source.snapshot, &args);
     assert_eq!(output.status.code(), Some(3), "{}", output.stderr);
     assert!(output.stderr.contains("[disk-space]"), "{}", output.stderr);
 }

@@ -1,4 +1,5 @@
-//! `etcdha snapshot save` of living members, while they are written to, killed, and while the disk fills.
+//! `etcdha snapshot save` of running members: during writes, when they are killed, and when the
+//! disk fills up.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -12,13 +13,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::support::{PATIENCE, PROGRAM};
+use crate::support::{PROGRAM, TIMEOUT};
 
-/// 8 KiB each, so that a transfer takes long enough to be met in its middle.
+/// 8 KiB each, so that a transfer takes long enough to be interrupted halfway.
 const VALUES: usize = 12_000;
 const VALUE_BYTES: usize = 8 << 10;
 
-/// A save that runs.
+/// A running save.
 pub(super) struct Saving {
     child: Child,
     directory: PathBuf,
@@ -40,9 +41,9 @@ impl Saving {
         Self { child, directory }
     }
 
-    /// Waits until so many bytes have come, and stops the program there; false where it ended before.
+    /// Suspends the process once `bytes` have arrived. Returns false if it exited before that.
     pub(super) fn stop_at(&mut self, bytes: u64) -> bool {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while staged_bytes(&self.directory) < bytes {
             if self.child.try_wait().unwrap().is_some() {
                 return false;
@@ -54,7 +55,7 @@ impl Saving {
         true
     }
 
-    /// At once: a program that has to be started for it would come late.
+    /// Sends the signal directly: starting kill(1) would take too long.
     pub(super) fn signal(&self, signal: Signal) {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
@@ -78,7 +79,7 @@ fn names(directory: &Path) -> Vec<String> {
     names
 }
 
-/// Bytes of the file that has no name yet.
+/// Size of the staged temporary file.
 fn staged_bytes(directory: &Path) -> u64 {
     let staged = names(directory);
     let staged = staged.iter().filter(|name| name.contains(".etcdha-new-"));
@@ -90,8 +91,9 @@ pub(super) fn json(output: &Output) -> Value {
     serde_json::from_str(&output.stdout).unwrap()
 }
 
-/// Every snapshot of the directory is whole, proven, verifies, and has its record; nothing else is there.
-fn all_are_good(cluster: &Cluster, directory: &Path) -> usize {
+/// Asserts that every snapshot in the directory is complete, was verified when saved, passes
+/// `snapshot verify` and has its record, and that nothing else is there.
+fn assert_all_valid(cluster: &Cluster, directory: &Path) -> usize {
     let list = cluster.run_expecting(
         0,
         &[
@@ -124,7 +126,7 @@ fn backups(cluster: &Cluster) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_is_proven_by_all_members_and_a_sender_that_dies_is_replaced() {
+async fn a_snapshot_is_verified_by_all_members_and_a_sender_that_dies_is_replaced() {
     let cluster = Cluster::single(EtcdRelease::V3_5).await;
     let endpoint = cluster.endpoints(&["m1"]).remove(0);
     let load = etcdha_testbed::etcd::load;
@@ -135,7 +137,7 @@ async fn a_snapshot_is_proven_by_all_members_and_a_sender_that_dies_is_replaced(
     let directory = backups(&cluster);
 
     let writer = cluster.writer().await;
-    writer.wait_for(20, PATIENCE).await.unwrap();
+    writer.wait_for(20, TIMEOUT).await.unwrap();
     let saved = Saving::begin(&cluster, &directory, &[]).end();
     assert_eq!(saved.status.code(), Some(0), "{}", saved.stderr);
     let saved = json(&saved);
@@ -154,9 +156,9 @@ async fn a_snapshot_is_proven_by_all_members_and_a_sender_that_dies_is_replaced(
     let report = writer.stop();
     assert_eq!(report.failed, [""; 0], "a save holds no write up");
 
-    // With nobody writing all have applied as much, so it is known who is asked first.
+    // Without writes all members have the same applied index, so the first sender is predictable.
     a_sender_that_dies_is_replaced(&cluster, &directory);
-    killed_anywhere_it_leaves_nothing_half(&cluster, &directory);
+    a_killed_save_leaves_no_partial_file(&cluster, &directory);
 }
 
 fn leader(cluster: &Cluster) -> Value {
@@ -195,15 +197,15 @@ fn a_sender_that_dies_is_replaced(cluster: &Cluster, directory: &Path) {
     assert_eq!(saved["failed"][0]["member"], first, "{saved}");
     assert_ne!(saved["record"]["member"], first);
     assert_eq!(saved["notCompared"][0]["member"], first);
-    assert_eq!(all_are_good(cluster, directory), 2);
+    assert_eq!(assert_all_valid(cluster, directory), 2);
     cluster.host(first).start().unwrap();
 }
 
-fn killed_anywhere_it_leaves_nothing_half(cluster: &Cluster, directory: &Path) {
+fn a_killed_save_leaves_no_partial_file(cluster: &Cluster, directory: &Path) {
     let whole = fs::metadata(directory.join("lost.db")).unwrap().len();
-    // Members' files differ a little in size, so the last kill comes short of the whole.
-    let places = [1, 1 << 20, whole / 2, whole / 10 * 9];
-    for (number, bytes) in places.into_iter().enumerate() {
+    // Members' files differ a little in size, so the last kill comes before the full size.
+    let offsets = [1, 1 << 20, whole / 2, whole / 10 * 9];
+    for (number, bytes) in offsets.into_iter().enumerate() {
         let path = directory.join(format!("killed-{number}.db"));
         let mut saving = Saving::begin(cluster, &path, &[]);
         if saving.stop_at(bytes) {
@@ -214,7 +216,7 @@ fn killed_anywhere_it_leaves_nothing_half(cluster: &Cluster, directory: &Path) {
             cluster.run_expecting(0, &["snapshot", "verify", path.to_str().unwrap()]);
         }
     }
-    // What the killed runs left is old enough to be nobody's.
+    // Let the leftovers of the killed runs get old enough to count as abandoned.
     thread::sleep(Duration::from_millis(200));
     let last = directory.join("last.db");
     cluster.run_expecting(0, &["snapshot", "save", last.to_str().unwrap()]);
@@ -231,7 +233,7 @@ async fn with_a_small_disk(bytes: u64) -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_fills_or_is_read_only_is_told_and_nothing_is_left() {
+async fn a_full_or_read_only_disk_is_reported_and_nothing_is_left() {
     let cluster = with_a_small_disk(96 << 20).await;
     cluster.write_file(
         cluster
@@ -276,7 +278,7 @@ async fn a_disk_that_fills_or_is_read_only_is_told_and_nothing_is_left() {
     );
 
     vault.free_disk().unwrap();
-    // It fills while the snapshot, which is here by now, is encrypted.
+    // The disk fills up while the received snapshot is being encrypted.
     let (_, recipient) = super::store::key(&cluster.dir, "operator");
     let mut saving = Saving::begin(&cluster, &directory, &["--recipient", &recipient]);
     assert!(saving.stop_at(1 << 20));
@@ -293,7 +295,7 @@ async fn a_disk_that_fills_or_is_read_only_is_told_and_nothing_is_left() {
     vault.free_disk().unwrap();
 
     cluster.run_expecting(0, &["snapshot", "save", directory.to_str().unwrap()]);
-    assert_eq!(all_are_good(&cluster, &directory), 1);
+    assert_eq!(assert_all_valid(&cluster, &directory), 1);
 
     remount(&vault.path("/var/lib/etcd"), "ro");
     let output = cluster.run_expecting(1, &["snapshot", "save", directory.to_str().unwrap()]);
@@ -303,7 +305,7 @@ async fn a_disk_that_fills_or_is_read_only_is_told_and_nothing_is_left() {
         output.stderr
     );
     remount(&vault.path("/var/lib/etcd"), "rw");
-    two_at_once_are_one(&cluster, &cluster.dir.join("both.db"));
+    only_one_of_two_concurrent_saves_wins(&cluster, &cluster.dir.join("both.db"));
 }
 
 pub(super) fn remount(path: &Path, mode: &str) {
@@ -316,7 +318,7 @@ pub(super) fn remount(path: &Path, mode: &str) {
     assert!(status.unwrap().success());
 }
 
-fn two_at_once_are_one(cluster: &Cluster, path: &Path) {
+fn only_one_of_two_concurrent_saves_wins(cluster: &Cluster, path: &Path) {
     let runs = [(); 2].map(|()| Saving::begin(cluster, path, &[]));
     let mut codes: Vec<_> = runs.map(|run| run.end().status.code()).into();
     codes.sort_unstable();

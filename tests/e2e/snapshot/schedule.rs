@@ -1,4 +1,4 @@
-//! `etcdha snapshot schedule run`: metrics, two at once, a missed time, the end by a signal.
+//! `etcdha snapshot schedule run`: metrics, concurrent runs, a missed run, termination by a signal.
 
 use std::fs;
 use std::net::TcpListener;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use etcdha_testbed::{EtcdRelease, run};
 
 use crate::cluster::Cluster;
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 fn names(directory: &Path) -> Vec<String> {
     let entries = fs::read_dir(directory).unwrap();
@@ -42,9 +42,9 @@ fn get(address: &str, path: &str) -> String {
     asked.map(|output| output.stdout).unwrap_or_default()
 }
 
-fn wait(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
+fn wait(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
         assert!(Instant::now() < deadline, "never: {what}");
         thread::sleep(Duration::from_millis(100));
     }
@@ -57,18 +57,18 @@ fn end(mut child: Child, signal: &str) -> Option<i32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn snapshots_are_taken_when_it_is_time_and_monitoring_is_told() {
+async fn snapshots_are_taken_on_schedule_and_reported_in_metrics() {
     let cluster = Cluster::single(EtcdRelease::V3_5).await;
     cluster.load(200).await;
     let directory = cluster.dir.join("backups");
     fs::create_dir(&directory).unwrap();
-    let place = directory.to_str().unwrap();
+    let location = directory.to_str().unwrap();
     let file = cluster.dir.join("etcdha.prom");
-    let words = [
+    let args = [
         "snapshot",
         "schedule",
         "run",
-        place,
+        location,
         "--every",
         "24h",
         "--compress",
@@ -80,7 +80,7 @@ async fn snapshots_are_taken_when_it_is_time_and_monitoring_is_told() {
     ];
 
     for runs in 1..=3 {
-        cluster.run_expecting(0, &[&words[..], &["--once"]].concat());
+        cluster.run_expecting(0, &[&args[..], &["--once"]].concat());
         let metrics = fs::read_to_string(&file).unwrap();
         assert_eq!(value(&metrics, "runs_total"), Some(f64::from(runs)));
         assert_eq!(value(&metrics, "failures_total"), Some(0.0));
@@ -90,40 +90,40 @@ async fn snapshots_are_taken_when_it_is_time_and_monitoring_is_told() {
     }
     assert_eq!(snapshots(&directory), 2, "the first is pruned");
 
-    // With etcd gone a run fails and says so; what is known of the last success stays.
+    // With etcd down, a run fails and reports it; the metrics of the last success remain.
     cluster.host("m1").kill_all();
-    cluster.run_expecting(1, &[&words[..], &["--once"]].concat());
+    cluster.run_expecting(1, &[&args[..], &["--once"]].concat());
     let metrics = fs::read_to_string(&file).unwrap();
     assert_eq!(value(&metrics, "failures_total"), Some(1.0), "{metrics}");
     assert_eq!(value(&metrics, "last_run_succeeded"), Some(0.0));
     assert!(value(&metrics, "last_success_timestamp_seconds").is_some());
     cluster.host("m1").start().unwrap();
-    let again = || cluster.run(&["snapshot", "save", "--dry-run", place]);
+    let again = || cluster.run(&["snapshot", "save", "--dry-run", location]);
     wait("etcd is back", || again().status.code() == Some(0));
 
-    it_stays(&cluster, &directory, &words);
+    runs_as_a_daemon(&cluster, &directory, &args);
 }
 
-fn it_stays(cluster: &Cluster, directory: &Path, words: &[&str]) {
+fn runs_as_a_daemon(cluster: &Cluster, directory: &Path, args: &[&str]) {
     let free = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = free.local_addr().unwrap().to_string();
     drop(free);
     let start = || {
-        let words = [words, &["--metrics-listen", &address]].concat();
-        let mut command = cluster.etcdha(&words);
+        let args = [args, &["--metrics-listen", &address]].concat();
+        let mut command = cluster.etcdha(&args);
         command.stdout(Stdio::null()).stderr(Stdio::null());
         command.spawn().unwrap()
     };
 
-    // Today's was taken: there is nothing to do but to be there.
+    // Today's snapshot exists, so the process just idles.
     let first = start();
     wait("it serves", || get(&address, "/healthz") == "ok\n");
-    let refused = cluster.run_expecting(3, &[words, &["--once"]].concat());
+    let refused = cluster.run_expecting(3, &[args, &["--once"]].concat());
     assert!(refused.stderr.contains("[locked]"), "{}", refused.stderr);
     assert_eq!(snapshots(directory), 2);
     assert_eq!(end(first, "-TERM"), Some(130));
 
-    // Yesterday's were not: it makes up for them at once.
+    // With the last run missed, it catches up immediately.
     for name in names(directory) {
         fs::remove_file(directory.join(name)).unwrap();
     }

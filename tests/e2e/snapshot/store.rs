@@ -1,5 +1,5 @@
-//! Snapshots that are compressed, encrypted and put into a real S3-compatible server; the server, or
-//! etcdha, dies on the way.
+//! Snapshots that are compressed, encrypted and uploaded to a real S3-compatible server, and
+//! uploads during which the server or etcdha dies.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -14,13 +14,13 @@ use serde_json::Value;
 
 use super::store_server::StoreServer;
 use crate::cluster::Cluster;
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 const PREFIX: &str = "s3://etcd/prod";
 const VALUE_BYTES: usize = 8 << 10;
 
 /// A cluster of one with some data, and a store.
-struct Stage {
+struct Fixture {
     cluster: Cluster,
     store: StoreServer,
     scratch: PathBuf,
@@ -28,7 +28,7 @@ struct Stage {
     recipient: String,
 }
 
-impl Stage {
+impl Fixture {
     async fn with(values: usize) -> Self {
         let cluster = Cluster::single(EtcdRelease::V3_5).await;
         let endpoint = cluster.endpoints(&["m1"]).remove(0);
@@ -49,32 +49,32 @@ impl Stage {
         }
     }
 
-    fn command(&self, words: &[&str]) -> Command {
-        let mut command = self.cluster.etcdha(words);
+    fn command(&self, args: &[&str]) -> Command {
+        let mut command = self.cluster.etcdha(args);
         command
             .envs(self.store.variables())
             .env("ETCDHA_SCRATCH", &self.scratch);
         command
     }
 
-    fn expect(&self, code: i32, words: &[&str]) -> Output {
-        demand(code, capture(&mut self.command(words)).unwrap())
+    fn expect(&self, code: i32, args: &[&str]) -> Output {
+        ensure_exit_code(code, capture(&mut self.command(args)).unwrap())
     }
 
     fn save(&self, more: &[&str]) -> Value {
-        let words = [&["snapshot", "save", PREFIX, "-o", "json"], more].concat();
-        json(&self.expect(0, &words))
+        let args = [&["snapshot", "save", PREFIX, "-o", "json"], more].concat();
+        json(&self.expect(0, &args))
     }
 
-    fn spawn(&self, words: &[&str]) -> Child {
-        let mut command = self.command(words);
+    fn spawn(&self, args: &[&str]) -> Child {
+        let mut command = self.command(args);
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         command.spawn().unwrap()
     }
 
-    /// Waits until the store has so many bytes more.
+    /// Waits until the store holds at least `bytes` bytes.
     fn wait_for(&self, bytes: u64) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while self.store.bytes() < bytes {
             assert!(Instant::now() < deadline, "the upload never began");
             thread::sleep(Duration::from_millis(2));
@@ -82,7 +82,7 @@ impl Stage {
     }
 }
 
-fn demand(code: i32, output: Output) -> Output {
+fn ensure_exit_code(code: i32, output: Output) -> Output {
     let shown = format!("{}{}", output.stdout, output.stderr);
     assert_eq!(output.status.code(), Some(code), "{shown}");
     output
@@ -92,7 +92,7 @@ fn json(output: &Output) -> Value {
     serde_json::from_str(&output.stdout).unwrap()
 }
 
-/// A key pair that age's own program made.
+/// Generates a key pair with age-keygen.
 pub(super) fn key(directory: &Path, name: &str) -> (PathBuf, String) {
     let path = directory.join(format!("{name}.key"));
     run(Command::new("age-keygen").arg("-o").arg(&path)).unwrap();
@@ -115,53 +115,53 @@ fn is_empty(directory: &Path) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_packed_snapshot_goes_to_a_store_and_comes_back_as_a_member() {
-    let stage = Stage::with(3_000).await;
-    let local = stage.cluster.dir.join("backups");
+async fn a_compressed_and_encrypted_snapshot_is_uploaded_and_restored() {
+    let fixture = Fixture::with(3_000).await;
+    let local = fixture.cluster.dir.join("backups");
     fs::create_dir(&local).unwrap();
     let to = local.to_str().unwrap();
-    let packed = ["--compress", "zstd", "--recipient", &stage.recipient];
-    let saved = stage.save(&[&packed[..], &["--to", to]].concat());
+    let encoding = ["--compress", "zstd", "--recipient", &fixture.recipient];
+    let saved = fixture.save(&[&encoding[..], &["--to", to]].concat());
     assert_eq!(saved["proven"], true, "{saved}");
     let stored = &saved["record"]["stored"];
     assert_eq!(stored["compression"], "zstd:3", "{saved}");
-    assert_eq!(stored["recipients"], serde_json::json!([stage.recipient]));
-    let place = saved["path"].as_str().unwrap().to_owned();
+    assert_eq!(stored["recipients"], serde_json::json!([fixture.recipient]));
+    let location = saved["path"].as_str().unwrap().to_owned();
     let copy = saved["copies"][0].as_str().unwrap().to_owned();
-    assert!(place.ends_with(".db.zst.age"), "{place}");
-    let key = place.strip_prefix("s3://etcd/").unwrap().to_owned();
-    assert_eq!(stage.store.object(&key), fs::read(&copy).unwrap());
+    assert!(location.ends_with(".db.zst.age"), "{location}");
+    let key = location.strip_prefix("s3://etcd/").unwrap().to_owned();
+    assert_eq!(fixture.store.object(&key), fs::read(&copy).unwrap());
 
-    // age's and zstd's own programs read it, and what they give is a snapshot.
-    let plain = stage.cluster.dir.join("plain.db");
+    // The real age and zstd tools can decode it, and the result is a snapshot.
+    let plain = fixture.cluster.dir.join("plain.db");
     let script = "age -d -i \"$1\" \"$2\" | zstd -dq > \"$3\"";
     let mut shell = Command::new("sh");
-    shell.args(["-euc", script, "sh"]).arg(&stage.identity);
+    shell.args(["-euc", script, "sh"]).arg(&fixture.identity);
     run(shell.arg(&copy).arg(&plain)).unwrap();
-    let identity = stage.identity.to_str().unwrap().to_owned();
-    let expected = stage.expect(0, &["snapshot", "status", plain.to_str().unwrap()]);
-    for place in [&place, &copy] {
-        let words = ["snapshot", "status", place, "--identity", &identity];
-        assert_eq!(stage.expect(0, &words).stdout, expected.stdout);
-        let words = ["snapshot", "verify", place, "--identity", &identity];
-        stage.expect(0, &words);
+    let identity = fixture.identity.to_str().unwrap().to_owned();
+    let expected = fixture.expect(0, &["snapshot", "status", plain.to_str().unwrap()]);
+    for location in [&location, &copy] {
+        let args = ["snapshot", "status", location, "--identity", &identity];
+        assert_eq!(fixture.expect(0, &args).stdout, expected.stdout);
+        let args = ["snapshot", "verify", location, "--identity", &identity];
+        fixture.expect(0, &args);
     }
 
-    drilled(&stage, &place, &identity, &saved);
-    restored_and_pruned(&stage, &place, &identity, &saved);
-    damage_is_told(&stage, &place, &identity, Path::new(&copy));
-    strangers_are_told(&stage, &place);
+    drilled(&fixture, &location, &identity, &saved);
+    restored_and_pruned(&fixture, &location, &identity, &saved);
+    damage_is_reported(&fixture, &location, &identity, Path::new(&copy));
+    a_wrong_identity_is_reported(&fixture, &location);
     assert!(
-        is_empty(&stage.scratch),
+        is_empty(&fixture.scratch),
         "nothing is left of what was unpacked"
     );
 }
 
 /// The newest snapshot of the store boots, and so does the one that is named.
-fn drilled(stage: &Stage, place: &str, identity: &str, saved: &Value) {
+fn drilled(fixture: &Fixture, location: &str, identity: &str, saved: &Value) {
     let etcd = Binaries::find().etcd(EtcdRelease::V3_5).unwrap();
-    for source in [PREFIX, place] {
-        let words = [
+    for source in [PREFIX, location] {
+        let args = [
             "snapshot",
             "drill",
             source,
@@ -171,29 +171,29 @@ fn drilled(stage: &Stage, place: &str, identity: &str, saved: &Value) {
             identity,
         ];
         let more = ["--etcd", etcd.to_str().unwrap()];
-        let drill = json(&stage.expect(0, &[&words[..], &more].concat()));
+        let drill = json(&fixture.expect(0, &[&args[..], &more].concat()));
         assert_eq!(drill["proven"], true, "{drill}");
-        assert_eq!(drill["snapshot"], place, "{drill}");
+        assert_eq!(drill["snapshot"], location, "{drill}");
         assert_eq!(drill["revision"], saved["record"]["revision"], "{drill}");
     }
-    let words = [
+    let args = [
         "snapshot",
         "drill",
         PREFIX,
         "--etcd",
         etcd.to_str().unwrap(),
     ];
-    let refused = stage.expect(1, &words);
+    let refused = fixture.expect(1, &args);
     assert!(refused.stderr.contains("--identity"), "{}", refused.stderr);
 }
 
-fn restored_and_pruned(stage: &Stage, place: &str, identity: &str, saved: &Value) {
-    let data = stage.cluster.dir.join("restored");
+fn restored_and_pruned(fixture: &Fixture, location: &str, identity: &str, saved: &Value) {
+    let data = fixture.cluster.dir.join("restored");
     let data = data.to_str().unwrap();
-    let words = [
+    let args = [
         "snapshot",
         "restore",
-        place,
+        location,
         "--identity",
         identity,
         "--yes",
@@ -206,64 +206,64 @@ fn restored_and_pruned(stage: &Stage, place: &str, identity: &str, saved: &Value
         "--data-dir",
         data,
     ];
-    let words = [&words[..], &more].concat();
-    stage.expect(0, &words);
+    let args = [&args[..], &more].concat();
+    fixture.expect(0, &args);
     let database = format!("{data}/member/snap/db");
-    let words = ["snapshot", "hashkv", &database, "-o", "json"];
-    let found = json(&stage.expect(0, &words));
+    let args = ["snapshot", "hashkv", &database, "-o", "json"];
+    let found = json(&fixture.expect(0, &args));
     assert_eq!(found["hash"], saved["record"]["hashKv"]["hash"], "{found}");
 
     thread::sleep(Duration::from_millis(1100));
-    stage.save(&["--compress", "gzip:1"]);
-    let list = json(&stage.expect(0, &["snapshot", "list", PREFIX, "-o", "json"]));
+    fixture.save(&["--compress", "gzip:1"]);
+    let list = json(&fixture.expect(0, &["snapshot", "list", PREFIX, "-o", "json"]));
     assert_eq!(list["snapshots"].as_array().unwrap().len(), 2, "{list}");
     assert_eq!(list["snapshots"][1]["state"], "proven", "{list}");
     let newest = list["snapshots"][1]["path"].as_str().unwrap();
-    // The first is kept for what follows: the newer one goes by hand, and then a prune keeps the last.
+    // The first is needed below, so delete the newer one by hand; a prune then keeps the last.
     let key = newest.strip_prefix("s3://etcd/").unwrap();
-    stage.store.remove(key);
+    fixture.store.remove(key);
     let prune = ["snapshot", "prune", PREFIX, "--keep-last", "1", "--yes"];
-    let told = stage.expect(0, &prune);
-    assert!(told.stdout.contains("kept: last"), "{}", told.stdout);
+    let text = fixture.expect(0, &prune);
+    assert!(text.stdout.contains("kept: last"), "{}", text.stdout);
     assert_eq!(
-        stage.store.keys("prod").len(),
+        fixture.store.keys("prod").len(),
         2,
         "and the orphaned record is gone"
     );
 }
 
-/// `copy` holds what the store does at `place`.
-fn damage_is_told(stage: &Stage, place: &str, identity: &str, copy: &Path) {
-    let key = place.strip_prefix("s3://etcd/").unwrap();
+/// `copy` has the same contents as the store's object at `location`.
+fn damage_is_reported(fixture: &Fixture, location: &str, identity: &str, copy: &Path) {
+    let key = location.strip_prefix("s3://etcd/").unwrap();
     let mut bytes = fs::read(copy).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] = !bytes[middle];
-    let damaged = stage.cluster.dir.join("damaged");
+    let damaged = fixture.cluster.dir.join("damaged");
     fs::write(&damaged, bytes).unwrap();
-    stage.store.put(key, &damaged);
-    let words = ["snapshot", "verify", place, "--identity", identity];
-    let told = stage.expect(5, &words);
+    fixture.store.put(key, &damaged);
+    let args = ["snapshot", "verify", location, "--identity", identity];
+    let text = fixture.expect(5, &args);
     assert!(
-        told.stderr.contains("is not what was saved"),
+        text.stderr.contains("is not what was saved"),
         "{}",
-        told.stderr
+        text.stderr
     );
-    // Without its record, age itself tells; a restore writes nothing.
-    let record = stage.cluster.dir.join("record");
+    // Without the record, age itself detects the damage; a restore writes nothing.
+    let record = fixture.cluster.dir.join("record");
     let record_key = format!("{key}.json");
-    fs::write(&record, stage.store.object(&record_key)).unwrap();
-    stage.store.remove(&record_key);
-    let told = stage.expect(5, &words);
+    fs::write(&record, fixture.store.object(&record_key)).unwrap();
+    fixture.store.remove(&record_key);
+    let text = fixture.expect(5, &args);
     assert!(
-        told.stderr.contains("age: the contents were changed"),
+        text.stderr.contains("age: the contents were changed"),
         "{}",
-        told.stderr
+        text.stderr
     );
-    let data = stage.cluster.dir.join("never");
-    let words = [
+    let data = fixture.cluster.dir.join("never");
+    let args = [
         "snapshot",
         "restore",
-        place,
+        location,
         "--identity",
         identity,
         "--name",
@@ -274,96 +274,96 @@ fn damage_is_told(stage: &Stage, place: &str, identity: &str, copy: &Path) {
         data.to_str().unwrap(),
         "--yes",
     ];
-    stage.expect(5, &words);
+    fixture.expect(5, &args);
     assert!(!data.exists());
-    stage.store.put(&record_key, &record);
-    stage.store.put(key, copy);
-    stage.expect(0, &["snapshot", "verify", place, "--identity", identity]);
+    fixture.store.put(&record_key, &record);
+    fixture.store.put(key, copy);
+    fixture.expect(0, &["snapshot", "verify", location, "--identity", identity]);
 }
 
-fn strangers_are_told(stage: &Stage, place: &str) {
-    let (other, _) = key(&stage.cluster.dir, "stranger");
-    let words = [
+fn a_wrong_identity_is_reported(fixture: &Fixture, location: &str) {
+    let (other, _) = key(&fixture.cluster.dir, "stranger");
+    let args = [
         "snapshot",
         "status",
-        place,
+        location,
         "--identity",
         other.to_str().unwrap(),
     ];
-    let told = stage.expect(1, &words);
+    let text = fixture.expect(1, &args);
     assert!(
-        told.stderr.contains("encrypted to others"),
+        text.stderr.contains("encrypted to others"),
         "{}",
-        told.stderr
+        text.stderr
     );
-    assert!(told.stderr.contains(&stage.recipient), "{}", told.stderr);
+    assert!(text.stderr.contains(&fixture.recipient), "{}", text.stderr);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_refuses_or_dies_leaves_nothing_and_the_next_run_succeeds() {
-    let mut stage = Stage::with(6_000).await;
-    let words = ["snapshot", "save", PREFIX];
-    let mut command = stage.command(&words);
+    let mut fixture = Fixture::with(6_000).await;
+    let args = ["snapshot", "save", PREFIX];
+    let mut command = fixture.command(&args);
     command.env("AWS_SECRET_ACCESS_KEY", "another");
-    let told = demand(1, capture(&mut command).unwrap());
+    let text = ensure_exit_code(1, capture(&mut command).unwrap());
     assert!(
-        told.stderr.contains("403 SignatureDoesNotMatch"),
+        text.stderr.contains("403 SignatureDoesNotMatch"),
         "{}",
-        told.stderr
+        text.stderr
     );
-    assert!(!told.stderr.contains("another"), "{}", told.stderr);
-    let mut command = stage.command(&words);
+    assert!(!text.stderr.contains("another"), "{}", text.stderr);
+    let mut command = fixture.command(&args);
     command.env_remove("AWS_SECRET_ACCESS_KEY");
-    let told = demand(2, capture(&mut command).unwrap());
-    assert!(told.stderr.contains("AWS_ACCESS_KEY_ID"), "{}", told.stderr);
-    let told = stage.expect(1, &["snapshot", "save", "s3://nobody/prod"]);
-    assert!(told.stderr.contains("NoSuchBucket"), "{}", told.stderr);
+    let text = ensure_exit_code(2, capture(&mut command).unwrap());
+    assert!(text.stderr.contains("AWS_ACCESS_KEY_ID"), "{}", text.stderr);
+    let text = fixture.expect(1, &["snapshot", "save", "s3://nobody/prod"]);
+    assert!(text.stderr.contains("NoSuchBucket"), "{}", text.stderr);
 
     // The server dies in the middle of the upload.
-    let saving = stage.spawn(&words);
-    stage.wait_for(9 << 20);
-    stage.store.kill();
-    let output = demand(1, end(saving));
+    let saving = fixture.spawn(&args);
+    fixture.wait_for(9 << 20);
+    fixture.store.kill();
+    let output = ensure_exit_code(1, end(saving));
     assert!(
         output.stderr.contains("put s3://etcd/prod/"),
         "{}",
         output.stderr
     );
-    stage.store.start_again();
-    assert!(stage.store.keys("prod").is_empty());
+    fixture.store.start_again();
+    assert!(fixture.store.keys("prod").is_empty());
 
-    // A signal ends it: the parts are removed with it.
-    let others = stage.store.uploads();
-    let before = stage.store.bytes();
-    let saving = stage.spawn(&words);
-    stage.wait_for(before + (9 << 20));
-    let its = &stage.store.uploads() - &others;
+    // On SIGTERM it aborts the upload, which removes the parts.
+    let others = fixture.store.uploads();
+    let before = fixture.store.bytes();
+    let saving = fixture.spawn(&args);
+    fixture.wait_for(before + (9 << 20));
+    let its = &fixture.store.uploads() - &others;
     assert_eq!(its.len(), 1, "{its:?}");
     signal(&saving, Signal::TERM);
-    demand(130, end(saving));
-    assert!(its.is_disjoint(&stage.store.uploads()), "it is given up");
+    ensure_exit_code(130, end(saving));
+    assert!(its.is_disjoint(&fixture.store.uploads()), "it is given up");
 
-    // It is killed: the next run is none the wiser.
-    let before = stage.store.bytes();
-    let saving = stage.spawn(&words);
-    stage.wait_for(before + (9 << 20));
+    // A SIGKILL does not affect the next run.
+    let before = fixture.store.bytes();
+    let saving = fixture.spawn(&args);
+    fixture.wait_for(before + (9 << 20));
     signal(&saving, Signal::KILL);
     assert_eq!(end(saving).status.code(), None);
-    assert!(stage.store.keys("prod").is_empty());
+    assert!(fixture.store.keys("prod").is_empty());
     thread::sleep(Duration::from_millis(1100));
-    stage.save(&[]);
-    assert_eq!(stage.store.keys("prod").len(), 2);
-    let list = stage.expect(0, &["snapshot", "list", PREFIX, "-o", "json"]);
+    fixture.save(&[]);
+    assert_eq!(fixture.store.keys("prod").len(), 2);
+    let list = fixture.expect(0, &["snapshot", "list", PREFIX, "-o", "json"]);
     assert_eq!(json(&list)["snapshots"][0]["state"], "proven");
-    assert!(is_empty(&stage.scratch));
+    assert!(is_empty(&fixture.scratch));
 
-    // A copy that fails is told; the snapshot itself is there.
-    stage.store.kill();
-    let local = stage.cluster.dir.join("kept");
+    // A failed copy is reported; the snapshot itself is saved.
+    fixture.store.kill();
+    let local = fixture.cluster.dir.join("kept");
     fs::create_dir(&local).unwrap();
-    let words = ["snapshot", "save", local.to_str().unwrap(), "--to", PREFIX];
-    let told = stage.expect(1, &words);
-    assert!(told.stderr.contains("127.0.0.1"), "{}", told.stderr);
+    let args = ["snapshot", "save", local.to_str().unwrap(), "--to", PREFIX];
+    let text = fixture.expect(1, &args);
+    assert!(text.stderr.contains("127.0.0.1"), "{}", text.stderr);
 }
 
 fn signal(child: &Child, signal: Signal) {

@@ -1,9 +1,10 @@
-//! An S3-compatible server on this host: MinIO, which checks signatures. It keeps an object as a directory of this name.
+//! A local S3-compatible server: MinIO, which checks signatures. It stores each object as a
+//! directory with the object's name.
 
 use std::collections::BTreeSet;
 use std::env;
 use std::fs;
-use std::net::TcpListener;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::thread;
@@ -11,31 +12,36 @@ use std::time::{Duration, Instant};
 
 use etcdha_testbed::run;
 
-use crate::support::PATIENCE;
+use crate::support::TIMEOUT;
 
 pub(super) const KEY_ID: &str = "AKIDETCDHA";
 pub(super) const SECRET: &str = "a-secret-of-the-tests";
 const BUCKET: &str = "etcd";
 
-/// A server with one empty bucket; it ends with this value.
+/// A server with one empty bucket, which is killed on drop.
 pub(super) struct StoreServer {
     root: PathBuf,
-    port: u16,
+    address: SocketAddr,
     child: Option<Child>,
 }
 
 impl StoreServer {
     pub(super) fn start(directory: &Path) -> Self {
-        let free = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = free.local_addr().unwrap().port();
+        Self::start_at(directory, Ipv4Addr::LOCALHOST.into())
+    }
+
+    /// The same at another address of this machine, which test hosts can reach.
+    pub(super) fn start_at(directory: &Path, address: IpAddr) -> Self {
+        let free = TcpListener::bind((address, 0)).unwrap();
+        let address = free.local_addr().unwrap();
         drop(free);
         let mut server = Self {
             root: directory.join("store"),
-            port,
+            address,
             child: None,
         };
         server.start_again();
-        server.ask(&["--request", "PUT"], "");
+        server.request(&["--request", "PUT"], "");
         server
     }
 
@@ -56,15 +62,15 @@ impl StoreServer {
             .env("MINIO_ROOT_USER", KEY_ID)
             .env("MINIO_ROOT_PASSWORD", SECRET)
             .env("MINIO_BROWSER", "off")
-            // It would ask its makers for a newer release.
+            // Otherwise it would check for updates online.
             .env("MINIO_UPDATE", "off")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn();
         self.child = Some(child.unwrap());
-        // It says that it lives before it can do anything.
-        let deadline = Instant::now() + PATIENCE;
+        // Its liveness endpoint succeeds before it can serve requests, so list the buckets.
+        let deadline = Instant::now() + TIMEOUT;
         let buckets = format!("http://{address}/");
         while run(Self::client().args(["--silent", &buckets])).is_err() {
             assert!(Instant::now() < deadline, "the store never got ready");
@@ -72,7 +78,7 @@ impl StoreServer {
         }
     }
 
-    /// curl as a client of S3, which signs what it asks.
+    /// curl as an S3 client that signs its requests.
     fn client() -> Command {
         let user = format!("{KEY_ID}:{SECRET}");
         let mut curl = Command::new("curl");
@@ -81,16 +87,16 @@ impl StoreServer {
         curl
     }
 
-    /// Asks for an object as any client of S3 does, and returns what is answered.
-    fn ask(&self, how: &[&str], key: &str) -> Vec<u8> {
+    /// Sends an S3 request for an object, and returns the response body.
+    fn request(&self, how: &[&str], key: &str) -> Vec<u8> {
         let output = Self::client()
             .args(["--silent", "--show-error"])
             .args(how)
             .arg(format!("http://{}/{BUCKET}/{key}", self.address()))
             .output()
             .unwrap();
-        let told = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{how:?} {key}: {told}");
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{how:?} {key}: {text}");
         output.stdout
     }
 
@@ -101,33 +107,30 @@ impl StoreServer {
         }
     }
 
-    pub(super) fn address(&self) -> std::net::SocketAddr {
-        ([127, 0, 0, 1], self.port).into()
+    pub(super) fn address(&self) -> SocketAddr {
+        self.address
     }
 
-    /// What reaches it, as variables of the environment.
+    /// The environment variables that a client needs to reach it.
     pub(super) fn variables(&self) -> [(&'static str, String); 3] {
         [
-            (
-                "AWS_ENDPOINT_URL",
-                format!("http://127.0.0.1:{}", self.port),
-            ),
+            ("AWS_ENDPOINT_URL", format!("http://{}", self.address)),
             ("AWS_ACCESS_KEY_ID", KEY_ID.to_owned()),
             ("AWS_SECRET_ACCESS_KEY", SECRET.to_owned()),
         ]
     }
 
-    /// What an object holds.
+    /// Returns an object's contents.
     pub(super) fn object(&self, key: &str) -> Vec<u8> {
-        self.ask(&[], key)
+        self.request(&[], key)
     }
 
     pub(super) fn put(&self, key: &str, file: &Path) {
-        self.ask(&["--upload-file", file.to_str().unwrap()], key);
+        self.request(&["--upload-file", file.to_str().unwrap()], key);
     }
 
     pub(super) fn remove(&self, key: &str) {
-        self.ask(&["--request", "DELETE"], key);
+        self.request(&["--request", "DELETE"], key);
     }
 
     /// Keys below a prefix, sorted.
@@ -142,8 +145,8 @@ impl StoreServer {
         names
     }
 
-    /// Uploads in parts that are neither whole nor given up. What a client had sent before it died may still lie there
-    /// after that, for the server to sweep.
+    /// Multipart uploads that are neither completed nor aborted. Parts that a client sent before it
+    /// died may remain after that, until the server sweeps them.
     pub(super) fn uploads(&self) -> BTreeSet<PathBuf> {
         let entries = |directory: &Path| fs::read_dir(directory).into_iter().flatten().flatten();
         // A directory for each key, and in it one for each upload.

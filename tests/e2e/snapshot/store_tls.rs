@@ -1,4 +1,4 @@
-//! A store behind TLS is one whose certificate was verified, or none.
+//! A store behind TLS is used only if its certificate can be verified.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -17,7 +17,7 @@ use crate::cluster::Cluster;
 
 const SNAPSHOT: &str = "s3://etcd/prod/a.db";
 
-/// Ends TLS with the certificate of the cluster's own member, and hands on to `to`.
+/// Terminates TLS with the certificate of the cluster's own member, and forwards to `to`.
 async fn behind_tls(cluster: &Cluster, to: SocketAddr) -> SocketAddr {
     let pki = cluster.host("m1").path("/etc/kubernetes/pki/etcd");
     let chain = CertificateDer::pem_file_iter(pki.join("server.crt")).unwrap();
@@ -37,7 +37,7 @@ async fn behind_tls(cluster: &Cluster, to: SocketAddr) -> SocketAddr {
         while let Ok((outside, _)) = listener.accept().await {
             let acceptor = acceptor.clone();
             tokio::spawn(async move {
-                // Whoever does not trust the certificate hangs up.
+                // A client that does not trust the certificate disconnects.
                 if let Ok(mut outside) = acceptor.accept(outside).await
                     && let Ok(mut inside) = TcpStream::connect(to).await
                 {
@@ -55,11 +55,11 @@ async fn a_store_behind_tls_is_verified_against_its_ca() {
     let store = StoreServer::start(&cluster.dir);
     let address = behind_tls(&cluster, store.address()).await;
     let endpoint = format!("https://localhost:{}", address.port());
-    let snapshot = |words: &[&str]| -> Output {
+    let snapshot = |args: &[&str]| -> Output {
         let common = ["--s3-endpoint", &endpoint];
-        let mut command = cluster.etcdha(&[&["snapshot"], words, &common].concat());
+        let mut command = cluster.etcdha(&[&["snapshot"], args, &common].concat());
         command.envs(store.variables());
-        // In a thread, since the proxy has to go on meanwhile.
+        // Block in place, because the proxy task has to keep running.
         tokio::task::block_in_place(|| capture(&mut command)).unwrap()
     };
     let ca = cluster.host("m1").path("/etc/kubernetes/pki/etcd/ca.crt");

@@ -1,43 +1,39 @@
-//! A worker joins through the virtual address, which its own kernel balances, and never notices what becomes of
-//! the masters: they are killed, frozen and cut off one after the other, and their etcd grows.
+//! A worker joins through the virtual address, which its own kernel balances, and is unaffected by
+//! what happens to the masters: they are killed, frozen and cut off one after the other, and their
+//! etcd grows.
 //!
-//! The machine's kernel has no IPVS, so this is the plane nft; `scripts/ipvs-vm` has the other one.
+//! The machine's kernel has no IPVS, so this uses nftables; `scripts/ipvs-vm` covers IPVS.
 
+use std::path::Path;
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::Context;
-use etcdha_testbed::kubernetes::{Api, ApiClients, Kubeadm, KubernetesConfig};
-use etcdha_testbed::{Bed, BedConfig, Host, HostConfig, Output, capture, run, wait};
+use etcdha_testbed::kubernetes::{Api, ApiClients, KUBEADM_CONFIG, write_kubeadm_config};
+use etcdha_testbed::{BedConfig, Host, Output, capture, run, wait};
 
-use super::frontend_load::{Load, Moment, Since};
-use crate::kubernetes::masters::{ETCD, Masters, READY};
+use super::frontend_load::{Load, LoadStats, Moment};
+use crate::kubernetes::masters::{Masters, READY};
 use crate::support::{BINARY, PROGRAM};
 
 const MASTERS: [&str; 3] = ["m1", "m2", "m3"];
 const VIP: &str = "169.254.247.1";
 const NAME: &str = "api.prod.test";
-const TOKEN: &str = "abcdef.0123456789abcdef";
+/// The hosts that join through the virtual address.
+const JOINING: [&str; 3] = ["w1", "m2", "m3"];
 const CONFIG: &str = "/etc/etcdha/frontend/frontend.yaml";
 
-/// How long a fault lasts at least: longer than it takes to be noticed.
+/// Minimum duration of a fault: longer than it takes to be detected.
 const FAULT: Duration = Duration::from_secs(5);
-/// After 0.3 s no connection should go to a killed apiserver, after 3.2 s none to one that says nothing. Three more real
-/// control planes may run beside this one: the slack, and the most failures, are for two processors that twelve programs want.
+/// After 0.3 s no connection should go to a killed apiserver, and after 3.2 s none to a silent one.
+/// Three more real control planes may run next to this one: the slack and the failure limits allow
+/// for twelve processes competing for two CPUs.
 const SLACK: Duration = Duration::from_secs(4);
 
-struct Stage {
+struct Fixture {
     masters: Masters,
-    table: Vec<(String, Since, usize)>,
-}
-
-fn kubeadm<'a>(masters: &'a Masters, name: &str) -> Kubeadm<'a> {
-    Kubeadm::new(masters.host(name), ETCD)
-        .unwrap()
-        .endpoint(&format!("{NAME}:6443"))
-        .cert_san(VIP)
-        .quick_keys()
+    table: Vec<(String, LoadStats, usize)>,
 }
 
 fn declare(masters: &Masters, names: &[&str]) {
@@ -54,40 +50,28 @@ fn declare(masters: &Masters, names: &[&str]) {
     std::fs::write(&path, text).unwrap();
 }
 
-/// Certificates and names come first, on m1 and w1 alike; then m1 becomes a master, m2 and m3 get what masters
-/// share, and nothing runs on w1 yet.
+/// Follows "With a new cluster" of docs/frontend-install.md, up to `kubeadm init`.
 fn prepare() -> Masters {
-    let worker = HostConfig::named("w1").private("/etc/etcdha");
-    let bed = Bed::new(BedConfig::new(PROGRAM).hosts(MASTERS).host(worker)).unwrap();
-    let masters = Masters::none(bed).by_ssh();
-    declare(&masters, &["m1"]);
-    let first = kubeadm(&masters, "m1");
-    first.phase(&["certs", "all"]).unwrap();
-    first.phase(&["kubeconfig", "all"]).unwrap();
-    let install = ["frontend", "install", "--yes"];
-    let told = masters.run_expecting(0, &[&install[..], &["--ca"], &[&ca(&masters)]].concat());
-    assert!(told.stdout.contains("w1 is another host"), "{told:?}");
-    let again = masters.run_expecting(0, &[&install[..], &["--ca"], &[&ca(&masters)]].concat());
-    assert!(again.stderr.contains("Nothing to do"), "{again:?}");
-    let config = KubernetesConfig::new(ETCD).control_plane();
+    let hosts = BedConfig::new(PROGRAM).systemd_hosts(&MASTERS);
+    let mut masters = Masters::booted(hosts.systemd_hosts(&["w1"]));
+    declare(&masters, &MASTERS);
+    let settings = format!("controlPlaneEndpoint: {NAME}:6443\napiServer: {{certSANs: [{VIP}]}}");
     let m1 = masters.host("m1");
-    m1.start_kubernetes(config.clone().registered()).unwrap();
-    for phase in [["etcd", "local"], ["control-plane", "all"]] {
-        first.phase(&phase).unwrap();
+    write_kubeadm_config(m1, &settings).unwrap();
+    let certs = format!("kubeadm init phase certs all --config {KUBEADM_CONFIG}");
+    m1.check(&certs.split(' ').collect::<Vec<_>>()).unwrap();
+    let archive = image(&masters);
+    for name in JOINING {
+        masters.host(name).import_image(&archive).unwrap();
+        masters.host(name).install(Path::new(BINARY)).unwrap();
     }
-    thread::scope(|scope| {
-        for name in ["m2", "m3"] {
-            let (masters, config) = (&masters, config.clone());
-            scope.spawn(move || {
-                masters.host(name).start_kubernetes(config).unwrap();
-                let own = kubeadm(masters, name);
-                own.take_authorities(masters.host("m1")).unwrap();
-                own.phase(&["certs", "all"]).unwrap();
-                own.phase(&["kubeconfig", "all"]).unwrap();
-            });
-        }
-    });
-    masters.kubectl("m1").wait_ready(READY).unwrap();
+    std::fs::copy(ca(&masters), masters.file("ca.crt")).unwrap();
+    let install = ["frontend", "install", "--yes", "--ca", "ca.crt"];
+    let output = masters.run_expecting(0, &install);
+    assert!(output.stdout.contains("w1 is another host"), "{output:?}");
+    let again = masters.run_expecting(0, &install);
+    assert!(again.stderr.contains("Nothing to do"), "{again:?}");
+    masters.init(&settings);
     masters
 }
 
@@ -98,12 +82,12 @@ fn ca(masters: &Masters) -> String {
 }
 
 /// etcdha on the worker.
-fn on_worker(masters: &Masters, words: &[&str]) -> Output {
-    let mut command = masters.host("w1").command(BINARY).unwrap();
-    capture(command.args(words).args(["--config", CONFIG])).unwrap()
+fn on_worker(masters: &Masters, args: &[&str]) -> Output {
+    let mut command = masters.host("w1").command("etcdha").unwrap();
+    capture(command.args(args).args(["--config", CONFIG])).unwrap()
 }
 
-/// The image, FROM scratch, by the script that a person uses.
+/// Builds the `FROM scratch` image with the script that users run.
 fn image(masters: &Masters) -> std::path::PathBuf {
     let archive = masters.file("etcdha.tar");
     let root = env!("CARGO_MANIFEST_DIR");
@@ -113,52 +97,21 @@ fn image(masters: &Masters) -> std::path::PathBuf {
     archive
 }
 
-/// `kubeadm join` by the control plane's name; systemd's part, starting the kubelet, is done here.
+/// `kubeadm join` by the control plane's name.
 fn join(masters: &Masters) {
-    let first = kubeadm(masters, "m1");
-    for phase in [&["upload-config", "all"][..], &["bootstrap-token"]] {
-        first.phase(phase).unwrap();
+    let hosts = JOINING.map(|name| masters.host(name));
+    for host in hosts {
+        host.check(&["etcdha", "frontend", "once", "--yes"])
+            .unwrap();
     }
-    let token = first.run(&["token", "create", TOKEN]).unwrap();
-    assert!(token.status.success(), "{token:?}");
+    masters.join().workers(&hosts).unwrap();
     let worker = masters.host("w1");
-    let archive = image(masters);
-    thread::scope(|scope| {
-        let joining = scope.spawn(|| {
-            let endpoint = format!("{NAME}:6443");
-            let words = [
-                "join",
-                &endpoint,
-                "--token",
-                TOKEN,
-                "--discovery-token-unsafe-skip-ca-verification",
-                "--node-name=w1",
-                "--cri-socket=/run/containerd/containerd.sock",
-                "--ignore-preflight-errors=all",
-            ];
-            kubeadm(masters, "w1").run(&words).unwrap()
-        });
-        let bootstrap = worker.path("/etc/kubernetes/bootstrap-kubelet.conf");
-        wait::until_true("kubeadm to have asked the cluster", READY, || {
-            bootstrap.exists() || joining.is_finished()
-        })
-        .unwrap();
-        if bootstrap.exists() {
-            worker
-                .start_kubernetes(KubernetesConfig::joining())
-                .unwrap();
-            worker.import_image(&archive).unwrap();
-        }
-        let joined = joining.join().unwrap();
-        let told = "This node has joined the cluster";
-        assert!(joined.stdout.contains(told), "{joined:#?}");
-    });
     let conf = std::fs::read_to_string(worker.path("/etc/kubernetes/kubelet.conf")).unwrap();
     assert!(conf.contains(&format!("https://{NAME}:6443")), "{conf}");
 }
 
-/// What the worker's front end has told.
-fn told(masters: &Masters) -> String {
+/// The log of the worker's front end.
+fn frontend_log(masters: &Masters) -> String {
     let worker = masters.host("w1");
     worker.container_log("etcdha-frontend", "etcdha-frontend")
 }
@@ -175,16 +128,20 @@ fn in_use(masters: &Masters) -> usize {
 fn wait_in_use(masters: &Masters, count: usize) {
     wait::until("the kernel to use the servers", READY, || {
         let found = in_use(masters);
-        anyhow::ensure!(found == count, "{found} of {count}; {}", told(masters));
+        anyhow::ensure!(
+            found == count,
+            "{found} of {count}; {}",
+            frontend_log(masters)
+        );
         Ok(())
     })
     .unwrap();
 }
 
-/// The process of a master's apiserver, as the host numbers it; the kubelet may still tell of one that has just
-/// been replaced.
+/// The PID of a master's apiserver, in the host's namespace. The kubelet may still report one that
+/// has just been replaced.
 fn apiserver(host: &Host) -> String {
-    wait::until("a living apiserver", READY, || {
+    wait::until("a running apiserver", READY, || {
         let pod = host.pod("kube-apiserver")?;
         let container = pod.and_then(|pod| pod.containers.into_iter().next());
         let pid = container
@@ -202,18 +159,18 @@ fn signal(host: &Host, signal: &str, pid: &str) {
     assert!(done.status.success(), "{done:?}");
 }
 
-impl Stage {
-    /// Tells what clients met since a moment.
-    fn tell(&mut self, what: String, load: &Load, from: Moment, lost_writes: usize) -> Since {
-        // The last ones have a limit of their own.
+impl Fixture {
+    /// Records the clients' results since `from`.
+    fn record(&mut self, what: String, load: &Load, from: Moment, lost_writes: usize) -> LoadStats {
+        // Give the most recent clients time to finish.
         thread::sleep(Duration::from_millis(500));
         let since = load.since(from);
         self.table.push((what, since, lost_writes));
         since
     }
 
-    /// A master is struck and recovers; clients go on.
-    fn strike(&mut self, name: &str, fault: &str, load: &Load, clients: &ApiClients) {
+    /// Injects a fault into a master and lets it recover, while the clients continue.
+    fn inject_fault(&mut self, name: &str, fault: &str, load: &Load, clients: &ApiClients) {
         let host = self.masters.host(name);
         let pid = apiserver(host);
         let (failed, from) = (clients.failed(), Moment::now());
@@ -230,29 +187,27 @@ impl Stage {
         }
         wait_in_use(&self.masters, 3);
         let lost = clients.failed() - failed;
-        let since = self.tell(format!("{name} {fault}"), load, from, lost);
-        let (bar, most) = match fault {
+        let since = self.record(format!("{name} {fault}"), load, from, lost);
+        let (limit, most) = match fault {
             "killed" => (Duration::from_millis(300), 12),
             _ => (Duration::from_millis(3200), 40),
         };
-        let is_within = since.out <= bar + SLACK && since.failed <= most;
+        let is_within = since.out <= limit + SLACK && since.failed <= most;
         assert!(
             is_within,
             "{name} {fault}: {since:?}; {}",
-            told(&self.masters)
+            frontend_log(&self.masters)
         );
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worker_does_not_notice_what_becomes_of_the_masters() {
+async fn a_worker_is_unaffected_by_failures_of_the_masters() {
     let masters = prepare();
-    let once = on_worker(&masters, &["frontend", "once", "--yes"]);
-    assert!(once.status.success(), "{once:?}");
     join(&masters);
     wait::until("the front end's mirror pod to run", READY, || {
-        let words = ["pod", "etcdha-frontend-w1", "--namespace=kube-system"];
-        let pod = masters.kubectl("m1").get_json(&words)?;
+        let args = ["pod", "etcdha-frontend-w1", "--namespace=kube-system"];
+        let pod = masters.kubectl("m1").get_json(&args)?;
         anyhow::ensure!(pod["status"]["phase"] == "Running", "{}", pod["status"]);
         Ok(())
     })
@@ -264,19 +219,19 @@ async fn a_worker_does_not_notice_what_becomes_of_the_masters() {
     let clients = ApiClients::start_like_kubectl(api).unwrap();
     let load = Load::start(worker, &ca(&masters), VIP, NAME);
     clients.wait_for(5, READY).await.unwrap();
-    let mut stage = Stage {
+    let mut fixture = Fixture {
         masters,
         table: Vec::new(),
     };
-    grow(&mut stage, &load, &clients);
+    grow(&mut fixture, &load, &clients);
     for name in MASTERS {
         for fault in ["killed", "frozen", "cut off"] {
-            stage.strike(name, fault, &load, &clients);
+            fixture.inject_fault(name, fault, &load, &clients);
         }
     }
     clients.wait_for(5, READY).await.unwrap();
     load.end();
-    for (what, since, lost_writes) in &stage.table {
+    for (what, since, lost_writes) in &fixture.table {
         let (clients, failed, out) = (since.clients, since.failed, since.out.as_secs_f64());
         println!(
             "{what:<16} {clients:>4} clients {failed:>3} failed, out of use after {out:.2} s; {lost_writes} writes failed"
@@ -284,46 +239,48 @@ async fn a_worker_does_not_notice_what_becomes_of_the_masters() {
     }
     let hosts: Vec<&Host> = MASTERS
         .iter()
-        .map(|name| stage.masters.host(name))
+        .map(|name| fixture.masters.host(name))
         .collect();
-    let proof = clients.prove(&hosts, READY).await.unwrap();
+    let verified = clients.verify(&hosts, READY).await.unwrap();
     println!(
         "{} writes acknowledged: each is on every master, and the watcher heard of each (watches: {}, lists: {})",
-        proof.acked, proof.watches, proof.lists
+        verified.acked, verified.watches, verified.lists
     );
-    take_away(&stage.masters);
+    remove_frontend(&fixture.masters);
 }
 
-/// etcd grows from one to three, two apiservers come, and all are pointed at every member.
-fn grow(stage: &mut Stage, load: &Load, clients: &ApiClients) {
+/// etcd grows from one member to three, two apiservers are added, m1 restarts, and all are pointed
+/// at every member.
+fn grow(fixture: &mut Fixture, load: &Load, clients: &ApiClients) {
     let (failed, from) = (clients.failed(), Moment::now());
-    declare(&stage.masters, &MASTERS);
-    stage.masters.grow(&["m2", "m3"]);
-    stage.masters.add_apiservers(&["m2", "m3"]);
-    stage
+    fixture.masters.grow(&["m2", "m3"]);
+    fixture
         .masters
         .run_expecting(0, &["frontend", "install", "--yes"]);
-    wait_in_use(&stage.masters, 3);
-    let hosts = std::fs::read_to_string(stage.masters.host("m2").path("/etc/hosts")).unwrap();
-    let own = format!("{} {NAME}", stage.masters.host("m2").address());
+    wait_in_use(&fixture.masters, 3);
+    let hosts = std::fs::read_to_string(fixture.masters.host("m2").path("/etc/hosts")).unwrap();
+    let own = format!("{} {NAME}", fixture.masters.host("m2").address());
     assert!(hosts.contains(&own), "{hosts}");
     let lost = clients.failed() - failed;
-    let since = stage.tell("grown to three".into(), load, from, lost);
-    // None, but for want of a processor.
+    let since = fixture.record("grown to three".into(), load, from, lost);
+    // None should fail, unless starved of CPU.
     assert!(since.failed <= 3, "{since:?}");
 
-    let (failed, from) = (clients.failed(), Moment::now());
-    stage
-        .masters
-        .run_expecting(0, &["apiserver", "repoint", "--yes"]);
-    wait_in_use(&stage.masters, 3);
-    let lost = clients.failed() - failed;
-    let since = stage.tell("repointed".into(), load, from, lost);
-    assert!(since.failed <= 12, "{since:?}");
+    for (what, command) in [
+        ("m1 restarted", &["member", "add", "m1", "--yes"][..]),
+        ("repointed", &["apiserver", "repoint", "--yes"]),
+    ] {
+        let (failed, from) = (clients.failed(), Moment::now());
+        fixture.masters.run_expecting(0, command);
+        wait_in_use(&fixture.masters, 3);
+        let lost = clients.failed() - failed;
+        let since = fixture.record(what.into(), load, from, lost);
+        assert!(since.failed <= 12, "{what}: {since:?}");
+    }
 }
 
-/// Nothing is left on any node.
-fn take_away(masters: &Masters) {
+/// Removes the front end, and asserts that nothing is left on any node.
+fn remove_frontend(masters: &Masters) {
     masters.run_expecting(0, &["frontend", "install", "--remove", "--yes"]);
     for name in [&MASTERS[..], &["w1"]].concat() {
         let hosts = std::fs::read_to_string(masters.host(name).path("/etc/hosts"));
@@ -335,7 +292,7 @@ fn take_away(masters: &Masters) {
         Ok(())
     })
     .unwrap();
-    let mut clean = masters.host("w1").command(BINARY).unwrap();
+    let mut clean = masters.host("w1").command("etcdha").unwrap();
     let clean = capture(clean.args(["frontend", "clean", "--yes"])).unwrap();
     assert!(clean.status.success(), "{clean:?}");
     let table = masters.host("w1").run(&["nft", "list", "tables"]).unwrap();

@@ -1,14 +1,15 @@
-//! New clients of the virtual address all the time, each with a connection of its own: who failed, and for how long?
+//! A steady stream of new connections to the virtual address, to measure how many fail and for how
+//! long.
 
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use etcdha_testbed::{Daemon, Host};
 
-/// New clients a second: a real apiserver's handshakes share the machine's processors with three of them.
+/// New clients per second. Their handshakes share the machine's CPUs with three real apiservers.
 const RATE: &str = "10";
-/// The time that a client gives itself: so long that only a connection that ends, or finds no server, fails, and not one that
-/// waits for a processor.
+/// Timeout of each client: so long that a connection fails only if it is closed or finds no server,
+/// not if it waits for a CPU.
 const LIMIT: &str = "10s";
 
 /// The running clients, on a host.
@@ -17,20 +18,20 @@ pub(super) struct Load {
     daemon: Daemon,
 }
 
-/// What became of clients since a moment.
+/// The results of the clients since a moment.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Since {
+pub(super) struct LoadStats {
     pub(super) clients: usize,
     pub(super) failed: usize,
     /// From that moment to the start of the last client that failed for the same reason.
     pub(super) out: Duration,
 }
 
-/// Failures that are farther apart are two things: while a server is in use that does not answer, every third client
-/// fails, and on a busy machine one fails now and then for want of time.
+/// Failures further apart than this are unrelated: while an unresponsive server is in use, every
+/// third client fails, and on a busy machine one occasionally times out.
 const APART: Duration = Duration::from_secs(1);
 
-/// A moment on the wall, which the clients' books go by.
+/// A wall-clock time, as used in the clients' results.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Moment {
     wall_ms: u128,
@@ -46,11 +47,11 @@ impl Moment {
 }
 
 impl Load {
-    /// Asks for `/version`, which an apiserver answers whatever becomes of etcd.
+    /// Requests `/version`, which an apiserver answers regardless of etcd's state.
     pub(super) fn start(host: &Host, ca: &str, vip: &str, name: &str) -> Load {
         let out = host.path("/var/log/load.jsonl");
         let url = format!("https://{vip}:6443/version");
-        let words = [
+        let args = [
             "load",
             "--url",
             &url,
@@ -65,21 +66,21 @@ impl Load {
             "--limit",
             LIMIT,
             "--out",
-            "/var/log/load.jsonl",
+            &out.to_string_lossy(),
         ];
-        let daemon = host.spawn_testbed("load", &words).unwrap();
+        let daemon = host.spawn_testbed("load", &args).unwrap();
         Load { out, daemon }
     }
 
-    /// What became of the clients that started since then and are through.
-    pub(super) fn since(&self, moment: Moment) -> Since {
+    /// The results of the clients that started since `moment` and have finished.
+    pub(super) fn since(&self, moment: Moment) -> LoadStats {
         let text = std::fs::read_to_string(&self.out).unwrap_or_default();
         // The last line may be half written.
         let lines = text
             .lines()
             .filter_map(|line| serde_json::from_str(line).ok());
         let lines = lines.filter(|line: &serde_json::Value| start(line) >= moment.wall_ms);
-        let mut since = Since {
+        let mut since = LoadStats {
             clients: 0,
             failed: 0,
             out: Duration::ZERO,

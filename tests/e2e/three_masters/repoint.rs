@@ -1,5 +1,6 @@
-//! After growing, every apiserver is pointed at every member, outlives its own, and can go back. One whose new
-//! manifest can't work gets its old one back, and the others are left alone.
+//! After growing, every apiserver is pointed at every member, survives the loss of its own, and can
+//! be rolled back. One whose new manifest can't work gets its old one back, and the others are left
+//! alone.
 
 use etcdha_testbed::kubernetes::Kubernetes;
 use etcdha_testbed::wait;
@@ -10,15 +11,16 @@ use crate::kubernetes::masters::{Masters, READY};
 /// A CA file beside kubeadm's own.
 const NEW_CA: &str = "/etc/kubernetes/pki/etcd/new-ca.crt";
 
-pub(super) fn play(masters: &Masters) {
-    all_use_all_members_and_go_back(masters);
-    // By ssh, a host's files are seen as its own programs see them: what follows would be refused.
-    masters.by_mounts();
-    one_with_a_wrong_file_goes_back_alone(masters);
+/// A path that the apiserver's pod does not mount.
+const OUTSIDE: &str = "/root/new-ca.crt";
+
+pub(super) fn run(masters: &Masters) {
+    all_use_all_members_and_roll_back(masters);
+    only_the_one_with_a_wrong_file_is_rolled_back(masters);
     one_whose_member_leaves_asks_the_others(masters);
 }
 
-/// m3 stays a master, and its etcd goes.
+/// m3 stays a master, but its etcd member is removed.
 fn one_whose_member_leaves_asks_the_others(masters: &Masters) {
     let remove = ["member", "remove", "m3", "--allow-quorum-risk", "--yes"];
     masters.run_expecting(0, &remove);
@@ -31,7 +33,7 @@ fn one_whose_member_leaves_asks_the_others(masters: &Masters) {
     assert!(!masters.host("m3").manifest_path("etcd.yaml").exists());
 }
 
-fn all_use_all_members_and_go_back(masters: &Masters) {
+fn all_use_all_members_and_roll_back(masters: &Masters) {
     let names = NAMES;
     let before = names.map(|name| masters.manifest(name));
     masters
@@ -96,7 +98,7 @@ fn all_use_all_members_and_go_back(masters: &Masters) {
     assert!(back.stdout.contains("Nothing to do"), "{}", back.stdout);
 }
 
-/// m1 loses its own member; its apiserver serves on. Ends with the member back.
+/// m1 loses its own member; its apiserver keeps serving. The member is back at the end.
 fn an_apiserver_outlives_its_own_member(masters: &Masters) {
     let etcd = std::fs::read_to_string(masters.host("m1").manifest_path("etcd.yaml")).unwrap();
     masters.host("m1").remove_manifest("etcd.yaml").unwrap();
@@ -116,7 +118,7 @@ fn an_apiserver_outlives_its_own_member(masters: &Masters) {
         .kubectl("m1")
         .run(&["create", "configmap", "later", "--from-literal=a=b"])
         .unwrap();
-    // Going back would lead m1's apiserver to a member that is down.
+    // A rollback would point m1's apiserver at a member that is down.
     let refused = masters.run_expecting(3, &["apiserver", "rollback", "--yes"]);
     assert!(
         refused.stderr.contains("refused [etcd-server-unusable]"),
@@ -133,17 +135,19 @@ fn an_apiserver_outlives_its_own_member(masters: &Masters) {
     .unwrap();
 }
 
-fn one_with_a_wrong_file_goes_back_alone(masters: &Masters) {
+fn only_the_one_with_a_wrong_file_is_rolled_back(masters: &Masters) {
     let names = NAMES;
     for name in names {
         let host = masters.host(name);
         let ca = host.path("/etc/kubernetes/pki/etcd/ca.crt");
         std::fs::copy(ca, host.path(NEW_CA)).unwrap();
     }
-    // A mount that only m2 itself sees: the file is right on its disk, and wrong in its pods.
-    let wrong = ["mount", "--bind", "/etc/kubernetes/pki/ca.crt", NEW_CA];
-    let mounted = masters.host("m2").run(&wrong).unwrap();
-    assert!(mounted.status.success(), "{}", mounted.stderr);
+    // On m2 it is a link that leaves the pod's volume and comes back: the file passes the checks,
+    // and is missing in the pod.
+    let m2 = masters.host("m2");
+    m2.check(&["ln", "-s", "/etc/kubernetes/pki/etcd/ca.crt", OUTSIDE])
+        .unwrap();
+    m2.check(&["ln", "-sf", OUTSIDE, NEW_CA]).unwrap();
     let before = names.map(|name| masters.manifest(name));
     let third = masters.apiserver_pid("m3");
 
@@ -157,7 +161,7 @@ fn one_with_a_wrong_file_goes_back_alone(masters: &Masters) {
     ];
     let failed = masters.run_expecting(4, &repoint);
     assert!(
-        failed.stderr.contains("taken back: step 4"),
+        failed.stderr.contains("undone: step 4"),
         "{}",
         failed.stderr
     );
@@ -175,10 +179,10 @@ fn one_with_a_wrong_file_goes_back_alone(masters: &Masters) {
         masters.kubectl(name).wait_ready(READY).unwrap();
     }
 
-    // Once it is mended, the run goes on. The same text crashed before, so it is numbered: the kubelet
-    // would wait for minutes otherwise.
-    let mended = masters.host("m2").run(&["umount", NEW_CA]).unwrap();
-    assert!(mended.status.success(), "{}", mended.stderr);
+    // Once the file is fixed, the run continues. The same manifest crashed before, so it gets an
+    // attempt number: otherwise the kubelet would back off for minutes.
+    m2.check(&["cp", "--remove-destination", OUTSIDE, NEW_CA])
+        .unwrap();
     masters.run_expecting(
         0,
         &["apiserver", "repoint", "--yes", "--etcd-cafile", NEW_CA],

@@ -1,23 +1,22 @@
-//! All masters lose etcd's data; one command brings the cluster back from a snapshot, also when it was killed on the
-//! way, and a living one is put back when it can't be restored.
+//! All masters lose etcd's data. One command restores the cluster from a snapshot, even if it is
+//! killed halfway, and a running cluster is rolled back if the restore fails.
 
 use std::fs;
 use std::process::{Child, Command, Stdio};
 
 use etcdha_testbed::etcd::{ClientTls, connect};
-use etcdha_testbed::kubernetes::Kubeadm;
 use etcdha_testbed::wait;
 use serde_json::Value;
 
 use super::NAMES;
-use crate::kubernetes::masters::{ETCD, Masters, READY};
+use crate::kubernetes::masters::{Masters, READY};
 
-fn create(masters: &Masters, name: &str) {
+pub(super) fn create(masters: &Masters, name: &str) {
     let words = ["create", "configmap", name, "--from-literal=word=here"];
     masters.kubectl("m1").run(&words).unwrap();
 }
 
-/// The version that a list of ConfigMaps has.
+/// The resource version of a list of ConfigMaps.
 fn version(masters: &Masters) -> String {
     // kubectl's own lists have none.
     let path = "/api/v1/namespaces/default/configmaps";
@@ -44,7 +43,7 @@ fn open_watch(masters: &Masters, version: &str) -> Child {
     command.spawn().unwrap()
 }
 
-fn has(masters: &Masters, master: &str, name: &str) -> bool {
+pub(super) fn has(masters: &Masters, master: &str, name: &str) -> bool {
     let words = [
         "get",
         "configmap",
@@ -56,21 +55,21 @@ fn has(masters: &Masters, master: &str, name: &str) -> bool {
     !found.stdout.trim().is_empty()
 }
 
-/// Every master loses its power, and etcd's data.
-fn all_is_lost(masters: &Masters) {
+/// Every master loses power and etcd's data.
+fn lose_all_data(masters: &Masters) {
     for name in NAMES {
-        masters.host(name).kill_all();
+        masters.host(name).power_off().unwrap();
     }
     for name in NAMES {
         let host = masters.host(name);
         fs::remove_dir_all(host.path("/var/lib/etcd/member")).unwrap();
-        host.start().unwrap();
+        host.power_on().unwrap();
     }
 }
 
-/// Leaves the first minutes behind: an apiserver whose etcd begins anew writes hundreds of revisions by itself, and where a snapshot
-/// has fewer, that etcd counts as one with something to lose.
-async fn grow_older(masters: &Masters) {
+/// Advances the revision. An apiserver on an empty etcd writes hundreds of revisions by itself, and
+/// if a snapshot has fewer, that etcd counts as having data to lose.
+async fn advance_revision(masters: &Masters) {
     let pki = masters.host("m1").path("/etc/kubernetes/pki/etcd");
     let tls = ClientTls {
         ca: pki.join("ca.crt"),
@@ -85,14 +84,11 @@ async fn grow_older(masters: &Masters) {
 }
 
 /// Returns how long it took.
-pub(super) async fn play(masters: &Masters) -> String {
-    let kubeadm = Kubeadm::new(masters.host("m1"), ETCD).unwrap();
-    let controllers = ["control-plane", "controller-manager"];
-    kubeadm.phase(&controllers).unwrap();
-    grow_older(masters).await;
-    one_that_fails_before_its_proof_puts_a_living_control_plane_back(masters);
+pub(super) async fn run_all(masters: &Masters) -> String {
+    advance_revision(masters).await;
+    a_restore_that_fails_before_verification_is_rolled_back(masters);
     let took = all_lost_data_comes_back_by_one_command(masters);
-    one_that_is_killed_while_apiservers_come_back_is_finished_and_wipes_nothing(masters);
+    a_restore_killed_while_apiservers_restart_is_finished_and_wipes_nothing(masters);
     took
 }
 
@@ -103,7 +99,7 @@ fn all_lost_data_comes_back_by_one_command(masters: &Masters) -> String {
     create(masters, "lost");
     let seen = version(masters);
     let mut watch = open_watch(masters, &seen);
-    all_is_lost(masters);
+    lose_all_data(masters);
 
     let words = [
         "snapshot",
@@ -127,19 +123,19 @@ fn all_lost_data_comes_back_by_one_command(masters: &Masters) -> String {
         assert!(!has(masters, name, "lost"), "{name}");
     }
 
-    // The open watch ended, and one that goes on from what it saw is told to list again.
+    // The open watch has ended, and one that resumes from its version is told to relist.
     watch.wait().unwrap();
     let path = watch_path(&seen);
-    let told = masters
+    let output = masters
         .kubectl("m1")
         .capture(&["get", "--raw", &path])
         .unwrap();
-    let told = format!("{}{}", told.stdout, told.stderr);
+    let output = format!("{}{}", output.stdout, output.stderr);
     assert!(
-        told.contains("too old resource version") || told.contains("has been compacted"),
-        "{told}"
+        output.contains("too old resource version") || output.contains("has been compacted"),
+        "{output}"
     );
-    controllers_go_on(masters);
+    controllers_resume(masters);
 
     create(masters, "after");
     let again = masters.run_expecting(0, &words[..5]);
@@ -149,7 +145,7 @@ fn all_lost_data_comes_back_by_one_command(masters: &Masters) -> String {
 }
 
 /// A new namespace gets its service account from a controller.
-fn controllers_go_on(masters: &Masters) {
+fn controllers_resume(masters: &Masters) {
     let kubectl = masters.kubectl("m1");
     kubectl.run(&["create", "namespace", "fresh"]).unwrap();
     wait::until("the controllers to go on", READY, || {
@@ -159,10 +155,10 @@ fn controllers_go_on(masters: &Masters) {
     .unwrap();
 }
 
-fn one_that_is_killed_while_apiservers_come_back_is_finished_and_wipes_nothing(masters: &Masters) {
+fn a_restore_killed_while_apiservers_restart_is_finished_and_wipes_nothing(masters: &Masters) {
     masters.run_expecting(0, &["snapshot", "save", "second.db"]);
     create(masters, "lost-again");
-    all_is_lost(masters);
+    lose_all_data(masters);
     let words = ["snapshot", "restore", "--cluster", "second.db", "--yes"];
     let mut run = masters.start(&words);
     run.wait_for(true, &["put kube-apiserver.yaml back", "m2"]);
@@ -179,7 +175,7 @@ fn one_that_is_killed_while_apiservers_come_back_is_finished_and_wipes_nothing(m
     }
 }
 
-fn one_that_fails_before_its_proof_puts_a_living_control_plane_back(masters: &Masters) {
+fn a_restore_that_fails_before_verification_is_rolled_back(masters: &Masters) {
     masters.run_expecting(0, &["snapshot", "save", "first.db"]);
     create(masters, "recent");
     let before = NAMES.map(|name| masters.manifest(name));
@@ -192,15 +188,13 @@ fn one_that_fails_before_its_proof_puts_a_living_control_plane_back(masters: &Ma
         "--cluster",
         "first.db",
         "--yes",
-        "--replace-living",
+        "--replace-running",
         "--wait=30s",
     ];
     let failed = masters.run_expecting(1, &words);
-    assert!(
-        failed.stderr.contains("everything is as before"),
-        "{}",
-        failed.stderr
-    );
+    for words in ["m2 does not serve", "everything is as before"] {
+        assert!(failed.stderr.contains(words), "{}", failed.stderr);
+    }
     fs::write(&cert, good).unwrap();
     assert_eq!(NAMES.map(|name| masters.manifest(name)), before);
     for name in NAMES {

@@ -1,21 +1,21 @@
-//! `member add` and whoever wants it undone.
+//! Undoing `member add`.
 
 use std::fs;
 use std::time::{Duration, Instant};
 
 use etcdha_testbed::etcd::connect;
 
-use super::scene::{NAMES, Scene, copy};
-use crate::support::PATIENCE;
+use super::fixture::{Fixture, NAMES, copy};
+use crate::support::TIMEOUT;
 
 const GROW: [&str; 5] = ["member", "add", "m2", "m3", "--yes"];
 const UNDO: [&str; 2] = ["undo", "--yes"];
 
 /// Removes the one learner of the cluster, as somebody with etcdctl would.
-async fn remove_learner(scene: &Scene) {
-    let endpoint = &scene.cluster.endpoints(&["m1"])[0];
-    let tls = Some(&scene.cluster.tls);
-    let mut client = connect(endpoint, tls, PATIENCE).await.unwrap();
+async fn remove_learner(fixture: &Fixture) {
+    let endpoint = &fixture.cluster.endpoints(&["m1"])[0];
+    let tls = Some(&fixture.cluster.tls);
+    let mut client = connect(endpoint, tls, TIMEOUT).await.unwrap();
     let listed = client.member_list().await.unwrap();
     let learner = listed.members().iter().find(|member| member.is_learner());
     let id = learner.unwrap().id();
@@ -23,26 +23,26 @@ async fn remove_learner(scene: &Scene) {
 }
 
 /// Runs the growth and kills it as this step begins.
-fn kill_at(scene: &Scene, step: &str) {
-    let mut run = scene.start(&GROW);
+fn kill_at(fixture: &Fixture, step: &str) {
+    let mut run = fixture.start(&GROW);
     run.wait_for(true, &[step]);
     run.kill();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_growth_is_undone_alone_on_a_full_disk_and_only_while_nobody_votes() {
-    let scene = Scene::new().await;
-    let cluster = &scene.cluster;
+    let fixture = Fixture::new().await;
+    let cluster = &fixture.cluster;
     let writes = cluster.load(50).await;
 
-    // Nobody goes back while it runs. Its learner is taken away, and the disk under its receipt is
-    // full: it ends at once, and puts everything back.
-    let mut run = scene.start(&GROW);
+    // No undo is possible while it runs. Its learner is removed, and the disk with its receipt is
+    // full: it fails immediately and rolls everything back.
+    let mut run = fixture.start(&GROW);
     run.wait_for(true, &["wait until started"]);
-    scene.expect(3, "[locked]", &UNDO);
-    scene.expect(3, "[locked]", &["resume", "--yes"]);
-    scene.fill_disk();
-    remove_learner(&scene).await;
+    fixture.expect(3, "[locked]", &UNDO);
+    fixture.expect(3, "[locked]", &["resume", "--yes"]);
+    fixture.fill_disk();
+    remove_learner(&fixture).await;
     let begun = Instant::now();
     let (status, text) = run.end();
     assert_eq!(status.code(), Some(1), "{text}");
@@ -51,11 +51,11 @@ async fn a_growth_is_undone_alone_on_a_full_disk_and_only_while_nobody_votes() {
         "the member's wait is 600 s"
     );
     assert_eq!(cluster.roles(), ["m1:voter"]);
-    assert!(!scene.has_member("m2") && !scene.has_member("m3"));
-    scene.free_disk();
+    assert!(!fixture.has_member("m2") && !fixture.has_member("m3"));
+    fixture.free_disk();
 
-    // One that a signal ended is taken back, and its receipt says so, although there is no room.
-    let mut run = scene.start(&GROW);
+    // A run ended by a signal can be undone, and its receipt records that, even on a full disk.
+    let mut run = fixture.start(&GROW);
     run.wait_for(true, &["promote m2"]);
     let (status, text) = run.terminate();
     assert_eq!(status.code(), Some(130), "{text}");
@@ -63,29 +63,30 @@ async fn a_growth_is_undone_alone_on_a_full_disk_and_only_while_nobody_votes() {
         text.contains("etcdha resume") && text.contains("etcdha undo"),
         "{text}"
     );
-    scene.fill_disk();
-    scene.expect(0, "steps were taken back", &UNDO);
+    fixture.fill_disk();
+    fixture.expect(0, "steps were undone", &UNDO);
     assert_eq!(cluster.roles(), ["m1:voter"]);
-    assert!(!scene.has_member("m2") && !scene.has_member("m3"));
-    scene.expect(0, "Nothing to do", &UNDO);
-    scene.free_disk();
+    assert!(!fixture.has_member("m2") && !fixture.has_member("m3"));
+    fixture.expect(0, "Nothing to do", &UNDO);
+    fixture.free_disk();
 
-    // Somebody is asked whether to take it back, and answers when another run has finished it.
-    kill_at(&scene, "write etcd.yaml");
+    // An `undo` prompts for confirmation, which comes only after another run has finished the
+    // growth.
+    kill_at(&fixture, "write etcd.yaml");
     let elsewhere = cluster.dir.join("elsewhere");
-    copy(&scene.state, &elsewhere);
-    let damaged = scene.state.join("receipts/2020-01-01-member-add.json");
+    copy(&fixture.state, &elsewhere);
+    let damaged = fixture.state.join("receipts/2020-01-01-member-add.json");
     fs::write(&damaged, "{\"apiVersion\": \"etcd").unwrap();
-    let dry = scene.expect(0, "promote m3", &["resume", "--dry-run"]);
+    let dry = fixture.expect(0, "promote m3", &["resume", "--dry-run"]);
     assert!(
         dry.stderr
             .contains("2020-01-01-member-add.json is not a receipt"),
         "{}",
         dry.stderr
     );
-    let asked = scene.asked("undo");
-    scene.expect(0, "", &["resume", "--yes"]);
-    let (code, text) = asked.yes();
+    let prompt = fixture.prompt("undo");
+    fixture.expect(0, "", &["resume", "--yes"]);
+    let (code, text) = prompt.yes();
     assert!(
         code == Some(3) && text.contains("[changed-meanwhile]"),
         "{code:?} {text}"
@@ -93,7 +94,7 @@ async fn a_growth_is_undone_alone_on_a_full_disk_and_only_while_nobody_votes() {
 
     // The records of another machine still say that the growth was killed.
     let elsewhere = format!("--state-dir={}", elsewhere.display());
-    scene.expect(3, "m2 votes", &["undo", "--yes", &elsewhere]);
+    fixture.expect(3, "m2 votes", &["undo", "--yes", &elsewhere]);
 
     // In the directory of another cluster nothing of this one is undone.
     let mut other = fs::read_to_string(cluster.dir.join("etcdha.yaml")).unwrap();
@@ -103,9 +104,9 @@ async fn a_growth_is_undone_alone_on_a_full_disk_and_only_while_nobody_votes() {
     }
     fs::write(cluster.dir.join("other.yaml"), other).unwrap();
     let undo = ["--config=other.yaml", "undo", "--yes", &elsewhere];
-    scene.expect(0, "Nothing to do", &undo);
+    fixture.expect(0, "Nothing to do", &undo);
 
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
-    assert!(scene.has_member("m2") && scene.has_member("m3"));
-    cluster.prove(&NAMES, &writes).await;
+    assert!(fixture.has_member("m2") && fixture.has_member("m3"));
+    cluster.verify(&NAMES, &writes).await;
 }

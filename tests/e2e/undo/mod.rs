@@ -1,5 +1,5 @@
-//! Going back beside other runs, after others have gone on, and with no room for a record.
+//! Undo concurrently with other runs, after other runs have continued, and on a full disk.
 
+mod fixture;
 mod growth;
 mod restore;
-mod scene;

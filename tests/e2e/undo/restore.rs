@@ -1,49 +1,49 @@
-//! `snapshot restore --cluster` and whoever wants it undone.
+//! Undoing `snapshot restore --cluster`.
 
 use etcdha_testbed::etcd::wait_healthy;
 
-use super::scene::{NAMES, Scene};
-use crate::support::PATIENCE;
+use super::fixture::{Fixture, NAMES};
+use crate::support::TIMEOUT;
 
 const RESTORE: [&str; 6] = [
     "snapshot",
     "restore",
     "--cluster",
     "etcd.db",
-    "--replace-living",
+    "--replace-running",
     "--yes",
 ];
 
-async fn all_answer(scene: &Scene) {
-    for endpoint in scene.cluster.endpoints(&NAMES) {
-        let tls = Some(&scene.cluster.tls);
-        wait_healthy(&endpoint, tls, PATIENCE).await.unwrap();
+async fn all_answer(fixture: &Fixture) {
+    for endpoint in fixture.cluster.endpoints(&NAMES) {
+        let tls = Some(&fixture.cluster.tls);
+        wait_healthy(&endpoint, tls, TIMEOUT).await.unwrap();
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_is_undone_alone_and_neither_needs_room_once_it_has_begun() {
-    let scene = Scene::new().await;
-    let cluster = &scene.cluster;
-    scene.expect(0, "", &["member", "add", "m2", "m3", "--yes"]);
+async fn a_restore_blocks_undo_and_neither_needs_free_space_once_it_has_begun() {
+    let fixture = Fixture::new().await;
+    let cluster = &fixture.cluster;
+    fixture.expect(0, "", &["member", "add", "m2", "m3", "--yes"]);
     let writes = cluster.load(50).await;
-    scene.expect(0, "", &["snapshot", "save", "etcd.db"]);
+    fixture.expect(0, "", &["snapshot", "save", "etcd.db"]);
 
-    let mut run = scene.start(&RESTORE);
+    let mut run = fixture.start(&RESTORE);
     run.wait_for(true, &["wait until no etcd runs"]);
-    scene.expect(3, "[locked]", &["undo", "--yes"]);
+    fixture.expect(3, "[locked]", &["undo", "--yes"]);
     run.kill();
-    scene.fill_disk();
-    scene.expect(0, "steps were taken back", &["undo", "--yes"]);
-    scene.free_disk();
-    all_answer(&scene).await;
-    cluster.prove(&NAMES, &writes).await;
+    fixture.fill_disk();
+    fixture.expect(0, "steps were undone", &["undo", "--yes"]);
+    fixture.free_disk();
+    all_answer(&fixture).await;
+    cluster.verify(&NAMES, &writes).await;
 
-    let mut run = scene.start(&RESTORE);
+    let mut run = fixture.start(&RESTORE);
     run.wait_for(true, &["wait until no etcd runs"]);
-    scene.fill_disk();
+    fixture.fill_disk();
     let (status, text) = run.end();
     assert_eq!(status.code(), Some(0), "{text}");
-    all_answer(&scene).await;
+    all_answer(&fixture).await;
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
 }

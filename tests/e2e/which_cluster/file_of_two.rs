@@ -7,14 +7,14 @@ use etcdha_testbed::{EtcdRelease, KubeadmPki, manifest};
 use crate::cluster::Cluster;
 use crate::support::{Member, bed};
 
-/// x1 founds a cluster of its own with the CA of m1.
+/// x1 bootstraps its own cluster with the CA of m1.
 async fn second_cluster(cluster: &Cluster) -> Member {
     let (m1, x1) = (cluster.host("m1"), cluster.host("x1"));
     let pki = x1.path("/etc/kubernetes/pki");
     fs::create_dir_all(pki.join("etcd")).unwrap();
     for file in ["ca.crt", "ca.key"] {
-        let place = format!("/etc/kubernetes/pki/etcd/{file}");
-        fs::copy(m1.path(&place), x1.path(&place)).unwrap();
+        let path = format!("/etc/kubernetes/pki/etcd/{file}");
+        fs::copy(m1.path(&path), x1.path(&path)).unwrap();
     }
     let pki = KubeadmPki::adopt(&pki);
     pki.issue_node("x1", &[x1.address().into()]).unwrap();

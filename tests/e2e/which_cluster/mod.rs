@@ -1,5 +1,6 @@
-//! etcdha knows which cluster it talks to: files that mix two, and files that know half of one.
+//! etcdha knows which cluster it talks to, even if the file mixes two or names only part of one.
 
 mod file_of_two;
 mod old_file;
+pub(crate) mod second_cluster;
 mod started_empty;

@@ -1,17 +1,18 @@
-//! kubeadm's first member starts on an empty disk, and founds its cluster again: same ids, a quorum of one, and no data.
+//! kubeadm's first member starts on an empty disk and bootstraps its cluster again: same IDs, a
+//! quorum of one, and no data.
 
 use std::fs;
 
 use etcdha_testbed::{EtcdRelease, wait};
 
 use crate::cluster::Cluster;
-use crate::member_remove::is_retired;
-use crate::support::PATIENCE;
+use crate::member_remove::assert_retired;
+use crate::support::TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_on_its_own_counts_as_down() {
     let cluster = Cluster::single(EtcdRelease::V3_5).await;
-    cluster.run_expecting(0, &["member", "add", "m2", "m3", "--yes"]);
+    cluster.run_expecting(0, &["member", "add", "m2", "m3", "--no-restart", "--yes"]);
     cluster.run_expecting(0, &["member", "move-leader", "m2", "--yes"]);
     let m1 = cluster.host("m1");
     // A leader that reaches it may take it back, or make it crash.
@@ -22,7 +23,7 @@ async fn a_member_on_its_own_counts_as_down() {
     fs::remove_dir_all(m1.path("/var/lib/etcd/member")).unwrap();
     m1.start().unwrap();
     let own = format!("--endpoints={}", cluster.endpoints(&["m1"])[0]);
-    wait::until_true("m1 to serve", PATIENCE, || {
+    wait::until_true("m1 to serve", TIMEOUT, || {
         cluster.run(&["member", "list", &own]).status.success()
     })
     .unwrap();
@@ -38,6 +39,6 @@ async fn a_member_on_its_own_counts_as_down() {
         "{refused:?}"
     );
     cluster.run_expecting(0, &["member", "remove", "m1", "--yes"]);
-    is_retired(m1);
+    assert_retired(m1);
     assert_eq!(cluster.roles(), ["m2:voter", "m3:voter"]);
 }

@@ -5,7 +5,7 @@ use serde::Serialize;
 use crate::cli::error::CliError;
 use crate::cli::output::Report;
 
-/// Fields within it are only ever added.
+/// Within this version, fields are only ever added.
 const API_VERSION: &str = "etcdha.dev/v1";
 
 #[derive(Serialize)]
@@ -17,7 +17,8 @@ struct Document<T: Serialize> {
     body: T,
 }
 
-/// As a value, so that the writers of JSON and YAML are in the program once, not once for each report.
+/// Converts to a `Value` first, so that the JSON and YAML writers are compiled once and not once
+/// per report type.
 fn document<R: Report>(report: &R) -> serde_json::Result<serde_json::Value> {
     serde_json::to_value(Document {
         api_version: API_VERSION,
@@ -26,14 +27,14 @@ fn document<R: Report>(report: &R) -> serde_json::Result<serde_json::Value> {
     })
 }
 
-/// The document as JSON, indented, with a line break at the end.
+/// Renders the document as indented JSON with a trailing newline.
 pub(in crate::cli::output) fn to_json<R: Report>(report: &R) -> Result<String, CliError> {
     let text = serde_json::to_string_pretty(&document(report)?);
     let text = text.map_err(|error| CliError::failed("write the result as JSON").cause(&error))?;
     Ok(text + "\n")
 }
 
-/// The document as YAML.
+/// Renders the document as YAML.
 pub(in crate::cli::output) fn to_yaml<R: Report>(report: &R) -> Result<String, CliError> {
     serde_saphyr::to_string(&document(report)?)
         .map_err(|error| CliError::failed("write the result as YAML").cause(&error))

@@ -1,4 +1,4 @@
-//! Documents for programs. Each version's types stand apart from the domain's.
+//! Machine-readable documents. Each version has its own types, separate from the domain types.
 
 mod document;
 pub mod v1;

@@ -7,27 +7,27 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_model::{SnapshotLocation, parse_duration};
+use etcdha_workflow::snapshot;
+use etcdha_workflow::snapshot::drill::{
+    ChooseError, DrillError, DrillEvents, DrillOutcome, DrillPlan, DrillRequest, DrillResult,
+    Phase, SpotKey, choose, find_program, observe, write_metrics,
+};
+use etcdha_workflow::snapshot::restore::ObserveError;
+use etcdha_workflow::snapshot::source::SourceRequest;
 use jiff::Timestamp;
 
 use self::report::{DrillReport, PlanReport};
+use super::list::{list_error, warn_of_future_dates};
+use super::refused;
+use super::source::{self, OpenError};
+use super::store_args::{self, StoreArgs};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-use crate::cli::output::{Output, Progress, clean};
+use crate::cli::output::{Output, Progress, sanitize};
 use crate::cli::runtime::{block_on, was_signalled};
-use crate::model::{SnapshotPlace, parse_duration};
-use crate::ops::snapshot_drill::{
-    self, ChooseError, DrillError, DrillEvents, DrillPlan, DrillRequest, Drilled, Ended, Phase,
-    SpotKey, choose, find_program, observe, write_metrics,
-};
-use crate::ops::snapshot_restore::ObserveError;
-use crate::ops::snapshot_source::SourceRequest;
 
-use super::list::{unseen, warn_of_times};
-use super::refused;
-use super::source::{self, Unopened};
-use super::store_args::{self, StoreArgs};
-
-/// Prove that a snapshot works: restore it, boot a real etcd from it, compare, throw it away
+/// Verify that a snapshot works: restore it, boot a real etcd from it, compare, throw it away
 ///
 /// Restores the newest snapshot of a directory, or the one that you name, below --scratch (mode
 /// 0700). Starts a real etcd on it, on a loopback port that only this run can use. Compares HashKV,
@@ -51,8 +51,8 @@ use super::store_args::{self, StoreArgs};
 #[command(verbatim_doc_comment)]
 pub(super) struct DrillArgs {
     /// A snapshot, or a directory or s3://BUCKET/PREFIX of snapshots whose newest one is drilled
-    #[arg(value_name = "PATH", value_parser = store_args::place())]
-    path: SnapshotPlace,
+    #[arg(value_name = "PATH", value_parser = store_args::location_parser())]
+    path: SnapshotLocation,
 
     /// Secret key that the snapshot is encrypted to, as age-keygen writes it; mode 0600
     #[arg(long, value_name = "FILE", help_heading = "Target")]
@@ -95,7 +95,7 @@ pub(super) struct DrillArgs {
 
 fn parse_deadline(text: &str) -> Result<Duration, String> {
     match parse_duration(text) {
-        Ok(Duration::ZERO) => Err("expected more than nothing, such as 30m".to_owned()),
+        Ok(Duration::ZERO) => Err("expected a positive duration, such as 30m".to_owned()),
         Ok(duration) => Ok(duration),
         Err(error) => Err(error.to_string()),
     }
@@ -116,9 +116,10 @@ impl DrillArgs {
 
 pub(super) fn run(args: &DrillArgs, output: &Output) -> Outcome {
     let request = args.request();
-    let made = make_plan(args, &request, output).and_then(|plan| match args.dry_run {
-        true => Ok((plan, None)),
-        false => {
+    let made = make_plan(args, &request, output).and_then(|plan| {
+        if args.dry_run {
+            Ok((plan, None))
+        } else {
             let drilled = drill(&plan, output)?;
             Ok((plan, Some(drilled)))
         }
@@ -128,13 +129,13 @@ pub(super) fn run(args: &DrillArgs, output: &Output) -> Outcome {
             output.emit(&PlanReport(plan))?;
             return Ok(ExitCode::Done);
         }
-        // A drill that somebody ended says nothing about the backup.
+        // An interrupted drill says nothing about the backup.
         Err(error) if error.exit_code() == ExitCode::Interrupted => {}
         _ if args.dry_run => {}
-        Ok((plan, Some(drilled))) if drilled.is_proven() => {
-            args.measure(Ended::Proven(plan, drilled), output);
+        Ok((plan, Some(drilled))) if drilled.is_verified() => {
+            args.export_metrics(DrillOutcome::Verified(plan, drilled), output);
         }
-        _ => args.measure(Ended::Failed, output),
+        _ => args.export_metrics(DrillOutcome::Failed, output),
     }
     let (plan, drilled) = made?;
     let Some(drilled) = drilled else {
@@ -146,15 +147,16 @@ pub(super) fn run(args: &DrillArgs, output: &Output) -> Outcome {
         now: Timestamp::now(),
     };
     output.emit(&report)?;
-    Ok(match drilled.is_proven() {
-        true => ExitCode::Done,
-        false => ExitCode::Problems,
+    Ok(if drilled.is_verified() {
+        ExitCode::Done
+    } else {
+        ExitCode::Problems
     })
 }
 
 impl DrillArgs {
-    /// What the drill found out counts more than whether Prometheus hears of it.
-    fn measure(&self, ended: Ended<'_>, output: &Output) {
+    /// Writes the metrics file. A failure is only a warning: the drill's result matters more.
+    fn export_metrics(&self, ended: DrillOutcome<'_>, output: &Output) {
         let Some(path) = &self.metrics_file else {
             return;
         };
@@ -166,8 +168,8 @@ impl DrillArgs {
     }
 }
 
-/// Looks at everything and decides. The program is asked first, before signals are caught: until
-/// then one ends this run at once, and the program with it.
+/// Observes and plans. The etcd program is run first, before signal handlers are installed: until
+/// then a signal ends this run immediately, and the program with it.
 fn make_plan(
     args: &DrillArgs,
     request: &DrillRequest,
@@ -179,21 +181,21 @@ fn make_plan(
     let now = Timestamp::now();
     let stored = block_on(choose(&request.source, store.as_ref(), now))?;
     let stored = stored.map_err(|error| match error {
-        ChooseError::Look(error) => unseen(error),
+        ChooseError::Read(error) => list_error(error),
         ChooseError::Refused(refusal) => refused(refusal),
     })?;
-    warn_of_times(std::slice::from_ref(&stored), now, output);
+    warn_of_future_dates(std::slice::from_ref(&stored), now, output);
     let source = source::open_at(
         &SourceRequest {
-            place: stored.place.clone(),
+            location: stored.location.clone(),
             store,
             identity: args.identity.clone(),
             scratch: Some(args.scratch.clone()),
         },
         output,
     )
-    .map_err(Unopened::into_unfit)?;
-    let progress = output.progress(format!("read {}", stored.place));
+    .map_err(OpenError::into_cli_error)?;
+    let progress = output.progress(format!("read {}", stored.location));
     let watch = |done: u64, total: u64| {
         progress.length(total);
         progress.position(done.min(total));
@@ -211,19 +213,20 @@ fn make_plan(
         }
     };
     progress.done();
-    let plan = snapshot_drill::plan(request, stored, source, program, observed).map_err(refused)?;
+    let plan =
+        snapshot::drill::plan(request, stored, source, program, observed).map_err(refused)?;
     for warning in &plan.warnings {
         output.warn(warning);
     }
     Ok(plan)
 }
 
-fn drill(plan: &DrillPlan, output: &Output) -> Result<Drilled, CliError> {
-    let events = ShownEvents::new(output);
-    let drilled = block_on(snapshot_drill::drill(plan, &events))?;
+fn drill(plan: &DrillPlan, output: &Output) -> Result<DrillResult, CliError> {
+    let events = ProgressEvents::new(output);
+    let drilled = block_on(snapshot::drill::drill(plan, &events))?;
     events.ended(drilled.is_ok());
     drilled.map_err(|error| {
-        let shown = CliError::failed(format!("{} was not proven: {error}", plan.stored.place));
+        let shown = CliError::failed(format!("{} was not proven: {error}", plan.stored.location));
         let fix = match &error {
             DrillError::TimedOut(_) => "give it more time: --deadline DURATION",
             DrillError::Server(_) => {
@@ -232,39 +235,41 @@ fn drill(plan: &DrillPlan, output: &Output) -> Result<Drilled, CliError> {
             DrillError::Restore(_) | DrillError::File(_) => {
                 "look at the scratch directory's disk, or name another: --scratch DIR"
             }
-            DrillError::Cluster(_) | DrillError::Look(_) | DrillError::Lost(_) => "run it again",
+            DrillError::Cluster(_) | DrillError::Read(_) | DrillError::TaskFailed(_) => {
+                "run it again"
+            }
         };
         shown.cause(&error).fix(fix)
     })
 }
 
-/// Shows on stderr how far it is.
-struct ShownEvents<'a> {
+/// Shows the progress of a drill on stderr.
+struct ProgressEvents<'a> {
     output: &'a Output,
     running: Mutex<Option<Progress>>,
 }
 
-impl<'a> ShownEvents<'a> {
+impl<'a> ProgressEvents<'a> {
     fn new(output: &'a Output) -> Self {
         let running = Mutex::new(None);
         Self { output, running }
     }
 
-    fn turn_to(&self, next: Option<Progress>) -> Option<Progress> {
+    fn switch_to(&self, next: Option<Progress>) -> Option<Progress> {
         let mut running = self.running.lock().ok()?;
         std::mem::replace(&mut *running, next)
     }
 
-    fn ended(&self, well: bool) {
-        match self.turn_to(None) {
-            Some(last) if well => last.done(),
+    fn ended(&self, succeeded: bool) {
+        match self.switch_to(None) {
+            Some(last) if succeeded => last.done(),
             Some(last) => last.failed(),
             None => {}
         }
     }
 }
 
-impl DrillEvents for ShownEvents<'_> {
+impl DrillEvents for ProgressEvents<'_> {
     fn begins(&self, phase: Phase) {
         self.ended(true);
         let label = match phase {
@@ -272,10 +277,10 @@ impl DrillEvents for ShownEvents<'_> {
             Phase::Boot => "boot etcd from it",
             Phase::Compare => "compare what it holds with the snapshot",
         };
-        self.turn_to(Some(self.output.progress(label)));
+        self.switch_to(Some(self.output.progress(label)));
     }
 
-    fn progress(&self, progress: crate::plan::Progress) {
+    fn progress(&self, progress: etcdha_plan::Progress) {
         let Ok(running) = self.running.lock() else {
             return;
         };
@@ -289,7 +294,7 @@ impl DrillEvents for ShownEvents<'_> {
         let path = path.display().to_string();
         self.output.note(format!(
             "Removed {}, which a killed drill had left.",
-            clean(&path)
+            sanitize(&path)
         ));
     }
 }

@@ -1,15 +1,15 @@
-//! What a drill would do, and what it found, for a person and for a program.
+//! Reports for the plan and the result of a drill.
 
 use std::time::Duration;
 
+use etcdha_workflow::snapshot::drill::{DrillPlan, DrillResult};
 use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::cli::output::json::v1;
-use crate::cli::output::{Page, Report, Table, Tone, bytes, clean, count, counted, elapsed};
-use crate::ops::snapshot_drill::{DrillPlan, Drilled};
+use crate::cli::output::{Page, Report, Style, Table, bytes, count, counted, elapsed, sanitize};
 
-/// What would be done.
+/// The plan of a drill.
 pub(super) struct PlanReport<'a>(pub(super) &'a DrillPlan);
 
 impl Report for PlanReport<'_> {
@@ -18,10 +18,10 @@ impl Report for PlanReport<'_> {
     fn document(&self) -> impl Serialize {
         let plan = self.0;
         v1::SnapshotDrillPlan {
-            snapshot: plan.stored.place.to_string(),
+            snapshot: plan.stored.location.to_string(),
             taken_at: plan.stored.taken_at.to_string(),
-            revision: plan.survey.revision,
-            size_bytes: plan.survey.image_bytes,
+            revision: plan.summary.revision,
+            size_bytes: plan.summary.image_bytes,
             etcd: plan.program.path.display().to_string(),
             etcd_version: plan.program.version.to_string(),
             scratch: plan.scratch.display().to_string(),
@@ -34,11 +34,11 @@ impl Report for PlanReport<'_> {
 
     fn page(&self, page: &mut Page) {
         let plan = self.0;
-        let path = plan.stored.place.to_string();
+        let path = plan.stored.location.to_string();
         page.line(format!(
             "{} drill {}",
-            Tone::Strong.paint("Plan:"),
-            clean(&path)
+            Style::Strong.paint("Plan:"),
+            sanitize(&path)
         ));
         page.blank();
         let mut table = Table::new(["STEP", "WHAT", "WITH"]);
@@ -48,8 +48,8 @@ impl Report for PlanReport<'_> {
                 "restore",
                 format!(
                     "revision {}, {}",
-                    count(plan.survey.revision.unsigned_abs()),
-                    bytes(plan.survey.image_bytes)
+                    count(plan.summary.revision.unsigned_abs()),
+                    bytes(plan.summary.image_bytes)
                 ),
                 format!(
                     "{scratch}: {} of {} free",
@@ -80,10 +80,10 @@ impl Report for PlanReport<'_> {
     }
 }
 
-/// What was found.
+/// The result of a drill.
 pub(super) struct DrillReport<'a> {
     pub(super) plan: &'a DrillPlan,
-    pub(super) drilled: &'a Drilled,
+    pub(super) drilled: &'a DrillResult,
     pub(super) now: Timestamp,
 }
 
@@ -99,18 +99,18 @@ impl Report for DrillReport<'_> {
             server: check.server.clone(),
             equal: check.is_equal,
         });
-        let spotted = drilled.spotted.iter().map(|spotted| v1::DrillSpotKey {
+        let spotted = drilled.spot_checks.iter().map(|spotted| v1::DrillSpotKey {
             key: spotted.key.clone(),
             compared: spotted.compared,
             found: spotted.found.clone(),
-            right: spotted.is_right,
+            right: spotted.passed,
         });
         v1::SnapshotDrill {
-            proven: drilled.is_proven(),
-            snapshot: plan.stored.place.to_string(),
+            proven: drilled.is_verified(),
+            snapshot: plan.stored.location.to_string(),
             taken_at: plan.stored.taken_at.to_string(),
             sha256: plan.sha256.clone(),
-            size_bytes: plan.survey.image_bytes,
+            size_bytes: plan.summary.image_bytes,
             revision: drilled.hash_kv.revision,
             keys: drilled.hash_kv.live_keys.unwrap_or_default(),
             hash_kv: drilled.hash_kv.hash,
@@ -129,18 +129,19 @@ impl Report for DrillReport<'_> {
 
     fn page(&self, page: &mut Page) {
         let Self { plan, drilled, .. } = self;
-        let path = plan.stored.place.to_string();
-        let path = clean(&path);
+        let path = plan.stored.location.to_string();
+        let path = sanitize(&path);
         let version = &plan.program.version;
-        match drilled.is_proven() {
-            true => page.line(format!(
+        if drilled.is_verified() {
+            page.line(format!(
                 "{} etcd {version} boots from {path} and holds what it should.",
-                Tone::Good.paint("Proven:")
-            )),
-            false => page.line(format!(
+                Style::Good.paint("Proven:")
+            ));
+        } else {
+            page.line(format!(
                 "{} etcd {version} boots from {path} and does not hold what it should.",
-                Tone::Bad.paint("Not proven:")
-            )),
+                Style::Bad.paint("Not proven:")
+            ));
         }
         page.blank();
         self.tables(page);
@@ -148,7 +149,7 @@ impl Report for DrillReport<'_> {
         let timings = &drilled.timings;
         page.line(format!(
             "Recovery took {}: read {}, restore {}, boot {}. Compared in {}.",
-            Tone::Strong.paint(&elapsed(timings.recovery())),
+            Style::Strong.paint(&elapsed(timings.recovery())),
             elapsed(timings.read),
             elapsed(timings.restore),
             elapsed(timings.boot),
@@ -156,12 +157,12 @@ impl Report for DrillReport<'_> {
         ));
         page.line(format!(
             "{}, revision {}, {}, taken {}.",
-            bytes(plan.survey.image_bytes),
+            bytes(plan.summary.image_bytes),
             count(drilled.hash_kv.revision.unsigned_abs()),
             counted(drilled.hash_kv.live_keys.unwrap_or_default(), "key"),
             self.age()
         ));
-        if !drilled.is_proven() {
+        if !drilled.is_verified() {
             page.hint("Next: save another snapshot (etcdha snapshot save) and drill that");
         }
     }
@@ -179,17 +180,17 @@ impl DrillReport<'_> {
             ]);
         }
         page.table(&table);
-        if self.drilled.spotted.is_empty() {
+        if self.drilled.spot_checks.is_empty() {
             return;
         }
         page.blank();
         let mut table = Table::new(["SPOT KEY", "COMPARED", "FOUND", "RESULT"]);
-        for spotted in &self.drilled.spotted {
+        for spotted in &self.drilled.spot_checks {
             table.row([
-                clean(&spotted.key).into_owned(),
+                sanitize(&spotted.key).into_owned(),
                 spotted.compared.to_owned(),
                 spotted.found.clone(),
-                result(spotted.is_right, "right", "wrong"),
+                result(spotted.passed, "right", "wrong"),
             ]);
         }
         page.table(&table);
@@ -206,8 +207,9 @@ impl DrillReport<'_> {
 }
 
 fn result(is_good: bool, good: &str, bad: &str) -> String {
-    match is_good {
-        true => Tone::Good.paint(good),
-        false => Tone::Bad.paint(bad),
+    if is_good {
+        Style::Good.paint(good)
+    } else {
+        Style::Bad.paint(bad)
     }
 }

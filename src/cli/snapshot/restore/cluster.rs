@@ -2,10 +2,19 @@
 
 use std::path::Path;
 
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_plan::{Action, Context};
+use etcdha_workflow::cluster::restore::{
+    ClusterRestoreRequest, DEFAULT_BUMP, Observed, PlannedRestore, observe, observe_snapshot, plan,
+};
+use etcdha_workflow::node::files::{local_node, operator_node};
+use etcdha_workflow::{Refusal, node};
+
 use super::super::source;
 use super::cluster_report::ClusterRestoreReport;
-use super::request::{absolute, named};
-use super::{RestoreArgs, read_with_news, refused};
+use super::request::{absolute, absolute_location};
+use super::{RestoreArgs, read_with_progress, refused};
 use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
@@ -13,60 +22,55 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
 use crate::cli::{cluster_source, etcd};
-use crate::cluster::ClusterAccess;
-use crate::model::{ClusterSpec, NodeName};
-use crate::ops::cluster_restore::{
-    BUMP, ClusterRestoreRequest, Observed, Planned, observe, observe_snapshot, plan,
-};
-use crate::ops::node_files::{local_node, operator_node};
-use crate::ops::{Refusal, host_identity};
-use crate::plan::{Action, World};
 
 pub(super) fn run(args: &RestoreArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load_if_there(global)?.ok_or_else(cluster_source::no_file)?;
+    let spec = cluster_source::load_optional(global)?.ok_or_else(cluster_source::no_file)?;
     let mut request = request(args, spec)?;
     let source = match source::open(&args.source, output) {
         Ok(source) => source,
-        Err(unopened) => return unopened.end(output),
+        Err(open_error) => return open_error.end(output),
     };
-    request.snapshot = named(&source.place)?;
+    request.snapshot = absolute_location(&source.location)?;
     request.opened = Some(source.file);
     ClusterRestore::plan(request, &args.etcd, output)?.apply(args.change, &args.state.dir(), output)
 }
 
-/// A restore that is planned.
+/// A planned cluster restore.
 pub(in crate::cli) struct ClusterRestore {
     request: ClusterRestoreRequest,
     access: ClusterAccess,
     /// Its plan.
-    pub(in crate::cli) planned: Planned,
-    /// Of a recovery: whether every acknowledged write is certain to be in the snapshot.
+    pub(in crate::cli) planned: PlannedRestore,
+    /// For a recovery: whether the snapshot is certain to contain every acknowledged write.
     pub(in crate::cli) is_complete: Option<bool>,
 }
 
 impl ClusterRestore {
-    /// Reads the snapshot, looks at every host, and plans.
+    /// Reads the snapshot, observes every host, and plans.
     pub(in crate::cli) fn plan(
         request: ClusterRestoreRequest,
         etcd: &EtcdArgs,
         output: &Output,
     ) -> Result<Self, CliError> {
-        let access = access(etcd, &request)?;
-        let snapshot = read_with_news(&request.snapshot, output, |watch| {
+        let mut access = etcd::access(etcd, Some(&request.spec))?;
+        let snapshot = read_with_progress(&request.snapshot, output, |watch| {
             observe_snapshot(&request, watch)
         })?;
         let planned = block_on(async {
             let checking = output.progress("checking every host");
             let hosts = request.spec.all_but_workers();
             let hosts = hosts.filter(|member| !request.is_left_out(&member.name));
-            host_identity::demand(&request.spec, hosts).map_err(or_without)?;
+            node::identity::ensure(&request.spec, hosts).map_err(suggest_without)?;
             let observed = observe(&request, snapshot, &access).await?;
             checking.done();
-            if let Some(unknown) = observed.unknown(&request) {
+            if let Some(unknown) = observed.unknown_left_out(&request) {
                 return Err(unknown_member(unknown, &request, &observed));
             }
             plan(&request, &observed).map_err(refused)
         })??;
+        // Use the members' own URLs, whatever endpoints were given: each member is verified.
+        let members = planned.cluster.members.iter();
+        access.endpoints = members.map(|member| member.client_url.clone()).collect();
         Ok(Self {
             request,
             access,
@@ -75,16 +79,16 @@ impl ClusterRestore {
         })
     }
 
-    /// Asks, restores and reports.
+    /// Asks for confirmation, restores and reports.
     pub(in crate::cli) fn apply(self, args: ChangeArgs, state: &Path, output: &Output) -> Outcome {
         let (request, planned) = (&self.request, self.planned);
         let members = request.spec.members.iter();
         let members = members.filter(|member| !request.is_left_out(&member.name));
-        let world = World {
+        let context = Context {
             nodes: members.map(local_node).chain([operator_node()]).collect(),
             access: Some(self.access),
             snapshot: request.opened.clone(),
-            ..World::default()
+            ..Context::default()
         };
         let change = Change {
             plan: planned.plan.clone(),
@@ -97,7 +101,7 @@ impl ClusterRestore {
             .steps
             .iter()
             .any(|step| matches!(step.action, Action::SwapData(_)));
-        let mut report = match block_on(change.run(world, output))?? {
+        let mut report = match block_on(change.run(context, output))?? {
             Changed::DryRun => return Ok(ExitCode::Done),
             Changed::Nothing if args.dry_run => return Ok(ExitCode::Done),
             Changed::Nothing => ClusterRestoreReport::unchanged(request, &planned),
@@ -111,8 +115,8 @@ impl ClusterRestore {
     }
 }
 
-/// A host that is lost for good can't be mounted.
-fn or_without(mut refusal: Refusal) -> Refusal {
+/// Suggests `--without` for a missing root: a permanently lost host can't be mounted.
+fn suggest_without(mut refusal: Refusal) -> Refusal {
     if refusal.id == "host-root-missing" {
         refusal
             .fix
@@ -121,7 +125,8 @@ fn or_without(mut refusal: Refusal) -> Refusal {
     refusal
 }
 
-/// A member that is given up may be missing in the cluster file, but somebody has to know it.
+/// The error for an unknown name in `--without`. The member may be missing from the cluster file,
+/// but then it must have been observed.
 fn unknown_member(
     unknown: &NodeName,
     request: &ClusterRestoreRequest,
@@ -129,7 +134,7 @@ fn unknown_member(
 ) -> CliError {
     let named = request.spec.etcd_members();
     let names = named.map(|member| member.name.to_string());
-    let others = observed.outsiders.iter();
+    let others = observed.undeclared.iter();
     let names: Vec<_> = names
         .chain(others.map(|other| other.name.clone()))
         .collect();
@@ -137,44 +142,35 @@ fn unknown_member(
     CliError::usage(what).expected(format!("one of {}", names.join(", ")))
 }
 
-/// Fails where `--without` names every member.
-pub(in crate::cli) fn demand_somebody(
+/// Fails if `--without` names every member.
+pub(in crate::cli) fn ensure_members_remain(
     spec: &ClusterSpec,
     without: &[NodeName],
 ) -> Result<(), CliError> {
     let known: Vec<_> = spec.etcd_members().map(|member| &member.name).collect();
     let names: Vec<_> = known.iter().map(ToString::to_string).collect();
     if known.iter().all(|name| without.contains(name)) {
-        return Err(CliError::usage("--without: nobody would be left")
+        return Err(CliError::usage("--without: no member would be left")
             .expected(format!("fewer than {}", names.join(", "))));
     }
     Ok(())
 }
 
 fn request(args: &RestoreArgs, spec: ClusterSpec) -> Result<ClusterRestoreRequest, CliError> {
-    demand_somebody(&spec, &args.without)?;
+    ensure_members_remain(&spec, &args.without)?;
     let kubeconfig = args.kubeconfig.as_deref().map(absolute).transpose()?;
     Ok(ClusterRestoreRequest {
         snapshot: args.snapshot()?,
         opened: None,
         without: args.without.clone(),
-        bump: args.bump_revision.unwrap_or(BUMP),
+        bump: args.bump_revision.unwrap_or(DEFAULT_BUMP),
         skip_hash_check: args.skip_hash_check,
         allow_newer: args.allow_newer,
-        replace_living: args.replace_living,
+        replace_running: args.replace_running,
+        last_writes: None,
         wait_seconds: args.wait.as_secs(),
         kubeconfig,
         backup_dir: backups(&args.state.dir()),
         spec,
     })
-}
-
-/// The members themselves, whatever endpoints were named: each has to prove what it holds.
-fn access(args: &EtcdArgs, request: &ClusterRestoreRequest) -> Result<ClusterAccess, CliError> {
-    let mut access = etcd::access(args, Some(&request.spec))?;
-    let members = request.members();
-    access.endpoints = members
-        .map(|member| request.spec.client_url(member))
-        .collect();
-    Ok(access)
 }

@@ -1,28 +1,28 @@
-//! What is true of a restored cluster, for a person and for a program.
+//! The report of a cluster restore.
 
 use std::time::Duration;
 
+use etcdha_host::node::{is_there, local_path};
+use etcdha_model::{MemberSpec, counted, shell_word};
+use etcdha_plan::{Action, Applied, Receipt, Step, StepRecord};
+use etcdha_workflow::cluster::restore::{ClusterRestoreRequest, PlannedRestore};
 use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::cli::error::CliError;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Page, Report, Table, clean, elapsed};
-use crate::model::{MemberSpec, counted, shell_word};
-use crate::node::{below, is_there};
-use crate::ops::cluster_restore::{ClusterRestoreRequest, Planned};
-use crate::plan::{Action, Applied, Receipt, Step, StepRecord};
+use crate::cli::output::{Page, Report, Table, elapsed, sanitize};
 
 /// A restored cluster.
 pub(super) struct ClusterRestoreReport<'a> {
     request: &'a ClusterRestoreRequest,
-    planned: &'a Planned,
+    planned: &'a PlannedRestore,
     times: Option<Times>,
     apiservers: Vec<String>,
     /// Directories with old data, by node.
     old: Vec<(String, String)>,
     receipt: Option<String>,
-    /// Known only of a recovery.
+    /// Only known for a recovery.
     pub(super) is_complete: Option<bool>,
 }
 
@@ -34,9 +34,12 @@ struct Times {
 }
 
 impl<'a> ClusterRestoreReport<'a> {
-    /// Nothing was to be done.
-    pub(super) fn unchanged(request: &'a ClusterRestoreRequest, planned: &'a Planned) -> Self {
-        let kept = planned.kept.iter();
+    /// Creates the report for when there was nothing to do.
+    pub(super) fn unchanged(
+        request: &'a ClusterRestoreRequest,
+        planned: &'a PlannedRestore,
+    ) -> Self {
+        let kept = planned.old_data_dirs.iter();
         Self {
             request,
             planned,
@@ -50,13 +53,13 @@ impl<'a> ClusterRestoreReport<'a> {
         }
     }
 
-    /// The plan was applied.
+    /// Creates the report for an applied plan.
     ///
     /// # Errors
-    /// A receipt that can't be read again.
+    /// The receipt can't be read back.
     pub(super) fn applied(
         request: &'a ClusterRestoreRequest,
-        planned: &'a Planned,
+        planned: &'a PlannedRestore,
         applied: &Applied,
         restores: bool,
     ) -> Result<Self, CliError> {
@@ -70,7 +73,7 @@ impl<'a> ClusterRestoreReport<'a> {
             .collect();
         for member in planned.cluster.members.iter().filter(|_| restores) {
             let root = request.spec.member(&member.on).map(MemberSpec::root);
-            let is_there = root.is_some_and(|root| is_there(&below(root, &member.before)));
+            let is_there = root.is_some_and(|root| is_there(&local_path(root, &member.before)));
             let found = (member.on.to_string(), member.before.display().to_string());
             if is_there && !report.old.contains(&found) {
                 report.old.push(found);
@@ -95,12 +98,12 @@ fn times(receipt: &Receipt) -> Option<Times> {
         .iter()
         .find(|(step, _)| is_stop(&step.action))
         .and_then(|(_, record)| record.started_at);
-    let proof = |wanted: fn(&Action) -> bool| {
+    let finished_at = |wanted: fn(&Action) -> bool| {
         let found = steps.iter().find(|(step, _)| wanted(&step.action))?;
         found.1.finished_at
     };
-    let served = proof(|action| matches!(action, Action::ProveWriteThrough(_)))
-        .or_else(|| proof(|action| matches!(action, Action::ProveRestored(_))));
+    let served = finished_at(|action| matches!(action, Action::ProveWriteThrough(_)))
+        .or_else(|| finished_at(|action| matches!(action, Action::ProveRestored(_))));
     Some(Times {
         recovery: between(begin, end),
         down: stopped.zip(served).map(|(from, to)| between(from, to)),
@@ -136,7 +139,7 @@ impl Report for ClusterRestoreReport<'_> {
                 })
                 .collect(),
             apiservers: self.apiservers.clone(),
-            proven_at: self.planned.proven_at.map(|at| at.to_string()),
+            proven_at: self.planned.verified_at.map(|at| at.to_string()),
             recovery_seconds: self.times.map(|times| times.recovery.as_secs_f64()),
             down_seconds: self.times.and_then(|times| Some(times.down?.as_secs_f64())),
             old_data: self
@@ -165,14 +168,15 @@ impl Report for ClusterRestoreReport<'_> {
         page.table(&table);
         page.blank();
         if let Some(is_complete) = self.is_complete {
-            page.line(match is_complete {
-                true => "No acknowledged write was lost.",
-                false => "Writes of the last moments before the failure may be missing.",
+            page.line(if is_complete {
+                "No acknowledged write was lost."
+            } else {
+                "Acknowledged writes from before the failure may be missing."
             });
         }
         let name = &self.request.spec.name;
         let Some(receipt) = &self.receipt else {
-            let since = self.planned.proven_at.map(|at| format!(" since {at}"));
+            let since = self.planned.verified_at.map(|at| format!(" since {at}"));
             let since = since.unwrap_or_default();
             page.line(format!(
                 "Nothing to do: cluster {name} runs from this snapshot{since}."
@@ -182,7 +186,7 @@ impl Report for ClusterRestoreReport<'_> {
         };
         page.line(format!(
             "Cluster {name} runs from {}: HashKV {} on {}, as in the file.",
-            clean(&self.request.snapshot.display().to_string()),
+            sanitize(&self.request.snapshot.display().to_string()),
             cluster.hash_kv,
             counted(cluster.members.len(), "member")
         ));
@@ -197,20 +201,23 @@ impl Report for ClusterRestoreReport<'_> {
             ));
         }
         self.old_data(page);
-        page.hint("Next: look at it with etcdha status; then save a snapshot of it");
+        page.hint("Next: check it with etcdha status; then save a snapshot of it");
         page.hint(format!("Receipt: {receipt}"));
     }
 }
 
 impl ClusterRestoreReport<'_> {
-    /// Where old data lies, and how it goes.
+    /// Prints where the old data is, and how to remove it.
     fn old_data(&self, page: &mut Page) {
         if self.old.is_empty() {
             return;
         }
         page.line("Old data is kept until you remove it:");
         for (node, path) in &self.old {
-            page.line(format!("  on {node}: rm -r {}", clean(&shell_word(path))));
+            page.line(format!(
+                "  on {node}: rm -r {}",
+                sanitize(&shell_word(path))
+            ));
         }
     }
 }

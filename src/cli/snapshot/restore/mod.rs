@@ -9,10 +9,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_model::{EtcdVersion, NodeName, PeerUrl};
+use etcdha_plan::Context;
+use etcdha_workflow::snapshot::restore::{
+    ObserveError, Observed, RestoreRequest, is_done, observe, plan, restore_step,
+};
 
-pub(in crate::cli) use self::cluster::{ClusterRestore, demand_somebody};
+pub(in crate::cli) use self::cluster::{ClusterRestore, ensure_members_remain};
 use self::report::RestoreReport;
-use self::request::named;
+use self::request::absolute_location;
+use super::refused;
+use super::save::file_error;
+use super::source::{self, SourceArgs};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
@@ -20,15 +28,6 @@ use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::{block_on, was_signalled};
-use crate::model::{EtcdVersion, NodeName, PeerUrl};
-use crate::ops::snapshot_restore::{
-    ObserveError, Observed, RestoreRequest, is_done, observe, order, plan,
-};
-use crate::plan::World;
-
-use super::refused;
-use super::save::disk;
-use super::source::{self, SourceArgs};
 
 /// Make the data directory of one member from a snapshot, or restore a whole cluster
 ///
@@ -43,10 +42,10 @@ use super::source::{self, SourceArgs};
 /// directory that contains anything is never touched. Keys with all revisions, leases, users and
 /// roles are kept; members and alarms of the old cluster are dropped.
 ///
-/// Never restore a single member of a running cluster: a restore founds a new one. Restore every
-/// member from the same file, with the same flags except --name. Members restored from different
-/// files reject each other, because the cluster token depends on the file. If you restore some
-/// members with other tools, give all of them the same --initial-cluster-token.
+/// Never restore a single member of a running cluster: a restore creates a new cluster. Restore
+/// every member from the same file, with the same flags except --name. Members restored from
+/// different files reject each other, because the cluster token depends on the file. If you restore
+/// some members with other tools, give all of them the same --initial-cluster-token.
 ///
 /// Names, peer URLs and directories come from the cluster file where there is one.
 ///
@@ -96,7 +95,7 @@ pub(super) struct RestoreArgs {
     #[arg(long, value_name = "NAME", help_heading = "Target")]
     name: Option<String>,
 
-    /// All members of the new cluster, comma-separated; a name with two URLs stands there twice
+    /// All members of the new cluster, comma-separated; a name with two URLs is listed twice
     /// [default: the cluster file's members, else NAME=http://localhost:2380]
     #[arg(
         long,
@@ -128,8 +127,8 @@ pub(super) struct RestoreArgs {
     #[arg(long, value_name = "DIR", help_heading = "Target")]
     wal_dir: Option<PathBuf>,
 
-    /// Owner of the files [default: etcd.service.user in an external topology; else the owner of the
-    /// directory, or of the one that will hold it]
+    /// Owner of the files [default: etcd.service.user in an external topology; else the owner of
+    /// the directory, or of the one that will hold it]
     #[arg(long, value_name = "USER[:GROUP]", help_heading = "Target")]
     owner: Option<String>,
 
@@ -174,8 +173,13 @@ pub(super) struct RestoreArgs {
     allow_newer: bool,
 
     /// Replace a cluster that still has a quorum; everything written since the snapshot is lost
-    #[arg(long, requires = "cluster", help_heading = "Behaviour")]
-    replace_living: bool,
+    #[arg(
+        long,
+        alias = "replace-living",
+        requires = "cluster",
+        help_heading = "Behaviour"
+    )]
+    replace_running: bool,
 
     /// With --cluster: how long to wait for programs to stop, for members to serve and for each
     /// apiserver
@@ -195,25 +199,25 @@ pub(super) fn run(args: &RestoreArgs, global: &GlobalArgs, output: &Output) -> O
     if args.cluster {
         return cluster::run(args, global, output);
     }
-    let mut request = args.request(global)?;
+    let mut request = args.request(global, output)?;
     let source = match source::open(&args.source, output) {
         Ok(source) => source,
-        Err(unopened) => return unopened.end(output),
+        Err(open_error) => return open_error.end(output),
     };
-    request.snapshot = named(&source.place)?;
+    request.snapshot = absolute_location(&source.location)?;
     request.opened = Some(source.file.clone());
-    let observed = look(&request, output)?;
-    let order = order(&request, &observed).map_err(refused)?;
+    let observed = observe_with_progress(&request, output)?;
+    let params = restore_step(&request, &observed).map_err(refused)?;
     let node = request.node.name.to_string();
-    let world = World {
+    let context = Context {
         nodes: vec![request.node.clone()],
         snapshot: request.opened.clone(),
-        ..World::default()
+        ..Context::default()
     };
-    let report = RestoreReport::new(&order, &observed, &request)?;
-    if is_done(&request, &observed, &world)? {
+    let report = RestoreReport::new(&params, &observed, &request)?;
+    if is_done(&request, &observed, &context)? {
         if !args.change.dry_run {
-            world.tidy_restore(&node, &order)?;
+            context.clean_up_restore(&node, &params)?;
         }
         output.emit(&report.unchanged())?;
         return Ok(ExitCode::Done);
@@ -223,23 +227,23 @@ pub(super) fn run(args: &RestoreArgs, global: &GlobalArgs, output: &Output) -> O
         plan,
         args: args.change,
         state: &args.state.dir(),
-        scope: Scope::founding(&order).and(report.lock_name()),
+        scope: Scope::initial_cluster(&params).and(report.lock_name()),
     };
-    match block_on(change.run(world, output))?? {
+    match block_on(change.run(context, output))?? {
         Changed::DryRun => {}
         Changed::Nothing => output.emit(&report)?,
-        Changed::Applied(applied) => output.emit(&report.made(&applied))?,
+        Changed::Applied(applied) => output.emit(&report.with_outcome(&applied))?,
     }
     Ok(ExitCode::Done)
 }
 
-/// Reads the file and looks at the directories, with a word about how far it has come.
-fn look(request: &RestoreRequest, output: &Output) -> Result<Observed, CliError> {
-    read_with_news(&request.snapshot, output, |watch| observe(request, watch))
+/// Reads the snapshot and inspects the directories, showing progress.
+fn observe_with_progress(request: &RestoreRequest, output: &Output) -> Result<Observed, CliError> {
+    read_with_progress(&request.snapshot, output, |watch| observe(request, watch))
 }
 
-/// Has a file read, with a word about how far it has come.
-fn read_with_news<T>(
+/// Runs `read` on a file, showing progress.
+fn read_with_progress<T>(
     file: &Path,
     output: &Output,
     read: impl FnOnce(&(dyn Fn(u64, u64) -> bool + Sync)) -> Result<T, ObserveError>,
@@ -250,7 +254,7 @@ fn read_with_news<T>(
         progress.position(done.min(total));
         !was_signalled()
     };
-    // On the runtime, since that is what hears signals.
+    // Run inside the runtime, which handles signals.
     let observed = block_on(async { read(&watch) })?;
     match observed {
         Ok(observed) => {
@@ -261,7 +265,7 @@ fn read_with_news<T>(
             progress.failed();
             Err(match error {
                 ObserveError::Interrupted => CliError::interrupted(),
-                ObserveError::File(error) => disk(
+                ObserveError::File(error) => file_error(
                     error,
                     "name a directory that is empty or not there yet, and files that can be read",
                 ),

@@ -1,12 +1,12 @@
-//! What was restored, for a person and for a program.
+//! The report of a single-member restore.
 
+use etcdha_plan::{Applied, Outcome, RestoreDataDir};
+use etcdha_workflow::snapshot::restore::{Observed, RestoreRequest, ids};
 use serde::Serialize;
 
 use crate::cli::error::CliError;
 use crate::cli::output::json::v1;
-use crate::cli::output::{Page, Report, Table, bytes, clean};
-use crate::ops::snapshot_restore::{Observed, RestoreRequest, ids};
-use crate::plan::{Applied, Outcome, RestoreDataDir};
+use crate::cli::output::{Page, Report, Table, bytes, sanitize};
 
 /// A restored member.
 pub(super) struct RestoreReport {
@@ -17,64 +17,64 @@ pub(super) struct RestoreReport {
 
 impl RestoreReport {
     pub(super) fn new(
-        order: &RestoreDataDir,
+        params: &RestoreDataDir,
         observed: &Observed,
         request: &RestoreRequest,
     ) -> Result<Self, CliError> {
-        let ids = ids(order)?;
+        let ids = ids(params)?;
         let snapshot = observed.snapshot.as_ref().ok();
-        let survey = snapshot.map(|snapshot| &snapshot.survey);
-        let alarms = survey.iter().flat_map(|survey| &survey.alarms);
-        let local_dir = request.node.local(&order.data_dir.path);
+        let summary = snapshot.map(|snapshot| &snapshot.summary);
+        let alarms = summary.iter().flat_map(|summary| &summary.alarms);
+        let local_dir = request.node.local(&params.data_dir.path);
         let document = v1::SnapshotRestore {
             result: "restored",
-            snapshot: order.snapshot.display().to_string(),
+            snapshot: params.snapshot.display().to_string(),
             sha256: snapshot.map(|snapshot| snapshot.sha256.clone()),
-            hash: order.content,
-            member: order.member.clone(),
+            hash: params.content,
+            member: params.member.clone(),
             member_id: ids.member.to_string(),
             cluster_id: ids.cluster.to_string(),
-            cluster_token: order.token.clone(),
-            data_dir: order.data_dir.path.display().to_string(),
-            wal_dir: order
+            cluster_token: params.token.clone(),
+            data_dir: params.data_dir.path.display().to_string(),
+            wal_dir: params
                 .wal_dir
                 .as_ref()
                 .map(|wal| wal.path.display().to_string()),
-            snapshot_revision: survey.map_or(0, |survey| survey.revision),
-            revision: order
+            snapshot_revision: summary.map_or(0, |summary| summary.revision),
+            revision: params
                 .first_revision
-                .unwrap_or(survey.map_or(0, |survey| survey.revision)),
+                .unwrap_or(summary.map_or(0, |summary| summary.revision)),
             hash_kv: None,
-            dropped_members: survey
-                .map(|survey| survey.members.clone())
+            dropped_members: summary
+                .map(|summary| summary.members.clone())
                 .unwrap_or_default(),
             dropped_alarms: alarms
                 .map(|alarm| format!("{} {:x}", alarm.kind(), alarm.member_id))
                 .collect(),
-            size_bytes: survey.map_or(0, |survey| survey.used_bytes),
+            size_bytes: summary.map_or(0, |summary| summary.used_bytes),
         };
         Ok(Self {
             document,
             local_dir: local_dir.display().to_string(),
-            is_alone: order.members.len() == 1,
+            is_alone: params.members.len() == 1,
         })
     }
 
-    /// The same for a directory that was restored before.
+    /// Marks the directory as restored by an earlier run.
     pub(super) fn unchanged(mut self) -> Self {
         self.document.result = "unchanged";
         self
     }
 
-    /// With what was found out while it was made.
-    pub(super) fn made(mut self, applied: &Applied) -> Self {
+    /// Adds the HashKV that was computed during the restore.
+    pub(super) fn with_outcome(mut self, applied: &Applied) -> Self {
         if let Some(&Outcome::Restored { hash_kv, .. }) = applied.outcomes.first() {
             self.document.hash_kv = Some(hash_kv);
         }
         self
     }
 
-    /// What keeps two restores of one directory apart.
+    /// Returns the name of the lock that serializes restores of the same directory.
     pub(super) fn lock_name(&self) -> String {
         format!("restore-{:08x}", crc32c::crc32c(self.local_dir.as_bytes()))
     }
@@ -104,16 +104,17 @@ impl Report for RestoreReport {
             "unchanged" => "Restored before, and not used since",
             _ => "Restored and read back",
         };
-        let proof = found.hash_kv.map(|hash| format!(" (HashKV {hash})"));
-        let proof = proof.unwrap_or_default();
-        page.line(format!("{word}: {}{proof}.", clean(&found.data_dir)));
-        page.hint(match self.is_alone {
-            true => "Next: start etcd on it, then the apiservers.".to_owned(),
-            false => format!(
+        let hash_note = found.hash_kv.map(|hash| format!(" (HashKV {hash})"));
+        let hash_note = hash_note.unwrap_or_default();
+        page.line(format!("{word}: {}{hash_note}.", sanitize(&found.data_dir)));
+        page.hint(if self.is_alone {
+            "Next: start etcd on it, then the apiservers.".to_owned()
+        } else {
+            format!(
                 "Next: restore the other members from the same file (token {}), then start all of \
                  them, then the apiservers.",
-                clean(&found.cluster_token)
-            ),
+                sanitize(&found.cluster_token)
+            )
         });
     }
 }

@@ -1,49 +1,78 @@
-//! What the flags and the cluster file ask for.
+//! Builds the restore request from flags and the cluster file.
 
 use std::path::{Path, PathBuf};
 
+use etcdha_host::node::LocalNode;
+use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, SnapshotLocation, Topology};
+use etcdha_plan::InitialPeer;
+use etcdha_workflow::cluster::restore::{MemberSupervisor, supervisor_of};
+use etcdha_workflow::node;
+use etcdha_workflow::node::files::{local_node, operator_node};
+use etcdha_workflow::snapshot::restore::{RequestedOwner, RestoreRequest};
+
 use super::RestoreArgs;
 use crate::cli::args::GlobalArgs;
+use crate::cli::change::backups;
 use crate::cli::cluster_source;
 use crate::cli::error::CliError;
-use crate::model::{ClusterSpec, MemberSpec, PeerUrl, SnapshotPlace, Topology};
-use crate::node::LocalNode;
-use crate::ops::host_identity;
-use crate::ops::node_files::{local_node, operator_node};
-use crate::ops::snapshot_restore::{OwnerWish, RestoreRequest};
-use crate::plan::FoundingPeer;
+use crate::cli::output::Output;
 
-/// The name and the URL of a member for which nothing is named, as etcd has them.
+/// etcd's default member name and peer URL.
 const DEFAULT_NAME: &str = "default";
 const DEFAULT_URL: &str = "http://localhost:2380";
 
-/// The flag of etcd that gives its log a directory of its own.
+/// etcd's flag for a separate WAL directory.
 const WAL_DIR: &str = "wal-dir";
 
-/// The snapshot's name, as far as it can be said from any directory.
-pub(super) fn named(place: &SnapshotPlace) -> Result<PathBuf, CliError> {
+/// Returns the snapshot's absolute path or its `s3://` URL.
+pub(super) fn absolute_location(place: &SnapshotLocation) -> Result<PathBuf, CliError> {
     match place {
-        SnapshotPlace::Path(path) => absolute(path),
-        object @ SnapshotPlace::Object(_) => Ok(object.to_string().into()),
+        SnapshotLocation::Path(path) => absolute(path),
+        object @ SnapshotLocation::Object(_) => Ok(object.to_string().into()),
+    }
+}
+
+/// Warns if the host advertises other peer URLs than the restored data will list. The list is not
+/// corrected: all members need the same one, and the other hosts can't be read here.
+fn warn_of_other_urls(
+    name: &str,
+    members: &[InitialPeer],
+    supervisor: &MemberSupervisor,
+    output: &Output,
+) {
+    let own = members.iter().filter(|member| member.name == name);
+    let written: Vec<_> = own.flat_map(|member| &member.peer_urls).collect();
+    let stated = supervisor.peer_urls();
+    let is_written = |url: &String| url.parse().is_ok_and(|url| written.contains(&&url));
+    if !stated.is_empty() && !stated.iter().any(is_written) {
+        output.warn(format!(
+            "{name} advertises {}, which the restored data will not list: name every member's \
+             peer URLs in --initial-cluster, or use --cluster",
+            stated.join(",")
+        ));
     }
 }
 
 impl RestoreArgs {
-    /// The request that these flags make, over the cluster file where there is one.
+    /// Builds the request from these flags, with defaults from the cluster file, if any.
     ///
     /// # Errors
-    /// Flags that contradict each other, names that are unknown. Exit 2.
-    pub(super) fn request(&self, global: &GlobalArgs) -> Result<RestoreRequest, CliError> {
-        let spec = cluster_source::load_if_there(global)?;
+    /// Conflicting flags or unknown names. Exit 2.
+    pub(super) fn request(
+        &self,
+        global: &GlobalArgs,
+        output: &Output,
+    ) -> Result<RestoreRequest, CliError> {
+        let spec = cluster_source::load_optional(global)?;
         let member = self.declared(spec.as_ref())?;
-        // A directory that is named is the operator's own where the member's root is not mounted.
+        // An explicit `--data-dir` is a local directory unless the member's root is mounted.
         if let (Some(spec), Some(member)) = (&spec, member)
             && (self.data_dir.is_none() || member.root.is_some())
         {
-            host_identity::demand(spec, [member])?;
+            node::identity::ensure(spec, [member])?;
         }
         let name = match (&self.name, member) {
-            // As the initial cluster has it.
+            // Use the name as it appears in the initial cluster.
             (Some(name), _) if !self.initial_cluster.is_empty() => name.clone(),
             (_, Some(member)) => member.etcd_name().to_owned(),
             (Some(name), None) => name.clone(),
@@ -55,14 +84,24 @@ impl RestoreArgs {
             (None, Some(spec)) if member.is_some() => spec.etcd.data_dir.clone(),
             (None, _) => PathBuf::from(format!("{name}.etcd")),
         };
-        let version = spec.as_ref().map(|spec| spec.etcd.version.clone());
+        let on_own_host = spec
+            .as_ref()
+            .zip(member.filter(|_| self.data_dir.is_none()));
+        let supervisor = on_own_host
+            .and_then(|(spec, member)| supervisor_of(spec, member, &backups(&self.state.dir())));
+        if let Some(supervisor) = &supervisor {
+            warn_of_other_urls(&name, &members, supervisor, output);
+        }
+        // The cluster file is stale after every `kubeadm upgrade`.
+        let on_host = supervisor.and_then(|supervisor| supervisor.release());
+        let version = on_host.or_else(|| spec.as_ref().map(|spec| spec.etcd.version.clone()));
         let declared_wal = member.and(spec.as_ref()).and_then(declared_wal_dir);
         let wal_dir = self.wal_dir.clone().or(declared_wal);
         let data_dir = absolute(&data_dir)?;
         let wal_dir = wal_dir.as_deref().map(absolute).transpose()?;
         if let Some(wal) = wal_dir.as_deref().filter(|wal| wal.starts_with(&data_dir)) {
             return Err(
-                CliError::usage("the log's own directory is within the data directory")
+                CliError::usage("the WAL directory is inside the data directory")
                     .found(wal.display().to_string())
                     .fix("leave --wal-dir out, or name a directory elsewhere"),
             );
@@ -84,13 +123,13 @@ impl RestoreArgs {
         })
     }
 
-    /// The name of what was typed.
+    /// Returns the snapshot argument as an absolute path or URL.
     pub(super) fn snapshot(&self) -> Result<PathBuf, CliError> {
-        named(&self.source.file)
+        absolute_location(&self.source.file)
     }
 
-    /// The member of the cluster file; none where the initial cluster is named in flags and the
-    /// file does not know it.
+    /// Finds the member in the cluster file. `None` if `--initial-cluster` is given and the file
+    /// does not have the member.
     fn declared<'a>(
         &self,
         spec: Option<&'a ClusterSpec>,
@@ -123,18 +162,18 @@ impl RestoreArgs {
         &self,
         name: &str,
         spec: Option<&ClusterSpec>,
-    ) -> Result<Vec<FoundingPeer>, CliError> {
+    ) -> Result<Vec<InitialPeer>, CliError> {
         let advertised = &self.initial_advertise_peer_urls;
         let members = match spec {
-            _ if !self.initial_cluster.is_empty() => listed(&self.initial_cluster)?,
+            _ if !self.initial_cluster.is_empty() => parse_initial_cluster(&self.initial_cluster)?,
             Some(spec) => spec
                 .etcd_members()
-                .map(|member| FoundingPeer {
+                .map(|member| InitialPeer {
                     name: member.etcd_name().to_owned(),
                     peer_urls: vec![spec.peer_url(member)],
                 })
                 .collect(),
-            None => vec![alone(name, advertised)?],
+            None => vec![single_peer(name, advertised)?],
         };
         let own = members.iter().find(|member| member.name == name);
         let own = own.ok_or_else(|| {
@@ -150,11 +189,11 @@ impl RestoreArgs {
             .found(joined(advertised))
             .expected(joined(&own.peer_urls)));
         }
-        no_url_twice(&members)?;
+        ensure_unique_urls(&members)?;
         Ok(members)
     }
 
-    fn owner(&self, spec: Option<&ClusterSpec>) -> Result<OwnerWish, CliError> {
+    fn owner(&self, spec: Option<&ClusterSpec>) -> Result<RequestedOwner, CliError> {
         if let Some(text) = &self.owner {
             let (user, group) = match text.split_once(':') {
                 Some((user, group)) => (user, Some(group)),
@@ -165,17 +204,17 @@ impl RestoreArgs {
                     .found(text)
                     .expected("USER or USER:GROUP, such as etcd:etcd"));
             }
-            return Ok(OwnerWish::Named {
+            return Ok(RequestedOwner::Named {
                 user: user.to_owned(),
                 group: group.map(str::to_owned),
             });
         }
         Ok(match spec {
-            Some(spec) if spec.topology == Topology::External => OwnerWish::Named {
+            Some(spec) if spec.topology == Topology::External => RequestedOwner::Named {
                 user: spec.etcd.service.user.clone(),
                 group: None,
             },
-            _ => OwnerWish::AsFound,
+            _ => RequestedOwner::AsFound,
         })
     }
 }
@@ -195,37 +234,37 @@ pub(super) fn absolute(path: &Path) -> Result<PathBuf, CliError> {
         .map_err(|error| CliError::failed(format!("find {}", path.display())).cause(&error))
 }
 
-/// A cluster of one.
-fn alone(name: &str, advertised: &[PeerUrl]) -> Result<FoundingPeer, CliError> {
+/// Returns the peer of a single-member cluster.
+fn single_peer(name: &str, advertised: &[PeerUrl]) -> Result<InitialPeer, CliError> {
     let peer_urls = match advertised {
         [] => vec![DEFAULT_URL.parse()?],
         urls => urls.to_vec(),
     };
-    Ok(FoundingPeer {
+    Ok(InitialPeer {
         name: name.to_owned(),
         peer_urls,
     })
 }
 
-/// Reads `NAME=URL` words; those of one name belong together.
-fn listed(words: &[String]) -> Result<Vec<FoundingPeer>, CliError> {
-    let mut members: Vec<FoundingPeer> = Vec::new();
-    for word in words {
+/// Parses `NAME=URL` arguments, grouping the URLs by name.
+fn parse_initial_cluster(entries: &[String]) -> Result<Vec<InitialPeer>, CliError> {
+    let mut members: Vec<InitialPeer> = Vec::new();
+    for entry in entries {
         let wrong = |why: String| {
             CliError::usage(format!("--initial-cluster: {why}"))
-                .found(word)
+                .found(entry)
                 .expected("NAME=URL, such as m1=https://10.0.0.11:2380")
         };
-        let (name, url) = word
+        let (name, url) = entry
             .split_once('=')
             .filter(|(name, _)| !name.is_empty())
             .ok_or_else(|| wrong("no name".to_owned()))?;
         let url: PeerUrl = url
             .parse()
-            .map_err(|error: crate::model::UrlError| wrong(error.reason.to_owned()))?;
+            .map_err(|error: etcdha_model::UrlError| wrong(error.reason.to_owned()))?;
         match members.iter_mut().find(|member| member.name == name) {
             Some(member) => member.peer_urls.push(url),
-            None => members.push(FoundingPeer {
+            None => members.push(InitialPeer {
                 name: name.to_owned(),
                 peer_urls: vec![url],
             }),
@@ -234,13 +273,13 @@ fn listed(words: &[String]) -> Result<Vec<FoundingPeer>, CliError> {
     Ok(members)
 }
 
-fn no_url_twice(members: &[FoundingPeer]) -> Result<(), CliError> {
+fn ensure_unique_urls(members: &[InitialPeer]) -> Result<(), CliError> {
     let mut seen: Vec<(&PeerUrl, &str)> = Vec::new();
     for member in members {
         for url in &member.peer_urls {
             if let Some((_, other)) = seen.iter().find(|(known, _)| *known == url) {
                 return Err(
-                    CliError::usage(format!("{url} stands in the initial cluster twice"))
+                    CliError::usage(format!("{url} appears in the initial cluster twice"))
                         .found(format!("{other} and {}", member.name))
                         .fix("give every member its own peer URL"),
                 );

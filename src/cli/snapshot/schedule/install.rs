@@ -1,41 +1,52 @@
 //! `etcdha snapshot schedule install`.
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use etcdha_formats::snapshot::schedule::Share;
+use etcdha_host::node::{HOST_STATE, LocalNode};
+use etcdha_manifest::snapshot_job::{SnapshotJob, status_file};
+use etcdha_model::{ClusterSpec, NodeName, ResourceList, Sha256, parse_duration};
+use etcdha_plan::Context;
+use etcdha_workflow::node;
+use etcdha_workflow::node::files::{local_node, operator_node};
+use etcdha_workflow::snapshot::schedule::{
+    HostFiles, InstallRequest, JobFile, next_commands, observe, plan, rendered,
+};
 
+use super::hosts::{self, Members};
 use super::job::JobArgs;
 use crate::cli::args::{ChangeArgs, GlobalArgs};
 use crate::cli::change::{Change, Changed, Scope};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-use crate::cli::installed::usual_program;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
-use crate::manifest::snapshot_job::SnapshotJob;
-use crate::model::{ResourceList, SnapshotPlace};
-use crate::ops::frontend_files::BINARY_ON_HOST;
-use crate::ops::node_files::operator_node;
-use crate::ops::snapshot_schedule::{InstallRequest, JobFile, next_commands, plan, rendered};
-use crate::plan::World;
+
+const ENVIRONMENT_FILE: &str = "/etc/etcdha/snapshot.env";
+const METRICS_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9379);
 
 /// Install a snapshot schedule: systemd units, a CronJob or a static pod
 ///
-/// systemd: a service and a timer, which catches up if the host was off. cronjob: a manifest for
-/// `kubectl apply`; it runs on a control plane node (Kubernetes 1.21 or newer). static-pod: a pod
-/// that runs permanently. All of them run `etcdha snapshot schedule run` with these flags, and
-/// create missing directories. The store's credentials are not written to any of these files:
-/// systemd reads them from --environment-file, a CronJob from --secret, a static pod from
-/// --s3-credentials. `etcdha undo` takes it back.
+/// systemd: a service and a timer, which catches up if the host was off. static-pod: a pod that
+/// runs permanently. Both go to all members if the cluster file reaches them by ssh, else to this
+/// machine. The job runs once; if that fails, the installation is undone. cronjob: a manifest for
+/// `kubectl apply`; it runs on a control plane node (Kubernetes 1.21 or newer).
+///
+/// All of them run `etcdha snapshot schedule run` with these flags, and create missing directories.
+/// The store's credentials are not written to any of these files: systemd reads them from
+/// --environment-file or --s3-credentials, a CronJob from --secret, a static pod from
+/// --s3-credentials. `etcdha undo` reverts it.
 ///
 /// Examples:
 ///   $ etcdha snapshot schedule install --as systemd /var/backups/etcd --every 6h --keep-last 28
-///   $ etcdha snapshot schedule install --as cronjob s3://etcd-backups/prod --image REGISTRY/etcdha \
-///       --secret etcdha-s3 --compress zstd --recipient age1…
+///   $ etcdha snapshot schedule install --as cronjob s3://etcd-backups/prod \
+///       --image REGISTRY/etcdha --secret etcdha-s3 --compress zstd --recipient age1…
 ///
-/// Exit codes: 0 written, or nothing to do; 3 refused: a different file exists
+/// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct InstallArgs {
@@ -56,23 +67,28 @@ pub(super) struct InstallArgs {
     #[arg(long, value_name = "IMAGE", help_heading = "Target", required_if_eq_any([("kind", "cronjob"), ("kind", "static-pod")]))]
     image: Option<String>,
 
-    /// The etcdha program, on the host or in the image [default: /usr/local/bin/etcdha, for systemd
-    /// /usr/bin/etcdha if a package put it there]
+    /// Only these nodes of the cluster file, comma-separated
+    #[arg(
+        long,
+        value_name = "NAMES",
+        value_delimiter = ',',
+        conflicts_with = "dir",
+        help_heading = "Target"
+    )]
+    nodes: Vec<NodeName>,
+
+    /// The etcdha program, in the image or on the hosts, where it is copied if it is missing
+    /// [default: etcdha in the image; /usr/bin/etcdha of a package, else /usr/local/bin/etcdha]
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     binary: Option<String>,
 
-    /// Directory for the files [default: /etc/systemd/system, the current one, or
-    /// /etc/kubernetes/manifests]
+    /// Write the files to this directory of this machine, not to the members [default:
+    /// /etc/systemd/system, the current one, or /etc/kubernetes/manifests]
     #[arg(long, value_name = "DIR", help_heading = "Target")]
     dir: Option<PathBuf>,
 
     /// File with the store's credentials, for systemd: AWS_ACCESS_KEY_ID=… on a line; mode 0600
-    #[arg(
-        long,
-        value_name = "FILE",
-        default_value = "/etc/etcdha/snapshot.env",
-        help_heading = "S3 store"
-    )]
+    #[arg(long, value_name = "FILE", default_value = ENVIRONMENT_FILE, help_heading = "S3 store")]
     environment_file: PathBuf,
 
     /// Secret in kube-system with the store's credentials, for cronjob: the same variables
@@ -80,17 +96,16 @@ pub(super) struct InstallArgs {
     secret: Option<String>,
 
     /// Where a static pod serves metrics
-    #[arg(
-        long,
-        value_name = "ADDRESS",
-        default_value = "127.0.0.1:9379",
-        help_heading = "Output"
-    )]
+    #[arg(long, value_name = "ADDRESS", default_value_t = METRICS_LISTEN, help_heading = "Output")]
     metrics_listen: SocketAddr,
 
     /// Print the files and stop
     #[arg(long, help_heading = "Output")]
     print: bool,
+
+    /// Longest wait for the first snapshot on each host
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_duration, help_heading = "Behaviour")]
+    wait: Duration,
 
     #[command(flatten)]
     change: ChangeArgs,
@@ -103,107 +118,228 @@ enum Kind {
     StaticPod,
 }
 
+/// A member's part in a schedule.
+#[derive(Clone, Copy)]
+struct Member<'a> {
+    spec: &'a ClusterSpec,
+    share: Option<Share>,
+}
+
 impl InstallArgs {
-    fn request(&self, global: &GlobalArgs) -> Result<InstallRequest, CliError> {
-        let cadence = self.job.cadence()?;
-        let jitter = self.job.jitter()?;
-        let words = ["snapshot", "schedule", "run"].map(str::to_owned);
-        let mut command = vec![match &self.binary {
-            Some(binary) => binary.clone(),
-            None if self.kind == Kind::Systemd => usual_program().to_owned(),
-            None => BINARY_ON_HOST.to_owned(),
-        }];
-        command.extend(words);
-        command.extend(self.job.words(global)?);
-        match self.kind {
-            Kind::Systemd | Kind::Cronjob => command.push("--once".to_owned()),
-            Kind::StaticPod => command.extend([
-                "--jitter".to_owned(),
-                format!("{}s", jitter.as_secs()),
-                "--metrics-listen".to_owned(),
-                self.metrics_listen.to_string(),
-            ]),
+    /// Rejects invalid flags before any host is contacted, and warns about those without effect.
+    fn check(&self, output: &Output) -> Result<(), CliError> {
+        self.job.cadence()?;
+        self.job.args(None)?;
+        let kind = self.kind;
+        let lacks_credentials = self.job.uses_store() && self.job.store.s3_credentials.is_none();
+        if kind == Kind::StaticPod && lacks_credentials {
+            return Err(CliError::usage("a static pod can't use a Secret")
+                .fix("put the store's credentials into a file: --s3-credentials FILE"));
         }
-        if self.kind == Kind::StaticPod
-            && self.in_store()
-            && self.job.store.s3_credentials.is_none()
-        {
-            return Err(CliError::usage("a static pod can have no Secret").fix(
-                "put the store's credentials into a file on the host: --s3-credentials FILE",
-            ));
+        if kind == Kind::Cronjob && !self.nodes.is_empty() {
+            return Err(
+                CliError::usage("--nodes: a CronJob runs on any control plane node")
+                    .fix("leave it out, or use --as systemd"),
+            );
         }
-        let mut write = self.job.write_directories(match self.kind {
-            // PrivateTmp=yes gives it both.
-            Kind::Systemd => &["/tmp", "/var/tmp"],
-            // An emptyDir is there.
-            Kind::Cronjob | Kind::StaticPod => &["/var/tmp"],
+        let names_environment = self.environment_file != Path::new(ENVIRONMENT_FILE);
+        let names_address = self.metrics_listen != METRICS_LISTEN;
+        for (flag, has_no_effect) in [
+            ("--image", self.image.is_some() && kind == Kind::Systemd),
+            ("--secret", self.secret.is_some() && kind != Kind::Cronjob),
+            (
+                "--jitter",
+                self.job.jitter.is_some() && kind == Kind::Cronjob,
+            ),
+            (
+                "--environment-file",
+                names_environment && kind != Kind::Systemd,
+            ),
+            ("--metrics-listen", names_address && kind != Kind::StaticPod),
+        ] {
+            if has_no_effect {
+                output.warn(format!("{flag} has no effect with this --as"));
+            }
+        }
+        Ok(())
+    }
+
+    fn requests(
+        &self,
+        members: Option<&Members>,
+        global: &GlobalArgs,
+    ) -> Result<Vec<InstallRequest>, CliError> {
+        let Some(Members { spec, chosen }) = members else {
+            return Ok(vec![self.request(operator_node(), None, global)?]);
+        };
+        let is_shared = chosen.len() > 1 && self.job.uses_store();
+        let requests = chosen.iter().enumerate().map(|(index, member)| {
+            let share = Share::new(index + 1, chosen.len()).filter(|_| is_shared);
+            self.request(local_node(member), Some(Member { spec, share }), global)
         });
-        if self.kind != Kind::Systemd {
-            // Where locks and receipts are.
-            write.push(self.job.state.dir());
+        requests.collect()
+    }
+
+    fn request(
+        &self,
+        node: LocalNode,
+        member: Option<Member<'_>>,
+        global: &GlobalArgs,
+    ) -> Result<InstallRequest, CliError> {
+        let (mut job, is_unit) = (self.job.clone(), self.kind == Kind::Systemd);
+        let mut environment_file = absolute(&self.environment_file)?;
+        let mut files = HostFiles::new(&node);
+        let cluster_file = cluster_source::read(global)?;
+        let config = match member {
+            Some(Member { spec, .. }) => {
+                let environment = is_unit.then_some(&mut environment_file);
+                hosts::adapt(&mut job, environment, spec, &mut files)?;
+                None
+            }
+            // A service does not start in the current directory, so pass the path explicitly.
+            None if is_unit => cluster_file.as_ref().map(|file| file.path.as_path()),
+            None => global.config.as_deref(),
+        };
+        let HostFiles { copies, digest, .. } = files;
+        let mut command = self.command(&node, job.args(config)?, member);
+        let status_file = self.status_file(&command, digest);
+        if let Some(path) = &status_file {
+            command.extend(["--status-file".to_owned(), path.display().to_string()]);
         }
-        let release = cluster_source::declared(global)?.and_then(|spec| spec.kubernetes.version);
-        // Beta, and switched on, from 1.25 on. Where nobody says what runs, it is a release that is still maintained.
-        let has_time_zone = release.is_none_or(|release| release.at_least(25));
+        // PrivateTmp=yes gives a unit both; a pod has an emptyDir.
+        let temporary: &[&str] = if is_unit {
+            &["/tmp", "/var/tmp"]
+        } else {
+            &["/var/tmp"]
+        };
+        let mut write = job.write_directories(temporary);
+        if !is_unit {
+            // For its lock and its records.
+            write.push(HOST_STATE.into());
+        }
+        let spec = cluster_file.as_ref().map(|file| &file.checked.spec);
+        let release = spec.and_then(|spec| spec.kubernetes.version.as_ref());
+        let file = match self.kind {
+            Kind::Systemd => JobFile::Systemd,
+            Kind::Cronjob => JobFile::CronJob,
+            Kind::StaticPod => JobFile::StaticPod,
+        };
+        let (cadence, listen) = (job.cadence()?, self.metrics_listen);
         Ok(InstallRequest {
-            file: match self.kind {
-                Kind::Systemd => JobFile::Systemd,
-                Kind::Cronjob => JobFile::CronJob,
-                Kind::StaticPod => JobFile::StaticPod,
-            },
+            node,
+            file,
             job: SnapshotJob {
                 command,
                 image: self.image.clone().unwrap_or_default(),
                 on_calendar: cadence.on_calendar(),
                 cron: cadence.cron(),
-                jitter_seconds: jitter.as_secs(),
-                read: self.job.read_directories(global),
+                jitter_seconds: job.jitter()?.as_secs(),
+                read: job.read_directories(config),
                 write,
-                write_beside: self.job.metrics_directory().into_iter().collect(),
-                has_time_zone,
-                environment_file: self.environment_file.clone(),
+                write_foreign: job.metrics_directory().into_iter().collect(),
+                // On by default since 1.25. An unknown release is assumed to be a maintained one.
+                has_time_zone: release.is_none_or(|release| release.at_least(25)),
+                environment_file,
                 secret: self.secret.clone(),
-                metrics: Some((
-                    self.metrics_listen.ip().to_string(),
-                    self.metrics_listen.port(),
-                )),
+                metrics: Some((listen.ip().to_string(), listen.port())),
                 limits: ResourceList::default(),
             },
-            directory: self.dir.clone(),
+            directory: absolute(
+                self.dir
+                    .as_deref()
+                    .unwrap_or(file.default_directory().as_ref()),
+            )?,
+            copies,
+            status_file,
         })
     }
 
-    fn in_store(&self) -> bool {
-        let mut places = self.job.places();
-        places.any(|place| matches!(place, SnapshotPlace::Object(_)))
+    fn command(
+        &self,
+        node: &LocalNode,
+        flags: Vec<String>,
+        member: Option<Member<'_>>,
+    ) -> Vec<String> {
+        let program = match &self.binary {
+            Some(binary) => binary.clone(),
+            None if self.kind == Kind::Systemd => {
+                node::program::default_path(node).display().to_string()
+            }
+            None => "etcdha".to_owned(),
+        };
+        let mut command = vec![program];
+        command.extend(["snapshot", "schedule", "run"].map(str::to_owned));
+        command.extend(flags);
+        if let Some(Member { spec, share }) = member {
+            command.extend(["--cluster-name".to_owned(), spec.name.clone()]);
+            if let Some(share) = share {
+                command.extend(["--share".to_owned(), share.to_string()]);
+            }
+        }
+        if self.kind == Kind::StaticPod {
+            command.extend([
+                "--metrics-listen".to_owned(),
+                self.metrics_listen.to_string(),
+            ]);
+        } else {
+            command.push("--once".to_owned());
+        }
+        command
+    }
+
+    /// Returns the path of the status file. `copied` is the digest of the files copied to the host.
+    fn status_file(&self, command: &[String], copied: Sha256) -> Option<PathBuf> {
+        let mut digest = match self.kind {
+            Kind::Cronjob => return None,
+            Kind::Systemd => Sha256::default(),
+            // A pod reads credentials when it starts, so new ones must change its manifest.
+            Kind::StaticPod => copied,
+        };
+        digest.update(command.join("\0"));
+        Some(status_file(&digest.finish()))
     }
 }
 
+fn absolute(path: &Path) -> Result<PathBuf, CliError> {
+    std::path::absolute(path)
+        .map_err(|error| CliError::failed(format!("find {}", path.display())).cause(&error))
+}
+
 pub(super) fn run(args: &InstallArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let request = args.request(global)?;
-    let texts = rendered(&request).map_err(|error| CliError::usage(error.to_string()))?;
+    args.check(output)?;
+    let members = if args.kind == Kind::Cronjob || args.dir.is_some() {
+        None
+    } else {
+        hosts::choose(&args.nodes, global)?
+    };
+    let requests = args.requests(members.as_ref(), global)?;
+    let texts = requests.iter().map(rendered).collect::<Result<Vec<_>, _>>();
+    let texts = texts.map_err(|error| CliError::usage(error.to_string()))?;
     if args.print {
-        let texts: Vec<_> = texts.into_iter().map(|(_, text)| text).collect();
+        let texts: Vec<_> = texts.into_iter().flatten().map(|(_, text)| text).collect();
         output.raw(&texts.join("---\n"))?;
         return Ok(ExitCode::Done);
     }
-    let plan = plan(&request, texts)
-        .map_err(CliError::from)?
-        .map_err(CliError::refusal)?;
+    let context = Context {
+        nodes: requests.iter().map(|it| it.node.clone()).collect(),
+        ..Context::default()
+    };
+    let mut hosts = Vec::new();
+    for (request, texts) in requests.into_iter().zip(texts) {
+        let observed = observe(&request).map_err(CliError::from)?;
+        hosts.push((request, texts, observed));
+    }
+    let scope = members.map(|members| Scope::cluster(&members.spec));
     let change = Change {
-        plan,
+        plan: plan(&hosts, args.wait).map_err(CliError::refusal)?,
         args: args.change,
         state: &args.job.state.dir(),
-        scope: Scope::here("snapshot-schedule"),
+        scope: scope.unwrap_or_default().and("snapshot-schedule"),
     };
-    let world = World {
-        nodes: vec![operator_node()],
-        ..World::default()
-    };
-    match block_on(change.run_and_report(world, output))?? {
+    match block_on(change.run_and_report(context, output))?? {
         Changed::DryRun => {}
         Changed::Nothing => output.note("It is in place already."),
-        Changed::Applied(_) => output.note(format!("Next: {}", next_commands(&request))),
+        Changed::Applied(_) => output.note(format!("Next: {}", next_commands(&hosts))),
     }
     Ok(ExitCode::Done)
 }

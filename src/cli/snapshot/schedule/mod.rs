@@ -1,5 +1,6 @@
-//! `etcdha snapshot schedule`: one file a subcommand.
+//! `etcdha snapshot schedule`: one file per subcommand.
 
+mod hosts;
 mod install;
 mod job;
 mod run;

@@ -2,9 +2,16 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_formats::snapshot::schedule::{Cadence, LastRun, Metrics, Share};
+use etcdha_model::SnapshotLocation;
+use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
+use etcdha_workflow::snapshot::schedule::{Telemetry, last_saved, record_run};
+use etcdha_workflow::snapshot::store::{PruneRequest, SnapshotListing, State, list_snapshots};
 use jiff::{SignedDuration, Timestamp};
 
 use super::job::JobArgs;
@@ -15,21 +22,15 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
 use crate::cli::snapshot::{prune, save};
-use crate::cluster::ClusterAccess;
-use crate::model::SnapshotPlace;
-use crate::ops::snapshot_save::{SaveRequest, Saved};
-use crate::ops::snapshot_schedule::Telemetry;
-use crate::ops::snapshot_store::{Directory, PruneRequest, State, look_at};
-use crate::snapshot::schedule::{Cadence, Metrics};
 
-/// Pause after a run that failed; doubled after each further one.
-const FIRST_PAUSE: Duration = Duration::from_secs(60);
-const LONGEST_PAUSE: Duration = Duration::from_secs(600);
+/// The backoff after a failed run; doubled after each further failure.
+const INITIAL_BACKOFF: Duration = Duration::from_secs(60);
+const MAX_BACKOFF: Duration = Duration::from_secs(600);
 
-/// Longest sleep: the clock may be set meanwhile.
-const NAP: Duration = Duration::from_secs(30);
+/// The longest single sleep, because the clock may be changed during it.
+const MAX_SLEEP: Duration = Duration::from_secs(30);
 
-/// Age from which an upload that has not ended is taken for dead.
+/// The age at which an unfinished upload is considered abandoned.
 const UPLOAD_AGE: SignedDuration = SignedDuration::from_hours(24);
 
 /// Take snapshots on a schedule, prune old ones, and report metrics
@@ -58,36 +59,91 @@ pub(super) struct RunArgs {
     /// Serve metrics on this address, such as 127.0.0.1:9379
     #[arg(long, value_name = "ADDRESS", help_heading = "Output")]
     metrics_listen: Option<SocketAddr>,
+
+    /// Record how each run ended in this file, which `etcdha status` reads
+    #[arg(long, value_name = "FILE", help_heading = "Output")]
+    status_file: Option<PathBuf>,
+
+    /// The cluster's name for the snapshots; no cluster file is read then
+    #[arg(long, value_name = "NAME", value_parser = cluster_name, help_heading = "Target")]
+    cluster_name: Option<String>,
+
+    /// This is one of several jobs that save to the same store, such as 2/3: their snapshots get
+    /// different names, and --keep-last counts there for each job
+    #[arg(long, value_name = "I/N", help_heading = "S3 store")]
+    share: Option<Share>,
+}
+
+/// Validates the name, which is used as a prefix of file names.
+fn cluster_name(text: &str) -> Result<String, &'static str> {
+    if text.is_empty() || text.contains('/') || text.contains(char::is_control) {
+        return Err("expected the name from the cluster file, such as prod");
+    }
+    Ok(text.to_owned())
+}
+
+impl RunArgs {
+    /// Writes the status file, if there is one.
+    fn record(
+        &self,
+        took: Duration,
+        saved: Option<&Saved>,
+        error: Option<String>,
+    ) -> Result<(), CliError> {
+        let Some(path) = &self.status_file else {
+            return Ok(());
+        };
+        let run = LastRun {
+            finished_at: Timestamp::now(),
+            duration_seconds: took.as_secs(),
+            every_seconds: self.job.every.as_secs(),
+            jitter_seconds: self.job.jitter().unwrap_or_default().as_secs(),
+            snapshot: saved.map(|saved| saved.location.to_string()),
+            error,
+        };
+        record_run(path, &run).map_err(CliError::from)
+    }
+
+    /// Records an error that ends the command before its first run.
+    fn not_started(&self, error: CliError) -> CliError {
+        match self.record(Duration::ZERO, None, Some(error.one_line())) {
+            Ok(()) => error,
+            Err(unrecorded) => error.and(unrecorded),
+        }
+    }
 }
 
 pub(super) fn run(args: &RunArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let (access, request) = args.job.resolve(global)?;
-    let cadence = args.job.cadence()?;
-    let jitter = args.job.jitter()?;
-    let state = args.job.state.dir();
-    let scope = Scope::here(lock_name(&args.job.place));
-    let _lock = scope.lock(&state, "snapshot schedule run")?;
-    let telemetry = Telemetry::begin(args.job.metrics_file.clone())?;
-    let job = Job {
-        args: &args.job,
-        access,
-        request,
-        telemetry,
-        output,
+    let prepare = || {
+        let (access, request) = args.job.resolve(global, args.cluster_name.as_deref())?;
+        let times = (args.job.cadence()?, args.job.jitter()?);
+        let scope = Scope::local(lock_name(&args.job.place));
+        let lock = scope.lock(&args.job.state.dir(), "snapshot schedule run")?;
+        let job = Job {
+            args,
+            access,
+            request,
+            telemetry: Telemetry::begin(args.job.metrics_file.clone())?,
+            output,
+        };
+        Ok((job, times, lock))
     };
+    let (job, (cadence, jitter), _lock) = prepare().map_err(|error| args.not_started(error))?;
     block_on(async {
         if let Some(address) = args.metrics_listen {
-            job.telemetry.serve(address).await?;
+            let served = job.telemetry.serve(address).await;
+            served.map_err(|error| args.not_started(error.into()))?;
         }
-        match args.once {
-            true => job.once().await,
-            false => job.stay(cadence, jitter).await,
+        if args.once {
+            job.once().await
+        } else {
+            job.run_forever(cadence, jitter).await
         }
     })?
 }
 
-/// One run at a time for each place.
-fn lock_name(place: &SnapshotPlace) -> String {
+/// Returns the name of the lock that allows one run at a time per destination.
+fn lock_name(place: &SnapshotLocation) -> String {
     let place = place.to_string();
     let place = place.trim_end_matches('/');
     let known = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
@@ -95,7 +151,7 @@ fn lock_name(place: &SnapshotPlace) -> String {
 }
 
 struct Job<'a> {
-    args: &'a JobArgs,
+    args: &'a RunArgs,
     access: ClusterAccess,
     request: SaveRequest,
     telemetry: Telemetry,
@@ -103,9 +159,9 @@ struct Job<'a> {
 }
 
 impl Job<'_> {
-    /// One run.
+    /// Saves, prunes and records one run.
     async fn once(&self) -> Outcome {
-        let (begun, since) = (Timestamp::now(), Instant::now());
+        let (begun, since) = (self.wait_for_slot().await, Instant::now());
         let request = SaveRequest {
             now: begun,
             ..self.request.clone()
@@ -113,25 +169,50 @@ impl Job<'_> {
         let saved = save::save_now(&request, &self.access, self.output).await;
         let pruned = match &saved {
             Ok(saved) => self.prune(saved).await,
-            // What there is may be all there will be.
+            // Don't prune after a failure: the existing snapshots may be the last ones.
             Err(_) => Ok(()),
         };
         let code = match &saved {
-            Ok(saved) if !saved.proof.different.is_empty() => ExitCode::Problems,
+            Ok(saved) if !saved.comparison.different.is_empty() => ExitCode::Problems,
             Ok(saved) if !saved.missing.is_empty() => ExitCode::Failed,
             _ => ExitCode::Done,
         };
         let is_good = saved.is_ok() && pruned.is_ok() && code == ExitCode::Done;
-        let before = self.telemetry.now();
-        let metrics = told(before, begun, since.elapsed(), saved.as_ref().ok(), is_good);
-        self.telemetry.tell(metrics)?;
+        let before = self.telemetry.current();
+        let metrics = updated_metrics(before, begun, since.elapsed(), saved.as_ref().ok(), is_good);
+        let published = self.telemetry.publish(metrics).map_err(CliError::from);
+        let errors = [
+            saved.as_ref().err(),
+            pruned.as_ref().err(),
+            published.as_ref().err(),
+        ];
+        let error = errors.into_iter().flatten().next().map(CliError::one_line);
+        let error = error.or_else(|| match code {
+            ExitCode::Done => None,
+            ExitCode::Problems => Some("members disagree with the snapshot".to_owned()),
+            _ => Some(failed_copies(saved.as_ref().ok()?)),
+        });
+        let recorded = self
+            .args
+            .record(since.elapsed(), saved.as_ref().ok(), error);
         saved?;
-        pruned?;
+        pruned.and(published).and(recorded)?;
         Ok(code)
     }
 
+    /// Waits for a second in which no other job of the same store starts.
+    async fn wait_for_slot(&self) -> Timestamp {
+        loop {
+            let now = Timestamp::now();
+            if self.args.share.is_none_or(|share| share.may_begin(now)) {
+                return now;
+            }
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
     async fn prune(&self, saved: &Saved) -> Result<(), CliError> {
-        let retention = self.args.keep.retention();
+        let retention = self.args.job.keep.retention();
         if retention.is_empty() {
             return Ok(());
         }
@@ -139,11 +220,15 @@ impl Job<'_> {
             yes: true,
             dry_run: false,
         };
-        for place in self.args.places() {
+        for place in self.args.job.places() {
+            let mut retention = retention;
+            if let (Some(share), SnapshotLocation::Object(_)) = (self.args.share, place) {
+                retention.last = retention.last.saturating_mul(share.jobs());
+            }
             let request = PruneRequest {
                 directory: place.clone(),
                 retention,
-                saved: [&saved.place]
+                saved: [&saved.location]
                     .into_iter()
                     .chain(&saved.copies)
                     .cloned()
@@ -152,55 +237,75 @@ impl Job<'_> {
                 now: Timestamp::now(),
             };
             let store = self.request.store.as_ref();
-            let state = self.args.state.dir();
+            // Separate from the operator's receipts, or `undo` would find only the latest pruning.
+            let state = self.args.job.state.dir().join("schedule");
             prune::prune(&request, store, args, &state, self.output).await?;
         }
         Ok(())
     }
 
-    /// Runs whenever it is time.
-    async fn stay(&self, cadence: Cadence, jitter: Duration) -> Outcome {
-        let mut pause = FIRST_PAUSE;
+    /// Runs forever, taking a snapshot whenever one is due.
+    async fn run_forever(&self, cadence: Cadence, jitter: Duration) -> Outcome {
+        let mut backoff = INITIAL_BACKOFF;
         loop {
-            if cadence.is_due(self.newest().await, Timestamp::now()) {
+            if self.must_run(cadence).await {
                 match self.once().await {
-                    Ok(ExitCode::Done) => pause = FIRST_PAUSE,
-                    // It is saved; what is wrong is told, and is not mended by another one now.
+                    Ok(ExitCode::Done) => backoff = INITIAL_BACKOFF,
+                    // The snapshot is saved. The problem was reported, and a retry won't fix it.
                     Ok(_) => {}
                     Err(error) => {
                         self.output.error(&error);
                         self.output
-                            .note(format!("The next attempt is in {pause:?}."));
-                        tokio::time::sleep(pause).await;
-                        pause = (pause * 2).min(LONGEST_PAUSE);
+                            .note(format!("The next attempt is in {backoff:?}."));
+                        tokio::time::sleep(backoff).await;
+                        backoff = (backoff * 2).min(MAX_BACKOFF);
                         continue;
                     }
                 }
             }
             let next = cadence.after(Timestamp::now());
-            let next = next.checked_add(by_chance(jitter)).unwrap_or(next);
+            let next = next.checked_add(random_delay(jitter)).unwrap_or(next);
             self.output
                 .note(format!("The next snapshot is taken at {}.", seconds(next)));
             while Timestamp::now() < next {
                 let left = next.duration_since(Timestamp::now());
                 let left = Duration::try_from(left).unwrap_or_default();
-                tokio::time::sleep(left.min(NAP)).await;
+                tokio::time::sleep(left.min(MAX_SLEEP)).await;
             }
         }
     }
 
-    /// When the newest snapshot of this cluster was taken; none where that can't be told, too.
+    /// True if a snapshot is due. A job with a status file goes by its own last run, to show that
+    /// it works even if another job has just saved to the same destination.
+    async fn must_run(&self, cadence: Cadence) -> bool {
+        let newest = match &self.args.status_file {
+            Some(path) => last_saved(path),
+            None => self.newest().await,
+        };
+        cadence.is_due(newest, Timestamp::now())
+    }
+
+    /// Returns when the newest snapshot of this cluster was taken; `None` also if that is unknown.
     async fn newest(&self) -> Option<Timestamp> {
         let now = Timestamp::now();
-        let found = look_at(&self.args.place, self.request.store.as_ref(), now).await;
+        let found = list_snapshots(&self.args.job.place, self.request.store.as_ref(), now).await;
         newest_of(&found.ok()?, self.request.cluster_name.as_deref(), now)
     }
 }
 
-/// When the newest good snapshot of a cluster was taken.
-fn newest_of(found: &Directory, cluster: Option<&str>, now: Timestamp) -> Option<Timestamp> {
-    // One of next year would have the loop wait until then.
-    let found = found.snapshots.iter().filter(|one| !one.is_ahead(now));
+fn failed_copies(saved: &Saved) -> String {
+    let copies = saved.missing.iter();
+    let copies = copies.map(|(place, why)| format!("the copy to {place} failed: {why}"));
+    Vec::from_iter(copies).join("; ")
+}
+
+/// Returns when the newest good snapshot of a cluster was taken.
+fn newest_of(found: &SnapshotListing, cluster: Option<&str>, now: Timestamp) -> Option<Timestamp> {
+    // A snapshot dated in the future would make the loop wait until then.
+    let found = found
+        .snapshots
+        .iter()
+        .filter(|one| !one.is_future_dated(now));
     let ours = found.filter(|one| match (&one.record, &one.state) {
         (_, State::Damaged(_)) | (None, _) => false,
         (Some(record), _) => cluster.is_none() || record.cluster.name.as_deref() == cluster,
@@ -208,12 +313,12 @@ fn newest_of(found: &Directory, cluster: Option<&str>, now: Timestamp) -> Option
     ours.map(|one| one.taken_at).max()
 }
 
-/// The metrics after a run.
+/// Returns the metrics updated after a run.
 #[expect(
     clippy::cast_precision_loss,
     reason = "Prometheus has floating-point numbers only"
 )]
-fn told(
+fn updated_metrics(
     before: Metrics,
     begun: Timestamp,
     took: Duration,
@@ -227,7 +332,7 @@ fn told(
         last_succeeded: Some(is_good.into()),
         runs: before.runs + 1.0,
         failures: before.failures + f64::from(!is_good),
-        // A clock that was ahead then must not hide for how long nothing has been saved.
+        // A timestamp from a clock that was ahead must not hide how long nothing has been saved.
         last_success: before.last_success.map(|success| success.min(at)),
         ..before
     };
@@ -237,14 +342,15 @@ fn told(
         metrics.size_bytes = Some(record.size_bytes as f64);
         metrics.stored_bytes = Some(record.stored_bytes() as f64);
         metrics.revision = Some(record.revision as f64);
-        let is_proven = saved.proof.different.is_empty() && !saved.proof.equal.is_empty();
-        metrics.proven = Some(is_proven.into());
+        let is_verified =
+            saved.comparison.different.is_empty() && !saved.comparison.equal.is_empty();
+        metrics.verified = Some(is_verified.into());
     }
     metrics
 }
 
-/// Some time up to the longest.
-fn by_chance(longest: Duration) -> SignedDuration {
+/// Returns a random delay of at most `longest`.
+fn random_delay(longest: Duration) -> SignedDuration {
     let longest = u64::try_from(longest.as_millis()).unwrap_or(u64::MAX);
     let chosen = RandomState::new().hash_one(0).checked_rem(longest + 1);
     SignedDuration::from_millis(chosen.and_then(|it| i64::try_from(it).ok()).unwrap_or(0))
@@ -256,9 +362,10 @@ fn seconds(at: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
+    use etcdha_formats::snapshot::example_record;
+    use etcdha_workflow::snapshot::store::StoredSnapshot;
+
     use super::*;
-    use crate::ops::snapshot_store::Stored;
-    use crate::snapshot::record_for_tests;
 
     #[test]
     fn a_failure_keeps_what_is_known_of_the_last_success() {
@@ -269,7 +376,7 @@ mod tests {
             ..Metrics::default()
         };
         let begun = Timestamp::from_second(100).unwrap();
-        let after = told(before, begun, Duration::from_millis(1500), None, false);
+        let after = updated_metrics(before, begun, Duration::from_millis(1500), None, false);
         assert_eq!((after.runs, after.failures), (4.0, 1.0));
         assert_eq!(
             (after.last_success, after.revision),
@@ -283,25 +390,25 @@ mod tests {
     }
 
     #[test]
-    fn a_success_of_next_year_ages_from_now_on() {
+    fn a_future_last_success_is_clamped_to_now() {
         let before = Metrics {
             last_success: Some(1e12),
             ..Metrics::default()
         };
         let begun = Timestamp::from_second(100).unwrap();
-        let after = told(before, begun, Duration::ZERO, None, false);
+        let after = updated_metrics(before, begun, Duration::ZERO, None, false);
         assert_eq!(after.last_success, Some(100.0));
     }
 
     #[test]
-    fn what_is_due_is_told_by_the_newest_good_snapshot_of_the_cluster() {
+    fn the_newest_good_snapshot_of_the_cluster_decides_what_is_due() {
         let now: Timestamp = "2026-02-03T12:00:00Z".parse().unwrap();
         let stored = |hour: u32, cluster: &str, state: State| {
-            let mut record = record_for_tests();
+            let mut record = example_record();
             record.taken_at = format!("2026-02-03T{hour:02}:00:00Z").parse().unwrap();
             record.cluster.name = Some(cluster.to_owned());
-            Stored {
-                place: SnapshotPlace::Path("/b/x.db".into()),
+            StoredSnapshot {
+                location: SnapshotLocation::Path("/b/x.db".into()),
                 size: 1,
                 taken_at: record.taken_at,
                 record: Some(record),
@@ -310,16 +417,16 @@ mod tests {
         };
         let mut foreign = stored(9, "prod", State::Unrecorded);
         foreign.record = None;
-        let found = Directory {
+        let found = SnapshotListing {
             snapshots: vec![
-                // Of a clock that was wrong: waited for it, nothing would be saved until then.
+                // From a wrong clock: if it counted, nothing would be saved until then.
                 stored(23, "prod", State::Proven),
                 stored(6, "prod", State::Unproven),
                 stored(7, "test", State::Proven),
                 stored(8, "prod", State::Damaged("cut off".into())),
                 foreign,
             ],
-            ..Directory::default()
+            ..SnapshotListing::default()
         };
         let hour = |cluster| {
             let newest = newest_of(&found, cluster, now)?;
@@ -333,9 +440,9 @@ mod tests {
     #[test]
     fn a_delay_is_no_longer_than_the_longest() {
         for _ in 0..100 {
-            let delay = by_chance(Duration::from_secs(2));
+            let delay = random_delay(Duration::from_secs(2));
             assert!(delay <= SignedDuration::from_secs(2) && !delay.is_negative());
         }
-        assert!(by_chance(Duration::ZERO).is_zero());
+        assert!(random_delay(Duration::ZERO).is_zero());
     }
 }

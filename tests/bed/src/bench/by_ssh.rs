@@ -1,5 +1,5 @@
-//! The race behind `benches/ssh`: the same commands on hosts whose root directories are mounted here, and on the same hosts from a
-//! laptop that can log in there.
+//! The benchmark behind `benches/ssh`: runs the same commands on the same hosts, once through
+//! locally mounted root directories and once over ssh.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -10,104 +10,104 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 
-use super::distance::relay;
+use super::latency::relay;
 use crate::bed::{Bed, BedConfig};
 use crate::debs::{Binaries, EtcdRelease};
 use crate::etcd::wait_healthy;
 use crate::exec;
 use crate::kubelet::KubeletConfig;
-use crate::logins::open_logins;
+use crate::logins::set_up_ssh;
 use crate::manifest;
 use crate::pki::KubeadmPki;
 use crate::program::Program;
 
-/// How much longer a plan may take by ssh, once the program is there.
-const PLAN_BAR: Duration = Duration::from_millis(1500);
-/// How much longer the growth itself may take.
-const GROWTH_BAR: f64 = 1.1;
-/// What looking at all hosts may take of looking at one.
-const HOSTS_BAR: f64 = 2.0;
+/// How much longer planning may take over ssh, once the binary has been copied.
+const PLAN_LIMIT: Duration = Duration::from_millis(1500);
+/// Maximum slowdown of the growth itself over ssh.
+const GROWTH_LIMIT: f64 = 1.1;
+/// Maximum ratio between the time to check all hosts and the time to check one.
+const HOSTS_LIMIT: f64 = 2.0;
 
-/// Hosts whose certificates are looked at; the first three become members.
+/// Number of hosts whose certificates are checked; the first three become members.
 const HOSTS: usize = 20;
 
-/// From a laptop to a data centre in the same country.
+/// Round-trip time from a laptop to a data centre in the same country.
 const ROUND_TRIP: Duration = Duration::from_millis(20);
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// What the race is told on its command line.
+/// Command-line options of the benchmark.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct SshOptions {
     /// The etcdha to measure
     #[arg(long, value_name = "PATH")]
     etcdha: PathBuf,
-    /// How often each way is measured
+    /// How often each variant is measured
     #[arg(long, value_name = "NUMBER", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=20))]
     rounds: u8,
 }
 
-/// How a cluster file has its hosts reached.
+/// How a cluster file accesses its hosts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum Access {
     Mounts,
     Ssh,
 }
 
-impl Way {
-    const BOTH: [Way; 2] = [Way::Mounts, Way::Ssh];
+impl Access {
+    const BOTH: [Access; 2] = [Access::Mounts, Access::Ssh];
 
-    /// The file with so many hosts: every host of a file is reached.
+    /// Name of the cluster file with this many hosts. etcdha connects to every host in a file.
     fn file(self, hosts: usize) -> String {
         match self {
-            Way::Mounts => format!("mounts-{hosts}.yaml"),
-            Way::Ssh => format!("ssh-{hosts}.yaml"),
+            Access::Mounts => format!("mounts-{hosts}.yaml"),
+            Access::Ssh => format!("ssh-{hosts}.yaml"),
         }
     }
 }
 
-/// Files with so many hosts are there.
+/// Host counts for which a cluster file is written.
 const FILES: [usize; 3] = [1, MEMBERS, HOSTS];
 
-/// Hosts that are or become members.
+/// Number of hosts that are or become members.
 const MEMBERS: usize = 3;
 
-struct Field {
+struct Fixture {
     etcdha: PathBuf,
     dir: PathBuf,
     bed: Bed,
 }
 
-/// Runs all rounds, the ways in turn.
+/// Runs all rounds, alternating between the access methods.
 ///
 /// # Errors
-/// A command fails, or a bar is missed.
+/// A command fails, or a limit is exceeded.
 pub(crate) fn run(options: &SshOptions) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
-    let field = runtime.block_on(Field::make(options))?;
+    let fixture = runtime.block_on(Fixture::new(options))?;
     let grow = ["member", "add", "m2", "m3"];
     let (dry, yes) = (
         [&grow[..], &["--dry-run"]].concat(),
         [&grow[..], &["--yes"]].concat(),
     );
-    // Brings the program to the hosts, and certificates.
-    field.took(Way::Ssh, MEMBERS, &yes)?;
-    field.shrink()?;
+    // Warm-up: copies the binary and certificates to the hosts.
+    fixture.time_command(Access::Ssh, MEMBERS, &yes)?;
+    fixture.shrink()?;
     let mut plans = [Vec::new(), Vec::new()];
     let mut growths = [Vec::new(), Vec::new()];
     for _ in 0..options.rounds {
-        for (place, way) in Way::BOTH.into_iter().enumerate() {
-            plans[place].push(field.took(way, MEMBERS, &dry)?);
-            growths[place].push(field.took(way, MEMBERS, &yes)?);
-            field.shrink()?;
+        for (index, access) in Access::BOTH.into_iter().enumerate() {
+            plans[index].push(fixture.time_command(access, MEMBERS, &dry)?);
+            growths[index].push(fixture.time_command(access, MEMBERS, &yes)?);
+            fixture.shrink()?;
         }
     }
     let names: Vec<_> = (2..=HOSTS).map(|number| format!("m{number}")).collect();
     let mut issue = vec!["certs", "gen", "--hosts", "--yes"];
     issue.extend(names.iter().map(String::as_str));
-    field.took(Way::Mounts, HOSTS, &issue)?;
-    field.took(Way::Ssh, HOSTS, &["certs", "check"])?;
-    judge_growth(plans.map(median), growths.map(median)).and(many_hosts(&field, options.rounds))
+    fixture.time_command(Access::Mounts, HOSTS, &issue)?;
+    fixture.time_command(Access::Ssh, HOSTS, &["certs", "check"])?;
+    check_growth(plans.map(median), growths.map(median)).and(many_hosts(&fixture, options.rounds))
 }
 
 fn row(what: &str, [first, second]: [Duration; 2]) -> f64 {
@@ -119,28 +119,29 @@ fn row(what: &str, [first, second]: [Duration; 2]) -> f64 {
     second / first
 }
 
-fn judge_growth(plan: [Duration; 2], growth: [Duration; 2]) -> Result<()> {
+fn check_growth(plan: [Duration; 2], growth: [Duration; 2]) -> Result<()> {
     println!("{:34}  mounted    by ssh", "");
     row("plan of member add m2 m3", plan);
     row("member add m2 m3", growth);
-    // The command makes its plan first.
+    // The command's time includes planning.
     let itself = row(
         "the growth itself",
-        [0, 1].map(|way| growth[way].saturating_sub(plan[way])),
+        [0, 1].map(|access| growth[access].saturating_sub(plan[access])),
     );
     ensure!(
-        plan[1] <= plan[0] + PLAN_BAR,
-        "the plan takes more than {PLAN_BAR:?} longer by ssh"
+        plan[1] <= plan[0] + PLAN_LIMIT,
+        "the plan takes more than {PLAN_LIMIT:?} longer by ssh"
     );
     ensure!(
-        itself <= GROWTH_BAR,
-        "the growth takes more than {GROWTH_BAR}x as long by ssh"
+        itself <= GROWTH_LIMIT,
+        "the growth takes more than {GROWTH_LIMIT}x as long by ssh"
     );
     Ok(())
 }
 
-/// All hosts share this machine's processors. Without a network to wait for, that is all that is measured, as ssh alone shows.
-fn many_hosts(field: &Field, rounds: u8) -> Result<()> {
+/// All hosts share this machine's CPUs. Without network latency, only CPU contention is measured,
+/// as the plain ssh baseline shows.
+fn many_hosts(fixture: &Fixture, rounds: u8) -> Result<()> {
     let compare = |what: &str, measure: &dyn Fn(usize) -> Result<Duration>| -> Result<f64> {
         let mut times = [Vec::new(), Vec::new()];
         for _ in 0..rounds {
@@ -149,18 +150,20 @@ fn many_hosts(field: &Field, rounds: u8) -> Result<()> {
         }
         Ok(row(what, times.map(median)))
     };
-    let check = |hosts| field.took(Way::Ssh, hosts, &["certs", "check"]);
+    let check = |hosts| fixture.time_command(Access::Ssh, hosts, &["certs", "check"]);
     println!("{:34}   1 host  {HOSTS} hosts", "");
-    compare("ssh HOST true, no delay", &|hosts| field.logins(hosts))?;
+    compare("ssh HOST true, no delay", &|hosts| {
+        fixture.time_logins(hosts)
+    })?;
     compare("certs check, no delay", &check)?;
-    field.move_away()?;
+    fixture.add_latency()?;
     let ratio = compare(
         &format!("certs check, round trip of {ROUND_TRIP:?}"),
         &check,
     )?;
     ensure!(
-        ratio <= HOSTS_BAR,
-        "{HOSTS} hosts take more than {HOSTS_BAR}x as long as one"
+        ratio <= HOSTS_LIMIT,
+        "{HOSTS} hosts take more than {HOSTS_LIMIT}x as long as one"
     );
     Ok(())
 }
@@ -170,11 +173,11 @@ pub(super) fn median(mut times: Vec<Duration>) -> Duration {
     times[times.len() / 2]
 }
 
-impl Field {
-    async fn make(options: &SshOptions) -> Result<Self> {
+impl Fixture {
+    async fn new(options: &SshOptions) -> Result<Self> {
         let etcdha = options.etcdha.canonicalize();
         let etcdha = etcdha.with_context(|| format!("find {}", options.etcdha.display()))?;
-        let names: [String; HOSTS] = std::array::from_fn(|place| format!("m{}", place + 1));
+        let names: [String; HOSTS] = std::array::from_fn(|index| format!("m{}", index + 1));
         let bed = BedConfig::new(Program::current());
         let bed = Bed::new(bed.hosts(names.each_ref().map(String::as_str)))?;
         let release = EtcdRelease::V3_5;
@@ -186,28 +189,28 @@ impl Field {
         let tls = KubeadmPki::on(m1)?.client();
         m1.write_manifest("etcd.yaml", &manifest::kubeadm_etcd(m1, release))?;
         let endpoint = format!("https://{}:2379", m1.address());
-        wait_healthy(&endpoint, Some(&tls), PATIENCE).await?;
+        wait_healthy(&endpoint, Some(&tls), TIMEOUT).await?;
         let dir = bed.scratch()?;
         let home = dir.join("home");
         fs::create_dir(&home).context("make the operator's directory")?;
-        open_logins(&bed.hosts().iter().collect::<Vec<_>>(), &home)?;
-        for (way, hosts) in Way::BOTH
+        set_up_ssh(&bed.hosts().iter().collect::<Vec<_>>(), &home)?;
+        for (access, hosts) in Access::BOTH
             .into_iter()
-            .flat_map(|way| FILES.map(|hosts| (way, hosts)))
+            .flat_map(|access| FILES.map(|hosts| (access, hosts)))
         {
-            let text = cluster_file(&bed, way, hosts);
-            fs::write(dir.join(way.file(hosts)), text).context("write a file")?;
+            let text = cluster_file(&bed, access, hosts);
+            fs::write(dir.join(access.file(hosts)), text).context("write a file")?;
         }
         Ok(Self { etcdha, dir, bed })
     }
 
-    /// Runs etcdha to its end, and returns how long that took.
-    fn took(&self, way: Way, hosts: usize, words: &[&str]) -> Result<Duration> {
+    /// Runs etcdha to completion and returns the elapsed time.
+    fn time_command(&self, access: Access, hosts: usize, args: &[&str]) -> Result<Duration> {
         let mut command = Command::new(&self.etcdha);
         let home = self.dir.join("home");
         command
-            .args(["--config", &way.file(hosts)])
-            .args(words)
+            .args(["--config", &access.file(hosts)])
+            .args(args)
             .env_clear()
             .env(
                 "PATH",
@@ -220,8 +223,8 @@ impl Field {
         Ok(begin.elapsed())
     }
 
-    /// Logs in to so many hosts at once, and returns how long that took.
-    fn logins(&self, hosts: usize) -> Result<Duration> {
+    /// Logs in to this many hosts in parallel and returns the elapsed time.
+    fn time_logins(&self, hosts: usize) -> Result<Duration> {
         let (begin, mut running) = (Instant::now(), Vec::new());
         for host in &self.bed.hosts()[..hosts] {
             let mut ssh = Command::new(self.dir.join("home/ssh"));
@@ -233,35 +236,35 @@ impl Field {
         Ok(begin.elapsed())
     }
 
-    /// From now on every host is a [`ROUND_TRIP`] away.
-    fn move_away(&self) -> Result<()> {
+    /// Adds a latency of [`ROUND_TRIP`] to every host.
+    fn add_latency(&self) -> Result<()> {
         let file = self.dir.join("home/config");
         let mut config = fs::read_to_string(&file)?;
         for host in self.bed.hosts() {
             let port = relay((host.address(), 22).into(), ROUND_TRIP)?;
-            let near = format!("HostName {}\n", host.address());
-            config = config.replace(&near, &format!("HostName 127.0.0.1\n Port {port}\n"));
+            let direct = format!("HostName {}\n", host.address());
+            config = config.replace(&direct, &format!("HostName 127.0.0.1\n Port {port}\n"));
         }
         fs::write(file, config).context("write ssh's configuration")
     }
 
-    /// Back to one member.
+    /// Shrinks the cluster back to one member.
     fn shrink(&self) -> Result<()> {
         for name in ["m3", "m2"] {
             let remove = ["member", "remove", name, "--allow-quorum-risk", "--yes"];
-            self.took(Way::Mounts, MEMBERS, &remove)?;
+            self.time_command(Access::Mounts, MEMBERS, &remove)?;
         }
         Ok(())
     }
 }
 
-pub(super) fn cluster_file(bed: &Bed, way: Way, hosts: usize) -> String {
+pub(super) fn cluster_file(bed: &Bed, access: Access, hosts: usize) -> String {
     let m1 = bed.host("m1");
     let ca = |name: &str| {
         let path = Path::new("/etc/kubernetes/pki/etcd").join(name);
-        match way {
-            Way::Mounts => m1.path(path).display().to_string(),
-            Way::Ssh => format!("m1:{}", path.display()),
+        match access {
+            Access::Mounts => m1.path(path).display().to_string(),
+            Access::Ssh => format!("m1:{}", path.display()),
         }
     };
     let mut text = format!(
@@ -271,9 +274,9 @@ pub(super) fn cluster_file(bed: &Bed, way: Way, hosts: usize) -> String {
         ca("ca.key")
     );
     for host in &bed.hosts()[..hosts] {
-        let reached = match way {
-            Way::Mounts => format!("root: {}", host.root().display()),
-            Way::Ssh => format!("ssh: {}", host.name()),
+        let reached = match access {
+            Access::Mounts => format!("root: {}", host.root().display()),
+            Access::Ssh => format!("ssh: {}", host.name()),
         };
         // Writing to a string does not fail.
         let _ = writeln!(

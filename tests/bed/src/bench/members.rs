@@ -1,5 +1,6 @@
-//! The race behind `benches/members`: one member becomes three by etcdha and by a script of etcdctl. Then every other change of
-//! members is made once, and the longest pause of a writer is measured.
+//! The benchmark behind `benches/members`: grows one member to three with etcdha and with an
+//! etcdctl script. Then it makes every other membership change once and measures the writer's
+//! longest pause.
 
 use std::fs;
 use std::path::PathBuf;
@@ -10,28 +11,28 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use serde_json::Value;
 
-use super::by_ssh::{Way, cluster_file, median};
-use super::field::PATIENCE;
+use super::by_ssh::{Access, cluster_file, median};
+use super::fixture::TIMEOUT;
 use crate::etcd::{ClientTls, load_singly, wait_healthy};
 use crate::{
     Bed, BedConfig, Binaries, EtcdRelease, HostConfig, KubeadmPki, KubeletConfig, Program, Writer,
     WriterConfig, exec, manifest,
 };
 
-const TIME_BAR: f64 = 1.1;
-/// Two of etcd's election time-outs.
-const PAUSE_BAR: Duration = Duration::from_secs(2);
+const TIME_LIMIT: f64 = 1.1;
+/// Two etcd election timeouts.
+const PAUSE_LIMIT: Duration = Duration::from_secs(2);
 const RELEASE: EtcdRelease = EtcdRelease::V3_5;
 const NAMES: [&str; 5] = ["m1", "m2", "m3", "m4", "m5"];
 const VALUE_BYTES: usize = 32 << 10;
 
-/// What the race is told on its command line.
+/// Command-line options of the benchmark.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct MembersOptions {
     /// The etcdha to measure
     #[arg(long, value_name = "PATH")]
     etcdha: PathBuf,
-    /// How often each way is measured
+    /// How often each variant is measured
     #[arg(long, value_name = "NUMBER", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=20))]
     rounds: u8,
     /// How much data the cluster holds
@@ -39,7 +40,7 @@ pub(crate) struct MembersOptions {
     mebibytes: usize,
 }
 
-struct Field {
+struct Fixture {
     writer: Writer,
     tls: ClientTls,
     etcdha: PathBuf,
@@ -47,30 +48,36 @@ struct Field {
     bed: Bed,
 }
 
-/// Runs the race, then the changes.
+/// Runs the comparison, then the other membership changes.
 ///
 /// # Errors
-/// A command fails, or a bar is missed.
+/// A command fails, or a limit is exceeded.
 pub(crate) fn run(options: &MembersOptions) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
-    let field = runtime.block_on(Field::make(options))?;
+    let fixture = runtime.block_on(Fixture::new(options))?;
     println!("{:44}     TIME  LONGEST PAUSE", "");
     let mut longest = Duration::ZERO;
     let mut change = |line: &str| -> Result<Duration> {
-        let (time, pause) = field.measure(line, &|| field.etcdha(line))?;
+        let (time, pause) = fixture.measure(line, &|| fixture.etcdha(line))?;
         longest = longest.max(pause);
         Ok(time)
     };
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     for round in 1..=options.rounds {
-        theirs.push(field.measure("1 to 3 by etcdctl", &|| field.by_hand())?.0);
-        field.back_to_one()?;
-        ours.push(change("cluster grow --to=3")?);
+        theirs.push(
+            fixture
+                .measure("1 to 3 by etcdctl", &|| fixture.grow_with_etcdctl())?
+                .0,
+        );
+        fixture.shrink_to_one()?;
+        ours.push(change("cluster grow --to=3 --no-restart")?);
         if round < options.rounds {
-            field.back_to_one()?;
+            fixture.shrink_to_one()?;
         }
     }
-    let address = field.bed.host("m2").add_address()?;
+    // A client of m1 has to fail over to another member, so the limit does not apply here.
+    fixture.measure("member add m1", &|| fixture.etcdha("member add m1"))?;
+    let address = fixture.bed.host("m2").add_address()?;
     for line in [
         "member move-leader m2",
         &format!("member update m2 --address={address} --allow-quorum-risk"),
@@ -83,8 +90,13 @@ pub(crate) fn run(options: &MembersOptions) -> Result<()> {
         change(line)?;
     }
     let ratio = median(ours).div_duration_f64(median(theirs));
-    println!("time {ratio:.2}x (bar {TIME_BAR}x), longest pause {longest:.2?} (bar {PAUSE_BAR:?})");
-    ensure!(ratio <= TIME_BAR && longest <= PAUSE_BAR, "a bar is missed");
+    println!(
+        "time {ratio:.2}x (bar {TIME_LIMIT}x), longest pause {longest:.2?} (bar {PAUSE_LIMIT:?})"
+    );
+    ensure!(
+        ratio <= TIME_LIMIT && longest <= PAUSE_LIMIT,
+        "a limit is exceeded"
+    );
     Ok(())
 }
 
@@ -92,8 +104,8 @@ fn url(bed: &Bed, name: &str, port: u16) -> String {
     format!("https://{}:{port}", bed.host(name).address())
 }
 
-impl Field {
-    async fn make(options: &MembersOptions) -> Result<Field> {
+impl Fixture {
+    async fn new(options: &MembersOptions) -> Result<Fixture> {
         // On one disk, the leader's log would wait for the learner's copy of the database.
         let hosts = NAMES.map(|name| HostConfig::named(name).disk(6 << 30));
         let bed = Bed::new(
@@ -109,32 +121,32 @@ impl Field {
         let (m1, endpoints) = (bed.host("m1"), NAMES.map(|name| url(&bed, name, 2379)));
         let tls = KubeadmPki::on(m1)?.client();
         m1.write_manifest("etcd.yaml", &manifest::kubeadm_etcd(m1, RELEASE))?;
-        wait_healthy(&endpoints[0], Some(&tls), PATIENCE).await?;
+        wait_healthy(&endpoints[0], Some(&tls), TIMEOUT).await?;
         let count = (options.mebibytes << 20) / VALUE_BYTES;
         load_singly(&endpoints[0], &tls, "/bench/", count, VALUE_BYTES, 32).await?;
         let dir = bed.scratch()?;
         fs::write(
             dir.join("etcdha.yaml"),
-            cluster_file(&bed, Way::Mounts, NAMES.len()),
+            cluster_file(&bed, Access::Mounts, NAMES.len()),
         )?;
-        let field = Field {
+        let fixture = Fixture {
             writer: Writer::start(WriterConfig::new(endpoints.to_vec(), Some(tls.clone()))).await?,
             etcdha: options.etcdha.canonicalize().context("find etcdha")?,
             tls,
             dir,
             bed,
         };
-        field.etcdha("certs gen m2 m3 --hosts")?;
-        Ok(field)
+        fixture.etcdha("certs gen m2 m3 --hosts")?;
+        Ok(fixture)
     }
 
-    /// Prints and returns how long some work took, and the longest pause.
+    /// Runs `work`, then prints and returns its duration and the longest write pause.
     fn measure(&self, what: &str, work: &dyn Fn() -> Result<()>) -> Result<(Duration, Duration)> {
         let begin = Instant::now();
-        self.writer.forget_gaps();
+        self.writer.reset_gaps();
         work()?;
         let (time, goal) = (begin.elapsed(), self.writer.acked() + 40);
-        crate::wait::until_true("more writes", PATIENCE, || self.writer.acked() >= goal)?;
+        crate::wait::until_true("more writes", TIMEOUT, || self.writer.acked() >= goal)?;
         let pause = self.writer.report().longest_gap;
         println!(
             "{what:44} {:>6.1} s  {:>5.2} s",
@@ -158,7 +170,7 @@ impl Field {
         .map(drop)
     }
 
-    fn back_to_one(&self) -> Result<()> {
+    fn shrink_to_one(&self) -> Result<()> {
         for name in ["m3", "m2"] {
             self.etcdha(&format!("member remove {name} --allow-quorum-risk"))?;
             for kept in fs::read_dir(self.bed.host(name).path("/var/lib/etcd"))? {
@@ -168,7 +180,7 @@ impl Field {
         Ok(())
     }
 
-    /// Tries until it works, as a script does with `until`.
+    /// Retries until the command succeeds, like a script with `until`.
     fn etcdctl(&self, at: &str, line: &str) -> Result<Value> {
         let mut command = Command::new(Binaries::find().etcdctl(RELEASE)?);
         command.args(line.split(' ')).args([
@@ -183,14 +195,15 @@ impl Field {
             .arg(&self.tls.cert)
             .arg("--key")
             .arg(&self.tls.key);
-        let output = crate::wait::until(line, PATIENCE, || {
+        let output = crate::wait::until(line, TIMEOUT, || {
             exec::run(&mut command).inspect_err(|_| std::thread::sleep(Duration::from_millis(200)))
         })?;
         Ok(serde_json::from_str(&output.stdout).unwrap_or_default())
     }
 
-    /// The steps of etcdha's plan: learner, manifest, wait until it answers, promote; at the end health and hashes.
-    fn by_hand(&self) -> Result<()> {
+    /// The same steps as etcdha's plan: add a learner, write the manifest, wait until it responds,
+    /// promote; finally check health and hashes.
+    fn grow_with_etcdctl(&self) -> Result<()> {
         let members = NAMES.map(|name| (name.to_owned(), url(&self.bed, name, 2380)));
         for count in [2, 3] {
             let (name, peer) = &members[count - 1];
@@ -203,7 +216,7 @@ impl Field {
                 .context("no id of the learner")?;
             let host = self.bed.host(name);
             let text = manifest::kubeadm_etcd_joining(host, RELEASE, &members[..count]);
-            // Another pod than that of the last round, whose back-off the kubelet remembers.
+            // Change the pod's UID, because the kubelet remembers the last round's back-off.
             host.write_manifest(
                 "etcd.yaml",
                 &text.replacen(

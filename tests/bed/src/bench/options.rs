@@ -1,16 +1,16 @@
-//! What the race is told on its command line.
+//! Command-line options of the join benchmark.
 
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-/// What the race is told on its command line.
+/// Command-line options of the join benchmark.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     /// The etcdha to measure
     #[arg(long, value_name = "PATH")]
     pub(crate) etcdha: PathBuf,
-    /// How often each way is measured
+    /// How often each tool is measured
     #[arg(long, value_name = "NUMBER", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=20))]
     pub(crate) rounds: u8,
     /// How much data the cluster holds
@@ -26,13 +26,13 @@ pub(crate) struct Options {
 pub(crate) enum Source {
     /// The leader's log still holds every write.
     Log,
-    /// The log was cut since, and the leader sends its database.
+    /// The log has been truncated, so the leader sends its database.
     Snapshot,
 }
 
 impl Source {
-    /// Says it for the report.
-    pub(super) fn words(self) -> &'static str {
+    /// Describes the source for the report.
+    pub(super) fn description(self) -> &'static str {
         match self {
             Source::Log => "by the leader's log",
             Source::Snapshot => "by a snapshot",

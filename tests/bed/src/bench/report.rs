@@ -1,31 +1,32 @@
-//! Which figures does the race end with, and are they good enough?
+//! Prints the results of the join benchmark and checks them against the limits.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
 use super::options::Source;
-use super::ways::{Cost, Way};
+use super::tools::{Cost, Tool};
 
-/// etcdha's median is at most this part of kubeadm's. There is no bar for the time of a join by a
-/// snapshot, as etcd decides it: what a learner publishes of itself at its start is in the snapshot that
-/// it gets, so it never sees that happen, tries again after 7 s, and serves no client before.
-const TIME_BAR: f64 = 0.7;
-const PAUSE_BAR: f64 = 0.25;
+/// Maximum ratio of etcdha's median time to kubeadm's. A join by snapshot has no time limit,
+/// because etcd determines its duration: the attributes that a learner publishes at startup arrive
+/// inside the snapshot, so it never sees them applied, retries after 7 s, and serves no client
+/// until then.
+const TIME_LIMIT: f64 = 0.7;
+const PAUSE_LIMIT: f64 = 0.25;
 
-/// Prints a line a join, and the medians.
+/// Prints one line per join, and the medians.
 ///
 /// # Errors
-/// A bar is missed.
-pub(super) fn report(from: Source, costs: &[(Way, Cost)]) -> Result<()> {
+/// A limit is exceeded.
+pub(super) fn report(from: Source, costs: &[(Tool, Cost)]) -> Result<()> {
     println!("ROUND  BY       TIME      SINCE ASKED  PAUSE     FAILED WRITES");
-    for (place, (way, cost)) in costs.iter().enumerate() {
-        let round = (place / Way::ALL.len() + 1).to_string();
-        println!("{}", row(&round, *way, cost));
+    for (index, (tool, cost)) in costs.iter().enumerate() {
+        let round = (index / Tool::ALL.len() + 1).to_string();
+        println!("{}", row(&round, *tool, cost));
     }
-    let [kubeadm, etcdha] = Way::ALL.map(|way| median(costs, way));
-    println!("{}", row("median", Way::Kubeadm, &kubeadm));
-    println!("{}", row("median", Way::Etcdha, &etcdha));
+    let [kubeadm, etcdha] = Tool::ALL.map(|tool| median(costs, tool));
+    println!("{}", row("median", Tool::Kubeadm, &kubeadm));
+    println!("{}", row("median", Tool::Etcdha, &etcdha));
     println!(
         "TIME is that of the whole command; SINCE ASKED the part after etcd was asked to add the member."
     );
@@ -34,39 +35,39 @@ pub(super) fn report(from: Source, costs: &[(Way, Cost)]) -> Result<()> {
         "etcdha   checks: quorum, health, alarms, versions, clocks, ports, disk, certificates; that"
     );
     println!("         the learner has caught up before it votes; HashKV equal on both members.");
-    let time_bar = match from {
-        Source::Log => format!("bar {TIME_BAR}x"),
+    let time_limit = match from {
+        Source::Log => format!("bar {TIME_LIMIT}x"),
         Source::Snapshot => "no bar".to_owned(),
     };
     println!(
-        "time {:.2}x ({time_bar}), pause {:.2}x (bar {PAUSE_BAR}x)",
+        "time {:.2}x ({time_limit}), pause {:.2}x (bar {PAUSE_LIMIT}x)",
         ratio(etcdha.time, kubeadm.time),
         ratio(etcdha.pause, kubeadm.pause)
     );
-    judge(from, costs)
+    check_limits(from, costs)
 }
 
-/// Holds the medians against the bars.
-fn judge(from: Source, costs: &[(Way, Cost)]) -> Result<()> {
-    let [kubeadm, etcdha] = Way::ALL.map(|way| median(costs, way));
+/// Checks the medians against the limits.
+fn check_limits(from: Source, costs: &[(Tool, Cost)]) -> Result<()> {
+    let [kubeadm, etcdha] = Tool::ALL.map(|tool| median(costs, tool));
     ensure!(
-        from == Source::Snapshot || ratio(etcdha.time, kubeadm.time) <= TIME_BAR,
-        "the time is more than {TIME_BAR}x kubeadm's"
+        from == Source::Snapshot || ratio(etcdha.time, kubeadm.time) <= TIME_LIMIT,
+        "the time is more than {TIME_LIMIT}x kubeadm's"
     );
     ensure!(
-        ratio(etcdha.pause, kubeadm.pause) <= PAUSE_BAR,
-        "the pause is more than {PAUSE_BAR}x kubeadm's"
+        ratio(etcdha.pause, kubeadm.pause) <= PAUSE_LIMIT,
+        "the pause is more than {PAUSE_LIMIT}x kubeadm's"
     );
-    let failed: usize = of(costs, Way::Etcdha).map(|cost| cost.failed).sum();
+    let failed: usize = costs_of(costs, Tool::Etcdha).map(|cost| cost.failed).sum();
     ensure!(failed == 0, "{failed} writes failed while etcdha worked");
     Ok(())
 }
 
-fn row(round: &str, way: Way, cost: &Cost) -> String {
+fn row(round: &str, tool: Tool, cost: &Cost) -> String {
     let seconds = |time: Duration| format!("{:.2} s", time.as_secs_f64());
     format!(
         "{round:<6} {:<8} {:<9} {:<12} {:<9} {}",
-        way.name(),
+        tool.name(),
         seconds(cost.time),
         seconds(cost.joining),
         seconds(cost.pause),
@@ -74,23 +75,23 @@ fn row(round: &str, way: Way, cost: &Cost) -> String {
     )
 }
 
-fn of(costs: &[(Way, Cost)], way: Way) -> impl Iterator<Item = &Cost> {
-    let found = costs.iter().filter(move |(by, _)| *by == way);
+fn costs_of(costs: &[(Tool, Cost)], tool: Tool) -> impl Iterator<Item = &Cost> {
+    let found = costs.iter().filter(move |(by, _)| *by == tool);
     found.map(|(_, cost)| cost)
 }
 
-/// The median of each column by itself; of an even number the upper one.
-fn median(costs: &[(Way, Cost)], way: Way) -> Cost {
+/// The median of each column separately; for an even count, the upper of the middle two.
+fn median(costs: &[(Tool, Cost)], tool: Tool) -> Cost {
     fn middle<T: Ord + Copy + Default>(values: impl Iterator<Item = T>) -> T {
         let mut values: Vec<T> = values.collect();
         values.sort_unstable();
         values.get(values.len() / 2).copied().unwrap_or_default()
     }
     Cost {
-        time: middle(of(costs, way).map(|cost| cost.time)),
-        joining: middle(of(costs, way).map(|cost| cost.joining)),
-        pause: middle(of(costs, way).map(|cost| cost.pause)),
-        failed: middle(of(costs, way).map(|cost| cost.failed)),
+        time: middle(costs_of(costs, tool).map(|cost| cost.time)),
+        joining: middle(costs_of(costs, tool).map(|cost| cost.joining)),
+        pause: middle(costs_of(costs, tool).map(|cost| cost.pause)),
+        failed: middle(costs_of(costs, tool).map(|cost| cost.failed)),
     }
 }
 
@@ -102,8 +103,8 @@ fn ratio(one: Duration, other: Duration) -> f64 {
 mod tests {
     use super::*;
 
-    /// A race of one round in which kubeadm took 10 s with a pause of 4 s.
-    fn race(time: u64, pause: u64, failed: usize) -> [(Way, Cost); 2] {
+    /// Results of one round in which kubeadm took 10 s with a pause of 4 s.
+    fn one_round(time: u64, pause: u64, failed: usize) -> [(Tool, Cost); 2] {
         let cost = |time, pause, failed| Cost {
             time: Duration::from_millis(time),
             joining: Duration::from_millis(time),
@@ -112,24 +113,26 @@ mod tests {
         };
         let kubeadm = cost(10_000, 4000, 3);
         [
-            (Way::Kubeadm, kubeadm),
-            (Way::Etcdha, cost(time, pause, failed)),
+            (Tool::Kubeadm, kubeadm),
+            (Tool::Etcdha, cost(time, pause, failed)),
         ]
     }
 
     #[test]
-    fn each_bar_is_held() {
-        let log = |time, pause, failed| judge(Source::Log, &race(time, pause, failed)).is_ok();
+    fn each_limit_is_enforced() {
+        let log = |time, pause, failed| {
+            check_limits(Source::Log, &one_round(time, pause, failed)).is_ok()
+        };
         assert!(log(7000, 1000, 0));
         assert!(!log(7001, 1000, 0) && !log(7000, 1001, 0) && !log(7000, 1000, 1));
-        let snapshot = |pause| judge(Source::Snapshot, &race(9000, pause, 0)).is_ok();
+        let snapshot = |pause| check_limits(Source::Snapshot, &one_round(9000, pause, 0)).is_ok();
         assert!(snapshot(1000) && !snapshot(1001));
     }
 
     #[test]
-    fn the_median_of_each_column_is_its_own() {
-        let costs = [race(3, 9, 0), race(1, 8, 0), race(2, 7, 5)].concat();
-        let found = median(&costs, Way::Etcdha);
+    fn each_column_has_its_own_median() {
+        let costs = [one_round(3, 9, 0), one_round(1, 8, 0), one_round(2, 7, 5)].concat();
+        let found = median(&costs, Tool::Etcdha);
         assert_eq!(found.time, Duration::from_millis(2));
         assert_eq!(found.pause, Duration::from_millis(8));
         assert_eq!(found.failed, 0);

@@ -1,19 +1,19 @@
-//! In which order is the race run, and how does it end?
+//! Runs the rounds of the join benchmark and handles signals.
 //!
-//! Invariant: whatever ends it, the hosts are gone when it returns.
+//! Invariant: however it ends, the hosts have been removed when it returns.
 
 use anyhow::{Context, Result, bail};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::field::Field;
+use super::fixture::Fixture;
 use super::options::Options;
 use super::report::report;
-use super::ways::Way;
+use super::tools::Tool;
 
-/// Runs all rounds, the ways in turn.
+/// Runs all rounds, alternating between the tools.
 ///
 /// # Errors
-/// A join fails, a bar is missed, or somebody interrupts.
+/// A join fails, a limit is exceeded, or the run is interrupted.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
     runtime.block_on(async {
@@ -28,23 +28,23 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 }
 
 async fn rounds(options: &Options) -> Result<()> {
-    let turns: Vec<(Way, String)> = (1..=options.rounds)
-        .flat_map(|round| Way::ALL.map(|way| (way, format!("{}-{round}", way.name()))))
+    let turns: Vec<(Tool, String)> = (1..=options.rounds)
+        .flat_map(|round| Tool::ALL.map(|tool| (tool, format!("{}-{round}", tool.name()))))
         .collect();
     let names: Vec<String> = turns.iter().map(|(_, name)| name.clone()).collect();
     eprintln!("making a master with {} MB of data", options.megabytes);
-    let field = Field::make(options, &names).await?;
+    let fixture = Fixture::new(options, &names).await?;
     let mut costs = Vec::new();
-    for (way, name) in &turns {
+    for (tool, name) in &turns {
         eprintln!("{name}");
         let what = || format!("{name} joins");
-        field.prepare(name).with_context(what)?;
-        costs.push((*way, way.run(&field, name).await.with_context(what)?));
-        field.remove(name).await.with_context(what)?;
+        fixture.prepare(name).with_context(what)?;
+        costs.push((*tool, tool.run(&fixture, name).await.with_context(what)?));
+        fixture.remove(name).await.with_context(what)?;
     }
     println!(
         "One master's etcd joins another's {}: {} MB of data, 80 writes a second, {} rounds",
-        options.from.words(),
+        options.from.description(),
         options.megabytes,
         options.rounds
     );

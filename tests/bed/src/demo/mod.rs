@@ -1,17 +1,17 @@
-//! The shows behind `scripts/demo`: etcdha's main job as a person would see it, against real etcd
+//! The demos behind `scripts/demo`: etcdha's main job as a user sees it, against real etcd
 //! ([`etcd`]) and against real Kubernetes ([`kubernetes`]).
 //!
-//! A scene is a file with one function over the shared [`stage::Stage`]; a play is a folder of scenes and
-//! what it keeps books of. A scene prints a headline, the commands as they are typed with what they
-//! really print, and what was proven.
+//! A scene is a file with one function that takes the shared [`fixture::Fixture`]; a demo is a
+//! folder of scenes plus the history that they record. A scene prints a headline, the commands with
+//! their real output, and what was verified.
 
 mod etcd;
+mod fixture;
 mod front_end;
 mod kubernetes;
 mod options;
 mod run;
 mod show;
-mod stage;
 
 pub(crate) use options::Options;
 pub(crate) use run::run;

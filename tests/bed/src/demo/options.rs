@@ -1,4 +1,4 @@
-//! What the demo is told on its command line.
+//! Command-line options of the demo.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 
 use crate::debs::EtcdRelease;
 
-/// What the demo is told on its command line.
+/// Command-line options of the demo.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Options {
     /// The etcdha to show
@@ -15,7 +15,7 @@ pub(crate) struct Options {
     /// The etcd release to show it on
     #[arg(long, value_name = "RELEASE", default_value = "3.5")]
     pub(crate) release: Release,
-    /// Show it on a real Kubernetes: the API outlives each of its masters
+    /// Show it on a real Kubernetes: the API survives the loss of each master
     #[arg(long, conflicts_with = "release")]
     pub(crate) kubernetes: bool,
 }

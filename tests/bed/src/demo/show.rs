@@ -1,4 +1,4 @@
-//! How does the demo look?
+//! Output formatting of the demo.
 //!
 //! Invariant: everything goes to standard output in the order in which it happened, the programs'
 //! standard error included; colours appear on a terminal only, and carry no meaning.
@@ -15,7 +15,7 @@ const QUIET: Style = Style::new().dimmed();
 const GOOD: Style = AnsiColor::Green.on_default();
 const HEAD: Style = AnsiColor::Cyan.on_default().bold();
 
-/// Prints the demo. A blank line stands between things of two kinds, and nowhere else.
+/// Prints the demo. A blank line separates output of different kinds, and appears nowhere else.
 #[derive(Debug, Default)]
 pub(super) struct Show {
     last: Cell<Option<Kind>>,
@@ -25,38 +25,38 @@ pub(super) struct Show {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Headline,
-    Words,
+    Text,
     Command,
     Table,
-    Proof,
+    Verified,
 }
 
 impl Show {
-    /// Opens a scene.
+    /// Starts a scene.
     pub(super) fn headline(&self, text: &str) {
         let number = self.scenes.get() + 1;
         self.scenes.set(number);
         self.line(Kind::Headline, format!("{HEAD}━━ {number}  {text}{HEAD:#}"));
     }
 
-    /// Says something on the way.
+    /// Prints a line of narration.
     pub(super) fn say(&self, text: impl Display) {
-        self.line(Kind::Words, text);
+        self.line(Kind::Text, text);
     }
 
-    /// Shows a command as it is typed; what it prints follows.
-    pub(super) fn typed(&self, command: &str) {
-        // Two commands in a row are two things, too.
+    /// Prints a command line; its output follows.
+    pub(super) fn command_line(&self, command: &str) {
+        // Two consecutive commands are separated by a blank line, too.
         if self.last.get() == Some(Kind::Command) {
-            self.last.set(Some(Kind::Words));
+            self.last.set(Some(Kind::Text));
         }
         let line = format!("{QUIET}${QUIET:#} {STRONG}{command}{STRONG:#}");
         self.line(Kind::Command, line);
     }
 
-    /// States what was proven.
-    pub(super) fn proven(&self, text: impl Display) {
-        self.line(Kind::Proof, format!("{GOOD}✓{GOOD:#} {text}"));
+    /// Prints a verified result.
+    pub(super) fn verified(&self, text: impl Display) {
+        self.line(Kind::Verified, format!("{GOOD}✓{GOOD:#} {text}"));
     }
 
     /// Prints a table without borders.
@@ -76,8 +76,8 @@ impl Show {
         }
     }
 
-    /// Prints at once, so that what a started program prints comes after it. That nobody reads it
-    /// is no reason to stop before everything is cleaned up.
+    /// Flushes immediately, so that a child process's output comes after it. Write errors are
+    /// ignored, because a closed stdout must not prevent the cleanup.
     fn line(&self, kind: Kind, text: impl Display) {
         let mut out = anstream::stdout().lock();
         if self
@@ -92,8 +92,8 @@ impl Show {
     }
 }
 
-/// Writes a duration as a person says it.
-pub(super) fn span(duration: Duration) -> String {
+/// Formats a duration for people.
+pub(super) fn duration_text(duration: Duration) -> String {
     match duration.as_millis() {
         0 => "less than 1 ms".to_owned(),
         millis @ 1..1000 => format!("{millis} ms"),
@@ -101,7 +101,7 @@ pub(super) fn span(duration: Duration) -> String {
     }
 }
 
-/// Writes a number with a comma before each group of three digits.
+/// Formats a number with thousands separators.
 pub(super) fn count(number: impl Display) -> String {
     let digits = number.to_string();
     let mut text = String::with_capacity(digits.len() + digits.len() / 3);
@@ -132,8 +132,8 @@ mod tests {
 
     #[test]
     fn durations_have_a_unit() {
-        assert_eq!(span(Duration::from_micros(3)), "less than 1 ms");
-        assert_eq!(span(Duration::from_millis(42)), "42 ms");
-        assert_eq!(span(Duration::from_millis(1260)), "1.3 s");
+        assert_eq!(duration_text(Duration::from_micros(3)), "less than 1 ms");
+        assert_eq!(duration_text(Duration::from_millis(42)), "42 ms");
+        assert_eq!(duration_text(Duration::from_millis(1260)), "1.3 s");
     }
 }

@@ -1,7 +1,7 @@
-//! Answers over TLS as a kube-apiserver does where a front end looks: /readyz, /healthz and /livez as a file says, and
-//! its own name anywhere else.
+//! A mock kube-apiserver over TLS. It answers /readyz, /healthz and /livez according to a state
+//! file, and every other path with its own name.
 //!
-//! Invariant: what the file says is read for every request, so a fault begins with the next one.
+//! Invariant: the file is read for every request, so a fault takes effect with the next one.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -19,15 +19,15 @@ use tokio_rustls::TlsAcceptor;
 
 use super::tls;
 
-/// Most bytes of a request's head.
+/// Maximum size of a request's head.
 const MAX_HEAD: usize = 16 * 1024;
 /// Time between the lines of a watch.
-const BEAT: Duration = Duration::from_millis(100);
+const WATCH_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Time between two looks at whether it may listen.
-const LOOK: Duration = Duration::from_millis(10);
+/// How often the state file is polled while it says `down`.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// What the answerer is told on its command line.
+/// Command-line options of the mock apiserver.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ApiserverOptions {
     /// The name it answers with
@@ -35,24 +35,24 @@ pub(crate) struct ApiserverOptions {
     /// Where it listens
     #[arg(long, value_name = "ADDRESS:PORT")]
     listen: SocketAddr,
-    /// Its certificate, and what leads to the authority
+    /// Its certificate chain
     #[arg(long, value_name = "FILE")]
     cert: PathBuf,
     /// Its private key
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
-    /// Says how it is: ready (also when there is no file), unready, mute, or down before it listens
+    /// Its state: ready (also if the file is missing), unready, mute, or down before it listens
     #[arg(long, value_name = "FILE")]
     state: PathBuf,
 }
 
-/// How an apiserver may be.
+/// The states of the mock apiserver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum State {
     Ready,
-    /// Health is answered with 500, all else as usual.
+    /// Health checks get 500; everything else is answered as usual.
     Unready,
-    /// Takes requests, and answers none.
+    /// Accepts requests and never responds.
     Mute,
     /// Does not listen yet.
     Down,
@@ -79,12 +79,12 @@ impl State {
     }
 }
 
-/// Answers until it is killed.
+/// Serves until it is killed.
 pub(crate) fn run(options: &ApiserverOptions) -> Result<()> {
     let acceptor = TlsAcceptor::from(tls::server(&options.cert, &options.key)?);
     println!("{} is ready to listen", options.name);
     while State::read(&options.state)? == State::Down {
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
     let options = Arc::new(options.clone());
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -99,15 +99,15 @@ pub(crate) fn run(options: &ApiserverOptions) -> Result<()> {
             let (stream, peer) = listener.accept().await.context("accept")?;
             let (acceptor, options) = (acceptor.clone(), options.clone());
             tokio::spawn(async move {
-                // A client that goes away is no news.
-                let _ = answer_all(&options, &acceptor, stream, peer).await;
+                // Ignore clients that disconnect.
+                let _ = serve_connection(&options, &acceptor, stream, peer).await;
             });
         }
     })
 }
 
 /// Answers the requests of one connection.
-async fn answer_all(
+async fn serve_connection(
     options: &ApiserverOptions,
     acceptor: &TlsAcceptor,
     stream: TcpStream,
@@ -121,7 +121,7 @@ async fn answer_all(
             if let Some(end) = head.windows(4).position(|four| four == b"\r\n\r\n") {
                 break end + 4;
             }
-            anyhow::ensure!(head.len() < MAX_HEAD, "a request without an end");
+            anyhow::ensure!(head.len() < MAX_HEAD, "the request is too large");
             if stream.read_buf(&mut head).await? == 0 {
                 return Ok(());
             }
@@ -131,12 +131,12 @@ async fn answer_all(
         let request = String::from_utf8_lossy(&request);
         let path = request.split(' ').nth(1).unwrap_or("/");
         let me = format!("{} {}\n", options.name, peer.ip().to_canonical());
-        let answer = match (State::read(&options.state)?, path) {
+        let response = match (State::read(&options.state)?, path) {
             (State::Mute, _) => return std::future::pending().await,
             (State::Unready, "/readyz" | "/healthz" | "/livez") => {
-                whole("500 Internal Server Error", "[-]testbed failed\n")
+                http_response("500 Internal Server Error", "[-]testbed failed\n")
             }
-            (_, "/readyz" | "/healthz" | "/livez") => whole("200 OK", "ok"),
+            (_, "/readyz" | "/healthz" | "/livez") => http_response("200 OK", "ok"),
             (_, "/watch") => {
                 stream
                     .write_all(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n")
@@ -144,27 +144,27 @@ async fn answer_all(
                 loop {
                     stream.write_all(me.as_bytes()).await?;
                     stream.flush().await?;
-                    tokio::time::sleep(BEAT).await;
+                    tokio::time::sleep(WATCH_INTERVAL).await;
                 }
             }
-            _ => whole("200 OK", &me),
+            _ => http_response("200 OK", &me),
         };
-        stream.write_all(answer.as_bytes()).await?;
+        stream.write_all(response.as_bytes()).await?;
         stream.flush().await?;
-        if is_last(&request) {
+        if wants_close(&request) {
             return Ok(stream.shutdown().await?);
         }
     }
 }
 
-/// True for a client that wants the connection to end with the answer.
-fn is_last(request: &str) -> bool {
+/// Whether the client wants the connection closed after the response.
+fn wants_close(request: &str) -> bool {
     let mut lines = request.lines();
     let is_old = lines.next().is_some_and(|line| line.ends_with("HTTP/1.0"));
     is_old || lines.any(|line| line.eq_ignore_ascii_case("connection: close"))
 }
 
-fn whole(status: &str, body: &str) -> String {
+fn http_response(status: &str, body: &str) -> String {
     let length = body.len();
     format!(
         "HTTP/1.1 {status}\r\nContent-Type: text/plain\r\nContent-Length: {length}\r\n\r\n{body}"

@@ -1,6 +1,7 @@
-//! One client that keeps a connection busy: whose is it, and when does it end?
+//! A client that keeps one connection busy, and reports which server it reached and when it ended.
 //!
-//! Invariant: it goes on asking whether or not it is answered, as a client does whose peer is gone without a word.
+//! Invariant: it keeps sending requests even without responses, like a client whose peer has
+//! silently disappeared.
 
 use std::cell::Cell;
 use std::time::{Duration, SystemTime};
@@ -10,9 +11,9 @@ use clap::Args;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Instant, interval, timeout};
 
-use super::load::{Target, TargetOptions, duration, judge, reason};
+use super::load::{Target, TargetOptions, duration, parse_response, reason};
 
-/// What the client is told on its command line.
+/// Command-line options of the client.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct HoldOptions {
     #[command(flatten)]
@@ -20,12 +21,13 @@ pub(crate) struct HoldOptions {
     /// Time between two requests
     #[arg(long, value_name = "DURATION", default_value = "100ms", value_parser = duration)]
     every: Duration,
-    /// It hangs up after so long
+    /// Close the connection after this time
     #[arg(long, value_name = "DURATION", default_value = "30s", value_parser = duration)]
     limit: Duration,
 }
 
-/// Prints the server's name at the first answer, and at the end the time in milliseconds since 1970 and why.
+/// Prints the server's name at the first response. At the end, prints the Unix time in milliseconds
+/// and the reason.
 pub(crate) fn run(options: &HoldOptions) -> Result<()> {
     let target = Target::new(&options.target)?;
     let runtime = tokio::runtime::Builder::new_current_thread()
@@ -46,23 +48,23 @@ pub(crate) fn run(options: &HoldOptions) -> Result<()> {
 }
 
 async fn hold(target: &Target, every: Duration, phase: &Cell<&'static str>) -> std::io::Result<()> {
-    let (mut answers, mut questions) = tokio::io::split(target.connect(phase).await?);
+    let (mut reader, mut writer) = tokio::io::split(target.connect(phase).await?);
     let request = target.request("keep-alive");
-    let mut beats = interval(every);
+    let mut ticks = interval(every);
     let began = Instant::now();
     let (mut part, mut is_known) = ([0; 4096], false);
     loop {
         tokio::select! {
-            _ = beats.tick() => questions.write_all(request.as_bytes()).await?,
-            count = answers.read(&mut part) => {
+            _ = ticks.tick() => writer.write_all(request.as_bytes()).await?,
+            count = reader.read(&mut part) => {
                 let count = count?;
                 if count == 0 {
                     return Ok(());
                 }
                 if !is_known {
-                    let answer = String::from_utf8_lossy(&part[..count]);
+                    let response = String::from_utf8_lossy(&part[..count]);
                     let took = began.elapsed().as_millis();
-                    println!("{} after {took} ms", judge(&answer).unwrap_or_else(|it| it));
+                    println!("{} after {took} ms", parse_response(&response).unwrap_or_else(|it| it));
                     is_known = true;
                 }
             }

@@ -1,7 +1,8 @@
-//! What a client of Kubernetes' API that only looks finds: lists from files, and watches that tell what is added to files.
+//! A mock Kubernetes API for read-only clients: serves lists and watches from files.
 //!
-//! `GET /…/NAME` answers `DIR/NAME.json`; with `watch=` in its query it stays open and tells each line that `DIR/NAME.watch`
-//! gets from then on, which is how changes are made. What is sent to it is taken and forgotten.
+//! `GET /…/NAME` returns `DIR/NAME.json`. With `watch=` in the query, it stays open and streams
+//! each line appended to `DIR/NAME.watch` from then on, which is how tests make changes. Other
+//! requests are accepted and discarded.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -12,12 +13,12 @@ use clap::Args;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Most bytes of a request.
+/// Maximum size of a request.
 const MAX_REQUEST: usize = 256 * 1024;
-/// How often files are looked at for what is new.
-const LOOK: Duration = Duration::from_millis(50);
+/// How often files are polled for new lines.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// What the server is told on its command line.
+/// Command-line options of the server.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct ListsOptions {
     /// Where it listens, without TLS
@@ -28,7 +29,7 @@ pub(crate) struct ListsOptions {
     dir: PathBuf,
 }
 
-/// Answers until it is killed.
+/// Serves until it is killed.
 pub(crate) fn run(options: &ListsOptions) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -42,15 +43,15 @@ pub(crate) fn run(options: &ListsOptions) -> Result<()> {
             let (stream, _) = listener.accept().await.context("accept")?;
             let dir = options.dir.clone();
             tokio::spawn(async move {
-                // A client that goes away is no news.
-                let _ = answer_all(&dir, stream).await;
+                // Ignore clients that disconnect.
+                let _ = serve_connection(&dir, stream).await;
             });
         }
     })
 }
 
 /// Answers the requests of one connection.
-async fn answer_all(dir: &Path, mut stream: TcpStream) -> Result<()> {
+async fn serve_connection(dir: &Path, mut stream: TcpStream) -> Result<()> {
     let mut bytes = Vec::new();
     while let Some(head) = request(&mut stream, &mut bytes).await? {
         let mut words = head.split(' ');
@@ -59,16 +60,16 @@ async fn answer_all(dir: &Path, mut stream: TcpStream) -> Result<()> {
         let name = path.rsplit('/').next().unwrap_or("");
         if method != "GET" {
             stream
-                .write_all(whole("201 Created", "{}").as_bytes())
+                .write_all(http_response("201 Created", "{}").as_bytes())
                 .await?;
         } else if query.contains("watch=") {
             return watch(&dir.join(format!("{name}.watch")), &mut stream).await;
         } else {
-            let answer = match std::fs::read_to_string(dir.join(format!("{name}.json"))) {
-                Ok(text) => whole("200 OK", &text),
-                Err(_) => whole("404 Not Found", "{}"),
+            let response = match std::fs::read_to_string(dir.join(format!("{name}.json"))) {
+                Ok(text) => http_response("200 OK", &text),
+                Err(_) => http_response("404 Not Found", "{}"),
             };
-            stream.write_all(answer.as_bytes()).await?;
+            stream.write_all(response.as_bytes()).await?;
         }
     }
     Ok(())
@@ -90,33 +91,33 @@ async fn request(stream: &mut TcpStream, bytes: &mut Vec<u8>) -> Result<Option<S
                 return Ok(Some(head.to_owned()));
             }
         }
-        anyhow::ensure!(bytes.len() < MAX_REQUEST, "a request without an end");
+        anyhow::ensure!(bytes.len() < MAX_REQUEST, "the request is too large");
         if stream.read_buf(bytes).await? == 0 {
             return Ok(None);
         }
     }
 }
 
-/// Tells each line that the file gets, until the client goes.
+/// Streams each line appended to the file, until the client disconnects.
 async fn watch(file: &Path, stream: &mut TcpStream) -> Result<()> {
     let head =
         "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n";
     stream.write_all(head.as_bytes()).await?;
-    let told = |text: &str| text.rfind('\n').map_or(0, |end| end + 1);
-    let mut seen = told(&std::fs::read_to_string(file).unwrap_or_default());
+    let complete_length = |text: &str| text.rfind('\n').map_or(0, |end| end + 1);
+    let mut seen = complete_length(&std::fs::read_to_string(file).unwrap_or_default());
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let text = std::fs::read_to_string(file).unwrap_or_default();
-        let end = told(&text);
-        if let Some(news) = text.get(seen..end).filter(|news| !news.is_empty()) {
-            let chunk = format!("{:x}\r\n{news}\r\n", news.len());
+        let end = complete_length(&text);
+        if let Some(added) = text.get(seen..end).filter(|added| !added.is_empty()) {
+            let chunk = format!("{:x}\r\n{added}\r\n", added.len());
             stream.write_all(chunk.as_bytes()).await?;
             seen = end;
         }
     }
 }
 
-fn whole(status: &str, body: &str) -> String {
+fn http_response(status: &str, body: &str) -> String {
     let length = body.len();
     format!(
         "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"

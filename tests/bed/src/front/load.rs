@@ -1,6 +1,7 @@
-//! New clients, so many a second, each with a connection, a handshake, a request and a limit of its own: who failed, and how?
+//! A load generator: starts clients at a fixed rate, each with its own connection, handshake,
+//! request and timeout, and records which failed and how.
 //!
-//! Invariant: a client starts when it is due, whatever became of those before it.
+//! Invariant: a client starts on schedule, whatever happened to the earlier ones.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -25,43 +26,43 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::tls;
 
-/// Most bytes of an answer.
-const MAX_ANSWER: u64 = 64 * 1024;
+/// Maximum size of a response.
+const MAX_RESPONSE: u64 = 64 * 1024;
 
-/// Where clients go, and whom they believe.
+/// Where clients connect, and which CA they trust.
 #[derive(Debug, Clone, Args)]
 pub(super) struct TargetOptions {
-    /// What is asked for; the host is an address
+    /// The URL to request; the host is an address
     #[arg(long, value_name = "https://ADDRESS:PORT/PATH")]
     url: String,
-    /// Whom the clients believe
+    /// The CA that the clients trust
     #[arg(long, value_name = "FILE")]
     ca: PathBuf,
-    /// The name that certificates must bear instead of the address
+    /// The name that certificates must contain instead of the address
     #[arg(long, value_name = "NAME")]
     server_name: Option<String>,
 }
 
-/// What the load is told on its command line.
+/// Command-line options of the load generator.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct LoadOptions {
     #[command(flatten)]
     target: TargetOptions,
-    /// New clients a second
+    /// New clients per second
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=1000))]
     rate: u32,
-    /// For so long clients start
+    /// For how long clients are started
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=3600))]
     seconds: u32,
-    /// The time that each client gives itself, in all
+    /// Total timeout of each client
     #[arg(long, value_name = "DURATION", default_value = "3s", value_parser = duration)]
     limit: Duration,
-    /// Takes one line of JSON for each request
+    /// Output file, with one line of JSON for each request
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
 }
 
-/// What became of a client.
+/// The result of one client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 struct Line {
     /// When it started, in milliseconds since 1970.
@@ -69,13 +70,13 @@ struct Line {
     /// How long it took.
     ms: u128,
     ok: bool,
-    /// Who answered: the first word of the answer.
+    /// The server that responded: the first word of the response body.
     server: Option<String>,
-    /// What it was about, and what went wrong: `connect refused`, `tls timeout`, `http reset`, `status 500`.
+    /// The phase and the error: `connect refused`, `tls timeout`, `http reset`, `status 500`.
     error: Option<String>,
 }
 
-/// Where all clients go.
+/// The server that all clients connect to.
 pub(super) struct Target {
     address: SocketAddr,
     path: String,
@@ -83,26 +84,26 @@ pub(super) struct Target {
     config: Arc<ClientConfig>,
 }
 
-/// Starts clients at their times, waits for all, and sums up.
+/// Starts the clients on schedule, waits for all of them, and prints a summary.
 pub(crate) fn run(options: &LoadOptions) -> Result<()> {
     let target = Rc::new(Target::new(&options.target)?);
     let limit = options.limit;
     let out = File::create(&options.out);
     let out = out.with_context(|| format!("make {}", options.out.display()))?;
-    let books = Rc::new(RefCell::new((out, Vec::new())));
+    let results = Rc::new(RefCell::new((out, Vec::new())));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()?;
     let clients = LocalSet::new();
     let start = tokio::time::Instant::now();
     for number in 0..options.rate * options.seconds {
-        let (target, books) = (target.clone(), books.clone());
+        let (target, results) = (target.clone(), results.clone());
         let due = start + Duration::from_secs(number.into()) / options.rate;
         clients.spawn_local(async move {
             tokio::time::sleep_until(due).await;
             let line = client(&target, limit).await;
-            let (out, lines) = &mut *books.borrow_mut();
-            // Written at once: a load that is killed leaves what it saw.
+            let (out, lines) = &mut *results.borrow_mut();
+            // Written immediately, so that the results survive if the load generator is killed.
             if let Ok(text) = serde_json::to_string(&line) {
                 let _ = writeln!(out, "{text}");
             }
@@ -110,7 +111,7 @@ pub(crate) fn run(options: &LoadOptions) -> Result<()> {
         });
     }
     runtime.block_on(clients);
-    println!("{}", summary(&books.borrow().1));
+    println!("{}", summary(&results.borrow().1));
     Ok(())
 }
 
@@ -134,7 +135,7 @@ impl Target {
         })
     }
 
-    /// Connects and shakes hands; `phase` says what it is about.
+    /// Connects and completes the TLS handshake, updating `phase` as it goes.
     pub(super) async fn connect(
         &self,
         phase: &Cell<&'static str>,
@@ -161,41 +162,41 @@ async fn client(target: &Target, limit: Duration) -> Line {
     let start_ms = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
     let start = Instant::now();
     let phase = Cell::new("connect");
-    let asked = tokio::time::timeout(limit, ask(target, &phase)).await;
+    let result = tokio::time::timeout(limit, send_request(target, &phase)).await;
     let ms = start.elapsed().as_millis();
-    let answer = match asked {
+    let response = match result {
         Err(_) => Err(format!("{} timeout", phase.get())),
         Ok(Err(error)) => Err(format!("{} {}", phase.get(), reason(&error))),
-        Ok(Ok(text)) => judge(&text),
+        Ok(Ok(text)) => parse_response(&text),
     };
     Line {
         start_ms: start_ms.unwrap_or_default().as_millis(),
         ms,
-        ok: answer.is_ok(),
-        server: answer.as_ref().ok().cloned(),
-        error: answer.err(),
+        ok: response.is_ok(),
+        server: response.as_ref().ok().cloned(),
+        error: response.err(),
     }
 }
 
-async fn ask(target: &Target, phase: &Cell<&'static str>) -> std::io::Result<String> {
+async fn send_request(target: &Target, phase: &Cell<&'static str>) -> std::io::Result<String> {
     let mut stream = target.connect(phase).await?;
     stream.write_all(target.request("close").as_bytes()).await?;
-    let mut answer = Vec::new();
-    // The answer says its length, and this end hangs up: no time goes into the server's end of it.
-    while !is_whole(&answer) {
+    let mut response = Vec::new();
+    // Stop at Content-Length and close from this side, so the server's shutdown is not timed.
+    while !is_complete(&response) {
         let mut part = [0; 4096];
         let count = stream.read(&mut part).await?;
-        if count == 0 || answer.len() as u64 > MAX_ANSWER {
+        if count == 0 || response.len() as u64 > MAX_RESPONSE {
             return Err(ErrorKind::UnexpectedEof.into());
         }
-        answer.extend_from_slice(&part[..count]);
+        response.extend_from_slice(&part[..count]);
     }
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    Ok(String::from_utf8_lossy(&response).into_owned())
 }
 
-/// True when head and body are there.
-fn is_whole(answer: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(answer);
+/// Whether the head and the whole body have arrived.
+fn is_complete(response: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(response);
     let Some((head, body)) = text.split_once("\r\n\r\n") else {
         return false;
     };
@@ -207,10 +208,10 @@ fn is_whole(answer: &[u8]) -> bool {
     body.len() >= length.unwrap_or(0)
 }
 
-/// Who answered, or the status where it is no good one.
-pub(super) fn judge(answer: &str) -> Result<String, String> {
-    let status = answer.split(' ').nth(1).unwrap_or("none");
-    let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+/// Returns the name of the server that responded, or the status if it is not 200.
+pub(super) fn parse_response(response: &str) -> Result<String, String> {
+    let status = response.split(' ').nth(1).unwrap_or("none");
+    let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
     match status {
         "200" => Ok(body.split_whitespace().next().unwrap_or("?").to_owned()),
         _ => Err(format!("status {status}")),
@@ -243,9 +244,12 @@ fn summary(lines: &[Line]) -> String {
     }
     let failed: u32 = errors.values().sum();
     let each = |counts: &BTreeMap<&str, u32>, count_first: bool| {
-        let each = counts.iter().map(|(name, count)| match count_first {
-            true => format!("{count} {name}"),
-            false => format!("{name} {count}"),
+        let each = counts.iter().map(|(name, count)| {
+            if count_first {
+                format!("{count} {name}")
+            } else {
+                format!("{name} {count}")
+            }
         });
         each.collect::<Vec<_>>().join(", ")
     };
@@ -279,12 +283,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn answers_are_told_apart() {
+    fn responses_are_parsed() {
         let ok = "HTTP/1.1 200 OK\r\ncontent-length: 12\r\n\r\nm2 10.0.0.1\n";
-        assert!(is_whole(ok.as_bytes()) && !is_whole(&ok.as_bytes()[..ok.len() - 1]));
-        assert_eq!(judge(ok), Ok("m2".to_owned()));
+        assert!(is_complete(ok.as_bytes()) && !is_complete(&ok.as_bytes()[..ok.len() - 1]));
+        assert_eq!(parse_response(ok), Ok("m2".to_owned()));
         let bad = "HTTP/1.1 500 Internal Server Error\r\nContent-Length: 0\r\n\r\n";
-        assert_eq!(judge(bad), Err("status 500".to_owned()));
+        assert_eq!(parse_response(bad), Err("status 500".to_owned()));
     }
 
     #[test]

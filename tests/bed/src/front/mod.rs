@@ -1,7 +1,7 @@
-//! Both ends of a front end under test: servers that answer as an apiserver does, and clients that keep books.
+//! Both sides of a front end under test: mock apiservers, and clients that record their results.
 //!
-//! They are meant for guests and namespaces alike, so they are cheap: one thread, one handshake for each connection, and
-//! certificates that are given to them (P-256 costs the least).
+//! They run in VM guests as well as in namespaces, so they are cheap: one thread, one handshake per
+//! connection, and certificates supplied by the caller (P-256 is the cheapest).
 
 mod apiserver;
 mod hold;

@@ -1,4 +1,5 @@
-//! TLS for the two ends. Sessions are never resumed: every connection is a whole handshake, as a new client's is.
+//! TLS for the mock servers and clients. Sessions are never resumed, so every connection makes a
+//! full handshake, like a new client.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -28,7 +29,7 @@ pub(super) fn server(cert: &Path, key: &Path) -> Result<Arc<ServerConfig>> {
     Ok(Arc::new(config))
 }
 
-/// A client that believes these authorities.
+/// A client that trusts the CAs in this file.
 pub(super) fn client(ca: &Path) -> Result<Arc<ClientConfig>> {
     let named = || format!("read {}", ca.display());
     let mut roots = RootCertStore::empty();
@@ -44,7 +45,8 @@ pub(super) fn client(ca: &Path) -> Result<Arc<ClientConfig>> {
     Ok(Arc::new(config))
 }
 
-/// A process's first random numbers take most of a second in a guest. Whoever listens, or begins a load, has that behind it.
+/// A process's first random numbers take most of a second in a VM guest, so draw them before
+/// listening or starting a load.
 fn warm_up(provider: &CryptoProvider) -> Result<()> {
     let drawn = provider.secure_random.fill(&mut [0]);
     ensure!(drawn.is_ok(), "there are no random numbers");

@@ -1,6 +1,6 @@
 //! What runs the static pods of a test host: the kubelet stand-in, or containerd and the kubelet.
 //!
-//! Invariant: an agent lives and dies with its host, so it is never looked at, only collected.
+//! Invariant: an agent starts and dies with its host, so it is never monitored, only reaped.
 
 use anyhow::Result;
 
@@ -14,7 +14,7 @@ use crate::kubernetes::KubernetesConfig;
 pub(super) enum Agent {
     /// The stand-in.
     StandIn(KubeletConfig, Daemon),
-    /// containerd and the kubelet, in this order; none while a start has failed.
+    /// containerd and the kubelet, in this order; empty after a failed start.
     Real(KubernetesConfig, Vec<Daemon>),
 }
 
@@ -28,8 +28,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Collects the processes, which died with their host.
-    pub(super) fn collect(&mut self) {
+    /// Reaps the processes, which died with their host.
+    pub(super) fn reap(&mut self) {
         match self {
             Agent::StandIn(_, daemon) => drop(daemon.wait()),
             Agent::Real(_, daemons) => daemons.drain(..).for_each(|mut daemon| drop(daemon.wait())),

@@ -1,13 +1,14 @@
-//! Starting and ending the processes that hold a test host's namespaces.
+//! Starts and kills the processes that hold a test host's namespaces.
 //!
-//! Invariant: the host's first process ends with the bed's program, and with it all the others.
+//! Invariant: the host's first process exits with the process that created the bed, and takes all
+//! the others with it.
 
 use std::ffi::OsStr;
 use std::fs;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow};
 use rustix::process::Signal;
 
 use super::machine::Host;
@@ -22,21 +23,22 @@ pub(super) const START_DEADLINE: Duration = Duration::from_secs(30);
 pub(super) struct Boot {
     /// `unshare`, whose standard input is the pipe that keeps the host alive.
     unshare: Child,
-    /// The host's process 1, as numbered on the machine.
+    /// The host's PID 1, by its PID on the machine.
     pub(super) init: i32,
 }
 
 impl Host {
-    pub(super) fn boot(&self) -> Result<Boot> {
+    /// Returns the command that starts a host without systemd.
+    fn prepare_init(&self) -> Result<Command> {
         let ready = self.dir.join("ready");
-        for stale in [&ready, &self.dir.join(clock::IN_FORCE)] {
+        for stale in [&ready, &self.dir.join(clock::APPLIED)] {
             let _ = fs::remove_file(stale);
         }
         let spec = HostSpec {
             hostname: self.config.name.clone(),
             root: self.root(),
             directories: self.config.directories.clone(),
-            ready: ready.clone(),
+            ready,
         };
         let spec_path = self.dir.join("host.json");
         let spec = serde_json::to_vec(&spec).context("encode the host's description")?;
@@ -44,7 +46,6 @@ impl Host {
         let (program, arguments, environment) = self
             .program
             .parts(&["host-init", &spec_path.to_string_lossy()])?;
-        let log = self.open_log("host")?;
         let mut command = Command::new("nsenter");
         command
             .arg(format!("--net=/run/netns/{}", self.names.host(self.name())))
@@ -53,7 +54,27 @@ impl Host {
             .arg("--")
             .arg(program)
             .args(arguments)
-            .envs(environment)
+            .envs(environment);
+        Ok(command)
+    }
+
+    /// Returns the host's PID 1 once commands can enter its namespaces.
+    fn find_init(&self, unshare: &Child) -> Option<i32> {
+        if self.has_systemd() {
+            return self.systemd_pid();
+        }
+        let init = proc::children(id(unshare)).first().copied();
+        init.filter(|_| self.dir.join("ready").exists())
+    }
+
+    pub(super) fn boot(&self) -> Result<Boot> {
+        let mut command = if self.has_systemd() {
+            self.prepare_boot()?
+        } else {
+            self.prepare_init()?
+        };
+        let log = self.open_log("host")?;
+        command
             .stdin(Stdio::piped())
             .stdout(log.try_clone().context("share the host's log")?)
             .stderr(log);
@@ -61,14 +82,10 @@ impl Host {
             .spawn()
             .map_err(|error| exec::explain_start(&command, error))?;
         let started = wait::until("the host to be ready", START_DEADLINE, || {
-            if let Some(status) = unshare.try_wait().context("look at unshare")? {
+            if let Some(status) = unshare.try_wait().context("query the status of unshare")? {
                 return Ok(Err(anyhow!("unshare ended with {status}")));
             }
-            let init = proc::children(id(&unshare)).first().copied();
-            match (ready.exists(), init) {
-                (true, Some(init)) => Ok(Ok(init)),
-                _ => bail!("not yet"),
-            }
+            self.find_init(&unshare).map(Ok).context("not yet")
         });
         match started.and_then(|inner| inner) {
             Ok(init) => Ok(Boot { unshare, init }),
@@ -82,14 +99,14 @@ impl Host {
 }
 
 impl Boot {
-    /// Kills process 1; the kernel kills the others, and `unshare` ends after the last of them.
+    /// Kills PID 1; the kernel kills the others, and `unshare` exits after the last of them.
     pub(super) fn kill(mut self) {
-        // The dead have no namespaces to be found by.
-        let inhabitants = proc::inhabitants(self.init);
+        // List them first: dead processes can't be found by their namespaces.
+        let processes = proc::host_processes(self.init);
         proc::signal(self.init, Signal::KILL);
         while let Ok(None) = self.unshare.try_wait() {
-            proc::wake_parents(&inhabitants);
-            std::thread::sleep(wait::LOOK);
+            proc::wake_parents(&processes);
+            std::thread::sleep(wait::POLL_INTERVAL);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A program that stays on a test host.
+//! A background process on a test host.
 //!
 //! Invariant: signals reach the program itself, not the `nsenter` that started it.
 
@@ -10,7 +10,7 @@ use rustix::process::Signal;
 use super::boot::id;
 use crate::proc;
 
-/// A program that was started on a host. It goes on when this value is dropped, until the host ends.
+/// A process started on a host. Dropping this value leaves it running until the host stops.
 #[derive(Debug)]
 pub struct Daemon {
     pub(super) nsenter: Child,
@@ -25,7 +25,7 @@ impl Daemon {
         }
     }
 
-    /// Kills the program with SIGKILL and waits for its end.
+    /// Kills the program with SIGKILL and waits for it to exit.
     ///
     /// # Errors
     /// Waiting fails.
@@ -34,7 +34,7 @@ impl Daemon {
         self.wait()
     }
 
-    /// Waits for the program's end.
+    /// Waits for the program to exit.
     ///
     /// # Errors
     /// Waiting fails.
@@ -45,10 +45,10 @@ impl Daemon {
     /// Returns the exit status if the program has ended.
     ///
     /// # Errors
-    /// Looking fails.
+    /// The status can't be queried.
     pub fn try_wait(&mut self) -> Result<Option<ExitStatus>> {
         self.nsenter
             .try_wait()
-            .context("look at a program on a host")
+            .context("query the status of a program on a host")
     }
 }

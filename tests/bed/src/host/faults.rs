@@ -1,6 +1,6 @@
-//! What can befall a test host: power failure, freeze, a pulled cable, a full disk, a wrong clock.
+//! Fault injection for test hosts: power failure, freeze, pulled cable, full disk, clock skew.
 //!
-//! Invariant: each fault has its opposite, and undoing it leaves nothing of it.
+//! Invariant: each fault can be undone without leaving a trace.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -14,23 +14,45 @@ use super::boot::START_DEADLINE;
 use super::machine::Host;
 use crate::{clock, proc, wait};
 
-/// What fills a disk to the last byte.
+/// The file that fills a disk.
 const BALLAST: &str = ".testbed-ballast";
 
 impl Host {
     /// Kills every process of the host with SIGKILL and returns when none is left. Peers see closed
-    /// connections; [`Host::cut`] the cable first for a power failure, where they see silence.
+    /// connections, unlike after [`Host::power_off`].
     pub fn kill_all(&self) {
         let mut state = self.state();
         if let Some(boot) = state.boot.take() {
             boot.kill();
         }
         if let Some(agent) = &mut state.agent {
-            agent.collect();
+            agent.reap();
             if agent.is_real() {
-                self.forget_cgroup();
+                self.remove_cgroup();
             }
         }
+        if self.has_systemd() {
+            self.remove_cgroup();
+        }
+    }
+
+    /// Cuts the power: peers see silence. Unsynced writes survive in the machine's page cache.
+    ///
+    /// # Errors
+    /// `ip` fails.
+    pub fn power_off(&self) -> Result<()> {
+        self.cut()?;
+        self.kill_all();
+        Ok(())
+    }
+
+    /// Boots the host from its disk after [`Host::power_off`].
+    ///
+    /// # Errors
+    /// It does not start.
+    pub fn power_on(&self) -> Result<()> {
+        self.heal()?;
+        self.start()
     }
 
     /// Stops every process of the host with SIGSTOP; its kernel still answers.
@@ -51,7 +73,7 @@ impl Host {
         })
     }
 
-    /// Lets a frozen host go on.
+    /// Resumes a frozen host.
     ///
     /// # Errors
     /// The host is down.
@@ -91,22 +113,22 @@ impl Host {
         self.names.set_port(self.index, true)
     }
 
-    /// Loses every packet between this host and another of the same bed, in both directions.
+    /// Drops every packet between this host and another of the same bed, in both directions.
     ///
     /// # Errors
     /// `ip` fails.
     pub fn partition(&self, other: &Host) -> Result<()> {
-        self.names.lose_towards(self.name(), other.index)?;
-        self.names.lose_towards(other.name(), self.index)
+        self.names.blackhole(self.name(), other.index)?;
+        self.names.blackhole(other.name(), self.index)
     }
 
     /// Undoes [`Host::partition`].
     ///
     /// # Errors
     /// There was no partition, or `ip` fails.
-    pub fn reunite(&self, other: &Host) -> Result<()> {
-        self.names.find_again(self.name(), other.index)?;
-        self.names.find_again(other.name(), self.index)
+    pub fn heal_partition(&self, other: &Host) -> Result<()> {
+        self.names.remove_blackhole(self.name(), other.index)?;
+        self.names.remove_blackhole(other.name(), self.index)
     }
 
     /// Fills the disk under /var/lib/etcd until not one more byte fits.
@@ -147,27 +169,27 @@ impl Host {
         fs::remove_file(&path).with_context(|| format!("remove {}", path.display()))
     }
 
-    /// Sets the wall clock of all the host's processes this many seconds ahead, or back with a
-    /// negative number, now and after each start; 0 makes it right again. A new process has the
-    /// true time for its first milliseconds. Clocks that only measure durations go on as they are.
+    /// Sets the wall clock of all the host's processes this many seconds ahead (or back, if
+    /// negative), now and after each start; 0 removes the skew. A new process sees the true time
+    /// for its first milliseconds. Monotonic clocks are not affected.
     ///
     /// # Errors
-    /// The host is down, the machine is no x86_64, or its kernel forbids it.
+    /// The host is down, the machine is not x86_64, or its kernel forbids it.
     pub fn skew_clock(&self, seconds: i32) -> Result<()> {
         self.init()?;
-        clock::wish(&self.dir, seconds)?;
-        wait::until("the clock skew to be in force", START_DEADLINE, || {
-            let found = clock::in_force(&self.dir)?;
+        clock::request_skew(&self.dir, seconds)?;
+        wait::until("the clock skew to be applied", START_DEADLINE, || {
+            let found = clock::applied_skew(&self.dir)?;
             ensure!(found == seconds, "the skew is {found} s");
             Ok(())
         })
     }
 }
 
-/// Returns the processes of a host without its first one, which must never stop: it is the one
-/// that notices the end of the bed's program.
+/// Returns the processes of a host except its first one, which must never be stopped: it is the one
+/// that notices when the process that created the bed exits.
 fn others(init: i32) -> Vec<i32> {
-    let mut pids = proc::inhabitants(init);
+    let mut pids = proc::host_processes(init);
     pids.retain(|pid| *pid != init);
     pids
 }

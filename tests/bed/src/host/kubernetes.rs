@@ -21,13 +21,13 @@ use crate::wait;
 const DEADLINE: Duration = Duration::from_secs(120);
 
 impl Host {
-    /// Starts containerd and the real kubelet, now and whenever the host is started again. The kubelet
-    /// watches `/etc/kubernetes/manifests` and has no apiserver of its own. Takes some seconds. Logs are `containerd` and
-    /// `kubelet`.
+    /// Starts containerd and the real kubelet, now and whenever the host is started again. The
+    /// kubelet watches `/etc/kubernetes/manifests` and has no apiserver. Takes some seconds. The
+    /// logs are `containerd` and `kubelet`.
     ///
     /// # Errors
-    /// The host is down or has a kubelet already, `scripts/kubernetes` did not run, or one of the two
-    /// does not start; the error tells its log.
+    /// The host is down or has a kubelet already, `scripts/kubernetes` did not run, or one of the
+    /// two does not start; the error includes its log.
     pub fn start_kubernetes(&self, config: KubernetesConfig) -> Result<()> {
         let init = self.init()?;
         if self.state().agent.is_some() {
@@ -38,17 +38,19 @@ impl Host {
         Ok(())
     }
 
-    /// Gives the host's containerd an image from an archive.
+    /// Imports an image archive into the containerd of a host with systemd.
     ///
     /// # Errors
     /// There is no containerd, or it refuses the archive.
     pub fn import_image(&self, archive: &Path) -> Result<()> {
-        let ctr = Binaries::find().containerd("ctr")?;
-        kubernetes::import_archive(self, self.init()?, &ctr, archive)
+        let inside = "/var/tmp/image.tar";
+        fs::copy(archive, self.path(inside)).context("copy the archive")?;
+        self.check(&["ctr", "--namespace=k8s.io", "images", "import", inside])
+            .map(drop)
     }
 
-    /// Returns the log of a container of a pod in `kube-system` under the real kubelet, all its runs
-    /// that the kubelet keeps one after the other.
+    /// Returns the log of a container of a pod in `kube-system` under the real kubelet: all runs
+    /// that the kubelet has kept, concatenated.
     pub fn container_log(&self, pod: &str, container: &str) -> String {
         let name = format!("kube-system_{pod}-{}_", self.name());
         let pods = self.path("/var/log/pods");
@@ -72,13 +74,13 @@ impl Host {
         init: i32,
         config: &KubernetesConfig,
     ) -> Result<Vec<Daemon>> {
-        self.seclude(init)?;
-        kubernetes::stock(&self.path("/var/lib/containerd"))?;
+        self.isolate(init)?;
+        kubernetes::seed_images(&self.path("/var/lib/containerd"))?;
         let containerd = self.spawn_containerd(init)?;
         let ctr = Binaries::find().containerd("ctr")?;
         kubernetes::import(self, init, &ctr, &config.images)
             .with_context(|| self.log("containerd"))?;
-        let kubelet = self.spawn_real_kubelet(init, config)?;
+        let kubelet = self.spawn_real_kubelet(init)?;
         Ok(vec![containerd, kubelet])
     }
 
@@ -111,7 +113,7 @@ impl Host {
         Ok(daemon)
     }
 
-    fn spawn_real_kubelet(&self, init: i32, config: &KubernetesConfig) -> Result<Daemon> {
+    fn spawn_real_kubelet(&self, init: i32) -> Result<Daemon> {
         let kubernetes = Kubernetes::find();
         let file = self.dir.join("kubelet.yaml");
         fs::write(&file, kubernetes::kubelet_configuration())
@@ -122,7 +124,6 @@ impl Host {
             &file.to_string_lossy(),
             self.name(),
             self.address(),
-            config.registration,
         ));
         let mut daemon = self.spawn_command("kubelet", command)?;
         wait::until("the kubelet to answer", DEADLINE, || {

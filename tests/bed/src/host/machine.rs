@@ -18,13 +18,14 @@ use super::agent::Agent;
 use super::boot::{Boot, enter};
 use super::config::HostConfig;
 use super::daemon::Daemon;
-use super::login::Door;
+use super::sshd::Sshd;
+use super::systemd;
 use crate::exec::{self, Output};
 use crate::net::Names;
 use crate::program::Program;
 
-/// A test host. All methods may be called from any thread; they block, for milliseconds unless
-/// their description says more.
+/// A test host. All methods may be called from any thread. They block, but only for milliseconds
+/// unless documented otherwise.
 #[derive(Debug)]
 pub struct Host {
     pub(super) config: HostConfig,
@@ -40,8 +41,8 @@ pub(super) struct State {
     pub(super) boot: Option<Boot>,
     /// Runs as long as the host.
     pub(super) agent: Option<Agent>,
-    /// Who logs in comes through it.
-    pub(super) door: Option<Door>,
+    /// The host's sshd, if it was started.
+    pub(super) sshd: Option<Sshd>,
 }
 
 impl Host {
@@ -54,9 +55,12 @@ impl Host {
     ) -> Result<Host> {
         let dir = data.join(&config.name);
         let root = dir.join("root");
-        if let Some((place, bytes)) = config.disk {
-            fs::create_dir_all(root.join(place)).context("make the disk's directory")?;
-            mount_disk(&root.join(place), bytes)?;
+        if config.has_systemd {
+            systemd::mount_disk(&dir)?;
+        }
+        if let Some((mount_point, bytes)) = config.disk {
+            fs::create_dir_all(root.join(mount_point)).context("make the disk's directory")?;
+            mount_disk(&root.join(mount_point), bytes)?;
         }
         for directory in &config.directories {
             let path = root.join(directory.strip_prefix("/").unwrap_or(directory));
@@ -65,21 +69,27 @@ impl Host {
         let manifests = root.join("etc/kubernetes/manifests");
         fs::create_dir_all(&manifests).context("make the manifest directory")?;
         fs::create_dir_all(dir.join("logs")).context("make the log directory")?;
-        // kubeadm gives the data directory this mode, and etcd warns about any other.
-        set_mode(&root.join("var/lib/etcd"), 0o700)?;
+        if !config.has_systemd {
+            // kubeadm gives the data directory this mode, and etcd warns about any other.
+            set_mode(&root.join("var/lib/etcd"), 0o700)?;
+        }
         fs::write(root.join("etc/hostname"), format!("{}\n", config.name))
             .context("write the host name")?;
-        // Without a server named, resolvers ask the host itself and are refused at once.
+        // With no name server listed, resolvers query localhost and fail immediately.
         fs::write(root.join("etc/resolv.conf"), "").context("write resolv.conf")?;
         names.make_host(&config.name, index)?;
-        Ok(Host {
+        let host = Host {
             config,
             index,
             names,
             dir,
             program,
             state: Mutex::default(),
-        })
+        };
+        if host.has_systemd() {
+            host.personalize()?;
+        }
+        Ok(host)
     }
 
     /// Returns the host's name.
@@ -98,14 +108,15 @@ impl Host {
     }
 
     /// Returns the directory on the machine that holds the host's private files, so that its
-    /// `/etc/kubernetes` is `root()/etc/kubernetes`; likewise `/var/lib/containerd`, `/var/lib/etcd`,
-    /// `/var/lib/etcdha`, `/var/lib/kubelet`, `/var/log`, `/etc/hosts`, `/etc/resolv.conf` and
-    /// `/etc/hostname`.
+    /// `/etc/kubernetes` is `root()/etc/kubernetes`; likewise `/var/lib/containerd`,
+    /// `/var/lib/etcd`, `/var/lib/etcdha`, `/var/lib/kubelet`, `/var/log`, `/etc/hosts`,
+    /// `/etc/resolv.conf` and `/etc/hostname`. For a host with systemd it holds everything but
+    /// /run, even while it is off.
     pub fn root(&self) -> PathBuf {
         self.dir.join("root")
     }
 
-    /// Returns the place on the machine of an absolute path in one of the private directories.
+    /// Maps an absolute path in one of the private directories to its path on the machine.
     pub fn path(&self, on_host: impl AsRef<Path>) -> PathBuf {
         let on_host = on_host.as_ref();
         self.root()
@@ -119,17 +130,24 @@ impl Host {
         self.dir.join("logs")
     }
 
-    /// Returns a log's text, or nothing while there is none.
+    /// Returns a log's text, or an empty string if it does not exist yet.
     pub fn log(&self, name: &str) -> String {
         let bytes = fs::read(self.logs().join(format!("{name}.log"))).unwrap_or_default();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 
-    /// Starts the host, and its kubelet or stand-in and its sshd if it had one. A started host is left alone.
+    /// Starts the host, and its kubelet or stand-in and its sshd if it had them. Does nothing if
+    /// the host is already up.
     ///
     /// # Errors
-    /// The namespaces cannot be made, because this is not root or a tool is missing.
+    /// The namespaces cannot be created, because the process is not root or a tool is missing.
     pub fn start(&self) -> Result<()> {
+        self.launch()?;
+        self.wait_booted()
+    }
+
+    /// As [`Host::start`], without waiting for systemd's services.
+    pub(crate) fn launch(&self) -> Result<()> {
         let mut state = self.state();
         if state.boot.is_some() {
             return Ok(());
@@ -143,7 +161,7 @@ impl Host {
             agent.restart(self, init)?;
         }
         drop(state);
-        self.reopen_login()
+        self.restart_sshd()
     }
 
     /// Returns whether the host is started.
@@ -152,7 +170,8 @@ impl Host {
     }
 
     /// Returns a command that will run on the host, in its namespaces and with its files. Its
-    /// environment is the machine's; killing it from here does not kill what it started.
+    /// environment is the machine's, or root's on a host with systemd. Killing it from here does
+    /// not kill what it started.
     ///
     /// # Errors
     /// The host is down.
@@ -160,13 +179,29 @@ impl Host {
         Ok(self.command_in(self.init()?, program))
     }
 
-    /// As [`Host::command`], for those who hold the host's state and know its first process.
-    #[expect(clippy::unused_self, reason = "it reads as what is done to the host")]
+    /// As [`Host::command`], for callers that hold the state lock and know the host's first
+    /// process.
     pub(crate) fn command_in(&self, init: i32, program: impl AsRef<OsStr>) -> Command {
-        enter(init, program)
+        if !self.has_systemd() {
+            return enter(init, program);
+        }
+        let mut command = Command::new("nsenter");
+        command
+            .arg(format!("--target={init}"))
+            .args([
+                "--net", "--mount", "--uts", "--pid", "--ipc", "--cgroup", "--",
+            ])
+            .arg(program)
+            .env_clear()
+            .envs([
+                ("PATH", systemd::PATH),
+                ("HOME", "/root"),
+                ("LANG", "C.UTF-8"),
+            ]);
+        command
     }
 
-    /// Runs a program on the host to its end, whatever its exit status.
+    /// Runs a program on the host to completion, whatever its exit status.
     ///
     /// # Errors
     /// The host is down, or the program cannot be started.
@@ -177,7 +212,7 @@ impl Host {
         exec::capture(self.command(program)?.args(arguments))
     }
 
-    /// Starts a program that stays, with both outputs in the log `name`.
+    /// Starts a program in the background, with stdout and stderr in the log `name`.
     ///
     /// # Errors
     /// The host is down, or the program cannot be started.
@@ -190,13 +225,22 @@ impl Host {
         self.spawn_command(name, command)
     }
 
-    /// Starts the bed's own program on the host, such as `["load", …]`, with both outputs in the log `name`.
+    /// Starts a `testbed` subcommand on the host, such as `["load", …]`, with stdout and stderr in
+    /// the log `name`. On a host with systemd it sees the machine's files: give it paths from
+    /// [`Host::path`].
     ///
     /// # Errors
     /// The host is down, or the program cannot be started.
     pub fn spawn_testbed(&self, name: &str, arguments: &[&str]) -> Result<Daemon> {
         let (program, arguments, environment) = self.program.parts(arguments)?;
-        let mut command = self.command(program)?;
+        let mut command = if self.has_systemd() {
+            let mut command = Command::new("nsenter");
+            command.arg(format!("--target={}", self.init()?));
+            command.args(["--net", "--uts", "--pid", "--"]).arg(program);
+            command
+        } else {
+            self.command(program)?
+        };
         command.args(arguments).envs(environment);
         self.spawn_command(name, command)
     }
@@ -212,16 +256,16 @@ impl Host {
         Ok(Daemon { nsenter: child })
     }
 
-    /// Ends everything, for good.
-    pub(crate) fn demolish(&self) {
+    /// Tears the host down permanently.
+    pub(crate) fn tear_down(&self) {
         self.kill_all();
-        if let Some((place, _)) = self.config.disk {
-            // What fails here is reported by the sweep of the slot that follows.
-            let _ = unmount(self.root().join(place), UnmountFlags::DETACH);
+        if let Some((mount_point, _)) = self.config.disk {
+            // A failure here is reported by the subsequent sweep of the slot.
+            let _ = unmount(self.root().join(mount_point), UnmountFlags::DETACH);
         }
     }
 
-    /// Returns the host's first process, as numbered on the machine.
+    /// Returns the PID, on the machine, of the host's first process.
     ///
     /// # Errors
     /// The host is down.
@@ -241,7 +285,7 @@ impl Host {
             .with_context(|| format!("open {}", path.display()))
     }
 
-    /// A test that panicked while it held the lock leaves a state that is good enough to clean up.
+    /// Ignores poisoning: after a test has panicked, the state is still good enough to clean up.
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,16 +1,17 @@
-//! A test host: what it is, how it starts, what runs on it, what befalls it.
+//! A test host: configuration, boot, the programs that run on it, and fault injection.
 
 mod agent;
 mod boot;
 mod config;
 mod daemon;
 mod faults;
+mod isolation;
 mod kubernetes;
-mod login;
 mod machine;
 mod pods;
-mod seclusion;
 mod service;
+mod sshd;
+mod systemd;
 
 pub(crate) use boot::enter;
 pub use config::HostConfig;

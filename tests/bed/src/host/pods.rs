@@ -11,7 +11,7 @@ use super::agent::Agent;
 use super::boot::{START_DEADLINE, enter};
 use super::daemon::Daemon;
 use super::machine::{Host, set_mode};
-use crate::kubelet::{KubeletConfig, PodStatus, Status};
+use crate::kubelet::{KubeletConfig, PodStatus, Status, restart_request};
 use crate::{kubernetes, wait};
 
 impl Host {
@@ -49,15 +49,36 @@ impl Host {
         Ok(daemon)
     }
 
+    /// Restarts the kubelet of a host with systemd, or makes the stand-in drop the state that a
+    /// kubelet loses in a restart. Containers keep running.
+    ///
+    /// # Errors
+    /// Neither runs on this host.
+    pub fn restart_kubelet(&self) -> Result<()> {
+        if self.has_systemd() {
+            return self.check(&["systemctl", "restart", "kubelet"]).map(drop);
+        }
+        let request = restart_request(&self.status_path());
+        fs::write(&request, []).context("ask the kubelet stand-in to restart")?;
+        wait::until_true("the kubelet stand-in to restart", START_DEADLINE, || {
+            !request.exists()
+        })
+    }
+
     fn status_path(&self) -> PathBuf {
         self.dir.join("kubelet.json")
     }
 
-    /// Returns what the kubelet, or its stand-in, tells about its pods.
+    /// Returns the pod status that the kubelet or its stand-in reports. A stock kubelet reports
+    /// nothing without an apiserver, so on a host with systemd these are the pods that have a
+    /// process.
     ///
     /// # Errors
     /// Neither runs on this host, or the kubelet does not answer.
     pub fn status(&self) -> Result<Status> {
+        if self.has_systemd() {
+            return Ok(kubernetes::running(self.init()?, self.name()));
+        }
         let real = self.state().agent.as_ref().is_some_and(Agent::is_real);
         if real {
             return kubernetes::status(self.init()?, self.name());
@@ -67,8 +88,8 @@ impl Host {
         serde_json::from_slice(&text).context("parse the kubelet stand-in's status")
     }
 
-    /// Returns the state of the pod of this name, if there is one: of the wanted one, if another of
-    /// its name is still ending.
+    /// Returns the status of the pod with this name, if there is one. If an old pod of the same
+    /// name is still terminating, the new one is preferred.
     ///
     /// # Errors
     /// As [`Host::status`].
@@ -78,28 +99,28 @@ impl Host {
         Ok(named.min_by_key(|pod| pod.terminating))
     }
 
-    /// Puts a static pod manifest where the kubelet looks, complete from the first moment.
+    /// Atomically writes a static pod manifest to the kubelet's manifest directory.
     ///
     /// # Errors
     /// The file cannot be written.
     pub fn write_manifest(&self, file: &str, text: &str) -> Result<()> {
-        let place = self.manifest_path(file);
+        let target = self.manifest_path(file);
         let staged = self.path("/etc/kubernetes").join(format!(".{file}.new"));
         fs::write(&staged, text).with_context(|| format!("write {}", staged.display()))?;
         set_mode(&staged, 0o600)?;
-        fs::rename(&staged, &place).with_context(|| format!("write {}", place.display()))
+        fs::rename(&staged, &target).with_context(|| format!("write {}", target.display()))
     }
 
-    /// Takes a static pod manifest away.
+    /// Removes a static pod manifest.
     ///
     /// # Errors
     /// There is none.
     pub fn remove_manifest(&self, file: &str) -> Result<()> {
-        let place = self.manifest_path(file);
-        fs::remove_file(&place).with_context(|| format!("remove {}", place.display()))
+        let target = self.manifest_path(file);
+        fs::remove_file(&target).with_context(|| format!("remove {}", target.display()))
     }
 
-    /// Returns the place on the machine of a static pod manifest.
+    /// Returns the path on the machine of a static pod manifest.
     pub fn manifest_path(&self, file: &str) -> PathBuf {
         self.path("/etc/kubernetes/manifests").join(file)
     }

@@ -1,10 +1,10 @@
-//! What does systemd do with a unit, as far as a test host without systemd can?
+//! Emulates a systemd service on a test host without systemd.
 //!
-//! The program of `ExecStart=` runs as `User=` with the variables of `EnvironmentFile=`, and is started
-//! again a second after each failure (`Restart=on-failure`).
-//! Source of the formats: systemd.service(5), systemd.syntax(7), systemd.exec(5).
+//! The program of `ExecStart=` runs as `User=` with the variables of `EnvironmentFile=`, and is
+//! restarted a second after each failure (`Restart=on-failure`). Source of the formats:
+//! systemd.service(5), systemd.syntax(7), systemd.exec(5).
 //!
-//! Invariant: a line that is not understood is an error, never left out.
+//! Invariant: a line that is not understood is an error, never ignored.
 
 use std::fs;
 
@@ -20,14 +20,14 @@ impl Host {
     /// The unit can't be read, or the host lacks its user or `setpriv` (Debian's util-linux).
     pub fn start_service(&self, unit: &str) -> Result<Daemon> {
         let text = fs::read_to_string(self.path(unit)).with_context(|| format!("read {unit}"))?;
-        let command = words(field(&text, "ExecStart")?)?;
+        let command = split_words(field(&text, "ExecStart")?)?;
         let (uid, gid) = self.account(field(&text, "User")?)?;
         let file = field(&text, "EnvironmentFile")?.replace("%%", "%");
         let variables = fs::read_to_string(self.path(&file)).context("read the variables")?;
         let mut argv: Vec<String> = [
             "sh",
             "-c",
-            // systemd goes on until the program ends well.
+            // systemd restarts the program until it exits successfully.
             "until \"$@\"; do sleep 1; done",
             "service",
             "setpriv",
@@ -38,7 +38,7 @@ impl Host {
         argv.extend(["--clear-groups", "--", "env", "-i"].map(str::to_owned));
         for line in variables.lines() {
             let (name, value) = line.split_once('=').context("a line without =")?;
-            let value = words(value)?;
+            let value = split_words(value)?;
             argv.push(format!(
                 "{name}={}",
                 value.first().map_or("", String::as_str)
@@ -50,7 +50,7 @@ impl Host {
         self.spawn(log, &argv)
     }
 
-    /// An account of the host's own `/etc/passwd`.
+    /// Looks up a user's UID and GID in the host's own `/etc/passwd`.
     fn account(&self, user: &str) -> Result<(u32, u32)> {
         let passwd = fs::read_to_string(self.path("/etc/passwd")).context("read /etc/passwd")?;
         let line = passwd
@@ -60,27 +60,27 @@ impl Host {
         let fields: Vec<&str> = line.split(':').collect();
         match fields.as_slice() {
             [_, _, uid, gid, ..] => Ok((uid.parse()?, gid.parse()?)),
-            _ => bail!("{line:?} is no account"),
+            _ => bail!("{line:?} is not an account"),
         }
     }
 }
 
-/// The only value of a key.
+/// Returns the value of a key that must occur exactly once.
 fn field<'a>(unit: &'a str, key: &str) -> Result<&'a str> {
     let start = format!("{key}=");
     let mut values = unit.lines().filter_map(|line| line.strip_prefix(&start));
     match (values.next(), values.next()) {
         (Some(value), None) => Ok(value),
         (found, _) => bail!(
-            "{key}= stands {} in the unit",
+            "{key}= occurs {} in the unit",
             found.map_or("nowhere", |_| "twice")
         ),
     }
 }
 
-/// Words parted at blanks, double quotes and backslashes taken away, `%%` and `$$` made single.
-fn words(line: &str) -> Result<Vec<String>> {
-    let mut words: Vec<String> = Vec::new();
+/// Splits at whitespace, removes double quotes and backslashes, and unescapes `%%` and `$$`.
+fn split_words(line: &str) -> Result<Vec<String>> {
+    let mut parts: Vec<String> = Vec::new();
     let (mut open, mut inside) = (false, false);
     let mut characters = line.chars();
     while let Some(character) = characters.next() {
@@ -89,10 +89,10 @@ fn words(line: &str) -> Result<Vec<String>> {
             continue;
         }
         if !open {
-            words.push(String::new());
+            parts.push(String::new());
             open = true;
         }
-        let word = words.last_mut().context("a word was begun")?;
+        let word = parts.last_mut().context("a word was begun")?;
         match character {
             '"' => inside = !inside,
             '\\' => word.extend(characters.next()),
@@ -104,7 +104,7 @@ fn words(line: &str) -> Result<Vec<String>> {
         bail!("a quote is not closed: {line}");
     }
     let single = |word: String| word.replace("%%", "%").replace("$$", "$");
-    Ok(words.into_iter().map(single).collect())
+    Ok(parts.into_iter().map(single).collect())
 }
 
 #[cfg(test)]
@@ -115,10 +115,10 @@ mod tests {
     fn a_command_line_is_read_as_systemd_reads_it() {
         let line = r#"/usr/bin/etcd --a=b "--log=/x/50%% $$HOME \"y\".log""#;
         assert_eq!(
-            words(line).unwrap(),
+            split_words(line).unwrap(),
             ["/usr/bin/etcd", "--a=b", "--log=/x/50% $HOME \"y\".log"]
         );
-        assert!(words("\"open").is_err() && words("'x'").is_err());
+        assert!(split_words("\"open").is_err() && split_words("'x'").is_err());
         assert!(field("User=a\nUser=b\n", "User").is_err());
         assert_eq!(field("[Service]\nUser=etcd\n", "User").unwrap(), "etcd");
     }

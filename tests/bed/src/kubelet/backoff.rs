@@ -1,11 +1,11 @@
-//! How long must a crashed container wait?
+//! Crash back-off of containers.
 //!
 //! Follows the kubelet (`doBackOff`, client-go's `flowcontrol.Backoff`): the first restart is
 //! immediate, later ones wait 10 s, 20 s and so on up to 5 min, counted from the container's end,
 //! and a container that kept running for twice the longest wait starts over.
 //!
-//! Invariant: the waits belong to a pod's UID and a container's name, and survive the removal of
-//! the manifest. So the same manifest written again goes on waiting, and a changed one does not.
+//! Invariant: the back-off is keyed by pod UID and container name, and survives the removal of the
+//! manifest. So rewriting the same manifest keeps the back-off, and changing it does not.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ struct Entry {
     updated: Instant,
 }
 
-/// The waits of all containers.
+/// The back-off state of all containers.
 #[derive(Debug, Default)]
 pub(crate) struct Backoff {
     finished: HashMap<String, Instant>,
@@ -27,12 +27,12 @@ pub(crate) struct Backoff {
 }
 
 impl Backoff {
-    /// Notes that a container has ended.
+    /// Records that a container has exited.
     pub(crate) fn ended(&mut self, key: &str, now: Instant) {
         self.finished.insert(key.to_owned(), now);
     }
 
-    /// Allows the start, and then counts it; or returns how much longer to wait.
+    /// Allows and records a start, or returns how much longer to wait.
     pub(crate) fn try_start(&mut self, key: &str, now: Instant) -> Result<(), Duration> {
         // A container that never ran has nothing to wait for.
         let Some(finished) = self.finished.get(key).copied() else {
@@ -83,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn another_identity_starts_at_once() {
+    fn another_uid_starts_immediately() {
         let mut backoff = Backoff::default();
         let now = Instant::now();
         backoff.ended("old", now);
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_run_forgives() {
+    fn a_long_run_resets_the_back_off() {
         let mut backoff = Backoff::default();
         let mut now = Instant::now();
         for _ in 0..3 {

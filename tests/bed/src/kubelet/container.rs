@@ -1,9 +1,10 @@
-//! One run of a container: its process, its probes, and its end.
+//! One run of a container: its process, its probes, and its termination.
 //!
 //! Invariant: a process that was told to stop is killed when its grace period is over.
 
 use std::cell::Cell;
 use std::fs::{self, File, Permissions};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -17,6 +18,7 @@ use super::pod::{Container, HostPath, Pod};
 use super::probe::{Probe, Verdict};
 use super::rootfs::{Mount, RootSpec};
 use super::run::Options;
+use super::traces;
 use crate::proc;
 use crate::program::Program;
 
@@ -27,7 +29,7 @@ const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 /// A running container.
 #[derive(Debug)]
 pub(crate) struct Running {
-    /// `unshare`, which ends as the container does.
+    /// `unshare`, which exits with the container's status.
     child: Child,
     pid: Cell<Option<i32>>,
     start: Instant,
@@ -56,11 +58,15 @@ impl Running {
             .into_iter()
             .chain(container.variables())
             .collect();
+        let mut mounts = mounts(pod, container, &directory)?;
+        if options.without_apiserver {
+            mounts.push(traces::termination_log(pod, &container.name)?);
+        }
         let spec = RootSpec {
             root,
             image: image(options)?,
-            mounts: mounts(pod, container, &directory)?,
-            program: place_in_image(name, options)?,
+            mounts,
+            program: path_in_image(name, options)?,
             argv,
             env,
             directory: container.working_dir.clone().unwrap_or_else(|| "/".into()),
@@ -68,7 +74,7 @@ impl Running {
         let spec_path = directory.join("container.json");
         let text = serde_json::to_vec(&spec).context("encode the container")?;
         fs::write(&spec_path, text).context("write the container")?;
-        let child = spawn(&spec_path, &options.log_dir, &container.name)?;
+        let child = spawn(&spec_path, pod, &container.name, options)?;
         let start = Instant::now();
         let begin = |spec| Probe::begin(spec, &container.ports, &options.node, start);
         Ok(Running {
@@ -82,7 +88,7 @@ impl Running {
         })
     }
 
-    /// The process, as numbered on the host, as soon as it is there.
+    /// The PID in the host's namespace, once the process exists.
     pub(crate) fn pid(&self) -> Option<u32> {
         self.process().and_then(|pid| u32::try_from(pid).ok())
     }
@@ -106,12 +112,15 @@ impl Running {
         self.is_started() && succeeded(self.readiness.as_ref()) && self.kill_at.is_none()
     }
 
-    /// Returns how the process ended, if it has.
+    /// Returns the exit status, if the process has exited.
     pub(crate) fn ended(&mut self) -> Result<Option<ExitStatus>> {
-        self.child.try_wait().context("look at the process")
+        self.child
+            .try_wait()
+            .context("query the status of the process")
     }
 
-    /// Runs the probes that are due, tells `log` about failures, and stops a condemned container.
+    /// Runs the probes that are due and reports failures to `log`. Stops the container once its
+    /// startup or liveness probe has failed too often.
     pub(crate) fn probe(&mut self, now: Instant, grace: Duration, log: &mut dyn FnMut(String)) {
         if self.kill_at.is_some() {
             return;
@@ -127,17 +136,17 @@ impl Running {
         } else {
             vec![(&mut self.startup, "startup")]
         };
-        let mut condemned = None;
+        let mut failed = None;
         for (probe, kind) in due {
             let Some(probe) = probe else { continue };
             if let Some(reason) = probe.poll(self.start, now) {
                 log(format!("{kind} probe failed: {reason}"));
             }
             if probe.verdict() == Verdict::Failure && kind != "readiness" {
-                condemned = Some((kind, probe.grace.unwrap_or(grace)));
+                failed = Some((kind, probe.grace.unwrap_or(grace)));
             }
         }
-        if let Some((kind, grace)) = condemned {
+        if let Some((kind, grace)) = failed {
             log(format!(
                 "stopped, because its {kind} probe failed too often"
             ));
@@ -145,10 +154,10 @@ impl Running {
         }
     }
 
-    /// Asks the process to end, once, and kills it when its grace period is over.
+    /// Sends SIGTERM once, and SIGKILL when the grace period is over.
     pub(crate) fn stop(&mut self, now: Instant, grace: Duration) {
         let Some(pid) = self.process() else {
-            // What has only just begun goes with its parent.
+            // The process does not exist yet; killing `unshare` takes it down too.
             self.kill_at = Some(now);
             let _ = self.child.kill();
             return;
@@ -163,7 +172,7 @@ impl Running {
         }
     }
 
-    /// Whether the process was told to end.
+    /// Whether the process is being stopped.
     pub(crate) fn is_stopping(&self) -> bool {
         self.kill_at.is_some()
     }
@@ -173,16 +182,21 @@ fn succeeded(probe: Option<&Probe>) -> bool {
     probe.is_none_or(|probe| probe.verdict() == Verdict::Success)
 }
 
-/// Starts the process in mount and PID namespaces of its own: the first process of a container gets
-/// only the signals it asks for, and etcd then ends with status 0 where it would die of one.
-/// `unshare` stays, and its child becomes the bed's program and then the container's.
-fn spawn(spec: &Path, log_dir: &Path, container: &str) -> Result<Child> {
-    let path = log_dir.join(format!("{container}.log"));
+/// Starts the process in its own mount and PID namespaces: the first process of a container gets
+/// only the signals that it handles, so etcd exits with status 0 where it would otherwise die of
+/// one. `unshare` keeps running; its child execs `testbed` and then the container's program.
+fn spawn(spec: &Path, pod: &Pod, container: &str, options: &Options) -> Result<Child> {
+    let path = options.log_dir.join(format!("{container}.log"));
     let log = File::options()
         .create(true)
         .append(true)
         .open(&path)
         .with_context(|| format!("open {}", path.display()))?;
+    let log: OwnedFd = if options.without_apiserver {
+        traces::log(pod, container, &options.node, log)?.into()
+    } else {
+        log.into()
+    };
     let (program, arguments, environment) =
         Program::current().parts(&["container-init", &spec.to_string_lossy()])?;
     Command::new("unshare")
@@ -198,7 +212,7 @@ fn spawn(spec: &Path, log_dir: &Path, container: &str) -> Result<Child> {
         .context("start unshare: install util-linux")
 }
 
-fn place_in_image(program: &str, options: &Options) -> Result<String> {
+fn path_in_image(program: &str, options: &Options) -> Result<String> {
     let base = program.strip_prefix(&format!("{IMAGE_BIN}/"));
     let name = base.unwrap_or(program);
     if options.programs.iter().any(|(known, _)| known == name) {
@@ -213,7 +227,7 @@ fn image(options: &Options) -> Result<Vec<(PathBuf, PathBuf)>> {
     for (name, path) in &options.programs {
         files.push((path.clone(), Path::new(IMAGE_BIN).join(name)));
         for library in libraries::of(path)? {
-            if !files.iter().any(|(_, place)| *place == library) {
+            if !files.iter().any(|(_, target)| *target == library) {
                 files.push((library.clone(), library));
             }
         }
@@ -250,7 +264,8 @@ fn mounts(pod: &Pod, container: &Container, directory: &Path) -> Result<Vec<Moun
     Ok(mounts)
 }
 
-/// Obeys a hostPath's type. Without one a missing directory is made, as container runtimes do.
+/// Enforces a hostPath's type. Without one, a missing directory is created, as container runtimes
+/// do.
 fn check(host_path: &HostPath) -> Result<PathBuf> {
     let path = PathBuf::from(&host_path.path);
     let shown = path.display();

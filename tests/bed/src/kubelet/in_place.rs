@@ -1,9 +1,10 @@
-//! Static pods without containers: each pod's one container runs here, where this is the container.
+//! Runs static pods without creating containers: each pod's only container is a plain child
+//! process.
 //!
-//! For a container that plays a host: it waits for a manifest, as the kubelet does, and runs its
-//! very command line with the paths as they are. No mounts are made and nothing is probed.
+//! Used inside a container that acts as a host. It waits for a manifest, as the kubelet does, and
+//! runs its exact command line with the paths unchanged. There are no mounts and no probes.
 //!
-//! Invariant: one process a pod; a changed manifest stops the old one before the new one starts.
+//! Invariant: one process per pod; a changed manifest stops the old one before the new one starts.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -20,10 +21,10 @@ use super::source::Source;
 
 const TICK: Duration = Duration::from_millis(50);
 
-/// Pause before a process that ended is started again. The real kubelet's grows; here it stays.
+/// Delay before an exited process is restarted. Constant, unlike the real kubelet's back-off.
 const RESTART: Duration = Duration::from_secs(2);
 
-/// How long a process may take to end.
+/// How long a process may take to exit.
 const GRACE: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -33,10 +34,10 @@ struct Running {
     start_at: Instant,
 }
 
-/// Runs the pods of a manifest directory until this process is told to end.
+/// Runs the pods of a manifest directory until SIGTERM.
 ///
 /// # Errors
-/// There is no runtime, or signals can't be heard.
+/// The runtime or the signal handler can't be set up.
 pub fn run_in_place(manifests: PathBuf) -> Result<()> {
     tokio::runtime::Runtime::new()
         .context("start the runtime")?
@@ -44,7 +45,7 @@ pub fn run_in_place(manifests: PathBuf) -> Result<()> {
 }
 
 async fn watch(manifests: PathBuf) -> Result<()> {
-    let mut told = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
+    let mut sigterm = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
     log(&format!("watching {}", manifests.display()));
     let mut source = Source::new(manifests);
     let mut pods: BTreeMap<String, Running> = BTreeMap::new();
@@ -52,15 +53,15 @@ async fn watch(manifests: PathBuf) -> Result<()> {
         for line in source.poll(Instant::now()) {
             log(&line);
         }
-        let wanted = source.wanted();
+        let desired = source.desired();
         for (name, running) in &mut pods {
-            let same = wanted.get(name).is_some_and(|pod| pod.uid == running.uid);
+            let same = desired.get(name).is_some_and(|pod| pod.uid == running.uid);
             if !same {
                 stop(name, running).await;
             }
         }
-        pods.retain(|name, running| wanted.get(name).is_some_and(|pod| pod.uid == running.uid));
-        for (name, pod) in wanted {
+        pods.retain(|name, running| desired.get(name).is_some_and(|pod| pod.uid == running.uid));
+        for (name, pod) in desired {
             let running = pods.entry(name.clone()).or_insert_with(|| Running {
                 uid: pod.uid.clone(),
                 child: None,
@@ -69,7 +70,7 @@ async fn watch(manifests: PathBuf) -> Result<()> {
             step(name, pod, running);
         }
         tokio::select! {
-            _ = told.recv() => break,
+            _ = sigterm.recv() => break,
             () = tokio::time::sleep(TICK) => {}
         }
     }
@@ -79,20 +80,20 @@ async fn watch(manifests: PathBuf) -> Result<()> {
     Ok(())
 }
 
-/// Does nothing until this process is told to end.
+/// Does nothing until SIGTERM.
 ///
 /// # Errors
-/// There is no runtime, or signals can't be heard.
+/// The runtime or the signal handler can't be set up.
 pub fn idle() -> Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
     runtime.block_on(async {
-        let mut told = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
-        told.recv().await;
+        let mut sigterm = signal(SignalKind::terminate()).context("listen for SIGTERM")?;
+        sigterm.recv().await;
         Ok(())
     })
 }
 
-/// Starts what should run and notes what has ended.
+/// Starts the pod's process when it is due, and notices when it has exited.
 fn step(name: &str, pod: &Pod, running: &mut Running) {
     if let Some(child) = &mut running.child {
         if let Ok(Some(status)) = child.try_wait() {
@@ -124,8 +125,8 @@ fn start(pod: &Pod) -> Result<Child> {
             pod.spec.containers.len()
         );
     };
-    let words = container.argv();
-    let (program, arguments) = words.split_first().context("it has no command")?;
+    let args = container.argv();
+    let (program, arguments) = args.split_first().context("it has no command")?;
     let env = container.env.iter().map(|one| (&one.name, &one.value));
     Command::new(program)
         .args(arguments)
@@ -142,7 +143,7 @@ async fn stop(name: &str, running: &mut Running) {
     log(&format!("stopping {name}"));
     let pid = child.id().and_then(|id| Pid::from_raw(id.cast_signed()));
     if let Some(pid) = pid {
-        // That it has ended already is what is wanted.
+        // It is fine if it has exited already.
         let _ = kill_process(pid, Signal::TERM);
     }
     if tokio::time::timeout(GRACE, child.wait()).await.is_err() {

@@ -1,6 +1,6 @@
-//! Which shared libraries must a pod's root directory hold for its program to start?
+//! Finds the shared libraries that a pod's root directory needs for its program to start.
 //!
-//! Invariant: the answer is what the dynamic loader itself says, not a guess from names.
+//! Invariant: the list comes from the dynamic loader itself, not from guessing names.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -30,8 +30,8 @@ fn parse(text: &str) -> Result<Vec<PathBuf>> {
         if line.ends_with("=> not found") {
             bail!("{line}");
         }
-        let place = line.split_once(" => ").map_or(line, |(_, place)| place);
-        let path = place.split(" (").next().unwrap_or(place);
+        let rest = line.split_once(" => ").map_or(line, |(_, rest)| rest);
+        let path = rest.split(" (").next().unwrap_or(rest);
         if path.starts_with('/') {
             paths.push(PathBuf::from(path));
         }

@@ -1,15 +1,16 @@
 //! A small stand-in for the kubelet, for tests that need many hosts quickly.
 //!
-//! It follows the real one where etcdha can tell the difference: it reads every file of the
+//! It matches the real one wherever etcdha can tell the difference: it reads every file in the
 //! manifest directory whose name does not start with a dot; a pod sees its mounts and nothing else
-//! of the host; a changed manifest stops the old pod before it starts the new one, or while, as
-//! kubelets before 1.22 do ([`KubeletConfig::overlapping`]); probes, crash
-//! back-off and the identity of a pod obey the same rules. What it cannot do it says in its log and
-//! does not start the pod: HTTPS and exec probes, init containers, volumes other than `hostPath`
-//! and `emptyDir`, values from elsewhere. When it is killed, its containers go on, as real ones do,
-//! but a second stand-in does not know them: kill the whole host instead.
+//! of the host; a changed manifest stops the old pod before it starts the new one, or concurrently,
+//! as kubelets before 1.22 do ([`KubeletConfig::overlapping`]); probes, crash back-off and pod UIDs
+//! follow the same rules. If a pod uses an unsupported feature, that is logged and the pod is not
+//! started: HTTPS and exec probes, init containers, volumes other than `hostPath` and `emptyDir`,
+//! `valueFrom`. When the stand-in is killed, its containers keep running, as real ones do, but a
+//! second stand-in does not adopt them: kill the whole host instead.
 //!
-//! Invariant: at most one process per container, and never two pods of one name unless told so.
+//! Invariant: at most one process per container, and never two pods with one name unless
+//! configured.
 
 mod backoff;
 mod container;
@@ -21,12 +22,14 @@ mod rootfs;
 mod run;
 mod source;
 mod status;
+mod traces;
 mod worker;
 
 use std::path::{Path, PathBuf};
 
 pub use in_place::{idle, run_in_place};
 pub(crate) use rootfs::enter as enter_container;
+pub(crate) use run::restart_request;
 pub use run::{Options, run};
 pub use status::{ContainerStatus, PodStatus, Refused, Status};
 
@@ -35,6 +38,7 @@ pub use status::{ContainerStatus, PodStatus, Refused, Status};
 pub struct KubeletConfig {
     programs: Vec<(String, PathBuf)>,
     overlapping: bool,
+    without_apiserver: bool,
 }
 
 impl KubeletConfig {
@@ -50,20 +54,34 @@ impl KubeletConfig {
         self
     }
 
-    /// Starts a changed pod at once, beside the old one that is still ending, as kubelets before 1.22
-    /// do: a server then finds its ports taken, crashes, and may have to wait.
+    /// Starts a changed pod immediately, while the old one is still terminating, as kubelets before
+    /// 1.22 do: a server then finds its ports in use, crashes, and may have to back off.
     #[must_use]
     pub fn overlapping(mut self) -> KubeletConfig {
         self.overlapping = true;
         self
     }
 
-    /// Returns the command line arguments that say the same.
+    /// Behaves as a kubelet that has a kubeconfig and has reached no apiserver since it started: it
+    /// neither stops nor restarts a pod whose manifest has gone or changed, and starts no other of
+    /// that name until it is restarted itself. Such a stand-in also keeps `/var/log/pods` and
+    /// `/var/lib/kubelet/pods`.
+    #[must_use]
+    pub fn without_apiserver(mut self) -> KubeletConfig {
+        self.without_apiserver = true;
+        self
+    }
+
+    /// Returns the equivalent command-line arguments.
     pub(crate) fn arguments(&self) -> Vec<String> {
         self.programs
             .iter()
             .map(|(name, path)| format!("--bin={name}={}", path.display()))
             .chain(self.overlapping.then(|| "--overlapping".to_owned()))
+            .chain(
+                self.without_apiserver
+                    .then(|| "--without-apiserver".to_owned()),
+            )
             .collect()
     }
 }

@@ -1,6 +1,6 @@
-//! What does a manifest say? The part of a pod that the stand-in understands.
+//! Parses the subset of a pod manifest that the stand-in supports.
 //!
-//! Invariant: a pod that uses what the stand-in cannot do is refused, never half obeyed.
+//! Invariant: a pod that uses an unsupported feature is rejected, never partly run.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -8,7 +8,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 
-/// A static pod, together with its identity.
+/// A static pod and its UID.
 #[derive(Debug, Clone)]
 pub(crate) struct Pod {
     pub(crate) name: String,
@@ -151,7 +151,7 @@ enum Port {
     Name(String),
 }
 
-/// Where a probe goes.
+/// The target of a probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Target {
     /// The host; without one the node's own address is meant.
@@ -191,7 +191,7 @@ impl Pod {
         })
     }
 
-    /// The name that only one pod of a host may have.
+    /// Returns `namespace/name`, which is unique among the pods of a host.
     pub(crate) fn full_name(&self) -> String {
         format!("{}/{}", self.namespace, self.name)
     }
@@ -207,7 +207,7 @@ fn identity(file: &str, manifest: &serde_json::Value) -> String {
     format!("{:016x}", hasher.finish())
 }
 
-/// Writes a value with its keys in order.
+/// Serializes a value with sorted keys.
 fn canonical(value: &serde_json::Value) -> String {
     match value {
         serde_json::Value::Object(map) => {
@@ -231,7 +231,7 @@ impl PodSpec {
             bail!("it has no container");
         }
         if !self.init_containers.is_empty() {
-            bail!("init containers are beyond this stand-in");
+            bail!("init containers are not supported by this stand-in");
         }
         for volume in &self.volumes {
             if volume.host_path.is_none() && volume.empty_dir.is_none() {
@@ -279,7 +279,7 @@ impl Container {
         Ok(())
     }
 
-    /// Returns the container's variables, in which `$(NAME)` means one that was named before.
+    /// Returns the container's variables, in which `$(NAME)` refers to an earlier variable.
     pub(crate) fn variables(&self) -> BTreeMap<String, String> {
         let mut variables = BTreeMap::new();
         for env in &self.env {
@@ -297,7 +297,7 @@ impl Container {
     }
 }
 
-/// Replaces each `$(NAME)` whose variable exists; `$$` is a `$` that means nothing
+/// Replaces each `$(NAME)` whose variable exists; `$$` is a literal `$`
 /// (`third_party/forked/golang/expansion` in Kubernetes).
 fn expand(text: &str, variables: &BTreeMap<String, String>) -> String {
     let mut expanded = String::new();
@@ -323,12 +323,12 @@ fn expand(text: &str, variables: &BTreeMap<String, String>) -> String {
 }
 
 impl ProbeSpec {
-    /// Returns where the probe goes, a named port looked up among the container's.
+    /// Returns the probe's target, resolving a named port among the container's ports.
     pub(crate) fn target(&self, ports: &[ContainerPort]) -> Result<Target> {
         match (&self.http_get, &self.tcp_socket) {
             (Some(get), None) => {
                 if get.scheme.as_deref().is_some_and(|scheme| scheme != "HTTP") {
-                    bail!("HTTPS probes are beyond this stand-in");
+                    bail!("HTTPS probes are not supported by this stand-in");
                 }
                 let path = get.path.clone().unwrap_or_default();
                 Ok(Target {
@@ -346,7 +346,7 @@ impl ProbeSpec {
                 port: socket.port.number(ports)?,
                 path: None,
             }),
-            _ => bail!("only httpGet and tcpSocket probes are within this stand-in"),
+            _ => bail!("only httpGet and tcpSocket probes are supported by this stand-in"),
         }
     }
 }
@@ -420,7 +420,7 @@ spec:
     }
 
     #[test]
-    fn what_cannot_be_obeyed_is_refused() {
+    fn unsupported_features_are_rejected() {
         for (from, to) in [
             ("kind: Pod", "kind: Service"),
             ("port: probe-port", "port: other"),

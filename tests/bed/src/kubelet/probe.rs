@@ -1,11 +1,11 @@
-//! Is a container alive, started, ready? The kubelet's rules for probes.
+//! Liveness, startup and readiness probes, by the kubelet's rules.
 //!
 //! Follows `pkg/kubelet/prober/worker.go`: a probe runs every period from the moment the container
 //! runs, results count after the initial delay, and a verdict needs as many equal results in a row
 //! as its threshold says. Until the startup probe has succeeded the other two do not run.
 //!
-//! Invariant: one probe of a kind runs at a time, and its result belongs to the container's run in
-//! which it was asked.
+//! Invariant: one probe of each kind runs at a time, and its result belongs to the container run in
+//! which it was started.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
@@ -17,10 +17,10 @@ use anyhow::{Context, Result, bail};
 
 use super::pod::{ContainerPort, ProbeSpec, Target};
 
-/// The bytes of an answer's first line that matter: `HTTP/1.1 200`.
+/// Length of the relevant part of the status line: `HTTP/1.1 200`.
 const STATUS_LINE: usize = 12;
 
-/// What a probe has found out.
+/// The result of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Unknown,
@@ -37,7 +37,7 @@ pub(crate) struct Probe {
     timeout: Duration,
     failures_needed: u32,
     successes_needed: u32,
-    /// The grace period of a container that this probe condemns.
+    /// The grace period of a container that is stopped because this probe failed.
     pub(crate) grace: Option<Duration>,
     next: Instant,
     running: Option<Receiver<Result<()>>>,
@@ -74,8 +74,8 @@ impl Probe {
         })
     }
 
-    /// Collects a result that is there, and asks again when it is time. Returns a failed probe's
-    /// reason, for the log.
+    /// Collects a finished result, and starts the next probe when it is due. Returns the reason for
+    /// a failed probe, for the log.
     pub(crate) fn poll(&mut self, start: Instant, now: Instant) -> Option<String> {
         let mut reason = None;
         if let Some(answer) = &self.running {
@@ -96,13 +96,13 @@ impl Probe {
         if now.saturating_duration_since(start) >= self.delay {
             let (sender, receiver) = channel();
             let (target, timeout) = (self.target.clone(), self.timeout);
-            thread::spawn(move || sender.send(ask(&target, timeout)));
+            thread::spawn(move || sender.send(probe_once(&target, timeout)));
             self.running = Some(receiver);
         }
         reason
     }
 
-    /// What is known by now.
+    /// The current verdict.
     pub(crate) fn verdict(&self) -> Verdict {
         self.verdict
     }
@@ -131,7 +131,7 @@ impl Probe {
 }
 
 /// Probes once. An HTTP answer from 200 to 399 is a success, as is an open port without a path.
-fn ask(target: &Target, timeout: Duration) -> Result<()> {
+fn probe_once(target: &Target, timeout: Duration) -> Result<()> {
     let deadline = Instant::now() + timeout;
     let host = target.host.as_deref().unwrap_or("127.0.0.1");
     let address = resolve(host, target.port)?;
@@ -146,7 +146,7 @@ fn ask(target: &Target, timeout: Duration) -> Result<()> {
         .set_read_timeout(Some(left))
         .and_then(|()| stream.set_write_timeout(Some(left)))
         .context("set the probe's timeout")?;
-    // In one piece: a server may answer and close as soon as it has seen the first line.
+    // A single write: a server may respond and close as soon as it has seen the first line.
     let request = format!(
         "GET {path} HTTP/1.1\r\nHost: {address}\r\nUser-Agent: kube-probe/testbed\r\n\
          Accept: */*\r\nConnection: close\r\n\r\n"
@@ -227,7 +227,7 @@ mod tests {
             port,
             path: Some("/readyz".to_owned()),
         };
-        let result = ask(&target, Duration::from_secs(5));
+        let result = probe_once(&target, Duration::from_secs(5));
         assert!(
             server
                 .join()

@@ -16,18 +16,18 @@ use rustix::mount::{
 };
 use serde::{Deserialize, Serialize};
 
-/// What a container is to see and to run.
+/// A container's file system and command.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct RootSpec {
     /// An empty directory of the host that the root is built on.
     pub(crate) root: PathBuf,
-    /// Files of the host that belong to the image: source and place.
+    /// Files of the host that belong to the image: source and target path.
     pub(crate) image: Vec<(PathBuf, PathBuf)>,
     /// The volumes.
     pub(crate) mounts: Vec<Mount>,
     /// The program's path in the container.
     pub(crate) program: String,
-    /// Its command line, which begins with the word by which it was asked for.
+    /// Its command line, starting with the program name as the manifest gives it.
     pub(crate) argv: Vec<String>,
     /// The whole environment.
     pub(crate) env: Vec<(String, String)>,
@@ -35,7 +35,7 @@ pub(crate) struct RootSpec {
     pub(crate) directory: String,
 }
 
-/// A volume at its place.
+/// A volume and its mount point.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Mount {
     /// The directory or file on the host.
@@ -51,7 +51,7 @@ const DEVICES: [&str; 5] = ["null", "zero", "full", "random", "urandom"];
 /// The files that the kubelet gives to every pod on the host's network.
 const NODE_FILES: [&str; 3] = ["hosts", "resolv.conf", "hostname"];
 
-/// Builds the root directory in this process's mount namespace, which must be its own, and becomes
+/// Builds the root directory in this process's mount namespace, which must be private, and execs
 /// the container's program.
 pub(crate) fn enter(spec: &Path) -> Result<()> {
     let text = fs::read(spec).with_context(|| format!("read {}", spec.display()))?;
@@ -64,7 +64,7 @@ pub(crate) fn enter(spec: &Path) -> Result<()> {
         .arg0(name)
         .args(arguments)
         .env_clear()
-        // As an image may: how much of the machine a program in Go takes.
+        // Like an image's ENV: limits the CPU and memory use of Go programs.
         .envs(std::env::vars_os().filter(|(name, _)| name == "GOMAXPROCS" || name == "GOGC"))
         .envs(spec.env)
         .current_dir(&spec.directory)
@@ -79,11 +79,11 @@ fn build(spec: &RootSpec) -> Result<()> {
         MountPropagationFlags::PRIVATE | MountPropagationFlags::REC,
     )
     .context("make the mounts private")?;
-    special(root, "tmpfs", "mode=755")?;
-    for (source, place) in &spec.image {
-        bind(source, &below(root, place))?;
+    mount_special(root, "tmpfs", "mode=755")?;
+    for (source, path_in_image) in &spec.image {
+        bind(source, &below(root, path_in_image))?;
     }
-    furnish(root)?;
+    add_runtime_files(root)?;
     let mut mounts: Vec<&Mount> = spec.mounts.iter().collect();
     mounts.sort_by_key(|mount| mount.target.components().count());
     for volume in mounts {
@@ -94,18 +94,18 @@ fn build(spec: &RootSpec) -> Result<()> {
                 .with_context(|| format!("make {} read-only", volume.target.display()))?;
         }
     }
-    // pivot_root(2): with the same directory twice the old root lies over the new one, and is
-    // taken away.
+    // pivot_root(2): given the same directory twice, it stacks the old root on the new one, from
+    // where it is unmounted.
     rustix::process::chdir(root).context("enter the root directory")?;
-    rustix::process::pivot_root(".", ".").context("turn the root")?;
-    unmount(".", UnmountFlags::DETACH).context("leave the host's files")?;
+    rustix::process::pivot_root(".", ".").context("pivot the root")?;
+    unmount(".", UnmountFlags::DETACH).context("unmount the host's root")?;
     rustix::process::chdir("/").context("enter the root directory")
 }
 
 /// Adds what a container runtime adds to every image.
-fn furnish(root: &Path) -> Result<()> {
-    special(&root.join("proc"), "proc", "")?;
-    special(&root.join("dev"), "tmpfs", "mode=755,size=64k")?;
+fn add_runtime_files(root: &Path) -> Result<()> {
+    mount_special(&root.join("proc"), "proc", "")?;
+    mount_special(&root.join("dev"), "tmpfs", "mode=755,size=64k")?;
     for device in DEVICES {
         bind(
             &Path::new("/dev").join(device),
@@ -126,14 +126,14 @@ fn furnish(root: &Path) -> Result<()> {
     fs::write(etc.join("nsswitch.conf"), "hosts: files dns\n").context("write nsswitch.conf")
 }
 
-fn special(target: &Path, kind: &str, options: &str) -> Result<()> {
+fn mount_special(target: &Path, kind: &str, options: &str) -> Result<()> {
     make_directory(target)?;
     let options = CString::new(options).context("encode mount options")?;
     mount(kind, target, kind, MountFlags::empty(), options.as_c_str())
         .with_context(|| format!("mount {kind} on {}", target.display()))
 }
 
-/// Binds a file or a directory, and makes the place for it.
+/// Bind-mounts a file or a directory, creating the mount point.
 fn bind(source: &Path, target: &Path) -> Result<()> {
     let what = || format!("mount {} on {}", source.display(), target.display());
     let kind = fs::metadata(source).with_context(what)?;
@@ -144,7 +144,7 @@ fn bind(source: &Path, target: &Path) -> Result<()> {
     if let Some(parent) = target.parent() {
         make_directory(parent)?;
     }
-    // The place may be a file of a volume that is mounted already, perhaps read-only.
+    // The mount point may be a file in a volume that is mounted already, perhaps read-only.
     if !target.exists() {
         fs::File::create(target).with_context(what)?;
     }

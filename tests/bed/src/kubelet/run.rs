@@ -1,4 +1,4 @@
-//! The stand-in's loop: look at the directory, move every pod one step, tell the status.
+//! The stand-in's main loop: scan the directory, advance every pod, write the status.
 //!
 //! Invariant: nothing in the loop blocks; probes run in threads of their own.
 
@@ -15,10 +15,10 @@ use super::source::Source;
 use super::status::Status;
 use super::worker::Worker;
 
-/// How long a change may go unnoticed. The real kubelet is told by the kernel at once.
+/// How long a change may go unnoticed. The real kubelet is notified by the kernel immediately.
 const TICK: Duration = Duration::from_millis(50);
 
-/// What the stand-in is told on its command line.
+/// Command-line options of the stand-in.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
     /// The manifest directory
@@ -39,6 +39,9 @@ pub struct Options {
     /// Start a changed pod beside the old one that is still ending
     #[arg(long)]
     pub overlapping: bool,
+    /// Delete no pod, as a kubelet that has reached no apiserver since it started
+    #[arg(long)]
+    pub without_apiserver: bool,
     /// The node's name
     #[arg(long, value_name = "NAME", default_value = "localhost")]
     pub node: String,
@@ -51,12 +54,18 @@ fn parse_program(text: &str) -> Result<(String, PathBuf), String> {
     Ok((name.to_owned(), PathBuf::from(path)))
 }
 
+/// The file next to the status file whose creation makes the stand-in simulate a restart.
+pub(crate) fn restart_request(status: &Path) -> PathBuf {
+    status.with_extension("restart")
+}
+
 /// Runs static pods until this process is killed.
 ///
 /// # Errors
-/// A directory cannot be made, or the status cannot be written.
+/// A directory cannot be created, or the status cannot be written.
 pub fn run(options: &Options) -> Result<()> {
-    // Linux divides the processors between sessions first: with one of its own, a host gets as much as one with a real kubelet.
+    // Linux shares CPU time between sessions first: with its own session, this host gets as much as
+    // one with a real kubelet.
     let _ = rustix::process::setsid();
     for directory in [&options.log_dir, &options.state_dir] {
         fs::create_dir_all(directory).with_context(|| format!("make {}", directory.display()))?;
@@ -64,15 +73,24 @@ pub fn run(options: &Options) -> Result<()> {
     let mut source = Source::new(options.manifests.clone());
     let mut backoff = Backoff::default();
     let mut workers: BTreeMap<String, Worker> = BTreeMap::new();
-    let mut told = None;
+    let mut orphans: Vec<Worker> = Vec::new();
+    let mut last_status = None;
     log(&format!("watching {}", options.manifests.display()));
     loop {
         let now = Instant::now();
         for line in source.poll(now) {
             log(&line);
         }
-        reconcile(&source, &mut workers, options.overlapping);
-        for worker in workers.values_mut() {
+        let request = options.status.as_deref().map(restart_request);
+        if request.is_some_and(|request| fs::remove_file(request).is_ok()) {
+            // Containers survive a kubelet restart; its in-memory state does not.
+            log("restarted");
+            backoff = Backoff::default();
+            let forgotten = workers.extract_if(.., |_, worker| worker.is_abandoned);
+            orphans.extend(forgotten.map(|(_, worker)| worker));
+        }
+        reconcile(&source, &mut workers, options);
+        for worker in workers.values_mut().chain(&mut orphans) {
             worker.tick(now, &mut backoff, options);
         }
         workers.retain(|_, worker| !worker.is_gone());
@@ -81,38 +99,41 @@ pub fn run(options: &Options) -> Result<()> {
             refused: source.refused(),
         };
         if let Some(path) = options.status.as_deref()
-            && told.as_ref() != Some(&status)
+            && last_status.as_ref() != Some(&status)
         {
-            tell(path, &status)?;
-            told = Some(status);
+            write_status(path, &status)?;
+            last_status = Some(status);
         }
         thread::sleep(TICK);
     }
 }
 
-/// Stops the pods that are not wanted any more, and starts the new ones whose place is free: their
-/// name, or, when pods may overlap, their name and identity.
-fn reconcile(source: &Source, workers: &mut BTreeMap<String, Worker>, overlapping: bool) {
-    let wanted = source.wanted();
+/// Stops the pods that are no longer desired, and starts the new ones whose key is free: their name
+/// or, when pods may overlap, their name and UID.
+fn reconcile(source: &Source, workers: &mut BTreeMap<String, Worker>, options: &Options) {
+    let desired = source.desired();
     for worker in workers.values_mut() {
-        let same_name = wanted.get(&worker.pod.full_name());
-        if same_name.is_none_or(|pod| pod.uid != worker.pod.uid) {
+        let same_name = desired.get(&worker.pod.full_name());
+        let is_unwanted = same_name.is_none_or(|pod| pod.uid != worker.pod.uid);
+        if options.without_apiserver {
+            worker.is_abandoned = is_unwanted;
+        } else if is_unwanted {
             worker.terminate();
         }
     }
-    for (name, pod) in wanted {
-        let place = if overlapping {
+    for (name, pod) in desired {
+        let key = if options.overlapping {
             format!("{name}/{}", pod.uid)
         } else {
             name.clone()
         };
         workers
-            .entry(place)
+            .entry(key)
             .or_insert_with(|| Worker::new(pod.clone()));
     }
 }
 
-fn tell(path: &Path, status: &Status) -> Result<()> {
+fn write_status(path: &Path, status: &Status) -> Result<()> {
     let staged = path.with_extension("new");
     let text = serde_json::to_vec_pretty(status).context("encode the status")?;
     fs::write(&staged, text).with_context(|| format!("write {}", staged.display()))?;

@@ -1,10 +1,10 @@
-//! Which pods does the manifest directory ask for?
+//! Tracks the pods that the manifest directory declares.
 //!
 //! Follows the kubelet's file source (`pkg/kubelet/config/file.go`): each file that appears or
-//! changes is put into a store under its *pod's* name, each file that goes takes the pod of that
-//! name out, and every 20 s the store is replaced by a full listing in the order of file names. So
-//! of two files with one pod name the one written last wins until the next listing, and then the
-//! one that sorts last; and removing either stops the pod until then.
+//! changes is put into a store under its *pod's* name, each deleted file removes the pod of that
+//! name, and every 20 s the store is replaced by a full listing in the order of file names. So of
+//! two files with one pod name, the one written last wins until the next listing, and then the one
+//! that sorts last; and removing either stops the pod until then.
 //!
 //! Invariant: a file that cannot be read as a pod never changes another file's pod.
 
@@ -20,8 +20,7 @@ use super::status::Refused;
 /// The kubelet's default `fileCheckFrequency`.
 const LISTING: Duration = Duration::from_secs(20);
 
-/// What tells two contents of a file apart without reading them: a rename changes the inode, a
-/// write the change time.
+/// Detects a changed file without reading it: a rename changes the inode, a write the ctime.
 type Stamp = (u64, i64, i64, u64);
 
 #[derive(Debug)]
@@ -29,7 +28,7 @@ struct Seen {
     stamp: Stamp,
     /// The store's key of the pod that the file held when it could last be read.
     key: Option<String>,
-    /// Why the file is no pod.
+    /// Why the file is not a valid pod.
     refused: Option<String>,
 }
 
@@ -52,7 +51,7 @@ impl Source {
         }
     }
 
-    /// Looks at the directory again and returns what happened, in words for the log.
+    /// Rescans the directory and returns log lines that describe the changes.
     pub(crate) fn poll(&mut self, now: Instant) -> Vec<String> {
         let files = self.files();
         let mut log = Vec::new();
@@ -84,11 +83,11 @@ impl Source {
     }
 
     /// The pods that are to run, by full name.
-    pub(crate) fn wanted(&self) -> &BTreeMap<String, Pod> {
+    pub(crate) fn desired(&self) -> &BTreeMap<String, Pod> {
         &self.store
     }
 
-    /// The files that are no pod.
+    /// The files that are not valid pods.
     pub(crate) fn refused(&self) -> Vec<Refused> {
         let refused = |(file, seen): (&String, &Seen)| {
             seen.refused.as_ref().map(|reason| Refused {
@@ -125,7 +124,7 @@ impl Source {
         Pod::parse(name, &text).map_err(|error| format!("{error:#}"))
     }
 
-    /// Takes a new or changed file into the store.
+    /// Adds a new or changed file to the store.
     fn take(&mut self, name: &str, stamp: Stamp, log: &mut Vec<String>) {
         let parsed = self.read(name);
         let refused = parsed.as_ref().err().cloned();
@@ -168,8 +167,8 @@ impl Source {
             .iter()
             .filter_map(|name| self.read(name).ok())
             .collect();
-        // The kubelet leaves the store alone when it finds no pod at all, and reports an empty list,
-        // which comes to the same.
+        // The kubelet leaves the store alone when it finds no pod at all, and reports an empty
+        // list, which has the same effect.
         self.store.clear();
         let mut quiet = Vec::new();
         for pod in pods {
@@ -192,14 +191,14 @@ mod tests {
 
     fn files(source: &Source) -> Vec<(&str, &str)> {
         source
-            .wanted()
+            .desired()
             .iter()
             .map(|(key, pod)| (key.as_str(), pod.file.as_str()))
             .collect()
     }
 
     #[test]
-    fn hidden_files_and_directories_are_no_manifests_and_any_ending_is() {
+    fn hidden_files_and_directories_are_ignored_and_any_extension_counts() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("a.yaml"), manifest("a", "x")).unwrap();
         fs::write(dir.path().join(".b.yaml"), manifest("b", "x")).unwrap();

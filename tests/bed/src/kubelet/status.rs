@@ -1,4 +1,4 @@
-//! What the stand-in, or the real kubelet, tells the tests about its pods.
+//! The pod status that the stand-in, or the real kubelet, reports to the tests.
 //!
 //! Invariant: the file always holds one complete document.
 
@@ -9,11 +9,11 @@ use serde::{Deserialize, Serialize};
 pub struct Status {
     /// The pods, by name.
     pub pods: Vec<PodStatus>,
-    /// The files that are no pod the stand-in runs. The real kubelet tells them to its log only.
+    /// The files that the stand-in rejected. The real kubelet only logs these.
     pub refused: Vec<Refused>,
 }
 
-/// A file in the manifest directory that is not obeyed.
+/// A rejected file in the manifest directory.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Refused {
     /// The file's name.
@@ -27,9 +27,9 @@ pub struct Refused {
 pub struct PodStatus {
     /// The name in the manifest.
     pub name: String,
-    /// The identity: changes with the decoded manifest.
+    /// The UID, which changes with the decoded manifest.
     pub uid: String,
-    /// The manifest's file name; the real kubelet does not tell it.
+    /// The manifest's file name; the real kubelet does not report it.
     pub file: String,
     /// Whether the pod is being stopped.
     pub terminating: bool,
@@ -49,10 +49,10 @@ impl PodStatus {
 pub struct ContainerStatus {
     /// The container's name.
     pub name: String,
-    /// The running process, as numbered on the host.
+    /// The PID of the running process, in the host's namespace.
     pub pid: Option<u32>,
-    /// How often it was started since the pod appeared; the real kubelet goes on counting when a
-    /// pod comes back with the same identity.
+    /// How often it was started since the pod appeared; the real kubelet keeps counting when a pod
+    /// comes back with the same UID.
     pub starts: u32,
     /// Whether its startup probe succeeded, or it has none and runs.
     pub started: bool,
@@ -60,6 +60,6 @@ pub struct ContainerStatus {
     pub ready: bool,
     /// Whether it waits because it crashed too often.
     pub backing_off: bool,
-    /// How it last ended, or why it could not be started.
+    /// How it last exited, or why it could not be started.
     pub last_end: Option<String>,
 }

@@ -1,6 +1,6 @@
-//! One pod from its first container's start to its last container's end.
+//! The lifecycle of one pod, from its first container's start to its last container's exit.
 //!
-//! Invariant: a container starts only while the pod is wanted and the one before it is gone.
+//! Invariant: a container starts only while the pod is desired and its previous run has exited.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -23,9 +23,11 @@ pub(crate) struct Worker {
     pub(crate) pod: Pod,
     slots: Vec<Slot>,
     terminating: bool,
+    /// Its manifest is gone, but it is not deleted: it keeps its name and runs until it exits.
+    pub(crate) is_abandoned: bool,
 }
 
-/// A container's place, whether it runs or not.
+/// The state of one container, whether it runs or not.
 #[derive(Debug)]
 struct Slot {
     container: Container,
@@ -57,10 +59,11 @@ impl Worker {
             pod,
             slots,
             terminating: false,
+            is_abandoned: false,
         }
     }
 
-    /// Begins the pod's end.
+    /// Starts terminating the pod.
     pub(crate) fn terminate(&mut self) {
         if !self.terminating {
             log(&format!("stopping pod {}", self.pod.full_name()));
@@ -68,12 +71,12 @@ impl Worker {
         self.terminating = true;
     }
 
-    /// Whether the pod was told to end and has.
+    /// Whether the pod has finished terminating.
     pub(crate) fn is_gone(&self) -> bool {
         self.terminating && self.slots.iter().all(|slot| slot.running.is_none())
     }
 
-    /// Does what is due.
+    /// Starts, probes or stops each container as needed.
     pub(crate) fn tick(&mut self, now: Instant, backoff: &mut Backoff, options: &Options) {
         let grace = Duration::from_secs(
             self.pod
@@ -83,8 +86,9 @@ impl Worker {
         );
         for slot in &mut self.slots {
             let key = format!("{}/{}", self.pod.uid, slot.container.name);
-            slot.collect(now, &key, self.pod.spec.restart_policy, backoff);
+            slot.reap(now, &key, self.pod.spec.restart_policy, backoff);
             match &mut slot.running {
+                _ if self.is_abandoned => {}
                 Some(running) if self.terminating || running.is_stopping() => {
                     running.stop(now, grace);
                 }
@@ -109,7 +113,7 @@ impl Worker {
     }
 }
 
-/// Tells an end as container runtimes do, who count a signal as a status from 128 on.
+/// Formats an exit status as container runtimes do, which report a signal as 128 plus its number.
 fn exit_status(status: ExitStatus) -> String {
     let number = status.code().or(status.signal().map(|signal| 128 + signal));
     number.map_or_else(
@@ -119,8 +123,8 @@ fn exit_status(status: ExitStatus) -> String {
 }
 
 impl Slot {
-    /// Notices the end of the process.
-    fn collect(&mut self, now: Instant, key: &str, policy: RestartPolicy, backoff: &mut Backoff) {
+    /// Reaps the process if it has exited.
+    fn reap(&mut self, now: Instant, key: &str, policy: RestartPolicy, backoff: &mut Backoff) {
         let Some(running) = &mut self.running else {
             return;
         };

@@ -1,7 +1,7 @@
-//! How do clients of the Kubernetes API reach the apiservers of several masters?
+//! A minimal Kubernetes API client for the apiservers of several masters.
 //!
-//! Each call is a `curl` of its own, to one apiserver, so an answer says which one gave it.
-//! kubeadm's client pair of the apiservers is in the group of masters, and may do everything.
+//! Each call is a separate `curl` to one apiserver, so it is known which one responded. It uses
+//! kubeadm's `apiserver-kubelet-client` certificate, whose group may do everything.
 //!
 //! Invariant: no call lasts longer than [`CALL`], except a watch.
 
@@ -17,15 +17,19 @@ use crate::exec;
 use crate::host::{Host, enter};
 
 const MAPS: &str = "api/v1/namespaces/default/configmaps";
-/// What tells the writer's objects from others.
+/// Selects the writer's objects.
 const LABEL: &str = "labelSelector=by%3Dwriter";
+
+const CA: &str = "ca.crt";
+const CERT: &str = "apiserver-kubelet-client.crt";
+const KEY: &str = "apiserver-kubelet-client.key";
 
 /// Seconds that a call may take.
 const CALL: &str = "5";
-/// Seconds after which a watch is asked for anew.
+/// Seconds after which a watch is reopened.
 const WATCH: &str = "20";
 
-/// The apiservers that are asked. Clones share the list.
+/// The apiservers to use. Clones share the list.
 #[derive(Debug, Clone)]
 pub struct Api {
     pki: PathBuf,
@@ -35,7 +39,7 @@ pub struct Api {
 }
 
 impl Api {
-    /// Asks the apiservers of these hosts, with the files of `holder`, a master.
+    /// Uses the apiservers of these hosts, with the certificates of the master `holder`.
     pub fn new(holder: &Host, hosts: &[&Host]) -> Api {
         let api = Api {
             pki: holder.path("/etc/kubernetes/pki"),
@@ -46,19 +50,28 @@ impl Api {
         api
     }
 
-    /// Asks one URL from within a host, with the files of `holder`, a master.
+    /// Uses one URL from within a host, with the certificates of the master `holder`.
     ///
     /// # Errors
     /// The host is down.
     pub fn from_host(holder: &Host, host: &Host, url: &str) -> Result<Api> {
+        let mut pki = holder.path("/etc/kubernetes/pki");
+        if host.has_systemd() {
+            let copy = "/root/api-client";
+            for file in [CA, CERT, KEY] {
+                let text = std::fs::read_to_string(pki.join(file))?;
+                host.write(&format!("{copy}/{file}"), &text)?;
+            }
+            pki = PathBuf::from(copy);
+        }
         Ok(Api {
-            pki: holder.path("/etc/kubernetes/pki"),
+            pki,
             servers: Arc::new(Mutex::new(vec![url.to_owned()])),
             from: Some(host.init()?),
         })
     }
 
-    /// Asks the apiservers of these hosts from now on.
+    /// Switches to the apiservers of these hosts.
     pub fn use_hosts(&self, hosts: &[&Host]) {
         *lock(&self.servers) = hosts.iter().map(|host| url(host)).collect();
     }
@@ -66,8 +79,8 @@ impl Api {
     /// Returns the server whose turn it is.
     pub(super) fn server(&self, turn: usize) -> String {
         let servers = lock(&self.servers);
-        let place = turn % servers.len().max(1);
-        servers.get(place).cloned().unwrap_or_default()
+        let index = turn % servers.len().max(1);
+        servers.get(index).cloned().unwrap_or_default()
     }
 
     /// Creates a ConfigMap of the writer.
@@ -80,13 +93,13 @@ impl Api {
         curl.args(["--header", "Content-Type: application/json"])
             .args(["--data", &body.to_string()])
             .arg(format!("{server}/{MAPS}"));
-        answer(&mut curl).map(|_| ())
+        run_curl(&mut curl).map(|_| ())
     }
 
-    /// Returns the names of the writer's objects as one apiserver lists them, and the list's version.
+    /// Returns the names of the writer's objects on one apiserver, and the list's resource version.
     pub(super) fn list(&self, server: &str) -> Result<(BTreeSet<String>, String)> {
         let mut curl = self.curl(CALL);
-        let text = answer(curl.arg(format!("{server}/{MAPS}?{LABEL}")))?;
+        let text = run_curl(curl.arg(format!("{server}/{MAPS}?{LABEL}")))?;
         let list: serde_json::Value = serde_json::from_str(&text).context("parse a list")?;
         let items = list["items"].as_array().context("a list has items")?;
         let names = items
@@ -99,9 +112,9 @@ impl Api {
         ))
     }
 
-    /// Returns the command that prints an event a line, from a version on.
+    /// Returns a command that prints one event per line, starting at a resource version.
     pub(super) fn watch(&self, server: &str, version: &str) -> Command {
-        // A server that is cut off says nothing at all, so curl looks at the clock, too.
+        // A server that is cut off sends nothing at all, so curl needs its own timeout too.
         let mut curl = self.curl(WATCH);
         curl.arg(format!(
             "{server}/{MAPS}?watch=1&{LABEL}&timeoutSeconds={WATCH}&resourceVersion={version}"
@@ -116,11 +129,11 @@ impl Api {
         };
         curl.args(["--silent", "--show-error", "--fail-with-body"])
             .args(["--no-buffer", "--max-time", seconds, "--cacert"])
-            .arg(self.pki.join("ca.crt"))
+            .arg(self.pki.join(CA))
             .arg("--cert")
-            .arg(self.pki.join("apiserver-kubelet-client.crt"))
+            .arg(self.pki.join(CERT))
             .arg("--key")
-            .arg(self.pki.join("apiserver-kubelet-client.key"));
+            .arg(self.pki.join(KEY));
         curl
     }
 }
@@ -130,7 +143,7 @@ pub(super) fn url(host: &Host) -> String {
     format!("https://{}:6443", host.address())
 }
 
-fn answer(curl: &mut Command) -> Result<String> {
+fn run_curl(curl: &mut Command) -> Result<String> {
     let output = exec::capture(curl)?;
     ensure!(
         output.status.success(),

@@ -1,8 +1,8 @@
-//! A writer and a watcher of the Kubernetes API, which keep books: is every acknowledged object there,
-//! and did the watch tell of it?
+//! A writer and a watcher for the Kubernetes API. They record their history, to verify that every
+//! acknowledged object exists and that the watch reported it.
 //!
-//! Invariant: an object's name is used once. A write whose answer was lost is never tried again under
-//! its name, so an acknowledged one is either there or lost.
+//! Invariant: an object's name is used once. A write whose response was lost is never retried under
+//! the same name, so an acknowledged one is either there or lost.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -18,14 +18,14 @@ use super::api::{Api, url};
 use crate::host::Host;
 use crate::wait;
 
-/// Pause between two writes, and between two watches. Each is a program and a handshake.
+/// Pause between two writes, and between two watches. Each costs a process and a TLS handshake.
 const PAUSE: Duration = Duration::from_millis(400);
-/// So often in a row the watch may be refused. An apiserver that has just started knows no events from
-/// before ("too old resource version"), and the next one is asked.
+/// How many times in a row the watch may be rejected. An apiserver that has just started has no
+/// earlier events ("too old resource version"), and the next one is tried.
 const REFUSALS: u32 = 10;
 
 #[derive(Debug, Default)]
-struct Books {
+struct History {
     acked: BTreeSet<String>,
     failed: Vec<String>,
     watched: BTreeSet<String>,
@@ -40,28 +40,28 @@ struct Books {
 /// What the clients and their owner share.
 #[derive(Debug, Default)]
 struct Shared {
-    books: Mutex<Books>,
-    /// Whether the watcher lists anew where its watch can't go on.
-    lists_anew: bool,
-    over: AtomicBool,
-    /// The program that watches, to be ended from outside.
+    history: Mutex<History>,
+    /// Whether the watcher relists when its watch can't be resumed.
+    relists: bool,
+    stopped: AtomicBool,
+    /// The watching `curl`, so that it can be killed from outside.
     watching: Mutex<Option<Child>>,
 }
 
-/// What was proven of the API.
+/// The result of verifying the API's history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ApiProof {
-    /// Objects whose creation an apiserver acknowledged. Each is listed, and was told by the watch.
+pub struct ApiVerification {
+    /// Objects whose creation an apiserver acknowledged. Each is listed and was seen by the watch.
     pub acked: usize,
     /// Creations that were not acknowledged; these may have happened or not.
     pub failed: usize,
-    /// How often the watch was asked for, each time from the event that was last seen.
+    /// How often the watch was opened, each time from the last event seen.
     pub watches: usize,
-    /// How often the watcher listed anew, where it may.
+    /// How often the watcher relisted, if it is allowed to.
     pub lists: usize,
 }
 
-/// The running clients. They end when this value is dropped.
+/// The running clients. They stop when this value is dropped.
 #[derive(Debug)]
 pub struct ApiClients {
     api: Api,
@@ -78,8 +78,8 @@ impl ApiClients {
         Self::begin(api, false)
     }
 
-    /// The same with a watcher that does as kubectl and controllers do: where an apiserver has just started and
-    /// knows no events from before, it lists anew and watches from there.
+    /// The same with a watcher that behaves like kubectl and controllers: if an apiserver has just
+    /// started and has no earlier events, it relists and watches from there.
     ///
     /// # Errors
     /// The first apiserver does not answer.
@@ -87,10 +87,10 @@ impl ApiClients {
         Self::begin(api, true)
     }
 
-    fn begin(api: Api, lists_anew: bool) -> Result<ApiClients> {
+    fn begin(api: Api, relists: bool) -> Result<ApiClients> {
         let (_, version) = api.list(&api.server(0))?;
         let shared = Arc::new(Shared {
-            lists_anew,
+            relists,
             ..Shared::default()
         });
         let mut clients = ApiClients {
@@ -106,16 +106,16 @@ impl ApiClients {
         Ok(clients)
     }
 
-    /// Waits until so many more objects are acknowledged.
+    /// Waits until `more` further objects are acknowledged.
     ///
     /// # Errors
-    /// The deadline passed; the error tells the last failure.
+    /// The deadline passed; the error includes the last failure.
     pub async fn wait_for(&self, more: usize, deadline: Duration) -> Result<()> {
         let goal = self.acked() + more;
         wait::until_async("more acknowledged objects", deadline, async || {
-            let books = lock(&self.shared.books);
-            let last = books.failed.last().cloned().unwrap_or_default();
-            let found = books.acked.len();
+            let history = lock(&self.shared.history);
+            let last = history.failed.last().cloned().unwrap_or_default();
+            let found = history.acked.len();
             ensure!(found >= goal, "{found} of {goal}: {last}");
             Ok(())
         })
@@ -124,64 +124,64 @@ impl ApiClients {
 
     /// Returns how many objects were acknowledged.
     pub fn acked(&self) -> usize {
-        lock(&self.shared.books).acked.len()
+        lock(&self.shared.history).acked.len()
     }
 
     /// Returns how many creations were not acknowledged.
     pub fn failed(&self) -> usize {
-        lock(&self.shared.books).failed.len()
+        lock(&self.shared.history).failed.len()
     }
 
-    /// Returns the longest time between two acknowledged objects since this was last asked, or
-    /// between the last one and now, and begins to measure anew.
+    /// Returns the longest time between two acknowledged objects since the last call, or between
+    /// the last one and now, and resets the measurement.
     pub fn longest_gap(&self) -> Duration {
-        let mut books = lock(&self.shared.books);
-        let open = books.last.map(|last| last.elapsed()).unwrap_or_default();
-        std::mem::take(&mut books.longest_gap).max(open)
+        let mut history = lock(&self.shared.history);
+        let open = history.last.map(|last| last.elapsed()).unwrap_or_default();
+        std::mem::take(&mut history.longest_gap).max(open)
     }
 
-    /// Writes no more, and proves that each of these apiservers lists every acknowledged object and
-    /// that the watch told of each.
+    /// Stops writing, and verifies that each of these apiservers lists every acknowledged object
+    /// and that the watch reported each.
     ///
     /// # Errors
-    /// An object is lost, an event was missed, or the watch could not go on where it had ended.
-    pub async fn prove(mut self, hosts: &[&Host], deadline: Duration) -> Result<ApiProof> {
-        let acked = lock(&self.shared.books).acked.clone();
-        wait::until_async("the watch to tell of every object", deadline, async || {
-            let books = lock(&self.shared.books);
-            let missed = acked.difference(&books.watched).next();
+    /// An object is lost, an event was missed, or the watch could not be resumed.
+    pub async fn verify(mut self, hosts: &[&Host], deadline: Duration) -> Result<ApiVerification> {
+        let acked = lock(&self.shared.history).acked.clone();
+        wait::until_async("the watch to report every object", deadline, async || {
+            let history = lock(&self.shared.history);
+            let missed = acked.difference(&history.watched).next();
             ensure!(missed.is_none(), "{missed:?} of {} is missing", acked.len());
             Ok(())
         })
         .await?;
-        self.are_stored(hosts)?;
-        let books = lock(&self.shared.books);
+        self.check_stored(hosts)?;
+        let history = lock(&self.shared.history);
         ensure!(
-            books.broken.is_empty(),
-            "the watch could not go on without a gap: {:?}",
-            books.broken
+            history.broken.is_empty(),
+            "the watch could not be resumed without a gap: {:?}",
+            history.broken
         );
-        Ok(ApiProof {
+        Ok(ApiVerification {
             acked: acked.len(),
-            failed: books.failed.len(),
-            watches: books.watches,
-            lists: books.lists,
+            failed: history.failed.len(),
+            watches: history.watches,
+            lists: history.lists,
         })
     }
 
-    /// Writes no more, and proves that each of these apiservers lists every acknowledged object; returns
-    /// how many. Where there is one apiserver, a watch can't go on where it was: its cache begins with
-    /// its process.
+    /// Stops writing, verifies that each of these apiservers lists every acknowledged object, and
+    /// returns their number. For a single apiserver, where a watch can't be resumed because the
+    /// watch cache starts empty with each process.
     ///
     /// # Errors
     /// An object is lost.
-    pub fn prove_stored(mut self, hosts: &[&Host]) -> Result<usize> {
-        self.are_stored(hosts)
+    pub fn verify_stored(mut self, hosts: &[&Host]) -> Result<usize> {
+        self.check_stored(hosts)
     }
 
-    fn are_stored(&mut self, hosts: &[&Host]) -> Result<usize> {
+    fn check_stored(&mut self, hosts: &[&Host]) -> Result<usize> {
         self.end();
-        let acked = lock(&self.shared.books).acked.clone();
+        let acked = lock(&self.shared.history).acked.clone();
         for host in hosts {
             let (listed, _) = self.api.list(&url(host))?;
             let lost: Vec<_> = acked.difference(&listed).collect();
@@ -197,7 +197,7 @@ impl ApiClients {
     }
 
     fn end(&mut self) {
-        self.shared.over.store(true, Ordering::Relaxed);
+        self.shared.stopped.store(true, Ordering::Relaxed);
         if let Some(child) = lock(&self.shared.watching).as_mut() {
             let _ = child.kill();
         }
@@ -216,33 +216,33 @@ impl Drop for ApiClients {
 fn write(api: &Api, shared: &Shared) {
     let mut turn = 0;
     for number in 0.. {
-        if shared.over.load(Ordering::Relaxed) {
+        if shared.stopped.load(Ordering::Relaxed) {
             return;
         }
         let (server, name) = (api.server(turn), format!("written-{number:05}"));
         let created = api.create(&server, &name);
-        let mut books = lock(&shared.books);
+        let mut history = lock(&shared.history);
         match created {
-            Ok(()) => books.note(name),
+            Ok(()) => history.record(name),
             Err(error) => {
-                books.failed.push(format!("{server}: {error:#}"));
+                history.failed.push(format!("{server}: {error:#}"));
                 turn += 1;
             }
         }
-        drop(books);
+        drop(history);
         thread::sleep(PAUSE);
     }
 }
 
-/// Watches on from the version it has seen, at whichever apiserver answers.
+/// Keeps resuming the watch from the last version seen, at whichever apiserver responds.
 fn watch(api: &Api, shared: &Shared, mut version: String) {
     for turn in 0.. {
         if let Err(error) = watch_once(api, shared, turn, &mut version) {
-            lock(&shared.books).broken.push(format!("{error:#}"));
+            lock(&shared.history).broken.push(format!("{error:#}"));
         }
-        // A list that fails is asked for again once the watch was refused again.
-        let _ = list_anew(api, shared, turn, &mut version);
-        if shared.over.load(Ordering::Relaxed) {
+        // A failed list is retried after the watch has been rejected again.
+        let _ = relist(api, shared, turn, &mut version);
+        if shared.stopped.load(Ordering::Relaxed) {
             return;
         }
         thread::sleep(PAUSE);
@@ -259,11 +259,11 @@ fn watch_once(api: &Api, shared: &Shared, turn: usize, version: &mut String) -> 
         .context("start curl")?;
     let output = child.stdout.take().context("curl has an output")?;
     *lock(&shared.watching) = Some(child);
-    // Whoever ended the clients just before saw no program yet.
-    if !shared.over.load(Ordering::Relaxed) {
-        lock(&shared.books).watches += 1;
+    // If the clients were stopped just now, there was no `curl` to kill yet.
+    if !shared.stopped.load(Ordering::Relaxed) {
+        lock(&shared.history).watches += 1;
         for line in BufReader::new(output).lines().map_while(Result::ok) {
-            if let Some(seen) = lock(&shared.books).note_event(&line) {
+            if let Some(seen) = lock(&shared.history).record_event(&line) {
                 *version = seen;
             }
         }
@@ -275,21 +275,21 @@ fn watch_once(api: &Api, shared: &Shared, turn: usize, version: &mut String) -> 
     Ok(())
 }
 
-fn list_anew(api: &Api, shared: &Shared, turn: usize, version: &mut String) -> Result<()> {
-    if !shared.lists_anew || lock(&shared.books).refused_in_a_row == 0 {
+fn relist(api: &Api, shared: &Shared, turn: usize, version: &mut String) -> Result<()> {
+    if !shared.relists || lock(&shared.history).refused_in_a_row == 0 {
         return Ok(());
     }
     let (names, seen) = api.list(&api.server(turn))?;
     *version = seen;
-    let mut books = lock(&shared.books);
-    books.watched.extend(names);
-    books.lists += 1;
-    books.refused_in_a_row = 0;
+    let mut history = lock(&shared.history);
+    history.watched.extend(names);
+    history.lists += 1;
+    history.refused_in_a_row = 0;
     Ok(())
 }
 
-impl Books {
-    fn note(&mut self, name: String) {
+impl History {
+    fn record(&mut self, name: String) {
         let now = Instant::now();
         if let Some(last) = self.last.replace(now) {
             self.longest_gap = self.longest_gap.max(now - last);
@@ -297,8 +297,8 @@ impl Books {
         self.acked.insert(name);
     }
 
-    /// Takes an event and returns its version. The end of a line may have been lost with the server.
-    fn note_event(&mut self, line: &str) -> Option<String> {
+    /// Records an event and returns its version. The line may be truncated if the server died.
+    fn record_event(&mut self, line: &str) -> Option<String> {
         let event: serde_json::Value = serde_json::from_str(line).ok()?;
         match event["type"].as_str()? {
             "ADDED" => {

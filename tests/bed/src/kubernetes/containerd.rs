@@ -1,4 +1,4 @@
-//! How is containerd configured on a test host, and how does it get its images?
+//! Configures containerd on a test host and imports its images.
 //!
 //! The file is containerd 1.6's, version 2 (`docs/cri/config.md` in its repository).
 //!
@@ -15,7 +15,7 @@ use crate::host::Host;
 /// The namespace in which the kubelet's containers and images live.
 pub(super) const NAMESPACE: &str = "k8s.io";
 
-/// Returns containerd's configuration. `runc` is the program of this name.
+/// Returns containerd's configuration. `runc` is the path of the runc binary.
 pub(crate) fn configuration(runc: &Path) -> String {
     format!(
         r#"version = 2
@@ -57,7 +57,7 @@ BinaryName = "{}"
     )
 }
 
-/// Brings the images that containerd does not have yet.
+/// Imports the images that containerd does not have yet.
 ///
 /// # Errors
 /// An image was not made by `scripts/kubernetes`, or containerd refuses it.
@@ -79,16 +79,4 @@ pub(crate) fn import(host: &Host, init: i32, ctr: &Path, images: &[String]) -> R
             .with_context(|| format!("import the image {image}"))?;
     }
     Ok(())
-}
-
-/// Brings the images of an archive.
-///
-/// # Errors
-/// containerd refuses it.
-pub(crate) fn import_archive(host: &Host, init: i32, ctr: &Path, archive: &Path) -> Result<()> {
-    let mut command = host.command_in(init, ctr);
-    command.args(["--namespace", NAMESPACE, "images", "import"]);
-    exec::run(command.arg(archive))
-        .with_context(|| format!("import {}", archive.display()))
-        .map(|_| ())
 }

@@ -1,8 +1,8 @@
-//! How does a test host get the very files that `kubeadm init` writes?
+//! Runs single kubeadm phases, so that a test host gets the exact files that `kubeadm init` writes.
 //!
-//! The phases that write files run one by one, as what follows them in `kubeadm init` would wait
-//! for a node that a kubelet without an apiserver is not.
-//! Source of the format: kubeadm's `InitConfiguration` and `ClusterConfiguration`, v1beta2 to v1beta4.
+//! For hosts without systemd, where `kubeadm init` as a whole can't run: see `cluster.rs` for that.
+//! Source of the format: kubeadm's `InitConfiguration` and `ClusterConfiguration`, v1beta2 to
+//! v1beta4.
 //!
 //! Invariant: kubeadm runs on the host, so it sees what it would see on a user's.
 
@@ -12,7 +12,6 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 
-use super::masters::ControlPlane;
 use super::programs::{Kubernetes, REGISTRY, Version};
 use crate::debs::EtcdRelease;
 use crate::exec::{self, Output};
@@ -68,7 +67,7 @@ impl<'a> Kubeadm<'a> {
         self
     }
 
-    /// Has it make ECDSA keys, where its release can: its usual RSA keys take three seconds a master.
+    /// Uses ECDSA keys if the release supports them: the default RSA keys take 3 s per master.
     #[must_use]
     pub fn quick_keys(mut self) -> Self {
         self.has_quick_keys = self.version.minor >= 31;
@@ -80,37 +79,6 @@ impl<'a> Kubeadm<'a> {
     pub fn cert_san(mut self, san: &str) -> Self {
         self.cert_sans.push(san.to_owned());
         self
-    }
-
-    /// Writes everything of a single master, as `kubeadm init` does. The kubelet, if it runs, takes
-    /// up the manifests at once.
-    ///
-    /// # Errors
-    /// kubeadm fails.
-    pub fn init(&self) -> Result<()> {
-        self.init_with(ControlPlane::Whole)
-    }
-
-    pub(super) fn init_with(&self, parts: ControlPlane) -> Result<()> {
-        for phase in [
-            ["certs", "all"],
-            ["kubeconfig", "all"],
-            ["etcd", "local"],
-            parts.phase(),
-        ] {
-            self.phase(&phase)?;
-        }
-        Ok(())
-    }
-
-    /// Runs kubeadm on the host with other words than a phase of `init`, such as
-    /// `["upgrade", "node"]`, whatever comes of it.
-    ///
-    /// # Errors
-    /// kubeadm does not start.
-    pub fn run(&self, words: &[&str]) -> Result<Output> {
-        let mut command = self.host.command(self.kubernetes.program("kubeadm")?)?;
-        exec::capture(command.args(words))
     }
 
     /// Runs one phase, such as `["certs", "all"]` or `["control-plane", "apiserver"]`.
@@ -129,7 +97,7 @@ impl<'a> Kubeadm<'a> {
     }
 
     /// Copies what the masters of a cluster share from another master, as an operator does before a
-    /// join: the authorities with their keys, and the service accounts' keys.
+    /// join: the CAs with their keys, and the service account keys.
     ///
     /// # Errors
     /// The other one has none.
@@ -141,7 +109,7 @@ impl<'a> Kubeadm<'a> {
             .context("make the directory for certificates")?;
         for file in AUTHORITIES {
             let (source, target) = (from.path(PKI).join(file), self.host.path(PKI).join(file));
-            // The mode comes along.
+            // `fs::copy` preserves the mode.
             fs::copy(&source, &target)
                 .with_context(|| format!("copy {} to {}", source.display(), self.host.name()))?;
         }
@@ -180,12 +148,6 @@ etcd:
         }
         let sans = self.cert_sans.join(", ");
         text += &format!("apiServer:\n  certSANs: [{sans}]\n");
-        // Otherwise an apiserver waits for its clients' watches to end, until the kubelet kills it after 30 s.
-        text += match self.version.minor {
-            ..=26 => "",
-            27..=30 => "  extraArgs: {shutdown-watch-termination-grace-period: 1s}\n",
-            _ => "  extraArgs: [{name: shutdown-watch-termination-grace-period, value: 1s}]\n",
-        };
         text
     }
 
@@ -199,7 +161,7 @@ etcd:
         format!("apiVersion: kubeadm.k8s.io/{api}\nkind: {kind}\n")
     }
 
-    /// The phase of `kubeadm join` that makes etcd's member.
+    /// The phase of `kubeadm join` that adds the etcd member.
     pub fn etcd_phase(&self) -> &'static [&'static str] {
         match self.version.minor {
             ..=32 => &["control-plane-join", "etcd"],
@@ -207,8 +169,8 @@ etcd:
         }
     }
 
-    /// containerd's socket, by its path alone until 1.24.
-    pub fn socket(&self) -> &'static str {
+    /// containerd's socket; a plain path without scheme before 1.24.
+    fn socket(&self) -> &'static str {
         match self.version.minor {
             ..=23 => "/run/containerd/containerd.sock",
             _ => "unix:///run/containerd/containerd.sock",

@@ -1,6 +1,6 @@
-//! How is an apiserver asked?
+//! Runs kubectl against an apiserver.
 //!
-//! Invariant: every question names its kubeconfig, so none of the machine's own is ever used.
+//! Invariant: every call names its kubeconfig, so the machine's own is never used.
 
 use std::net::TcpStream;
 use std::path::PathBuf;
@@ -15,15 +15,10 @@ use crate::exec::{self, Output};
 use crate::host::Host;
 use crate::wait;
 
-/// How long one question of [`Kubectl::is_ready`] may take.
+/// Timeout of one request of [`Kubectl::is_ready`].
 const ATTEMPT: &str = "--request-timeout=5s";
-/// How long [`Kubectl::wait_ready`] waits before each question.
-const BETWEEN_LOOKS: Duration = Duration::from_millis(200);
-
-/// Whose rights no object of the API gives.
-const SUPER_ADMIN: &str = "/etc/kubernetes/super-admin.conf";
-/// The group of the users of `admin.conf`, and the name of the binding that kubeadm makes for it.
-const ADMINISTRATORS: &str = "kubeadm:cluster-admins";
+/// How long [`Kubectl::wait_ready`] sleeps before each request.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// kubectl on a host, with a client certificate.
 #[derive(Debug, Clone)]
@@ -35,20 +30,26 @@ pub struct Kubectl<'a> {
 }
 
 impl<'a> Kubectl<'a> {
-    /// Takes the host's `/etc/kubernetes/admin.conf`, which kubeadm wrote, and so its apiserver.
+    /// Uses the host's `/etc/kubernetes/admin.conf`, which kubeadm wrote, and the host's apiserver.
     ///
     /// # Errors
     /// `scripts/kubernetes` did not run.
     pub fn admin(host: &'a Host) -> Result<Kubectl<'a>> {
+        let program = if host.has_systemd() {
+            PathBuf::from("kubectl")
+        } else {
+            Kubernetes::find().program("kubectl")?
+        };
         Ok(Kubectl {
             host,
-            program: Kubernetes::find().program("kubectl")?,
+            program,
             kubeconfig: PathBuf::from("/etc/kubernetes/admin.conf"),
-            server: None,
+            // A stock admin.conf names the cluster's endpoint.
+            server: host.has_systemd().then(|| super::api::url(host)),
         })
     }
 
-    /// Asks another server of the same cluster, such as `https://198.18.1.12:6443`.
+    /// Uses another server of the same cluster, such as `https://198.18.1.12:6443`.
     #[must_use]
     pub fn server(mut self, url: &str) -> Self {
         self.server = Some(url.to_owned());
@@ -64,7 +65,7 @@ impl<'a> Kubectl<'a> {
         command
             .arg("--kubeconfig")
             .arg(&self.kubeconfig)
-            // kubectl otherwise writes what it learns about the API to the machine's HOME.
+            // Otherwise kubectl writes its discovery cache to the machine's HOME.
             .arg("--cache-dir=/run/kubectl")
             .env_remove("KUBECONFIG");
         if let Some(server) = &self.server {
@@ -82,7 +83,7 @@ impl<'a> Kubectl<'a> {
         exec::run(&mut self.command(arguments)?)
     }
 
-    /// Runs kubectl and returns what it left, whatever its exit status.
+    /// Runs kubectl and returns its output, whatever its exit status.
     ///
     /// # Errors
     /// The host is down.
@@ -93,45 +94,22 @@ impl<'a> Kubectl<'a> {
     /// Waits until [`Self::is_ready`] succeeds.
     ///
     /// # Errors
-    /// The deadline passed; the error tells the last answer.
+    /// The deadline passed; the error includes the last response.
     pub fn wait_ready(&self, deadline: Duration) -> Result<()> {
         let what = format!("the apiserver of {} to be ready", self.host.name());
         wait::until(&what, deadline, || {
-            // Each look is a program of its own, which would slow down what it waits for.
-            thread::sleep(BETWEEN_LOOKS);
+            // Each poll starts a process, which would slow down the apiserver's start.
+            thread::sleep(POLL_INTERVAL);
             self.is_ready()
         })
     }
 
-    /// Gives the users of `admin.conf` their rights. `kubeadm init` of 1.29 and later does so when the apiserver answers,
-    /// which is after the phases that run here.
-    fn admit_administrators(&self) -> Result<()> {
-        if !self.host.path(SUPER_ADMIN).exists() {
-            return Ok(());
-        }
-        let kubeconfig = PathBuf::from(SUPER_ADMIN);
-        let output = Self {
-            kubeconfig,
-            ..self.clone()
-        }
-        .capture(&[
-            "create",
-            "clusterrolebinding",
-            ADMINISTRATORS,
-            "--clusterrole=cluster-admin",
-            &format!("--group={ADMINISTRATORS}"),
-        ])?;
-        let is_there = output.status.success() || output.stderr.contains("already exists");
-        ensure!(is_there, "{}{}", output.stdout, output.stderr);
-        Ok(())
-    }
-
-    /// Succeeds when the apiserver says `ok` to `/readyz` and knows its administrators.
+    /// Succeeds when the apiserver says `ok` to `/readyz`.
     ///
     /// # Errors
     /// It says something else, or nothing within five seconds.
     pub fn is_ready(&self) -> Result<()> {
-        // Costs a thousandth of a kubectl.
+        // Check the port first, which costs a thousandth of a kubectl run.
         let own = (self.host.address(), 6443).into();
         TcpStream::connect_timeout(&own, Duration::from_secs(5)).context("connect to it")?;
         let output = self.capture(&["get", "--raw", "/readyz", ATTEMPT])?;
@@ -141,7 +119,7 @@ impl<'a> Kubectl<'a> {
             output.stdout,
             output.stderr
         );
-        self.admit_administrators()
+        Ok(())
     }
 
     /// Returns the objects that `get` shows, as JSON.

@@ -1,10 +1,10 @@
-//! How is the real kubelet configured on a test host, and how is it asked?
+//! Configures and queries the real kubelet on a test host.
 //!
-//! It stands alone unless it is told to register: without a kubeconfig it runs the static pods and nothing
-//! else. The file is `KubeletConfiguration` (`k8s.io/kubelet/config/v1beta1`).
+//! It stands alone: without a kubeconfig it runs the static pods and nothing else.
+//! The file is `KubeletConfiguration` (`k8s.io/kubelet/config/v1beta1`).
 //!
-//! Invariant: everything it writes lies in the host's private directories and in what
-//! `host/seclusion.rs` puts in the machine's place.
+//! Invariant: it writes only to the host's private directories and to what `host/isolation.rs`
+//! mounts over the machine's.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -16,13 +16,12 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow, bail};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use super::Registration;
 use super::programs::Version;
 
-/// Where the kubelet tells about its pods to anyone, in plain HTTP. Each host has ports of its own.
+/// The kubelet's unauthenticated, plain HTTP port. Each host has its own network namespace.
 const READ_ONLY_PORT: u16 = 10255;
 /// How long the kubelet may take to answer.
-const ANSWER: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Returns the configuration.
 pub(crate) fn configuration() -> String {
@@ -59,7 +58,6 @@ pub(crate) fn arguments(
     config: &str,
     node: &str,
     address: Ipv4Addr,
-    registration: Registration,
 ) -> Vec<String> {
     let mut arguments = vec![
         format!("--config={config}"),
@@ -69,49 +67,42 @@ pub(crate) fn arguments(
         // The default is below /usr.
         "--volume-plugin-dir=/var/lib/kubelet/volume-plugins".to_owned(),
     ];
-    if registration != Registration::None {
-        arguments.push("--kubeconfig=/etc/kubernetes/kubelet.conf".to_owned());
-    }
-    if registration == Registration::Bootstrap {
-        let bootstrap = "--bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf";
-        arguments.push(bootstrap.to_owned());
-    }
-    // Needed until dockershim went in 1.24, and gone with 1.27.
+    // Required until dockershim was removed in 1.24; the flag itself was removed in 1.27.
     if version.minor < 24 {
         arguments.push("--container-runtime=remote".to_owned());
     }
     arguments
 }
 
-/// Asks the kubelet of the host whose first process is `init`, from within the host, so that a cut
-/// cable does not matter.
+/// Sends a GET to the kubelet of the host whose first process is `init`, from within the host, so
+/// that it works while the host is cut off.
 pub(crate) fn get(init: i32, path: &str) -> Result<String> {
     let path = path.to_owned();
-    // A namespace is entered by one thread, which then ends.
+    // Enter the namespace in a throwaway thread.
     thread::spawn(move || {
         let namespace =
             File::open(format!("/proc/{init}/ns/net")).context("open the host's network")?;
         move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))
             .context("enter the host's network")?;
-        ask(&path)
+        http_get(&path)
     })
     .join()
     .map_err(|_| anyhow!("the asking thread panicked"))?
 }
 
-fn ask(path: &str) -> Result<String> {
+fn http_get(path: &str) -> Result<String> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, READ_ONLY_PORT))
         .context("connect to the kubelet")?;
     stream
-        .set_read_timeout(Some(ANSWER))
+        .set_read_timeout(Some(RESPONSE_TIMEOUT))
         .context("set the time for an answer")?;
-    // In HTTP/1.0 the answer ends with the connection, and is in one piece.
+    // With HTTP/1.0 the response ends with the connection and is not chunked.
     write!(stream, "GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").context("ask the kubelet")?;
-    let mut answer = String::new();
+    let mut response = String::new();
     stream
-        .read_to_string(&mut answer)
+        .read_to_string(&mut response)
         .context("read the kubelet's answer")?;
-    let (head, body) = answer
+    let (head, body) = response
         .split_once("\r\n\r\n")
         .context("the kubelet's answer has no end of its headers")?;
     let status = head.lines().next().unwrap_or_default();

@@ -1,9 +1,9 @@
-//! What are the real pods of a host doing, in the words of the stand-in's status?
+//! The status of a host's real pods, in the stand-in's format.
 //!
-//! The kubelet's `/pods` tells the pods it wants; containerd's task directories tell the processes
-//! that are there, those of pods being stopped included.
+//! The kubelet's `/pods` lists the desired pods; containerd's task directories show the existing
+//! processes, including those of terminating pods.
 //!
-//! Invariant: a task or a pod that vanishes while it is looked at is not an error.
+//! Invariant: a task or a pod that vanishes while it is read is not an error.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +15,7 @@ use serde::Deserialize;
 use super::kubelet::get;
 use crate::kubelet::{ContainerStatus, PodStatus, Status};
 
-/// Where containerd's second shim keeps a directory for each task, named after the container.
+/// Where containerd's v2 shim keeps a directory for each task, named after the container.
 const TASKS: &str = "run/containerd/io.containerd.runtime.v2.task/k8s.io";
 
 #[derive(Debug, Deserialize)]
@@ -106,9 +106,9 @@ struct Task {
 /// Returns the pods of the host `node`, whose first process is `init`.
 pub(crate) fn status(init: i32, node: &str) -> Result<Status> {
     let text = get(init, "/pods")?;
-    let wanted: PodList = serde_json::from_str(&text).context("parse the kubelet's pods")?;
+    let desired: PodList = serde_json::from_str(&text).context("parse the kubelet's pods")?;
     let mut tasks = tasks(&Path::new("/proc").join(init.to_string()).join("root"));
-    let mut pods: Vec<PodStatus> = wanted
+    let mut pods: Vec<PodStatus> = desired
         .items
         .unwrap_or_default()
         .into_iter()
@@ -119,18 +119,28 @@ pub(crate) fn status(init: i32, node: &str) -> Result<Status> {
             status
         })
         .collect();
-    pods.extend(leaving(&tasks));
-    // The kubelet puts the node's name behind the manifest's.
+    pods.extend(of_tasks(&tasks, true));
+    Ok(named(pods, node))
+}
+
+/// Returns the pods of a host that have a process, without asking its kubelet.
+pub(crate) fn running(init: i32, node: &str) -> Status {
+    let tasks = tasks(&Path::new("/proc").join(init.to_string()).join("root"));
+    named(of_tasks(&tasks, false), node)
+}
+
+fn named(mut pods: Vec<PodStatus>, node: &str) -> Status {
+    // The kubelet appends the node's name to the name in the manifest.
     let suffix = format!("-{node}");
     for pod in &mut pods {
         let own = pod.name.strip_suffix(&suffix).map(str::to_owned);
         pod.name = own.unwrap_or_else(|| pod.name.clone());
     }
     pods.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok(Status {
+    Status {
         pods,
         refused: Vec::new(),
-    })
+    }
 }
 
 impl Task {
@@ -165,7 +175,7 @@ fn container(status: &Container, tasks: &BTreeMap<String, Task>) -> ContainerSta
     ContainerStatus {
         name: status.name.clone(),
         pid: tasks.get(id).map(|task| task.pid).filter(|_| running),
-        // What has neither run nor ended was never started.
+        // A container that is neither running nor terminated was never started.
         starts: status.restart_count + u32::from(running || ended.is_some()),
         started: running && status.started,
         ready: running && status.ready,
@@ -191,8 +201,8 @@ fn unknown(name: String) -> ContainerStatus {
     }
 }
 
-/// Returns the pods that nobody wants any more and that still have a process.
-fn leaving(tasks: &BTreeMap<String, Task>) -> Vec<PodStatus> {
+/// Returns the pods that these tasks belong to.
+fn of_tasks(tasks: &BTreeMap<String, Task>, terminating: bool) -> Vec<PodStatus> {
     let mut pods: BTreeMap<&str, PodStatus> = BTreeMap::new();
     for task in tasks.values() {
         let uid = task.annotation("sandbox-uid");
@@ -200,7 +210,7 @@ fn leaving(tasks: &BTreeMap<String, Task>) -> Vec<PodStatus> {
             name: task.annotation("sandbox-name").to_owned(),
             uid: uid.to_owned(),
             file: String::new(),
-            terminating: true,
+            terminating,
             containers: Vec::new(),
         });
         if task.annotation("container-type") == "container" {

@@ -1,6 +1,6 @@
-//! Where are the programs and images that `scripts/kubernetes` made, and of which release are they?
+//! Locates the programs and images that `scripts/kubernetes` built, and reads their release.
 //!
-//! Invariant: what is missing is an error that names the script.
+//! Invariant: a missing file is an error that names the script.
 
 use std::env;
 use std::fmt;
@@ -11,10 +11,10 @@ use anyhow::{Context, Result};
 
 use crate::debs::EtcdRelease;
 
-/// The registry that `scripts/kubernetes` names its images after; there is none.
+/// The registry in the image names of `scripts/kubernetes`. It does not exist.
 pub(crate) const REGISTRY: &str = "registry.local";
 
-/// What `scripts/kubernetes` left: programs in `bin`, container images in `images`.
+/// The output of `scripts/kubernetes`: programs in `bin`, container images in `images`.
 #[derive(Debug, Clone)]
 pub struct Kubernetes {
     root: PathBuf,
@@ -57,9 +57,14 @@ impl Kubernetes {
         self.file(&format!("images/{name}.tar"))
     }
 
-    /// Returns the directory with all of them; another one when they change.
+    /// Returns the directory with all images. Its path changes when they change.
     pub(super) fn images(&self) -> Result<PathBuf> {
         self.file("images")
+    }
+
+    /// Returns the disk image of the hosts that boot systemd.
+    pub(crate) fn host_image(&self) -> Result<PathBuf> {
+        self.file("host")
     }
 
     /// Returns the release of the programs.
@@ -68,7 +73,7 @@ impl Kubernetes {
     /// `scripts/kubernetes` did not run.
     pub fn version(&self) -> Result<Version> {
         let text = self.read("images/version")?;
-        Version::parse(&text).with_context(|| format!("{text} is no release of Kubernetes"))
+        Version::parse(&text).with_context(|| format!("{text} is not a Kubernetes release"))
     }
 
     /// Returns the tag of etcd's image, which is etcd's full version, such as `3.4.23`.
@@ -79,8 +84,8 @@ impl Kubernetes {
         self.read(&format!("images/{}.tag", release.directory()))
     }
 
-    /// Returns the name by which a manifest asks for an image. It needs no registry, as the default
-    /// `IfNotPresent` of a tag is content with what containerd has.
+    /// Returns an image's reference for a manifest. It needs no registry, because a tag's default
+    /// pull policy, `IfNotPresent`, uses the image that containerd has.
     pub(crate) fn reference(&self, image: &str) -> Result<String> {
         Ok(match image {
             "pause" => format!("{REGISTRY}/pause:testbed"),

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// What is true once apiservers were repointed.
+/// The result of repointing apiservers.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ApiserverRepointResult<'a> {
@@ -10,13 +10,13 @@ pub struct ApiserverRepointResult<'a> {
     pub cluster: &'a str,
     /// `apiserver repoint` or `apiserver rollback`.
     pub command: &'a str,
-    /// Every apiserver that was meant.
+    /// Every selected apiserver.
     pub apiservers: Vec<RepointedApiserver<'a>>,
-    /// Where the receipt is; none where there was nothing to do.
+    /// The path of the receipt; null if there was nothing to do.
     pub receipt: Option<&'a str>,
 }
 
-/// One of them.
+/// The result for one apiserver.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RepointedApiserver<'a> {
@@ -24,9 +24,9 @@ pub struct RepointedApiserver<'a> {
     pub node: &'a str,
     /// Its `--etcd-servers`.
     pub etcd_servers: &'a [String],
-    /// False where it was so already.
+    /// False if it already had these settings.
     pub changed: bool,
-    /// What was proven.
+    /// The verification result.
     pub proof: Option<&'a str>,
 }
 
@@ -38,13 +38,13 @@ pub struct ApiserverStatus<'a> {
     pub cluster: &'a str,
     /// The cluster's id, hex.
     pub cluster_id: Option<String>,
-    /// True where nothing is wrong.
+    /// True if nothing is wrong.
     pub healthy: bool,
     /// Every apiserver of the cluster file.
     pub apiservers: Vec<Apiserver>,
     /// Voting members of etcd that none of them uses.
     pub unused_members: &'a [String],
-    /// Who leads among schedulers and controller managers.
+    /// The leader leases of the scheduler and the controller manager.
     pub leases: Vec<Leader>,
     /// What is wrong, one line each.
     pub problems: &'a [String],
@@ -56,11 +56,11 @@ pub struct ApiserverStatus<'a> {
 pub struct Apiserver {
     /// The node.
     pub node: String,
-    /// Where it answers.
+    /// Its URL.
     pub url: String,
-    /// True where it is live, ready and reaches etcd.
+    /// True if it is live, ready and reaches etcd.
     pub ready: bool,
-    /// Why it is not.
+    /// Why it is not ready.
     pub not_ready_because: Option<String>,
     /// Its release.
     pub version: Option<String>,
@@ -72,7 +72,7 @@ pub struct Apiserver {
     pub complaint: Option<String>,
 }
 
-/// Who holds a lease.
+/// A lease and its holder.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Leader {
@@ -84,7 +84,7 @@ pub struct Leader {
     pub node: Option<String>,
     /// When it was last renewed.
     pub renewed: Option<String>,
-    /// True where nobody has renewed it for longer than it counts.
+    /// True if it was not renewed within its duration.
     pub abandoned: Option<bool>,
     /// Why it could not be read.
     pub unknown_because: Option<String>,

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// Bundles that were made.
+/// The bundles that were created.
 #[derive(Debug, Serialize)]
 pub struct BundleList {
     /// One for each node.
@@ -14,27 +14,27 @@ pub struct BundleList {
 pub struct Bundle {
     /// Its file.
     pub file: String,
-    /// SHA-256 of that; null in a dry run.
+    /// SHA-256 of the file; null in a dry run.
     pub sha256: Option<String>,
     /// The cluster's name.
     pub cluster: String,
-    /// Whose it is.
+    /// The node that it is for.
     pub node: String,
-    /// What it holds.
+    /// The files in it.
     pub files: Vec<BundleFile>,
-    /// The commands that follow on the node.
+    /// The commands to run next on the node.
     pub next: Vec<String>,
 }
 
 /// A file in a bundle.
 #[derive(Debug, Serialize)]
 pub struct BundleFile {
-    /// Its place on the node.
+    /// Its path on the node.
     pub path: String,
     /// Permission bits, octal.
     pub mode: String,
     /// Its digest.
     pub sha256: String,
-    /// True where `member add` writes it, not `bundle apply`.
+    /// True if `member add` writes it, not `bundle apply`.
     pub preview: bool,
 }

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use jiff::Timestamp;
 use serde::Serialize;
 
-/// What files hold, or a server presents.
+/// The contents of files, or the chain that a server presents.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateList {
@@ -26,13 +26,13 @@ pub struct TlsServer {
     pub endpoint: String,
     /// `TLSv1.3` or `TLSv1.2`.
     pub version: Option<String>,
-    /// True where it wants a client certificate.
+    /// True if it requests a client certificate.
     pub asks_for_certificate: bool,
-    /// The authorities whose client certificates it accepts, where it says so.
+    /// The CAs whose client certificates it accepts, if it announces them.
     pub accepted_authorities: Vec<String>,
-    /// Why it ended the handshake, where it did.
+    /// Why it aborted the handshake, if it did.
     pub refusal: Option<String>,
-    /// True where its certificate is good for the host that was dialled.
+    /// True if its certificate is valid for the host that was dialled.
     pub covers_host: bool,
 }
 
@@ -46,7 +46,7 @@ pub struct UnreadableItem {
     pub reason: String,
 }
 
-/// A block. Exactly one of the last five fields is there, named by `kind`.
+/// A block. Exactly one of the last five fields is present, named by `kind`.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateItem {
@@ -93,7 +93,7 @@ pub struct Certificate {
     pub not_after: Timestamp,
     /// Whole days until then; negative once it has passed.
     pub days_left: i64,
-    /// True where it is signed with its own key.
+    /// True if it is signed with its own key.
     pub self_signed: bool,
     /// The key.
     pub public_key: PublicKey,
@@ -106,15 +106,15 @@ pub struct Certificate {
     pub extensions: Extensions,
 }
 
-/// What the extensions of a certificate or request say.
+/// The extensions of a certificate or request.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Extensions {
     /// Subject alternative names.
     pub names: Names,
-    /// Key usages in cfssl's words; null where the extension is absent.
+    /// Key usages, named as in cfssl; null if the extension is absent.
     pub key_usage: Option<Vec<String>>,
-    /// Extended key usages in cfssl's words; null where the extension is absent.
+    /// Extended key usages, named as in cfssl; null if the extension is absent.
     pub extended_key_usage: Option<Vec<String>>,
     /// True for a CA.
     pub ca: bool,
@@ -127,7 +127,7 @@ pub struct Extensions {
     /// Name constraints of a CA: subtrees allowed below it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub permitted_names: Vec<String>,
-    /// Subtrees barred below it.
+    /// Subtrees excluded below it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub excluded_names: Vec<String>,
     /// OIDs of critical extensions that etcd does not know.
@@ -167,9 +167,9 @@ pub struct PublicKey {
 pub struct PrivateKey {
     /// `PKCS#8`, `PKCS#1`, `SEC1`, …
     pub encoding: String,
-    /// True where it needs a passphrase.
+    /// True if it needs a passphrase.
     pub encrypted: bool,
-    /// Its public half; null where that cannot be told without the passphrase.
+    /// Its public key; null if that cannot be derived without the passphrase.
     pub public_key: Option<PublicKey>,
 }
 
@@ -183,7 +183,7 @@ pub struct CertificateRequest {
     pub public_key: PublicKey,
     /// Such as `ECDSA with SHA-256`.
     pub signature_algorithm: String,
-    /// True where the request was signed with its own key.
+    /// True if the request was signed with its own key.
     pub signature_valid: bool,
     /// Names and usages asked for.
     #[serde(flatten)]
@@ -198,7 +198,7 @@ pub struct RevocationList {
     pub issuer: String,
     /// Its number, decimal.
     pub number: Option<String>,
-    /// When it was made.
+    /// When it was issued.
     pub this_update: Timestamp,
     /// When the next one is due.
     pub next_update: Option<Timestamp>,
@@ -214,9 +214,9 @@ pub struct RevocationList {
 pub struct Revoked {
     /// Serial number, hex.
     pub serial: String,
-    /// Since when.
+    /// When it was revoked.
     pub revoked_at: Timestamp,
-    /// Why, where the list says so.
+    /// The reason, if the list gives one.
     pub reason: Option<String>,
 }
 
@@ -228,11 +228,11 @@ pub struct CertificateCheck {
     pub healthy: bool,
     /// Findings that fail or are unsafe today.
     pub errors: usize,
-    /// Findings that will, or are not as they should be.
+    /// Findings that will cause failures later, or are not as they should be.
     pub warnings: usize,
     /// The directories that were checked.
     pub trees: Vec<CheckedTree>,
-    /// Members whose certificates are on hosts that can't be seen from here.
+    /// Members whose certificates are on hosts that are not accessible from here.
     pub not_checked: Vec<String>,
     /// What is wrong.
     pub findings: Vec<CertificateFinding>,
@@ -242,7 +242,7 @@ pub struct CertificateCheck {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CheckedTree {
-    /// The node, where it is one's.
+    /// The node that it belongs to, if any.
     pub node: Option<String>,
     /// The directory.
     pub path: String,
@@ -250,11 +250,11 @@ pub struct CheckedTree {
     pub files: usize,
     /// Certificates in those.
     pub certificates: usize,
-    /// Days until the first of them ends.
+    /// Days until the first of them expires.
     pub first_to_end_days: Option<i64>,
 }
 
-/// A broken rule.
+/// A rule violation.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateFinding {
@@ -268,7 +268,7 @@ pub struct CertificateFinding {
     pub node: Option<String>,
     /// The file.
     pub path: String,
-    /// The line in it, where one stands out.
+    /// The line in it, if the finding has one.
     pub line: Option<usize>,
     /// What was found and expected.
     pub message: String,
@@ -276,15 +276,15 @@ pub struct CertificateFinding {
     pub fix: String,
 }
 
-/// `etcdha certs gen` and `etcdha certs renew`: what is there now.
+/// The result of `etcdha certs gen` or `etcdha certs renew`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateIssue {
     /// The CA.
     pub ca: Option<IssuedCa>,
-    /// Every certificate asked for.
+    /// Every requested certificate.
     pub certificates: Vec<IssuedCertificate>,
-    /// What is otherwise than it was asked for.
+    /// Deviations from what was requested.
     pub notes: Vec<String>,
 }
 
@@ -298,11 +298,11 @@ pub struct IssuedCa {
     pub result: &'static str,
     /// Its subject.
     pub subject: String,
-    /// Its end, RFC 3339.
+    /// Its expiry, RFC 3339.
     pub not_after: String,
 }
 
-/// A certificate and what became of it.
+/// The result for one certificate.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct IssuedCertificate {
@@ -312,7 +312,7 @@ pub struct IssuedCertificate {
     pub path: String,
     /// `kept`, `issued` or `renewed`.
     pub result: &'static str,
-    /// Its end, RFC 3339.
+    /// Its expiry, RFC 3339.
     pub not_after: Option<String>,
     /// The names and addresses it is valid for.
     pub names: Vec<String>,

@@ -14,21 +14,23 @@ pub struct ClusterStatus {
     pub cluster_id: String,
     /// Releases the members run.
     pub versions: Vec<String>,
+    /// The target release of an enabled downgrade.
+    pub downgrade_target: Option<String>,
     /// Highest revision any member reports.
     pub revision: Option<i64>,
-    /// True where nothing is wrong.
+    /// True if nothing is wrong.
     pub healthy: bool,
-    /// Members that may fail while writes go on.
+    /// How many members can fail without stopping writes.
     pub tolerates_failures: usize,
     /// Every member.
     pub members: Vec<Member>,
-    /// The apiservers of the cluster file whose manifests are within reach.
+    /// The apiservers of the cluster file whose manifests could be read.
     pub apiservers: Vec<Apiserver>,
-    /// Who leads among schedulers and controller managers, where there are apiservers.
+    /// The leader leases of the scheduler and the controller manager, if there are apiservers.
     pub leases: Vec<Leader>,
     /// What is wrong, one line each.
     pub problems: Vec<String>,
-    /// What is worth knowing and not wrong, one line each.
+    /// Informational notes, one line each.
     pub notes: Vec<String>,
     /// Members of the cluster file that the cluster does not list.
     pub unlisted: Vec<String>,
@@ -38,7 +40,7 @@ pub struct ClusterStatus {
     pub other_clusters: Vec<OtherCluster>,
 }
 
-/// A cluster that answers instead of the one that was looked for.
+/// A cluster that answers instead of the expected one.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct OtherCluster {
@@ -46,7 +48,7 @@ pub struct OtherCluster {
     pub cluster_id: String,
     /// The members of the cluster file that belong to it.
     pub members: Vec<String>,
-    /// Where it answers.
+    /// The endpoints at which it answers.
     pub endpoints: Vec<String>,
 }
 
@@ -72,7 +74,7 @@ pub struct Member {
     pub role: &'static str,
     /// True once it has started.
     pub started: bool,
-    /// True where it answers and reaches a quorum.
+    /// True if it answers and reaches a quorum.
     pub healthy: bool,
     /// Why it is not healthy.
     pub complaint: Option<String>,
@@ -94,27 +96,28 @@ pub struct Member {
     pub lag_entries: Option<u64>,
     /// Time of a linearizable read in milliseconds.
     pub read_millis: Option<f64>,
-    /// Days until its serving certificate ends.
+    /// Days until its serving certificate expires.
     pub certificate_days: Option<i64>,
     /// Raised alarms.
     pub alarms: Vec<String>,
-    /// Its Node, where Kubernetes was asked: `Ready`, `NotReady`, `Cordoned` or `Missing`.
+    /// The state of its Node, if Kubernetes was queried: `Ready`, `NotReady`, `Cordoned` or
+    /// `Missing`.
     pub node: Option<&'static str>,
     /// `leaving`, `unknown-learner` or `no-host`.
     pub remark: Option<&'static str>,
 }
 
-/// What a member was to be.
+/// The requested role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum MemberRole {
-    /// The one that leads.
+    /// The leader.
     Leader,
-    /// One that votes.
+    /// A voting member.
     Voter,
 }
 
-/// What is true once a member was given another role.
+/// The result of changing a member's role.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberRoleResult<'a> {
@@ -122,15 +125,15 @@ pub struct MemberRoleResult<'a> {
     pub cluster: &'a str,
     /// The member.
     pub member: &'a str,
-    /// What it is now.
+    /// Its role now.
     pub role: MemberRole,
-    /// False where it was so already.
+    /// False if it already had that role.
     pub changed: bool,
-    /// Where the receipt is.
+    /// The path of the receipt.
     pub receipt: Option<&'a str>,
 }
 
-/// What is true once a member was removed.
+/// The result of removing a member.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberRemoveResult<'a> {
@@ -138,21 +141,21 @@ pub struct MemberRemoveResult<'a> {
     pub cluster: &'a str,
     /// The member.
     pub member: &'a str,
-    /// False where there was nothing to do.
+    /// False if there was nothing to do.
     pub removed: bool,
     /// Voting members now.
     pub voters: usize,
-    /// Members that may fail while writes go on.
+    /// How many members can fail without stopping writes.
     pub tolerates_failures: usize,
     /// Why nothing was changed on its host.
     pub host_left_as_it_is: Option<&'a str>,
     /// Longest time without a committed read in milliseconds.
     pub longest_pause_millis: f64,
-    /// Where the receipt is.
+    /// The path of the receipt.
     pub receipt: Option<&'a str>,
 }
 
-/// What is true once members were added.
+/// The result of adding members.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberAddResult<'a> {
@@ -162,12 +165,12 @@ pub struct MemberAddResult<'a> {
     pub added: &'a [String],
     /// Voting members now.
     pub voters: usize,
-    /// Members that may fail while writes go on.
+    /// How many members can fail without stopping writes.
     pub tolerates_failures: usize,
-    /// What the last step proved.
+    /// The verification result of the last step.
     pub proof: Option<&'a str>,
     /// Longest time without a committed read in milliseconds.
     pub longest_pause_millis: f64,
-    /// Where the receipt is.
+    /// The path of the receipt.
     pub receipt: Option<&'a str>,
 }

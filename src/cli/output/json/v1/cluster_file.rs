@@ -6,7 +6,7 @@ use serde::Serialize;
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterFile {
-    /// Where it stands.
+    /// Its path.
     pub file: String,
     /// False for a dry run.
     pub written: bool,
@@ -14,9 +14,9 @@ pub struct ClusterFile {
     pub manifests: Vec<String>,
     /// How many certificates were read.
     pub certificates: usize,
-    /// What could not be taken over as it is.
+    /// What could not be imported unchanged.
     pub notes: Vec<String>,
-    /// What should be looked at.
+    /// Validation warnings.
     pub warnings: Vec<String>,
     /// The text.
     pub content: String,

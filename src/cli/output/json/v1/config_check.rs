@@ -8,13 +8,13 @@ use serde::Serialize;
 pub struct ConfigCheck {
     /// The file.
     pub file: String,
-    /// The cluster's name, where the file could be used.
+    /// The cluster's name, if the file is valid.
     pub cluster: Option<String>,
-    /// Mistakes and warnings, in the order of the file.
+    /// Errors and warnings, in the order of the file.
     pub findings: Vec<ConfigFinding>,
 }
 
-/// One mistake or warning.
+/// One error or warning.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ConfigFinding {
@@ -28,7 +28,7 @@ pub struct ConfigFinding {
     pub column: Option<usize>,
     /// What is wrong.
     pub message: String,
-    /// What would be right.
+    /// What was expected.
     pub expected: Option<String>,
     /// What to do.
     pub fix: Option<String>,

@@ -2,13 +2,13 @@
 
 use serde::Serialize;
 
-/// What is to be changed in the kernel.
+/// The planned kernel changes.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendPlan {
     /// `ipvs` or `nft`.
     pub plane: &'static str,
-    /// In their order.
+    /// The changes, in order.
     pub operations: Vec<FrontendOperation>,
 }
 
@@ -24,7 +24,7 @@ pub struct FrontendOperation {
     pub server: Option<String>,
     /// Its weight.
     pub weight: Option<u32>,
-    /// A sentence.
+    /// A human-readable description.
     pub description: String,
 }
 
@@ -52,7 +52,7 @@ pub struct FrontendAnswer {
     pub answers: bool,
 }
 
-/// A front end that was taken away.
+/// A front end that was removed.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendRemoval {
@@ -60,19 +60,19 @@ pub struct FrontendRemoval {
     pub changes: usize,
 }
 
-/// What draining is to change.
+/// The planned changes of a drain or undrain.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendDrainPlan {
-    /// The list that is kept.
+    /// The file that lists the drained servers.
     pub file: String,
     /// Servers that are drained from now on.
     pub drain: Vec<String>,
     /// Servers that get connections again.
     pub undrain: Vec<String>,
-    /// True when care runs here and changes the kernel.
+    /// True if the controller runs here and updates the kernel.
     pub care: bool,
-    /// What is changed in the kernel otherwise.
+    /// The kernel changes to make if it does not.
     pub operations: Vec<FrontendOperation>,
 }
 
@@ -82,9 +82,9 @@ pub struct FrontendDrainPlan {
 pub struct FrontendDrains {
     /// All that are drained now.
     pub drained: Vec<FrontendDrained>,
-    /// Those of them, or those that were, that this run changed.
+    /// The servers that this run drained or undrained.
     pub changed: Vec<String>,
-    /// True when care runs here.
+    /// True if the controller runs here.
     pub care: bool,
 }
 
@@ -94,11 +94,11 @@ pub struct FrontendDrains {
 pub struct FrontendDrained {
     /// `ADDRESS:PORT`.
     pub address: String,
-    /// Established connections that are left, where that is known.
+    /// Remaining established connections, if known.
     pub active: Option<u32>,
 }
 
-/// What the kernel holds.
+/// The state of the front end in the kernel.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendStatus<'a> {
@@ -108,21 +108,21 @@ pub struct FrontendStatus<'a> {
     pub as_declared: bool,
     /// Declared services.
     pub services: Vec<FrontendService>,
-    /// What would have to be done.
+    /// The changes that the kernel still needs.
     pub missing: &'a [String],
-    /// Virtual services of others.
+    /// The number of virtual services that belong to other programs.
     pub other_services: usize,
-    /// True when care runs here.
+    /// True if the controller runs here.
     pub care: bool,
-    /// How often it undid what others changed.
+    /// How often the controller repaired changes made by others.
     pub repaired: Option<u64>,
-    /// Since when it runs.
+    /// When the controller started.
     pub since: Option<String>,
-    /// Why it can't put the kernel right.
+    /// Why the controller can't update the kernel.
     pub kernel_error: Option<String>,
-    /// Why nobody looks after the front end; none where somebody does.
+    /// Why no controller manages the front end; null if one does.
     pub care_absent: Option<String>,
-    /// Why the front end's file, or one that it names, is not taken over.
+    /// Why the front end's file, or one that it names, was not loaded.
     pub config_error: Option<String>,
 }
 
@@ -132,11 +132,11 @@ pub struct FrontendStatus<'a> {
 pub struct FrontendService {
     /// `ADDRESS:PORT`.
     pub address: String,
-    /// How connections are handed out.
+    /// How connections are distributed.
     pub scheduler: &'static str,
-    /// True while no server is good, so that others are tried; only care tells.
+    /// True while no server is ready, so that others are tried. Requires the controller.
     pub failed_open: Option<bool>,
-    /// Why clients of this node do not get through to servers that are ready, or not always; only care tells.
+    /// Why clients on this node can't reach ready servers, or not always. Requires the controller.
     pub blocked: Option<String>,
     /// Its servers.
     pub servers: Vec<FrontendServer>,
@@ -148,25 +148,26 @@ pub struct FrontendService {
 pub struct FrontendServer {
     /// `ADDRESS:PORT`.
     pub address: String,
-    /// Its host's name, where the declaration has it.
+    /// Its host's name, if the declaration has it.
     pub name: Option<String>,
     /// `in use`, `draining`, `out` or `stranger`.
     pub state: &'static str,
-    /// What probes say: `ready`, `unready`, `dead` or `unknown`; only care tells, as all up to `lastError`.
+    /// The probe result: `ready`, `unready`, `dead` or `unknown`. This and the fields up to
+    /// `lastError` require the controller.
     pub health: Option<String>,
-    /// Since when it is as it is.
+    /// When it entered its current state.
     pub since: Option<String>,
-    /// How long its last answer took.
+    /// How long its last probe took.
     pub probe_seconds: Option<f64>,
-    /// What its last bad answer was.
+    /// The error of its last failed probe.
     pub last_error: Option<String>,
-    /// True when somebody drained it.
+    /// True if it was drained manually.
     pub by_hand: bool,
     /// Weight in the kernel.
     pub weight: Option<u32>,
-    /// Established connections; IPVS only, as all that follow.
+    /// Established connections. This and the following fields require IPVS.
     pub active: Option<u32>,
-    /// Connections that open or close.
+    /// Connections that are opening or closing.
     pub inactive: Option<u32>,
     /// Connections since it was added.
     pub connections: Option<u64>,
@@ -184,7 +185,7 @@ pub struct FrontendCheck<'a> {
     pub plane: &'static str,
     /// Connections that were tried.
     pub tried: usize,
-    /// What is wrong or should be looked at.
+    /// Errors and warnings.
     pub findings: Vec<FrontendFinding<'a>>,
 }
 
@@ -214,9 +215,9 @@ pub struct FrontendLint<'a> {
     pub warnings: usize,
     /// How many files were read.
     pub files: usize,
-    /// The files in which something was checked; none: nothing was.
+    /// The files in which something was checked; empty if nothing was.
     pub checked: Vec<FrontendLintChecked<'a>>,
-    /// The files about which nothing can be said.
+    /// The files that could not be checked.
     pub unchecked: Vec<FrontendLintUnchecked<'a>>,
     /// What is wrong.
     pub findings: Vec<FrontendLintFinding<'a>>,
@@ -230,9 +231,9 @@ pub struct FrontendLintChecked<'a> {
     pub path: &'a str,
     /// The program that reads it, such as `haproxy`.
     pub kind: &'static str,
-    /// How many servers were judged.
+    /// How many servers were checked.
     pub servers: usize,
-    /// How many VRRP instances were judged.
+    /// How many VRRP instances were checked.
     pub instances: usize,
 }
 
@@ -246,7 +247,7 @@ pub struct FrontendLintUnchecked<'a> {
     pub reason: &'static str,
 }
 
-/// A broken rule.
+/// A rule violation.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendLintFinding<'a> {
@@ -260,7 +261,7 @@ pub struct FrontendLintFinding<'a> {
     pub path: &'a str,
     /// The line in it.
     pub line: usize,
-    /// What stands there.
+    /// What was found there.
     pub message: &'a str,
     /// Why that fails.
     pub why: &'static str,

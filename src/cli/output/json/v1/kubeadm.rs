@@ -6,7 +6,7 @@ use serde::Serialize;
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct KubeadmConfig {
-    /// The form of kubeadm's documents: `v1beta2`, `v1beta3` or `v1beta4`.
+    /// The API version of kubeadm's documents: `v1beta2`, `v1beta3` or `v1beta4`.
     pub api: &'static str,
     /// The node it is for; none for what all nodes share.
     pub node: Option<String>,

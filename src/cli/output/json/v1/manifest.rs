@@ -20,7 +20,7 @@ pub struct ManifestLint {
     pub unchecked: Vec<UncheckedRule>,
 }
 
-/// A broken rule.
+/// A rule violation.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestFinding {
@@ -34,15 +34,15 @@ pub struct ManifestFinding {
     pub path: String,
     /// The line in it.
     pub line: usize,
-    /// The column in that.
+    /// The column in that line.
     pub column: usize,
-    /// What stands there and why that is wrong.
+    /// What was found there and why it is wrong.
     pub message: String,
     /// What to do.
     pub fix: String,
 }
 
-/// A rule that needs files of a host which are not at hand.
+/// A rule that was skipped because information about the host is missing.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UncheckedRule {
@@ -52,6 +52,8 @@ pub struct UncheckedRule {
     pub name: &'static str,
     /// The manifest.
     pub path: String,
+    /// What the rule lacked: `host-files` or `etcd-release`.
+    pub missing: &'static str,
 }
 
 /// `etcdha manifest systemd`.

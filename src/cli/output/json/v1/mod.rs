@@ -1,4 +1,5 @@
-//! Version 1 of the documents: one file a report, fields in camelCase, ids in hex, times in RFC 3339.
+//! Version 1 of the documents: one file per report, fields in camelCase, ids in hex, times in RFC
+//! 3339.
 
 mod apiserver;
 mod bundle;

@@ -27,7 +27,7 @@ pub(in crate::cli) struct NodeCheck {
     pub(in crate::cli) errors: usize,
     pub(in crate::cli) warnings: usize,
     pub(in crate::cli) nodes: Vec<CheckedNode>,
-    /// Those whose files alone can be seen from here.
+    /// Hosts that were skipped because only their files are accessible from here.
     pub(in crate::cli) not_checked: Vec<String>,
     pub(in crate::cli) findings: Vec<NodeFinding>,
 }
@@ -37,9 +37,9 @@ pub(in crate::cli) struct NodeCheck {
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct CheckedNode {
     pub(in crate::cli) name: String,
-    /// Against the clock of the machine where etcdha runs.
+    /// Relative to the clock of the machine where etcdha runs.
     pub(in crate::cli) clock_ahead_milliseconds: i64,
-    /// How long a small write takes to reach the disk; null where no etcd is to run.
+    /// How long a small write takes to reach the disk; null on hosts that won't run etcd.
     pub(in crate::cli) disk_p50_milliseconds: Option<f64>,
     pub(in crate::cli) disk_p99_milliseconds: Option<f64>,
 }

@@ -1,8 +1,7 @@
-//! `--dry-run` of every command that changes something, and what became of a plan.
+//! Plans, as `--dry-run` prints them, and the results of applying them.
 
+use etcdha_plan::Action;
 use serde::Serialize;
-
-use crate::plan::Action;
 
 /// What would be done.
 #[derive(Debug, Serialize)]
@@ -10,13 +9,13 @@ use crate::plan::Action;
 pub struct Plan<'a> {
     /// The command.
     pub command: &'a str,
-    /// One line about it.
+    /// A one-line summary.
     pub headline: &'a str,
     /// The steps, in order.
     pub steps: Vec<PlanStep<'a>>,
-    /// What was looked at and found in order.
+    /// The checks that passed.
     pub checked: &'a [String],
-    /// What to know before saying yes.
+    /// What to know before confirming.
     pub notes: &'a [String],
 }
 
@@ -28,19 +27,19 @@ pub struct PlanStep<'a> {
     pub number: usize,
     /// The node it happens on.
     pub on: &'a str,
-    /// What is done, for people.
+    /// A human-readable description.
     pub what: String,
-    /// How far it can be taken back.
+    /// To what extent it can be undone.
     pub undo: String,
     /// Voting members once it is done.
     pub voters: Option<usize>,
-    /// Members that may then fail.
+    /// How many members can fail after this step.
     pub tolerates_failures: Option<usize>,
-    /// What is done, in full, as receipts keep it.
+    /// The full action, as stored in receipts.
     pub action: &'a Action,
 }
 
-/// What `etcdha undo` would take back.
+/// The steps that `etcdha undo` would undo.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UndoPlan<'a> {
@@ -50,22 +49,25 @@ pub struct UndoPlan<'a> {
     pub command: &'a str,
     /// Numbers of the steps, in the order of undoing.
     pub steps: Vec<usize>,
-    /// The step at which the way back ends.
+    /// The step at which the rollback stops.
     pub ends_at: Option<&'a str>,
-    /// Of the steps those that were begun and did not come to their end.
+    /// Those of the steps that were started but not finished.
     pub half_done: Vec<usize>,
-    /// Steps without a way back that were begun and may have taken effect: then nothing before them is taken back.
+    /// Irreversible steps that were started and may have taken effect. If one has, nothing before
+    /// it is undone.
     pub open: Vec<usize>,
     /// Steps that stay in effect.
     pub staying: Vec<usize>,
-    /// Steps that were never begun.
+    /// Steps that were never started.
     pub never_begun: Vec<usize>,
+    /// Hosts that can't be reached, and writes that the cluster loses.
+    pub warnings: Vec<String>,
 }
 
-/// The end of a command that has nothing more to report.
+/// The result of a command that has no report of its own.
 #[derive(Debug, Serialize)]
 pub struct ChangeResult {
-    /// `applied`, `undone`, or `unchanged` where there was nothing to do.
+    /// `applied`, `undone`, or `unchanged` if there was nothing to do.
     pub result: &'static str,
     /// The receipt.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -2,11 +2,11 @@
 
 use serde::Serialize;
 
-/// Signing requests and what became of them.
+/// The result of creating signing requests.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateRequestList {
-    /// Every request asked for.
+    /// Every requested CSR.
     pub requests: Vec<MadeRequest>,
 }
 
@@ -22,19 +22,19 @@ pub struct MadeRequest {
     pub path: String,
     /// Its private key's file.
     pub key_path: String,
-    /// `made`, `waiting` (it was there), or `certified` (there is a certificate already).
+    /// `made`, `waiting` (it already existed), or `certified` (there is a certificate already).
     pub result: &'static str,
-    /// Whether the key was made now.
+    /// Whether this run created the key.
     pub new_key: bool,
     /// The subject it asks for.
     pub subject: String,
     /// The names and addresses it asks for.
     pub names: Vec<String>,
-    /// What is wrong with the certificate that is there.
+    /// What is wrong with the existing certificate.
     pub wrong: Vec<String>,
 }
 
-/// Certificates of signing requests.
+/// The result of signing requests.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateSigning {
@@ -42,7 +42,7 @@ pub struct CertificateSigning {
     pub ca: String,
     /// Every request that was given.
     pub certificates: Vec<SignedRequest>,
-    /// What is otherwise than it was asked for.
+    /// Deviations from what was requested.
     pub notes: Vec<String>,
 }
 
@@ -60,7 +60,7 @@ pub struct SignedRequest {
     pub serial: Option<String>,
     /// Its subject.
     pub subject: Option<String>,
-    /// Its end, RFC 3339.
+    /// Its expiry, RFC 3339.
     pub not_after: Option<String>,
     /// The names and addresses it is valid for.
     pub names: Vec<String>,
@@ -74,7 +74,7 @@ pub struct SignedRequest {
 pub struct CertificateRevocation {
     /// The list's file, DER.
     pub path: String,
-    /// Its number, decimal; absent where there is no list.
+    /// Its number, decimal; absent if there is no list.
     pub number: Option<String>,
     /// When the next one is due, RFC 3339.
     pub next_update: Option<String>,
@@ -82,7 +82,7 @@ pub struct CertificateRevocation {
     pub entries: usize,
     /// Every certificate that was named.
     pub certificates: Vec<RevokedCertificate>,
-    /// What to know about it.
+    /// Notes about the list.
     pub notes: Vec<String>,
 }
 
@@ -96,6 +96,6 @@ pub struct RevokedCertificate {
     pub path: Option<String>,
     /// Its subject; absent for a bare serial number.
     pub subject: Option<String>,
-    /// `revoked`, or `listed` where it was before.
+    /// `revoked`, or `listed` if it was already revoked.
     pub result: &'static str,
 }

@@ -1,10 +1,9 @@
 //! Documents about snapshots.
 
+use etcdha_formats::snapshot::SnapshotRecord;
 use serde::Serialize;
 
-use crate::snapshot::SnapshotRecord;
-
-/// What `snapshot save --dry-run` says.
+/// The result of `snapshot save --dry-run`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotSavePlan {
@@ -13,16 +12,16 @@ pub struct SnapshotSavePlan {
     /// Where copies would go.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<String>,
-    /// How it would be stored, in words.
+    /// A description of the compression and encryption.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub packing: Option<String>,
-    /// Who would be asked, best first.
+    /// The endpoints to try, best first.
     pub ask: Vec<String>,
-    /// What is worth knowing before.
+    /// Warnings.
     pub warnings: Vec<String>,
 }
 
-/// What `snapshot save` has done.
+/// The result of `snapshot save`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotSaved {
@@ -31,19 +30,19 @@ pub struct SnapshotSaved {
     /// Copies of it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<String>,
-    /// Places that should have a copy and have none.
+    /// Destinations for which the copy failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<PlaceReason>,
-    /// Its record, which is beside it as well.
+    /// Its record, which is also stored next to it.
     pub record: SnapshotRecord,
-    /// How long the bytes took to come, in seconds.
+    /// The duration of the transfer, in seconds.
     pub transfer_seconds: f64,
-    /// True where every member that could be compared, and at least one, has the snapshot's HashKV.
+    /// True if every member that could be compared, and at least one, has the snapshot's HashKV.
     pub proven: bool,
-    /// Of `cluster recover`: whether every acknowledged write is certain to be in it.
+    /// For `cluster recover`: whether it is certain to contain every acknowledged write.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub complete: Option<bool>,
-    /// Members with another HashKV.
+    /// Members with a different HashKV.
     pub different: Vec<String>,
     /// Members that could not be compared.
     pub not_compared: Vec<MemberReason>,
@@ -51,7 +50,7 @@ pub struct SnapshotSaved {
     pub failed: Vec<MemberReason>,
 }
 
-/// A member, and why.
+/// A member and the reason why it is listed.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberReason {
@@ -61,11 +60,11 @@ pub struct MemberReason {
     pub reason: String,
 }
 
-/// A place, and why.
+/// A destination and the reason why it is listed.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PlaceReason {
-    /// The place.
+    /// The destination.
     pub place: String,
     /// Why.
     pub reason: String,
@@ -87,7 +86,7 @@ pub struct SnapshotItem {
     pub path: String,
     /// When it was taken; without a record: when the file was last written.
     pub taken_at: String,
-    /// Its bytes.
+    /// Its size in bytes.
     pub size_bytes: u64,
     /// `proven`, `unproven`, `unrecorded` or `damaged`.
     pub state: String,
@@ -99,7 +98,7 @@ pub struct SnapshotItem {
     pub record: Option<SnapshotRecord>,
 }
 
-/// What `snapshot prune` did.
+/// The result of `snapshot prune`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotPruning {
@@ -107,14 +106,14 @@ pub struct SnapshotPruning {
     pub snapshots: Vec<PrunedSnapshot>,
 }
 
-/// A snapshot and what became of it.
+/// The result for one snapshot.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PrunedSnapshot {
     /// The snapshot.
     #[serde(flatten)]
     pub snapshot: SnapshotItem,
-    /// True where it is gone.
+    /// True if it was removed.
     pub removed: bool,
     /// Which rules keep it.
     pub reasons: Vec<String>,

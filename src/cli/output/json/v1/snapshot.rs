@@ -10,7 +10,7 @@ pub struct SnapshotStatus {
     pub hash: u32,
     /// The last revision that is stored.
     pub revision: i64,
-    /// Up to 3.5 the entries of all buckets, from 3.6 on the user keys that are alive.
+    /// Up to 3.5 the entries of all buckets, from 3.6 on the live user keys.
     pub total_key: u64,
     /// Bytes, without the digest.
     pub total_size: u64,
@@ -29,37 +29,37 @@ pub struct SnapshotStatus {
 pub struct SnapshotHashKv {
     /// The hash.
     pub hash: u32,
-    /// The revision it is of.
+    /// The revision that was hashed.
     pub hash_revision: i64,
-    /// The revision that history begins at; −1 where nothing was compacted.
+    /// The compaction revision; −1 if nothing was compacted.
     pub compact_revision: i64,
     /// The revision that the store is at.
     pub current_revision: i64,
-    /// User keys alive at the revision.
+    /// Live user keys at that revision.
     pub live_keys: Option<u64>,
 }
 
-/// A verdict.
+/// The result of `snapshot verify`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotVerification {
     /// The file.
     pub path: String,
-    /// True where it can be restored.
+    /// True if it can be restored.
     pub restorable: bool,
-    /// Errors, those that are not listed included.
+    /// The number of errors, including those that are not listed.
     pub errors: u64,
-    /// Warnings, those that are not listed included.
+    /// The number of warnings, including those that are not listed.
     pub warnings: u64,
     /// Bytes of the file.
     pub file_bytes: u64,
-    /// SHA-256 of the image, hex; null where the file carries none.
+    /// SHA-256 of the image, hex; null if the file has none.
     pub sha256: Option<String>,
-    /// The revision that the store is at; null where an error makes it meaningless.
+    /// The revision that the store is at; null if an error makes it meaningless.
     pub revision: Option<i64>,
-    /// The HashKV at that revision; null as before.
+    /// The HashKV at that revision; null in the same case.
     pub hash_kv: Option<SnapshotHashKv>,
-    /// `3.4`, `3.5`, or what the file says; null where it cannot be opened.
+    /// `3.4`, `3.5`, or what the file says; null if it cannot be opened.
     pub storage_version: Option<String>,
     /// The version of the cluster that wrote it.
     pub cluster_version: Option<String>,
@@ -83,7 +83,7 @@ pub struct SnapshotFinding {
     pub name: &'static str,
     /// `error` or `warning`.
     pub severity: &'static str,
-    /// Offset in the file; null where the file as a whole is meant.
+    /// Offset in the file; null if the finding is about the whole file.
     pub offset: Option<u64>,
     /// The bucket; null outside of one.
     pub bucket: Option<String>,
@@ -101,7 +101,7 @@ pub struct SnapshotInspection {
     pub page_bytes: u64,
     /// The revision that the store is at.
     pub revision: i64,
-    /// The revision that history begins at; −1 where nothing was compacted.
+    /// The compaction revision; −1 if nothing was compacted.
     pub compact_revision: i64,
     /// The raft index applied last.
     pub consistent_index: Option<u64>,
@@ -109,7 +109,7 @@ pub struct SnapshotInspection {
     pub storage_version: String,
     /// The version of the cluster that wrote it.
     pub cluster_version: Option<String>,
-    /// User keys alive.
+    /// Live user keys.
     pub live_keys: u64,
     /// Older changes and deletes.
     pub history_entries: u64,
@@ -127,7 +127,7 @@ pub struct SnapshotInspection {
     pub members: Vec<SnapshotMember>,
     /// Ids of members that were removed.
     pub removed_members: u64,
-    /// True where authentication is on.
+    /// True if authentication is enabled.
     pub auth_enabled: bool,
     /// Users known to etcd.
     pub users: u64,
@@ -179,7 +179,7 @@ pub struct SnapshotLease {
     pub id: String,
     /// Seconds that it was granted for.
     pub ttl_seconds: i64,
-    /// Live keys on it.
+    /// Live keys attached to it.
     pub keys: u64,
 }
 

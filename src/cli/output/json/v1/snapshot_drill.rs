@@ -24,7 +24,7 @@ pub struct SnapshotDrillPlan {
     pub needed_bytes: u64,
     /// Bytes that are free there.
     pub free_bytes: u64,
-    /// Keys that would be looked at.
+    /// Keys that would be spot-checked.
     pub spot_keys: Vec<String>,
     /// What the operator should know.
     pub warnings: Vec<String>,
@@ -34,7 +34,7 @@ pub struct SnapshotDrillPlan {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotDrill {
-    /// True where the backup works.
+    /// True if the backup works.
     pub proven: bool,
     /// The file.
     pub snapshot: String,
@@ -46,7 +46,7 @@ pub struct SnapshotDrill {
     pub size_bytes: u64,
     /// The revision that the store is at.
     pub revision: i64,
-    /// User keys alive.
+    /// Live user keys.
     pub keys: u64,
     /// Its HashKV.
     pub hash_kv: u32,
@@ -54,48 +54,48 @@ pub struct SnapshotDrill {
     pub etcd: String,
     /// Its release.
     pub etcd_version: String,
-    /// From the file to an etcd that answers: the next three.
+    /// Time from the file to a serving etcd: the sum of the next three.
     pub recovery_seconds: f64,
-    /// To read and check the file.
+    /// Time to read and check the file.
     pub read_seconds: f64,
-    /// To make the data directory.
+    /// Time to build the data directory.
     pub restore_seconds: f64,
-    /// Until etcd read through consensus.
+    /// Time until etcd served a linearizable read.
     pub boot_seconds: f64,
-    /// To compare.
+    /// Time to compare.
     pub compare_seconds: f64,
     /// What was compared.
     pub checks: Vec<DrillCheck>,
-    /// The keys that were looked at.
+    /// The keys that were spot-checked.
     pub spot_keys: Vec<DrillSpotKey>,
     /// What the operator should know.
     pub warnings: Vec<String>,
 }
 
-/// Something that was compared.
+/// One comparison of the file with the server.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DrillCheck {
-    /// What.
+    /// What was compared.
     pub what: &'static str,
-    /// As the file has it.
+    /// The value in the file.
     pub snapshot: String,
-    /// As the server has it.
+    /// The value on the server.
     pub server: String,
-    /// True where both are the same.
+    /// True if both are the same.
     pub equal: bool,
 }
 
-/// A key that was looked at; never its value.
+/// A key that was spot-checked. Never includes its value.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DrillSpotKey {
     /// The key.
     pub key: String,
-    /// What of it was compared.
+    /// Which aspect of it was compared.
     pub compared: &'static str,
     /// What was found.
     pub found: String,
-    /// True where it is as it should be.
+    /// True if the check passed.
     pub right: bool,
 }

@@ -2,17 +2,17 @@
 
 use serde::Serialize;
 
-/// A member whose data directory was made of a snapshot.
+/// A member whose data directory was built from a snapshot.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotRestore {
-    /// `restored`, or `unchanged` where an earlier run has done it.
+    /// `restored`, or `unchanged` if an earlier run has done it.
     pub result: &'static str,
     /// The snapshot file.
     pub snapshot: String,
     /// SHA-256 of its image.
     pub sha256: Option<String>,
-    /// Its hash as etcdutl's `snapshot status` has it.
+    /// Its hash, as etcdutl's `snapshot status` prints it.
     pub hash: u32,
     /// Name of the member.
     pub member: String,
@@ -20,33 +20,33 @@ pub struct SnapshotRestore {
     pub member_id: String,
     /// The new cluster's id, hex.
     pub cluster_id: String,
-    /// The token that the ids were made with.
+    /// The token from which the ids were derived.
     pub cluster_token: String,
     /// The data directory on the host.
     pub data_dir: String,
-    /// The log's own directory on the host.
+    /// The separate WAL directory on the host.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub wal_dir: Option<String>,
     /// The revision that the snapshot's server had reached.
     pub snapshot_revision: i64,
-    /// The revision that the restored one begins with.
+    /// The revision at which the restored member starts.
     pub revision: i64,
-    /// The HashKV that the member will answer; none where it was restored before.
+    /// The HashKV that the member will report; absent if it was restored before.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hash_kv: Option<u32>,
     /// Members of the old cluster, by name.
     pub dropped_members: Vec<String>,
-    /// Alarms of the old cluster, each kind and member id.
+    /// Alarms of the old cluster, each as kind and member id.
     pub dropped_alarms: Vec<String>,
     /// Bytes in use in the snapshot.
     pub size_bytes: u64,
 }
 
-/// A cluster that runs from a snapshot.
+/// A cluster restored from a snapshot.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotClusterRestore<'a> {
-    /// `restored`, or `unchanged` where there was nothing to do.
+    /// `restored`, or `unchanged` if there was nothing to do.
     pub result: &'static str,
     /// The cluster's name.
     pub cluster: &'a str,
@@ -60,14 +60,14 @@ pub struct SnapshotClusterRestore<'a> {
     pub revision: i64,
     /// The HashKV at that revision, the same on all members.
     pub hash_kv: u32,
-    /// Of `cluster recover`: whether every acknowledged write is certain to be in it.
+    /// For `cluster recover`: whether it is certain to contain every acknowledged write.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub complete: Option<bool>,
     /// The members.
     pub members: Vec<RestoredClusterMember>,
     /// Nodes whose apiservers were brought back, in order.
     pub apiservers: Vec<String>,
-    /// When the members had proven what they hold.
+    /// When the members' data was verified.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proven_at: Option<String>,
     /// From the first step to the last, in seconds.
@@ -83,7 +83,7 @@ pub struct SnapshotClusterRestore<'a> {
     pub receipt: Option<&'a str>,
 }
 
-/// A member of it.
+/// A member of the restored cluster.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoredClusterMember {

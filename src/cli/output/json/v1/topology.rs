@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::RepointedApiserver;
 
-/// What is true once etcd has moved.
+/// The result of a topology move.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TopologyMoveResult<'a> {
@@ -16,12 +16,12 @@ pub struct TopologyMoveResult<'a> {
     pub voters: usize,
     /// How many of them may fail.
     pub tolerates_failures: usize,
-    /// Longest time without a successful read through consensus, in milliseconds.
+    /// Longest time without a successful linearizable read, in milliseconds.
     pub longest_pause_millis: f64,
     /// Every apiserver.
     pub apiservers: Vec<RepointedApiserver<'a>>,
-    /// Members on their way out that vote yet.
+    /// Leaving members that still vote.
     pub still_voting: &'a [String],
-    /// Where the receipt is; none where there was nothing to do.
+    /// The path of the receipt; null if there was nothing to do.
     pub receipt: Option<&'a str>,
 }

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// Which etcdha this is.
+/// The version of etcdha.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Version {

@@ -4,48 +4,49 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 
-use super::books::{PATIENCE, Stage};
+use super::history::{Fixture, TIMEOUT};
+use crate::demo::fixture::HOSTS;
 use crate::demo::show;
-use crate::demo::stage::HOSTS;
 use crate::etcd::{connect, load};
 
 /// Keys that are written after the snapshot, and so are lost with the data.
 const LATER: usize = 100;
 
-pub(super) async fn all_lost(stage: &mut Stage) -> Result<()> {
-    stage
+pub(super) async fn all_lost(fixture: &mut Fixture) -> Result<()> {
+    fixture
         .show
         .headline("All three lose their data, and one command brings it back");
-    stage.etcdha(0, "snapshot save etcd.db").await?;
-    let endpoint = stage.endpoints(&["m2"]).remove(0);
-    let tls = stage.books.tls.clone();
+    fixture.etcdha(0, "snapshot save etcd.db").await?;
+    let endpoint = fixture.endpoints(&["m2"]).remove(0);
+    let tls = fixture.history.tls.clone();
     let later = load(&endpoint, tls.as_ref(), "/later/", LATER, 10).await?;
-    stage.show.say(format!(
+    fixture.show.say(format!(
         "{LATER} more keys are written. Then every host loses its power and /var/lib/etcd/member."
     ));
     for name in HOSTS {
-        stage.host(name).kill_all();
+        fixture.host(name).kill_all();
     }
     for name in HOSTS {
-        let member = stage.host(name).path("/var/lib/etcd/member");
+        let member = fixture.host(name).path("/var/lib/etcd/member");
         fs::remove_dir_all(&member).with_context(|| format!("remove {}", member.display()))?;
-        stage.host(name).start()?;
+        fixture.host(name).start()?;
     }
-    stage
+    fixture
         .etcdha(0, "snapshot restore --cluster etcd.db --yes")
         .await?;
 
-    // Reads at the revision of a write need one that was not compacted by the restore.
+    // Verification reads at the newest write's revision, which must be later than the restore's
+    // compaction.
     let after = load(&endpoint, tls.as_ref(), "/after/", 1, 10).await?;
-    stage.books.acknowledged.extend(after);
-    let proof = stage.prove(&HOSTS).await?;
-    let mut client = connect(&endpoint, tls.as_ref(), PATIENCE).await?;
+    fixture.history.acknowledged.extend(after);
+    let verified = fixture.verify(&HOSTS).await?;
+    let mut client = connect(&endpoint, tls.as_ref(), TIMEOUT).await?;
     let found = client.get(later[0].key.as_str(), None).await?;
     ensure!(found.count() == 0, "a key from after the snapshot is there");
-    stage.show.proven(format!(
+    fixture.show.verified(format!(
         "all {} writes up to the snapshot are on all three again, and one from now; HashKV {}",
-        show::count(proof.keys - 1),
-        proof.hash
+        show::count(verified.keys - 1),
+        verified.hash
     ));
     Ok(())
 }

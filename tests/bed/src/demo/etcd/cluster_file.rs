@@ -1,18 +1,20 @@
-//! The cluster file: read from the host with kubeadm's etcd, by ssh.
+//! Discovers the cluster file over ssh from the host that runs kubeadm's etcd.
 
 use anyhow::Result;
 
-use super::books::Stage;
+use super::history::Fixture;
 
-pub(super) async fn cluster_file(stage: &mut Stage) -> Result<()> {
-    stage.show.headline("The cluster file, read from that host");
-    stage.discover("--name prod --topology stacked").await?;
-    stage.etcdha(0, "config check").await?;
-    stage
+pub(super) async fn cluster_file(fixture: &mut Fixture) -> Result<()> {
+    fixture
+        .show
+        .headline("The cluster file, read from that host");
+    fixture.discover("--name prod --topology stacked").await?;
+    fixture.etcdha(0, "config check").await?;
+    fixture
         .etcdha(0, "certs check m1:/etc/kubernetes/pki")
         .await?;
-    stage
+    fixture
         .show
-        .proven("etcdha knows the cluster; kubeadm's certificates are in order");
+        .verified("etcdha knows the cluster; kubeadm's certificates are in order");
     Ok(())
 }

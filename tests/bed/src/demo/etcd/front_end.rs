@@ -1,26 +1,26 @@
-//! An apiserver dies under load, with small servers in the apiservers' place.
+//! An apiserver dies under load. Small mock servers replace the real apiservers.
 
 use std::cell::RefCell;
 
 use anyhow::{Context, Result};
 
-use super::books::Stage;
-use crate::demo::front_end::{PATIENCE, VICTIM, front_end as scene};
-use crate::demo::stage::HOSTS;
+use super::history::Fixture;
+use crate::demo::fixture::HOSTS;
+use crate::demo::front_end::{TIMEOUT, VICTIM, front_end as scene};
 use crate::host::Daemon;
 use crate::pki::{KubeadmPki, Leaf};
 use crate::wait;
 
-/// The name that their certificate bears.
+/// The name in their certificate.
 const NAME: &str = "kubernetes";
 
-pub(super) async fn front_end(stage: &mut Stage) -> Result<()> {
-    stage.show.headline("An apiserver dies under load");
-    stage.show.say(
+pub(super) async fn front_end(fixture: &mut Fixture) -> Result<()> {
+    fixture.show.headline("An apiserver dies under load");
+    fixture.show.say(
         "Three small HTTPS servers stand for apiservers here: ./scripts/demo --kubernetes has the real ones.",
     );
-    let pki = KubeadmPki::create(&stage.dir.join("apiservers"))?;
-    let addresses = HOSTS.map(|name| format!("IP:{}", stage.host(name).address()));
+    let pki = KubeadmPki::create(&fixture.dir.join("apiservers"))?;
+    let addresses = HOSTS.map(|name| format!("IP:{}", fixture.host(name).address()));
     pki.issue(
         "apiserver",
         &Leaf {
@@ -33,28 +33,29 @@ pub(super) async fn front_end(stage: &mut Stage) -> Result<()> {
     let mut others = Vec::new();
     let mut victim = None;
     for name in HOSTS {
-        let answerer = start(stage, &pki, name)?;
-        match name == VICTIM {
-            true => victim = Some(answerer),
-            false => others.push(answerer),
+        let server = start(fixture, &pki, name)?;
+        if name == VICTIM {
+            victim = Some(server);
+        } else {
+            others.push(server);
         }
     }
     let victim = RefCell::new(victim.context("nobody to be killed")?);
-    scene(stage, &pki.ca(), NAME, || {
+    scene(fixture, &pki.ca(), NAME, || {
         victim.borrow_mut().kill().map(drop)
     })
     .await
 }
 
-fn start(stage: &Stage, pki: &KubeadmPki, name: &str) -> Result<Daemon> {
-    let host = stage.host(name);
+fn start(fixture: &Fixture, pki: &KubeadmPki, name: &str) -> Result<Daemon> {
+    let host = fixture.host(name);
     let listen = format!("{}:6443", host.address());
     let file = |suffix: &str| {
         let path = pki.dir().join(format!("apiserver.{suffix}"));
         path.to_string_lossy().into_owned()
     };
     let (cert, key) = (file("crt"), file("key"));
-    let words = [
+    let args = [
         "apiserver",
         name,
         "--listen",
@@ -66,8 +67,8 @@ fn start(stage: &Stage, pki: &KubeadmPki, name: &str) -> Result<Daemon> {
         "--state",
         "/var/log/apiserver-state",
     ];
-    let daemon = host.spawn_testbed("apiserver", &words)?;
-    wait::until_true("a server that listens", PATIENCE, || {
+    let daemon = host.spawn_testbed("apiserver", &args)?;
+    wait::until_true("a server that listens", TIMEOUT, || {
         host.log("apiserver").contains("listens on")
     })?;
     Ok(daemon)

@@ -2,22 +2,24 @@
 
 use anyhow::{Result, ensure};
 
-use super::books::{PATIENCE, Stage};
+use super::history::{Fixture, TIMEOUT};
+use crate::demo::fixture::HOSTS;
 use crate::demo::show;
-use crate::demo::stage::HOSTS;
 
-/// So many writes after the change show that the cluster goes on.
+/// Number of writes after the change that show that the cluster still works.
 const MORE_WRITES: usize = 20;
 
-pub(super) async fn grow(stage: &mut Stage) -> Result<()> {
-    stage
+pub(super) async fn grow(fixture: &mut Fixture) -> Result<()> {
+    fixture
         .show
         .headline("One member becomes three, data in place");
-    let before = stage.writer()?.acked();
-    stage.writer()?.forget_gaps();
-    stage.etcdha(0, "member add m2 m3 --yes").await?;
-    let writer = stage.writer()?;
-    writer.wait_for(MORE_WRITES, PATIENCE).await?;
+    let before = fixture.writer()?.acked();
+    fixture.writer()?.reset_gaps();
+    fixture
+        .etcdha(0, "member add m2 m3 --no-restart --yes")
+        .await?;
+    let writer = fixture.writer()?;
+    writer.wait_for(MORE_WRITES, TIMEOUT).await?;
     let report = writer.report();
     ensure!(
         report.failed.is_empty(),
@@ -25,12 +27,26 @@ pub(super) async fn grow(stage: &mut Stage) -> Result<()> {
         report.failed.len(),
         report.failed[0]
     );
-    stage.show.proven(format!(
+    fixture.show.verified(format!(
         "{} writes while it grew, none refused; the longest gap between two was {}",
         show::count(report.acked.len() - before),
-        show::span(report.longest_gap)
+        show::duration_text(report.longest_gap)
     ));
-    writer.set_endpoints(stage.endpoints(&HOSTS));
-    stage.books.facts.growth_gap = report.longest_gap;
+    writer.set_endpoints(fixture.endpoints(&HOSTS));
+    fixture.history.summary.growth_gap = report.longest_gap;
+
+    fixture
+        .show
+        .headline("m1 restarts once, so that it can't bootstrap a second cluster");
+    fixture.writer()?.reset_gaps();
+    fixture.etcdha(0, "member add m1 --yes").await?;
+    let writer = fixture.writer()?;
+    writer.wait_for(MORE_WRITES, TIMEOUT).await?;
+    let report = writer.report();
+    fixture.show.verified(format!(
+        "the writer changed to another member; {} writes failed, the longest gap was {}",
+        report.failed.len(),
+        show::duration_text(report.longest_gap)
+    ));
     Ok(())
 }

@@ -1,16 +1,16 @@
-//! One etcd member becomes three while a client writes: the scenes, one file each.
+//! The etcd demo: one member becomes three while a client writes. One file per scene.
 
 mod all_lost;
-mod books;
 mod cluster_file;
 mod failure;
 mod front_end;
 mod grow;
+mod history;
 mod plan;
-mod play;
-mod prove;
+mod scenes;
 mod single_member;
 mod status;
 mod summary;
+mod verify;
 
-pub(super) use play::play;
+pub(super) use scenes::run;

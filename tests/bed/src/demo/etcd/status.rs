@@ -2,15 +2,15 @@
 
 use anyhow::Result;
 
-use super::books::Stage;
+use super::history::Fixture;
 
-pub(super) async fn status(stage: &mut Stage) -> Result<()> {
-    stage.show.headline("The cluster now");
-    stage.etcdha(0, "status").await?;
-    stage.etcdha(0, "certs check").await?;
-    stage.etcdha(0, "member add m2 m3 --yes").await?;
-    stage
+pub(super) async fn status(fixture: &mut Fixture) -> Result<()> {
+    fixture.show.headline("The cluster now");
+    fixture.etcdha(0, "status").await?;
+    fixture.etcdha(0, "certs check").await?;
+    fixture.etcdha(0, "member add m2 m3 --yes").await?;
+    fixture
         .show
-        .proven("healthy; the same command again finds nothing to do");
+        .verified("healthy; the same command again finds nothing to do");
     Ok(())
 }

@@ -1,36 +1,43 @@
-//! What was proven, in numbers.
+//! A table of what was verified.
 
 use std::time::Instant;
 
 use anyhow::Result;
 
-use super::books::Stage;
+use super::history::Fixture;
+use crate::demo::fixture::HOSTS;
 use crate::demo::show;
-use crate::demo::stage::HOSTS;
 
-pub(super) async fn summary(stage: &mut Stage, start: Instant) -> Result<()> {
-    stage.show.headline("Proven");
-    let failed = stage.stop_writer()?;
-    let proof = stage.prove(&HOSTS).await?;
-    let facts = &stage.books.facts;
-    let acknowledged = stage.books.acknowledged.len();
+pub(super) async fn summary(fixture: &mut Fixture, start: Instant) -> Result<()> {
+    fixture.show.headline("Proven");
+    let failed = fixture.stop_writer()?;
+    let verified = fixture.verify(&HOSTS).await?;
+    let facts = &fixture.history.summary;
+    let acknowledged = fixture.history.acknowledged.len();
     let row = |what: &str, result: String| [what.to_owned(), result];
-    let hash = format!("{} at revision {}", proof.hash, show::count(proof.revision));
-    stage.show.table(
+    let hash = format!(
+        "{} at revision {}",
+        verified.hash,
+        show::count(verified.revision)
+    );
+    fixture.show.table(
         ["WHAT", "RESULT"],
         &[
             row("writes acknowledged", show::count(acknowledged)),
-            row("of these on m1, m2 and m3", show::count(proof.keys)),
+            row("of these on m1, m2 and m3", show::count(verified.keys)),
             row("HashKV of m1, m2 and m3", hash),
-            row("proofs, this one included", facts.proofs.to_string()),
+            row("proofs, this one included", facts.verifications.to_string()),
             row("keys and values they compared", show::count(facts.compared)),
-            row("longest write gap, growing", show::span(facts.growth_gap)),
+            row(
+                "longest write gap, growing",
+                show::duration_text(facts.growth_gap),
+            ),
             row(
                 "longest write gap, m1 killed",
-                show::span(facts.failure_gap),
+                show::duration_text(facts.failure_gap),
             ),
-            row("writes that failed, m1 killed", failed.to_string()),
-            row("time", show::span(start.elapsed())),
+            row("writes that failed in all", failed.to_string()),
+            row("time", show::duration_text(start.elapsed())),
         ],
     );
     Ok(())

@@ -1,15 +1,15 @@
-//! The cluster file: read from the master, by ssh.
+//! Discovers the cluster file from the master over ssh.
 
 use anyhow::Result;
 
-use super::books::Stage;
+use super::history::Fixture;
 
-pub(super) async fn cluster_file(stage: &mut Stage) -> Result<()> {
-    stage
+pub(super) async fn cluster_file(fixture: &mut Fixture) -> Result<()> {
+    fixture
         .show
         .headline("The cluster file, read from that master");
-    stage.discover("--name prod").await?;
-    stage.etcdha(0, "config check").await?;
-    stage.show.proven("etcdha knows the cluster");
+    fixture.discover("--name prod").await?;
+    fixture.etcdha(0, "config check").await?;
+    fixture.show.verified("etcdha knows the cluster");
     Ok(())
 }

@@ -1,15 +1,16 @@
-//! A kubeadm single master becomes three, and the API outlives each of them: the scenes, one file each.
+//! The Kubernetes demo: a single kubeadm master becomes three, and the API survives the loss of
+//! each. One file per scene.
 
-mod books;
 mod cluster_file;
-mod fall;
 mod front_end;
 mod grow;
-mod last;
+mod history;
 mod masters;
-mod play;
-mod prove;
+mod power_loss;
 mod repoint;
+mod scenes;
 mod single_master;
+mod verify;
+mod without_m1;
 
-pub(super) use play::play;
+pub(super) use scenes::run;

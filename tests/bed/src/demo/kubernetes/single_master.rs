@@ -1,32 +1,42 @@
-//! A single master as kubeadm leaves it, with objects, and clients of its API.
+//! A single master as kubeadm sets it up, with objects and API clients.
 
 use anyhow::Result;
 
-use super::books::{ETCD, MORE_WRITES, PATIENCE, Stage};
-use crate::kubernetes::{self, Api, ApiClients, ControlPlane, Kubectl};
+use super::history::{Fixture, MORE_WRITES, TIMEOUT};
+use crate::demo::fixture::WORKER;
+use crate::kubernetes::{self, Api, ApiClients, Kubectl};
 
-pub(super) async fn single_master(stage: &mut Stage) -> Result<()> {
-    stage.show.headline("One master, as kubeadm leaves it");
-    stage.introduce_hosts();
-    stage.show.say(format!(
-        "Each has containerd and the kubelet {}; m1 is a kubeadm master with one etcd ({}).",
-        stage.books.version, stage.books.etcd
+pub(super) async fn single_master(fixture: &mut Fixture) -> Result<()> {
+    fixture.show.headline("One master, as kubeadm leaves it");
+    fixture.introduce_hosts();
+    fixture.show.say(format!(
+        "Each boots Debian with systemd, containerd and the kubelet {}.\n\
+         kubeadm init makes m1 a master with one etcd ({}); the others join as workers.",
+        fixture.history.version, fixture.history.etcd
     ));
-    let [m1, m2, m3] = stage.hosts();
-    kubernetes::single_master(m1, &[m2, m3], ETCD, ControlPlane::Whole)?;
-    stage.wait_ready("m1").await?;
-    let m1 = stage.host("m1");
-    kubernetes::furnish(m1)?;
-    let found = kubernetes::is_furnished(&Kubectl::admin(m1)?)?;
-    stage.kubectl("m1", "get boats,configmaps,secrets").await?;
+    let [m1, m2, m3] = fixture.hosts();
+    let endpoint = format!("controlPlaneEndpoint: {}:6443", m1.address());
+    let join = kubernetes::kubeadm_init(m1, &endpoint)?;
+    join.workers(&[m2, m3, fixture.host(WORKER)])?;
+    fixture.history.join = Some(join);
+    fixture
+        .shell("mkdir .kube && ssh m1 sudo cat /etc/kubernetes/admin.conf >.kube/config")
+        .await?;
+    fixture.kubectl("m1", "get nodes").await?;
+    let m1 = fixture.host("m1");
+    kubernetes::create_sample_objects(m1)?;
+    let found = kubernetes::verify_sample_objects(&Kubectl::admin(m1)?)?;
+    fixture
+        .kubectl("m1", "get boats,configmaps,secrets")
+        .await?;
 
-    let api = Api::new(stage.host("m1"), &[stage.host("m1")]);
-    stage.books.clients = Some(ApiClients::start(api.clone())?);
-    stage.books.api = Some(api);
-    let clients = stage.clients()?;
-    clients.wait_for(MORE_WRITES, PATIENCE).await?;
+    let api = Api::new(fixture.host("m1"), &[fixture.host("m1")]);
+    fixture.history.clients = Some(ApiClients::start(api.clone())?);
+    fixture.history.api = Some(api);
+    let clients = fixture.clients()?;
+    clients.wait_for(MORE_WRITES, TIMEOUT).await?;
     clients.longest_gap();
-    stage.show.proven(format!(
+    fixture.show.verified(format!(
         "{found} objects are there; a client writes ConfigMaps from now on, another watches them"
     ));
     Ok(())

@@ -1,0 +1,93 @@
+//! The address, CA and client credentials for a kube-apiserver.
+
+use std::fmt;
+use std::time::Duration;
+
+use etcdha_host::http;
+use etcdha_host::http::request::{HttpError, HttpRequest, HttpResponse, HttpTls};
+use etcdha_model::ApiserverUrl;
+use serde_json::Value;
+use zeroize::Zeroizing;
+
+use super::error::ApiError;
+
+/// The trusted CA and the client's credentials. `Debug` shows neither key nor token.
+#[derive(Clone)]
+pub struct Credentials {
+    /// The CA certificates that verify the server, PEM.
+    pub ca: Vec<u8>,
+    /// Client certificate and key, PEM.
+    pub identity: Option<(Vec<u8>, Zeroizing<Vec<u8>>)>,
+    /// A bearer token.
+    pub token: Option<Zeroizing<String>>,
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials").finish_non_exhaustive()
+    }
+}
+
+impl Credentials {
+    /// Returns true if the client can authenticate. An anonymous client sees only health checks.
+    pub fn has_identity(&self) -> bool {
+        self.identity.is_some() || self.token.is_some()
+    }
+}
+
+/// Everything needed to send requests to one kube-apiserver.
+#[derive(Clone, Debug)]
+pub struct ApiAccess {
+    /// Its URL. The server's certificate is verified against this host.
+    pub url: ApiserverUrl,
+    /// The trusted CA and the client's credentials.
+    pub credentials: Credentials,
+    /// The timeout of one request.
+    pub timeout: Duration,
+}
+
+impl ApiAccess {
+    /// Sends a request with the configured credentials.
+    ///
+    /// # Errors
+    /// No complete response arrived. An error status is not an error here.
+    pub(super) async fn send(&self, request: HttpRequest<'_>) -> Result<HttpResponse, HttpError> {
+        let identity = self.credentials.identity.as_ref();
+        let tls = HttpTls {
+            ca: &self.credentials.ca,
+            identity: identity.map(|(certificate, key)| (certificate.as_slice(), key)),
+        };
+        let request = HttpRequest {
+            token: self.credentials.token.as_ref(),
+            ..request
+        };
+        http::request::send(&self.url.0, &request, Some(&tls), self.timeout).await
+    }
+
+    /// Like `send`, but treats any status other than 2xx as an error.
+    pub(super) async fn send_checked(
+        &self,
+        request: HttpRequest<'_>,
+    ) -> Result<HttpResponse, ApiError> {
+        let request_line = format!("{} {}{}", request.method, self.url, request.path);
+        let response = self.send(request).await?;
+        match response.status {
+            200..300 => Ok(response),
+            _ => Err(ApiError::refused(&request_line, &response)),
+        }
+    }
+
+    /// Reads an object; `None` if it does not exist.
+    pub(super) async fn object(&self, path: &str) -> Result<Option<Value>, ApiError> {
+        match self.send_checked(HttpRequest::get(path)).await {
+            Ok(response) => {
+                serde_json::from_str(&response.body).map_err(|error| ApiError::Unreadable {
+                    request: format!("GET {path}"),
+                    reason: error.to_string(),
+                })
+            }
+            Err(error) if error.status() == Some(404) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}

@@ -1,0 +1,205 @@
+//! Verifies that all members hold the same data: a linearizable read through each, then equal
+//! HashKV at one revision.
+
+use std::time::Duration;
+
+use etcdha_model::{ClientUrl, Revision};
+use tokio::task::JoinSet;
+
+use super::access::ClusterAccess;
+use super::connection::Connection;
+use super::error::ClusterError;
+use super::hash_kv::is_compacted;
+
+/// The outcome of a comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Consistency {
+    /// The revision that was compared.
+    pub revision: Revision,
+    /// The hash that every member returned.
+    pub hash: u32,
+    /// How many members were compared.
+    pub members: usize,
+}
+
+impl std::fmt::Display for Consistency {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "HashKV {} equal at revision {}",
+            self.hash, self.revision
+        )
+    }
+}
+
+/// Hashes are only comparable at the same compaction revision, and a member may compact between two
+/// responses. The comparison is then retried.
+const ATTEMPTS: u32 = 10;
+
+/// Pause before the comparison starts over; a compaction reaches all members well within it.
+const PAUSE: Duration = Duration::from_millis(200);
+
+/// One member's hash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Hash {
+    endpoint: ClientUrl,
+    hash: u32,
+    compacted: i64,
+}
+
+/// The result of comparing the hashes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Equal,
+    /// The hashes differ at the same revision and compaction revision.
+    Different,
+    /// The compaction revisions differ, so the hashes can't be compared.
+    CompactionDiffers,
+}
+
+fn compare(hashes: &[Hash]) -> Verdict {
+    let mut pairs = hashes.windows(2);
+    if !pairs.all(|pair| pair[0].compacted == pair[1].compacted) {
+        return Verdict::CompactionDiffers;
+    }
+    let mut pairs = hashes.windows(2);
+    if pairs.all(|pair| pair[0].hash == pair[1].hash) {
+        Verdict::Equal
+    } else {
+        Verdict::Different
+    }
+}
+
+/// Compares the members behind `endpoints`.
+///
+/// # Errors
+/// [`ClusterError::Inconsistent`] if and only if their data differs; otherwise a failed call to any
+/// of them, or [`ClusterError::NotCompared`].
+pub async fn verify_consistency(
+    access: &ClusterAccess,
+    endpoints: &[ClientUrl],
+) -> Result<Consistency, ClusterError> {
+    let connections = parallel_map(endpoints, |endpoint| {
+        let access = access.clone();
+        async move { Connection::open(&endpoint, &access).await }
+    });
+    let connections = connections.await?;
+    let mut attempt = 0;
+    loop {
+        attempt += 1;
+        let last = attempt == ATTEMPTS;
+        match hashes(&connections).await {
+            Ok((revision, hashes)) => match compare(&hashes) {
+                Verdict::Equal => return Ok(consistency(revision, &hashes)),
+                verdict if last => return Err(unequal(verdict, revision, &hashes)),
+                _ => {}
+            },
+            // A compaction passed the revision between choosing and hashing it.
+            Err(error) if !last && is_compacted(&error) => {}
+            Err(error) => return Err(error),
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+fn consistency(revision: Revision, hashes: &[Hash]) -> Consistency {
+    Consistency {
+        revision,
+        hash: hashes.first().map_or(0, |first| first.hash),
+        members: hashes.len(),
+    }
+}
+
+fn unequal(verdict: Verdict, revision: Revision, hashes: &[Hash]) -> ClusterError {
+    let line = |it: &Hash| {
+        format!(
+            "{} hash {} (compacted to {})",
+            it.endpoint, it.hash, it.compacted
+        )
+    };
+    let found: Vec<_> = hashes.iter().map(line).collect();
+    match verdict {
+        Verdict::Different => ClusterError::Inconsistent {
+            revision: revision.0,
+            found,
+        },
+        _ => ClusterError::NotCompared {
+            why: format!("their compaction revisions differ: {}", found.join(", ")),
+        },
+    }
+}
+
+/// Every member's hash at the newest revision that all have reached.
+async fn hashes(connections: &[Connection]) -> Result<(Revision, Vec<Hash>), ClusterError> {
+    // The linearizable read also makes the member apply all that was acknowledged before it.
+    let reads = parallel_map(connections, |connection| async move {
+        connection.linearizable_read().await
+    });
+    let revision = reads.await?.into_iter().min();
+    let revision = revision.ok_or_else(|| ClusterError::NotCompared {
+        why: "no member answers".to_owned(),
+    })?;
+    let hashes = parallel_map(connections, |connection| async move {
+        let (hash, compacted) = connection.hash_kv(revision).await?;
+        Ok(Hash {
+            endpoint: connection.endpoint,
+            hash,
+            compacted,
+        })
+    });
+    Ok((revision, hashes.await?))
+}
+
+/// Runs `what` on all items concurrently and returns the results in order.
+async fn parallel_map<I: Clone, T, F>(
+    items: &[I],
+    what: impl Fn(I) -> F,
+) -> Result<Vec<T>, ClusterError>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T, ClusterError>> + Send + 'static,
+{
+    let mut tasks = JoinSet::new();
+    for (index, item) in items.iter().enumerate() {
+        let work = what(item.clone());
+        tasks.spawn(async move { (index, work.await) });
+    }
+    let mut done = tasks.join_all().await;
+    done.sort_by_key(|(index, _)| *index);
+    done.into_iter().map(|(_, result)| result).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hashes(of: &[(u32, i64)]) -> Vec<Hash> {
+        let hash = |(hash, compacted): &(u32, i64)| Hash {
+            endpoint: "https://10.0.0.1:2379".parse().unwrap(),
+            hash: *hash,
+            compacted: *compacted,
+        };
+        of.iter().map(hash).collect()
+    }
+
+    #[test]
+    fn only_members_with_the_same_compaction_can_differ() {
+        for (of, verdict) in [
+            (&[(1, 5), (1, 5), (1, 5)][..], Verdict::Equal),
+            (&[(1, 5), (1, 5), (2, 5)], Verdict::Different),
+            (&[(1, 5), (2, 7)], Verdict::CompactionDiffers),
+            (&[(1, 5)], Verdict::Equal),
+        ] {
+            assert_eq!(compare(&hashes(of)), verdict, "{of:?}");
+        }
+        let found = hashes(&[(1, 5), (2, 7)]);
+        let error = unequal(Verdict::CompactionDiffers, Revision(9), &found);
+        assert!(matches!(error, ClusterError::NotCompared { .. }), "{error}");
+        let error = unequal(Verdict::Different, Revision(9), &found);
+        assert!(
+            matches!(error, ClusterError::Inconsistent { .. }),
+            "{error}"
+        );
+    }
+}

@@ -1,0 +1,135 @@
+//! What can go wrong while talking to etcd, with the endpoint it happened at.
+
+use etcdha_model::{ClientUrl, ClusterId};
+
+use super::token;
+
+/// An error from talking to etcd.
+#[derive(Debug, thiserror::Error)]
+pub enum ClusterError {
+    /// No connection: refused, timed out, or the TLS handshake failed.
+    #[error("connect to {endpoint}: {cause}")]
+    Connect {
+        /// The endpoint that was tried.
+        endpoint: ClientUrl,
+        /// The innermost reason, such as `connection refused`.
+        cause: String,
+    },
+    /// The server answered a call with an error.
+    #[error("{call} at {endpoint}: {message}")]
+    Call {
+        /// The endpoint that was asked.
+        endpoint: ClientUrl,
+        /// The call's name in etcd's API.
+        call: &'static str,
+        /// The gRPC status code.
+        code: tonic::Code,
+        /// The server's text.
+        message: String,
+    },
+    /// The call timed out.
+    #[error("{call} at {endpoint}: no answer within {seconds:.1} s")]
+    Timeout {
+        /// The endpoint that was asked.
+        endpoint: ClientUrl,
+        /// The call's name in etcd's API.
+        call: &'static str,
+        /// The timeout.
+        seconds: f32,
+    },
+    /// No endpoint answered.
+    #[error("no endpoint answers: {}", .tried.join("; "))]
+    NoEndpointAnswers {
+        /// Each endpoint's error.
+        tried: Vec<String>,
+    },
+    /// The server's answer lacks something it must have.
+    #[error("{endpoint} sent an incomplete answer to {call}: {missing} is missing")]
+    Incomplete {
+        /// The endpoint that was asked.
+        endpoint: ClientUrl,
+        /// The call's name in etcd's API.
+        call: &'static str,
+        /// What is missing.
+        missing: &'static str,
+    },
+    /// The endpoints belong to different clusters.
+    #[error("the endpoints belong to {} clusters: {}", .found.len(), clusters(.found))]
+    SeveralClusters {
+        /// Each cluster and the endpoints that answer for it.
+        found: Vec<(ClusterId, Vec<ClientUrl>)>,
+    },
+    /// Members disagree about data that must be equal.
+    #[error("members disagree at revision {revision}: {}", .found.join(", "))]
+    Inconsistent {
+        /// The revision the members were asked about.
+        revision: i64,
+        /// `member hash` of each.
+        found: Vec<String>,
+    },
+    /// Members could not be compared; that says nothing about their data.
+    #[error("the members' data could not be compared: {why}")]
+    NotCompared {
+        /// The reason.
+        why: String,
+    },
+}
+
+/// `ID at URL, URL` of each.
+fn clusters(found: &[(ClusterId, Vec<ClientUrl>)]) -> String {
+    let line = |(cluster, urls): &(ClusterId, Vec<ClientUrl>)| {
+        let urls: Vec<_> = urls.iter().map(ToString::to_string).collect();
+        format!("{cluster} at {}", urls.join(", "))
+    };
+    let lines: Vec<_> = found.iter().map(line).collect();
+    lines.join("; ")
+}
+
+impl ClusterError {
+    /// Returns true if a retry may succeed, because the server did not reject the request itself.
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Connect { .. } | Self::Timeout { .. } | Self::NoEndpointAnswers { .. } => true,
+            Self::Call { code, .. } => {
+                matches!(
+                    code,
+                    tonic::Code::Unavailable | tonic::Code::DeadlineExceeded
+                )
+            }
+            Self::Incomplete { .. }
+            | Self::Inconsistent { .. }
+            | Self::SeveralClusters { .. }
+            | Self::NotCompared { .. } => false,
+        }
+    }
+
+    /// Returns true if the member denied the user access. That implies a quorum, because it does
+    /// the linearizable read first (`Range` in etcd's `server/etcdserver/v3_server.go`).
+    pub(super) fn is_denial(&self) -> bool {
+        let denials = [
+            "permission denied",
+            "user name is empty",
+            token::NO_TOKEN_PREFIX,
+        ];
+        self.server_message()
+            .is_some_and(|text| denials.iter().any(|denial| text.contains(denial)))
+    }
+
+    /// The server's message, if it answered with an error.
+    pub fn server_message(&self) -> Option<&str> {
+        match self {
+            Self::Call { message, .. } => Some(message),
+            _ => None,
+        }
+    }
+}
+
+/// The innermost text of an error: `tonic` hides the reason of a failed connection under
+/// `transport error`.
+pub(super) fn innermost(error: &dyn std::error::Error) -> String {
+    let mut current = error;
+    while let Some(source) = current.source() {
+        current = source;
+    }
+    current.to_string()
+}

@@ -1,0 +1,71 @@
+//! A member's HashKV: `etcdctl endpoint hashkv`.
+//!
+//! There are two pitfalls. Up to 3.4.26 and 3.5.9, a member rejects the revision that it was
+//! compacted at (`hashByRev` in etcd's `mvcc/kvstore.go`), which in an idle cluster is the latest;
+//! it does answer for revision 0, "the latest". And every key is read, so the time grows with the
+//! data.
+
+use std::time::Duration;
+
+use etcdha_model::Revision;
+
+use super::connection::Connection;
+use super::error::ClusterError;
+
+const CALL: &str = "HashKV";
+
+/// The slowest rate at which a member is expected to read its database. etcd maps the file with
+/// `MADV_RANDOM`, so whatever has left the page cache costs one disk read per 4 KiB. This allows
+/// for 500 reads a second.
+const MIN_BYTES_PER_SECOND: u64 = 2 << 20;
+
+/// The error for a compacted revision, which old releases also give for the compaction revision.
+pub(super) const COMPACTED: &str = "required revision has been compacted";
+
+impl Connection {
+    /// Requests the hash of the key space at `revision` (0 for the latest). Returns the hash and
+    /// the member's compaction revision.
+    ///
+    /// # Errors
+    /// [`ClusterError`]; its message contains "compacted" if the revision is gone.
+    pub async fn hash_kv(&self, revision: Revision) -> Result<(u32, i64), ClusterError> {
+        let status = self.status().await?;
+        let reading = Duration::from_secs(status.db_size / MIN_BYTES_PER_SECOND);
+        let timeout = self.timeout.saturating_add(reading);
+        let (hash, compacted, _) = match self.hash_kv_once(revision, timeout).await {
+            Err(error) if is_compacted(&error) && status.revision == revision => {
+                let newest = self.hash_kv_once(Revision(0), timeout).await?;
+                // The hash is of the requested revision only if nothing was written since.
+                if newest.2 == revision {
+                    newest
+                } else {
+                    return Err(error);
+                }
+            }
+            answer => answer?,
+        };
+        Ok((hash, compacted))
+    }
+
+    async fn hash_kv_once(
+        &self,
+        revision: Revision,
+        timeout: Duration,
+    ) -> Result<(u32, i64, Revision), ClusterError> {
+        let mut client = self.client.maintenance_client();
+        let asking = client.hash_kv(revision.0);
+        let answer = self.call_within(CALL, timeout, asking).await?;
+        let header = answer
+            .header()
+            .ok_or_else(|| self.incomplete(CALL, "the header"))?;
+        let now = Revision(header.revision());
+        Ok((answer.hash(), answer.compact_version(), now))
+    }
+}
+
+/// Returns true if the member reports the revision as compacted.
+pub(super) fn is_compacted(error: &ClusterError) -> bool {
+    error
+        .server_message()
+        .is_some_and(|text| text.contains(COMPACTED))
+}

@@ -1,0 +1,42 @@
+//! etcd over gRPC: member lists, status and membership changes.
+//!
+//! Invariant: one connection is one endpoint. The client library spreads calls over endpoints and
+//! does not fail over, so which member answers is always decided here. There is no fake: the real
+//! server takes part in every test of this folder's callers.
+
+mod access;
+mod availability;
+mod changes;
+mod channel;
+mod connect;
+mod connection;
+mod consistency;
+mod error;
+mod hash_kv;
+mod inventory;
+mod keys;
+mod lag;
+mod member;
+mod member_list;
+mod observe;
+mod quorum;
+mod snapshot;
+mod split;
+mod token;
+mod view;
+
+pub use access::{ClusterAccess, Credentials, TlsMaterial};
+pub use availability::{AvailabilityProbe, AvailabilityReport};
+pub use changes::Changes;
+pub use connect::connect_all;
+pub use connection::{Connection, MemberStatus};
+pub use consistency::{Consistency, verify_consistency};
+pub use error::ClusterError;
+pub use inventory::KeyAt;
+pub use lag::{Lag, LagLimit};
+pub use member::{LEARNER_NOT_READY, Membership};
+pub use member_list::MemberInfo;
+pub use observe::{observe, observe_all, observe_all_settled, observe_settled};
+pub use quorum::{MembershipChange, Quorum, QuorumRisk, QuorumStatus};
+pub use split::OtherCluster;
+pub use view::{Alarm, ClusterView, MemberView};

@@ -1,0 +1,573 @@
+//! Observes a whole cluster by querying every endpoint and every member concurrently.
+//!
+//! Invariant: however many are unreachable, an observation takes no longer than one call's timeout,
+//! and it identifies the cluster of every endpoint that answers.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
+use tokio::sync::OnceCell;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::access::ClusterAccess;
+use super::connection::Connection;
+use super::error::ClusterError;
+use super::member_list::MemberInfo;
+use super::split::{self, OtherCluster};
+use super::view::{Alarm, ClusterView, MemberView};
+
+/// The minimum timeout for listing alarms, which comes last and uses a member that just answered.
+const ALARM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The longest that an election takes: a few of etcd's election timeouts, one second by default.
+const ELECTION: Duration = Duration::from_secs(6);
+
+/// The interval between observations while waiting for an election.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Queries every member of the cluster behind `access`.
+///
+/// # Errors
+/// [`ClusterError::NoEndpointAnswers`] if no endpoint returns a member list;
+/// [`ClusterError::SeveralClusters`] if the endpoints belong to different clusters, because a
+/// change must not go to whichever answers first.
+pub async fn observe(access: &ClusterAccess) -> Result<ClusterView, ClusterError> {
+    of_one_cluster(
+        observe_with(access, Endpoints::Advertised, None).await?,
+        access,
+    )
+}
+
+fn of_one_cluster(view: ClusterView, access: &ClusterAccess) -> Result<ClusterView, ClusterError> {
+    if view.foreign().next().is_some() {
+        return Err(view.several_clusters(access));
+    }
+    Ok(view)
+}
+
+/// Like [`observe`], but waits for an election: just after a member dies, nobody has a quorum.
+///
+/// # Errors
+/// As [`observe`].
+pub async fn observe_settled(access: &ClusterAccess) -> Result<ClusterView, ClusterError> {
+    of_one_cluster(observe_all_settled(access, None).await?, access)
+}
+
+/// Like [`observe_settled`], but includes endpoints of other clusters in the result. `restored` is
+/// the cluster that the latest restore created, which is preferred to any other.
+///
+/// # Errors
+/// [`ClusterError::NoEndpointAnswers`].
+pub async fn observe_all_settled(
+    access: &ClusterAccess,
+    restored: Option<ClusterId>,
+) -> Result<ClusterView, ClusterError> {
+    let begin = Instant::now();
+    loop {
+        let view = observe_with(access, Endpoints::Advertised, restored).await?;
+        // An alarm makes every member look unhealthy, and no election will clear it.
+        let is_settled =
+            view.quorum_status().fault_tolerance().is_some() || !view.alarms.is_empty();
+        if is_settled || begin.elapsed() >= ELECTION {
+            return Ok(view);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Observes for read-only commands: endpoints of other clusters are included in the result, and a
+/// member may answer at an endpoint that it does not advertise, such as a tunnel.
+///
+/// # Errors
+/// [`ClusterError::NoEndpointAnswers`].
+pub async fn observe_all(
+    access: &ClusterAccess,
+    restored: Option<ClusterId>,
+) -> Result<ClusterView, ClusterError> {
+    observe_with(access, Endpoints::Any, restored).await
+}
+
+/// The endpoints at which members are queried.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Endpoints {
+    /// Their advertised URLs, which other members and clients use.
+    Advertised,
+    /// Those, and the endpoints that the user named.
+    Any,
+}
+
+async fn observe_with(
+    access: &ClusterAccess,
+    endpoint_choice: Endpoints,
+    restored: Option<ClusterId>,
+) -> Result<ClusterView, ClusterError> {
+    let mut observer = Observer::new(access, endpoint_choice);
+    for endpoint in &access.endpoints {
+        observer.query_endpoint(endpoint);
+    }
+    while let Some(result) = observer.tasks.join_next().await {
+        if let Ok(result) = result {
+            observer.record(result);
+        }
+    }
+    observer.finish(restored).await
+}
+
+/// The result of one task.
+enum TaskResult {
+    /// An endpoint's cluster, and possibly its member list.
+    Endpoint {
+        url: ClientUrl,
+        cluster: Option<ClusterId>,
+        /// The member that answers there and its revision, if its status was requested.
+        member: Option<(MemberId, Revision)>,
+        listed: Option<Vec<MemberInfo>>,
+        /// True if the list is linearizable.
+        is_linearizable: bool,
+        /// Why there is no list.
+        why: String,
+    },
+    /// A listed member has answered or not.
+    Member(ClusterId, Box<MemberView>),
+}
+
+/// A member list, and whether it is linearizable.
+struct MemberList {
+    members: Vec<MemberInfo>,
+    is_linearizable: bool,
+}
+
+impl MemberList {
+    fn has_several_voters(&self) -> bool {
+        self.members
+            .iter()
+            .filter(|member| !member.is_learner)
+            .count()
+            > 1
+    }
+
+    /// On an empty disk, kubeadm's first member bootstraps its cluster again, with the same ids. So
+    /// a single member's linearizable list ranks below another member's local list of several.
+    fn rank(&self) -> (bool, bool, bool) {
+        let is_shared = self.is_linearizable && self.members.len() > 1;
+        (
+            is_shared,
+            !is_shared && self.has_several_voters(),
+            self.is_linearizable,
+        )
+    }
+}
+
+struct Observer<'a> {
+    access: &'a ClusterAccess,
+    endpoint_choice: Endpoints,
+    connections: ConnectionCache,
+    tasks: JoinSet<TaskResult>,
+    cluster_of: HashMap<ClientUrl, ClusterId>,
+    lists: BTreeMap<ClusterId, MemberList>,
+    /// Endpoints whose member is a one-member cluster with its own quorum.
+    alone: HashMap<ClientUrl, MemberInfo>,
+    revisions: HashMap<ClientUrl, Revision>,
+    queried: BTreeSet<(ClusterId, MemberId, String)>,
+    answers: Vec<(ClusterId, MemberView)>,
+    errors: BTreeMap<usize, String>,
+}
+
+impl<'a> Observer<'a> {
+    fn new(access: &'a ClusterAccess, endpoint_choice: Endpoints) -> Self {
+        Self {
+            access,
+            endpoint_choice,
+            connections: ConnectionCache::new(access),
+            tasks: JoinSet::new(),
+            cluster_of: HashMap::new(),
+            lists: BTreeMap::new(),
+            alone: HashMap::new(),
+            revisions: HashMap::new(),
+            queried: BTreeSet::new(),
+            answers: Vec::new(),
+            errors: BTreeMap::new(),
+        }
+    }
+
+    /// Queries an endpoint twice concurrently: for its local view, which comes quickly, and for the
+    /// linearizable one, which never comes without a quorum.
+    fn query_endpoint(&mut self, url: &ClientUrl) {
+        let (connections, own) = (self.connections.clone(), url.clone());
+        self.tasks
+            .spawn(async move { local_view(&connections, own).await });
+        let (connections, url) = (self.connections.clone(), url.clone());
+        self.tasks
+            .spawn(async move { linearizable_view(&connections, url).await });
+    }
+
+    fn record(&mut self, result: TaskResult) {
+        match result {
+            TaskResult::Member(cluster, member) => self.answers.push((cluster, *member)),
+            TaskResult::Endpoint {
+                url,
+                cluster,
+                member,
+                listed,
+                is_linearizable,
+                why,
+            } => {
+                if !why.is_empty() {
+                    let named_endpoints = self.access.endpoints.iter();
+                    let index = named_endpoints.take_while(|other| **other != url).count();
+                    self.errors.insert(index, why);
+                }
+                let Some(cluster) = cluster else { return };
+                self.cluster_of.insert(url.clone(), cluster);
+                self.revisions
+                    .extend(member.map(|(_, revision)| (url.clone(), revision)));
+                let member = member.map(|(id, _)| id);
+                let Some(members) = listed else { return };
+                self.query_members(cluster, &members);
+                let answering = members.iter().find(|info| Some(info.id) == member);
+                if let Some(info) = answering.filter(|info| !info.client_urls.contains(&url)) {
+                    self.query_member_at(url.clone(), cluster, info.clone());
+                }
+                if let ([only], true) = (members.as_slice(), is_linearizable) {
+                    self.alone.insert(url, only.clone());
+                }
+                let listed = MemberList {
+                    members,
+                    is_linearizable,
+                };
+                if self
+                    .lists
+                    .get(&cluster)
+                    .is_none_or(|known| known.rank() <= listed.rank())
+                {
+                    self.lists.insert(cluster, listed);
+                }
+            }
+        }
+    }
+
+    /// Queries the listed members that have not been queried yet.
+    fn query_members(&mut self, cluster: ClusterId, members: &[MemberInfo]) {
+        for info in members {
+            let urls: Vec<_> = info.client_urls.iter().map(ToString::to_string).collect();
+            if self.queried.insert((cluster, info.id, urls.join(","))) {
+                let (connections, info) = (self.connections.clone(), info.clone());
+                let asking = async move {
+                    let opened = open_member(&info, &connections).await;
+                    let member = query_member(info, cluster, opened).await;
+                    TaskResult::Member(cluster, Box::new(member))
+                };
+                self.tasks.spawn(asking);
+            }
+        }
+    }
+
+    /// Queries a member at an endpoint that it does not advertise.
+    fn query_member_at(&mut self, url: ClientUrl, cluster: ClusterId, info: MemberInfo) {
+        if self.endpoint_choice == Endpoints::Advertised {
+            return;
+        }
+        let connections = self.connections.clone();
+        self.tasks.spawn(async move {
+            let opened = connections.open(&url).await;
+            let member = MemberView {
+                seen_at: Some(url),
+                ..query_member(info, cluster, opened).await
+            };
+            TaskResult::Member(cluster, Box::new(member))
+        });
+    }
+
+    /// Builds the view of the real cluster among those that answered.
+    async fn finish(mut self, restored: Option<ClusterId>) -> Result<ClusterView, ClusterError> {
+        let mut others = self.clusters();
+        let cluster = split::real_cluster(&others, restored);
+        let listed = cluster.and_then(|cluster| Some((cluster, self.lists.remove(&cluster)?)));
+        let Some((cluster_id, listed)) = listed else {
+            let errors = self.errors.into_values().collect();
+            return Err(ClusterError::NoEndpointAnswers { tried: errors });
+        };
+        others.retain(|other| other.cluster_id != cluster_id);
+        let same_id_clusters = self.same_id_clusters(cluster_id, &listed);
+        let has_own_cluster = |info: &MemberInfo| {
+            let mut lone_members = same_id_clusters
+                .iter()
+                .flat_map(|same_id_cluster| &same_id_cluster.members);
+            lone_members.any(|it| it.id == info.id || it.peer_urls == info.peer_urls)
+        };
+        let mut members = Vec::new();
+        for info in listed.members {
+            members.push(if has_own_cluster(&info) {
+                unreachable_member(info, "it has bootstrapped a cluster of its own".to_owned())
+            } else {
+                self.answer_of(cluster_id, info)
+            });
+        }
+        others.extend(same_id_clusters);
+        members.sort_by_key(|member| (!member.info.has_started(), member.info.name.clone()));
+        let has_quorum = listed.is_linearizable;
+        let alarms = if has_quorum {
+            self.alarms(cluster_id, &others).await
+        } else {
+            // Listing alarms needs a quorum too.
+            Vec::new()
+        };
+        Ok(ClusterView {
+            cluster_id,
+            members,
+            alarms,
+            has_quorum,
+            others,
+        })
+    }
+
+    fn answer_of(&mut self, cluster: ClusterId, info: MemberInfo) -> MemberView {
+        let queried = self.answers.iter().enumerate().filter(|(_, (of, member))| {
+            *of == cluster
+                && member.info.id == info.id
+                && member.info.client_urls == info.client_urls
+        });
+        // Prefer a successful answer, and then one at the member's own URLs.
+        let best = queried.max_by_key(|(_, (_, it))| (it.status.is_ok(), it.seen_at.is_none()));
+        let answer = best.map(|(index, _)| index);
+        let answer = answer.map(|index| self.answers.swap_remove(index).1);
+        match answer {
+            Some(answer) => MemberView { info, ..answer },
+            None => unreachable_member(info, "it was not asked".to_owned()),
+        }
+    }
+
+    /// Every cluster that answers, by ID, in the order of the endpoints.
+    fn clusters(&self) -> Vec<OtherCluster> {
+        let mut clusters: Vec<OtherCluster> = Vec::new();
+        for url in &self.access.endpoints {
+            let Some(id) = self.cluster_of.get(url) else {
+                continue;
+            };
+            let revision = self.revisions.get(url).copied();
+            if let Some(known) = clusters.iter_mut().find(|it| it.cluster_id == *id) {
+                known.endpoints.push(url.clone());
+                known.revision = known.revision.max(revision);
+                continue;
+            }
+            let listed = self.lists.get(id);
+            clusters.push(OtherCluster {
+                cluster_id: *id,
+                endpoints: vec![url.clone()],
+                members: listed.map(|it| it.members.clone()).unwrap_or_default(),
+                revision,
+            });
+        }
+        clusters
+    }
+
+    /// One-member clusters that have the same ID as this larger one.
+    fn same_id_clusters(&self, cluster_id: ClusterId, listed: &MemberList) -> Vec<OtherCluster> {
+        let endpoints = self.access.endpoints.iter();
+        let same_id_clusters = endpoints.filter_map(|url| {
+            let only = self.alone.get(url)?;
+            let is_apart = listed.has_several_voters();
+            (is_apart && self.cluster_of.get(url) == Some(&cluster_id)).then(|| OtherCluster {
+                cluster_id,
+                endpoints: vec![url.clone()],
+                members: vec![only.clone()],
+                revision: self.revisions.get(url).copied(),
+            })
+        });
+        same_id_clusters.collect()
+    }
+
+    async fn alarms(&self, cluster: ClusterId, others: &[OtherCluster]) -> Vec<Alarm> {
+        let mut endpoints = self.access.endpoints.iter();
+        let endpoint = endpoints.find(|url| {
+            self.cluster_of.get(url) == Some(&cluster)
+                && !others.iter().any(|it| it.endpoints.contains(url))
+        });
+        let Some(endpoint) = endpoint else {
+            return Vec::new();
+        };
+        let Ok(connection) = self.connections.open(endpoint).await else {
+            return Vec::new();
+        };
+        let left = self.connections.left().max(ALARM_TIMEOUT);
+        let alarms = connection
+            .with_timeout(left)
+            .alarms()
+            .await
+            .unwrap_or_default();
+        alarms
+            .into_iter()
+            .map(|(member, kind)| Alarm { member, kind })
+            .collect()
+    }
+}
+
+/// A pending or established connection, or the reason why connecting failed.
+type ConnectionSlot = Arc<OnceCell<Result<Connection, String>>>;
+
+/// The connections of one observation: one per URL, all with the same deadline.
+#[derive(Clone)]
+struct ConnectionCache {
+    access: Arc<ClusterAccess>,
+    end: Instant,
+    made: Arc<Mutex<HashMap<ClientUrl, ConnectionSlot>>>,
+}
+
+impl ConnectionCache {
+    fn new(access: &ClusterAccess) -> Self {
+        Self {
+            access: Arc::new(access.clone()),
+            end: Instant::now() + access.timeout,
+            made: Arc::default(),
+        }
+    }
+
+    fn left(&self) -> Duration {
+        self.end.saturating_duration_since(Instant::now())
+    }
+
+    async fn open(&self, url: &ClientUrl) -> Result<Connection, String> {
+        let cell = {
+            let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
+            made.entry(url.clone()).or_default().clone()
+        };
+        let opening = || async {
+            let opening = Connection::open(url, &self.access);
+            match tokio::time::timeout_at(self.end, opening).await {
+                Ok(opened) => opened.map_err(|error| error.to_string()),
+                Err(_) => Err(ClusterError::Connect {
+                    endpoint: url.clone(),
+                    cause: format!("no answer within {:?}", self.access.timeout),
+                }
+                .to_string()),
+            }
+        };
+        let connection = cell.get_or_init(opening).await.clone()?;
+        Ok(connection.with_timeout(self.left()))
+    }
+}
+
+async fn local_view(connections: &ConnectionCache, url: ClientUrl) -> TaskResult {
+    let connection = match connections.open(&url).await {
+        Ok(connection) => connection,
+        Err(why) => return endpoint_failed(url, why),
+    };
+    let (status, list) = tokio::join!(connection.status(), connection.member_list_local());
+    let cluster = match (&list, &status) {
+        (Ok((cluster, _)), _) => Some(*cluster),
+        (_, Ok(status)) => Some(status.cluster_id),
+        _ => None,
+    };
+    TaskResult::Endpoint {
+        url,
+        cluster,
+        member: status
+            .ok()
+            .map(|status| (status.member_id, status.revision)),
+        why: match &list {
+            Ok(_) => String::new(),
+            Err(error) => error.to_string(),
+        },
+        listed: list.ok().map(|(_, members)| members),
+        is_linearizable: false,
+    }
+}
+
+/// Requests the linearizable member list.
+async fn linearizable_view(connections: &ConnectionCache, url: ClientUrl) -> TaskResult {
+    let connection = match connections.open(&url).await {
+        Ok(connection) => connection,
+        Err(why) => return endpoint_failed(url, why),
+    };
+    match connection.member_list().await {
+        Ok((cluster, members)) => TaskResult::Endpoint {
+            url,
+            cluster: Some(cluster),
+            member: None,
+            listed: Some(members),
+            is_linearizable: true,
+            why: String::new(),
+        },
+        Err(error) => endpoint_failed(url, error.to_string()),
+    }
+}
+
+fn endpoint_failed(url: ClientUrl, why: String) -> TaskResult {
+    TaskResult::Endpoint {
+        url,
+        cluster: None,
+        member: None,
+        listed: None,
+        is_linearizable: false,
+        why,
+    }
+}
+
+fn unreachable_member(info: MemberInfo, why: String) -> MemberView {
+    MemberView {
+        info,
+        status: Err(why.clone()),
+        read: Err(why),
+        seen_at: None,
+    }
+}
+
+async fn query_member(
+    info: MemberInfo,
+    cluster: ClusterId,
+    opened: Result<Connection, String>,
+) -> MemberView {
+    let connection = match opened {
+        Ok(connection) => connection,
+        Err(why) => return unreachable_member(info, why),
+    };
+    let reading = async {
+        if info.is_learner {
+            return Err("a learner serves no linearizable reads".to_owned());
+        }
+        let start = Instant::now();
+        let read = connection.linearizable_read().await;
+        read.map(|_| start.elapsed())
+            .map_err(|error| error.to_string())
+    };
+    let (status, read) = tokio::join!(connection.status(), reading);
+    match status {
+        Ok(status) if status.cluster_id != cluster => {
+            let why = format!(
+                "{} answers for another cluster: {}",
+                connection.endpoint, status.cluster_id
+            );
+            unreachable_member(info, why)
+        }
+        status => MemberView {
+            info,
+            status: status.map_err(|error| error.to_string()),
+            read,
+            seen_at: None,
+        },
+    }
+}
+
+/// Connects to the first of a member's client URLs that answers.
+async fn open_member(
+    info: &MemberInfo,
+    connections: &ConnectionCache,
+) -> Result<Connection, String> {
+    let mut opening = JoinSet::new();
+    for (index, url) in info.client_urls.iter().enumerate() {
+        let (connections, url) = (connections.clone(), url.clone());
+        opening.spawn(async move { (index, connections.open(&url).await) });
+    }
+    let mut failed = BTreeMap::new();
+    while let Some(Ok((index, opened))) = opening.join_next().await {
+        match opened {
+            Ok(connection) => return Ok(connection),
+            Err(why) => drop(failed.insert(index, why)),
+        }
+    }
+    let last = failed.pop_last().map(|(_, why)| why);
+    Err(last.unwrap_or_else(|| "it has not started: it has published no client URL".to_owned()))
+}

@@ -1,0 +1,252 @@
+//! The observed state of a cluster and its members, and what follows from it. No I/O.
+
+use std::time::Duration;
+
+use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
+
+use super::access::ClusterAccess;
+use super::connection::MemberStatus;
+use super::error::ClusterError;
+use super::member_list::MemberInfo;
+use super::quorum::{MembershipChange, Quorum, QuorumRisk, QuorumStatus, VoterHealth};
+use super::split::OtherCluster;
+
+/// What the cluster and each of its members say.
+#[derive(Clone, Debug)]
+pub struct ClusterView {
+    /// The cluster's id.
+    pub cluster_id: ClusterId,
+    /// Every listed member, in the order of names, nameless ones last.
+    pub members: Vec<MemberView>,
+    /// Raised alarms.
+    pub alarms: Vec<Alarm>,
+    /// True if a quorum has answered. On 3.4, a member list alone does not show that.
+    pub has_quorum: bool,
+    /// Endpoints that belong to other clusters.
+    pub others: Vec<OtherCluster>,
+}
+
+/// A raised alarm.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Alarm {
+    /// The member that raised it.
+    pub member: MemberId,
+    /// `NOSPACE` or `CORRUPT`.
+    pub kind: String,
+}
+
+/// A listed member and what it answers.
+#[derive(Clone, Debug)]
+pub struct MemberView {
+    /// The member as listed.
+    pub info: MemberInfo,
+    /// Its own status, or why there is none.
+    pub status: Result<MemberStatus, String>,
+    /// How long a linearizable read through it took, or why it failed. A learner serves none.
+    pub read: Result<Duration, String>,
+    /// The endpoint at which it answers, if it does not answer at its own client URLs.
+    pub seen_at: Option<ClientUrl>,
+}
+
+impl MemberView {
+    /// Returns true if the member answers and, as a voter, reaches a quorum.
+    pub fn is_healthy(&self) -> bool {
+        self.status
+            .as_ref()
+            .is_ok_and(|status| status.errors.is_empty())
+            && (self.info.is_learner || self.read.is_ok())
+    }
+
+    /// Why the member is not healthy.
+    pub fn problem(&self) -> Option<String> {
+        match (&self.status, &self.read) {
+            (Err(why), _) => Some(why.clone()),
+            (Ok(status), _) if !status.errors.is_empty() => Some(status.errors.join(", ")),
+            (Ok(_), Err(why)) if !self.info.is_learner => Some(why.clone()),
+            _ => None,
+        }
+    }
+}
+
+impl ClusterView {
+    /// The members that vote.
+    pub fn voters(&self) -> impl Iterator<Item = &MemberView> {
+        self.members.iter().filter(|member| !member.info.is_learner)
+    }
+
+    /// The members that do not vote yet.
+    pub fn learners(&self) -> impl Iterator<Item = &MemberView> {
+        self.members.iter().filter(|member| member.info.is_learner)
+    }
+
+    /// The majority arithmetic of this cluster.
+    pub fn quorum(&self) -> Quorum {
+        Quorum {
+            voters: self.voters().count(),
+        }
+    }
+
+    /// Counts the voters and the healthy ones among them.
+    pub fn quorum_status(&self) -> QuorumStatus {
+        QuorumStatus {
+            voters: self.voters().count(),
+            healthy: self.voters().filter(|member| member.is_healthy()).count(),
+        }
+    }
+
+    /// Checks a change to a member. `at_risk` lists the members that are about to fail.
+    ///
+    /// # Errors
+    /// The risk to the cluster.
+    pub fn check_change(
+        &self,
+        change: MembershipChange,
+        member: &MemberView,
+        at_risk: &[MemberId],
+    ) -> Result<(), QuorumRisk> {
+        if member.info.is_learner && change != MembershipChange::Join {
+            return self
+                .quorum_status()
+                .fault_tolerance()
+                .map(drop)
+                .ok_or(QuorumRisk::NoQuorum);
+        }
+        let condition = |member: &MemberView| {
+            if member.is_healthy() {
+                if at_risk.contains(&member.info.id) {
+                    VoterHealth::AtRisk
+                } else {
+                    VoterHealth::Healthy
+                }
+            } else {
+                VoterHealth::Down
+            }
+        };
+        let others = self
+            .voters()
+            .filter(|other| other.info.id != member.info.id);
+        change.check(
+            condition(member),
+            &others.map(condition).collect::<Vec<_>>(),
+        )
+    }
+
+    /// The leader that the answering members follow.
+    pub fn leader(&self) -> Option<&MemberView> {
+        let id = self
+            .members
+            .iter()
+            .find_map(|member| member.status.as_ref().ok()?.leader)?;
+        self.members.iter().find(|member| member.info.id == id)
+    }
+
+    /// The highest revision any member reports.
+    pub fn revision(&self) -> Option<Revision> {
+        self.members
+            .iter()
+            .filter_map(|member| Some(member.status.as_ref().ok()?.revision))
+            .max()
+    }
+
+    /// The other clusters whose ID differs from this one's.
+    pub fn foreign(&self) -> impl Iterator<Item = &OtherCluster> {
+        let others = self.others.iter();
+        others.filter(|other| other.cluster_id != self.cluster_id)
+    }
+
+    /// The error that says which endpoint belongs to which cluster, this one first.
+    pub fn several_clusters(&self, access: &ClusterAccess) -> ClusterError {
+        let is_other = |url: &&ClientUrl| {
+            let mut others = self.others.iter();
+            others.any(|other| other.endpoints.contains(url))
+        };
+        let listed = self.members.iter().flat_map(|m| &m.info.client_urls);
+        let listed: Vec<_> = listed.collect();
+        let own = access.endpoints.iter().filter(|url| !is_other(url));
+        let own = own.filter(|url| listed.contains(url)).cloned();
+        let mut clusters = vec![(self.cluster_id, own.collect())];
+        let others = self.others.iter();
+        clusters.extend(others.map(|other| (other.cluster_id, other.endpoints.clone())));
+        ClusterError::SeveralClusters { found: clusters }
+    }
+
+    /// Client URLs of all voters that answer, the leader's first.
+    pub fn live_endpoints(&self) -> Vec<ClientUrl> {
+        let leader = self.leader().map(|member| member.info.id);
+        let mut live: Vec<_> = self
+            .voters()
+            .filter(|member| member.status.is_ok())
+            .collect();
+        live.sort_by_key(|member| Some(member.info.id) != leader);
+        live.iter()
+            .filter_map(|member| member.info.client_urls.first().cloned())
+            .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(id: u64, is_learner: bool, status: Result<MemberStatus, String>) -> MemberView {
+        let info = MemberInfo {
+            id: MemberId(id),
+            name: format!("m{id}"),
+            peer_urls: vec![],
+            client_urls: vec![format!("https://10.0.0.{id}:2379").parse().unwrap()],
+            is_learner,
+        };
+        MemberView {
+            info,
+            read: Ok(Duration::ZERO),
+            seen_at: None,
+            status,
+        }
+    }
+
+    fn status(id: u64, leader: u64) -> Result<MemberStatus, String> {
+        Ok(MemberStatus {
+            cluster_id: ClusterId(1),
+            member_id: MemberId(id),
+            version: "3.5.16".into(),
+            db_size: 0,
+            db_in_use: 0,
+            leader: Some(MemberId(leader)),
+            is_learner: false,
+            raft_index: 0,
+            applied_index: 0,
+            raft_term: 0,
+            revision: Revision(7),
+            errors: vec![],
+            downgrade: None,
+        })
+    }
+
+    #[test]
+    fn live_endpoints_start_with_the_leader_and_omit_dead_members() {
+        let view = ClusterView {
+            cluster_id: ClusterId(1),
+            members: vec![
+                member(1, false, status(1, 3)),
+                member(2, false, Err("connection refused".into())),
+                member(3, false, status(3, 3)),
+                member(4, true, status(4, 3)),
+            ],
+            alarms: vec![],
+            has_quorum: true,
+            others: vec![],
+        };
+        let urls: Vec<_> = view
+            .live_endpoints()
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        assert_eq!(urls, ["https://10.0.0.3:2379", "https://10.0.0.1:2379"]);
+        assert_eq!(view.quorum(), Quorum { voters: 3 });
+        assert_eq!(
+            view.members[1].problem().as_deref(),
+            Some("connection refused")
+        );
+        assert!(!view.members[1].is_healthy() && view.members[3].is_healthy());
+    }
+}

@@ -1,0 +1,250 @@
+//! Reads, lists and removes objects.
+
+use std::io::Write;
+
+use etcdha_model::Sha256;
+use hyper::Method;
+use hyper::body::Bytes;
+use rusty_s3::S3Action;
+use rusty_s3::actions::ListObjectsV2;
+
+use super::client::{S3Client, S3Request, SIGNATURE_LIFETIME};
+use super::error::S3Error;
+
+/// An object in a listing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedObject {
+    /// Its key.
+    pub key: String,
+    /// Its size in bytes.
+    pub size: u64,
+    /// Its modification time according to the store.
+    pub modified: Option<jiff::Timestamp>,
+}
+
+/// The size and digest of a download.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Fetched {
+    /// The number of bytes received.
+    pub bytes: u64,
+    /// Their SHA-256.
+    pub sha256: [u8; 32],
+}
+
+/// The most pages of a listing that are read; each has a thousand names.
+const MAX_PAGES: usize = 1000;
+
+impl S3Client {
+    /// The objects directly below a prefix: `prod/` has `prod/x`, and not `prod/old/x`.
+    ///
+    /// # Errors
+    /// The store is unreachable or returns an error.
+    pub async fn list(&self, prefix: &str) -> Result<Vec<ListedObject>, S3Error> {
+        let mut found = Vec::new();
+        let mut token = None;
+        for _ in 0..MAX_PAGES {
+            let page = self.list_page(prefix, token.as_deref(), None).await?;
+            found.extend(page.contents.into_iter().map(|object| ListedObject {
+                key: object.key,
+                size: object.size.unwrap_or(0),
+                modified: object.last_modified.and_then(|text| text.parse().ok()),
+            }));
+            token = page.next_continuation_token;
+            if token.is_none() {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    /// Lists one object to check that the bucket exists and the credentials are valid. Credentials
+    /// that may put but not list pass too.
+    ///
+    /// # Errors
+    /// The store is unreachable or returns any other error.
+    pub async fn check_access(&self, prefix: &str) -> Result<(), S3Error> {
+        match self.list_page(prefix, None, Some(1)).await {
+            Err(error) if error.code() == Some("AccessDenied") => Ok(()),
+            other => other.map(drop),
+        }
+    }
+
+    async fn list_page(
+        &self,
+        prefix: &str,
+        token: Option<&str>,
+        max_keys: Option<usize>,
+    ) -> Result<rusty_s3::actions::ListObjectsV2Response, S3Error> {
+        let operation = format!("list {}", self.object_path(prefix));
+        let sign = || {
+            let mut action = self.bucket.list_objects_v2(Some(&self.access.credentials));
+            action.with_prefix(prefix);
+            action.with_delimiter("/");
+            if let Some(token) = token {
+                action.with_continuation_token(token);
+            }
+            if let Some(max_keys) = max_keys {
+                action.with_max_keys(max_keys);
+            }
+            action.sign(SIGNATURE_LIFETIME)
+        };
+        let request = self.bodyless_request(&operation, Method::GET, &sign);
+        let text = self.send_for_text(request).await?;
+        ListObjectsV2::parse_response(text.trim_start()).map_err(|error| S3Error::Unexpected {
+            operation,
+            why: format!("the list can't be read: {error}"),
+        })
+    }
+
+    /// Returns an object's size; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// The store is unreachable or returns an error.
+    pub async fn size_of(&self, key: &str) -> Result<Option<u64>, S3Error> {
+        let operation = format!("look at {}", self.object_path(key));
+        let credentials = Some(&self.access.credentials);
+        let sign = || {
+            self.bucket
+                .head_object(credentials, key)
+                .sign(SIGNATURE_LIFETIME)
+        };
+        match self
+            .send(self.bodyless_request(&operation, Method::HEAD, &sign))
+            .await
+        {
+            Err(error) if error.status() == Some(404) => Ok(None),
+            Err(error) => Err(error),
+            Ok(response) => {
+                let length = response.header("content-length");
+                let length = length.and_then(|text| text.parse().ok());
+                length.map(Some).ok_or(S3Error::Unexpected {
+                    operation,
+                    why: "it does not say how many bytes it has".to_owned(),
+                })
+            }
+        }
+    }
+
+    /// Reads a small object into memory; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// As [`S3Client::size_of`].
+    pub async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, S3Error> {
+        let operation = format!("get {}", self.object_path(key));
+        let credentials = Some(&self.access.credentials);
+        let sign = || {
+            self.bucket
+                .get_object(credentials, key)
+                .sign(SIGNATURE_LIFETIME)
+        };
+        match self
+            .send(self.bodyless_request(&operation, Method::GET, &sign))
+            .await
+        {
+            Err(error) if error.code() == Some("NoSuchKey") => Ok(None),
+            Err(error) if error.status() == Some(404) && error.code() != Some("NoSuchBucket") => {
+                Ok(None)
+            }
+            Err(error) => Err(error),
+            Ok(mut response) => {
+                let bytes = response.bytes().await;
+                bytes
+                    .map(Some)
+                    .map_err(|why| self.unreachable(&operation, why))
+            }
+        }
+    }
+
+    /// Streams an object into `to`, writing at most the expected `size`. `on_progress` receives the
+    /// number of bytes so far.
+    ///
+    /// # Errors
+    /// The store is unreachable or returns an error, the object is cut short or too long, or `to`
+    /// can't be written.
+    pub async fn fetch(
+        &self,
+        key: &str,
+        size: u64,
+        mut to: impl Write,
+        mut on_progress: impl FnMut(u64),
+    ) -> Result<Fetched, S3Error> {
+        let operation = format!("get {}", self.object_path(key));
+        let credentials = Some(&self.access.credentials);
+        let sign = || {
+            self.bucket
+                .get_object(credentials, key)
+                .sign(SIGNATURE_LIFETIME)
+        };
+        let mut response = self
+            .send(self.bodyless_request(&operation, Method::GET, &sign))
+            .await?;
+        let mut hash = Sha256::default();
+        let mut bytes: u64 = 0;
+        loop {
+            let chunk = response.chunk().await;
+            let Some(chunk) = chunk.map_err(|why| self.unreachable(&operation, why))? else {
+                break;
+            };
+            bytes += chunk.len() as u64;
+            if bytes > size {
+                // The object was replaced since its size was read, or the server is not S3.
+                let why = format!(
+                    "received more than the {size} bytes that it has; was it just replaced?"
+                );
+                return Err(S3Error::Unexpected { operation, why });
+            }
+            hash.update(&chunk);
+            to.write_all(&chunk).map_err(|source| S3Error::File {
+                operation: operation.clone(),
+                source,
+            })?;
+            on_progress(bytes);
+        }
+        let stated = response.header("content-length");
+        let stated = stated.and_then(|text| text.parse::<u64>().ok());
+        if stated.is_some_and(|stated| stated != bytes) {
+            return Err(self.unreachable(&operation, format!("it ended after {bytes} bytes")));
+        }
+        Ok(Fetched {
+            bytes,
+            sha256: hash.finish(),
+        })
+    }
+
+    /// Removes an object. It is not an error if it does not exist.
+    ///
+    /// # Errors
+    /// As [`S3Client::size_of`].
+    pub async fn remove(&self, key: &str) -> Result<(), S3Error> {
+        let operation = format!("remove {}", self.object_path(key));
+        let credentials = Some(&self.access.credentials);
+        let sign = || {
+            self.bucket
+                .delete_object(credentials, key)
+                .sign(SIGNATURE_LIFETIME)
+        };
+        match self
+            .send(self.bodyless_request(&operation, Method::DELETE, &sign))
+            .await
+        {
+            Err(error) if error.code() == Some("NoSuchKey") => Ok(()),
+            other => other.map(drop),
+        }
+    }
+
+    /// A request without a body.
+    pub(super) fn bodyless_request<'a>(
+        &self,
+        operation: &str,
+        method: Method,
+        sign: &'a (dyn Fn() -> url::Url + Sync),
+    ) -> S3Request<'a> {
+        S3Request {
+            operation: operation.to_owned(),
+            method,
+            sign,
+            headers: Vec::new(),
+            body: Bytes::new(),
+        }
+    }
+}

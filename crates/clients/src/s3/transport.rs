@@ -1,0 +1,162 @@
+//! Sends one HTTP/1.1 request per connection. The request body is held in memory; the response body
+//! is streamed.
+//!
+//! Invariant: nothing waits forever. Connecting, the response head and each chunk of the body have
+//! a timeout.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use etcdha_host::dial::{Stream, over_tls};
+use etcdha_host::http::{Body, Connection};
+use hyper::body::Bytes;
+use hyper::{HeaderMap, Method, Request};
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use url::{Position, Url};
+
+use super::trust;
+
+/// The largest response that is read into memory. A page of a thousand names is 400 KiB.
+const MAX_TEXT: usize = 8 << 20;
+
+/// The slowest upload rate that the timeout allows for, in bytes per second.
+const MIN_UPLOAD_RATE: u64 = 64 << 10;
+
+/// Sends requests.
+pub(super) struct Transport {
+    tls: Option<Arc<ClientConfig>>,
+    io_timeout: Duration,
+}
+
+/// A request.
+pub(super) struct HttpRequest {
+    pub(super) method: Method,
+    /// The signed URL. It grants access, so it is never shown.
+    pub(super) url: Url,
+    pub(super) headers: Vec<(&'static str, String)>,
+    pub(super) body: Bytes,
+}
+
+/// A response whose body has not been read yet.
+pub(super) struct HttpResponse {
+    pub(super) status: u16,
+    pub(super) headers: HeaderMap,
+    body: Body,
+    /// Closes when the response is dropped, so that a cancelled request can't arrive later as a
+    /// part of an upload that has been removed.
+    _connection: Connection,
+    io_timeout: Duration,
+}
+
+impl Transport {
+    /// Prepares requests; `roots` are CA certificates (PEM), needed for https.
+    pub(super) fn new(roots: &[u8], io_timeout: Duration) -> Result<Self, String> {
+        let tls = match roots {
+            [] => None,
+            ca => Some(Arc::new(trust::config(ca)?)),
+        };
+        Ok(Self { tls, io_timeout })
+    }
+
+    /// Sends a request and waits for the response head.
+    ///
+    /// # Errors
+    /// Why there is no response.
+    pub(super) async fn send(&self, message: HttpRequest) -> Result<HttpResponse, String> {
+        let host = message.url.host_str().unwrap_or_default().to_owned();
+        let port = message.url.port_or_known_default().unwrap_or(443);
+        // In a URL, an IPv6 address is in brackets.
+        let name = host
+            .trim_start_matches('[')
+            .trim_end_matches(']')
+            .to_owned();
+        let connecting = timeout(self.io_timeout, TcpStream::connect((name.as_str(), port)));
+        let stream = match connecting.await {
+            Ok(connected) => connected.map_err(|error| error.to_string())?,
+            Err(_) => return Err(self.timeout_message()),
+        };
+        // Requests are written in full, so Nagle's algorithm would only add delay.
+        let _ = stream.set_nodelay(true);
+        match (message.url.scheme(), &self.tls) {
+            ("http", _) => self.exchange(Box::new(stream), message).await,
+            (_, None) => Err("no CA to verify it with".to_owned()),
+            (_, Some(tls)) => {
+                let name = ServerName::try_from(name).map_err(|error| error.to_string())?;
+                let connecting = over_tls(Box::new(stream), name, tls.clone());
+                let stream = match timeout(self.io_timeout, connecting).await {
+                    Ok(connected) => connected.map_err(|error| error.to_string())?,
+                    Err(_) => return Err(self.timeout_message()),
+                };
+                self.exchange(Box::new(stream), message).await
+            }
+        }
+    }
+
+    fn timeout_message(&self) -> String {
+        format!("no answer within {:?}", self.io_timeout)
+    }
+
+    async fn exchange(&self, stream: Stream, message: HttpRequest) -> Result<HttpResponse, String> {
+        let url = &message.url;
+        let authority = url[Position::BeforeHost..Position::AfterPort].to_owned();
+        let mut connection = Connection::over(stream, authority).await?;
+        let mut head = Request::builder()
+            .method(message.method)
+            .uri(&url[Position::BeforePath..Position::AfterQuery])
+            .header(hyper::header::CONNECTION, "close");
+        for (name, value) in message.headers {
+            head = head.header(name, value);
+        }
+        let sending = Duration::from_secs(message.body.len() as u64 / MIN_UPLOAD_RATE);
+        let io_timeout = self.io_timeout + sending;
+        let sent = timeout(io_timeout, connection.send(head, message.body)).await;
+        let response = sent.map_err(|_| format!("no answer within {io_timeout:?}"))??;
+        let (head, body) = response.into_parts();
+        Ok(HttpResponse {
+            status: head.status.as_u16(),
+            headers: head.headers,
+            body,
+            _connection: connection,
+            io_timeout: self.io_timeout,
+        })
+    }
+}
+
+impl HttpResponse {
+    /// True for 2xx.
+    pub(super) fn is_success(&self) -> bool {
+        (200..300).contains(&self.status)
+    }
+
+    /// A header's text.
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name).and_then(|value| value.to_str().ok())
+    }
+
+    /// Reads the next chunk of the body; `None` at its end.
+    ///
+    /// # Errors
+    /// The connection closed early or timed out.
+    pub(super) async fn chunk(&mut self) -> Result<Option<Bytes>, String> {
+        let chunk = timeout(self.io_timeout, self.body.chunk()).await;
+        chunk.map_err(|_| format!("no data received for {:?}", self.io_timeout))?
+    }
+
+    /// The whole body.
+    ///
+    /// # Errors
+    /// As [`HttpResponse::chunk`], or the body exceeds `MAX_TEXT` bytes.
+    pub(super) async fn bytes(&mut self) -> Result<Vec<u8>, String> {
+        let mut all = Vec::new();
+        while let Some(chunk) = self.chunk().await? {
+            if all.len() + chunk.len() > MAX_TEXT {
+                return Err(format!("the answer has more than {MAX_TEXT} bytes"));
+            }
+            all.extend_from_slice(&chunk);
+        }
+        Ok(all)
+    }
+}

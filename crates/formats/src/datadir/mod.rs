@@ -1,0 +1,19 @@
+//! etcd's files on disk: its database, its write-ahead log, its raft snapshots.
+//!
+//! It has its own errors and uses no other module. The caller
+//! opens the files.
+
+pub mod bolt;
+mod bootstrap;
+mod crc;
+mod go_json;
+mod protobuf;
+pub mod schema;
+mod snap;
+mod v2store;
+pub mod wal;
+
+pub use bootstrap::{BootstrapCluster, BootstrapMember, SameId, TERM};
+pub use crc::Checksum;
+pub use snap::{SnapError, SnapFile, bootstrap_snap, read_snap, snap_name};
+pub use wal::{WalError, WalIdentity};

@@ -1,0 +1,42 @@
+//! Snapshot files: inspecting them, verifying them, and turning them into a member's database.
+//!
+//! Invariant: a snapshot is only read, and values are never shown, because it may hold every Secret
+//! of a cluster.
+
+mod clock_skew;
+mod digest;
+mod error;
+mod hash_kv;
+pub mod inspect;
+mod keys;
+mod live_keys;
+mod meta_bucket;
+pub mod packing;
+mod progress;
+mod receive;
+mod record;
+pub mod restore;
+mod retention;
+pub mod schedule;
+mod sections;
+mod small_buckets;
+mod status;
+#[cfg(test)]
+mod tests;
+pub mod verify;
+
+pub use clock_skew::is_in_future;
+pub use digest::{digest, digest_while};
+pub use error::{EntryError, SnapshotError};
+pub use hash_kv::{HashKv, hash_kv, hash_kv_compacted_at};
+pub use meta_bucket::{MetaBucket, MetaValueError, StorageVersion, current_revision};
+pub use progress::ProgressFn;
+pub use receive::{ReceiveError, Received, Receiver};
+pub use record::example_record;
+pub use record::{
+    RecordError, RecordedCluster, RecordedFile, RecordedHash, RecordedMember, SnapshotRecord,
+    record_path,
+};
+pub use retention::{Reason, Retention};
+pub use small_buckets::{LeasesAndAuth, has_bump_entry, leases_and_auth};
+pub use status::{Status, status};

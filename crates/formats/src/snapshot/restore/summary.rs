@@ -1,0 +1,71 @@
+//! Collects what a restore needs to know about an image, with the checks of `snapshot verify`.
+
+use super::{ProgressFn, RestoreError};
+use crate::datadir::bolt::{Image, ReadAt};
+use crate::datadir::schema::AlarmMember;
+use crate::snapshot::verify::{Severity, VerifiedContents, verify_contents};
+
+/// What an image holds.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct SnapshotSummary {
+    /// The revision that the server had reached, at least 1: compaction may have removed the last
+    /// stored one.
+    pub revision: i64,
+    /// The last stored revision; 0 if there is none.
+    pub stored_revision: i64,
+    /// The number of entries in all buckets.
+    pub entries: u64,
+    /// The storage version; since 3.6.
+    pub storage_version: Option<String>,
+    /// Version of the cluster that wrote it.
+    pub cluster_version: Option<String>,
+    /// The minor release that a pending downgrade leads to.
+    pub downgrade_to: Option<String>,
+    /// Active alarms.
+    pub alarms: Vec<AlarmMember>,
+    /// Names of the members.
+    pub members: Vec<String>,
+    /// The page size in bytes.
+    pub page_size: u32,
+    /// The image size in bytes.
+    pub image_bytes: u64,
+    /// The total size of the pages in use.
+    pub used_bytes: u64,
+    /// The checksum of all bucket names, keys and values: the hash of `etcdutl snapshot status`.
+    pub content: u32,
+}
+
+/// Reads and checks the whole image.
+///
+/// # Errors
+/// The image can't be read or can't be restored.
+pub fn summarize<R: ReadAt + Sync>(
+    image: &Image<R>,
+    on_progress: ProgressFn<'_>,
+) -> Result<SnapshotSummary, RestoreError> {
+    let (contents, findings) = verify_contents(image, on_progress)?;
+    let mut findings = findings.into_iter();
+    match findings.find(|finding| finding.severity == Severity::Error) {
+        Some(finding) => Err(RestoreError::Invalid(Box::new(finding))),
+        None => Ok(SnapshotSummary::of(image.meta().page_size, contents)),
+    }
+}
+
+impl SnapshotSummary {
+    fn of(page_size: u32, contents: VerifiedContents) -> Self {
+        Self {
+            revision: contents.meta.current_revision(contents.last_revision),
+            stored_revision: contents.last_revision,
+            entries: contents.entries,
+            storage_version: contents.meta.storage_version,
+            cluster_version: contents.cluster_version,
+            downgrade_to: contents.downgrade_to,
+            alarms: contents.alarms,
+            members: contents.members,
+            page_size,
+            image_bytes: contents.image_bytes,
+            used_bytes: contents.used_pages * contents.page_bytes,
+            content: contents.content,
+        }
+    }
+}

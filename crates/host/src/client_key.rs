@@ -1,0 +1,66 @@
+//! A TLS client certificate and its key. If the key is on a remote host, that host signs.
+
+use std::fmt;
+use std::sync::Arc;
+
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::pem::{self, PemObject};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SigningKey};
+
+use super::remote::keys::RemoteSigningKey;
+
+/// A client certificate and key to present to servers. `Debug` shows neither.
+#[derive(Clone)]
+pub struct ClientIdentity(pub(super) Arc<CertifiedKey>);
+
+impl fmt::Debug for ClientIdentity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClientIdentity").finish_non_exhaustive()
+    }
+}
+
+/// Why a certificate and key can't be used for client authentication.
+#[derive(Debug, thiserror::Error)]
+pub enum IdentityError {
+    /// The certificate file contains no certificate.
+    #[error("read the client certificate")]
+    Certificate(#[source] pem::Error),
+    /// The key file contains no readable key.
+    #[error("read the client key")]
+    Key(#[source] pem::Error),
+    /// The key does not match the certificate, or is unusable.
+    #[error("use the client certificate with its key")]
+    Pair(#[source] rustls::Error),
+}
+
+impl ClientIdentity {
+    /// Reads PEM files.
+    ///
+    /// # Errors
+    /// [`IdentityError`], also if the key belongs to another certificate.
+    pub fn from_pem(certificate: &[u8], key: &[u8]) -> Result<Self, IdentityError> {
+        let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>();
+        let chain = chain.map_err(IdentityError::Certificate)?;
+        if chain.is_empty() {
+            return Err(IdentityError::Certificate(pem::Error::NoItemsFound));
+        }
+        let key: Arc<dyn SigningKey> = match RemoteSigningKey::of(key) {
+            Some(remote_key) => Arc::new(remote_key),
+            None => {
+                let key = PrivateKeyDer::from_pem_slice(key).map_err(IdentityError::Key)?;
+                let provider = aws_lc_rs::default_provider().key_provider;
+                provider
+                    .load_private_key(key)
+                    .map_err(IdentityError::Pair)?
+            }
+        };
+        let pair = CertifiedKey::new(chain, key);
+        match pair.keys_match() {
+            Ok(()) | Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::Unknown)) => {
+                Ok(Self(Arc::new(pair)))
+            }
+            Err(error) => Err(IdentityError::Pair(error)),
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! Connects to a cluster's servers, directly or through one of its hosts that is reached by ssh. In
+//! that case the firewall rules and the name resolution of that host apply.
+//!
+//! All connections have one type, whatever their transport, so that protocol code is instantiated
+//! only once in the binary.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use etcdha_model::Host;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+use super::remote;
+
+/// Timeout for connecting through one host, before the next route is tried.
+const PROXY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A bidirectional byte stream.
+pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+
+/// An open connection.
+pub type Stream = Box<dyn Duplex>;
+
+/// Connects to a port.
+///
+/// # Errors
+/// The error of the last route that was tried.
+pub async fn dial(host: &Host, port: u16) -> io::Result<Stream> {
+    for proxy in remote::proxies_for(host) {
+        let server = host.bare();
+        let dialing = tokio::task::spawn_blocking(move || proxy.dial(&server, port));
+        match timeout(PROXY_TIMEOUT, dialing).await {
+            Ok(Ok(Ok(stream))) => {
+                stream.set_nonblocking(true)?;
+                return Ok(Box::new(UnixStream::from_std(stream)?));
+            }
+            // A refusal comes from the server itself, so it is final on any route.
+            Ok(Ok(Err(error))) if error.kind() == io::ErrorKind::ConnectionRefused => {
+                return Err(error);
+            }
+            Ok(Ok(Err(error))) => tracing::debug!("{host} port {port}: {error}"),
+            Ok(Err(_)) | Err(_) => tracing::debug!("{host} port {port}: no answer"),
+        }
+    }
+    let connected = match host {
+        Host::Ip(ip) => TcpStream::connect((*ip, port)).await,
+        Host::Dns(name) => TcpStream::connect((name.as_str(), port)).await,
+    };
+    let stream = connected?;
+    stream.set_nodelay(true)?;
+    Ok(Box::new(stream))
+}
+
+/// Connects to a port and completes the TLS handshake. The server is verified against `host`.
+///
+/// # Errors
+/// As [`dial`], or the handshake fails.
+pub async fn dial_tls(host: &Host, port: u16, config: Arc<ClientConfig>) -> io::Result<Stream> {
+    let name = server_name(host).map_err(io::Error::other)?;
+    let stream = dial(host, port).await?;
+    Ok(Box::new(over_tls(stream, name, config).await?))
+}
+
+/// Completes the TLS handshake over an open connection.
+///
+/// # Errors
+/// The handshake fails.
+pub async fn over_tls(
+    stream: Stream,
+    name: ServerName<'static>,
+    config: Arc<ClientConfig>,
+) -> io::Result<TlsStream<Stream>> {
+    TlsConnector::from(config).connect(name, stream).await
+}
+
+/// Returns the name that a server's certificate is verified against.
+///
+/// # Errors
+/// The DNS name is not valid in a certificate.
+pub(super) fn server_name(
+    host: &Host,
+) -> Result<ServerName<'static>, rustls::pki_types::InvalidDnsNameError> {
+    match host {
+        Host::Ip(ip) => Ok(ServerName::IpAddress((*ip).into())),
+        Host::Dns(name) => ServerName::try_from(name.clone()),
+    }
+}

@@ -1,0 +1,783 @@
+//! File operations, with atomic writes for files that a kubelet, etcd or a person reads.
+//!
+//! Invariant: readers only ever see a complete file. Contents go to a temporary file in the same
+//! directory, whose name starts with a dot (the kubelet ignores those). It is synced and renamed
+//! into place, and the directory is synced. The mode is set before the first byte is written, so a
+//! private key is never readable by others.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File, Permissions, TryLockError};
+use std::io::{self, Read, Seek, SeekFrom, Write};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use etcdha_model::{bytes as size, is_withheld};
+use rustix::fs::OFlags;
+
+use super::links;
+use super::remote::{self, Request};
+
+/// Marks the name of a temporary file that is being written.
+const STAGED_MARKER: &str = ".etcdha-new-";
+
+/// Longest time between creating a staged file and locking it.
+const LOCK_DELAY: Duration = Duration::from_millis(100);
+
+/// How a batch of files is made durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SyncMode {
+    /// One fsync per file.
+    PerFile,
+    /// One sync per file system: one journal commit instead of hundreds, at the cost of also
+    /// flushing the pending writes of other processes.
+    WholeFileSystem,
+}
+
+impl SyncMode {
+    /// With more files than this, syncing whole file systems is faster.
+    const MAX_PER_FILE: usize = 16;
+
+    pub(super) fn of(files: usize) -> Self {
+        if files <= Self::MAX_PER_FILE {
+            Self::PerFile
+        } else {
+            Self::WholeFileSystem
+        }
+    }
+}
+
+/// An I/O error with the action and the path that caused it.
+#[derive(Debug, thiserror::Error)]
+#[error("{action} {path}", path = path.display())]
+pub struct FileError {
+    /// The attempted action, such as `write` or `read`.
+    pub action: &'static str,
+    /// The file or directory.
+    pub path: PathBuf,
+    /// The operating system's error.
+    #[source]
+    pub source: io::Error,
+}
+
+pub(super) fn failed<'a>(
+    action: &'static str,
+    path: &'a Path,
+) -> impl FnOnce(io::Error) -> FileError + 'a {
+    move |source| FileError {
+        action,
+        path: path.to_owned(),
+        source,
+    }
+}
+
+/// Size limit for files that are read whole: certificates, manifests, lists. Larger ones are read
+/// in parts ([`open_regular`]).
+const MAX_READ_BYTES: u64 = 64 << 20;
+
+/// Reads a whole file; `None` if it does not exist.
+///
+/// # Errors
+/// The file can't be read, or is too large to be read whole.
+pub fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+    if let Some((host, inside)) = remote::host_of(path) {
+        let (exists, bytes) = host.request(&Request::Read(inside), &[])?;
+        return Ok(Some(bytes).filter(|_| exists));
+    }
+    match read_bounded(path, MAX_READ_BYTES) {
+        Ok(bytes) => Ok(Some(bytes)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed("read", path)(error)),
+    }
+}
+
+/// Rejects an oversized regular file without reading it. A pipe, such as a shell's `<(…)`, has no
+/// length and is read up to the limit.
+fn read_bounded(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
+    let file = File::open(path)?;
+    let length = file.metadata()?.len();
+    let mut bytes = Vec::new();
+    if length <= limit {
+        bytes.reserve(usize::try_from(length).unwrap_or_default());
+        file.take(limit + 1).read_to_end(&mut bytes)?;
+    }
+    if length > limit || bytes.len() as u64 > limit {
+        let what = format!("larger than {}: this is another kind of file", size(limit));
+        return Err(io::Error::new(io::ErrorKind::FileTooLarge, what));
+    }
+    Ok(bytes)
+}
+
+/// Returns why a user other than root could replace a program, if one could: the program, or a
+/// directory above it up to `root`, is missing, owned by another user, or writable by others. A
+/// directory with the sticky bit protects its entries.
+pub fn replaceable_by_others(program: &Path, root: &Path) -> Option<String> {
+    if let Some(response) = remote::call(program, Request::ReplaceableByOthers) {
+        return response.unwrap_or_else(|error: FileError| Some(error.source.to_string()));
+    }
+    let ancestors = program.ancestors().take_while(|it| it.starts_with(root));
+    for ancestor in ancestors {
+        let Ok(found) = fs::metadata(ancestor) else {
+            return Some("is missing".to_owned());
+        };
+        let (mode, ancestor) = (found.mode(), ancestor.display());
+        let is_sticky = found.is_dir() && mode & 0o1000 != 0;
+        let is_writable = mode & 0o002 != 0 || (found.gid() != 0 && mode & 0o020 != 0);
+        if found.uid() != 0 {
+            let user = found.uid();
+            return Some(format!(
+                "can be replaced by user {user}, who owns {ancestor}"
+            ));
+        }
+        if is_writable && !is_sticky {
+            return Some(format!(
+                "can be replaced by others, who may write to {ancestor}"
+            ));
+        }
+    }
+    None
+}
+
+/// Reads a whole file that must exist.
+///
+/// # Errors
+/// As [`read_optional`], or the file does not exist.
+pub fn read(path: &Path) -> Result<Vec<u8>, FileError> {
+    let not_found = || failed("read", path)(io::Error::from_raw_os_error(2));
+    read_optional(path)?.ok_or_else(not_found)
+}
+
+/// Reads `length` bytes at `offset`; fewer at the end of the file.
+///
+/// # Errors
+/// It can't be read.
+pub fn read_part(path: &Path, offset: u64, length: usize) -> Result<Vec<u8>, FileError> {
+    if let Some((host, inside)) = remote::host_of(path) {
+        let request = Request::ReadPart(inside, offset, length);
+        return host.request::<()>(&request, &[]).map(|(_, bytes)| bytes);
+    }
+    let read = || {
+        let mut file = File::open(path)?;
+        file.seek(SeekFrom::Start(offset))?;
+        let mut bytes = Vec::new();
+        file.take(length as u64).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    };
+    read().map_err(failed("read", path))
+}
+
+/// True if a process holds a lock on the file (flock(2)); false if the file does not exist.
+///
+/// # Errors
+/// It can't be opened or locked.
+pub fn is_locked(path: &Path) -> Result<bool, FileError> {
+    if let Some(response) = remote::call(path, Request::IsLocked) {
+        return response;
+    }
+    let file = match File::open(path) {
+        Ok(file) => file,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        Err(error) => return Err(failed("open", path)(error)),
+    };
+    match file.try_lock() {
+        Ok(()) => Ok(false),
+        Err(TryLockError::WouldBlock) => Ok(true),
+        Err(TryLockError::Error(error)) => Err(failed("lock", path)(error)),
+    }
+}
+
+/// Opens a regular file for random access. Pipes and devices are rejected.
+pub fn open_regular(path: &Path) -> Result<File, FileError> {
+    if remote::host_of(path).is_some() {
+        let reason = "it is on another host: run etcdha there, or copy it here";
+        return Err(failed("read", path)(io::Error::other(reason)));
+    }
+    let metadata = fs::metadata(path).map_err(failed("read", path))?;
+    if metadata.is_dir() {
+        return Err(failed("read", path)(io::ErrorKind::IsADirectory.into()));
+    }
+    if !metadata.is_file() {
+        let reason = "not a regular file, but a pipe or a device";
+        return Err(failed("read", path)(io::Error::other(reason)));
+    }
+    File::open(path).map_err(failed("read", path))
+}
+
+/// Fails if the directory does not exist.
+pub fn require_dir(path: &Path) -> Result<(), FileError> {
+    if let Some(response) = remote::call(path, Request::RequireDir) {
+        return response;
+    }
+    let opened = fs::read_dir(path).map(drop);
+    let opened = opened.map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => {
+            let what = "No such file or directory: create it, or name another one";
+            io::Error::new(io::ErrorKind::NotFound, what)
+        }
+        _ => error,
+    });
+    opened.map_err(failed("open directory", path))
+}
+
+/// Returns the sorted names in a directory; empty if it does not exist.
+pub fn list(path: &Path) -> Result<Vec<String>, FileError> {
+    if let Some(response) = remote::call(path, Request::List) {
+        return response;
+    }
+    let entries = match fs::read_dir(path) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => return Err(failed("list", path)(error)),
+    };
+    let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+    let mut names = names
+        .collect::<io::Result<Vec<_>>>()
+        .map_err(failed("list", path))?;
+    names.sort();
+    Ok(names)
+}
+
+/// Changes the owner and group of a file or directory; `None` leaves that ID unchanged. Symbolic
+/// links are not followed.
+///
+/// # Errors
+/// The path does not exist, or permission is denied.
+pub fn chown(path: &Path, uid: Option<u32>, gid: Option<u32>) -> Result<(), FileError> {
+    if let Some(response) = remote::call(path, |path| Request::Chown(path, uid, gid)) {
+        return response;
+    }
+    refuse_device("set the owner of", path)?;
+    std::os::unix::fs::lchown(path, uid, gid).map_err(failed("set the owner of", path))
+}
+
+/// Sets the permission bits of a file or directory.
+///
+/// # Errors
+/// The path does not exist, or permission is denied.
+pub fn change_mode(path: &Path, mode: u32) -> Result<(), FileError> {
+    if let Some(response) = remote::call(path, |path| Request::ChangeMode(path, mode)) {
+        return response;
+    }
+    refuse_device("set the mode of", path)?;
+    fs::set_permissions(path, Permissions::from_mode(mode)).map_err(failed("set the mode of", path))
+}
+
+/// Creates a directory with `mode`, and missing parents with 0755. An existing directory is left
+/// unchanged.
+pub fn ensure_dir(path: &Path, mode: u32) -> Result<(), FileError> {
+    if let Some(response) = remote::call(path, |path| Request::EnsureDir(path, mode)) {
+        return response;
+    }
+    make_dir(path, mode, SyncMode::PerFile)
+}
+
+/// As [`ensure_dir`], but `sync` may leave it to the caller to sync the file system later.
+pub(super) fn make_dir(path: &Path, mode: u32, sync: SyncMode) -> Result<(), FileError> {
+    if path.is_dir() {
+        return Ok(());
+    }
+    match path.parent() {
+        // The parent of a bare name is the current directory, which exists.
+        Some(parent) if !parent.as_os_str().is_empty() => make_dir(parent, 0o755, sync)?,
+        _ => {}
+    }
+    match fs::DirBuilder::new().mode(mode).create(path) {
+        Ok(()) => fs::set_permissions(path, Permissions::from_mode(mode))
+            .map_err(failed("set the mode of", path))?,
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {}
+        Err(error) => return Err(failed("create directory", path)(error)),
+    }
+    match sync {
+        SyncMode::PerFile => sync_parent(path),
+        SyncMode::WholeFileSystem => Ok(()),
+    }
+}
+
+/// Atomically replaces or creates `path` with `contents` and `mode`. A replaced file keeps its
+/// owner. If `path` is a symbolic link, its target is replaced.
+pub fn write_atomic(path: &Path, contents: &[u8], mode: u32) -> Result<(), FileError> {
+    if let Some((host, inside)) = remote::host_of(path) {
+        return host
+            .request(&Request::Write(inside, mode), contents)
+            .map(|(done, _)| done);
+    }
+    let path = &links::write_target(path);
+    let staged = stage(path, contents, mode, SyncMode::PerFile)?;
+    staged
+        .persist(path)
+        .map_err(|error| failed("write", path)(error.error))?;
+    sync_parent(path)
+}
+
+/// Writes a new file. Fails if the path exists, even if it was created concurrently.
+pub fn write_new(path: &Path, contents: &[u8], mode: u32) -> Result<(), FileError> {
+    if let Some((host, inside)) = remote::host_of(path) {
+        return host
+            .request(&Request::WriteNew(inside, mode), contents)
+            .map(|(done, _)| done);
+    }
+    let staged = stage(path, contents, mode, SyncMode::PerFile)?;
+    staged
+        .persist_noclobber(path)
+        .map_err(|error| failed("create", path)(error.error))?;
+    sync_parent(path)
+}
+
+/// As [`write_new`], for the same contents at many paths. Missing directories are created with
+/// `dir_mode`.
+///
+/// # Errors
+/// The first failure. Files that were written before it stay.
+pub fn write_new_all(
+    paths: &[PathBuf],
+    contents: &[u8],
+    mode: u32,
+    dir_mode: u32,
+) -> Result<(), FileError> {
+    if paths.iter().any(|path| remote::host_of(path).is_some()) {
+        return paths.iter().try_for_each(|path| {
+            ensure_dir(parent_of(path), dir_mode)?;
+            write_new(path, contents, mode)
+        });
+    }
+    // Each staged file stays open until it is renamed.
+    const MAX_OPEN_FILES: usize = 200;
+    let sync = SyncMode::of(paths.len());
+    for paths in paths.chunks(MAX_OPEN_FILES) {
+        let mut staged = Vec::with_capacity(paths.len());
+        for path in paths {
+            make_dir(parent_of(path), dir_mode, sync)?;
+            staged.push(stage(path, contents, mode, sync)?);
+        }
+        let directories: Vec<&Path> = paths.iter().map(|path| parent_of(path)).collect();
+        if sync == SyncMode::WholeFileSystem {
+            sync_file_systems(&directories)?;
+        }
+        for (path, staged) in paths.iter().zip(staged) {
+            let persisted = staged.persist_noclobber(path);
+            persisted.map_err(|error| failed("create", path)(error.error))?;
+        }
+        match sync {
+            SyncMode::PerFile => directories
+                .iter()
+                .try_for_each(|directory| sync_dir(directory))?,
+            SyncMode::WholeFileSystem => sync_file_systems(&directories)?,
+        }
+    }
+    Ok(())
+}
+
+fn stage(
+    path: &Path,
+    contents: &[u8],
+    mode: u32,
+    sync: SyncMode,
+) -> Result<tempfile::NamedTempFile, FileError> {
+    remote::keys::reject_placeholders(contents).map_err(failed("write", path))?;
+    if is_withheld(contents) {
+        let reason = "the receipt holds only a digest of its text: run the command again";
+        return Err(failed("write", path)(io::Error::other(reason)));
+    }
+    let mut file = stage_empty(path, mode)?;
+    file.write_all(contents).map_err(failed("write", path))?;
+    if sync == SyncMode::PerFile {
+        file.as_file().sync_all().map_err(failed("write", path))?;
+    }
+    Ok(file)
+}
+
+/// Fails if `path` is a device. A link to `/dev/null` is how systemd's files are switched off, and
+/// paths of hosts arrive here with their links resolved.
+fn refuse_device(action: &'static str, path: &Path) -> Result<(), FileError> {
+    let kind = fs::symlink_metadata(path).map(|found| found.file_type());
+    if kind.is_ok_and(|kind| kind.is_char_device() || kind.is_block_device()) {
+        let reason = "it is a device; if a link leads there, remove the link";
+        return Err(failed(action, path)(io::Error::other(reason)));
+    }
+    Ok(())
+}
+
+/// Fails if a rename to `path` would replace a device, a pipe or a socket, or a link to one.
+pub(super) fn refuse_special(path: &Path) -> Result<(), FileError> {
+    if fs::metadata(path).is_ok_and(|found| !found.is_file() && !found.is_dir()) {
+        let reason = "not a regular file, but a device, a pipe or a socket; \
+                      name another file, or remove the link that leads there";
+        return Err(failed("write", path)(io::Error::other(reason)));
+    }
+    Ok(())
+}
+
+/// Creates the temporary file beside `path`, with the owner of the existing file.
+pub(super) fn stage_empty(path: &Path, mode: u32) -> Result<tempfile::NamedTempFile, FileError> {
+    refuse_special(path)?;
+    let directory = parent_of(path);
+    let name = path
+        .file_name()
+        .map(|name| name.to_string_lossy().into_owned())
+        .unwrap_or_default();
+    sweep(directory);
+    let file = tempfile::Builder::new()
+        .prefix(&format!(".{name}{STAGED_MARKER}"))
+        .permissions(Permissions::from_mode(mode))
+        .tempfile_in(directory)
+        .map_err(|error| failed("write", path)(os_error(error)))?;
+    // The lock lasts as long as this run, and tells `sweep` that the file is in use.
+    file.as_file().lock().map_err(failed("lock", path))?;
+    // The umask may have cleared some of the requested bits.
+    file.as_file()
+        .set_permissions(Permissions::from_mode(mode))
+        .map_err(failed("write", path))?;
+    if let Ok(old) = fs::metadata(path) {
+        let (uid, gid) = (old.uid(), old.gid());
+        std::os::unix::fs::fchown(file.as_file(), Some(uid), Some(gid))
+            .map_err(failed("keep the owner of", path))?;
+    }
+    Ok(file)
+}
+
+/// Returns the underlying OS error, without the temporary file's name.
+fn os_error(error: io::Error) -> io::Error {
+    // The error code is only available from the message.
+    let text = error.to_string();
+    let code = text.split_once("(os error ").and_then(|(_, rest)| {
+        let (code, _) = rest.split_once(')')?;
+        code.parse().ok()
+    });
+    code.map_or(error, io::Error::from_raw_os_error)
+}
+
+/// Removes the leftovers of killed runs from a directory: staged files that are not locked. Best
+/// effort, because a leftover must not prevent a write.
+pub fn sweep(directory: &Path) {
+    if remote::call::<()>(directory, Request::Sweep).is_some() {
+        return;
+    }
+    let names = list(directory).unwrap_or_default();
+    let staged = |name: &&String| name.starts_with('.') && name.contains(STAGED_MARKER);
+    for name in names.iter().filter(staged) {
+        let path = directory.join(name);
+        let is_leftover = |file: &File| is_past_lock_delay(file) && file.try_lock().is_ok();
+        if open_leftover(&path).is_ok_and(|file| is_leftover(&file)) {
+            let _ = fs::remove_file(&path);
+        }
+    }
+}
+
+/// Opens a regular file without following links or blocking: anyone who can write to the directory
+/// could have put a pipe or a link there.
+pub(super) fn open_leftover(path: &Path) -> io::Result<File> {
+    let flags = OFlags::NOFOLLOW | OFlags::NONBLOCK;
+    let flags = i32::try_from(flags.bits()).unwrap_or_default();
+    let file = File::options().read(true).custom_flags(flags).open(path)?;
+    if file.metadata()?.is_file() {
+        Ok(file)
+    } else {
+        Err(io::ErrorKind::InvalidInput.into())
+    }
+}
+
+/// False for a file that was just created and may not be locked yet.
+fn is_past_lock_delay(file: &File) -> bool {
+    let modified = file.metadata().and_then(|metadata| metadata.modified());
+    modified.is_ok_and(|modified| modified.elapsed().is_ok_and(|age| age > LOCK_DELAY))
+}
+
+/// Removes a file. Succeeds if it does not exist.
+pub fn remove(path: &Path) -> Result<(), FileError> {
+    if let Some(response) = remote::call(path, Request::Remove) {
+        return response;
+    }
+    refuse_device("remove", path)?;
+    match fs::remove_file(path) {
+        Ok(()) => sync_parent(path),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(failed("remove", path)(error)),
+    }
+}
+
+/// Removes a directory recursively. Succeeds if it does not exist.
+pub fn remove_tree(path: &Path) -> Result<(), FileError> {
+    if let Some(response) = remote::call(path, Request::RemoveTree) {
+        return response;
+    }
+    match fs::remove_dir_all(path) {
+        Ok(()) => sync_parent(path),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(failed("remove", path)(error)),
+    }
+}
+
+/// True for a directory that contains nothing but leftovers of killed runs.
+pub fn has_only_leftovers(directory: &Path) -> bool {
+    if let Some(response) = remote::call(directory, Request::HasOnlyLeftovers) {
+        return response.unwrap_or_default();
+    }
+    let Ok(mut entries) = fs::read_dir(directory) else {
+        return false;
+    };
+    entries
+        .all(|entry| entry.is_ok_and(|it| it.file_name().to_string_lossy().contains(STAGED_MARKER)))
+}
+
+/// Removes a directory if it is empty or contains only leftovers of killed runs. Otherwise, or if
+/// it does not exist, does nothing.
+pub fn remove_empty_dir(path: &Path) -> Result<(), FileError> {
+    if let Some(response) = remote::call(path, Request::RemoveEmptyDir) {
+        return response;
+    }
+    sweep(path);
+    match fs::remove_dir(path) {
+        Ok(()) => sync_parent(path),
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::NotFound
+                    | io::ErrorKind::DirectoryNotEmpty
+                    | io::ErrorKind::ResourceBusy
+            ) =>
+        {
+            Ok(())
+        }
+        Err(error) => Err(failed("remove directory", path)(error)),
+    }
+}
+
+/// Renames within one filesystem and makes the new name durable.
+pub fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
+    if let Some(response) = remote::call_with_paths(from, to, Request::Rename) {
+        return response;
+    }
+    refuse_device("rename", from)?;
+    refuse_device("replace", to)?;
+    fs::rename(from, to).map_err(failed("rename", from))?;
+    sync_parent(to)?;
+    sync_parent(from)
+}
+
+/// Renames without syncing, for callers that sync the directory themselves.
+pub(super) fn rename_unsynced(from: &Path, to: &Path) -> Result<(), FileError> {
+    fs::rename(from, to).map_err(failed("rename", from))
+}
+
+/// Sets permission bits that the umask may have cleared.
+pub(super) fn set_mode(file: &File, mode: u32) -> io::Result<()> {
+    file.set_permissions(Permissions::from_mode(mode))
+}
+
+/// Syncs each file system that holds one of these directories, once: contents, names, and the
+/// writes of other processes. `syncfs(2)` reports failed writes since Linux 5.8.
+pub(super) fn sync_file_systems(directories: &[&Path]) -> Result<(), FileError> {
+    let mut seen = BTreeSet::new();
+    for directory in directories {
+        let mut sync = || {
+            let opened = File::open(directory)?;
+            if seen.insert(opened.metadata()?.dev()) {
+                rustix::fs::syncfs(&opened)?;
+            }
+            Ok(())
+        };
+        sync().map_err(failed("sync the file system of", directory))?;
+    }
+    Ok(())
+}
+
+/// Makes a directory's entries durable.
+pub fn sync_dir(directory: &Path) -> Result<(), FileError> {
+    if let Some(response) = remote::call(directory, Request::SyncDir) {
+        return response;
+    }
+    File::open(directory)
+        .and_then(|handle| handle.sync_all())
+        .map_err(failed("sync directory", directory))
+}
+
+/// Syncs the directory that holds `path`, so that a rename or removal survives a power cut.
+pub(super) fn sync_parent(path: &Path) -> Result<(), FileError> {
+    sync_dir(parent_of(path))
+}
+
+fn parent_of(path: &Path) -> &Path {
+    match path.parent() {
+        Some(parent) if !parent.as_os_str().is_empty() => parent,
+        _ => Path::new("."),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    fn mode_of(path: &Path) -> u32 {
+        fs::metadata(path).unwrap().permissions().mode() & 0o7777
+    }
+
+    #[test]
+    fn a_write_follows_a_link_and_keeps_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let (link, file) = (dir.path().join("hosts"), dir.path().join("own/hosts"));
+        ensure_dir(file.parent().unwrap(), 0o755).unwrap();
+        write_new(&file, b"old", 0o644).unwrap();
+        std::os::unix::fs::symlink("own/hosts", &link).unwrap();
+        write_atomic(&link, b"new", 0o644).unwrap();
+        assert!(fs::symlink_metadata(&link).unwrap().is_symlink());
+        assert_eq!(read(&file).unwrap(), b"new");
+    }
+
+    #[test]
+    fn an_atomic_write_replaces_contents_and_mode_and_leaves_no_temporary_file() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ca.key");
+        write_atomic(&path, b"one", 0o644).unwrap();
+        write_atomic(&path, b"two", 0o600).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"two");
+        assert_eq!(mode_of(&path), 0o600);
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn leftovers_are_swept_but_files_being_written_are_not() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("etcd.yaml");
+        let old = SystemTime::now() - Duration::from_secs(1);
+        let place = |name: &str| {
+            let file = File::create(dir.path().join(name)).unwrap();
+            file.set_modified(old).unwrap();
+            file
+        };
+        drop(place(".etcd.yaml.etcdha-new-a"));
+        drop(place(".ca.crt.etcdha-next"));
+        let writing = place(".other.yaml.etcdha-new-b");
+        writing.lock().unwrap();
+        // A file that was just created is not locked yet. A clock that was set back must not
+        // matter.
+        let begun = place(".x.etcdha-new-c");
+        begun
+            .set_modified(SystemTime::now() + Duration::from_secs(60))
+            .unwrap();
+        write_atomic(&path, b"one", 0o600).unwrap();
+        let kept = [
+            ".ca.crt.etcdha-next",
+            ".other.yaml.etcdha-new-b",
+            ".x.etcdha-new-c",
+            "etcd.yaml",
+        ];
+        assert_eq!(list(dir.path()).unwrap(), kept);
+    }
+
+    #[test]
+    fn a_sweep_skips_pipes_and_links() {
+        let dir = tempfile::tempdir().unwrap();
+        let other = tempfile::NamedTempFile::new().unwrap();
+        let old = SystemTime::now() - Duration::from_secs(1);
+        other.as_file().set_modified(old).unwrap();
+        let pipe = dir.path().join(".a.etcdha-new-pipe");
+        let mode = rustix::fs::Mode::RUSR;
+        rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
+        let link = dir.path().join(".a.etcdha-new-link");
+        std::os::unix::fs::symlink(other.path(), &link).unwrap();
+        write_atomic(&dir.path().join("a"), b"one", 0o600).unwrap();
+        assert_eq!(list(dir.path()).unwrap().len(), 3);
+        assert!(other.path().exists());
+    }
+
+    #[test]
+    fn only_a_regular_file_is_opened_for_random_access() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(open_regular(dir.path()).is_err());
+        let error = open_regular(Path::new("/dev/null")).unwrap_err();
+        let why = std::error::Error::source(&error).unwrap().to_string();
+        assert!(why.contains("a pipe or a device"), "{why}");
+        write_new(&dir.path().join("x"), b"", 0o600).unwrap();
+        open_regular(&dir.path().join("x")).unwrap();
+    }
+
+    #[test]
+    fn a_file_that_is_too_large_is_refused_by_its_length() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("etcd.yaml");
+        let file = File::create(&path).unwrap();
+        file.set_len(7).unwrap();
+        assert_eq!(read_bounded(&path, 7).unwrap(), [0; 7]);
+        for endless in [path.as_path(), Path::new("/dev/zero")] {
+            let error = read_bounded(endless, 6).unwrap_err();
+            assert_eq!(error.kind(), io::ErrorKind::FileTooLarge);
+        }
+        file.set_len(1 << 40).unwrap();
+        let error = read(&path).unwrap_err();
+        let why = std::error::Error::source(&error).unwrap().to_string();
+        assert_eq!(why, "larger than 64 MiB: this is another kind of file");
+    }
+
+    #[test]
+    fn a_new_file_is_never_written_over_another() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("ca.key");
+        write_new(&path, b"one", 0o600).unwrap();
+        assert!(write_new(&path, b"two", 0o600).is_err());
+        assert_eq!(fs::read(&path).unwrap(), b"one");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn directories_get_their_mode_and_missing_files_are_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("a/b");
+        ensure_dir(&path, 0o700).unwrap();
+        ensure_dir(&path, 0o755).unwrap();
+        assert_eq!(mode_of(&path), 0o700);
+        assert_eq!(read_optional(&path.join("none")).unwrap(), None);
+        remove(&path.join("none")).unwrap();
+    }
+
+    #[test]
+    fn write_new_all_writes_many_paths_and_replaces_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let paths: Vec<PathBuf> = (0..450)
+            .map(|number| dir.path().join(format!("n{}/{number}.crt", number % 7)))
+            .collect();
+        write_new_all(&paths, b"CA", 0o644, 0o700).unwrap();
+        for path in &paths {
+            assert_eq!(fs::read(path).unwrap(), b"CA");
+            assert_eq!(fs::metadata(path).unwrap().mode() & 0o777, 0o644);
+        }
+        let parent = fs::metadata(dir.path().join("n3")).unwrap();
+        assert_eq!(parent.mode() & 0o777, 0o700);
+        write_atomic(&paths[3], b"mine", 0o644).unwrap();
+        for paths in [&paths[3..4], &paths[..]] {
+            assert!(write_new_all(paths, b"CA", 0o644, 0o700).is_err());
+        }
+        assert_eq!(fs::read(&paths[3]).unwrap(), b"mine");
+        let left = list(&dir.path().join("n3")).unwrap();
+        assert!(left.iter().all(|name| !name.starts_with('.')), "{left:?}");
+    }
+
+    #[test]
+    fn devices_and_pipes_are_never_replaced() {
+        use rustix::fs::{CWD, FileType, Mode, makedev, mknodat};
+        let dir = tempfile::tempdir().unwrap();
+        let [pipe, null, link] = ["pipe", "null", "link"].map(|name| dir.path().join(name));
+        mknodat(CWD, &pipe, FileType::Fifo, Mode::RUSR, 0).unwrap();
+        std::os::unix::fs::symlink(&pipe, &link).unwrap();
+        let error = write_atomic(&link, b"x", 0o644).unwrap_err();
+        assert!(error.source.to_string().contains("not a regular file"));
+        assert!(crate::staged::StagedFile::begin(&pipe, 0o600).is_err());
+        assert!(fs::metadata(&link).unwrap().file_type().is_fifo());
+        // Only root may create a device.
+        if mknodat(
+            CWD,
+            &null,
+            FileType::CharacterDevice,
+            Mode::RUSR,
+            makedev(1, 3),
+        )
+        .is_ok()
+        {
+            assert!(write_atomic(&null, b"x", 0o644).is_err());
+            assert!(remove(&null).is_err() && change_mode(&null, 0o600).is_err());
+            assert!(rename(&null, &link).is_err() && rename(&pipe, &null).is_err());
+            assert!(fs::metadata(&null).unwrap().file_type().is_char_device());
+        }
+    }
+}

@@ -1,0 +1,13 @@
+//! HTTP/1.1. Every client sends through a [`Connection`]; they differ in how they connect, and in
+//! their timeouts.
+//!
+//! No ready-made client fits: connections may lead through ssh, and health checks must see when one
+//! is established and when it closes.
+
+mod connection;
+pub mod keep_alive;
+pub mod once;
+pub mod request;
+pub mod server;
+
+pub use connection::{Body, Connection};

@@ -1,0 +1,355 @@
+//! Single HTTP/1.1 requests, with or without TLS: for etcd's `/version`, `/health` and `/readyz`,
+//! the server's clock in the `Date` header, and a kube-apiserver's health and objects.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use etcdha_model::{EtcdUrl, Scheme};
+use hyper::{Method, header};
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::time::timeout;
+use zeroize::Zeroizing;
+
+use super::connection::{Connection, root_cause};
+use crate::client_key::ClientIdentity;
+use crate::dial::{Stream, dial, dial_tls};
+
+/// Size limit for a response body. Health responses have a few hundred bytes, small Kubernetes
+/// objects a few thousand.
+const MAX_BODY: usize = 1024 * 1024;
+
+/// PEM contents for a TLS request.
+pub struct HttpTls<'a> {
+    /// CA certificates.
+    pub ca: &'a [u8],
+    /// Client certificate and key.
+    pub identity: Option<(&'a [u8], &'a Zeroizing<Vec<u8>>)>,
+}
+
+/// An HTTP request. Its `Debug` shows neither token nor body.
+#[derive(Clone)]
+pub struct HttpRequest<'a> {
+    /// `GET`, `POST`, …
+    pub method: Method,
+    /// Path and query.
+    pub path: &'a str,
+    /// A bearer token.
+    pub token: Option<&'a Zeroizing<String>>,
+    /// A JSON document to send.
+    pub json: Option<String>,
+}
+
+impl<'a> HttpRequest<'a> {
+    /// Creates a `GET` request for `path`.
+    pub fn get(path: &'a str) -> Self {
+        Self {
+            method: Method::GET,
+            path,
+            token: None,
+            json: None,
+        }
+    }
+}
+
+impl fmt::Debug for HttpRequest<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.method, self.path)
+    }
+}
+
+/// An HTTP response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpResponse {
+    /// The status code.
+    pub status: u16,
+    /// The `Date` header as Unix time in seconds, if it is present and valid.
+    pub date: Option<i64>,
+    /// The body as text.
+    pub body: String,
+}
+
+/// A request that got no response. The message names the root cause.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{method} {url}{path}: {reason}")]
+pub struct HttpError {
+    /// `GET`, `POST`, …
+    pub method: String,
+    /// The server.
+    pub url: String,
+    /// The requested path.
+    pub path: String,
+    /// The root cause.
+    pub reason: String,
+}
+
+/// Sends a `GET` request for `path` to `url`, with a timeout.
+///
+/// # Errors
+/// As [`send`].
+pub async fn get(
+    url: &EtcdUrl,
+    path: &str,
+    tls: Option<&HttpTls<'_>>,
+    timeout: Duration,
+) -> Result<HttpResponse, HttpError> {
+    send(url, &HttpRequest::get(path), tls, timeout).await
+}
+
+/// Sends a request and reads the response, with a timeout.
+///
+/// # Errors
+/// No complete response within the size limit arrived. No status code counts as an error.
+pub async fn send(
+    url: &EtcdUrl,
+    request: &HttpRequest<'_>,
+    tls: Option<&HttpTls<'_>>,
+    time_limit: Duration,
+) -> Result<HttpResponse, HttpError> {
+    let sending = timeout(time_limit, connect_and_send(url, request, tls));
+    let response = match sending.await {
+        Ok(response) => response,
+        Err(_) => Err(format!("no answer within {time_limit:?}")),
+    };
+    response.map_err(|reason| HttpError {
+        method: request.method.to_string(),
+        url: url.to_string(),
+        path: request.path.to_owned(),
+        reason,
+    })
+}
+
+async fn connect_and_send(
+    url: &EtcdUrl,
+    request: &HttpRequest<'_>,
+    tls: Option<&HttpTls<'_>>,
+) -> Result<HttpResponse, String> {
+    match (url.scheme, tls) {
+        (Scheme::Http, _) => {
+            let stream = dial(&url.host, url.port).await;
+            exchange(stream.map_err(|error| error.to_string())?, url, request).await
+        }
+        (Scheme::Https, None) => Err("no CA to verify it with".to_owned()),
+        (Scheme::Https, Some(tls)) => {
+            let stream = dial_tls(&url.host, url.port, Arc::new(config(tls)?)).await;
+            exchange(stream.map_err(|error| error.to_string())?, url, request).await
+        }
+    }
+}
+
+/// Builds a TLS client configuration from the trusted CAs and the optional client identity.
+///
+/// # Errors
+/// The PEM contents are invalid.
+pub fn config(tls: &HttpTls<'_>) -> Result<ClientConfig, String> {
+    let mut roots = RootCertStore::empty();
+    for certificate in CertificateDer::pem_slice_iter(tls.ca) {
+        let certificate = certificate.map_err(|error| format!("CA file: {error}"))?;
+        roots
+            .add(certificate)
+            .map_err(|error| format!("CA file: {error}"))?;
+    }
+    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()
+        .map_err(|error| error.to_string())?
+        .with_root_certificates(roots);
+    let Some((certificate, key)) = tls.identity else {
+        return Ok(builder.with_no_client_auth());
+    };
+    let identity = ClientIdentity::from_pem(certificate, key);
+    let identity = identity.map_err(|error| format!("{error}: {}", root_cause(&error)))?;
+    let resolver = SingleCertAndKey::from(identity.0);
+    Ok(builder.with_client_cert_resolver(Arc::new(resolver)))
+}
+
+async fn exchange(
+    stream: Stream,
+    url: &EtcdUrl,
+    request: &HttpRequest<'_>,
+) -> Result<HttpResponse, String> {
+    let mut connection = Connection::over(stream, format!("{}:{}", url.host, url.port)).await?;
+    let mut head = hyper::Request::builder()
+        .method(request.method.clone())
+        .uri(request.path)
+        .header(header::CONNECTION, "close");
+    if let Some(token) = request.token {
+        let bearer = Zeroizing::new(format!("Bearer {}", token.as_str()));
+        head = head.header(header::AUTHORIZATION, bearer.as_str());
+    }
+    if request.json.is_some() {
+        head = head.header(header::CONTENT_TYPE, "application/json");
+    }
+    let body = request.json.clone().unwrap_or_default();
+    let (head, body) = connection.send(head, body.into()).await?.into_parts();
+    let date = head.headers.get(header::DATE);
+    Ok(HttpResponse {
+        status: head.status.as_u16(),
+        date: date.and_then(|value| parse_date(value.to_str().ok()?)),
+        body: String::from_utf8_lossy(&body.read(MAX_BODY).await?).into_owned(),
+    })
+}
+
+/// Parses `Sat, 21 Nov 2026 07:55:00 GMT` (RFC 9110 section 5.6.7).
+fn parse_date(text: &str) -> Option<i64> {
+    let time = jiff::fmt::strtime::parse("%a, %d %b %Y %H:%M:%S GMT", text).ok()?;
+    let time = time
+        .to_datetime()
+        .ok()?
+        .to_zoned(jiff::tz::TimeZone::UTC)
+        .ok()?;
+    Some(time.timestamp().as_second())
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+    use rustls::ServerConfig;
+    use rustls::pki_types::PrivateKeyDer;
+    use rustls::server::WebPkiClientVerifier;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::TcpListener;
+    use tokio_rustls::TlsAcceptor;
+
+    use super::*;
+
+    async fn serve(response: &'static str) -> EtcdUrl {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap())
+            .parse()
+            .unwrap();
+        tokio::spawn(async move {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            let mut request = [0; 1024];
+            let _ = stream.read(&mut request).await.unwrap();
+            stream.write_all(response.as_bytes()).await.unwrap();
+        });
+        url
+    }
+
+    #[tokio::test]
+    async fn an_oversized_response_is_rejected() {
+        let response = format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(MAX_BODY + 1));
+        let url = serve(response.leak()).await;
+        let error = get(&url, "/version", None, Duration::from_secs(20)).await;
+        let reason = error.unwrap_err().reason;
+        assert!(reason.contains("length limit exceeded"), "{reason}");
+    }
+
+    #[tokio::test]
+    async fn status_date_and_body_are_read() {
+        let url = serve(
+            "HTTP/1.1 503 Service Unavailable\r\nDate: Sat, 21 Nov 2026 07:55:00 GMT\r\n\
+             Content-Length: 2\r\n\r\nno",
+        )
+        .await;
+        let response = get(&url, "/readyz", None, Duration::from_secs(5))
+            .await
+            .unwrap();
+        let expected = HttpResponse {
+            status: 503,
+            date: Some(1_795_247_700),
+            body: "no".to_owned(),
+        };
+        assert_eq!(response, expected);
+    }
+
+    #[tokio::test]
+    async fn a_server_that_does_not_speak_http_is_an_error() {
+        let url = serve("SSH-2.0-OpenSSH\r\n\r\n").await;
+        let error = get(&url, "/", None, Duration::from_secs(5))
+            .await
+            .unwrap_err();
+        assert!(
+            error.to_string().starts_with(&format!("GET {url}/: ")),
+            "{error}"
+        );
+    }
+
+    /// Serves TLS on `ip`, one request per connection, to clients that its CA signed. Returns the
+    /// URL, the CA certificate, and a client certificate and key.
+    async fn serve_tls(ip: &str) -> (EtcdUrl, String, (String, Zeroizing<Vec<u8>>)) {
+        let ca_key = KeyPair::generate().unwrap();
+        let mut ca_params = CertificateParams::new(vec![]).unwrap();
+        ca_params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let ca = ca_params.self_signed(&ca_key).unwrap();
+        let issuer = Issuer::from_params(&ca_params, &ca_key);
+        let issue = |names: Vec<String>| {
+            let key = KeyPair::generate().unwrap();
+            let params = CertificateParams::new(names).unwrap();
+            (params.signed_by(&key, &issuer).unwrap(), key)
+        };
+        let (server, server_key) = issue(vec![ip.to_owned()]);
+        let (client, client_key) = issue(vec![]);
+        let provider = Arc::new(aws_lc_rs::default_provider());
+        let mut roots = RootCertStore::empty();
+        roots.add(ca.der().clone()).unwrap();
+        let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
+        let config = ServerConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_client_cert_verifier(verifier.build().unwrap())
+            .with_single_cert(
+                vec![server.der().clone()],
+                PrivateKeyDer::try_from(server_key.serialize_der()).unwrap(),
+            )
+            .unwrap();
+        let listener = TcpListener::bind((ip, 0)).await.unwrap();
+        let url = format!("https://{}", listener.local_addr().unwrap());
+        tokio::spawn(async move {
+            let acceptor = TlsAcceptor::from(Arc::new(config));
+            while let Ok((stream, _)) = listener.accept().await {
+                let Ok(mut stream) = acceptor.accept(stream).await else {
+                    continue;
+                };
+                let mut request = [0; 1024];
+                let size = stream.read(&mut request).await.unwrap();
+                let host = String::from_utf8_lossy(&request[..size]).to_lowercase();
+                let host = host.lines().find(|line| line.starts_with("host:"));
+                let body = host.unwrap_or_default();
+                let response = format!(
+                    "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}",
+                    body.len()
+                );
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        let client_key = Zeroizing::new(client_key.serialize_pem().into_bytes());
+        (url.parse().unwrap(), ca.pem(), (client.pem(), client_key))
+    }
+
+    #[tokio::test]
+    async fn tls_is_verified_both_ways_over_both_families() {
+        let timeout = Duration::from_secs(5);
+        for ip in ["127.0.0.1", "::1"] {
+            let (url, ca, (client, key)) = serve_tls(ip).await;
+            let tls = HttpTls {
+                ca: ca.as_bytes(),
+                identity: Some((client.as_bytes(), &key)),
+            };
+            let response = get(&url, "/version", Some(&tls), timeout).await.unwrap();
+            let host = url.to_string().replace("https://", "host: ");
+            assert_eq!((response.status, response.body), (200, host));
+
+            let anonymous = HttpTls {
+                identity: None,
+                ..tls
+            };
+            let error = get(&url, "/version", Some(&anonymous), timeout).await;
+            let reason = error.unwrap_err().reason;
+            assert!(reason.contains("CertificateRequired"), "{reason}");
+
+            let (_, other_ca, _) = serve_tls(ip).await;
+            let other_ca = HttpTls {
+                ca: other_ca.as_bytes(),
+                identity: Some((client.as_bytes(), &key)),
+            };
+            let error = get(&url, "/version", Some(&other_ca), timeout).await;
+            let reason = error.unwrap_err().reason;
+            assert!(reason.contains("invalid peer certificate"), "{reason}");
+        }
+    }
+}

@@ -1,0 +1,336 @@
+//! Collects facts about a host from its files. Changes nothing.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use etcdha_model::NodeName;
+
+use super::kubelet::{self, SwapPolicy};
+use super::settings::{
+    CONFIG_ROOTS, is_swap_line, listening, persistent_modules, persistent_settings,
+};
+use crate::files::{self, FileError};
+use crate::kernel::swaps;
+use crate::node::{DataDirState, LocalNode};
+use crate::{stat, sysctl};
+
+/// What a host is meant to run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Roles {
+    /// A member of etcd that uses these ports.
+    pub etcd_ports: Vec<u16>,
+    /// Pods, so a kubelet and a container runtime.
+    pub pods: bool,
+    /// The kernel load-balances Services with IPVS.
+    pub ipvs: bool,
+    /// Pods have IPv6 addresses.
+    pub ipv6: bool,
+}
+
+/// A required kernel module.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Module {
+    /// Its name.
+    pub name: &'static str,
+    /// True if it is loaded now.
+    pub is_loaded: bool,
+    /// True if it is loaded at boot.
+    pub is_persistent: bool,
+}
+
+/// A required kernel setting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Setting {
+    /// Its name, such as `net.ipv4.ip_forward`.
+    pub name: String,
+    /// The required value.
+    pub required: &'static str,
+    /// The current value; `None` if the kernel does not know the setting.
+    pub found: Option<String>,
+    /// True if the required value is set at boot.
+    pub is_persistent: bool,
+    /// The file that sets another value and takes precedence over [`SETTINGS_FILE`].
+    pub overridden_by: Option<String>,
+}
+
+/// The facts collected from a host's files.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NodeFacts {
+    /// Active swap devices and files.
+    pub swaps: Vec<String>,
+    /// Lines of `/etc/fstab` that enable swap at boot.
+    pub fstab_swaps: Vec<String>,
+    /// Whether the kubelet allows swap.
+    pub swap_policy: SwapPolicy,
+    /// The required modules.
+    pub modules: Vec<Module>,
+    /// The required settings.
+    pub settings: Vec<Setting>,
+    /// Ports of etcd on which another program listens.
+    pub taken_ports: Vec<u16>,
+    /// True if a kubelet runs.
+    pub has_kubelet: bool,
+    /// True if the host has joined a cluster, so that a kubelet can run.
+    pub has_joined: bool,
+    /// True if a container runtime runs.
+    pub has_runtime: bool,
+    /// The ID of the member whose data is there, if no etcd runs.
+    pub leftovers: Option<String>,
+    /// The contents of `/etc/machine-id`.
+    pub machine_id: Option<String>,
+}
+
+/// The file in which etcdha persists kernel settings for pods.
+pub const SETTINGS_FILE: &str = "/etc/sysctl.d/90-etcdha-node.conf";
+/// The file in which etcdha lists the modules to load at boot.
+pub const MODULES_FILE: &str = "/etc/modules-load.d/90-etcdha-node.conf";
+/// The settings file that is applied last.
+const LAST_SETTINGS: &str = "/etc/sysctl.conf";
+
+/// Programs that run containers for a kubelet.
+const RUNTIMES: [&str; 4] = ["containerd", "crio", "dockerd", "cri-dockerd"];
+
+/// Collects a host's facts. `data_dir` is etcd's data directory.
+///
+/// # Errors
+/// A file can't be read.
+pub fn facts(node: &LocalNode, roles: &Roles, data_dir: &Path) -> Result<NodeFacts, FileError> {
+    let text = |path: &str| text(node, path);
+    let has_etcd = !node.processes("etcd").is_empty();
+    let listeners = [text("/proc/net/tcp")?, text("/proc/net/tcp6")?].concat();
+    let listeners = listening(&listeners);
+    let taken_ports = roles.etcd_ports.iter().copied();
+    let kubelet = text(kubelet::CONFIG)?;
+    let fstab = text("/etc/fstab")?;
+    let leftovers = match node.data_dir(data_dir)? {
+        DataDirState::Member { member_id, .. } if !has_etcd => Some(member_id.to_string()),
+        _ => None,
+    };
+    let runs = |program: &&str| !node.processes(program).is_empty();
+    Ok(NodeFacts {
+        swaps: swaps(&text("/proc/swaps")?),
+        fstab_swaps: fstab
+            .lines()
+            .filter(|line| is_swap_line(line))
+            .map(str::to_owned)
+            .collect(),
+        swap_policy: kubelet::swap_policy(node)?,
+        modules: modules(node, roles)?,
+        settings: settings(node, roles)?,
+        taken_ports: taken_ports
+            .filter(|port| !has_etcd && listeners.contains(port))
+            .collect(),
+        has_kubelet: runs(&"kubelet"),
+        has_joined: !kubelet.is_empty(),
+        has_runtime: RUNTIMES.iter().any(runs),
+        leftovers,
+        machine_id: Some(text("/etc/machine-id")?.trim().to_owned()).filter(|id| !id.is_empty()),
+    })
+}
+
+/// Reads a text file; empty if it does not exist.
+pub(super) fn text(node: &LocalNode, path: &str) -> Result<String, FileError> {
+    let found = node.read(Path::new(path))?.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&found).into_owned())
+}
+
+/// Returns the state of the required modules; empty for a kernel without loadable modules.
+fn modules(node: &LocalNode, roles: &Roles) -> Result<Vec<Module>, FileError> {
+    let mut required = Vec::new();
+    if roles.pods {
+        required.extend(["overlay", "br_netfilter"]);
+    }
+    if roles.ipvs {
+        required.extend(["ip_vs", "ip_vs_rr", "nf_conntrack"]);
+    }
+    if required.is_empty() || !stat::is_dir(&node.local(Path::new("/lib/modules"))) {
+        return Ok(Vec::new());
+    }
+    let release = text(node, "/proc/sys/kernel/osrelease")?;
+    let built_in = text(
+        node,
+        &format!("/lib/modules/{}/modules.builtin", release.trim()),
+    )?;
+    let persistent = persistent_modules(
+        &read_all(node, "modules-load.d")?,
+        Some(&text(node, "/etc/modules")?),
+    );
+    let module = |name: &'static str| {
+        let is_built_in = built_in.lines().any(|line| {
+            line.rsplit('/')
+                .next()
+                .is_some_and(|it| it.starts_with(&format!("{name}.ko")))
+        });
+        let loaded = Path::new("/sys/module").join(name);
+        Module {
+            name,
+            is_loaded: is_built_in || stat::is_dir(&node.local(&loaded)),
+            is_persistent: is_built_in || persistent.iter().any(|it| it == name),
+        }
+    };
+    Ok(required.into_iter().map(module).collect())
+}
+
+fn settings(node: &LocalNode, roles: &Roles) -> Result<Vec<Setting>, FileError> {
+    if !roles.pods {
+        return Ok(Vec::new());
+    }
+    let mut required = Vec::new();
+    let mut on = vec!["net.ipv4.ip_forward", "net.bridge.bridge-nf-call-iptables"];
+    if roles.ipv6 {
+        // These come before forwarding, which would cut off a host that depends on advertised
+        // routes.
+        let advertised = sysctl::accept_ra_settings(&text(node, sysctl::IPV6_ROUTES)?);
+        for name in advertised {
+            // With 0, a network manager handles router advertisements, and the kernel must not.
+            if text(node, &sysctl::path(&name).to_string_lossy())?.trim() != "0" {
+                required.push((name, "2"));
+            }
+        }
+        on.extend([
+            sysctl::IPV6_FORWARDING,
+            "net.bridge.bridge-nf-call-ip6tables",
+        ]);
+    }
+    required.extend(on.into_iter().map(|name| (name.to_owned(), "1")));
+    let last = text(node, LAST_SETTINGS)?;
+    let mut files = read_all(node, "sysctl.d")?;
+    let persistent = persistent_settings(&files, (LAST_SETTINGS, &last));
+    let own = SETTINGS_FILE.rsplit('/').next().unwrap_or_default();
+    let all = required
+        .iter()
+        .map(|(name, value)| format!("{name}={value}\n"));
+    files.insert(own.to_owned(), all.collect());
+    let with_ours = persistent_settings(&files, (LAST_SETTINGS, &last));
+    let setting = |(name, required): (String, &'static str)| {
+        let found = files::read_optional(&node.local(&sysctl::path(&name)))?;
+        let key = name.replace('/', ".");
+        Ok(Setting {
+            name,
+            required,
+            found: found.map(|value| String::from_utf8_lossy(&value).trim().to_owned()),
+            is_persistent: persistent
+                .get(&key)
+                .is_some_and(|(value, _)| value == required),
+            overridden_by: with_ours
+                .get(&key)
+                .filter(|(value, _)| value != required)
+                .map(|(_, file)| {
+                    if file.starts_with('/') {
+                        file.clone()
+                    } else {
+                        format!("sysctl.d/{file}")
+                    }
+                }),
+        })
+    };
+    required.into_iter().map(setting).collect()
+}
+
+/// Reads the `.conf` files of a drop-in directory, by name. A file hides those of the same name in
+/// lower-priority locations.
+fn read_all(node: &LocalNode, directory: &str) -> Result<BTreeMap<String, String>, FileError> {
+    let mut found = BTreeMap::new();
+    for place in CONFIG_ROOTS {
+        let place = Path::new(place).join(directory);
+        for name in files::list(&node.local(&place))? {
+            if name.ends_with(".conf") && !found.contains_key(&name) {
+                let contents = text(node, &place.join(&name).to_string_lossy())?;
+                found.insert(name, contents);
+            }
+        }
+    }
+    Ok(found)
+}
+
+impl NodeFacts {
+    /// True if both hosts have the same machine ID.
+    pub(super) fn is_clone_of(&self, other: &Self) -> bool {
+        self.machine_id.is_some() && self.machine_id == other.machine_id
+    }
+}
+
+/// Joins node names with commas.
+pub(super) fn join_names(names: &[&NodeName]) -> String {
+    names
+        .iter()
+        .map(|name| name.as_str())
+        .collect::<Vec<_>>()
+        .join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn write(root: &Path, path: &str, text: &str) {
+        let path = root.join(path);
+        files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+        files::write_new(&path, text.as_bytes(), 0o644).unwrap();
+    }
+
+    #[test]
+    fn a_host_is_read_from_its_root() {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in [
+            ("proc/swaps", "Filename\n/swap.img file 1 0 -2\n"),
+            ("proc/net/tcp", "sl\n0: 0100007F:094B 00000000:0000 0A 0\n"),
+            ("proc/sys/kernel/osrelease", "6.1.0\n"),
+            ("proc/sys/net/ipv4/ip_forward", "0\n"),
+            ("proc/7/cmdline", "/usr/bin/containerd\0"),
+            ("etc/fstab", "/swap.img none swap sw 0 0\n"),
+            ("etc/machine-id", "abc\n"),
+            ("etc/modules-load.d/k8s.conf", "br_netfilter\n"),
+            ("usr/lib/sysctl.d/k8s.conf", "net.ipv4.ip_forward=1\n"),
+            ("etc/sysctl.d/k8s.conf", "net.ipv4.ip_forward=0\n"),
+            (
+                "lib/modules/6.1.0/modules.builtin",
+                "kernel/fs/overlayfs/overlay.ko\n",
+            ),
+        ] {
+            write(root.path(), path, text);
+        }
+        let node = LocalNode {
+            name: "m1".parse().unwrap(),
+            root: root.path().to_owned(),
+        };
+        let roles = Roles {
+            etcd_ports: vec![2379, 2380],
+            pods: true,
+            ..Roles::default()
+        };
+        let found = facts(&node, &roles, Path::new("/var/lib/etcd")).unwrap();
+        let module = |name, is_loaded, is_persistent| Module {
+            name,
+            is_loaded,
+            is_persistent,
+        };
+        let setting = |name: &str, found: Option<&str>, overridden_by: Option<&str>| Setting {
+            name: name.to_owned(),
+            required: "1",
+            found: found.map(str::to_owned),
+            is_persistent: false,
+            overridden_by: overridden_by.map(str::to_owned),
+        };
+        let expected = NodeFacts {
+            swaps: vec!["/swap.img".into()],
+            fstab_swaps: vec!["/swap.img none swap sw 0 0".into()],
+            swap_policy: SwapPolicy::Fails,
+            modules: vec![
+                module("overlay", true, true),
+                module("br_netfilter", false, true),
+            ],
+            settings: vec![
+                setting("net.ipv4.ip_forward", Some("0"), Some("sysctl.d/k8s.conf")),
+                setting("net.bridge.bridge-nf-call-iptables", None, None),
+            ],
+            taken_ports: vec![2379],
+            has_kubelet: false,
+            has_joined: false,
+            has_runtime: true,
+            leftovers: None,
+            machine_id: Some("abc".into()),
+        };
+        assert_eq!(found, expected);
+    }
+}

@@ -1,0 +1,197 @@
+//! Whether a host's kubelet allows swap: `--fail-swap-on` if it is given, else `failSwapOn`.
+
+use std::path::Path;
+
+use serde::Deserialize;
+
+use super::facts::text;
+use crate::files::{self, FileError};
+use crate::node::LocalNode;
+
+/// The kubelet's configuration, as kubeadm writes it.
+pub(super) const CONFIG: &str = "/var/lib/kubelet/config.yaml";
+
+const DROP_INS: &str = "/etc/systemd/system/kubelet.service.d";
+
+/// Files from which the kubelet's unit takes flags. The last one wins.
+const FLAG_FILES: [&str; 3] = [
+    "/var/lib/kubelet/kubeadm-flags.env",
+    "/etc/default/kubelet",
+    "/etc/sysconfig/kubelet",
+];
+
+/// What a kubelet does on a host with swap.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum SwapPolicy {
+    /// It does not start.
+    #[default]
+    Fails,
+    /// It runs.
+    Allowed,
+    /// Unknown, because this configuration file is invalid.
+    Unknown(String),
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Config {
+    fail_swap_on: Option<bool>,
+}
+
+/// Reads the policy from the running kubelet's flags and from the files of its next start.
+pub(super) fn swap_policy(node: &LocalNode) -> Result<SwapPolicy, FileError> {
+    let mut sources = conf_files(node, DROP_INS)?;
+    sources.insert(0, "/etc/systemd/system/kubelet.service".to_owned());
+    sources.extend(FLAG_FILES.map(str::to_owned));
+    let mut stored = Vec::new();
+    for path in sources {
+        stored.extend(words(&text(node, &path)?));
+    }
+    let running = node.processes("kubelet").into_iter();
+    let running: Vec<_> = running.flat_map(|process| process.argv).collect();
+    // Pods of a kubelet that runs with swap may need it, whatever its next start will be like.
+    match (fail_swap_on(&running), fail_swap_on(&stored)) {
+        (Some(false), _) | (_, Some(false)) => return Ok(SwapPolicy::Allowed),
+        (_, Some(true)) => return Ok(SwapPolicy::Fails),
+        _ => {}
+    }
+    let flag = |name| value(&running, name).or_else(|| value(&stored, name));
+    let mut configs = vec![flag("--config").unwrap_or(CONFIG).to_owned()];
+    if let Some(directory) = flag("--config-dir") {
+        configs.extend(conf_files(node, directory)?);
+    }
+    let mut policy = SwapPolicy::Fails;
+    for path in configs {
+        let found: Result<Option<Config>, _> = serde_saphyr::from_str(&text(node, &path)?);
+        match found.map(|config| config.and_then(|config| config.fail_swap_on)) {
+            Ok(Some(true)) => policy = SwapPolicy::Fails,
+            Ok(Some(false)) => policy = SwapPolicy::Allowed,
+            Ok(None) => {}
+            Err(_) => return Ok(SwapPolicy::Unknown(path)),
+        }
+    }
+    Ok(policy)
+}
+
+fn conf_files(node: &LocalNode, directory: &str) -> Result<Vec<String>, FileError> {
+    let names = files::list(&node.local(Path::new(directory)))?.into_iter();
+    let names = names.filter(|name| name.ends_with(".conf"));
+    Ok(names.map(|name| format!("{directory}/{name}")).collect())
+}
+
+/// Splits a unit or an environment file into words, without the variable in front of a first flag.
+fn words(text: &str) -> Vec<String> {
+    let lines = text.lines().map(str::trim);
+    let lines = lines.filter(|line| !line.starts_with(['#', ';']));
+    let words = lines.flat_map(str::split_whitespace).map(|word| {
+        let word = word.replace(['"', '\''], "");
+        word.find("=--")
+            .map_or(word.as_str(), |at| &word[at + 1..])
+            .to_owned()
+    });
+    words.collect()
+}
+
+/// Returns the last value of a flag: `--name=value` or `--name value`.
+fn value<'a>(words: &'a [String], flag: &str) -> Option<&'a str> {
+    words
+        .iter()
+        .enumerate()
+        .rev()
+        .find_map(|(index, word)| match word.strip_prefix(flag)? {
+            "" => words.get(index + 1).map(String::as_str),
+            rest => rest.strip_prefix('='),
+        })
+}
+
+/// Parses the flag as Go does: without a value it is true.
+fn fail_swap_on(words: &[String]) -> Option<bool> {
+    let mut given = words.iter().rev();
+    let rest = given.find_map(|word| word.strip_prefix("--fail-swap-on"))?;
+    Some(!matches!(
+        rest,
+        "=false" | "=False" | "=FALSE" | "=f" | "=F" | "=0"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn policy(contents: &[(&str, &str)]) -> SwapPolicy {
+        let root = tempfile::tempdir().unwrap();
+        let node = LocalNode {
+            name: "m1".parse().unwrap(),
+            root: root.path().to_owned(),
+        };
+        for (path, text) in [("/proc/1/cmdline", "init\0")].iter().chain(contents) {
+            let path = node.local(Path::new(path));
+            files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+            files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();
+        }
+        swap_policy(&node).unwrap()
+    }
+
+    #[test]
+    fn every_way_to_allow_swap_is_understood() {
+        let drop_in = format!("{DROP_INS}/20-swap.conf");
+        for file in [
+            (
+                CONFIG,
+                "kind: KubeletConfiguration\nfailSwapOn: false  # we use zram\n",
+            ),
+            (CONFIG, "failSwapOn:  False\n"),
+            (CONFIG, "failSwapOn: no\n"),
+            (CONFIG, "{\"failSwapOn\": false}"),
+            (FLAG_FILES[1], "KUBELET_EXTRA_ARGS=--fail-swap-on=false\n"),
+            (
+                FLAG_FILES[2],
+                "KUBELET_EXTRA_ARGS=\"-v=2 --fail-swap-on=false\"\n",
+            ),
+            (
+                drop_in.as_str(),
+                "Environment=\"KUBELET_EXTRA_ARGS=--fail-swap-on=false\"\n",
+            ),
+            (
+                "/proc/7/cmdline",
+                "/usr/bin/kubelet\0--fail-swap-on=false\0",
+            ),
+        ] {
+            assert_eq!(policy(&[file]), SwapPolicy::Allowed, "{file:?}");
+        }
+        let in_directory = [
+            (FLAG_FILES[1], "KUBELET_EXTRA_ARGS=--config-dir /etc/k.d\n"),
+            (CONFIG, "failSwapOn: true\n"),
+            ("/etc/k.d/swap.conf", "failSwapOn: false\n"),
+        ];
+        assert_eq!(policy(&in_directory), SwapPolicy::Allowed);
+    }
+
+    #[test]
+    fn the_flag_wins_and_an_invalid_file_gives_unknown() {
+        assert_eq!(policy(&[]), SwapPolicy::Fails);
+        let comments = [
+            (CONFIG, "# failSwapOn: false\n"),
+            (FLAG_FILES[1], "# KUBELET_EXTRA_ARGS=--fail-swap-on=false\n"),
+        ];
+        assert_eq!(policy(&comments), SwapPolicy::Fails);
+        let both = [
+            (CONFIG, "failSwapOn: false\n"),
+            (FLAG_FILES[1], "KUBELET_EXTRA_ARGS=--fail-swap-on\n"),
+        ];
+        assert_eq!(policy(&both), SwapPolicy::Fails);
+        let broken = policy(&[(CONFIG, "failSwapOn: [false\n")]);
+        assert_eq!(broken, SwapPolicy::Unknown(CONFIG.into()));
+    }
+
+    proptest! {
+        #[test]
+        fn the_last_flag_counts_after_any_text(text in "(.|\n|=--)*") {
+            let words = words(&format!("{text}\nARGS='--fail-swap-on=0 --config=/k'"));
+            prop_assert_eq!(fail_swap_on(&words), Some(false));
+            prop_assert_eq!(value(&words, "--config"), Some("/k"));
+        }
+    }
+}

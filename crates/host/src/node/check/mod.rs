@@ -1,0 +1,15 @@
+//! Checks whether a host is ready for what it is meant to run.
+//!
+//! `facts` reads the host and changes nothing, `evaluate` applies the rules and is pure. `settings`
+//! parses the kernel's state and its configuration files.
+
+mod evaluate;
+mod facts;
+mod kubelet;
+mod rule;
+mod settings;
+
+pub use evaluate::{CheckedHost, Finding, evaluate};
+pub use facts::{MODULES_FILE, Module, NodeFacts, Roles, SETTINGS_FILE, Setting, facts};
+pub use kubelet::SwapPolicy;
+pub use rule::Rule;

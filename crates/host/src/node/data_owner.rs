@@ -1,0 +1,47 @@
+//! Identifies the member that a data directory belongs to, by the name and URLs in its database.
+
+use std::path::Path;
+
+use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::datadir::schema::{BucketName, MemberJson};
+
+use super::{HostFile, LocalNode};
+
+/// A member as recorded in its own database.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DataOwner {
+    /// Its name; empty if it has never started.
+    pub name: String,
+    /// Its peer URLs.
+    pub peer_urls: Vec<String>,
+    /// Its client URLs.
+    pub client_urls: Vec<String>,
+}
+
+impl LocalNode {
+    /// Returns the member whose data is in `data_dir`. `None` if there is no data or it can't be
+    /// read: a running etcd may write to it concurrently.
+    pub fn data_owner(&self, data_dir: &Path) -> Option<DataOwner> {
+        let (member_id, _) = self.log_identity(&data_dir.join("member/wal")).ok()??;
+        let path = self.local(&data_dir.join("member/snap/db"));
+        let image = Image::open(HostFile::open(&path).ok()?).ok()?;
+        let buckets = image.buckets().ok()?;
+        let members = buckets
+            .iter()
+            .find(|bucket| BucketName::parse(&bucket.name) == Some(BucketName::Members))?;
+        let mut entries = image.entries(members);
+        while let Some(entry) = entries.next().ok()? {
+            match MemberJson::parse(entry.value) {
+                Ok(member) if member.id == member_id.0 => {
+                    return Some(DataOwner {
+                        name: member.name,
+                        peer_urls: member.peer_urls,
+                        client_urls: member.client_urls,
+                    });
+                }
+                _ => {}
+            }
+        }
+        None
+    }
+}

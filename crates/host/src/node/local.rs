@@ -1,0 +1,271 @@
+//! A host seen through a local path: `/` for this host, or where another host's root is mounted.
+
+use std::io::{BufReader, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use etcdha_formats::datadir::WalIdentity;
+pub use etcdha_formats::datadir::wal::ClientWrites;
+use etcdha_formats::datadir::wal::{SEGMENT_NAME, client_writes, log_end};
+use etcdha_model::{ClusterId, MemberId, NodeName};
+
+use super::links::local_path;
+use crate::files::{self, FileError};
+use crate::processes::{self, Process};
+use crate::{remote, space, stat};
+
+/// The backup directory within a host's state directory.
+const HOST_BACKUPS: &str = "/var/lib/etcdha/backups";
+
+/// A host's state directory. Runs on the host keep their receipts there, and runs over ssh put
+/// copies there.
+pub const HOST_STATE: &str = "/var/lib/etcdha";
+
+/// A node whose files are reachable below `root`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalNode {
+    /// The node's name.
+    pub name: NodeName,
+    /// Where its root directory is mounted here.
+    pub root: PathBuf,
+}
+
+/// What a data directory holds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DataDirState {
+    /// The directory is missing or empty. `lost+found` and data that etcdha has set aside don't
+    /// count.
+    Empty,
+    /// A member's data, with the ids its WAL states.
+    Member {
+        /// Id of the member.
+        member_id: MemberId,
+        /// Id of its cluster.
+        cluster_id: ClusterId,
+    },
+    /// Something else; the names that were found.
+    Occupied(Vec<String>),
+}
+
+impl DataDirState {
+    /// True if a member has begun to create its directory, but has written no log entry yet.
+    pub fn is_member_without_log(&self) -> bool {
+        matches!(self, Self::Occupied(names) if *names == ["member"])
+    }
+}
+
+/// Returns the name of a replaced file's backup, given the SHA-256 of its contents.
+pub fn backup_name(path: &Path, hash: &str) -> String {
+    let name = path.file_name().unwrap_or_default().display();
+    format!("{name}.{}", hash.get(..16).unwrap_or(hash))
+}
+
+/// Returns the receipts directory of the host with this root directory.
+pub fn receipts_on(root: &Path) -> PathBuf {
+    root.join(&HOST_STATE[1..]).join("receipts")
+}
+
+impl LocalNode {
+    /// Returns the local path of `host_path`: see [`local_path`].
+    pub fn local(&self, host_path: &Path) -> PathBuf {
+        local_path(&self.root, host_path)
+    }
+
+    /// Returns the directory for backups of replaced files, as a path on the node. `own` is the
+    /// current operator's directory. A remote host uses a fixed one, so that other operators find
+    /// the backups too.
+    pub fn backups<'a>(&self, own: &'a Path) -> &'a Path {
+        match remote::host_of(&self.root) {
+            Some(_) => Path::new(HOST_BACKUPS),
+            None => own,
+        }
+    }
+
+    /// Reads a file; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Links form a loop, or the file can't be read.
+    pub fn read(&self, host_path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+        if self.root == Path::new("/") || remote::host_of(&self.root).is_some() {
+            return files::read_optional(&self.local(host_path));
+        }
+        self.read_followed(host_path)
+    }
+
+    /// Lists the files in a directory that a kubelet treats as static pod manifests: all whose name
+    /// does not begin with a dot, whatever their extension.
+    ///
+    /// # Errors
+    /// The directory can't be listed.
+    pub fn manifests(&self, directory: &Path) -> Result<Vec<String>, FileError> {
+        let mut names = files::list(&self.local(directory))?;
+        names.retain(|name| {
+            !name.starts_with('.') && !stat::is_dir(&self.local(&directory.join(name)))
+        });
+        Ok(names)
+    }
+
+    /// Inspects a data directory without changing it.
+    ///
+    /// # Errors
+    /// The directory can't be listed, or a WAL segment can't be read.
+    pub fn data_dir(&self, host_path: &Path) -> Result<DataDirState, FileError> {
+        let directory = self.local(host_path);
+        let mut names = files::list(&directory)?;
+        // Data of earlier members that etcdha has set aside does not count.
+        names.retain(|name| name != "lost+found" && !name.starts_with(".etcdha-"));
+        if names.is_empty() {
+            return Ok(DataDirState::Empty);
+        }
+        Ok(match identity(&directory.join("member/wal"))? {
+            Some(identity) => DataDirState::Member {
+                member_id: MemberId(identity.member_id),
+                cluster_id: ClusterId(identity.cluster_id),
+            },
+            None => DataDirState::Occupied(names),
+        })
+    }
+
+    /// Returns the member and cluster IDs of the WAL in a directory; `None` if there is no WAL.
+    ///
+    /// # Errors
+    /// The directory can't be listed, or a segment can't be read.
+    pub fn log_identity(
+        &self,
+        host_path: &Path,
+    ) -> Result<Option<(MemberId, ClusterId)>, FileError> {
+        let found = identity(&self.local(host_path))?;
+        Ok(found.map(|found| (MemberId(found.member_id), ClusterId(found.cluster_id))))
+    }
+
+    /// True if a WAL exists but has no entry. An etcd that starts on an empty disk gets its IDs
+    /// from its peers, writes them to the WAL, and crashes when the leader expects the entries it
+    /// once had.
+    ///
+    /// # Errors
+    /// The WAL can't be listed or read.
+    pub fn is_log_blank(&self, host_path: &Path) -> Result<bool, FileError> {
+        /// Enough for the first entry: etcd accepts requests of 1.5 MiB by default.
+        const HEAD_BYTES: usize = 2 << 20;
+        let log = self.local(host_path);
+        let mut names = files::list(&log)?;
+        names.retain(|name| name.ends_with(".wal"));
+        let [only] = &names[..] else { return Ok(false) };
+        let head = files::read_part(&log.join(only), 0, HEAD_BYTES)?;
+        Ok(matches!(log_end(&head[..]), Ok(None)))
+    }
+
+    /// Its processes of that name: see `processes::of`.
+    pub fn processes(&self, program: &str) -> Vec<Process> {
+        processes::of(&self.root, program)
+    }
+
+    /// Free bytes for an ordinary user on the file system that holds `host_path` or its nearest
+    /// existing parent.
+    ///
+    /// # Errors
+    /// The file system can't be queried.
+    pub fn free_bytes(&self, host_path: &Path) -> Result<u64, FileError> {
+        let mut path = self.local(host_path);
+        while !stat::exists(&path) {
+            let Some(parent) = path.parent() else { break };
+            path = parent.to_owned();
+        }
+        space::free_bytes(&path)
+    }
+}
+
+/// Reads a log on this machine or a mount, newest segment first, up to the first segment that has
+/// a client write.
+///
+/// # Errors
+/// The log can't be listed or read.
+pub fn read_client_writes(log: &Path) -> Result<ClientWrites, FileError> {
+    let mut names = files::list(log)?;
+    names.retain(|name| name.ends_with(".wal"));
+    let mut is_intact = true;
+    for name in names.iter().rev() {
+        let path = log.join(name);
+        let file = BufReader::with_capacity(1 << 20, files::open_regular(&path)?);
+        let mut found = client_writes(file).map_err(|source| FileError {
+            action: "read",
+            path,
+            source,
+        })?;
+        is_intact &= found.is_complete;
+        if found.last.is_some() || name == SEGMENT_NAME {
+            found.is_complete = is_intact && name == SEGMENT_NAME;
+            return Ok(found);
+        }
+    }
+    Ok(ClientWrites::default())
+}
+
+/// The ids in the oldest readable WAL segment below `wal`.
+fn identity(wal: &Path) -> Result<Option<WalIdentity>, FileError> {
+    match stat::at(wal) {
+        Ok(Some(found)) if found.kind == stat::FileKind::Dir => {}
+        // A host that can't be reached may well have a log.
+        Err(error) if error.source.kind() == ErrorKind::NotConnected => return Err(error),
+        _ => return Ok(None),
+    }
+    for name in files::list(wal)?
+        .iter()
+        .filter(|name| name.ends_with(".wal"))
+    {
+        let head = files::read_part(&wal.join(name), 0, WalIdentity::HEAD_BYTES)?;
+        if let Ok(identity) = WalIdentity::read(&head) {
+            return Ok(Some(identity));
+        }
+    }
+    Ok(None)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    fn node(root: &Path) -> LocalNode {
+        LocalNode {
+            name: "m1".parse().unwrap(),
+            root: root.to_owned(),
+        }
+    }
+
+    #[test]
+    fn a_data_directory_is_empty_a_members_or_occupied() {
+        let root = tempfile::tempdir().unwrap();
+        let node = node(root.path());
+        let host_path = Path::new("/var/lib/etcd");
+        assert_eq!(node.data_dir(host_path).unwrap(), DataDirState::Empty);
+
+        fs::create_dir_all(node.local(Path::new("/var/lib/etcd/lost+found"))).unwrap();
+        assert_eq!(node.data_dir(host_path).unwrap(), DataDirState::Empty);
+
+        let wal = node.local(Path::new("/var/lib/etcd/member/wal"));
+        fs::create_dir_all(&wal).unwrap();
+        let occupied = DataDirState::Occupied(vec!["member".into()]);
+        assert_eq!(node.data_dir(host_path).unwrap(), occupied);
+
+        let head = include_bytes!("../../../../tests/data/restores/restore-3.5.wal.head");
+        let name = wal.join("0000000000000000-0000000000000000.wal");
+        files::write_atomic(&name, head, 0o600).unwrap();
+        let member = DataDirState::Member {
+            member_id: MemberId(0xbdd9_228d_0ad6_358c),
+            cluster_id: ClusterId(0x2619_acb4_877e_7ec8),
+        };
+        assert_eq!(node.data_dir(host_path).unwrap(), member);
+    }
+
+    #[test]
+    fn free_space_is_that_of_the_nearest_existing_parent() {
+        let root = tempfile::tempdir().unwrap();
+        assert!(
+            node(root.path())
+                .free_bytes(Path::new("/var/lib/etcd"))
+                .unwrap()
+                > 0
+        );
+    }
+}

@@ -1,0 +1,208 @@
+//! Finds the reason for a failure in a container's log or in the kubelet's journal. Pure.
+//!
+//! A line of a container's log is `TIME STREAM TAG TEXT` (the CRI's format). etcd writes JSON, or
+//! `DATE TIME LEVEL | TEXT` before 3.5; Kubernetes writes klog's `LEVELmmdd TIME PID FILE] TEXT`.
+
+use std::time::SystemTime;
+
+use etcdha_model::without_credentials;
+use jiff::Timestamp;
+use serde::Deserialize;
+
+/// Most characters that are quoted.
+pub const MAX_QUOTE_CHARS: usize = 400;
+
+/// What a program logged about its failure.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reason {
+    /// The message, in one line.
+    pub text: String,
+    /// True if the program exited with it.
+    pub is_fatal: bool,
+}
+
+#[derive(Deserialize)]
+struct JsonLine {
+    level: String,
+    msg: String,
+    error: Option<String>,
+}
+
+/// The time of a log's first line.
+pub fn start_time(log: &str) -> Option<SystemTime> {
+    let (time, _) = log.split_once(' ')?;
+    Some(time.parse::<Timestamp>().ok()?.into())
+}
+
+/// The first fatal message of one run of a container, or else its last error or warning.
+pub fn reason(log: &str) -> Option<Reason> {
+    let texts = log.lines().filter_map(|line| line.splitn(4, ' ').nth(3));
+    let mut last = None;
+    for reason in texts.filter_map(parse_problem) {
+        if reason.is_fatal {
+            return Some(reason);
+        }
+        last = Some(reason);
+    }
+    last
+}
+
+fn parse_problem(line: &str) -> Option<Reason> {
+    const FATAL: [&str; 6] = [
+        "panic: ",
+        "fatal error: ",
+        "Error: ",
+        "error: ",
+        "flag provided but not defined",
+        "exec ",
+    ];
+    let (is_fatal, text) = if let Ok(json) = serde_json::from_str::<JsonLine>(line) {
+        let is_fatal = match json.level.as_str() {
+            "fatal" | "panic" => true,
+            "error" | "warn" => false,
+            _ => return None,
+        };
+        let error = json.error.map(|error| format!(": {error}"));
+        (is_fatal, json.msg + &error.unwrap_or_default())
+    } else if FATAL.iter().any(|start| line.starts_with(start)) {
+        (true, line.to_owned())
+    } else if let Some((level, text)) = klog(line).or_else(|| capnslog(line)) {
+        let is_fatal = matches!(level, 'F' | 'C') || text.starts_with("\"command failed\"");
+        if !is_fatal && !matches!(level, 'E' | 'W') {
+            return None;
+        }
+        (is_fatal, text.to_owned())
+    } else {
+        return None;
+    };
+    let text = quotable(&text);
+    Some(Reason { text, is_fatal })
+}
+
+/// The newest line in which the kubelet says why it does not run a static pod, or why it exited.
+/// `journal` has the newest line first. Without an apiserver, most of its errors are about that.
+pub fn kubelet_reason(journal: &str, pod: &str, manifest: &str) -> Option<String> {
+    const ABOUT_A_POD: [&str; 4] = [
+        "Error syncing pod",
+        "Unable to attach or mount volumes",
+        "Failed to create sandbox",
+        "Failed to admit pod",
+    ];
+    let pod = format!("/{pod}-");
+    let mut lines = journal.lines().filter_map(klog);
+    let (_, text) = lines.find(|(level, text)| {
+        let is_of_pod = text.contains(&pod) && ABOUT_A_POD.iter().any(|it| text.contains(it));
+        let is_error = matches!(level, 'E' | 'F');
+        is_of_pod || (is_error && (text.contains(manifest) || text.contains("command failed")))
+    })?;
+    Some(quotable(text))
+}
+
+fn klog(line: &str) -> Option<(char, &str)> {
+    let (head, text) = line.split_once("] ")?;
+    let is_klog = head.get(1..5)?.bytes().all(|byte| byte.is_ascii_digit());
+    Some((head.chars().next().filter(|_| is_klog)?, text))
+}
+
+fn capnslog(line: &str) -> Option<(char, &str)> {
+    let (head, text) = line.split_once(" | ")?;
+    let (_, level) = head.rsplit_once(' ')?;
+    Some((level.parse().ok()?, text))
+}
+
+/// The quote ends up in a receipt, which is copied to every host.
+fn quotable(text: &str) -> String {
+    let text = without_credentials(text);
+    let plain = |letter: char| if letter.is_control() { ' ' } else { letter };
+    let mut quoted: String = text
+        .trim()
+        .chars()
+        .map(plain)
+        .take(MAX_QUOTE_CHARS)
+        .collect();
+    if text.trim().chars().count() > MAX_QUOTE_CHARS {
+        quoted.pop();
+        quoted.push('…');
+    }
+    quoted
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn log(lines: &[&str]) -> String {
+        let line = |text| format!("2026-01-02T03:04:05.678901234Z stderr F {text}\n");
+        lines.iter().map(line).collect()
+    }
+
+    #[test]
+    fn the_message_that_a_program_ended_with_is_found() {
+        let noise = r#"{"level":"warn","msg":"slow"}"#;
+        for (line, expected) in [
+            (
+                r#"{"level":"fatal","msg":"discovery failed","error":"bind: in use"}"#,
+                "discovery failed: bind: in use",
+            ),
+            (
+                "Error: bad proxy http://a:hush@p",
+                "Error: bad proxy http://…@p",
+            ),
+            ("panic: freepages: failed", "panic: freepages: failed"),
+            (
+                "2026-01-02 03:04:05.678901 C | etcdmain: bind: in use",
+                "etcdmain: bind: in use",
+            ),
+            (
+                r#"E0102 03:04:05.678901       1 run.go:72] "command failed" err="no CA""#,
+                r#""command failed" err="no CA""#,
+            ),
+            ("Error: unknown flag: --x", "Error: unknown flag: --x"),
+            ("error: read /f.yaml", "error: read /f.yaml"),
+        ] {
+            let found = reason(&log(&[noise, line, "goroutine 1 [running]:", noise])).unwrap();
+            assert_eq!((found.text.as_str(), found.is_fatal), (expected, true));
+        }
+    }
+
+    #[test]
+    fn a_running_program_is_quoted_with_its_last_warning() {
+        let info = "I0102 03:04:05.678901       1 flags.go:64] FLAG: --token=secret";
+        let warning = |text| format!(r#"{{"level":"warn","msg":"{text}"}}"#);
+        let found = reason(&log(&[&warning("one"), &warning("two"), info])).unwrap();
+        assert_eq!((found.text.as_str(), found.is_fatal), ("two", false));
+        assert_eq!(reason(&log(&[info])), None);
+    }
+
+    #[test]
+    fn the_kubelets_complaints_about_other_things_are_skipped() {
+        let line = |text: &str| format!("E0102 03:04:05.678901     527 x.go:1] {text}\n");
+        let wanted =
+            r#""Error syncing pod, skipping" err="ErrImagePull" pod="kube-system/etcd-m1""#;
+        let noise = line(r#""Failed to get status for pod" pod="kube-system/etcd-m1""#)
+            + &line(r#""Error syncing pod, skipping" pod="kube-system/kube-scheduler-m1""#);
+        let find = |journal: &str| kubelet_reason(journal, "etcd", "/m/etcd.yaml");
+        assert_eq!(find(&noise), None);
+        for text in [
+            wanted,
+            r#""Could not process manifest file" path="/m/etcd.yaml""#,
+            r#""command failed" err="failed to load kubelet config file""#,
+        ] {
+            assert_eq!(find(&(noise.clone() + &line(text))).as_deref(), Some(text));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_text_gives_one_short_line_or_none(start in "(panic: |E0102 x\\] |x C \\| )?", text in "(?s).{0,600}") {
+            let line = start + &text;
+            let _ = start_time(&line);
+            let found = reason(&log(&[&line])).map(|reason| reason.text);
+            for text in found.into_iter().chain(kubelet_reason(&line, "etcd", "")) {
+                prop_assert!(text.chars().count() <= MAX_QUOTE_CHARS && !text.contains(char::is_control));
+            }
+        }
+    }
+}

@@ -1,0 +1,282 @@
+//! The requests that an agent serves. Each stands for the function of this crate that the agent
+//! calls.
+
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use etcdha_model::RemoteKey;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use super::keys;
+use super::wire::{Payload, encode};
+use crate::access::Reader;
+use crate::files::{self, FileError, failed};
+use crate::pairs::{self, Pair, SecretBytes};
+use crate::walk::{self, WalkedFile};
+use crate::{
+    kernel, links, probe, processes, program, records, space, staged_dir, stat, systemd, unit_state,
+};
+
+/// A request to an agent. Paths are absolute paths on its host.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request {
+    /// [`stat::at`].
+    Stat(PathBuf),
+    /// [`stat::link_at`].
+    StatLink(PathBuf),
+    /// [`files::read_optional`].
+    Read(PathBuf),
+    /// [`files::read_part`].
+    ReadPart(PathBuf, u64, usize),
+    /// [`walk::walk`].
+    Walk(PathBuf),
+    /// [`walk::read_one`].
+    WalkOne(PathBuf),
+    /// [`files::list`].
+    List(PathBuf),
+    /// [`files::require_dir`].
+    RequireDir(PathBuf),
+    /// [`links::follow`].
+    Follow(PathBuf),
+    /// [`files::has_only_leftovers`].
+    HasOnlyLeftovers(PathBuf),
+    /// [`files::is_locked`].
+    IsLocked(PathBuf),
+    /// [`files::replaceable_by_others`].
+    ReplaceableByOthers(PathBuf),
+    /// [`Reader::blocker`].
+    Blocker(PathBuf, Reader),
+    /// [`staged_dir::is_same_mount`].
+    IsSameMount(PathBuf, PathBuf),
+    /// [`space::free_bytes`].
+    FreeBytes(PathBuf),
+    /// [`processes::of`].
+    Processes(String),
+    /// [`processes::stop`].
+    Stop(processes::Process, processes::Stop),
+    /// [`systemd::journal`].
+    Journal(String, SystemTime),
+    /// [`records::digests`].
+    Records(PathBuf),
+    /// [`systemd::systemctl`].
+    Systemctl(Vec<String>),
+    /// [`kernel::change`].
+    Kernel(kernel::KernelChange),
+    /// [`probe::clock`].
+    Clock,
+    /// [`probe::run`].
+    Probe(probe::ProbeRequest),
+    /// [`files::write_atomic`].
+    Write(PathBuf, u32),
+    /// [`program::digest`].
+    Digest(PathBuf),
+    /// [`program::version`].
+    Version(PathBuf),
+    /// [`program::copy`].
+    CopyProgram(PathBuf, PathBuf),
+    /// [`unit_state::of`].
+    UnitState(String),
+    /// [`unit_state::recent_log`].
+    RecentLog(String, u64),
+    /// [`files::write_new`].
+    WriteNew(PathBuf, u32),
+    /// [`files::ensure_dir`].
+    EnsureDir(PathBuf, u32),
+    /// [`files::chown`].
+    Chown(PathBuf, Option<u32>, Option<u32>),
+    /// [`files::change_mode`].
+    ChangeMode(PathBuf, u32),
+    /// [`crate::selinux::copy_label`].
+    CopyLabel(PathBuf, PathBuf),
+    /// [`probe::can_listen`].
+    CanListen(std::net::IpAddr),
+    /// [`files::sweep`].
+    Sweep(PathBuf),
+    /// [`files::remove`].
+    Remove(PathBuf),
+    /// [`files::remove_tree`].
+    RemoveTree(PathBuf),
+    /// [`files::remove_empty_dir`].
+    RemoveEmptyDir(PathBuf),
+    /// [`files::rename`].
+    Rename(PathBuf, PathBuf),
+    /// [`staged_dir::rename_new`].
+    RenameNew(PathBuf, PathBuf),
+    /// `files::sync_dir`.
+    SyncDir(PathBuf),
+    /// [`pairs::commit`].
+    CommitPairs(Vec<PairHeader>, u32),
+    /// [`pairs::recover`].
+    RecoverPair(PathBuf, PathBuf),
+    /// Signs with a key of this host.
+    Sign(Box<RemoteKey>, u16),
+}
+
+/// A pair to commit. The contents of all pairs are concatenated in the frame's bytes.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct PairHeader {
+    /// The key's path.
+    pub key_path: PathBuf,
+    /// Length of the new key.
+    pub key: Option<usize>,
+    /// The certificate's path.
+    pub cert_path: PathBuf,
+    /// Its length.
+    pub cert: usize,
+}
+
+impl Request {
+    /// Describes what the request changes or runs, for the log; `None` if it only reads.
+    pub(super) fn describe_change(&self) -> Option<String> {
+        let (verb, path) = match self {
+            Self::Write(path, _) | Self::WriteNew(path, _) => ("write", path),
+            Self::CopyProgram(_, path) => ("write", path),
+            Self::Chown(path, ..) => ("change the owner of", path),
+            Self::ChangeMode(path, _) => ("change the mode of", path),
+            Self::CopyLabel(_, path) => ("set the SELinux label of", path),
+            Self::Remove(path) | Self::RemoveTree(path) | Self::RemoveEmptyDir(path) => {
+                ("remove", path)
+            }
+            Self::Rename(from, to) | Self::RenameNew(from, to) => {
+                return Some(format!("rename {} to {}", from.display(), to.display()));
+            }
+            Self::CommitPairs(pairs, _) => {
+                let paths = pairs.iter().map(|pair| pair.cert_path.to_string_lossy());
+                return Some(format!("install {}", Vec::from_iter(paths).join(", ")));
+            }
+            Self::Systemctl(args) => return Some(format!("systemctl {}", args.join(" "))),
+            Self::Stop(process, stop) => return Some(format!("{stop:?} process {}", process.pid)),
+            Self::Kernel(kernel_change) => {
+                return Some(format!("change the kernel: {kernel_change:?}"));
+            }
+            _ => return None,
+        };
+        Some(format!("{verb} {}", path.display()))
+    }
+
+    /// True if the request may be retried when its response is lost.
+    pub(super) fn is_idempotent(&self) -> bool {
+        !matches!(
+            self,
+            Self::WriteNew(..) | Self::Rename(..) | Self::RenameNew(..)
+        )
+    }
+
+    /// True if the response holds whole files, which may include key placeholders.
+    pub(super) fn returns_contents(&self) -> bool {
+        matches!(self, Self::Read(_) | Self::Walk(_) | Self::WalkOne(_))
+    }
+
+    /// Executes the request on this machine. `bytes` are the contents to write.
+    pub(super) fn run(self, bytes: Vec<u8>) -> Result<(Payload, Vec<u8>), FileError> {
+        let bytes = Zeroizing::new(bytes);
+        let response = match self {
+            Self::Read(path) => {
+                let found = files::read_optional(&path)?;
+                let exists = encode(&found.is_some());
+                return Ok((exists, keys::without_keys(&path, found.unwrap_or_default())));
+            }
+            Self::ReadPart(path, offset, length) => {
+                return Ok((encode(&()), files::read_part(&path, offset, length)?));
+            }
+            Self::Walk(path) => {
+                return Ok(walk_response(walk::walk(&path, &|path| path.to_owned())?));
+            }
+            Self::WalkOne(path) => return Ok(walk_response(vec![walk::read_one(&path)?])),
+            Self::Sign(key, scheme) => {
+                let path = key.path.clone().unwrap_or_default();
+                let signed = keys::sign(&key, scheme, &bytes);
+                return Ok((encode(&()), signed.map_err(failed("sign with", &path))?));
+            }
+            Self::Stat(path) => encode(&stat::at(&path)?),
+            Self::StatLink(path) => encode(&stat::link_at(&path)?),
+            Self::List(path) => encode(&files::list(&path)?),
+            Self::RequireDir(path) => encode(&files::require_dir(&path)?),
+            Self::Follow(path) => encode(&links::follow(&path)?),
+            Self::HasOnlyLeftovers(path) => encode(&files::has_only_leftovers(&path)),
+            Self::IsLocked(path) => encode(&files::is_locked(&path)?),
+            Self::ReplaceableByOthers(path) => {
+                encode(&files::replaceable_by_others(&path, "/".as_ref()))
+            }
+            Self::Blocker(path, reader) => encode(&reader.blocker(&path, "/".as_ref())),
+            Self::IsSameMount(one, other) => encode(&staged_dir::is_same_mount(&one, &other)?),
+            Self::FreeBytes(path) => encode(&space::free_bytes(&path)?),
+            Self::Processes(program) => encode(&processes::of("/".as_ref(), &program)),
+            Self::Stop(process, stop) => encode(&processes::stop("/".as_ref(), &process, stop)?),
+            Self::Journal(unit, since) => encode(&systemd::journal("/".as_ref(), &unit, since)?),
+            Self::Systemctl(args) => {
+                let args: Vec<_> = args.iter().map(String::as_str).collect();
+                encode(&systemd::systemctl("/".as_ref(), &args)?)
+            }
+            Self::Kernel(kernel_change) => encode(&kernel::change("/".as_ref(), &kernel_change)?),
+            Self::Clock => encode(&SystemTime::now()),
+            Self::Probe(probe_request) => encode(&probe::run_local(&probe_request)),
+            Self::Records(path) => encode(&records::digests(&path)?),
+            Self::Write(path, mode) => {
+                let bytes = keys::with_keys(&bytes).map_err(failed("write", &path))?;
+                encode(&files::write_atomic(&path, &bytes, mode)?)
+            }
+            Self::WriteNew(path, mode) => {
+                let bytes = keys::with_keys(&bytes).map_err(failed("write", &path))?;
+                encode(&files::write_new(&path, &bytes, mode)?)
+            }
+            Self::Digest(path) => encode(&program::digest(&path)?),
+            Self::Version(path) => encode(&program::version(&path)?),
+            Self::CopyProgram(from, to) => encode(&program::copy(&from, &to)?),
+            Self::UnitState(unit) => encode(&unit_state::of("/".as_ref(), &unit)?),
+            Self::RecentLog(unit, age) => {
+                encode(&unit_state::recent_log("/".as_ref(), &unit, age)?)
+            }
+            Self::EnsureDir(path, mode) => encode(&files::ensure_dir(&path, mode)?),
+            Self::Chown(path, uid, gid) => encode(&files::chown(&path, uid, gid)?),
+            Self::ChangeMode(path, mode) => encode(&files::change_mode(&path, mode)?),
+            Self::CopyLabel(model, tree) => encode(&crate::selinux::copy_label(&model, &tree)?),
+            Self::CanListen(address) => encode(&probe::can_listen("/".as_ref(), address)?),
+            Self::Sweep(path) => encode(&files::sweep(&path)),
+            Self::Remove(path) => encode(&files::remove(&path)?),
+            Self::RemoveTree(path) => encode(&files::remove_tree(&path)?),
+            Self::RemoveEmptyDir(path) => encode(&files::remove_empty_dir(&path)?),
+            Self::Rename(from, to) => encode(&files::rename(&from, &to)?),
+            Self::RenameNew(from, to) => encode(&staged_dir::rename_new(&from, &to)?),
+            Self::SyncDir(path) => encode(&files::sync_dir(&path)?),
+            Self::CommitPairs(headers, dir_mode) => {
+                encode(&pairs::commit(&split_pairs(headers, &bytes)?, dir_mode)?)
+            }
+            Self::RecoverPair(key, cert) => encode(&pairs::recover(&key, &cert)?),
+        };
+        Ok((response, Vec::new()))
+    }
+}
+
+fn walk_response(mut files: Vec<WalkedFile>) -> (Payload, Vec<u8>) {
+    for file in &mut files {
+        if let Ok(contents) = &mut file.contents {
+            let found = std::mem::take(&mut **contents);
+            *contents = Zeroizing::new(keys::without_keys(&file.path, found));
+        }
+    }
+    let (files, mut contents) = walk::encode_files(&files);
+    (encode(&files), std::mem::take(&mut *contents))
+}
+
+/// Splits the concatenated contents into pairs.
+fn split_pairs(headers: Vec<PairHeader>, bytes: &[u8]) -> Result<Vec<Pair>, FileError> {
+    let mut left = bytes;
+    let mut next = |length: usize| {
+        let (part, rest) = left.split_at(length.min(left.len()));
+        left = rest;
+        part.to_vec()
+    };
+    let pair = |header: PairHeader| {
+        let key = header.key.map(|length| keys::with_keys(&next(length)));
+        let key = key.transpose().map_err(failed("write", &header.key_path))?;
+        Ok(Pair {
+            key: key.map(SecretBytes),
+            cert: next(header.cert),
+            key_path: header.key_path,
+            cert_path: header.cert_path,
+        })
+    };
+    headers.into_iter().map(pair).collect()
+}

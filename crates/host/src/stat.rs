@@ -1,0 +1,119 @@
+//! File metadata, for local and remote paths.
+
+use std::fs::{self, Metadata};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::time::SystemTime;
+
+use serde::{Deserialize, Serialize};
+
+use super::files::{FileError, failed};
+use super::remote::{self, Request};
+
+/// Kinds of files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileKind {
+    /// A regular file.
+    File,
+    /// A directory.
+    Dir,
+    /// A symbolic link.
+    Link,
+    /// A pipe, a socket or a device.
+    Other,
+}
+
+/// The result of stat(2).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileStat {
+    /// The file type.
+    pub kind: FileKind,
+    /// Permission bits.
+    pub mode: u32,
+    /// Owner.
+    pub uid: u32,
+    /// Group.
+    pub gid: u32,
+    /// ID of the device that holds its file system.
+    pub device: u64,
+    /// Inode number.
+    pub inode: u64,
+    /// Size in bytes.
+    pub size: u64,
+    /// Modification time, if known.
+    pub modified: Option<SystemTime>,
+}
+
+impl From<&Metadata> for FileStat {
+    fn from(found: &Metadata) -> Self {
+        Self {
+            kind: match found.file_type() {
+                kind if kind.is_file() => FileKind::File,
+                kind if kind.is_dir() => FileKind::Dir,
+                kind if kind.is_symlink() => FileKind::Link,
+                _ => FileKind::Other,
+            },
+            mode: found.mode() & 0o7777,
+            uid: found.uid(),
+            gid: found.gid(),
+            device: found.dev(),
+            inode: found.ino(),
+            size: found.size(),
+            modified: found.modified().ok(),
+        }
+    }
+}
+
+/// Returns a path's metadata, following links; `None` if it does not exist.
+///
+/// # Errors
+/// stat(2) fails.
+pub fn at(path: &Path) -> Result<Option<FileStat>, FileError> {
+    remote::call(path, Request::Stat).unwrap_or_else(|| to_stat(path, fs::metadata(path)))
+}
+
+/// As [`at`], but does not follow a final symbolic link.
+///
+/// # Errors
+/// As [`at`].
+pub fn link_at(path: &Path) -> Result<Option<FileStat>, FileError> {
+    remote::call(path, Request::StatLink)
+        .unwrap_or_else(|| to_stat(path, fs::symlink_metadata(path)))
+}
+
+fn to_stat(path: &Path, found: io::Result<Metadata>) -> Result<Option<FileStat>, FileError> {
+    match found {
+        Ok(found) => Ok(Some(FileStat::from(&found))),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(failed("look at", path)(error)),
+    }
+}
+
+/// As [`at`], for a path that must exist.
+///
+/// # Errors
+/// As [`at`], or the path does not exist.
+pub fn require(path: &Path) -> Result<FileStat, FileError> {
+    let not_found = || failed("look at", path)(io::Error::from_raw_os_error(2));
+    at(path)?.ok_or_else(not_found)
+}
+
+/// True if the path exists, following links.
+pub fn exists(path: &Path) -> bool {
+    at(path).is_ok_and(|found| found.is_some())
+}
+
+/// True for a directory.
+pub fn is_dir(path: &Path) -> bool {
+    is(path, FileKind::Dir)
+}
+
+/// True for a regular file.
+pub fn is_file(path: &Path) -> bool {
+    is(path, FileKind::File)
+}
+
+fn is(path: &Path, kind: FileKind) -> bool {
+    at(path).is_ok_and(|found| found.is_some_and(|found| found.kind == kind))
+}

@@ -1,0 +1,145 @@
+//! Snapshots of the generated files, and the refusals.
+
+use std::path::Path;
+
+use etcdha_model::ClusterSpec;
+
+use super::*;
+
+/// A cluster of control plane nodes m1, m2, … with these lines in its `frontend` section.
+fn cluster(masters: usize, frontend: &str) -> ClusterSpec {
+    let mut text = format!(
+        "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {{version: 3.5.16}}\n\
+         frontend:\n{frontend}members:\n"
+    );
+    for index in 1..=masters {
+        text += &format!(
+            "- {{name: m{index}, address: 10.0.0.1{index}, extraAddresses: ['fd01::1{index}']}}\n"
+        );
+    }
+    ClusterSpec::parse(&text).unwrap().spec
+}
+
+const BOTH: &str =
+    "  vip: 10.0.0.100\n  secondVip: 'fd01::100'\n  port: 8443\n  proxy:\n    interface: eth0\n";
+
+fn keepalived(spec: &ClusterSpec, index: usize) -> Result<String, SetupError> {
+    let node = &spec.members[index];
+    let instances = VrrpSetup::of(spec, node)?;
+    let port = spec.frontend.proxy.health_port;
+    let program = Path::new("/usr/local/bin/etcdha");
+    Ok(render_keepalived(
+        node.name.as_str(),
+        &instances,
+        program,
+        port,
+    ))
+}
+
+#[test]
+fn haproxy_in_full() {
+    let hash =
+        "    statsPassword: \"$6$saltsalt$u1C4BduJmuVUnSz3nJKcsyvcJ8ZXJhPtTSdWQ0AjKqe0Dg\"\n";
+    let spec = cluster(3, &format!("{BOTH}{hash}"));
+    let setup = ProxySetup::of(&spec, &spec.members[0]).unwrap();
+    insta::assert_snapshot!(render_haproxy(&setup, Runner::Service));
+    let pod = render_haproxy(&setup, Runner::Pod);
+    assert!(!pod.contains("chroot") && is_ours(&pod));
+}
+
+#[test]
+fn keepalived_in_full() {
+    insta::assert_snapshot!(keepalived(&cluster(3, BOTH), 1).unwrap());
+}
+
+#[test]
+fn keepalived_with_ipvs_in_full() {
+    let spec = cluster(
+        2,
+        "  vip: 169.254.247.1\n  secondVip: 'fd65:7463:6468:6100::1'\n",
+    );
+    let services = LvsSetup::of(&spec, &spec.members[0]).unwrap();
+    insta::assert_snapshot!(render_keepalived_lvs("m1", &services));
+}
+
+#[test]
+fn nginx_in_full() {
+    let spec = cluster(3, BOTH);
+    let setup = ProxySetup::of(&spec, &spec.members[0]).unwrap();
+    insta::assert_snapshot!(render_nginx(&setup));
+}
+
+#[test]
+fn apiservers_before_1_16_are_checked_on_healthz() {
+    for (release, path) in [("v1.15.12", "/healthz"), ("v1.16.0", "/readyz")] {
+        let mut spec = cluster(2, BOTH);
+        spec.kubernetes.version = Some(release.parse().unwrap());
+        let node = &spec.members[0];
+        let haproxy = render_haproxy(&ProxySetup::of(&spec, node).unwrap(), Runner::Service);
+        assert!(
+            haproxy.contains(&format!("GET uri {path} ver")),
+            "{haproxy}"
+        );
+        let keepalived = render_keepalived_lvs("m1", &LvsSetup::of(&spec, node).unwrap());
+        assert!(
+            keepalived.contains(&format!("path {path}\n")),
+            "{keepalived}"
+        );
+        assert_eq!(spec.node_frontend().probe.path, path);
+    }
+}
+
+#[test]
+fn hosts_differ_in_priority_and_know_all_others() {
+    for hosts in [1, 2, 3, 5, 9] {
+        let spec = cluster(hosts, BOTH);
+        let setups = spec
+            .members
+            .iter()
+            .map(|member| VrrpSetup::of(&spec, member).unwrap());
+        let setups: Vec<_> = setups.flatten().collect();
+        for family in [true, false] {
+            let of_family = setups
+                .iter()
+                .filter(|setup| setup.vip.is_ipv4() == family)
+                .collect::<Vec<_>>();
+            let priorities: Vec<_> = of_family.iter().map(|setup| setup.priority).collect();
+            assert!(
+                priorities.is_sorted_by(|a, b| a > b && *b > 0),
+                "{priorities:?}"
+            );
+            for setup in of_family {
+                assert_eq!(setup.peers.len(), hosts - 1);
+                assert!(!setup.peers.contains(&setup.source));
+                assert_eq!(setup.router_id, if family { 51 } else { 52 });
+            }
+        }
+    }
+}
+
+#[test]
+fn invalid_setups_are_refused() {
+    let message = |result: Result<(), SetupError>| {
+        let error = result.unwrap_err();
+        format!("{} {error}; fix: {}", error.id(), error.fix())
+    };
+    let proxy = |frontend: &str| {
+        let spec = cluster(2, frontend);
+        message(ProxySetup::of(&spec, &spec.members[0]).map(drop))
+    };
+    let vrrp = |frontend: &str| {
+        let spec = cluster(2, frontend);
+        message(VrrpSetup::of(&spec, &spec.members[0]).map(drop))
+    };
+    insta::assert_snapshot!(
+        [
+            proxy("  vip: 10.0.0.100\n"),
+            vrrp("  port: 8443\n"),
+            vrrp("  vip: 169.254.247.1\n  port: 8443\n"),
+            vrrp("  vip: 'fd65:7463:6468:6100::1'\n  port: 8443\n"),
+            vrrp("  vip: 10.0.0.100\n  port: 8443\n"),
+            vrrp("  vip: 10.0.0.100\n  port: 8443\n  proxy: {nodes: [m2]}\n"),
+        ]
+        .join("\n")
+    );
+}

@@ -1,0 +1,38 @@
+//! Static pod manifests of etcd and kube-apiserver: read, render, patch, lint; kubeadm's files.
+//!
+//! Pure: text in, text out. Nothing here opens a file.
+
+pub mod apiserver;
+mod attempt;
+pub mod bootstrap;
+mod error;
+mod etcd_address;
+mod etcd_flags;
+mod etcd_health;
+mod etcd_pod;
+pub mod flags;
+pub mod frontend;
+pub mod frontend_job;
+pub mod kubeadm;
+pub mod lint;
+pub mod member_lists;
+pub mod node_address;
+pub mod patch;
+pub mod pod;
+pub mod proxy_pod;
+pub mod snapshot_job;
+mod systemd;
+mod yaml;
+
+pub use attempt::{another_attempt, is_attempt_of};
+pub use error::ManifestError;
+pub use etcd_address::{
+    AddressError, EtcdAddresses, dropped_client_urls, readdress, readdress_environment,
+};
+pub use etcd_flags::names_a_file;
+pub use etcd_pod::{
+    ATTEMPT_ANNOTATION, ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts,
+    RenderError, attempt_of, check_release, holds_etcd_pod, render,
+};
+pub use systemd::{UnitConfig, UnitError, UnitFiles, is_unit_of, render_unit};
+pub use yaml::Position;

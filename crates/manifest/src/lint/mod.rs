@@ -1,0 +1,26 @@
+//! Finds what would fail or be unsafe when manifests start, individually and together.
+//!
+//! Rules are small functions in a table, grouped by topic. A rule that needs a host's files uses
+//! the [`Evidence`] that the caller gathered, and is skipped without it: a finding is never a
+//! guess.
+
+mod evidence;
+mod file_set;
+mod report;
+mod required_evidence;
+mod rule;
+mod rules;
+mod run;
+mod running;
+mod subject;
+#[cfg(test)]
+mod tests;
+
+pub use evidence::{CertificateFact, DataDirFact, Evidence, MemberIdentity, PathFact, Sibling};
+pub use report::{Finding, LintReport, Location, Missing, RuleName, Severity, Unchecked};
+pub use required_evidence::{RequiredEvidence, required_evidence};
+pub use rule::Rule;
+pub use rules::{all_rules, document};
+pub use run::lint;
+pub use running::errors_of_running;
+pub use subject::LintFile;

@@ -1,0 +1,91 @@
+//! The service and its timer (systemd.service(5), systemd.timer(5)).
+
+use std::path::Path;
+
+use super::{MARK, SnapshotJob, SnapshotJobError, path};
+use crate::systemd::{quoted_path, quoted_word};
+
+/// Renders `etcdha-snapshot.service` and `etcdha-snapshot.timer`.
+///
+/// # Errors
+/// systemd does not accept one of the paths.
+pub fn render_units(job: &SnapshotJob) -> Result<(String, String), SnapshotJobError> {
+    let command: Vec<_> = job.command.iter().map(|word| quoted_word(word)).collect();
+    let command = command.join(" ");
+    let environment = path(&job.environment_file)?.replace('%', "%%");
+    let (mut mounts, mut own_directories) = (String::new(), String::new());
+    let (mut writable, mut mkdir_lines) = (String::new(), String::new());
+    let own = job.write.iter().map(|directory| (directory, true));
+    let others = job.write_foreign.iter().map(|directory| (directory, false));
+    for (directory, is_own) in own.chain(others) {
+        if ["/tmp", "/var/tmp"]
+            .iter()
+            .any(|own| directory.starts_with(own))
+        {
+            let directory = directory.display().to_string();
+            return Err(SnapshotJobError::Temporary(directory));
+        }
+        let directory = path(directory)?;
+        let quoted = quoted_path(directory);
+        // With "-": systemd 252 also applies it to the mkdir that creates the directory.
+        writable += &format!("ReadWritePaths=-{quoted}\n");
+        if is_own {
+            mounts += &format!("RequiresMountsFor={quoted}\n");
+            own_directories += &format!(" {}", quoted_word(directory));
+            continue;
+        }
+        // Another user reads it, so each level is named: -m is not applied to parents. A failure
+        // here must not keep the snapshot from being saved.
+        let levels = Path::new(directory).ancestors();
+        let mut levels: Vec<_> = levels.filter(|level| level.parent().is_some()).collect();
+        levels.reverse();
+        let levels = levels.iter().map(|it| quoted_word(&it.to_string_lossy()));
+        let levels = Vec::from_iter(levels).join(" ");
+        mkdir_lines += &format!("ExecStartPre=-+/bin/mkdir -p -m 0755 -- {levels}\n");
+    }
+    // With "+" it may write outside of ReadWritePaths (systemd.service(5)).
+    if !own_directories.is_empty() {
+        mkdir_lines += &format!("ExecStartPre=+/bin/mkdir -p -m 0700 --{own_directories}\n");
+    }
+    // The environment file holds secrets, and may be absent if no store is used. etcdha exits with
+    // 130 when it is stopped.
+    let service = format!(
+        "{MARK}[Unit]\n\
+         Description=etcd snapshot by etcdha\n\
+         Wants=network-online.target\n\
+         After=network-online.target time-sync.target\n\
+         {mounts}\
+         \n\
+         [Service]\n\
+         Type=oneshot\n\
+         EnvironmentFile=-{environment}\n\
+         {mkdir_lines}\
+         ExecStart={command}\n\
+         SuccessExitStatus=130\n\
+         Nice=10\n\
+         IOSchedulingClass=idle\n\
+         UMask=0077\n\
+         NoNewPrivileges=yes\n\
+         PrivateTmp=yes\n\
+         ProtectHome=read-only\n\
+         ProtectSystem=strict\n\
+         StateDirectory=etcdha\n\
+         {writable}"
+    );
+    // Persistent: a run that was missed while the host was off starts after the next boot.
+    let timer = format!(
+        "{MARK}[Unit]\n\
+         Description=Times of etcd snapshots by etcdha\n\
+         \n\
+         [Timer]\n\
+         OnCalendar={}\n\
+         RandomizedDelaySec={}\n\
+         AccuracySec=1s\n\
+         Persistent=true\n\
+         \n\
+         [Install]\n\
+         WantedBy=timers.target\n",
+        job.on_calendar, job.jitter_seconds
+    );
+    Ok((service, timer))
+}

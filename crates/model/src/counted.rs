@@ -1,0 +1,33 @@
+//! Pluralization for messages.
+
+use std::fmt::Display;
+
+/// Formats a count with a noun that has a regular plural: `1 member`, `3 members`, `2 entries`.
+pub fn counted<N: Copy + Display + PartialEq + From<u8>>(count: N, noun: &str) -> String {
+    let is_one = count == N::from(1);
+    match noun.strip_suffix('y') {
+        _ if is_one => format!("{count} {noun}"),
+        // A `y` after a vowel stays: `2 days`.
+        Some(stem) if !stem.ends_with(['a', 'e', 'o', 'u']) => format!("{count} {stem}ies"),
+        _ => format!("{count} {noun}s"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_is_singular_and_all_else_is_not() {
+        for (count, noun, expected) in [
+            (0, "member", "0 members"),
+            (1, "member", "1 member"),
+            (2, "voting member", "2 voting members"),
+            (1, "entry", "1 entry"),
+            (3, "entry", "3 entries"),
+            (3, "day", "3 days"),
+        ] {
+            assert_eq!(counted(count, noun), expected);
+        }
+    }
+}

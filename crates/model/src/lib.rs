@@ -1,0 +1,78 @@
+//! Types shared by all other crates: ids, URLs, node names, versions and the cluster file.
+//!
+//! This crate does no I/O.
+
+mod as_text;
+mod counted;
+mod drains;
+mod duration;
+mod endpoint;
+mod etcd_faults;
+mod finding;
+mod hex;
+mod ids;
+mod key_algorithm;
+mod kubernetes_version;
+mod metrics;
+mod node_name;
+mod remote_key;
+mod rules;
+mod secrets;
+mod sha256;
+mod shell_word;
+mod size;
+mod snapshot_location;
+mod spec;
+mod subnets;
+mod text;
+mod urls;
+mod version;
+mod virtual_service;
+pub mod yaml;
+
+use as_text::{serde_as_text, serialize_as_text};
+pub use counted::counted;
+pub use drains::{Drains, DrainsError};
+pub use duration::{DurationError, parse_duration};
+pub use endpoint::{Endpoint, EndpointError};
+pub use etcd_faults::{
+    ETCD_FAULTS, EtcdFault, FORGOTTEN_PROMOTIONS, FaultScope, NO_ADDITION_WITH_ONE_DOWN,
+    PROMOTION_REPAIR_RELEASE, PatchRange, UPDATE_PROMOTES,
+};
+pub use finding::{Finding, Severity};
+pub use hex::hex;
+pub use ids::{ClusterId, MemberId, Revision};
+pub use key_algorithm::{KeyAlgorithm, KeyAlgorithmError};
+pub use kubernetes_version::{KubernetesVersion, KubernetesVersionError};
+pub use metrics::{
+    Metric, MetricFamily, MetricKind, MetricValues, Sample, render as render_metrics,
+    render_families,
+};
+pub use node_name::{NodeName, NodeNameError};
+pub use remote_key::{RemoteKey, replace_private_keys};
+pub use secrets::{
+    is_recorded_as, is_withheld, recorded_sha256, recorded_text, serialize_recorded,
+    without_credentials, without_private_keys,
+};
+pub use sha256::Sha256;
+pub use shell_word::shell_word;
+pub use size::bytes;
+pub use snapshot_location::{LocationError, ObjectLocation, SnapshotLocation};
+pub use spec::{
+    ApiserverSpec, CaFiles, CheckedFrontend, CheckedSpec, ClusterSpec, DEFAULT_VIP, DEFAULT_VIP6,
+    Diagnostic, EtcdSpec, ExtraArg, Frontend, FrontendSpec, KubernetesSpec, MemberSpec,
+    NetworkingSpec, PkiLayout, PkiSpec, Probe, ProbeTrust, ProxyMode, ProxySpec, ResourceList,
+    Resources, Role, ServiceSpec, SpecError, SshSpec, Topology, is_ssh_destination, node_path,
+    tagged_release,
+};
+pub use subnets::{Subnets, SubnetsError};
+pub use text::{InvalidText, decode_text};
+pub use urls::{
+    ApiserverUrl, ClientUrl, EtcdUrl, Host, PeerUrl, Scheme, UrlError, without_password,
+};
+pub use version::{EtcdVersion, VersionError};
+pub use virtual_service::{
+    Forward, Persistence, PlaneChoice, RealServer, Scheduler, SchedulerFlags, ServiceKey, Settings,
+    VirtualService,
+};
+pub use yaml::Position;

@@ -1,0 +1,330 @@
+//! The top level of the cluster spec: name, topology and members.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use super::etcd::EtcdSpec;
+use super::frontend::FrontendSpec;
+use super::kubernetes::{ApiserverSpec, KubernetesSpec, NetworkingSpec};
+use super::pki::PkiSpec;
+use super::{API_VERSION, KIND};
+use crate::{ClientUrl, Endpoint, Host, NodeName, PeerUrl};
+
+/// The cluster as the operator declares it.
+#[derive(Clone, Debug, PartialEq, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(deny_unknown_fields)]
+pub struct ClusterSpec {
+    /// Name of the cluster; shown, and the default cluster token of a new one.
+    pub name: String,
+    /// Where the etcd members run.
+    #[schemars(default)]
+    pub topology: Topology,
+    /// What every etcd member shares.
+    pub etcd: EtcdSpec,
+    /// The nodes.
+    pub members: Vec<MemberSpec>,
+    /// Where certificates are generated, and their settings.
+    #[schemars(default)]
+    pub pki: PkiSpec,
+    /// The release of Kubernetes and how kubeadm sets it up.
+    #[schemars(default)]
+    pub kubernetes: KubernetesSpec,
+    /// The networks inside the cluster.
+    #[schemars(default)]
+    pub networking: NetworkingSpec,
+    /// The apiservers in front of this etcd.
+    #[schemars(default)]
+    pub apiserver: ApiserverSpec,
+    /// The virtual address in front of the apiservers.
+    #[schemars(default)]
+    pub frontend: FrontendSpec,
+    /// How to reach the hosts.
+    #[schemars(default)]
+    pub ssh: SshSpec,
+}
+
+/// A cluster spec with the `apiVersion` and `kind` of a cluster file.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Document<'a> {
+    api_version: &'static str,
+    kind: &'static str,
+    #[serde(flatten)]
+    spec: &'a ClusterSpec,
+}
+
+/// Where the etcd members run.
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum Topology {
+    /// One member on each control plane node, as a static pod.
+    #[default]
+    Stacked,
+    /// Members on hosts of their own, as systemd units.
+    External,
+}
+
+impl Topology {
+    /// Both, in the order in which they are offered.
+    pub const ALL: [Self; 2] = [Self::Stacked, Self::External];
+
+    /// The name in files and flags.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Stacked => "stacked",
+            Self::External => "external",
+        }
+    }
+
+    /// The roles of a node that declares none.
+    pub fn default_roles(self) -> BTreeSet<Role> {
+        match self {
+            Self::Stacked => BTreeSet::from([Role::Etcd, Role::ControlPlane]),
+            Self::External => BTreeSet::from([Role::Etcd]),
+        }
+    }
+}
+
+/// One node of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(deny_unknown_fields)]
+pub struct MemberSpec {
+    /// Name of the node and of its member.
+    #[schemars(with = "String", regex(pattern = r"^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$"))]
+    pub name: NodeName,
+    /// The address it advertises.
+    pub address: IpAddr,
+    /// Further addresses of the same host, for instance of the other address family.
+    #[schemars(default)]
+    pub extra_addresses: Vec<IpAddr>,
+    /// Further DNS names of the same host.
+    #[schemars(default)]
+    pub extra_names: Vec<String>,
+    /// The member's `--name` in etcd, if it differs from the node's name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub etcd_name: Option<String>,
+    /// What runs on it. Default: etcd and control-plane when stacked, etcd when external. A worker
+    /// runs neither, so it has no other role.
+    #[schemars(with = "Option<BTreeSet<Role>>")]
+    pub roles: BTreeSet<Role>,
+    /// Where its etcd runs, if that differs from the cluster's topology. Such a member is leaving:
+    /// etcd moves to members of the cluster's topology, and apiservers are pointed at those.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topology: Option<Topology>,
+    /// Where this host's root directory is mounted here; none means the host etcdha runs on.
+    /// Relative to the cluster file.
+    pub root: Option<PathBuf>,
+    /// The ssh destination of this host, such as root@10.0.0.12, if it is reached over ssh.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ssh: Option<String>,
+}
+
+/// What runs on a node.
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    schemars::JsonSchema,
+)]
+#[serde(rename_all = "kebab-case")]
+pub enum Role {
+    /// An etcd member.
+    Etcd,
+    /// kube-apiserver, controller manager and scheduler.
+    ControlPlane,
+    /// Neither of them: a node that runs pods and reaches the apiservers through the front end.
+    Worker,
+}
+
+impl Role {
+    /// All, in the order in which they are offered.
+    pub const ALL: [Self; 3] = [Self::Etcd, Self::ControlPlane, Self::Worker];
+
+    /// The name in files.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Etcd => "etcd",
+            Self::ControlPlane => "control-plane",
+            Self::Worker => "worker",
+        }
+    }
+}
+
+/// How to reach the hosts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "camelCase")]
+#[schemars(deny_unknown_fields)]
+pub struct SshSpec {
+    /// The user to log in as.
+    pub user: Option<String>,
+    /// Name or path of a client to use instead of `ssh`. It must take the same arguments.
+    pub command: Option<String>,
+}
+
+impl ClusterSpec {
+    /// Creates a cluster with no members and default settings.
+    pub fn new(name: impl Into<String>, topology: Topology, etcd: EtcdSpec) -> Self {
+        Self {
+            name: name.into(),
+            topology,
+            etcd,
+            members: Vec::new(),
+            pki: PkiSpec::default(),
+            kubernetes: KubernetesSpec::default(),
+            networking: NetworkingSpec::default(),
+            apiserver: ApiserverSpec::default(),
+            frontend: FrontendSpec::default(),
+            ssh: SshSpec::default(),
+        }
+    }
+
+    /// Returns the spec as a complete, serializable cluster file.
+    pub fn document(&self) -> impl Serialize {
+        Document {
+            api_version: API_VERSION,
+            kind: KIND,
+            spec: self,
+        }
+    }
+
+    /// The member of that name.
+    pub fn member(&self, name: &NodeName) -> Option<&MemberSpec> {
+        self.members.iter().find(|member| &member.name == name)
+    }
+
+    /// The nodes that run an etcd member, in file order.
+    pub fn etcd_members(&self) -> impl Iterator<Item = &MemberSpec> {
+        self.members
+            .iter()
+            .filter(|member| member.roles.contains(&Role::Etcd))
+    }
+
+    /// The member's effective topology: its own if set, otherwise the cluster's.
+    pub fn topology_of(&self, member: &MemberSpec) -> Topology {
+        member.topology.unwrap_or(self.topology)
+    }
+
+    /// True for an etcd member whose topology differs from the cluster's.
+    pub fn is_leaving(&self, member: &MemberSpec) -> bool {
+        member.roles.contains(&Role::Etcd) && self.topology_of(member) != self.topology
+    }
+
+    /// The etcd members that stay, in the file's order.
+    pub fn staying_members(&self) -> impl Iterator<Item = &MemberSpec> {
+        self.etcd_members()
+            .filter(|member| !self.is_leaving(member))
+    }
+
+    /// The etcd members that are leaving, in file order.
+    pub fn leaving_members(&self) -> impl Iterator<Item = &MemberSpec> {
+        self.etcd_members().filter(|member| self.is_leaving(member))
+    }
+
+    /// The control plane nodes, in file order.
+    pub fn control_planes(&self) -> impl Iterator<Item = &MemberSpec> {
+        self.members
+            .iter()
+            .filter(|member| member.roles.contains(&Role::ControlPlane))
+    }
+
+    /// The nodes that run neither etcd nor a control plane, in file order.
+    pub fn workers(&self) -> impl Iterator<Item = &MemberSpec> {
+        self.members.iter().filter(|member| member.is_worker())
+    }
+
+    /// The nodes that need etcd certificates, in file order.
+    pub fn all_but_workers(&self) -> impl Iterator<Item = &MemberSpec> {
+        self.members.iter().filter(|member| !member.is_worker())
+    }
+
+    /// The address at which every node reaches an apiserver.
+    pub fn control_plane_endpoint(&self) -> Option<Endpoint> {
+        self.apiserver
+            .endpoint(self.frontend.vip, self.frontend.port)
+    }
+
+    /// The URL at which clients reach `member`.
+    pub fn client_url(&self, member: &MemberSpec) -> ClientUrl {
+        ClientUrl::https(Host::Ip(member.address), self.etcd.client_port)
+    }
+
+    /// The URL at which peers reach `member`.
+    pub fn peer_url(&self, member: &MemberSpec) -> PeerUrl {
+        PeerUrl::https(Host::Ip(member.address), self.etcd.peer_port)
+    }
+
+    /// Resolves relative local paths against `base`, the directory of the cluster file.
+    pub fn resolve_paths(&mut self, base: &Path) {
+        let ca = self.pki.ca.iter_mut();
+        let ca = ca.flat_map(|ca| [&mut ca.cert, &mut ca.key]);
+        let ca = ca.filter(|path| node_path(path).is_none());
+        let roots = self.members.iter_mut().filter_map(|m| m.root.as_mut());
+        let templates = self.pki.templates.as_mut();
+        for path in [&mut self.pki.dir]
+            .into_iter()
+            .chain(ca)
+            .chain(roots)
+            .chain(templates)
+        {
+            *path = base.join(path.strip_prefix(".").unwrap_or(path));
+        }
+    }
+}
+
+/// Splits a path such as `m1:/etc/hosts` into node and path. Returns `None` for a local path.
+pub fn node_path(path: &Path) -> Option<(NodeName, &Path)> {
+    let (name, on_host) = path.to_str()?.split_once(':')?;
+    let name = name.parse().ok()?;
+    on_host.starts_with('/').then(|| (name, Path::new(on_host)))
+}
+
+impl MemberSpec {
+    /// A member with the roles that `topology` gives it, and nothing else declared.
+    pub fn new(name: NodeName, address: IpAddr, topology: Topology) -> Self {
+        Self {
+            name,
+            address,
+            extra_addresses: Vec::new(),
+            extra_names: Vec::new(),
+            etcd_name: None,
+            roles: topology.default_roles(),
+            topology: None,
+            root: None,
+            ssh: None,
+        }
+    }
+
+    /// The member's name in etcd.
+    pub fn etcd_name(&self) -> &str {
+        self.etcd_name.as_deref().unwrap_or(self.name.as_str())
+    }
+
+    /// True for a node that runs neither etcd nor a control plane.
+    pub fn is_worker(&self) -> bool {
+        self.roles.contains(&Role::Worker)
+    }
+
+    /// The host's root directory as seen from here: `/` for this host.
+    pub fn root(&self) -> &Path {
+        self.root.as_deref().unwrap_or(Path::new("/"))
+    }
+
+    /// Every address of the host, the advertised one first.
+    pub fn addresses(&self) -> impl Iterator<Item = IpAddr> + '_ {
+        std::iter::once(self.address).chain(self.extra_addresses.iter().copied())
+    }
+}

@@ -1,0 +1,357 @@
+//! Renders the commented cluster file that `etcdha init` writes. Fields that have their default
+//! value are commented out.
+//!
+//! Invariant: parsing the output yields the same spec.
+
+use std::fmt::{Display, Write as _};
+use std::path::Path;
+
+use super::cluster::{ClusterSpec, MemberSpec};
+use super::etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
+use super::pki::PkiSpec;
+use super::{API_VERSION, KIND, render_frontend, render_kubernetes};
+
+impl ClusterSpec {
+    /// Renders the spec as a commented cluster file.
+    pub fn render(&self) -> String {
+        let mut text = Text::default();
+        text.line(
+            "# What etcdha manages. etcdha config check checks this file, etcdha config schema",
+        );
+        text.line("# describes every field. Commented lines show defaults.");
+        text.line(format!("apiVersion: {API_VERSION}"));
+        text.line(format!("kind: {KIND}"));
+        text.line(format!("name: {}", scalar(&self.name)));
+        text.heading("stacked: etcd is a static pod on every control plane node; external: hosts of its own.");
+        text.line(format!("topology: {}", self.topology.as_str()));
+        text.heading("What every etcd member shares.");
+        text.line("etcd:");
+        etcd(&mut text, &self.etcd);
+        members(&mut text, self);
+        pki(&mut text, &self.pki);
+        remaining_sections(&mut text, self);
+        text.0
+    }
+}
+
+/// The file under construction.
+#[derive(Default)]
+pub(super) struct Text(String);
+
+impl Text {
+    pub(super) fn line(&mut self, line: impl Display) {
+        // Writing to a string does not fail.
+        let _ = writeln!(self.0, "{line}");
+    }
+
+    pub(super) fn into_string(self) -> String {
+        self.0
+    }
+
+    /// Writes an empty line and a comment.
+    pub(super) fn heading(&mut self, comment: &str) {
+        self.line(format_args!("\n# {comment}"));
+    }
+
+    /// Writes a comment inside a section.
+    pub(super) fn note(&mut self, comment: &str) {
+        self.line(format_args!("  # {comment}"));
+    }
+
+    /// Writes a field of a section, commented out if it has its default value.
+    pub(super) fn field(&mut self, key: &str, value: impl Display, is_default: bool) {
+        let comment_prefix = if is_default { "# " } else { "" };
+        self.line(format_args!("  {comment_prefix}{key}: {value}"));
+    }
+
+    /// Writes a field that has no default, or a commented-out example if it is unset.
+    pub(super) fn optional(&mut self, key: &str, value: Option<impl Display>, example: &str) {
+        match value {
+            Some(value) => self.field(key, value, false),
+            None => self.field(key, example, true),
+        }
+    }
+
+    /// Writes `extraArgs`, or a commented-out example if there are none.
+    pub(super) fn extra_args(&mut self, args: &[ExtraArg], example: &str) {
+        if args.is_empty() {
+            self.field("extraArgs", example, true);
+            return;
+        }
+        self.line("  extraArgs:");
+        for arg in args {
+            let (name, value) = (scalar(&arg.name), scalar(&arg.value));
+            self.line(format_args!("    - {{name: {name}, value: {value}}}"));
+        }
+    }
+}
+
+fn etcd(text: &mut Text, etcd: &EtcdSpec) {
+    let defaults = EtcdSpec::for_version(etcd.version.clone());
+    text.note("The release that runs. Flags and probes follow it.");
+    text.field("version", &etcd.version, false);
+    text.field("image", scalar(&etcd.image), etcd.image == defaults.image);
+    text.field(
+        "dataDir",
+        path(&etcd.data_dir),
+        etcd.data_dir == defaults.data_dir,
+    );
+    text.field(
+        "clientPort",
+        etcd.client_port,
+        etcd.client_port == defaults.client_port,
+    );
+    text.field(
+        "peerPort",
+        etcd.peer_port,
+        etcd.peer_port == defaults.peer_port,
+    );
+    text.field(
+        "metricsPort",
+        etcd.metrics_port,
+        etcd.metrics_port == defaults.metrics_port,
+    );
+    text.field(
+        "snapshotCount",
+        etcd.snapshot_count,
+        etcd.snapshot_count == defaults.snapshot_count,
+    );
+    text.note("Maximum size of the database; etcd's own default is 2Gi.");
+    text.optional(
+        "quotaBackendBytes",
+        etcd.quota_backend_bytes.map(size),
+        "8Gi",
+    );
+    text.note("Token of a new cluster; the default is its name.");
+    text.optional(
+        "clusterToken",
+        etcd.cluster_token.as_deref().map(scalar),
+        "prod-2",
+    );
+    text.note("More flags of etcd. They override etcdha's own.");
+    text.extra_args(
+        &etcd.extra_args,
+        "[{name: auto-compaction-retention, value: \"8\"}]",
+    );
+    resources(text, &etcd.resources);
+    service(text, &etcd.service);
+}
+
+fn service(text: &mut Text, service: &ServiceSpec) {
+    let comment_prefix = if *service == ServiceSpec::default() {
+        "# "
+    } else {
+        ""
+    };
+    text.note("The systemd unit of each member in an external topology.");
+    text.line(format_args!("  {comment_prefix}service:"));
+    for (key, path) in [
+        ("unit", &service.unit),
+        ("environmentFile", &service.environment_file),
+        ("binary", &service.binary),
+    ] {
+        text.line(format_args!(
+            "  {comment_prefix}  {key}: {}",
+            self::path(path)
+        ));
+    }
+    text.line(format_args!(
+        "  {comment_prefix}  user: {}",
+        scalar(&service.user)
+    ));
+    text.line(format_args!(
+        "  {comment_prefix}  manage: {}",
+        service.manage
+    ));
+}
+
+/// Formats whole gibibytes with `Gi` for readability, and other sizes in bytes.
+fn size(bytes: u64) -> String {
+    const GIB: u64 = 1 << 30;
+    if bytes.is_multiple_of(GIB) {
+        format!("{}Gi", bytes / GIB)
+    } else {
+        bytes.to_string()
+    }
+}
+
+fn resources(text: &mut Text, resources: &Resources) {
+    let defaults = Resources::default();
+    let comment_prefix = if *resources == defaults { "# " } else { "" };
+    text.line(format_args!("  {comment_prefix}resources:"));
+    for (key, list) in [
+        ("requests", &resources.requests),
+        ("limits", &resources.limits),
+    ] {
+        text.line(format_args!("  {comment_prefix}  {key}: {}", amounts(list)));
+    }
+}
+
+fn amounts(list: &ResourceList) -> String {
+    let pair = |key: &str, value: &Option<String>| {
+        value
+            .as_ref()
+            .map(|value| format!("{key}: {}", scalar(value)))
+    };
+    let pairs = [pair("cpu", &list.cpu), pair("memory", &list.memory)];
+    let pairs: Vec<_> = pairs.into_iter().flatten().collect();
+    format!("{{{}}}", pairs.join(", "))
+}
+
+fn members(text: &mut Text, spec: &ClusterSpec) {
+    text.heading(
+        "The nodes, each with the address it advertises. Optional: extraAddresses, extraNames,",
+    );
+    text.line(
+        "# roles, topology, and etcdName if the member's name in etcd differs. For a host other than this",
+    );
+    text.line("# machine, set ssh: root@ADDRESS, or root: to where its root directory is mounted.");
+    if spec.members.is_empty() {
+        text.line("members: []");
+        return;
+    }
+    text.line("members:");
+    for member in &spec.members {
+        self::member(text, spec, member);
+    }
+}
+
+fn member(text: &mut Text, spec: &ClusterSpec, member: &MemberSpec) {
+    text.line(format_args!("  - name: {}", scalar(member.name.as_str())));
+    text.line(format_args!(
+        "    address: {}",
+        scalar(&member.address.to_string())
+    ));
+    if !member.extra_addresses.is_empty() {
+        let addresses = member.extra_addresses.iter().map(ToString::to_string);
+        text.line(format_args!("    extraAddresses: {}", list(addresses)));
+    }
+    if !member.extra_names.is_empty() {
+        text.line(format_args!(
+            "    extraNames: {}",
+            list(&member.extra_names)
+        ));
+    }
+    if let Some(name) = &member.etcd_name {
+        text.line(format_args!("    etcdName: {}", scalar(name)));
+    }
+    if let Some(topology) = member.topology {
+        text.line(format_args!("    topology: {}", topology.as_str()));
+    }
+    if member.roles != spec.topology_of(member).default_roles() {
+        let roles = member.roles.iter().map(|role| role.as_str());
+        text.line(format_args!("    roles: {}", list(roles)));
+    }
+    if let Some(root) = &member.root {
+        text.line(format_args!("    root: {}", path(root)));
+    }
+    if let Some(ssh) = &member.ssh {
+        text.line(format_args!("    ssh: {}", scalar(ssh)));
+    }
+}
+
+fn pki(text: &mut Text, pki: &PkiSpec) {
+    let defaults = PkiSpec::default();
+    text.heading("Certificates. Directories are relative to this file.");
+    text.line("pki:");
+    text.note("Where etcdha keeps the CA, and each node's files in nodes/NAME.");
+    text.field("dir", path(&pki.dir), pki.dir == defaults.dir);
+    text.note("Where the certificates are on each host.");
+    text.field(
+        "hostDir",
+        path(&pki.host_dir),
+        pki.host_dir == defaults.host_dir,
+    );
+    text.note("File names: kubeadm (etcd/server.crt) or cfssl (server.pem).");
+    text.field("layout", pki.layout.as_str(), pki.layout == defaults.layout);
+    text.note("An existing CA to adopt. Without one, etcdha makes it.");
+    let ca = pki.ca.as_ref();
+    let ca = ca.map(|ca| format!("{{cert: {}, key: {}}}", path(&ca.cert), path(&ca.key)));
+    text.optional("ca", ca, "{cert: ca.crt, key: ca.key}");
+    text.note("A directory with cfssl's files (ca-config.json …) in place of the built-in ones.");
+    text.optional(
+        "templates",
+        pki.templates.as_deref().map(path),
+        "pki-templates",
+    );
+    let algorithm = pki.key_algorithm.unwrap_or_default();
+    text.field("keyAlgorithm", algorithm, pki.key_algorithm.is_none());
+    text.optional(
+        "leafValidity",
+        pki.leaf_validity.as_deref().map(scalar),
+        "5y",
+    );
+    text.optional("caValidity", pki.ca_validity.as_deref().map(scalar), "10y");
+    text.note("DNS names and addresses added to every server and peer certificate.");
+    let names = (!pki.extra_names.is_empty()).then(|| list(&pki.extra_names));
+    text.optional("extraNames", names, "[etcd.example.com]");
+    text.field("includeVip", pki.include_vip, !pki.include_vip);
+}
+
+fn remaining_sections(text: &mut Text, spec: &ClusterSpec) {
+    render_kubernetes::kubernetes(text, spec);
+    render_frontend::section(text, &spec.frontend);
+    let ssh = [("user", &spec.ssh.user), ("command", &spec.ssh.command)];
+    let fields = ssh.map(|(key, value)| Some(format!("{key}: {}", scalar(value.as_ref()?))));
+    let fields: Vec<_> = fields.into_iter().flatten().collect();
+    if !fields.is_empty() {
+        text.heading(
+            "For all hosts with ssh: the login where a host's names none, and another client.",
+        );
+        text.line(format_args!("ssh: {{{}}}", fields.join(", ")));
+    }
+}
+
+pub(super) fn list<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> String {
+    let items: Vec<_> = items
+        .into_iter()
+        .map(|item| scalar(item.as_ref()))
+        .collect();
+    format!("[{}]", items.join(", "))
+}
+
+fn path(path: &Path) -> String {
+    scalar(&path.display().to_string())
+}
+
+/// Formats `text` as a YAML scalar that round-trips: plain if that is unambiguous, otherwise in
+/// double quotes.
+pub(super) fn scalar(text: &str) -> String {
+    let harmless = |byte: u8| byte.is_ascii_alphanumeric() || b"/._-+@".contains(&byte);
+    let colon = text.bytes().zip(text.bytes().skip(1));
+    // A colon is harmless between two harmless characters, as in an image or an IPv6 address.
+    let colons = colon
+        .filter(|(byte, _)| *byte == b':')
+        .all(|(_, next)| harmless(next) || next == b':');
+    let starts = text
+        .bytes()
+        .next()
+        .is_some_and(|byte| byte.is_ascii_alphanumeric() || byte == b'/');
+    let plain = starts
+        && colons
+        && !text.ends_with(':')
+        && text.bytes().all(|byte| harmless(byte) || byte == b':')
+        && !matches!(
+            text.to_ascii_lowercase().as_str(),
+            "null" | "true" | "false"
+        );
+    if plain { text.to_owned() } else { quoted(text) }
+}
+
+fn quoted(text: &str) -> String {
+    let mut quoted = String::from('"');
+    for c in text.chars() {
+        match c {
+            '"' => quoted.push_str("\\\""),
+            '\\' => quoted.push_str("\\\\"),
+            ' '..='~' => quoted.push(c),
+            c if c.is_alphanumeric() => quoted.push(c),
+            // Writing to a string does not fail.
+            c => {
+                let _ = write!(quoted, "\\U{:08x}", u32::from(c));
+            }
+        }
+    }
+    quoted.push('"');
+    quoted
+}

@@ -1,0 +1,95 @@
+//! Decodes text files that users edit: UTF-8, or UTF-16 as written by Windows programs.
+//!
+//! YAML allows both and distinguishes them by the byte order mark (YAML 1.2.2, section 5.2).
+//! Without one, UTF-8 is assumed, as in the kubelet and kubectl.
+
+use std::borrow::Cow;
+
+/// The bytes are not valid UTF-8 or UTF-16.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("invalid text at byte {offset}")]
+pub struct InvalidText {
+    /// The offset of the first invalid byte.
+    pub offset: usize,
+}
+
+/// Decodes text and strips its byte order mark.
+///
+/// # Errors
+/// [`InvalidText`].
+pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, InvalidText> {
+    match bytes {
+        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes).map(Cow::Owned),
+        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes).map(Cow::Owned),
+        _ => {
+            let text = std::str::from_utf8(bytes).map_err(|error| InvalidText {
+                offset: error.valid_up_to(),
+            })?;
+            Ok(Cow::Borrowed(text.strip_prefix('\u{feff}').unwrap_or(text)))
+        }
+    }
+}
+
+fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, InvalidText> {
+    let (pairs, odd) = bytes.as_chunks::<2>();
+    let mut text = String::with_capacity(bytes.len() / 2);
+    let mut offset = 2;
+    for character in char::decode_utf16(pairs.iter().copied().map(unit)) {
+        let character = character.map_err(|_| InvalidText { offset })?;
+        offset += 2 * character.len_utf16();
+        text.push(character);
+    }
+    if odd.is_empty() {
+        Ok(text)
+    } else {
+        Err(InvalidText { offset })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn utf16_bytes(text: &str, mark: [u8; 2], bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        let units = text.encode_utf16().flat_map(bytes);
+        mark.into_iter().chain(units).collect()
+    }
+
+    proptest! {
+        #[test]
+        fn every_encoding_round_trips(text in "[^\u{feff}]\\PC{0,20}") {
+            for bytes in [
+                text.clone().into_bytes(),
+                format!("\u{feff}{text}").into_bytes(),
+                utf16_bytes(&text, [0xff, 0xfe], u16::to_le_bytes),
+                utf16_bytes(&text, [0xfe, 0xff], u16::to_be_bytes),
+            ] {
+                prop_assert_eq!(decode_text(&bytes).unwrap(), text.as_str());
+            }
+        }
+
+        #[test]
+        fn no_bytes_panic(bytes in proptest::collection::vec(any::<u8>(), 0..20)) {
+            let _ = decode_text(&bytes);
+            let _ = decode_text(&[&[0xff, 0xfe], bytes.as_slice()].concat());
+        }
+    }
+
+    #[test]
+    fn invalid_text_is_reported_with_its_offset() {
+        for (bytes, offset) in [
+            (&b"name: \xff"[..], 6),
+            // Half a code unit, and an unpaired surrogate.
+            (b"\xff\xfea\0b", 4),
+            (b"\xfe\xff\0a\xd8\x3d\0b", 4),
+        ] {
+            assert_eq!(
+                decode_text(bytes),
+                Err(InvalidText { offset }),
+                "{bytes:x?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Rules that apply to every certificate and CRL regardless of its use: validity period, strength,
+//! well-formed fields and revocation.
+
+use std::collections::HashMap;
+
+use super::finding::{FileLocation, Findings};
+use super::names::date;
+use super::pairs::{LocatedCert, Node};
+use super::rule::Rule;
+use super::tree::CheckRequest;
+use crate::inspect::{
+    Contents, CrlFacts, Curve, ExtensionFacts, KeyFamily, Material, Revocation, SerialNumber,
+    ValidityStatus,
+};
+
+/// The shortest RSA key that NIST (SP 800-57) and the CA/Browser Forum accept; etcd accepts
+/// shorter.
+const MIN_RSA_BITS: usize = 2048;
+
+/// Runs the rules on every certificate, request and revocation list.
+pub(super) fn check(node: &Node<'_>, request: &CheckRequest, findings: &mut Findings) {
+    let crls: Vec<IndexedCrl<'_>> = crls(node);
+    for cert in node.certificates() {
+        lifetime(&cert, request, findings);
+        strength(&cert, findings);
+        dns_names(cert.at, &cert.facts.extensions, findings);
+        if !cert.facts.extensions.unknown_critical.is_empty() {
+            let message = format!(
+                "it carries a critical extension that etcd's TLS library does not know: {}",
+                cert.facts.extensions.unknown_critical.join(", ")
+            );
+            let fix = "reissue it without that extension".to_owned();
+            findings.error(Rule::UnknownCritical, cert.at, message, fix);
+        }
+        negative_serial(&cert, findings);
+        revoked(&cert, &crls, findings);
+    }
+    for IndexedCrl { at, crl, .. } in crls {
+        if crl.is_stale(request.now) {
+            let next = crl.next_update.map(date).unwrap_or_default();
+            let message = format!("the next CRL was due on {next}");
+            let fix = "make a new one: etcdha certs revoke".to_owned();
+            findings.warning(Rule::StaleCrl, at, message, fix);
+        }
+    }
+    for parsed in &node.files {
+        let items = parsed.contents.iter().flat_map(Contents::readable);
+        for item in items {
+            if let Material::Request(facts) = &item.material {
+                let at = node.at(&parsed.file.path, None);
+                dns_names(at, &facts.extensions, findings);
+            }
+        }
+    }
+}
+
+/// A CRL indexed by serial number, because public CAs have long CRLs and trees many certificates.
+struct IndexedCrl<'a> {
+    at: FileLocation<'a>,
+    crl: &'a CrlFacts,
+    entries: HashMap<&'a SerialNumber, &'a Revocation>,
+}
+
+impl<'a> IndexedCrl<'a> {
+    fn new(at: FileLocation<'a>, crl: &'a CrlFacts) -> Self {
+        let entries = crl.revoked.iter().rev();
+        let entries = entries.map(|entry| (&entry.serial, entry)).collect();
+        Self { at, crl, entries }
+    }
+}
+
+fn crls<'a>(node: &'a Node<'_>) -> Vec<IndexedCrl<'a>> {
+    let with_path = |parsed: &'a super::pairs::ParsedFile<'_>| {
+        let at = node.at(&parsed.file.path, None);
+        let contents = parsed.contents.iter();
+        contents.flat_map(move |contents| contents.crls().map(move |crl| IndexedCrl::new(at, crl)))
+    };
+    node.files.iter().flat_map(with_path).collect()
+}
+
+fn lifetime(cert: &LocatedCert<'_>, request: &CheckRequest, findings: &mut Findings) {
+    let facts = cert.facts;
+    let renew = if facts.is_ca() {
+        "rotate the CA: trust old and new, reissue all leaves, then drop the old one"
+    } else {
+        "etcdha certs renew"
+    };
+    let until = date(facts.not_after);
+    match facts.validity_at(request.now) {
+        ValidityStatus::NotYetValid => {
+            let message = format!(
+                "it is valid from {}, and now it is {}",
+                facts.not_before, request.now
+            );
+            let fix = "correct this host's clock, or wait".to_owned();
+            findings.error(Rule::NotYetValid, cert.at, message, fix);
+        }
+        ValidityStatus::Expired { days_ago } => {
+            let message = format!("it expired on {until}, {} ago", days(days_ago));
+            findings.error(Rule::Expired, cert.at, message, renew.to_owned());
+        }
+        ValidityStatus::Valid { days_left } if days_left < request.warn_days => {
+            let message = format!("it expires on {until}, in {}", days(days_left));
+            findings.warning(Rule::ExpiresSoon, cert.at, message, renew.to_owned());
+        }
+        ValidityStatus::Valid { .. } => {}
+    }
+}
+
+fn days(count: i64) -> String {
+    match count {
+        0 => "less than a day".to_owned(),
+        1 => "1 day".to_owned(),
+        count => format!("{count} days"),
+    }
+}
+
+fn strength(cert: &LocatedCert<'_>, findings: &mut Findings) {
+    let facts = cert.facts;
+    let key = &facts.public_key;
+    let reissue = || "reissue it with ECDSA P-256 or RSA 2048: etcdha certs renew".to_owned();
+    match (&key.algorithm, key.bits) {
+        (KeyFamily::Rsa, Some(bits)) if bits < MIN_RSA_BITS => {
+            let message =
+                format!("its key is RSA with {bits} bits, expected {MIN_RSA_BITS} at least");
+            findings.error(Rule::WeakKey, cert.at, message, reissue());
+        }
+        (KeyFamily::Other(_) | KeyFamily::Ecdsa(Curve::Other(_)), _) => {
+            let message = format!(
+                "its key is {key}, expected RSA, ECDSA on P-256, P-384 or P-521, or Ed25519"
+            );
+            findings.error(Rule::UnusableKey, cert.at, message, reissue());
+        }
+        _ => {}
+    }
+    let algorithm = &facts.signature.algorithm;
+    if algorithm.is_weak() {
+        // A root's self-signature is never verified, so that case is only a warning.
+        let message = format!("it is signed by {algorithm}, expected SHA-256 or better");
+        if facts.self_signed && facts.is_ca() {
+            let fix = "replace the CA at its next rotation".to_owned();
+            findings.warning(Rule::WeakSignature, cert.at, message, fix);
+        } else {
+            findings.error(Rule::WeakSignature, cert.at, message, reissue());
+        }
+    }
+}
+
+/// Reports invalid DNS names. Since Go 1.24.8 and 1.25.2, one such name invalidates the whole
+/// certificate; earlier releases just never match it.
+fn dns_names(at: FileLocation<'_>, extensions: &ExtensionFacts, findings: &mut Findings) {
+    const REFUSED: &str =
+        "etcd and Kubernetes built with Go 1.24.8 or later refuse the whole certificate";
+    let names = &extensions.names.dns;
+    if names.iter().any(|name| name.trim().is_empty()) {
+        let message = format!("one of its DNS names is empty, \"\" was listed in hosts: {REFUSED}");
+        let fix = "remove \"\" from hosts and reissue it: etcdha certs renew".to_owned();
+        findings.error(Rule::EmptyName, at, message, fix);
+    }
+    let malformed = |name: &&String| {
+        let bare = name.strip_suffix('.').unwrap_or(name);
+        let is_label = |label: &str| (1..=63).contains(&label.len());
+        !name.trim().is_empty() && (bare.len() > 253 || !bare.split('.').all(is_label))
+    };
+    for name in names.iter().filter(malformed) {
+        let message = format!(
+            "its DNS name {name:?} is invalid, expected labels of 1 to 63 characters between dots: \
+             {REFUSED}"
+        );
+        let fix = "correct it in hosts and reissue it: etcdha certs renew".to_owned();
+        findings.error(Rule::MalformedName, at, message, fix);
+    }
+}
+
+/// RFC 5280 section 4.1.2.2 requires a positive serial number, but the Windows CA and some
+/// libraries write negative ones.
+fn negative_serial(cert: &LocatedCert<'_>, findings: &mut Findings) {
+    if !cert.facts.serial.is_negative() {
+        return;
+    }
+    let message = format!(
+        "its serial number {} is negative: etcd and Kubernetes built with Go 1.23 or later refuse it",
+        cert.facts.serial
+    );
+    let fix = if cert.facts.is_ca() {
+        "replace the CA by one with a positive serial number, before the next upgrade"
+    } else {
+        "reissue it, before the next upgrade: etcdha certs renew"
+    };
+    findings.error(Rule::NegativeSerial, cert.at, message, fix.to_owned());
+}
+
+fn revoked(cert: &LocatedCert<'_>, crls: &[IndexedCrl<'_>], findings: &mut Findings) {
+    for IndexedCrl { at, crl, entries } in crls {
+        let Some(entry) = entries.get(&cert.facts.serial) else {
+            continue;
+        };
+        let reason = entry
+            .reason
+            .map(|reason| format!(" ({reason})"))
+            .unwrap_or_default();
+        let issuer_note = if crl.issuer.der == cert.facts.issuer.der {
+            String::new()
+        } else {
+            format!(
+                ", a list of another CA ({}), but etcd compares serial numbers only",
+                crl.issuer.text
+            )
+        };
+        let message = format!(
+            "serial {} was revoked on {}{reason} by {}{issuer_note}",
+            entry.serial,
+            date(entry.revoked_at),
+            at.path.display()
+        );
+        // A thief of the key could use a new certificate too, since etcd presents it to everyone.
+        let fix = "issue a new one with a new key: etcdha certs renew --new-key".to_owned();
+        findings.error(Rule::Revoked, cert.at, message, fix);
+    }
+}

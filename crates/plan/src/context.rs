@@ -1,0 +1,186 @@
+//! The context in which steps run: nodes, etcd, the CA.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_clients::s3::S3Access;
+use etcdha_host::files::FileError;
+use etcdha_host::node::{LocalNode, receipts_on};
+use etcdha_host::{parallel_map, remote, stat};
+use etcdha_pki::CertificateAuthority;
+
+use super::engine::{Events, Executor, Progress};
+use super::receipt::Receipt;
+use super::remote_steps;
+use super::step::{Outcome, Step, StepError};
+use super::steps::restore_data_dir;
+use super::steps::{Action, RestoreDataDir, etcd_failure};
+use super::verify_rollback::{self, NotServing};
+
+/// Everything that applying a plan needs.
+#[derive(Debug, Default)]
+pub struct Context {
+    /// The nodes that steps name.
+    pub nodes: Vec<LocalNode>,
+    /// How to reach etcd.
+    pub access: Option<ClusterAccess>,
+    /// How to reach the snapshot store.
+    pub store: Option<S3Access>,
+    /// The CA that signs, once loaded or made.
+    pub authority: Option<CertificateAuthority>,
+    /// The directory for backups of replaced files, on their own node and outside any manifest
+    /// directory.
+    pub backup_dir: PathBuf,
+    /// The decoded snapshot to restore, if that is not the file named in the step.
+    pub snapshot: Option<Arc<File>>,
+    /// True after a restore of this run has failed, and has cleaned up after itself.
+    pub restore_failed: bool,
+    /// Since when the most recently started learner is known to be connected to its peers.
+    pub connected_since: Option<tokio::time::Instant>,
+    /// The identity of each node's root directory when a step first used it.
+    pub roots: Mutex<BTreeMap<PathBuf, Directory>>,
+}
+
+/// Identifies a directory by device and inode number.
+type Directory = (u64, u64);
+
+impl Context {
+    pub(super) fn node(&self, name: &str) -> Result<&LocalNode, StepError> {
+        let found = self.nodes.iter().find(|node| node.name.as_str() == name);
+        let node = found
+            .ok_or_else(|| StepError::Missing(format!("node {name} is not known to this run")))?;
+        self.ensure_same_root(node)?;
+        Ok(node)
+    }
+
+    /// Fails if the node's root was unmounted. The files below the mount point are not the node's,
+    /// so nothing there shows that a step was undone or that a file is missing.
+    fn ensure_same_root(&self, node: &LocalNode) -> Result<(), StepError> {
+        let now = stat::at(&node.root).ok().flatten();
+        let now = now.map(|found| (found.device, found.inode));
+        let mut roots = self.roots.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = match now {
+            Some(now) => Some(*roots.entry(node.root.clone()).or_insert(now)),
+            None => roots.get(&node.root).copied(),
+        };
+        if now == first {
+            Ok(())
+        } else {
+            Err(StepError::PreconditionFailed {
+                what: format!("the root directory of {}", node.name),
+                expected: "the one that this run began with".into(),
+                found: "another: its mount or connection has ended".into(),
+            })
+        }
+    }
+
+    pub(super) fn access(&self) -> Result<&ClusterAccess, StepError> {
+        let missing = || StepError::Missing("this run has no access to etcd".into());
+        self.access.as_ref().ok_or_else(missing)
+    }
+
+    pub(super) fn store(&self) -> Result<&S3Access, StepError> {
+        let missing = || StepError::Missing("this run has no access to a store".into());
+        self.store.as_ref().ok_or_else(missing)
+    }
+}
+
+impl Context {
+    /// True if this same restore has already been done and no etcd has used the directory since.
+    ///
+    /// # Errors
+    /// A file can't be read.
+    pub fn is_restored(&self, on: &str, params: &RestoreDataDir) -> Result<bool, StepError> {
+        match self.agent_for_node(on)? {
+            Some(host) => self.is_restored_remote(&host, on, params),
+            None => restore_data_dir::is_restored(self, on, params),
+        }
+    }
+
+    /// True if the separate WAL directory holds only what a killed restore to `data_dir` put there.
+    /// The next restore removes that before it starts. Paths are local.
+    ///
+    /// # Errors
+    /// A file can't be read.
+    pub fn is_unfinished_log(data_dir: &Path, wal_dir: &Path) -> Result<bool, FileError> {
+        remote_steps::is_unfinished_log_remote(data_dir, wal_dir)
+            .unwrap_or_else(|| restore_data_dir::is_unfinished_log(data_dir, wal_dir))
+    }
+
+    /// Removes the leftovers of killed restores to this directory.
+    ///
+    /// # Errors
+    /// A file can't be removed.
+    pub fn clean_up_restore(&self, on: &str, params: &RestoreDataDir) -> Result<(), StepError> {
+        match self.agent_for_node(on)? {
+            Some(host) => self.clean_up_remote(&host, on, params),
+            None => restore_data_dir::clean_up(self, on, params),
+        }
+    }
+}
+
+impl Executor for Context {
+    fn receipts_of_hosts(&self) -> Vec<PathBuf> {
+        let roots = self.nodes.iter().map(|node| &node.root);
+        let remote_roots: BTreeSet<_> = roots
+            .filter(|root| remote::host_of(root).is_some())
+            .collect();
+        remote_roots
+            .into_iter()
+            .map(|root| receipts_on(root))
+            .collect()
+    }
+
+    async fn execute(
+        &mut self,
+        step: &Step,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        if let Some(host) = self.agent_for_step(step)? {
+            let done = self.execute_remote(host, step, progress).await;
+            self.restore_failed = done.is_err();
+            return done;
+        }
+        step.action.run(self, &step.on, progress).await
+    }
+
+    async fn execute_all(&mut self, steps: &[Step]) -> Vec<Result<Outcome, StepError>> {
+        // Calls to a host block their thread.
+        let (runtime, all) = (tokio::runtime::Handle::current(), &*self);
+        parallel_map(steps, |step| {
+            let mut own = Self {
+                nodes: vec![all.node(&step.on)?.clone()],
+                backup_dir: all.backup_dir.clone(),
+                ..Self::default()
+            };
+            runtime.block_on(Box::pin(own.execute(step, &drop)))
+        })
+    }
+
+    async fn undo(&mut self, step: &Step, outcome: &Outcome) -> Result<(), StepError> {
+        if let Some(host) = self.agent_for_step(step)?
+            && !(self.restore_failed && matches!(step.action, Action::RestoreDataDir(_)))
+        {
+            return self.undo_remote(&host, step, outcome);
+        }
+        step.action.undo(self, &step.on, outcome).await
+    }
+
+    async fn verify_rollback(
+        &mut self,
+        receipt: &Receipt,
+        undone: &[usize],
+        events: &dyn Events,
+    ) -> Vec<NotServing> {
+        let mut down = verify_rollback::wait(self.access.as_ref(), receipt, undone, events).await;
+        for member in &mut down {
+            if let Some(reason) = self.node(&member.node).ok().and_then(etcd_failure) {
+                member.why = format!("{}; etcd logged: {reason}", member.why);
+            }
+        }
+        down
+    }
+}

@@ -1,0 +1,420 @@
+//! Applies a plan step by step, and rolls back when a step fails.
+//!
+//! A signal ends the run wherever it waits; the receipt then shows the step as started, and running
+//! the command again finishes the job.
+//!
+//! Invariant: the engine decides nothing about etcd. It only maintains the order, the receipt and
+//! the rollback rule: undo in reverse order, and stop at the first step that is irreversible or
+//! fails to undo, because it depends on the steps before it. In a plan that rolls back per host, it
+//! depends only on earlier steps of the same host, and the other hosts continue.
+
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::path::{Path, PathBuf};
+
+use super::journal::Journal;
+use super::receipt::{Receipt, ReceiptError, StepRecord, StepState};
+use super::step::{Outcome, Reversibility, Step, StepError};
+use super::verify_rollback::NotServing;
+
+/// Executes single steps; [`super::Context`] is the implementation that accesses files and etcd.
+pub trait Executor {
+    /// Executes a step. Must be idempotent.
+    fn execute(
+        &mut self,
+        step: &Step,
+        progress: &dyn Fn(Progress),
+    ) -> impl Future<Output = Result<Outcome, StepError>>;
+
+    /// Executes independent steps of different hosts, each to completion. The results are in input
+    /// order.
+    fn execute_all(
+        &mut self,
+        steps: &[Step],
+    ) -> impl Future<Output = Vec<Result<Outcome, StepError>>> {
+        async move {
+            let mut results = Vec::new();
+            for step in steps {
+                results.push(self.execute(step, &drop).await);
+            }
+            results
+        }
+    }
+
+    /// Returns the directories on hosts that get a copy of this run's receipt, for other operators.
+    fn receipts_of_hosts(&self) -> Vec<PathBuf> {
+        Vec::new()
+    }
+
+    /// Undoes a step. Must be harmless if there is nothing to undo. For an irreversible step that
+    /// started but did not succeed, this succeeds only if the step took no effect.
+    fn undo(
+        &mut self,
+        step: &Step,
+        outcome: &Outcome,
+    ) -> impl Future<Output = Result<(), StepError>>;
+
+    /// Waits for the members that were restarted by undoing the steps with these numbers, and
+    /// returns those that don't serve.
+    fn verify_rollback(
+        &mut self,
+        _receipt: &Receipt,
+        _undone: &[usize],
+        _events: &dyn Events,
+    ) -> impl Future<Output = Vec<NotServing>> {
+        async { Vec::new() }
+    }
+}
+
+/// The progress of a running step.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Progress {
+    /// Units done so far.
+    pub done: u64,
+    /// Total units; 0 if unknown.
+    pub total: u64,
+    /// What is happening.
+    pub message: String,
+}
+
+impl Progress {
+    /// Progress that has no amount.
+    pub(crate) fn note(message: impl Into<String>) -> Self {
+        Self {
+            done: 0,
+            total: 0,
+            message: message.into(),
+        }
+    }
+}
+
+/// Receives progress events while a plan runs.
+pub trait Events {
+    /// A step has started.
+    fn started(&self, index: usize, step: &Step);
+    /// A step reports progress.
+    fn progress(&self, index: usize, progress: Progress);
+    /// A step has succeeded.
+    fn done(&self, index: usize, step: &Step, outcome: &Outcome);
+    /// A step has failed.
+    fn failed(&self, index: usize, step: &Step, error: &StepError);
+    /// A step is being undone.
+    fn undoing(&self, index: usize, step: &Step);
+    /// A step could not be undone, so the steps before it stay in effect.
+    fn undo_failed(&self, index: usize, step: &Step, error: &StepError);
+    /// A rollback waits for members, for at most this many seconds.
+    fn awaiting_members(&self, _seconds: u64) {}
+    /// The plan continues, although its receipt can no longer be written.
+    fn receipt_failed(&self, _error: &ReceiptError) {}
+}
+
+/// A plan that was applied completely.
+#[derive(Debug)]
+pub struct Applied {
+    /// Where the receipt is.
+    pub receipt_path: PathBuf,
+    /// The outcome of each step.
+    pub outcomes: Vec<Outcome>,
+}
+
+/// A plan that could not be applied completely.
+#[derive(Debug, thiserror::Error)]
+#[expect(clippy::large_enum_variant, reason = "a run fails at most once")]
+pub enum Failure {
+    /// A step failed, and the plan was rolled back as far as possible.
+    #[error("step {number} ({what}) failed")]
+    Step {
+        /// The step's number, from 1.
+        number: usize,
+        /// The step.
+        what: String,
+        /// The cause.
+        #[source]
+        error: StepError,
+        /// Numbers of the steps that were undone.
+        undone: Vec<usize>,
+        /// What the undone steps have left in place, such as new certificates.
+        kept: Vec<&'static str>,
+        /// Numbers of the steps that are still in effect or could not be undone.
+        remaining: Vec<usize>,
+        /// Hosts that the rollback had to skip.
+        stuck: BTreeSet<String>,
+        /// Members that don't serve after the rollback.
+        not_serving: Vec<NotServing>,
+        /// Where the receipt is.
+        receipt_path: PathBuf,
+    },
+    /// The receipt could not be created, so no step was started.
+    #[error("failed to write the receipt")]
+    Receipt(#[from] ReceiptError),
+}
+
+/// The result of a rollback.
+#[derive(Debug, Default)]
+pub struct RolledBack {
+    /// Numbers of the steps that were undone.
+    pub undone: Vec<usize>,
+    /// Numbers of those that are still in effect.
+    pub remaining: Vec<usize>,
+    /// Hosts that had to be skipped.
+    pub stuck: BTreeSet<String>,
+    /// Members that don't serve afterwards.
+    pub not_serving: Vec<NotServing>,
+    /// Why the receipt could not be updated, if so.
+    pub receipt_error: Option<ReceiptError>,
+}
+
+/// Applies the receipt's plan.
+///
+/// # Errors
+/// [`Failure`], which tells what was undone and what remains.
+pub async fn apply(
+    receipt: Receipt,
+    receipts: &Path,
+    executor: &mut impl Executor,
+    events: &dyn Events,
+) -> Result<Applied, Failure> {
+    let mut journal = Journal::begin(receipt, receipts, executor.receipts_of_hosts())?;
+    let (plan, mut first) = (journal.receipt.plan.clone(), 0);
+    while first < plan.steps.len() {
+        let steps = plan.batch(first);
+        if let Err((index, error)) =
+            execute_batch(&mut journal, first, steps, executor, events).await
+        {
+            return Err(fail_and_roll_back(journal, index, error, executor, events).await);
+        }
+        first += steps.len();
+    }
+    journal.end("done");
+    if let Some(error) = &journal.write_error {
+        events.receipt_failed(error);
+    }
+    let records = journal.receipt.steps.iter();
+    let outcomes = records.map(|record| record.outcome.clone()).collect();
+    Ok(Applied {
+        receipt_path: journal.path,
+        outcomes,
+    })
+}
+
+/// Executes steps in parallel and records their results. Returns the first failure.
+async fn execute_batch(
+    journal: &mut Journal,
+    first: usize,
+    steps: &[Step],
+    executor: &mut impl Executor,
+    events: &dyn Events,
+) -> Result<(), (usize, StepError)> {
+    let indices = first..first + steps.len();
+    if let Err(error) = journal.mark_all(indices.clone(), StepState::Started)
+        && let Err(error) = continue_without_receipt(journal, error, events)
+    {
+        journal.receipt.steps[indices].fill(StepRecord::default());
+        return Err((first, error));
+    }
+    for (index, step) in indices.clone().zip(steps) {
+        events.started(index, step);
+    }
+    let report = |progress| events.progress(first, progress);
+    let results = match steps {
+        [step] => vec![executor.execute(step, &report).await],
+        _ => executor.execute_all(steps).await,
+    };
+    let mut first_failure = Ok(());
+    for ((index, step), result) in indices.zip(steps).zip(results) {
+        match record(journal, index, result, events) {
+            Ok(()) => events.done(index, step, &journal.receipt.steps[index].outcome),
+            Err(error) => {
+                events.failed(index, step, &error);
+                first_failure = first_failure.and(Err((index, error)));
+            }
+        }
+    }
+    first_failure
+}
+
+fn record(
+    journal: &mut Journal,
+    index: usize,
+    result: Result<Outcome, StepError>,
+    events: &dyn Events,
+) -> Result<(), StepError> {
+    journal.receipt.steps[index].outcome = result.inspect_err(|error| {
+        journal.set_error(index, error_chain(error));
+        journal.mark_best_effort(index, StepState::Failed);
+    })?;
+    journal
+        .mark(index, StepState::Done)
+        .or_else(|error| continue_without_receipt(journal, error, events))
+}
+
+/// Decides whether to continue without a receipt. After an irreversible step, finishing is safer
+/// than stopping half-way: two voters are worse than one or three.
+fn continue_without_receipt(
+    journal: &Journal,
+    error: ReceiptError,
+    events: &dyn Events,
+) -> Result<(), StepError> {
+    let mut steps = journal
+        .receipt
+        .steps
+        .iter()
+        .zip(&journal.receipt.plan.steps);
+    let is_past_irreversible = steps.any(|(record, step)| {
+        record.state == StepState::Done
+            && matches!(step.action.reversibility(), Reversibility::Irreversible(_))
+    });
+    if !is_past_irreversible {
+        return Err(error.into());
+    }
+    events.receipt_failed(&error);
+    Ok(())
+}
+
+/// Rolls back after a failed step, and builds the failure report.
+async fn fail_and_roll_back(
+    mut journal: Journal,
+    failed: usize,
+    error: StepError,
+    executor: &mut impl Executor,
+    events: &dyn Events,
+) -> Failure {
+    let step = journal.receipt.plan.steps[failed].clone();
+    let mut stuck = BTreeSet::new();
+    let undone = undo_steps(&mut journal, 0, &mut stuck, executor, events).await;
+    let remaining = journal.receipt.in_effect();
+    journal.end(if remaining.is_empty() {
+        "failed, undone"
+    } else {
+        "failed, partly applied"
+    });
+    let not_serving = executor
+        .verify_rollback(&journal.receipt, &undone, events)
+        .await;
+    Failure::Step {
+        number: failed + 1,
+        what: step.action.to_string(),
+        error,
+        kept: kept(&journal.receipt, &undone),
+        undone,
+        remaining,
+        stuck,
+        not_serving,
+        receipt_path: journal.path,
+    }
+}
+
+/// Rolls back the steps in an earlier run's receipt, but none before the step `end`: the current
+/// state depends on those. Steps on the hosts in `stuck` are skipped, too.
+pub async fn roll_back(
+    receipt: Receipt,
+    path: PathBuf,
+    end: usize,
+    mut stuck: BTreeSet<String>,
+    executor: &mut impl Executor,
+    events: &dyn Events,
+) -> RolledBack {
+    let mut journal = Journal::reopen(receipt, path, executor.receipts_of_hosts());
+    let undone = undo_steps(&mut journal, end, &mut stuck, executor, events).await;
+    let remaining = journal.receipt.in_effect();
+    journal.end(if remaining.is_empty() {
+        "undone"
+    } else {
+        "partly undone"
+    });
+    let not_serving = executor
+        .verify_rollback(&journal.receipt, &undone, events)
+        .await;
+    RolledBack {
+        undone,
+        remaining,
+        stuck,
+        not_serving,
+        receipt_error: journal.write_error,
+    }
+}
+
+/// Undoes started steps in reverse order, until one is irreversible or fails to undo. If the plan
+/// allows it, the host of such a step is added to `stuck` and the others continue.
+async fn undo_steps(
+    journal: &mut Journal,
+    end: usize,
+    stuck: &mut BTreeSet<String>,
+    executor: &mut impl Executor,
+    events: &dyn Events,
+) -> Vec<usize> {
+    let mut undone = Vec::new();
+    let per_host = journal.receipt.plan.rolls_back_per_host();
+    for index in (end..journal.receipt.steps.len()).rev() {
+        let record = journal.receipt.steps[index].clone();
+        if !record.state.has_begun() {
+            continue;
+        }
+        let step = journal.receipt.plan.steps[index].clone();
+        // An irreversible step may have taken effect although it failed, because a response can be
+        // lost. The executor finds out.
+        let is_reversible = match step.action.reversibility() {
+            Reversibility::NotNeeded => continue,
+            Reversibility::Irreversible(_) if record.state == StepState::Done => break,
+            Reversibility::Irreversible(_) => false,
+            Reversibility::Exact | Reversibility::BestEffort(_) => true,
+        };
+        match step.host() {
+            Some(host) if stuck.contains(host) && is_reversible => continue,
+            None if !stuck.is_empty() && is_reversible => break,
+            _ => {}
+        }
+        if is_reversible {
+            events.undoing(index, &step);
+        }
+        match executor.undo(&step, &record.outcome).await {
+            Ok(()) if is_reversible => {
+                journal.mark_best_effort(index, StepState::Undone);
+                undone.push(index + 1);
+            }
+            Ok(()) => journal.mark_best_effort(index, StepState::Undone),
+            Err(error) => {
+                events.undo_failed(index, &step, &error);
+                let state = if is_reversible {
+                    record.state
+                } else {
+                    StepState::Started
+                };
+                journal.mark_undo_failed(index, state, &error_chain(&error));
+                let Some(host) = step.host().filter(|_| per_host && is_reversible) else {
+                    break;
+                };
+                stuck.insert(host.to_owned());
+            }
+        }
+    }
+    undone
+}
+
+/// Returns what the undone steps have left in place.
+fn kept(receipt: &Receipt, undone: &[usize]) -> Vec<&'static str> {
+    let of_step = |number: &usize| match receipt.plan.steps[number - 1].action.reversibility() {
+        Reversibility::BestEffort(what) if what.ends_with("kept") || what.contains(" stays ") => {
+            Some(what)
+        }
+        _ => None,
+    };
+    let mut kept: Vec<_> = undone.iter().rev().filter_map(of_step).collect();
+    kept.dedup();
+    kept
+}
+
+/// Formats an error and its sources on one line.
+pub(super) fn error_chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(inner) = source {
+        text.push_str(": ");
+        text.push_str(&inner.to_string());
+        source = inner.source();
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests;

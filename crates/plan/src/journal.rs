@@ -1,0 +1,305 @@
+//! Maintains the receipt of a run in progress.
+//!
+//! Invariant: space for the receipt's largest possible size is reserved before the first step. So a
+//! disk that fills up during the run never leaves a cluster between two states because the receipt
+//! can't be written.
+
+use std::io::ErrorKind;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::reserved::ReservedFile;
+use etcdha_host::{files, parallel_map, remote};
+use etcdha_model::without_private_keys;
+use jiff::Timestamp;
+
+use super::receipt::{RECEIPT_MODE, Receipt, ReceiptError, StepState};
+use super::step::Step;
+
+/// Most bytes by which a step's record grows: two timestamps, an outcome, and an error of
+/// [`LONGEST_ERROR`].
+const STEP_BYTES: usize = 2048;
+
+/// Most bytes that the record of a file adds, besides its path and that of its backup.
+const FILE_BYTES: usize = 512;
+
+/// Errors are truncated to this length; the full text has been printed.
+const LONGEST_ERROR: usize = 1000;
+
+/// A receipt and its file.
+pub(super) struct Journal {
+    pub(super) receipt: Receipt,
+    pub(super) path: PathBuf,
+    reserved: Option<ReservedFile>,
+    /// Directories on hosts that get a copy, for operators who work from another machine.
+    copies: Vec<PathBuf>,
+    /// Why the file is out of date, if it is.
+    pub(super) write_error: Option<ReceiptError>,
+}
+
+impl Journal {
+    /// Writes the first version, and reserves space for all later ones.
+    pub(super) fn begin(
+        receipt: Receipt,
+        receipts: &Path,
+        copies: Vec<PathBuf>,
+    ) -> Result<Self, ReceiptError> {
+        files::ensure_dir(receipts, 0o700)?;
+        let path = receipts.join(receipt.file_name());
+        let text = receipt.encode(&path)?;
+        let size = text.len() + max_growth(&receipt.plan.steps, receipts);
+        let reserved = ReservedFile::create(&path, &text, size, RECEIPT_MODE)?;
+        Ok(Self {
+            receipt,
+            path,
+            reserved: Some(reserved),
+            copies,
+            write_error: None,
+        })
+    }
+
+    /// Continues the receipt of an earlier run.
+    pub(super) fn reopen(receipt: Receipt, path: PathBuf, copies: Vec<PathBuf>) -> Self {
+        Self {
+            receipt,
+            path,
+            reserved: None,
+            copies,
+            write_error: None,
+        }
+    }
+
+    /// Records a step's state.
+    pub(super) fn mark(&mut self, index: usize, state: StepState) -> Result<(), ReceiptError> {
+        self.mark_all(index..index + 1, state)
+    }
+
+    /// Records the state of steps that run in parallel.
+    pub(super) fn mark_all(
+        &mut self,
+        indices: Range<usize>,
+        state: StepState,
+    ) -> Result<(), ReceiptError> {
+        let now = Timestamp::now();
+        for record in &mut self.receipt.steps[indices] {
+            record.state = state;
+            match state {
+                StepState::Started => record.started_at = Some(now),
+                _ => record.finished_at = Some(now),
+            }
+        }
+        // Skip the copy for `Done`: the next update carries that state, too.
+        if state != StepState::Done {
+            self.copy_to_hosts();
+        }
+        self.store()
+    }
+
+    /// Records a step's state during a rollback, which a write error must never stop.
+    pub(super) fn mark_best_effort(&mut self, index: usize, state: StepState) {
+        self.write_error = self.mark(index, state).err();
+    }
+
+    /// Records that a step could not be undone, or that it is unknown whether it took effect.
+    pub(super) fn mark_undo_failed(&mut self, index: usize, state: StepState, why: &str) {
+        self.set_error(index, format!("undo: {why}"));
+        self.receipt.steps[index].state = state;
+        self.copy_to_hosts();
+        self.write_error = self.store().err();
+    }
+
+    /// Stores why a step failed, or why it could not be undone.
+    pub(super) fn set_error(&mut self, index: usize, text: impl AsRef<str>) {
+        let mut text = without_private_keys(text.as_ref()).into_owned();
+        if text.len() > LONGEST_ERROR {
+            let end = (0..=LONGEST_ERROR)
+                .rev()
+                .find(|&end| text.is_char_boundary(end));
+            text.truncate(end.unwrap_or(0));
+            text.push('…');
+        }
+        self.receipt.steps[index].error = Some(text);
+    }
+
+    /// Records the run's result.
+    pub(super) fn end(&mut self, result: &str) {
+        self.receipt.result = Some(result.to_owned());
+        self.copy_to_hosts();
+        self.write_error = self.store().err();
+        let Some(reserved) = self.reserved.take() else {
+            return;
+        };
+        reserved.release();
+        if self.write_error.is_none() {
+            // Rewrite it without the padding. If that fails, the padded file says the same.
+            let _ = self.receipt.store(&self.path);
+        }
+    }
+
+    /// Copies the version that is about to be written here to the hosts. A host that fails is
+    /// skipped from then on: the run does not depend on it.
+    fn copy_to_hosts(&mut self) {
+        self.receipt.revision += 1;
+        if self.copies.is_empty() {
+            return;
+        }
+        let (name, text) = (self.receipt.file_name(), self.receipt.encode(&self.path));
+        let Ok(text) = text else { return };
+        let write = |place: &PathBuf| {
+            files::ensure_dir(place, 0o700)?;
+            files::write_atomic(&place.join(&name), &text, RECEIPT_MODE)
+        };
+        let copies = std::mem::take(&mut self.copies);
+        for written in parallel_map(copies, |place| write(&place).map(|()| place)) {
+            match written {
+                Ok(place) => self.copies.push(place),
+                // An unreachable host was reported when the run began, or will be by the step that
+                // needs it.
+                Err(error) if error.source.kind() == ErrorKind::NotConnected => {}
+                Err(error) => {
+                    let host =
+                        remote::host_of(&error.path).map(|(host, _)| host.name().to_string());
+                    let host = host.unwrap_or_default();
+                    tracing::warn!("{host} has no copy of the receipt: {}", error.source);
+                }
+            }
+        }
+    }
+
+    fn store(&mut self) -> Result<(), ReceiptError> {
+        let text = self.receipt.encode(&self.path)?;
+        if let Some(mut reserved) = self.reserved.take() {
+            if reserved.write(&text).is_ok() {
+                self.reserved = Some(reserved);
+                return Ok(());
+            }
+            // The file system can't exchange names: fall back to ordinary atomic writes.
+            reserved.release();
+        }
+        Ok(files::write_atomic(&self.path, &text, RECEIPT_MODE)?)
+    }
+}
+
+/// Bytes by which the receipt of these steps can grow.
+fn max_growth(steps: &[Step], receipts: &Path) -> usize {
+    let copy = receipts.as_os_str().len();
+    let file = |path: &Path| FILE_BYTES + 2 * path.as_os_str().len() + copy;
+    let files = |step: &Step| -> usize {
+        let written = step.action.written().into_iter();
+        written.map(file).sum()
+    };
+    steps.iter().map(|step| STEP_BYTES + files(step)).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+    use crate::step::{CreatedFile, FileBackup, Outcome, Plan, ReplacedFile};
+    use crate::steps::{Action, LeafIssue, MakeLeaves};
+    use crate::transient::Transient;
+
+    const LEAVES: usize = 30;
+
+    fn leaf(number: usize) -> LeafIssue {
+        let place = format!("/etc/kubernetes/pki/a-directory-of-a-long-name/{number}");
+        LeafIssue {
+            on: "a-node-of-a-long-name.example.com".into(),
+            node: "m1".into(),
+            kind: "server".into(),
+            cert_path: format!("{place}.crt").into(),
+            key_path: format!("{place}.key").into(),
+            replace: true,
+            keeps_key: false,
+            expect: None,
+            subject: String::new(),
+            names: vec![],
+            profile: String::new(),
+            key_algorithm: etcdha_model::KeyAlgorithm::EcdsaP256,
+            order: Transient::default(),
+        }
+    }
+
+    /// A plan with the step whose record grows most.
+    fn receipt() -> Receipt {
+        let steps = vec![Step {
+            on: "all".into(),
+            action: Action::MakeLeaves(MakeLeaves {
+                leaves: (0..LEAVES).map(leaf).collect(),
+            }),
+            voters: None,
+        }];
+        let plan = Plan {
+            command: "certs renew".into(),
+            hosts_at_once: false,
+            headline: String::new(),
+            steps,
+            checked: vec![],
+            notes: vec![],
+        };
+        Receipt::new(plan, vec![], "/".into(), Timestamp::UNIX_EPOCH)
+    }
+
+    /// Every pair was replaced, keys as well.
+    fn outcome(backups: &Path) -> Outcome {
+        let copy = |path: &Path| {
+            let name = path.file_name().unwrap().display().to_string();
+            backups.join(format!("{name}.{}", "0".repeat(16)))
+        };
+        let replaced = (0..LEAVES).map(leaf).flat_map(|leaf| {
+            [leaf.cert_path, leaf.key_path].map(|path| ReplacedFile {
+                on: leaf.on.clone(),
+                before: FileBackup {
+                    backup: copy(&path),
+                    mode: 0o640,
+                    uid: u32::MAX,
+                    gid: u32::MAX,
+                },
+                path,
+                sha256: "0".repeat(64),
+            })
+        });
+        Outcome::Files {
+            created: vec![CreatedFile {
+                on: "m1".into(),
+                path: "/x".into(),
+                sha256: "0".repeat(64),
+            }],
+            replaced: replaced.collect(),
+            notes: vec![],
+        }
+    }
+
+    #[test]
+    fn the_largest_receipt_fits_the_reserved_space_and_is_private() {
+        let dir = tempfile::tempdir().unwrap();
+        let receipts = dir.path().join("receipts");
+        let mut journal = Journal::begin(receipt(), &receipts, Vec::new()).unwrap();
+        let reserved = || fs::metadata(receipts.join(receipt().file_name())).unwrap();
+        let size = reserved().len();
+        journal.mark(0, StepState::Started).unwrap();
+        assert_eq!(reserved().mode() & 0o777, 0o600);
+        journal.receipt.steps[0].outcome = outcome(&dir.path().join("backups"));
+        journal.set_error(0, format!("x{}", "é".repeat(10_000)));
+        journal.mark(0, StepState::Failed).unwrap();
+        // An ordinary atomic write would need new space.
+        assert!(journal.reserved.is_some());
+        assert_eq!((reserved().len(), reserved().mode() & 0o777), (size, 0o600));
+        let found = Receipt::load(&journal.path).unwrap();
+        assert_eq!(found, journal.receipt);
+        assert!(found.steps[0].error.as_ref().unwrap().ends_with("é…"));
+        journal.end("failed, undone");
+        assert!(reserved().len() < size && journal.write_error.is_none());
+    }
+
+    #[test]
+    fn a_receipt_that_outgrows_its_reserved_space_is_still_written() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut journal = Journal::begin(receipt(), dir.path(), Vec::new()).unwrap();
+        journal.receipt.arguments = vec!["x".repeat(1 << 20)];
+        journal.mark(0, StepState::Done).unwrap();
+        assert_eq!(Receipt::load(&journal.path).unwrap(), journal.receipt);
+    }
+}

@@ -1,0 +1,44 @@
+//! Plans, their steps, and the engine that applies them.
+//!
+//! A plan is data: it is printed, saved in a receipt and applied, and applying decides nothing that
+//! the plan doesn't say. Secrets are generated while applying, so a plan or a receipt never
+//! contains one.
+
+mod apiserver;
+mod context;
+mod engine;
+mod journal;
+mod poll;
+mod receipt;
+mod remote_keys;
+mod remote_steps;
+mod step;
+mod steps;
+mod transient;
+mod verify_rollback;
+
+pub use apiserver::{ApiserverTarget, CredentialFiles, EtcdUse};
+pub use context::Context;
+pub use engine::{Applied, Events, Executor, Failure, Progress, RolledBack, apply, roll_back};
+pub use receipt::{ClusterRecord, MemberRecord, Receipt, ReceiptError, StepRecord, StepState};
+pub use remote_keys::use_remote_keys;
+pub use remote_steps::{AgentState, client_writes};
+pub use step::{
+    CreatedFile, FileBackup, Outcome, Plan, ReplacedFile, Reversibility, Step, StepError,
+    VotersAfter,
+};
+pub use steps::VerifyNoWrites;
+pub use steps::{
+    Action, AddLearner, CaIssue, CaTarget, ChangeKernel, ChownFiles, CopyCrl, CrlParams, CrlWrite,
+    DataSwap, EmptyDir, FileExpectation, InitialPeer, InstallCa, JoinTarget, LeafIssue, LeafParams,
+    MARK, MakeLeaves, MakeRequests, MoveLeader, OwnerIds, PlaceCertificates, PrepareDataDir,
+    Promote, REMOVED, ReadyPair, RemoveDir, RemoveFile, RemoveMember, RemoveSnapshot, RemoveUpload,
+    Repoint, RequestIssue, RequestSign, RestartMember, RestoreDataDir, RestoreMark,
+    RestoredCluster, RestoredMember, RetireMember, SET_ASIDE, SetKernel, SetKubeadmState,
+    SetService, SignParams, StageData, StartPod, StartService, StopPod, StopService, Supervisor,
+    SwapPaths, TargetDir, UpdateKubeadmConfig, UpdateMember, VerifyMembers, VerifyRestored,
+    VerifyWriteThrough, WaitApiserver, WaitCaughtUp, WaitPublished, WaitRestored, WaitStarted,
+    WaitStopped, WaitTried, WriteFile,
+};
+pub use steps::{CopySecret, FirstSnapshot, InstallProgram, WaitFrontend};
+pub use transient::Transient;

@@ -1,0 +1,267 @@
+//! The record of an applied plan: its steps, which of them ran and when, and their outcomes.
+//!
+//! Written before and after each step, so that after a kill the file says at most one step less
+//! than what happened. It holds no secret: plans contain none.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files::{self, FileError};
+use etcdha_host::machine;
+use etcdha_host::trust::{self, InsecurePermissions};
+use etcdha_model::{ClusterSpec, NodeName};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::step::{Outcome, Plan, Reversibility};
+
+/// Mode of receipts.
+pub(super) const RECEIPT_MODE: u32 = 0o600;
+
+/// A receipt on disk.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Receipt {
+    /// `etcdha.dev/v1`.
+    pub api_version: String,
+    /// `Receipt`.
+    pub kind: String,
+    /// The version of etcdha that wrote it.
+    pub etcdha: String,
+    /// When the plan was started.
+    pub started_at: Timestamp,
+    /// The command line, without the program's name and without secrets.
+    pub arguments: Vec<String>,
+    /// True if `arguments` also holds the flags that came from environment variables.
+    #[serde(default)]
+    pub includes_variables: bool,
+    /// The directory the command ran in.
+    pub directory: PathBuf,
+    /// The machine that it ran on; absent in receipts of 0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub machine: Option<String>,
+    /// Incremented with each write, so that the later of two copies can be identified.
+    #[serde(default)]
+    pub revision: u64,
+    /// The cluster that was to be changed; absent if only the operator's own files were, and in
+    /// receipts of 0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<ClusterRecord>,
+    /// Names of the locks that the run held. Undoing it takes the same locks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub locks: Vec<String>,
+    /// How it ended; absent while it runs or after a kill.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub result: Option<String>,
+    /// The plan.
+    pub plan: Plan,
+    /// One record per step.
+    pub steps: Vec<StepRecord>,
+}
+
+/// Which cluster a plan was made for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ClusterRecord {
+    /// Its name in the cluster file.
+    pub name: String,
+    /// The nodes that the file named.
+    pub members: Vec<MemberRecord>,
+}
+
+/// A node of that cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MemberRecord {
+    /// Its name.
+    pub name: NodeName,
+    /// The address it advertises.
+    pub address: IpAddr,
+}
+
+impl ClusterRecord {
+    /// The cluster that a file declares.
+    pub fn of(spec: &ClusterSpec) -> Self {
+        let members = spec.members.iter().map(|member| MemberRecord {
+            name: member.name.clone(),
+            address: member.address,
+        });
+        Self {
+            name: spec.name.clone(),
+            members: members.collect(),
+        }
+    }
+}
+
+/// The state and result of a step.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StepRecord {
+    /// Its state.
+    pub state: StepState,
+    /// When it began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub started_at: Option<Timestamp>,
+    /// When it ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finished_at: Option<Timestamp>,
+    /// Its outcome, which is needed to undo it.
+    #[serde(default)]
+    pub outcome: Outcome,
+    /// Why it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+/// The state of a step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum StepState {
+    /// Not started.
+    #[default]
+    Pending,
+    /// Started; after a kill it may or may not have taken effect.
+    Started,
+    /// Finished.
+    Done,
+    /// Ended with an error.
+    Failed,
+    /// Rolled back.
+    Undone,
+}
+
+/// Why a receipt can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum ReceiptError {
+    /// It can't be read or written.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// Another user could have written it.
+    #[error(transparent)]
+    InsecurePermissions(#[from] InsecurePermissions),
+    /// It is not an etcdha receipt.
+    #[error("{path} is not a receipt: {reason}", path = path.display())]
+    Unreadable {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong.
+        reason: String,
+    },
+}
+
+impl StepState {
+    /// True if the step may have had an effect.
+    pub fn has_begun(self) -> bool {
+        matches!(self, Self::Started | Self::Done | Self::Failed)
+    }
+
+    /// True if the step has finished successfully.
+    pub fn is_done(self) -> bool {
+        self == Self::Done
+    }
+}
+
+impl Receipt {
+    /// Creates a receipt for `plan`.
+    pub fn new(plan: Plan, arguments: Vec<String>, directory: PathBuf, now: Timestamp) -> Self {
+        Self {
+            api_version: "etcdha.dev/v1".into(),
+            kind: "Receipt".into(),
+            etcdha: env!("CARGO_PKG_VERSION").into(),
+            started_at: now,
+            arguments,
+            includes_variables: true,
+            directory,
+            machine: Some(machine::name()).filter(|name| !name.is_empty()),
+            revision: 0,
+            cluster: None,
+            locks: Vec::new(),
+            result: None,
+            steps: vec![StepRecord::default(); plan.steps.len()],
+            plan,
+        }
+    }
+
+    /// The file name: sorts by time and says what was done.
+    pub fn file_name(&self) -> String {
+        let time = self.started_at.strftime("%Y-%m-%dT%H-%M-%S%.3fZ");
+        let words = self.plan.command.split_whitespace();
+        let words: Vec<_> = words.map(|word| word.trim_start_matches('-')).collect();
+        format!("{time}-{}.json", words.join("-"))
+    }
+
+    /// Serializes the receipt.
+    pub(super) fn encode(&self, path: &Path) -> Result<Vec<u8>, ReceiptError> {
+        serde_json::to_vec_pretty(self).map_err(|error| ReceiptError::Unreadable {
+            path: path.to_owned(),
+            reason: error.to_string(),
+        })
+    }
+
+    /// Writes the receipt atomically, with mode 0600.
+    pub fn store(&self, path: &Path) -> Result<(), ReceiptError> {
+        Ok(files::write_atomic(
+            path,
+            &self.encode(path)?,
+            RECEIPT_MODE,
+        )?)
+    }
+
+    /// Reads a receipt that will be acted on. Fails if another user could have written it, because
+    /// its contents decide what is done to files and members.
+    pub fn load_trusted(path: &Path) -> Result<Self, ReceiptError> {
+        trust::ensure_trusted(path)?;
+        Self::load(path)
+    }
+
+    /// Reads a receipt.
+    pub fn load(path: &Path) -> Result<Self, ReceiptError> {
+        let bytes = files::read(path)?;
+        let fail = |reason: String| ReceiptError::Unreadable {
+            path: path.to_owned(),
+            reason,
+        };
+        let receipt: Self =
+            serde_json::from_slice(&bytes).map_err(|error| fail(error.to_string()))?;
+        if receipt.kind != "Receipt" || receipt.api_version != "etcdha.dev/v1" {
+            return Err(fail(format!(
+                "found {} {}",
+                receipt.api_version, receipt.kind
+            )));
+        }
+        if receipt.steps.len() != receipt.plan.steps.len() {
+            return Err(fail("its records do not match its steps".into()));
+        }
+        Ok(receipt)
+    }
+
+    /// True if the run started on the machine of this name, which therefore has its local files.
+    pub fn is_from(&self, machine: &str) -> bool {
+        self.machine.as_deref().is_none_or(|known| known == machine)
+    }
+
+    /// Numbers of the steps that are still in effect.
+    pub fn in_effect(&self) -> Vec<usize> {
+        let numbered = self.steps.iter().zip(&self.plan.steps).enumerate();
+        let in_effect = numbered.filter(|(_, (record, step))| {
+            let reversibility = step.action.reversibility();
+            let has_begun = match record.state {
+                StepState::Started | StepState::Done => true,
+                StepState::Failed => matches!(
+                    reversibility,
+                    Reversibility::Exact | Reversibility::BestEffort(_)
+                ),
+                StepState::Pending | StepState::Undone => false,
+            };
+            has_begun
+                && record.outcome != Outcome::Unchanged
+                && reversibility != Reversibility::NotNeeded
+        });
+        in_effect.map(|(index, _)| index + 1).collect()
+    }
+
+    /// True if the run has recorded no result.
+    pub fn is_unfinished(&self) -> bool {
+        self.result.is_none()
+    }
+}

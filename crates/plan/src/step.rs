@@ -1,0 +1,316 @@
+//! Plans, steps, their outcomes and their errors.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use etcdha_model::{MemberId, NodeName};
+use serde::{Deserialize, Serialize};
+
+use super::steps::Action;
+
+/// An ordered list of steps, with the results of the preflight checks.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Plan {
+    /// The command that made it, such as `member add`.
+    pub command: String,
+    /// One line: the plan's purpose and the cluster's state.
+    pub headline: String,
+    /// The steps, in order.
+    pub steps: Vec<Step>,
+    /// True if hosts can run in parallel: no step depends on another host's, nor on etcd or the CA.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hosts_at_once: bool,
+    /// The checks that passed.
+    pub checked: Vec<String>,
+    /// What the operator should know before confirming.
+    pub notes: Vec<String>,
+}
+
+impl Plan {
+    /// True if there is nothing to do.
+    pub fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    /// Returns the steps from `first` on that run in parallel. Each host's steps stay in order.
+    pub(super) fn batch(&self, first: usize) -> &[Step] {
+        let (rest, mut hosts) = (&self.steps[first..], BTreeSet::new());
+        let fits = |step: &&Step| {
+            (self.hosts_at_once || hosts.is_empty()) && hosts.insert(step.on.clone())
+        };
+        &rest[..rest.iter().take_while(fits).count()]
+    }
+
+    /// True if each host can be rolled back whatever becomes of the others. That holds for a
+    /// restore: members with old and with restored data have different cluster IDs and reject each
+    /// other, so at most one of the two clusters has a quorum.
+    pub fn rolls_back_per_host(&self) -> bool {
+        let swaps = |step: &Step| matches!(step.action, Action::SwapData(_));
+        self.hosts_at_once || self.steps.iter().any(swaps)
+    }
+
+    /// Every node that the steps change something on, and `all` if a step concerns the cluster.
+    pub fn nodes(&self) -> BTreeSet<&str> {
+        self.steps.iter().flat_map(Step::nodes).collect()
+    }
+}
+
+/// One change or one wait.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Step {
+    /// The node it happens on, or `all`.
+    pub on: String,
+    /// What is done.
+    pub action: Action,
+    /// The voting members after this step, if membership matters.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub voters: Option<VotersAfter>,
+}
+
+impl Step {
+    /// The host of a step that changes one host only.
+    pub fn host(&self) -> Option<&str> {
+        match self.nodes()[..] {
+            [host] if host != "all" => Some(host),
+            _ => None,
+        }
+    }
+
+    fn nodes(&self) -> Vec<&str> {
+        let named = self.action.nodes();
+        if named.is_empty() {
+            vec![self.on.as_str()]
+        } else {
+            named
+        }
+    }
+}
+
+/// The voting members after a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct VotersAfter {
+    /// How many vote.
+    pub voters: usize,
+    /// How many may fail.
+    pub tolerates: usize,
+}
+
+/// To what extent a step can be undone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reversibility {
+    /// It changes nothing.
+    NotNeeded,
+    /// The previous state is restored.
+    Exact,
+    /// Something may remain; the text says what.
+    BestEffort(&'static str),
+    /// It can't be undone; the text says what to do instead.
+    Irreversible(&'static str),
+}
+
+impl fmt::Display for Reversibility {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotNeeded => write!(f, "-"),
+            Self::Exact => write!(f, "exact"),
+            Self::BestEffort(what) => write!(f, "{what}"),
+            Self::Irreversible(instead) => write!(f, "none: {instead}"),
+        }
+    }
+}
+
+/// The result of a finished step, with the data needed to undo it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum Outcome {
+    /// Nothing to remember.
+    #[default]
+    Plain,
+    /// A file was created.
+    Created {
+        /// SHA-256 of what was written, so that undoing never removes something else.
+        sha256: String,
+    },
+    /// A file was replaced, and the old one backed up.
+    Replaced {
+        /// Where the old contents are, on the same node.
+        backup: PathBuf,
+        /// SHA-256 of what was written.
+        sha256: String,
+    },
+    /// Nothing had to be changed.
+    Unchanged,
+    /// Several files were created.
+    CreatedFiles {
+        /// The files, in the order of writing.
+        paths: Vec<PathBuf>,
+        /// Deviations from what was requested.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        notes: Vec<String>,
+    },
+    /// Files were written, and those they replaced were backed up.
+    Files {
+        /// Files that did not exist before.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        created: Vec<CreatedFile>,
+        /// Files that replaced others.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        replaced: Vec<ReplacedFile>,
+        /// Deviations from what was requested.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        notes: Vec<String>,
+    },
+    /// A member was restored.
+    Restored {
+        /// The HashKV that it will report.
+        hash_kv: u32,
+        /// The revision of that hash.
+        revision: i64,
+    },
+    /// A learner was added.
+    Learner {
+        /// Its id.
+        id: MemberId,
+    },
+    /// Something was measured; the text is for people.
+    Noted {
+        /// What was found.
+        text: String,
+    },
+}
+
+impl Outcome {
+    /// Returns the path of the backup, for a step that replaced one file.
+    pub fn backup(&self) -> Option<&Path> {
+        match self {
+            Self::Replaced { backup, .. } => Some(backup),
+            Self::Files { replaced, .. } => replaced.first().map(|it| it.before.backup.as_path()),
+            _ => None,
+        }
+    }
+}
+
+/// A file that a step created.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CreatedFile {
+    /// The node.
+    pub on: String,
+    /// Its path there.
+    pub path: PathBuf,
+    /// SHA-256 of what was written, so that undoing never removes something else.
+    pub sha256: String,
+}
+
+/// A file that a step replaced.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ReplacedFile {
+    /// The node.
+    pub on: String,
+    /// Its path there.
+    pub path: PathBuf,
+    /// SHA-256 of what was written, so that undoing never overwrites something else.
+    pub sha256: String,
+    /// The backup of the old file.
+    pub before: FileBackup,
+}
+
+/// The backup of a replaced file, with the original's mode and owner. The backup itself always has
+/// mode 0600.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FileBackup {
+    /// The backup's path, on the same node.
+    pub backup: PathBuf,
+    /// The file's permission bits.
+    pub mode: u32,
+    /// Its owner.
+    pub uid: u32,
+    /// Its group.
+    pub gid: u32,
+}
+
+/// Why a step failed.
+#[derive(Debug, thiserror::Error)]
+pub enum StepError {
+    /// A file could not be read or written.
+    #[error(transparent)]
+    File(#[from] etcdha_host::files::FileError),
+    /// etcd refused or did not answer.
+    #[error(transparent)]
+    Cluster(#[from] etcdha_clients::etcd::ClusterError),
+    /// An apiserver refused or did not answer.
+    #[error(transparent)]
+    Api(#[from] etcdha_clients::apiserver::ApiError),
+    /// A key or certificate could not be made.
+    #[error(transparent)]
+    Pki(Box<dyn std::error::Error + Send + Sync>),
+    /// The snapshot could not be restored to a database.
+    #[error(transparent)]
+    Restore(#[from] etcdha_formats::snapshot::restore::RestoreError),
+    /// A snapshot store refused or did not answer.
+    #[error(transparent)]
+    Store(#[from] etcdha_clients::s3::S3Error),
+    /// The kernel's state could not be read or changed.
+    #[error(transparent)]
+    Kernel(#[from] etcdha_balancer::dataplane::DataPlaneError),
+    /// Something has changed since the plan was made.
+    #[error("{what} changed since the plan was made: expected {expected}, found {found}")]
+    PreconditionFailed {
+        /// The file or member.
+        what: String,
+        /// What the plan expected.
+        expected: String,
+        /// What is there.
+        found: String,
+    },
+    /// A wait timed out.
+    #[error("timed out after {seconds} s waiting for {what}: {last}")]
+    Timeout {
+        /// What was waited for.
+        what: String,
+        /// The timeout, in seconds.
+        seconds: u64,
+        /// What was last seen.
+        last: String,
+    },
+    /// A member was fully set up but did not start.
+    #[error("{member} did not start within {seconds} s: {last}")]
+    NotStarted {
+        /// The member.
+        member: NodeName,
+        /// How long it was waited for.
+        seconds: u64,
+        /// What was last seen.
+        last: String,
+    },
+    /// A wait for static pods timed out, with the reasons found on their hosts.
+    #[error("{error}\n{}", reasons.join("\n"))]
+    Pod {
+        /// The timeout.
+        error: Box<StepError>,
+        /// What was found, one line for each host.
+        reasons: Vec<String>,
+        /// What to do about it.
+        fixes: Vec<String>,
+    },
+    /// The receipt can't be written, so the step could not be undone later.
+    #[error("the record of this run can't be written")]
+    Record(#[from] super::receipt::ReceiptError),
+    /// This run lacks a node, a CA or access that the plan needs; also any other error that is only
+    /// a message.
+    #[error("{0}")]
+    Missing(String),
+}
+
+impl StepError {
+    /// True if etcd may answer the same request a moment later.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::Cluster(error) if error.is_transient())
+    }
+}

@@ -1,0 +1,286 @@
+//! Backs up the files that a step replaces, on their node, and restores them with their mode and
+//! owner on rollback.
+//!
+//! Invariant: a rollback removes or replaces only what the step wrote. A file that someone has
+//! changed since is left alone.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files;
+use etcdha_host::node::{LocalNode, backup_name};
+use etcdha_host::stat::{self, FileStat};
+use zeroize::Zeroizing;
+
+use super::expectation::sha256;
+use crate::context::Context;
+use crate::step::{CreatedFile, FileBackup, Outcome, ReplacedFile, StepError};
+
+/// Mode of backups, some of which hold private keys.
+const BACKUP_MODE: u32 = 0o600;
+
+/// Backs up a file that is about to be replaced; `None` if it does not exist. Call this before
+/// writing the new file.
+pub(crate) fn back_up(
+    context: &Context,
+    on: &str,
+    path: &Path,
+) -> Result<Option<FileBackup>, StepError> {
+    let node = context.node(on)?;
+    let local = node.local(path);
+    let Some(old) = files::read_optional(&local)?.map(Zeroizing::new) else {
+        return Ok(None);
+    };
+    let found = stat::require(&local)?;
+    let backup = backup_path(context, node, path, &old);
+    let copy = node.local(&backup);
+    if let Some(parent) = copy.parent() {
+        files::ensure_dir(parent, 0o700)?;
+    }
+    files::write_atomic(&copy, &old, BACKUP_MODE)?;
+    Ok(Some(FileBackup {
+        backup,
+        mode: found.mode,
+        uid: found.uid,
+        gid: found.gid,
+    }))
+}
+
+/// Saves a file that only speeds up the next attempt. Ignores a full disk, which must not stop a
+/// rollback.
+pub(super) fn save_best_effort(copy: &Path, text: &[u8]) -> Result<(), StepError> {
+    let write = || {
+        if let Some(parent) = copy.parent() {
+            files::ensure_dir(parent, 0o700)?;
+        }
+        files::write_atomic(copy, text, BACKUP_MODE)
+    };
+    match write() {
+        Err(error) if error.source.kind() == ErrorKind::StorageFull => Ok(()),
+        written => Ok(written?),
+    }
+}
+
+/// Collects the files that a step created or replaced, for its receipt.
+#[derive(Debug, Default)]
+pub(crate) struct Written {
+    /// Files that did not exist before.
+    pub(crate) created: Vec<CreatedFile>,
+    /// Files that replaced others.
+    pub(crate) replaced: Vec<ReplacedFile>,
+}
+
+impl Written {
+    /// Records that `contents` were written to `path`. `before` is the old file's backup, if any.
+    pub(crate) fn add(
+        &mut self,
+        on: &str,
+        path: &Path,
+        contents: &[u8],
+        before: Option<FileBackup>,
+    ) {
+        let (on, path, sha256) = (on.to_owned(), path.to_owned(), sha256(contents));
+        match before {
+            None => self.created.push(CreatedFile { on, path, sha256 }),
+            Some(before) => self.replaced.push(ReplacedFile {
+                on,
+                path,
+                sha256,
+                before,
+            }),
+        }
+    }
+
+    /// The outcome of a step that wrote these files.
+    pub(crate) fn outcome(self, notes: Vec<String>) -> Outcome {
+        Outcome::Files {
+            created: self.created,
+            replaced: self.replaced,
+            notes,
+        }
+    }
+}
+
+/// Restores every replaced file and removes every created one, in reverse order of writing.
+pub(crate) fn undo_writes(
+    context: &Context,
+    created: &[CreatedFile],
+    replaced: &[ReplacedFile],
+) -> Result<(), StepError> {
+    for file in replaced.iter().rev() {
+        if has_hash(context, &file.on, &file.path, &file.sha256)? {
+            restore_backup(context, &file.on, &file.path, &file.before)?;
+        }
+    }
+    for file in created.iter().rev() {
+        if has_hash(context, &file.on, &file.path, &file.sha256)? {
+            files::remove(&context.node(&file.on)?.local(&file.path))?;
+        }
+    }
+    Ok(())
+}
+
+/// True if the file still has the contents that the step wrote.
+fn has_hash(context: &Context, on: &str, path: &Path, hash: &str) -> Result<bool, StepError> {
+    let found = files::read_optional(&context.node(on)?.local(path))?.map(Zeroizing::new);
+    Ok(found.is_some_and(|found| sha256(&found) == hash))
+}
+
+/// Restores one backup, whatever is at the path now.
+pub(super) fn restore_backup(
+    context: &Context,
+    on: &str,
+    path: &Path,
+    before: &FileBackup,
+) -> Result<(), StepError> {
+    let node = context.node(on)?;
+    let old = Zeroizing::new(files::read(&node.local(&before.backup))?);
+    let local = node.local(path);
+    files::write_atomic(&local, &old, before.mode)?;
+    // Skip chown if the owner is unchanged, so that no privilege is needed.
+    let has_same_owner = |found: FileStat| (found.uid, found.gid) == (before.uid, before.gid);
+    if !stat::require(&local).is_ok_and(has_same_owner) {
+        files::chown(&local, Some(before.uid), Some(before.gid))?;
+    }
+    Ok(())
+}
+
+/// A backup's name carries its content's hash, so that a rerun never overwrites another one.
+pub(super) fn backup_path(context: &Context, node: &LocalNode, path: &Path, old: &[u8]) -> PathBuf {
+    backup_by_hash(context, node, path, &sha256(old))
+}
+
+/// As `backup_path`, given only the SHA-256 of the old contents.
+pub(super) fn backup_by_hash(
+    context: &Context,
+    node: &LocalNode,
+    path: &Path,
+    hash: &str,
+) -> PathBuf {
+    node.backups(&context.backup_dir)
+        .join(backup_name(path, hash))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::MetadataExt;
+
+    use super::*;
+    use crate::steps::expectation::FileExpectation;
+    use crate::steps::write_file::{self as node_files, WriteFile};
+
+    fn context(root: &Path) -> Context {
+        Context {
+            nodes: vec![LocalNode {
+                name: "m1".parse().unwrap(),
+                root: root.to_owned(),
+            }],
+            backup_dir: "/state/backups".into(),
+            ..Context::default()
+        }
+    }
+
+    fn file(old: &str) -> WriteFile {
+        WriteFile {
+            what: "etcd.conf".into(),
+            path: "/etc/etcd.conf".into(),
+            mode: 0o644,
+            contents: "new".into(),
+            expect: FileExpectation::of(old.as_bytes()),
+            starts: None,
+        }
+    }
+
+    fn access(path: &Path) -> (u32, u32, u32) {
+        let found = path.metadata().unwrap();
+        (found.mode() & 0o7777, found.uid(), found.gid())
+    }
+
+    #[test]
+    fn a_replaced_file_is_restored_with_its_mode_and_owner() {
+        let dir = tempfile::tempdir().unwrap();
+        let (context, path) = (context(dir.path()), dir.path().join("etc/etcd.conf"));
+        files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+        files::write_atomic(&path, b"old", 0o640).unwrap();
+        if rustix::process::geteuid().is_root() {
+            files::chown(&path, Some(7), Some(8)).unwrap();
+        }
+        let before = access(&path);
+        let outcome = node_files::write(&context, "m1", &file("old")).unwrap();
+        assert_eq!(files::read(&path).unwrap(), b"new");
+        assert_eq!(
+            access(&path),
+            (0o644, before.1, before.2),
+            "the owner stays"
+        );
+        let copy = dir.path().join("state/backups");
+        assert_eq!(access(&copy).0, 0o700);
+        let copy = copy.join(&files::list(&copy).unwrap()[0]);
+        assert_eq!(access(&copy).0, 0o600);
+
+        // Someone has changed the owner since; the receipt knows the original one.
+        if rustix::process::geteuid().is_root() {
+            files::chown(&path, Some(0), Some(0)).unwrap();
+        }
+        node_files::restore(&context, "m1", &file("old"), &outcome).unwrap();
+        assert_eq!(files::read(&path).unwrap(), b"old");
+        assert_eq!(access(&path), before);
+    }
+
+    #[test]
+    fn what_changed_since_the_plan_or_since_the_step_is_left_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let (context, path) = (context(dir.path()), dir.path().join("etc/etcd.conf"));
+        files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+        files::write_atomic(&path, b"somebody's", 0o644).unwrap();
+        let refused = node_files::write(&context, "m1", &file("old")).unwrap_err();
+        assert!(
+            matches!(refused, StepError::PreconditionFailed { .. }),
+            "{refused}"
+        );
+        assert_eq!(files::read(&path).unwrap(), b"somebody's");
+
+        let outcome = node_files::write(&context, "m1", &file("somebody's")).unwrap();
+        files::write_atomic(&path, b"edited", 0o644).unwrap();
+        node_files::restore(&context, "m1", &file("somebody's"), &outcome).unwrap();
+        assert_eq!(files::read(&path).unwrap(), b"edited");
+
+        // The same holds for a file that the step has created.
+        files::remove(&path).unwrap();
+        let new = WriteFile {
+            expect: FileExpectation::Absent,
+            ..file("")
+        };
+        let outcome = node_files::write(&context, "m1", &new).unwrap();
+        files::write_atomic(&path, b"edited", 0o644).unwrap();
+        node_files::restore(&context, "m1", &new, &outcome).unwrap();
+        assert_eq!(files::read(&path).unwrap(), b"edited");
+        files::write_atomic(&path, b"new", 0o644).unwrap();
+        node_files::restore(&context, "m1", &new, &outcome).unwrap();
+        assert!(!path.exists());
+    }
+
+    #[test]
+    fn a_file_with_a_password_is_rolled_back_from_a_receipt_without_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let (context, path) = (context(dir.path()), dir.path().join("etc/etcd.conf"));
+        files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+        files::write_atomic(&path, b"old", 0o644).unwrap();
+        let step = WriteFile {
+            contents: "password=hush".into(),
+            ..file("old")
+        };
+        let stored = serde_json::to_string(&step).unwrap();
+        assert!(!stored.contains("hush"), "{stored}");
+        let read: WriteFile = serde_json::from_str(&stored).unwrap();
+        assert!(
+            node_files::write(&context, "m1", &read).is_err(),
+            "a digest is never written"
+        );
+
+        node_files::write(&context, "m1", &step).unwrap();
+        // Killed before the outcome was recorded.
+        node_files::restore(&context, "m1", &read, &Outcome::Plain).unwrap();
+        assert_eq!(files::read(&path).unwrap(), b"old");
+    }
+}

@@ -1,0 +1,75 @@
+//! Preconditions on the files that a step changes.
+
+use std::path::Path;
+
+use etcdha_model::{RemoteKey, Sha256, recorded_sha256};
+use serde::{Deserialize, Serialize};
+
+use crate::step::StepError;
+
+/// What a step expects to find at a path.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "kebab-case")]
+pub enum FileExpectation {
+    /// No file.
+    Absent,
+    /// A file with this content.
+    Sha256 {
+        /// Lower-case hex.
+        hash: String,
+    },
+}
+
+impl FileExpectation {
+    /// Expects exactly these contents.
+    pub fn of(contents: &[u8]) -> Self {
+        Self::Sha256 {
+            hash: sha256(contents),
+        }
+    }
+
+    /// Tells whether this is the text that a step has recorded, in full or as a digest.
+    pub(crate) fn is_recorded_as(&self, recorded: &str) -> bool {
+        matches!(self, Self::Sha256 { hash } if *hash == recorded_sha256(recorded))
+    }
+}
+
+/// SHA-256 in lower-case hex.
+pub(crate) fn sha256(bytes: &[u8]) -> String {
+    if let Some(known) = RemoteKey::digest_of_file(bytes) {
+        return known;
+    }
+    Sha256::digest(bytes)
+        .iter()
+        .map(|byte| format!("{byte:02x}"))
+        .collect()
+}
+
+/// Fails if the file is not what the plan expected.
+pub(super) fn expect(
+    path: &Path,
+    expected: &FileExpectation,
+    found: Option<&[u8]>,
+) -> Result<(), StepError> {
+    let found_text = |bytes: Option<&[u8]>| {
+        bytes.map_or("no file".to_owned(), |bytes| {
+            format!("sha256 {}", sha256(bytes))
+        })
+    };
+    let expected = match expected {
+        FileExpectation::Absent if found.is_none() => return Ok(()),
+        FileExpectation::Absent => "no file".to_owned(),
+        FileExpectation::Sha256 { hash } => {
+            if found.is_some_and(|bytes| sha256(bytes) == *hash) {
+                return Ok(());
+            }
+            format!("sha256 {hash}")
+        }
+    };
+    let what = path.display().to_string();
+    Err(StepError::PreconditionFailed {
+        what,
+        expected,
+        found: found_text(found),
+    })
+}

@@ -1,0 +1,158 @@
+//! Runs a newly installed schedule once, exactly as it will run later. It must save a snapshot.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use etcdha_formats::snapshot::schedule::LastRun;
+use etcdha_host::node::LocalNode;
+use etcdha_host::systemd::systemctl;
+use etcdha_host::unit_state::{self, UnitState};
+use etcdha_manifest::snapshot_job;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::Operation;
+use super::display::duration;
+use super::static_pod::explain;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// The first run of a schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FirstSnapshot {
+    /// The service to start; none for a static pod, which starts by itself.
+    pub service: Option<String>,
+    /// Where the job records its last run.
+    pub status_file: PathBuf,
+    /// Longest wait, in seconds.
+    pub deadline_seconds: u64,
+}
+
+impl fmt::Display for FirstSnapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let longest = duration(self.deadline_seconds);
+        match &self.service {
+            Some(service) => write!(f, "run {service} once (≤ {longest})"),
+            None => write!(f, "wait for the pod's first snapshot (≤ {longest})"),
+        }
+    }
+}
+
+impl Operation for FirstSnapshot {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::BestEffort("directories and snapshots are kept")
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        _progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let node = context.node(on)?;
+        let run = match &self.service {
+            Some(service) => self.run_service(node, service).await?,
+            None => {
+                let run = self.wait_for_pod(node).await;
+                run.map_err(|error| explain(context, [on], snapshot_job::POD_NAME, error))?
+            }
+        };
+        match run.error {
+            Some(error) => Err(failure(node, &error)),
+            None => Ok(Outcome::Noted {
+                text: format!("saved {}", run.snapshot.unwrap_or_default()),
+            }),
+        }
+    }
+
+    async fn undo(&self, context: &Context, on: &str, _outcome: &Outcome) -> Result<(), StepError> {
+        if let Some(service) = &self.service {
+            let root = &context.node(on)?.root;
+            systemctl(root, &["stop", service])?;
+            // Otherwise the failure would be blamed on the schedule that is restored.
+            if unit_state::of(root, service)?.has_failed() {
+                systemctl(root, &["reset-failed", service])?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl FirstSnapshot {
+    async fn run_service(&self, node: &LocalNode, service: &str) -> Result<LastRun, StepError> {
+        let begin = Instant::now();
+        // A start would only join a run of the previous schedule.
+        self.wait_until_idle(node, service, begin).await?;
+        let (before, started) = (self.last_run(node)?, Instant::now());
+        systemctl(&node.root, &["daemon-reload"])?;
+        systemctl(&node.root, &["start", "--no-block", service])?;
+        let state = self.wait_until_idle(node, service, begin).await?;
+        match self.last_run(node)? {
+            Some(run) if Some(&run) != before.as_ref() => Ok(run),
+            // The job did not get as far as recording anything, so only the journal knows why.
+            _ => {
+                let seconds = started.elapsed().as_secs() + 1;
+                let log = unit_state::recent_log(&node.root, service, seconds)
+                    .unwrap_or_else(|error| format!("{error}: {}", error.source));
+                let why = format!("{service} ended with result {}\n{log}", state.result);
+                Err(failure(node, why.trim_end()))
+            }
+        }
+    }
+
+    async fn wait_until_idle(
+        &self,
+        node: &LocalNode,
+        service: &str,
+        begin: Instant,
+    ) -> Result<UnitState, StepError> {
+        loop {
+            let state = unit_state::of(&node.root, service)?;
+            if state.is_idle() {
+                return Ok(state);
+            }
+            let last = format!("{service} is {}; --wait gives it longer", state.active);
+            self.pause(node, begin, last).await?;
+        }
+    }
+
+    /// The plan has removed the record of any earlier run.
+    async fn wait_for_pod(&self, node: &LocalNode) -> Result<LastRun, StepError> {
+        let begin = Instant::now();
+        loop {
+            if let Some(run) = self.last_run(node)? {
+                return Ok(run);
+            }
+            let last = "the pod has recorded no run; the host needs a running kubelet, and the \
+                        image with this release of etcdha";
+            self.pause(node, begin, last.to_owned()).await?;
+        }
+    }
+
+    async fn pause(&self, node: &LocalNode, begin: Instant, last: String) -> Result<(), StepError> {
+        if begin.elapsed().as_secs() >= self.deadline_seconds {
+            return Err(StepError::Timeout {
+                what: format!("the first snapshot on {}", node.name),
+                seconds: self.deadline_seconds,
+                last,
+            });
+        }
+        sleep(INTERVAL).await;
+        Ok(())
+    }
+
+    fn last_run(&self, node: &LocalNode) -> Result<Option<LastRun>, StepError> {
+        let bytes = node.read(&self.status_file)?;
+        Ok(bytes.and_then(|bytes| LastRun::parse(&bytes).ok()))
+    }
+}
+
+fn failure(node: &LocalNode, why: &str) -> StepError {
+    let why = etcdha_model::without_credentials(why);
+    StepError::Missing(format!("the job failed on {}: {why}", node.name))
+}

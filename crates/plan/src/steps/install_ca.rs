@@ -1,0 +1,115 @@
+//! Writes the CA certificate beside the nodes' own certificates.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files;
+use etcdha_pki::inspect::CertificateFacts;
+use etcdha_pki::{inspect, pem_encode};
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use super::backup::{Written, undo_writes};
+use super::issuing::{CERT_MODE, KEYS_DIR_MODE, authority, remove_created, unexpected_file};
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// The destinations of the CA certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InstallCa {
+    /// The files to write.
+    pub targets: Vec<CaTarget>,
+}
+
+/// One destination of the CA certificate.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CaTarget {
+    /// The node.
+    pub on: String,
+    /// The file.
+    pub path: PathBuf,
+}
+
+impl fmt::Display for InstallCa {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.targets.as_slice() {
+            [_] => write!(f, "write the CA certificate"),
+            many => write!(f, "write the CA certificate in {} places", many.len()),
+        }
+    }
+}
+
+impl Operation for InstallCa {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::Exact
+    }
+
+    fn nodes(&self) -> Vec<&str> {
+        self.targets.iter().map(|ca| ca.on.as_str()).collect()
+    }
+
+    fn written(&self) -> Vec<&Path> {
+        self.targets.iter().map(|ca| ca.path.as_path()).collect()
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        _on: &str,
+        _progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        install(context, &self.targets)
+    }
+
+    async fn undo(&self, context: &Context, _on: &str, outcome: &Outcome) -> Result<(), StepError> {
+        if let Outcome::Files {
+            created, replaced, ..
+        } = outcome
+        {
+            return undo_writes(context, created, replaced);
+        }
+        let places = self
+            .targets
+            .iter()
+            .map(|ca| (ca.on.as_str(), ca.path.as_path()));
+        remove_created(context, &places.collect::<Vec<_>>(), outcome)
+    }
+}
+
+/// Writes the CA certificate to each target.
+pub(super) fn install(context: &Context, targets: &[CaTarget]) -> Result<Outcome, StepError> {
+    let pem = trusted_pem(context)?;
+    let (mut written, mut missing) = (Written::default(), Vec::new());
+    for target in targets {
+        let path = context.node(&target.on)?.local(&target.path);
+        match files::read_optional(&path)? {
+            Some(found) if found == pem.as_bytes() => continue,
+            Some(_) => return Err(unexpected_file(&path)),
+            None => missing.push(path),
+        }
+        written.add(&target.on, &target.path, pem.as_bytes(), None);
+    }
+    files::write_new_all(&missing, pem.as_bytes(), CERT_MODE, KEYS_DIR_MODE)?;
+    Ok(written.outcome(Vec::new()))
+}
+
+/// Returns all CAs that the running cluster trusts if the signing CA is among them, otherwise only
+/// that one. During a CA rotation, the members' certificates are signed by several.
+fn trusted_pem(context: &Context) -> Result<String, StepError> {
+    let authority = authority(context)?;
+    let tls = context
+        .access
+        .as_ref()
+        .and_then(|access| access.tls.as_ref());
+    let bundle = tls.and_then(|tls| inspect::certificates(&tls.ca).ok());
+    let bundle = bundle.unwrap_or_default();
+    let signs = |ca: &CertificateFacts| ca.der == authority.certificate_der();
+    if !bundle.iter().any(signs) {
+        return Ok(authority.certificate_pem());
+    }
+    let blocks = bundle.iter();
+    let blocks = blocks.map(|ca| String::clone(&pem_encode("CERTIFICATE", &ca.der)));
+    Ok(blocks.collect())
+}

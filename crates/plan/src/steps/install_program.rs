@@ -1,0 +1,141 @@
+//! Installs the running etcdha on a host, for units that start it.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::{files, program};
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use super::backup::backup_by_hash;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// A copy of the running etcdha.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct InstallProgram {
+    /// The destination.
+    pub path: PathBuf,
+    /// Its SHA-256.
+    pub sha256: String,
+    /// SHA-256 of the program that is there now.
+    pub replaces: Option<String>,
+}
+
+impl fmt::Display for InstallProgram {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.replaces {
+            Some(_) => write!(f, "replace {} with this etcdha", self.path.display()),
+            None => write!(f, "copy etcdha to {}", self.path.display()),
+        }
+    }
+}
+
+impl Operation for InstallProgram {
+    fn reversibility(&self) -> Reversibility {
+        match self.replaces {
+            Some(_) => Reversibility::Exact,
+            // The front end and the schedule share it, so the other may depend on it by now.
+            None => Reversibility::BestEffort("the program is kept"),
+        }
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        _progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let node = context.node(on)?;
+        let path = node.local(&self.path);
+        let found = program::digest(&path)?;
+        if found.as_ref() == Some(&self.sha256) {
+            return Ok(Outcome::Unchanged);
+        }
+        if found != self.replaces {
+            let describe =
+                |hash: Option<String>| hash.map_or("no file".into(), |it| format!("sha256 {it}"));
+            return Err(StepError::PreconditionFailed {
+                what: self.path.display().to_string(),
+                expected: describe(self.replaces.clone()),
+                found: describe(found),
+            });
+        }
+        if let Some(old) = &found {
+            let backup = node.local(&backup_by_hash(context, node, &self.path, old));
+            copy(&path, &backup, 0o700)?;
+        }
+        copy(&node.local(Path::new(program::RUNNING)), &path, 0o755)?;
+        Ok(Outcome::Plain)
+    }
+
+    async fn undo(&self, context: &Context, on: &str, outcome: &Outcome) -> Result<(), StepError> {
+        let Some(old) = &self.replaces else {
+            return Ok(());
+        };
+        let node = context.node(on)?;
+        let path = node.local(&self.path);
+        if *outcome != Outcome::Unchanged && program::digest(&path)?.as_ref() == Some(&self.sha256)
+        {
+            let backup = backup_by_hash(context, node, &self.path, old);
+            program::copy(&node.local(&backup), &path)?;
+        }
+        Ok(())
+    }
+}
+
+fn copy(from: &Path, to: &Path, directory_mode: u32) -> Result<(), StepError> {
+    if let Some(directory) = to.parent() {
+        files::ensure_dir(directory, directory_mode)?;
+    }
+    Ok(program::copy(from, to)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_host::node::LocalNode;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn another_program_is_replaced_and_restored_but_an_unexpected_one_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut context = Context {
+            nodes: vec![LocalNode {
+                name: "m1".parse().unwrap(),
+                root: dir.path().to_owned(),
+            }],
+            backup_dir: "/backups".into(),
+            ..Context::default()
+        };
+        let put = |name: &str, text: &str| {
+            let path = dir.path().join(name);
+            files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+            files::write_atomic(&path, text.as_bytes(), 0o755).unwrap();
+            program::digest(&path).unwrap()
+        };
+        let installed = || files::read(&dir.path().join("bin/etcdha")).unwrap();
+        let step = InstallProgram {
+            path: "/bin/etcdha".into(),
+            sha256: put("proc/self/exe", "new").unwrap(),
+            replaces: put("bin/etcdha", "old"),
+        };
+        let outcome = step.run(&mut context, "m1", &drop).await.unwrap();
+        assert_eq!(installed(), b"new");
+        let again = step.run(&mut context, "m1", &drop).await.unwrap();
+        assert_eq!(again, Outcome::Unchanged);
+        step.undo(&context, "m1", &outcome).await.unwrap();
+        assert_eq!(installed(), b"old");
+
+        put("bin/etcdha", "other");
+        let error = step.run(&mut context, "m1", &drop).await.unwrap_err();
+        assert!(
+            matches!(error, StepError::PreconditionFailed { .. }),
+            "{error}"
+        );
+        step.undo(&context, "m1", &outcome).await.unwrap();
+        assert_eq!(installed(), b"other");
+    }
+}

@@ -1,0 +1,105 @@
+//! Helpers for the steps that issue certificates.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::pairs::SecretBytes;
+use etcdha_host::{files, pairs, stat};
+use etcdha_pki::{CertificateAuthority, PrivateKey};
+use zeroize::Zeroizing;
+
+use super::backup::{Written, back_up};
+use crate::context::Context;
+use crate::step::{Outcome, StepError};
+
+/// Mode of certificates.
+pub(super) const CERT_MODE: u32 = 0o644;
+
+/// Mode of directories that hold keys.
+pub(super) const KEYS_DIR_MODE: u32 = 0o700;
+
+pub(super) fn authority(context: &Context) -> Result<&CertificateAuthority, StepError> {
+    let missing = || StepError::Missing("this run has no CA to sign with".into());
+    context.authority.as_ref().ok_or_else(missing)
+}
+
+/// Returns the contents of the key's file.
+pub(super) fn secret(key: &PrivateKey) -> SecretBytes {
+    SecretBytes(Zeroizing::new(key.to_pem().as_bytes().to_vec()))
+}
+
+pub(super) fn pki(error: impl std::error::Error + Send + Sync + 'static) -> StepError {
+    StepError::Pki(Box::new(error))
+}
+
+pub(super) fn missing_params() -> StepError {
+    StepError::Missing(
+        "a plan from a receipt can't issue certificates: run the command again".into(),
+    )
+}
+
+pub(super) fn refuse_existing(paths: &[&PathBuf]) -> Result<(), StepError> {
+    match paths.iter().find(|path| stat::exists(path)) {
+        Some(path) => Err(unexpected_file(path)),
+        None => Ok(()),
+    }
+}
+
+pub(super) fn unexpected_file(path: &Path) -> StepError {
+    StepError::PreconditionFailed {
+        what: path.display().to_string(),
+        expected: "no file".into(),
+        found: "a file".into(),
+    }
+}
+
+/// Creates the parent directories of these files, outer ones first: one that holds a key must not
+/// be created as the mere parent of another, which would make it world-readable.
+pub(super) fn make_parents(paths: &[&PathBuf]) -> Result<(), StepError> {
+    let parents: BTreeSet<&Path> = paths.iter().filter_map(|path| path.parent()).collect();
+    for parent in parents {
+        files::ensure_dir(parent, KEYS_DIR_MODE)?;
+    }
+    Ok(())
+}
+
+/// Removes the files that a receipt of 0.1.0 lists as created. Replaced pairs stay, because their
+/// old keys are gone.
+pub(crate) fn remove_created(
+    context: &Context,
+    places: &[(&str, &Path)],
+    outcome: &Outcome,
+) -> Result<(), StepError> {
+    let Outcome::CreatedFiles { paths, .. } = outcome else {
+        return Ok(());
+    };
+    for (on, path) in places {
+        if paths.iter().any(|created| created == path) {
+            files::remove(&context.node(on)?.local(path))?;
+        }
+    }
+    Ok(())
+}
+
+/// Writes a public file, and backs up the one that it replaces.
+pub(super) fn write_public(
+    context: &Context,
+    (on, path): (&str, &Path),
+    contents: &[u8],
+    replace: bool,
+    written: &mut Written,
+) -> Result<(), StepError> {
+    let local = context.node(on)?.local(path);
+    let old = if replace {
+        back_up(context, on, path)?
+    } else {
+        None
+    };
+    match &old {
+        Some(_) => files::write_atomic(&local, contents, pairs::certificate_mode(&local))?,
+        None if stat::exists(&local) => return Err(unexpected_file(&local)),
+        None => files::write_new(&local, contents, CERT_MODE)?,
+    }
+    written.add(on, path, contents, old);
+    Ok(())
+}

@@ -1,0 +1,101 @@
+//! Creates a certificate authority. Its key is generated only when the step runs.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::pairs::Pair;
+use etcdha_host::{files, pairs, stat};
+use etcdha_model::KeyAlgorithm;
+use etcdha_pki::{CaRequest, CertificateAuthority, PrivateKey, issue_ca};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
+
+use super::Operation;
+use super::issuing::{KEYS_DIR_MODE, missing_params, pki, refuse_existing, secret};
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::remote_keys;
+use crate::step::{Outcome, Reversibility, StepError};
+use crate::transient::Transient;
+
+/// The CA to create, and its paths.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct CaIssue {
+    /// Where the certificate goes, mode 0644.
+    pub cert_path: PathBuf,
+    /// Where the private key goes, mode 0600.
+    pub key_path: PathBuf,
+    /// The subject, RFC 4514.
+    pub subject: String,
+    /// Its lifetime, such as `87600h`.
+    pub lifetime: String,
+    /// The key's algorithm.
+    pub key_algorithm: KeyAlgorithm,
+    /// Runtime-only parameters for issuing.
+    #[serde(skip)]
+    pub order: Transient<CaRequest>,
+}
+
+impl fmt::Display for CaIssue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "make the CA {}", self.cert_path.display())
+    }
+}
+
+impl Operation for CaIssue {
+    fn reversibility(&self) -> Reversibility {
+        // A CA that has signed must not be lost, whatever comes after.
+        Reversibility::BestEffort("the new CA is kept")
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        _progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        make(context, on, self)
+    }
+}
+
+pub(super) fn make(context: &mut Context, on: &str, ca: &CaIssue) -> Result<Outcome, StepError> {
+    let request = ca.order.get().ok_or_else(missing_params)?;
+    let (cert_path, key_path) = {
+        let node = context.node(on)?;
+        (node.local(&ca.cert_path), node.local(&ca.key_path))
+    };
+    // A certificate that has appeared since the plan was made is not a leftover of a killed run.
+    refuse_existing(&[&cert_path])?;
+    pairs::recover(&key_path, &cert_path)?;
+    if stat::exists(&cert_path) && adopt_existing(&cert_path, &key_path, context)? {
+        return Ok(Outcome::Unchanged);
+    }
+    refuse_existing(&[&cert_path, &key_path])?;
+    let key = remote_keys::generate(&key_path, ca.key_algorithm)?;
+    let pem = secret(&key);
+    let (authority, issued) = issue_ca(request, key, Timestamp::now()).map_err(pki)?;
+    let pair = Pair {
+        key_path,
+        key: Some(pem),
+        cert_path,
+        cert: issued.pem().into_bytes(),
+    };
+    pairs::commit(std::slice::from_ref(&pair), KEYS_DIR_MODE)?;
+    context.authority = Some(authority);
+    Ok(Outcome::CreatedFiles {
+        paths: vec![ca.cert_path.clone(), ca.key_path.clone()],
+        notes: Vec::new(),
+    })
+}
+
+/// Adopts the CA that a killed run had almost finished writing.
+fn adopt_existing(cert: &Path, key: &Path, context: &mut Context) -> Result<bool, StepError> {
+    let (Some(cert), Some(key)) = (files::read_optional(cert)?, files::read_optional(key)?) else {
+        return Ok(false);
+    };
+    let key = PrivateKey::from_pem(&Zeroizing::new(key), None).map_err(pki)?;
+    context.authority = Some(CertificateAuthority::from_pem(&cert, key).map_err(pki)?);
+    Ok(true)
+}

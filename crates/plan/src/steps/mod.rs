@@ -1,0 +1,345 @@
+//! Everything that etcdha can change, and every wait: one file per step.
+//!
+//! A step's type holds its parameters, which are printed, saved in receipts and sent to hosts.
+//! [`Operation`] defines how it is executed and undone. To add a step, write its file and add it to
+//! the list below.
+
+mod add_learner;
+mod backup;
+mod change_kernel;
+mod chown_files;
+mod copy_crl;
+mod copy_secret;
+mod display;
+mod expectation;
+mod first_snapshot;
+mod install_ca;
+mod install_program;
+mod issuing;
+mod make_ca;
+mod make_leaves;
+mod make_requests;
+mod member_list;
+mod move_leader;
+mod place_certificates;
+mod prepare_data_dir;
+mod promote;
+mod remove_dir;
+mod remove_file;
+mod remove_member;
+mod remove_snapshot;
+mod remove_upload;
+mod repoint_apiserver;
+mod restart_member;
+pub(super) mod restore_data_dir;
+mod restore_mark;
+mod retire_member;
+mod set_kernel;
+mod set_kubeadm_state;
+mod set_service;
+mod sign_request;
+mod stage_data;
+mod start_pod;
+mod start_service;
+mod static_pod;
+mod stop_pod;
+mod stop_service;
+mod swap_data;
+mod undo_pairs;
+mod update_kubeadm_config;
+mod update_member;
+mod verify_members;
+mod verify_no_writes;
+mod verify_restored;
+mod verify_write_through;
+mod wait_apiserver;
+mod wait_caught_up;
+mod wait_frontend;
+mod wait_published;
+mod wait_restored;
+mod wait_started;
+mod wait_stopped;
+mod wait_tried;
+mod write_crl;
+mod write_file;
+
+#[cfg(test)]
+mod certificate_tests;
+
+use std::fmt;
+use std::path::Path;
+
+pub use add_learner::AddLearner;
+pub use change_kernel::ChangeKernel;
+pub use chown_files::ChownFiles;
+pub use copy_crl::CopyCrl;
+pub use copy_secret::CopySecret;
+pub use expectation::FileExpectation;
+pub(super) use expectation::sha256;
+pub use first_snapshot::FirstSnapshot;
+pub use install_ca::{CaTarget, InstallCa};
+pub use install_program::InstallProgram;
+pub use make_ca::CaIssue;
+pub use make_leaves::{LeafIssue, LeafParams, MakeLeaves};
+pub use make_requests::{MakeRequests, RequestIssue};
+pub use member_list::JoinTarget;
+pub use move_leader::MoveLeader;
+pub use place_certificates::{PlaceCertificates, ReadyPair};
+pub use prepare_data_dir::PrepareDataDir;
+pub use promote::Promote;
+pub use remove_dir::RemoveDir;
+pub use remove_file::RemoveFile;
+pub use remove_member::RemoveMember;
+pub use remove_snapshot::RemoveSnapshot;
+pub use remove_upload::RemoveUpload;
+pub use repoint_apiserver::Repoint;
+pub use restart_member::RestartMember;
+pub use restore_data_dir::{EmptyDir, InitialPeer, OwnerIds, RestoreDataDir, TargetDir};
+pub use restore_mark::{MARK, RestoreMark, SET_ASIDE};
+pub use retire_member::{REMOVED, RetireMember, Supervisor};
+use serde::{Deserialize, Serialize};
+pub use set_kernel::SetKernel;
+pub use set_kubeadm_state::SetKubeadmState;
+pub use set_service::SetService;
+pub use sign_request::{RequestSign, SignParams};
+pub use stage_data::StageData;
+pub use start_pod::StartPod;
+pub use start_service::StartService;
+pub(super) use static_pod::etcd_failure;
+pub use stop_pod::StopPod;
+pub use stop_service::StopService;
+pub use swap_data::{DataSwap, SwapPaths};
+pub use update_kubeadm_config::UpdateKubeadmConfig;
+pub use update_member::UpdateMember;
+pub use verify_members::VerifyMembers;
+pub use verify_no_writes::VerifyNoWrites;
+pub use verify_restored::VerifyRestored;
+pub use verify_write_through::VerifyWriteThrough;
+pub use wait_apiserver::WaitApiserver;
+pub use wait_caught_up::WaitCaughtUp;
+pub use wait_frontend::WaitFrontend;
+pub use wait_published::WaitPublished;
+pub use wait_restored::{RestoredCluster, RestoredMember, WaitRestored};
+pub use wait_started::WaitStarted;
+pub use wait_stopped::WaitStopped;
+pub use wait_tried::WaitTried;
+pub use write_crl::{CrlParams, CrlWrite};
+pub use write_file::WriteFile;
+
+use super::context::Context;
+use super::engine::Progress;
+use super::step::{Outcome, Reversibility, StepError};
+
+/// The behaviour of a step. Its `Display` is its line in a plan, short enough for 100 columns.
+trait Operation: fmt::Display {
+    /// To what extent the step can be undone.
+    fn reversibility(&self) -> Reversibility;
+
+    /// The nodes that it changes, if that is not only the step's own.
+    fn nodes(&self) -> Vec<&str> {
+        Vec::new()
+    }
+
+    /// The files that its record lists, if there may be many.
+    fn written(&self) -> Vec<&Path> {
+        Vec::new()
+    }
+
+    /// The data directory that it restores from a snapshot. On a remote host, the agent runs such a
+    /// step.
+    fn restored_data_dir(&self) -> Option<&RestoreDataDir> {
+        None
+    }
+
+    /// Executes the step. Must be idempotent: a killed run may have done the work without recording
+    /// it.
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError>;
+
+    /// Undoes the step; harmless if there is nothing to undo.
+    async fn undo(
+        &self,
+        _context: &Context,
+        _on: &str,
+        _outcome: &Outcome,
+    ) -> Result<(), StepError> {
+        Ok(())
+    }
+}
+
+macro_rules! actions {
+    ($($(#[$doc:meta])* $name:ident($step:ty),)*) => {
+        /// One kind of change or wait. Paths are those on the node, below its root.
+        #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+        #[serde(tag = "kind", rename_all = "kebab-case")]
+        pub enum Action {
+            $($(#[$doc])* $name($step),)*
+        }
+
+        impl fmt::Display for Action {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                match self {
+                    $(Self::$name(step) => step.fmt(f),)*
+                }
+            }
+        }
+
+        impl Action {
+            /// To what extent this action can be undone.
+            pub fn reversibility(&self) -> Reversibility {
+                match self {
+                    $(Self::$name(step) => step.reversibility(),)*
+                }
+            }
+
+            pub(super) fn nodes(&self) -> Vec<&str> {
+                match self {
+                    $(Self::$name(step) => step.nodes(),)*
+                }
+            }
+
+            pub(super) fn written(&self) -> Vec<&Path> {
+                match self {
+                    $(Self::$name(step) => step.written(),)*
+                }
+            }
+
+            pub(super) fn restored_data_dir(&self) -> Option<&RestoreDataDir> {
+                match self {
+                    $(Self::$name(step) => step.restored_data_dir(),)*
+                }
+            }
+
+            pub(super) async fn run(
+                &self,
+                context: &mut Context,
+                on: &str,
+                progress: &dyn Fn(Progress),
+            ) -> Result<Outcome, StepError> {
+                match self {
+                    $(Self::$name(step) => step.run(context, on, progress).await,)*
+                }
+            }
+
+            pub(super) async fn undo(
+                &self,
+                context: &Context,
+                on: &str,
+                outcome: &Outcome,
+            ) -> Result<(), StepError> {
+                match self {
+                    $(Self::$name(step) => step.undo(context, on, outcome).await,)*
+                }
+            }
+        }
+    };
+}
+
+// The variant names are stored in receipts, so a released name must not change.
+actions! {
+    /// Creates the CA.
+    MakeCa(CaIssue),
+    /// Issues certificates, all in parallel.
+    MakeLeaves(MakeLeaves),
+    /// Writes the CA certificate beside the nodes' own certificates.
+    InstallCa(InstallCa),
+    /// Writes certificates and keys that were made elsewhere.
+    PlaceCertificates(PlaceCertificates),
+    /// Creates signing requests, with any missing keys.
+    MakeRequests(MakeRequests),
+    /// Signs a request with the CA.
+    SignRequest(RequestSign),
+    /// Writes the CA's next revocation list.
+    WriteCrl(CrlWrite),
+    /// Copies a DER revocation list to a PEM file.
+    CopyCrl(CopyCrl),
+    /// Writes a text file.
+    WriteFile(WriteFile),
+    /// Copies one of the operator's files, which may hold a secret.
+    CopySecret(CopySecret),
+    /// Installs the running etcdha.
+    InstallProgram(InstallProgram),
+    /// Runs a snapshot schedule's job once.
+    FirstSnapshot(FirstSnapshot),
+    /// Waits until the front end's pod or unit runs.
+    WaitFrontend(WaitFrontend),
+    /// Removes a file.
+    RemoveFile(RemoveFile),
+    /// Removes a directory.
+    RemoveDir(RemoveDir),
+    /// Sets up or removes apiserver load balancing in this machine's kernel.
+    SetKernel(SetKernel),
+    /// Changes a host's kernel state until its next boot.
+    ChangeKernel(ChangeKernel),
+    /// Creates the data directory of a member that is about to join.
+    PrepareDataDir(PrepareDataDir),
+    /// Restores a member's data directory from a snapshot.
+    RestoreDataDir(Box<RestoreDataDir>),
+    /// Builds a member's new data beside the old.
+    StageData(Box<StageData>),
+    /// Sets a static pod's manifest aside.
+    StopPod(StopPod),
+    /// Starts or stops the member's service.
+    SetService(SetService),
+    /// Asks the operator to stop the member's service, if etcdha can't or must not.
+    StopService(StopService),
+    /// Waits until apiservers or members have stopped.
+    WaitStopped(WaitStopped),
+    /// Verifies that the stopped members hold no write that the plan did not know of.
+    VerifyNoWrites(VerifyNoWrites),
+    /// Moves a member's old data aside and the new data into its place.
+    SwapData(Box<DataSwap>),
+    /// Puts a static pod's manifest back.
+    StartPod(StartPod),
+    /// Waits until all members of a restored cluster serve.
+    WaitRestored(WaitRestored),
+    /// Verifies that the restored members hold the snapshot's data.
+    ProveRestored(VerifyRestored),
+    /// Lets the user that runs etcd read its keys and own its data.
+    GiveFiles(ChownFiles),
+    /// Asks the operator to start the member's service, if etcdha can't or must not.
+    StartService(StartService),
+    /// Waits until the service has started, created its directory and is trying to join.
+    WaitTried(WaitTried),
+    /// Adds a member that doesn't vote.
+    AddLearner(AddLearner),
+    /// Waits until the new member has started.
+    WaitStarted(WaitStarted),
+    /// Waits until the learner has caught up with the leader.
+    WaitCaughtUp(WaitCaughtUp),
+    /// Promotes the learner to a voting member.
+    Promote(Promote),
+    /// Transfers leadership to another member.
+    MoveLeader(MoveLeader),
+    /// Restarts a voting member with other flags.
+    RestartMember(Box<RestartMember>),
+    /// Tells kubeadm where an external etcd is.
+    UpdateKubeadmConfig(UpdateKubeadmConfig),
+    /// Keeps `kubeadm upgrade` from writing a manifest that bootstraps a new cluster.
+    SetKubeadmState(SetKubeadmState),
+    /// Waits until a member serves at its new address, or with a new flag.
+    WaitPublished(WaitPublished),
+    /// Updates a member's peer URL.
+    UpdateMember(UpdateMember),
+    /// Removes a member from the cluster.
+    RemoveMember(RemoveMember),
+    /// Stops a removed member, and sets its files aside.
+    RetireMember(RetireMember),
+    /// Verifies that all members answer linearizable reads and hold the same data.
+    VerifyMembers(VerifyMembers),
+    /// Removes a stored snapshot.
+    RemoveSnapshot(RemoveSnapshot),
+    /// Removes the parts of an interrupted snapshot upload.
+    RemoveUpload(RemoveUpload),
+    /// Replaces a kube-apiserver's manifest.
+    RepointApiserver(Box<Repoint>),
+    /// Waits until the pod of an apiserver's manifest runs, is ready and reaches its etcd.
+    WaitApiserver(WaitApiserver),
+    /// Verifies that a write through an apiserver reaches its etcd, and that it sees the others'
+    /// writes.
+    ProveWriteThrough(VerifyWriteThrough),
+}

@@ -1,0 +1,120 @@
+//! Removes a stored snapshot, and then its record. A run that is killed in between leaves a record
+//! for the next run to find.
+
+use std::fmt;
+use std::path::Path;
+
+use etcdha_clients::s3::S3Client;
+use etcdha_formats::snapshot::{SnapshotRecord, record_path};
+use etcdha_host::files;
+use etcdha_model::{ObjectLocation, SnapshotLocation};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// The snapshot to remove, with its record.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RemoveSnapshot {
+    /// The file or object.
+    pub path: SnapshotLocation,
+    /// When it was taken, according to its record. Guards against removing another snapshot of the
+    /// same name.
+    pub taken_at: Timestamp,
+}
+
+impl fmt::Display for RemoveSnapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "remove snapshot {}", self.path)
+    }
+}
+
+impl Operation for RemoveSnapshot {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::Irreversible("it is gone")
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        _progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        match &self.path {
+            SnapshotLocation::Path(path) => remove_file(&context.node(on)?.local(path), self),
+            SnapshotLocation::Object(object) => remove_object(context, object, self).await,
+        }
+    }
+}
+
+fn remove_file(path: &Path, step: &RemoveSnapshot) -> Result<Outcome, StepError> {
+    let record_path = record_path(path);
+    let Some(bytes) = files::read_optional(&record_path)? else {
+        return Ok(Outcome::Unchanged);
+    };
+    ensure_same(&bytes, &record_path.display().to_string(), step)?;
+    files::remove(path)?;
+    files::remove(&record_path)?;
+    Ok(Outcome::Plain)
+}
+
+async fn remove_object(
+    context: &Context,
+    object: &ObjectLocation,
+    step: &RemoveSnapshot,
+) -> Result<Outcome, StepError> {
+    let client = S3Client::new(context.store()?, &object.bucket)?;
+    let record = format!("{}.json", object.key);
+    let Some(bytes) = client.get(&record).await? else {
+        return Ok(Outcome::Unchanged);
+    };
+    ensure_same(&bytes, &format!("{object}.json"), step)?;
+    client.remove(&object.key).await?;
+    client.remove(&record).await?;
+    Ok(Outcome::Plain)
+}
+
+/// Fails if the record now describes another snapshot.
+fn ensure_same(bytes: &[u8], location: &str, step: &RemoveSnapshot) -> Result<(), StepError> {
+    let found = SnapshotRecord::parse(bytes).map(|record| record.taken_at);
+    if found.as_ref().ok() == Some(&step.taken_at) {
+        return Ok(());
+    }
+    Err(StepError::PreconditionFailed {
+        what: location.to_owned(),
+        expected: format!("the record of {}", step.taken_at),
+        found: found.map_or_else(|error| error.to_string(), |at| format!("one of {at}")),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_formats::snapshot::example_record as record;
+
+    use super::*;
+
+    #[test]
+    fn a_snapshot_that_was_replaced_after_planning_stays() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.db");
+        let write = |path: &Path, bytes: &[u8]| files::write_new(path, bytes, 0o600).unwrap();
+        write(&path, b"another");
+        write(&record_path(&path), &record().to_json().unwrap());
+        let step = |taken_at: &str| RemoveSnapshot {
+            path: path.clone().into(),
+            taken_at: taken_at.parse().unwrap(),
+        };
+        let error = remove_file(&path, &step("2026-02-03T04:05:05Z")).unwrap_err();
+        assert!(
+            matches!(error, StepError::PreconditionFailed { .. }),
+            "{error}"
+        );
+        assert!(path.exists() && record_path(&path).exists());
+        remove_file(&path, &step("2026-02-03T04:05:06Z")).unwrap();
+        assert!(files::list(dir.path()).unwrap().is_empty());
+    }
+}

@@ -1,0 +1,216 @@
+//! Restarts a voting member with new flags, but only if the others keep the quorum without it.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use etcdha_clients::etcd::{ClusterView, observe_settled};
+use etcdha_host::systemd::systemctl;
+use etcdha_model::MemberId;
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use super::expectation::{FileExpectation, expect};
+use super::write_file::{WriteFile, restore, write};
+use super::{backup, static_pod};
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// A member and its new configuration.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RestartMember {
+    /// The member.
+    pub id: MemberId,
+    /// Its manifest, or the environment file of its unit.
+    pub file: WriteFile,
+    /// The unit, if etcdha restarts one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
+    /// The fault tolerance during the restart, as shown to the operator.
+    #[serde(default)]
+    pub spare: usize,
+    /// True if the operator has accepted that writes pause, because there are fewer than three
+    /// members.
+    #[serde(default)]
+    pub pauses_writes: bool,
+    /// The manifest of the host's apiserver, if that uses no other member. It is stopped during the
+    /// restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub apiserver: Option<PathBuf>,
+}
+
+impl fmt::Display for RestartMember {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.file.fmt(f)?;
+        if self.apiserver.is_some() {
+            f.write_str(", restart its apiserver")?;
+        }
+        self.unit
+            .iter()
+            .try_for_each(|unit| write!(f, ", restart {unit}"))
+    }
+}
+
+impl Operation for RestartMember {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::Exact
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let view = observe_settled(context.access()?).await?;
+        self.ensure_quorum_without(&view, on, self.spare)?;
+        let (node, file) = (context.node(on)?, &self.file);
+        let (found, text) = (node.read(&file.path)?, file.contents.as_bytes());
+        if self.unit.is_some() || found.as_deref().is_none_or(|found| found == text) {
+            let outcome = write(context, on, file)?;
+            self.restart(context, on, progress).await?;
+            return Ok(outcome);
+        }
+        // Only writing the manifest would keep the member down for 10 to 15 s.
+        expect(&file.path, &file.expect, found.as_deref())?;
+        let mut written = backup::Written::default();
+        written.add(
+            on,
+            &file.path,
+            text,
+            backup::back_up(context, on, &file.path)?,
+        );
+        let replace = static_pod::replace(node, &file.path, text, file.mode, progress);
+        static_pod::while_stopped(node, self.apiserver.as_deref(), progress, replace).await?;
+        Ok(written.outcome(Vec::new()))
+    }
+
+    /// Checks the quorum again: undoing is a restart too, and a run often fails because another
+    /// member did.
+    async fn undo(&self, context: &Context, on: &str, outcome: &Outcome) -> Result<(), StepError> {
+        let found = context.node(on)?.read(&self.file.path)?;
+        if found.is_some_and(|found| FileExpectation::of(&found) == self.file.expect) {
+            return Ok(());
+        }
+        // With fewer than three members, none may answer until the old file is restored.
+        if !self.pauses_writes {
+            self.ensure_quorum_without(&observe_settled(context.access()?).await?, on, 0)?;
+        }
+        let roll_back = async {
+            restore(context, on, &self.file, outcome)?;
+            self.restart(context, on, &drop).await
+        };
+        static_pod::while_stopped(
+            context.node(on)?,
+            self.apiserver.as_deref(),
+            &drop,
+            roll_back,
+        )
+        .await
+    }
+}
+
+impl RestartMember {
+    fn ensure_quorum_without(
+        &self,
+        view: &ClusterView,
+        on: &str,
+        tolerance: usize,
+    ) -> Result<(), StepError> {
+        let quorum = view.quorum_status();
+        let works = view
+            .voters()
+            .any(|member| member.info.id == self.id && member.is_healthy());
+        let left = quorum.without(works).with(false).fault_tolerance();
+        let is_safe = if works {
+            left >= Some(tolerance)
+        } else {
+            // If there is a quorum although the others are too few, this member votes, even though
+            // it does not answer us.
+            left.is_some() || !view.has_quorum
+        };
+        if is_safe || self.pauses_writes {
+            return Ok(());
+        }
+        Err(StepError::PreconditionFailed {
+            what: "the cluster".into(),
+            expected: match tolerance {
+                0 => format!("a quorum while {on} restarts"),
+                _ => format!("a quorum while {on} restarts, with {tolerance} to spare"),
+            },
+            found: format!(
+                "only {} of {} voting members healthy",
+                quorum.healthy, quorum.voters
+            ),
+        })
+    }
+
+    async fn restart(
+        &self,
+        context: &Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<(), StepError> {
+        let node = context.node(on)?;
+        match &self.unit {
+            Some(unit) => Ok(systemctl(&node.root, &["restart", "--no-block", unit])?),
+            None => static_pod::start(node, &self.file.path, progress).await,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+    use std::time::Duration;
+
+    use etcdha_clients::etcd::ClusterAccess;
+    use etcdha_host::node::LocalNode;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_member_does_not_restart_while_the_cluster_does_not_answer() {
+        let root = tempfile::tempdir().unwrap();
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", silent.local_addr().unwrap());
+        let mut context = Context {
+            nodes: vec![LocalNode {
+                name: "m1".parse().unwrap(),
+                root: root.path().to_owned(),
+            }],
+            access: Some(ClusterAccess {
+                endpoints: vec![url.parse().unwrap()],
+                tls: None,
+                credentials: None,
+                timeout: Duration::from_millis(50),
+            }),
+            ..Context::default()
+        };
+        let mut step = RestartMember {
+            id: MemberId(1),
+            file: WriteFile {
+                what: "etcd.yaml".into(),
+                path: "/etcd.yaml".into(),
+                mode: 0o600,
+                contents: "new".into(),
+                expect: FileExpectation::Absent,
+                starts: None,
+            },
+            unit: None,
+            spare: 0,
+            pauses_writes: false,
+            apiserver: None,
+        };
+        let is_written = || root.path().join("etcd.yaml").exists();
+        let ran = step.run(&mut context, "m1", &drop).await;
+        assert!(matches!(ran, Err(StepError::Cluster(_))) && !is_written());
+
+        let outcome = write(&context, "m1", &step.file).unwrap();
+        assert!(step.undo(&context, "m1", &outcome).await.is_err() && is_written());
+        step.pauses_writes = true;
+        step.undo(&context, "m1", &outcome).await.unwrap();
+        assert!(!is_written(), "a single member gets its old file back");
+    }
+}

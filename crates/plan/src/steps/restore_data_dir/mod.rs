@@ -1,0 +1,264 @@
+//! Restores a member's data directory from a snapshot.
+//!
+//! Invariant: nothing appears at the final path until everything has been written, read back,
+//! compared and made durable.
+
+mod build;
+mod target;
+
+use std::fmt;
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use etcdha_formats::snapshot::restore::BootstrapCluster;
+use etcdha_host::files::{self, FileError};
+use etcdha_model::PeerUrl;
+use serde::{Deserialize, Serialize};
+pub(crate) use target::{clean_up, is_restored, is_unfinished_log};
+use tokio::time::{MissedTickBehavior, interval};
+
+use super::Operation;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// The data directory to restore. The snapshot is on the machine that etcdha runs on; the
+/// directories are those on the node, below its root, links followed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoreDataDir {
+    /// The snapshot file.
+    pub snapshot: PathBuf,
+    /// Checksum of its contents when it was verified (etcdutl's hash).
+    pub content: u32,
+    /// Bytes of its image.
+    pub image_bytes: u64,
+    /// Name of the member that the directory is for.
+    pub member: String,
+    /// All members of the new cluster.
+    pub members: Vec<InitialPeer>,
+    /// The cluster token: with the peer URLs it decides all ids.
+    pub token: String,
+    /// The first revision, with all earlier ones compacted; `None` keeps the snapshot's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_revision: Option<i64>,
+    /// The data directory.
+    pub data_dir: TargetDir,
+    /// A separate directory for the write-ahead log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wal_dir: Option<TargetDir>,
+    /// The files' owner; `None` for the user that etcdha runs as.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub owner: Option<OwnerIds>,
+}
+
+/// A member of the initial cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct InitialPeer {
+    /// Its name.
+    pub name: String,
+    /// Where the others reach it.
+    pub peer_urls: Vec<PeerUrl>,
+}
+
+/// A directory to restore into.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TargetDir {
+    /// Its path.
+    pub path: PathBuf,
+    /// Its current mode and owner; `None` if it does not exist.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub before: Option<EmptyDir>,
+}
+
+/// Mode and owner of a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct EmptyDir {
+    /// Permission bits.
+    pub mode: u32,
+    /// Owner.
+    pub uid: u32,
+    /// Group.
+    pub gid: u32,
+}
+
+/// A UID and a GID on a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OwnerIds {
+    /// The user.
+    pub uid: u32,
+    /// The group.
+    pub gid: u32,
+}
+
+impl RestoreDataDir {
+    /// Returns the members of the new cluster, with their ids.
+    ///
+    /// # Errors
+    /// Two members can't be distinguished.
+    pub fn founding(&self) -> Result<BootstrapCluster, StepError> {
+        let members = self.members.iter().map(|member| {
+            let urls = member.peer_urls.iter().map(ToString::to_string);
+            (member.name.clone(), urls.collect())
+        });
+        BootstrapCluster::new(members, &self.token)
+            .map_err(|same| StepError::Missing(same.to_string()))
+    }
+}
+
+impl fmt::Display for RestoreDataDir {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let path = self.data_dir.path.display();
+        write!(f, "restore {path} as member {}", self.member)
+    }
+}
+
+impl Operation for RestoreDataDir {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::Exact
+    }
+
+    fn restored_data_dir(&self) -> Option<&RestoreDataDir> {
+        Some(self)
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let made = restore(context, on, self, progress).await;
+        context.restore_failed = made.is_err();
+        made
+    }
+
+    async fn undo(&self, context: &Context, on: &str, _outcome: &Outcome) -> Result<(), StepError> {
+        if context.restore_failed {
+            // The failed restore has cleaned up; anything there now belongs to another run.
+            Ok(())
+        } else {
+            target::undo(context, on, self)
+        }
+    }
+}
+
+/// Time between two progress reports.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
+
+/// How long an interrupted run may take to clean up.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// State shared between the blocking worker and the task that waits for it.
+#[derive(Debug, Default)]
+pub(crate) struct WorkerState {
+    /// True once the worker is to stop and clean up.
+    pub(crate) stop: AtomicBool,
+    /// Bytes read so far. The image is read twice: from the snapshot and from the new file.
+    pub(crate) done: AtomicU64,
+}
+
+/// The restore's local paths.
+#[derive(Clone, Debug)]
+pub(super) struct LocalPaths {
+    data: PathBuf,
+    wal: Option<PathBuf>,
+    /// The snapshot, if it is already open.
+    snapshot: Option<Arc<File>>,
+}
+
+impl LocalPaths {
+    /// Returns the decoded snapshot's file.
+    fn source(&self, params: &RestoreDataDir) -> Result<Arc<File>, FileError> {
+        match &self.snapshot {
+            Some(file) => Ok(file.clone()),
+            None => files::open_regular(&params.snapshot).map(Arc::new),
+        }
+    }
+}
+
+pub(super) fn local_paths(
+    context: &Context,
+    on: &str,
+    params: &RestoreDataDir,
+) -> Result<LocalPaths, StepError> {
+    let node = context.node(on)?;
+    Ok(LocalPaths {
+        data: node.local(&params.data_dir.path),
+        wal: params.wal_dir.as_ref().map(|wal| node.local(&wal.path)),
+        snapshot: context.snapshot.clone(),
+    })
+}
+
+/// Restores into a directory that is accessible locally.
+pub(crate) async fn restore(
+    context: &Context,
+    on: &str,
+    params: &RestoreDataDir,
+    progress: &dyn Fn(Progress),
+) -> Result<Outcome, StepError> {
+    let (paths, owned_params) = (local_paths(context, on, params)?, params.clone());
+    let work = move |state: &WorkerState| build::make(&owned_params, &paths, state);
+    run_blocking(params, progress, work).await
+}
+
+/// Runs `work` on its own thread, so that signals are still handled. If the run is cancelled, it
+/// waits until the worker has cleaned up.
+pub(crate) async fn run_blocking(
+    params: &RestoreDataDir,
+    progress: &dyn Fn(Progress),
+    work: impl FnOnce(&WorkerState) -> Result<Outcome, StepError> + Send + 'static,
+) -> Result<Outcome, StepError> {
+    let state = Arc::new(WorkerState::default());
+    let (done_sender, done_receiver) = mpsc::channel();
+    let mut work = {
+        let state = Arc::clone(&state);
+        tokio::task::spawn_blocking(move || {
+            let made = work(&state);
+            // Only a cancelled run waits for this.
+            let _ = done_sender.send(());
+            made
+        })
+    };
+    let _guard = CancelGuard {
+        state: Arc::clone(&state),
+        done_receiver,
+    };
+    let mut ticker = interval(PROGRESS_INTERVAL);
+    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            made = &mut work => {
+                let lost = |error| StepError::Missing(format!("the restore task failed: {error}"));
+                return made.map_err(lost)?;
+            }
+            _ = ticker.tick() => progress(Progress {
+                done: state.done.load(Ordering::Relaxed),
+                total: params.image_bytes * 2,
+                message: String::new(),
+            }),
+        }
+    }
+}
+
+/// Cancels the worker when the waiting future is dropped.
+struct CancelGuard {
+    state: Arc<WorkerState>,
+    done_receiver: mpsc::Receiver<()>,
+}
+
+impl Drop for CancelGuard {
+    fn drop(&mut self) {
+        self.state.stop.store(true, Ordering::Relaxed);
+        // If it takes longer, the next run sweeps the leftovers.
+        let _ = self.done_receiver.recv_timeout(CLEANUP_TIMEOUT);
+    }
+}

@@ -1,0 +1,109 @@
+//! Starts a static pod by writing its manifest to the kubelet's directory.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use etcdha_host::files;
+use etcdha_model::is_recorded_as;
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use super::display::file_name;
+use super::restore_mark::{ensure_no_mark, set_aside};
+use super::static_pod;
+use super::swap_data::DataSwap;
+use super::wait_stopped;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// The static pod to start.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StartPod {
+    /// The manifest.
+    pub path: PathBuf,
+    /// Its permission bits.
+    pub mode: u32,
+    /// Its contents: the manifest that was set aside, numbered as another attempt, because the
+    /// kubelet delays a pod whose exact manifest has crashed before.
+    #[serde(serialize_with = "etcdha_model::serialize_recorded")]
+    pub contents: String,
+    /// The member it starts, so that it can be stopped again. `None` for an apiserver, which is
+    /// never stopped again, because clients may have written through it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub member: Option<Box<DataSwap>>,
+}
+
+impl fmt::Display for StartPod {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "put {} back", file_name(&self.path))
+    }
+}
+
+impl Operation for StartPod {
+    fn reversibility(&self) -> Reversibility {
+        match self.member {
+            Some(_) => Reversibility::Exact,
+            None => Reversibility::Irreversible("it is left to run"),
+        }
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let outcome = start(context, on, self)?;
+        static_pod::start(context.node(on)?, &self.path, progress).await?;
+        Ok(outcome)
+    }
+
+    async fn undo(&self, context: &Context, on: &str, _outcome: &Outcome) -> Result<(), StepError> {
+        undo_start(context, on, self).await
+    }
+}
+
+/// Writes the manifest.
+fn start(context: &Context, on: &str, pod: &StartPod) -> Result<Outcome, StepError> {
+    let node = context.node(on)?;
+    let path = node.local(&pod.path);
+    let outcome = match files::read_optional(&path)? {
+        Some(found) if found == pod.contents.as_bytes() => Outcome::Unchanged,
+        Some(_) => {
+            return Err(StepError::PreconditionFailed {
+                what: pod.path.display().to_string(),
+                expected: "no file: it was set aside".into(),
+                found: "different contents".into(),
+            });
+        }
+        None => {
+            files::write_new(&path, pod.contents.as_bytes(), pod.mode)?;
+            Outcome::Plain
+        }
+    };
+    if pod.member.is_none() {
+        files::remove(&set_aside(context, node, &pod.path))?;
+    }
+    Ok(outcome)
+}
+
+/// Stops a member that was started on its new data.
+async fn undo_start(context: &Context, on: &str, pod: &StartPod) -> Result<(), StepError> {
+    let Some(member) = &pod.member else {
+        return Ok(());
+    };
+    ensure_no_mark(context, on, member.cluster_id)?;
+    let node = context.node(on)?;
+    let text = match files::read_optional(&node.local(&pod.path))? {
+        Some(found) => is_recorded_as(&found, &pod.contents).then_some(found),
+        // A killed rollback may have left the process running. The manifest identifies it, and a
+        // receipt may hold only its digest.
+        None => files::read_optional(&set_aside(context, node, &pod.path))?,
+    };
+    if let Some(text) = text {
+        static_pod::stop(node, &pod.path, &text, &drop).await?;
+    }
+    wait_stopped::ensure_stopped(node, member).await
+}

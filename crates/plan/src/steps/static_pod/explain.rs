@@ -1,0 +1,155 @@
+//! Explains why a static pod did not start or stop, from its log or the kubelet's journal.
+//!
+//! This runs before the rollback, because the kubelet deletes the logs of a removed pod.
+
+use std::path::Path;
+
+use etcdha_host::node::{LocalNode, pod_log};
+use etcdha_host::{files, stat, systemd};
+
+use super::pod::{ETCD, MANIFESTS, Pod};
+use super::{kubelet_is_down, may_signal};
+use crate::context::Context;
+use crate::step::StepError;
+
+/// How much of the end of a log is searched. The stack traces of a panic fit.
+const TAIL_BYTES: usize = 128 * 1024;
+
+/// Adds to a timeout error what these hosts show about the pod that has this name, or else runs a
+/// program of this name.
+pub(in crate::steps) fn explain<'a>(
+    context: &Context,
+    hosts: impl IntoIterator<Item = &'a str>,
+    name: &str,
+    error: StepError,
+) -> StepError {
+    with_findings(context, hosts, error, |node| diagnose(&find(node, name)?))
+}
+
+/// Returns the fatal message with which a host's etcd pod exited, if any.
+pub(crate) fn etcd_failure(node: &LocalNode) -> Option<String> {
+    let reason = logged(&find(node, ETCD)?)?;
+    reason.is_fatal.then_some(reason.text)
+}
+
+fn find<'a>(node: &'a LocalNode, name: &str) -> Option<Pod<'a>> {
+    let files = node.manifests(Path::new(MANIFESTS)).ok()?;
+    let read = |file| Pod::read(node, &Path::new(MANIFESTS).join(file)).ok()?;
+    let pods = files.iter().filter_map(read);
+    let pods = pods.filter(|pod| pod.name == name || pod.program == name);
+    pods.min_by_key(|pod| pod.name != name)
+}
+
+/// Adds advice to a timeout error for those hosts where etcdha can't stop a pod's process.
+pub(in crate::steps) fn explain_running<'a>(
+    context: &Context,
+    hosts: impl IntoIterator<Item = &'a str>,
+    program: &str,
+    error: StepError,
+) -> StepError {
+    with_findings(context, hosts, error, |node| {
+        let found = node.processes(program);
+        let in_pod = found.iter().any(|process| process.container.is_some());
+        (in_pod && !may_signal(node)).then(|| not_stopped(node, program))
+    })
+}
+
+struct Diagnosis {
+    reason: String,
+    fix: String,
+}
+
+fn with_findings<'a>(
+    context: &Context,
+    hosts: impl IntoIterator<Item = &'a str>,
+    error: StepError,
+    find: impl Fn(&LocalNode) -> Option<Diagnosis>,
+) -> StepError {
+    let (StepError::Timeout { .. } | StepError::NotStarted { .. }) = error else {
+        return error;
+    };
+    let nodes = hosts.into_iter().filter_map(|on| context.node(on).ok());
+    let findings = nodes.filter_map(find);
+    let (reasons, fixes): (Vec<_>, Vec<_>) = findings.map(|it| (it.reason, it.fix)).unzip();
+    if reasons.is_empty() {
+        return error;
+    }
+    StepError::Pod {
+        error: Box::new(error),
+        reasons,
+        fixes,
+    }
+}
+
+fn diagnose(pod: &Pod<'_>) -> Option<Diagnosis> {
+    let (node, name) = (pod.node, &pod.name);
+    let on = &node.name;
+    if !pod.outdated().is_empty() {
+        return Some(not_stopped(node, &pod.container));
+    }
+    if let Some(reason) = logged(pod) {
+        return Some(Diagnosis {
+            reason: format!("{name} on {on} logged: {}", reason.text),
+            fix: format!("on {on}, correct what {name} reports"),
+        });
+    }
+    if systemd::is_controllable(&node.root) {
+        let journal = systemd::journal(&node.root, "kubelet", pod.written()?);
+        let file = pod.path.to_string_lossy();
+        let logged_reason = pod_log::kubelet_reason(&journal.unwrap_or_default(), name, &file);
+        if let Some(logged_reason) = logged_reason {
+            return Some(Diagnosis {
+                reason: format!("the kubelet on {on} logged: {logged_reason}"),
+                fix: format!("on {on}, correct what the kubelet reports: journalctl -u kubelet"),
+            });
+        }
+    }
+    if let Some(finding) = no_kubelet(node) {
+        return Some(finding);
+    }
+    (!pod.instances().is_empty() && !pod.has_appeared()).then(|| Diagnosis {
+        reason: format!(
+            "the kubelet on {on} has not started the new {name} pod; one that has reached no \
+             apiserver since it started replaces no pod"
+        ),
+        fix: format!("while this step waits, run on {on} as root: systemctl restart kubelet"),
+    })
+}
+
+fn logged(pod: &Pod<'_>) -> Option<pod_log::Reason> {
+    // A container that has only just restarted has not logged the error again yet.
+    let logs = pod.logs();
+    let reasons = logs.iter().take(2);
+    let reasons = reasons.filter_map(|log| pod_log::reason(&tail(pod.node, log)?));
+    reasons.min_by_key(|reason| !reason.is_fatal)
+}
+
+fn no_kubelet(node: &LocalNode) -> Option<Diagnosis> {
+    let on = &node.name;
+    kubelet_is_down(node).then(|| Diagnosis {
+        reason: format!("the kubelet on {on} is not running"),
+        fix: format!("on {on}, start the kubelet; if it exits, see why: journalctl -u kubelet"),
+    })
+}
+
+fn not_stopped(node: &LocalNode, container: &str) -> Diagnosis {
+    let on = &node.name;
+    no_kubelet(node).unwrap_or_else(|| Diagnosis {
+        reason: format!(
+            "the old {container} pod on {on} still runs; a kubelet that has reached no apiserver \
+             since it started stops no pod"
+        ),
+        fix: format!(
+            "while this step waits, run on {on} as root: crictl stop $(crictl ps -q --name \
+             '^{container}$') && systemctl restart kubelet"
+        ),
+    })
+}
+
+fn tail(node: &LocalNode, log: &Path) -> Option<String> {
+    let path = node.local(log);
+    let offset = stat::at(&path).ok()??.size;
+    let offset = offset.saturating_sub(TAIL_BYTES as u64);
+    let bytes = files::read_part(&path, offset, TAIL_BYTES).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}

@@ -1,0 +1,286 @@
+//! Stops, starts and replaces static pods, for all steps.
+//!
+//! Changing the manifest is not enough:
+//!
+//! - A kubelet that has reached no apiserver since it started deletes no pod ("skipping delete
+//!   because sources aren't ready yet"). The old process keeps running, and a new pod of the same
+//!   name never starts. So etcdha ends the process itself and, if the new pod does not appear,
+//!   restarts the kubelet. A restart alone would leave the old process on its ports.
+//! - A terminating apiserver closes its port at once, but serves open watches until the kubelet
+//!   kills it after 30 s.
+//! - A pod that has to wait for its predecessor is retried only after 10 to 15 s.
+//! - The kubelet updates a static pod's mirror pod before it starts the pod. An apiserver whose
+//!   only etcd is that pod lets those requests hang for two minutes; a stopped one refuses them.
+//!
+//! Nothing here decides whether a pod works: the wait that follows does, and [`explain()`] tells it
+//! why not. So a signal or a restart that fails is a warning.
+//!
+//! Invariant: a process is signalled only after its manifest was removed or changed, only if
+//! its mounts show that it is the container of that static pod, and only while the kubelet runs.
+
+mod explain;
+mod pod;
+#[cfg(test)]
+mod tests;
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use etcdha_clients::apiserver::RunningApiserver;
+use etcdha_host::node::{LocalNode, Process};
+use etcdha_host::processes::{self, Stop};
+use etcdha_host::tcp::{TcpProbeResult, probe};
+use etcdha_host::{files, systemd};
+use etcdha_manifest::another_attempt;
+pub(crate) use explain::etcd_failure;
+pub(super) use explain::{explain, explain_running};
+pub(super) use pod::{APISERVER, ETCD};
+use pod::{Pod, manifest_at};
+use tokio::time::{Instant, sleep};
+
+use crate::engine::Progress;
+use crate::poll::Poll;
+use crate::step::StepError;
+
+const INTERVAL: Duration = Duration::from_millis(150);
+
+/// Time for the kubelet to send SIGTERM. A second one makes an apiserver exit before it has left
+/// the `kubernetes` Service.
+const KUBELET_STOP_DELAY: Duration = Duration::from_secs(2);
+
+/// The kubelet's default grace period.
+const GRACE: Duration = Duration::from_secs(30);
+
+/// Time for requests in flight once an apiserver has closed its port.
+const DRAIN: Duration = Duration::from_secs(1);
+
+/// Time for a working kubelet to clean up after a pod whose process has ended.
+const CLEANUP: Duration = Duration::from_secs(5);
+
+/// Time for a working kubelet to start a pod that had to wait for its predecessor.
+const RETRY: Duration = Duration::from_secs(20);
+
+/// Runs `edit`, which may write or remove the file at `path`. If that is a manifest, its old pod is
+/// ended and its new one started.
+pub(super) async fn change<T>(
+    node: &LocalNode,
+    path: &Path,
+    progress: &dyn Fn(Progress),
+    edit: impl FnOnce() -> Result<T, StepError>,
+) -> Result<T, StepError> {
+    let before = manifest_at(node, path)?;
+    let old = before.as_ref().and_then(|text| Pod::of(node, path, text));
+    let running = old.as_ref().map(Pod::processes).unwrap_or_default();
+    let done = edit()?;
+    if let Some(old) = old
+        && manifest_at(node, path)? != before
+    {
+        end(&old, &running, progress).await;
+    }
+    start(node, path, progress).await?;
+    Ok(done)
+}
+
+/// Removes the manifest with this text, if it is still there, and ends the pod's process.
+pub(super) async fn stop(
+    node: &LocalNode,
+    path: &Path,
+    text: &[u8],
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
+    files::remove(&node.local(path))?;
+    if let Some(pod) = Pod::of(node, path, text) {
+        end(&pod, &pod.processes(), progress).await;
+    }
+    Ok(())
+}
+
+/// Makes the kubelet start the manifest that is at `path`. Does nothing for other files.
+pub(super) async fn start(
+    node: &LocalNode,
+    path: &Path,
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
+    let Some(pod) = Pod::read(node, path)? else {
+        return Ok(());
+    };
+    end(&pod, &pod.outdated(), progress).await;
+    // Only an earlier pod of the same name can be in the way. While its process runs, a restart
+    // of the kubelet does not help.
+    if pod.instances().is_empty() || !pod.outdated().is_empty() || kubelet_is_down(node) {
+        return Ok(());
+    }
+    progress(Progress::note("waiting for the kubelet to start the pod"));
+    let begin = Instant::now();
+    while !pod.has_appeared() {
+        let waited = begin.elapsed();
+        if waited >= RETRY || (waited >= CLEANUP && pod.lingers()) {
+            restart_kubelet(&pod);
+            break;
+        }
+        sleep(INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Replaces the manifest at `path` and its pod, without the kubelet's pause between the two pods.
+///
+/// A run that is killed in between leaves the current manifest, numbered as another attempt.
+pub(super) async fn replace(
+    node: &LocalNode,
+    path: &Path,
+    text: &[u8],
+    mode: u32,
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
+    let present = files::read(&node.local(path))?;
+    replace_through(node, path, &present, text, mode, progress).await
+}
+
+/// As [`replace`], but a run that is killed leaves `fallback` as another attempt.
+///
+/// That attempt retires the running pod, and the kubelet puts it on hold. `text` follows when the
+/// name is free, and starts at once. Removing the manifest would be as quick, but a run that is
+/// killed then would leave the host without the pod.
+pub(super) async fn replace_through(
+    node: &LocalNode,
+    path: &Path,
+    fallback: &[u8],
+    text: &[u8],
+    mode: u32,
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
+    if let Some(pod) = retire(node, path, fallback, mode, progress).await? {
+        until(CLEANUP, async || !pod.lingers()).await;
+    }
+    let write = || Ok(files::write_atomic(&node.local(path), text, mode)?);
+    change(node, path, progress, write).await
+}
+
+/// Runs `work` while the pod of the manifest at `path` is stopped, and then starts that pod again.
+///
+/// The kubelet keeps it stopped for 10 to 15 s at most, also if this run is killed.
+pub(super) async fn while_stopped<T>(
+    node: &LocalNode,
+    path: Option<&Path>,
+    progress: &dyn Fn(Progress),
+    work: impl Future<Output = Result<T, StepError>>,
+) -> Result<T, StepError> {
+    let Some(path) = path else { return work.await };
+    let (Some(text), Some(mode)) = (manifest_at(node, path)?, node.mode(path)) else {
+        return work.await;
+    };
+    if retire(node, path, &text, mode, progress).await?.is_none() {
+        return work.await;
+    }
+    let done = work.await;
+    let write = || Ok(files::write_atomic(&node.local(path), &text, mode)?);
+    let started = change(node, path, progress, write).await;
+    done.and_then(|done| started.map(|()| done))
+}
+
+/// Ends the running pod of a manifest by writing `text` as another attempt, which the kubelet puts
+/// on hold. Returns that pod, or `None` if nothing was changed.
+async fn retire<'a>(
+    node: &'a LocalNode,
+    path: &Path,
+    text: &[u8],
+    mode: u32,
+    progress: &dyn Fn(Progress),
+) -> Result<Option<Pod<'a>>, StepError> {
+    if let Some(pod) = Pod::read(node, path)?
+        && let running @ [_, ..] = &pod.processes()[..]
+        && may_signal(node)
+        && let Ok(Ok(interim)) = str::from_utf8(text).map(another_attempt)
+    {
+        files::write_atomic(&node.local(path), interim.as_bytes(), mode)?;
+        end(&pod, running, progress).await;
+        return Ok(Some(pod));
+    }
+    Ok(None)
+}
+
+/// Ends the processes of a pod that is no longer wanted, if they can be signalled.
+async fn end(pod: &Pod<'_>, old: &[Process], progress: &dyn Fn(Progress)) {
+    let root = &pod.node.root;
+    if old.is_empty() || !may_signal(pod.node) {
+        return;
+    }
+    for process in old {
+        progress(Progress::note(format!("stopping process {}", process.pid)));
+        let is_gone = || !pod.processes().iter().any(|it| it.is_same(process));
+        let address = listen_address(process);
+        let is_closed = async || match address {
+            Some((ip, port)) => {
+                probe(ip, port, DRAIN).await == TcpProbeResult::Refused || is_gone()
+            }
+            None => is_gone(),
+        };
+        let send = |stop| {
+            if let Err(error) = processes::stop(root, process, stop) {
+                tracing::warn!("{}: {error}: {}", pod.node.name, error.source);
+            }
+        };
+        let (before_term, before_kill) = timeouts(&pod.program, process);
+        if !until(before_term, &is_closed).await {
+            send(Stop::Terminate);
+            until(before_kill, &is_closed).await;
+        }
+        if !until(DRAIN, async || is_gone()).await {
+            send(Stop::Kill);
+            until(CLEANUP, async || is_gone()).await;
+        }
+    }
+}
+
+/// How long a process may go on serving before SIGTERM, and after it.
+fn timeouts(program: &str, process: &Process) -> (Duration, Duration) {
+    // Such an apiserver keeps its port open until load balancers have noticed.
+    let mut words = process.argv.iter();
+    let delays = words.any(|word| word.starts_with("--shutdown-delay-duration"));
+    match program {
+        APISERVER if delays => (GRACE, GRACE),
+        APISERVER => (KUBELET_STOP_DELAY, KUBELET_STOP_DELAY),
+        _ => (KUBELET_STOP_DELAY, GRACE),
+    }
+}
+
+/// Where an apiserver listens, if its flags say so.
+fn listen_address(process: &Process) -> Option<(IpAddr, u16)> {
+    let mark = RunningApiserver::of(process.pid, &process.argv)?.identity;
+    let port = mark.secure_port.as_deref().unwrap_or("6443");
+    Some((mark.advertise_address?.parse().ok()?, port.parse().ok()?))
+}
+
+/// Without a kubelet, nothing would start the pod again, not even after a rollback.
+fn may_signal(node: &LocalNode) -> bool {
+    processes::can_stop(&node.root) && !kubelet_is_down(node)
+}
+
+fn kubelet_is_down(node: &LocalNode) -> bool {
+    let is_active = ["is-active", "--quiet", "kubelet"];
+    systemd::is_controllable(&node.root) && systemd::systemctl(&node.root, &is_active).is_err()
+}
+
+/// Containers keep running while the kubelet restarts.
+fn restart_kubelet(pod: &Pod<'_>) {
+    let name = &pod.node.name;
+    let what = format!(
+        "the kubelet of {name} has not started the new {} pod",
+        pod.name
+    );
+    if systemd::is_controllable(&pod.node.root) {
+        tracing::warn!("{what}: restarting the kubelet");
+        match systemd::systemctl(&pod.node.root, &["try-restart", "kubelet"]) {
+            Ok(()) => return,
+            Err(error) => tracing::warn!("{name}: {error}: {}", error.source),
+        }
+    }
+    tracing::warn!("{what}. Now run on {name} as root: systemctl restart kubelet");
+}
+
+/// Waits for a condition; false after the timeout.
+async fn until(timeout: Duration, condition: impl AsyncFn() -> bool) -> bool {
+    Poll::new(timeout, INTERVAL).holds(condition).await
+}

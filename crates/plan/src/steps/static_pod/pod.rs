@@ -1,0 +1,193 @@
+//! What a host shows of a static pod: its processes, its logs, and the kubelet's directories.
+//!
+//! The kubelet names a static pod `NAME-NODE`, gives each version of its manifest a UID without
+//! dashes, and logs to `/var/log/pods/NAMESPACE_NAME-NODE_UID/CONTAINER/N.log`. If that directory
+//! is elsewhere or can't be read, nothing is found and the pod is left to the kubelet.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::{LocalNode, Process, pod_log};
+use etcdha_host::stat;
+use etcdha_manifest::pod::{Container, StaticPod};
+
+pub(in crate::steps) const ETCD: &str = "etcd";
+pub(in crate::steps) const APISERVER: &str = "kube-apiserver";
+
+pub(super) const MANIFESTS: &str = "/etc/kubernetes/manifests";
+const LOGS: &str = "/var/log/pods";
+const KUBELET_PODS: &str = "/var/lib/kubelet/pods";
+
+/// Enough for the time at the start of a log.
+const HEAD_BYTES: usize = 64;
+
+/// The static pod of one manifest.
+pub(super) struct Pod<'a> {
+    pub(super) node: &'a LocalNode,
+    pub(super) path: PathBuf,
+    /// The file name of what its main container runs.
+    pub(super) program: String,
+    pub(super) name: String,
+    pub(super) container: String,
+    /// The arguments of its process, if the manifest determines them. Programs other than etcd and
+    /// kube-apiserver may fork or rewrite theirs.
+    arguments: Option<Vec<String>>,
+    /// The name prefix of its log directories.
+    prefix: String,
+    /// The prefixes of other pods that match too, as `etcd-events` does for `etcd`.
+    longer: Vec<String>,
+}
+
+/// A pod of that name that the kubelet has started at some time.
+pub(super) struct Instance {
+    uid: String,
+    logs: PathBuf,
+}
+
+impl<'a> Pod<'a> {
+    /// The pod of the manifest at `path`, if there is one.
+    pub(super) fn read(node: &'a LocalNode, path: &Path) -> Result<Option<Self>, FileError> {
+        Ok(manifest_at(node, path)?.and_then(|text| Self::of(node, path, &text)))
+    }
+
+    /// The pod of a manifest that is or was at `path`.
+    pub(super) fn of(node: &'a LocalNode, path: &Path, text: &[u8]) -> Option<Self> {
+        let parsed = StaticPod::parse(text).ok()?;
+        let known = parsed.containers.iter().find_map(|container| {
+            let mut known = [ETCD, APISERVER].into_iter();
+            let is_it = |it: &&str| command(container) == Some(it) || container.name.value == *it;
+            Some((container, known.find(is_it)?))
+        });
+        let (container, program) = known.or_else(|| {
+            let first = parsed.containers.first()?;
+            Some((first, command(first).unwrap_or(&first.name.value)))
+        })?;
+        let words = container.command.iter().chain(&container.args).skip(1);
+        let words: Vec<_> = words.map(|word| word.value.clone()).collect();
+        // The kubelet expands `$(NAME)` and `$$`.
+        let is_literal = known.is_some()
+            && command(container) == Some(program)
+            && !words.iter().any(|word| word.contains('$'));
+        let prefix = log_prefix(&parsed);
+        let directory = path.parent()?;
+        let names = node.manifests(directory).ok()?;
+        let longer = names.iter().filter_map(|name| {
+            let text = node.read(&directory.join(name)).ok()??;
+            let other = log_prefix(&StaticPod::parse(&text).ok()?);
+            (other != prefix && other.starts_with(&prefix)).then_some(other)
+        });
+        Some(Self {
+            node,
+            path: path.to_owned(),
+            program: program.to_owned(),
+            name: parsed.name().to_owned(),
+            container: container.name.value.clone(),
+            arguments: is_literal.then_some(words),
+            longer: longer.collect(),
+            prefix,
+        })
+    }
+
+    pub(super) fn instances(&self) -> Vec<Instance> {
+        let names = files::list(&self.node.local(Path::new(LOGS))).unwrap_or_default();
+        let instance = |name: &String| {
+            let (_, uid) = name.strip_prefix(&self.prefix)?.rsplit_once('_')?;
+            let is_other = self.longer.iter().any(|other| name.starts_with(other));
+            (!is_other && !uid.contains('-')).then(|| Instance {
+                uid: uid.to_owned(),
+                logs: Path::new(LOGS).join(name),
+            })
+        };
+        names.iter().filter_map(instance).collect()
+    }
+
+    /// The processes of its container, whichever version of the manifest started them.
+    pub(super) fn processes(&self) -> Vec<Process> {
+        let instances = self.instances();
+        if instances.is_empty() {
+            return Vec::new();
+        }
+        let mut found = self.node.processes(&self.program);
+        found.retain(|process| {
+            process.container.as_ref().is_some_and(|container| {
+                container.name == self.container
+                    && instances.iter().any(|it| it.uid == container.pod_uid)
+            })
+        });
+        found
+    }
+
+    /// Its processes whose arguments differ from the manifest's.
+    pub(super) fn outdated(&self) -> Vec<Process> {
+        let mut found = self.processes();
+        found.retain(|process| self.is_outdated(process));
+        found
+    }
+
+    fn is_outdated(&self, process: &Process) -> bool {
+        let wanted = self.arguments.as_deref();
+        wanted.is_some_and(|wanted| process.argv.get(1..) != Some(wanted))
+    }
+
+    /// When the manifest was written, by the host's clock.
+    pub(super) fn written(&self) -> Option<SystemTime> {
+        self.node.modified(&self.path)
+    }
+
+    /// True once the kubelet has acted on the manifest. The pod may be pulling its image, or
+    /// crashing.
+    pub(super) fn has_appeared(&self) -> bool {
+        let written = self.written();
+        let is_new = |instance: &Instance| self.node.modified(&instance.logs) >= written;
+        self.instances().iter().any(is_new)
+            || self.processes().iter().any(|it| !self.is_outdated(it))
+            || !self.logs().is_empty()
+    }
+
+    /// True while the kubelet keeps the directory of a pod of this name. A working kubelet removes
+    /// it within seconds of the pod's end.
+    pub(super) fn lingers(&self) -> bool {
+        let directory = |it: &Instance| self.node.local(&Path::new(KUBELET_PODS).join(&it.uid));
+        self.instances()
+            .iter()
+            .any(|instance| stat::exists(&directory(instance)))
+    }
+
+    /// The logs of containers that started since the manifest was written, newest first.
+    pub(super) fn logs(&self) -> Vec<PathBuf> {
+        let (written, mut found) = (self.written(), Vec::new());
+        for instance in self.instances() {
+            let directory = instance.logs.join(&self.container);
+            let names = files::list(&self.node.local(&directory)).unwrap_or_default();
+            for name in names.iter().filter(|name| name.ends_with(".log")) {
+                let path = directory.join(name);
+                let head = files::read_part(&self.node.local(&path), 0, HEAD_BYTES);
+                let began =
+                    pod_log::start_time(&String::from_utf8_lossy(&head.unwrap_or_default()));
+                if began.is_some() && began >= written {
+                    found.push((began, path));
+                }
+            }
+        }
+        found.sort();
+        found.into_iter().rev().map(|(_, path)| path).collect()
+    }
+}
+
+/// Reads a file if the kubelet takes it for a manifest. A copy elsewhere starts no pod.
+pub(super) fn manifest_at(node: &LocalNode, path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+    if path.parent() != Some(Path::new(MANIFESTS)) {
+        return Ok(None);
+    }
+    files::read_optional(&node.local(path))
+}
+
+fn command(container: &Container) -> Option<&str> {
+    container.command.first()?.value.rsplit('/').next()
+}
+
+fn log_prefix(pod: &StaticPod) -> String {
+    let namespace = pod.namespace.as_ref().map_or("default", |it| &it.value);
+    format!("{namespace}_{}-", pod.name())
+}

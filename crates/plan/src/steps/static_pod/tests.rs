@@ -1,0 +1,142 @@
+//! Tests what is concluded from a host's `/proc` and `/var/log/pods`.
+
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use jiff::Timestamp;
+
+use super::*;
+use crate::context::Context;
+
+const PATH: &str = "/etc/kubernetes/manifests/etcd.yaml";
+
+struct Host(tempfile::TempDir, LocalNode);
+
+fn manifest(name: &str, flag: &str) -> String {
+    format!(
+        "apiVersion: v1\nkind: Pod\nmetadata: {{name: {name}, namespace: kube-system}}\n\
+         spec:\n  containers:\n  - name: etcd\n    command: [etcd, '{flag}']\n"
+    )
+}
+
+impl Host {
+    fn new(flag: &str) -> Self {
+        let root = tempfile::tempdir().unwrap();
+        let node = LocalNode {
+            name: "m1".parse().unwrap(),
+            root: root.path().to_owned(),
+        };
+        let host = Self(root, node);
+        host.write("/proc/1/cmdline", "init\0");
+        host.write(PATH, &manifest("etcd", flag));
+        host
+    }
+
+    fn write(&self, path: &str, text: &str) -> PathBuf {
+        let path = self.0.path().join(&path[1..]);
+        files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+        files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();
+        path
+    }
+
+    /// Writes the log of a container that started `seconds` from now.
+    fn log(&self, pod: &str, uid: &str, seconds: i64, text: &str) {
+        let time = Timestamp::from_second(Timestamp::now().as_second() + seconds).unwrap();
+        let path = format!("/var/log/pods/kube-system_{pod}_{uid}/etcd/0.log");
+        let path = self.write(&path, &format!("{time} stderr F {text}\n"));
+        let directory = std::fs::File::open(path.ancestors().nth(2).unwrap()).unwrap();
+        directory.set_modified(SystemTime::from(time)).unwrap();
+    }
+
+    fn process(&self, pid: u32, uid: &str, flag: &str) {
+        self.write(&format!("/proc/{pid}/cmdline"), &format!("etcd\0{flag}\0"));
+        let mount = format!("9 8 254:0 /lib/kubelet/pods/{uid}/containers/etcd/0b /dev/log rw\n");
+        self.write(&format!("/proc/{pid}/mountinfo"), &mount);
+    }
+
+    fn pod(&self) -> Pod<'_> {
+        Pod::read(&self.1, Path::new(PATH)).unwrap().unwrap()
+    }
+
+    fn explained(&self) -> StepError {
+        let context = Context {
+            nodes: vec![self.1.clone()],
+            ..Context::default()
+        };
+        let error = StepError::NotStarted {
+            member: self.1.name.clone(),
+            seconds: 5,
+            last: "refused".into(),
+        };
+        explain(&context, ["m1"], ETCD, error)
+    }
+}
+
+fn pids(processes: &[Process]) -> Vec<u32> {
+    processes.iter().map(|process| process.pid).collect()
+}
+
+#[test]
+fn only_the_container_of_this_static_pod_counts_as_its_process() {
+    let host = Host::new("--new");
+    let events = manifest("etcd-events", "--old");
+    host.write("/etc/kubernetes/manifests/events.yaml", &events);
+    for (pid, pod, uid, flag) in [
+        (10, "etcd-m1", "aa", "--old"),
+        (11, "etcd-m1", "bb", "--new"),
+        (12, "etcd-events-m1", "cc", "--old"),
+        (13, "etcd-0", "1111-2222", "--old"),
+    ] {
+        host.log(pod, uid, -3600, "");
+        host.process(pid, uid, flag);
+    }
+    // A service of the host, which sees no mount of a container.
+    host.write("/proc/14/cmdline", "etcd\0--old\0");
+    assert_eq!(pids(&host.pod().processes()), [10, 11]);
+    assert_eq!(pids(&host.pod().outdated()), [10]);
+
+    host.write(PATH, &manifest("etcd", "--name=$(NODE)"));
+    assert_eq!(pids(&host.pod().outdated()), [0; 0], "it can't be told");
+}
+
+#[test]
+fn an_earlier_pod_that_only_crashed_is_not_the_new_one() {
+    let host = Host::new("--new");
+    assert!(matches!(host.explained(), StepError::NotStarted { .. }));
+
+    host.log("etcd-m1", "aa", -3600, "panic: of the old data");
+    assert!(!host.pod().has_appeared());
+    let StepError::Pod { reasons, fixes, .. } = host.explained() else {
+        panic!("no reason was found");
+    };
+    assert!(!reasons[0].contains("of the old data"), "{reasons:?}");
+    assert!(fixes[0].ends_with("run on m1 as root: systemctl restart kubelet"));
+
+    host.log("etcd-m1", "bb", 60, "panic: of the new data");
+    assert!(host.pod().has_appeared());
+    let failure = etcd_failure(&host.1);
+    assert_eq!(failure.as_deref(), Some("panic: of the new data"));
+    insta::assert_snapshot!(host.explained(), @r"
+    m1 did not start within 5 s: refused
+    etcd on m1 logged: panic: of the new data
+    ");
+}
+
+#[test]
+fn an_old_process_that_cannot_be_signalled_is_named_as_the_reason() {
+    let host = Host::new("--new");
+    host.log("etcd-m1", "aa", -3600, "");
+    host.process(10, "aa", "--old");
+    let message = host.explained().to_string();
+    assert!(
+        message.contains("the old etcd pod on m1 still runs"),
+        "{message}"
+    );
+}
+
+#[test]
+fn a_copy_of_a_manifest_outside_the_kubelets_directory_is_not_a_pod() {
+    let (host, copy) = (Host::new("--old"), "/root/etcd.yaml");
+    host.write(copy, &manifest("etcd", "--new"));
+    assert!(Pod::read(&host.1, Path::new(copy)).unwrap().is_none());
+}

@@ -1,0 +1,96 @@
+//! Changes a member's peer URL.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use etcdha_clients::etcd::Membership;
+use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
+use etcdha_model::{Host, MemberId, PeerUrl};
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// A member's new peer URL.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UpdateMember {
+    /// The member.
+    pub id: MemberId,
+    /// Its name.
+    pub name: String,
+    /// The old peer URL.
+    pub before: PeerUrl,
+    /// The new peer URL.
+    pub after: PeerUrl,
+    /// The other members' nodes.
+    pub others: Vec<String>,
+}
+
+impl fmt::Display for UpdateMember {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "tell the members that {} is at {}",
+            self.name, self.after
+        )
+    }
+}
+
+impl Operation for UpdateMember {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::Exact
+    }
+
+    /// etcd accepts any URL, and an unreachable one costs the cluster a member. So each of the
+    /// other nodes tries to connect first.
+    async fn run(
+        &self,
+        context: &mut Context,
+        _on: &str,
+        _progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        if let Host::Ip(ip) = self.after.0.host {
+            let request = ProbeRequest {
+                servers: vec![SocketAddr::new(ip, self.after.0.port)],
+                ..ProbeRequest::default()
+            };
+            for other in &self.others {
+                // For a host that is only mounted, this machine connects instead.
+                let root = Some(context.node(other)?.root.as_path());
+                let root = root
+                    .filter(|root| probe::can_probe(root))
+                    .unwrap_or(Path::new("/"));
+                let found = probe::run(root, &request)?.servers;
+                if found != [ConnectResult::Open] {
+                    return Err(StepError::PreconditionFailed {
+                        what: format!("{} as {other} sees it", self.after),
+                        expected: "open".into(),
+                        found: match found.into_iter().next() {
+                            Some(ConnectResult::Silent(why)) => why,
+                            _ => "nobody listens there".into(),
+                        },
+                    });
+                }
+            }
+        }
+        Membership::new(context.access()?)
+            .update(self.id, &self.after)
+            .await?;
+        Ok(Outcome::Plain)
+    }
+
+    async fn undo(
+        &self,
+        context: &Context,
+        _on: &str,
+        _outcome: &Outcome,
+    ) -> Result<(), StepError> {
+        Ok(Membership::new(context.access()?)
+            .update(self.id, &self.before)
+            .await?)
+    }
+}

@@ -1,0 +1,154 @@
+//! Waits until the learner has caught up with the leader.
+
+use std::fmt;
+use std::time::Duration;
+
+use etcdha_clients::etcd::{ClusterAccess, Lag, LagLimit, observe};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::Operation;
+use super::display::duration;
+use super::member_list::{JoinTarget, while_listed};
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// The learner to wait for, and the limits.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitCaughtUp {
+    /// The member.
+    pub member: JoinTarget,
+    /// Most raft entries it may be behind.
+    pub max_lag: u64,
+    /// Longest wait without progress, in seconds.
+    pub deadline_seconds: u64,
+    /// Shortest wait, in seconds. etcd accepts the next member only once every voter has been
+    /// connected for a while, and it is safer to wait for that before this one votes.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub settle_seconds: u64,
+}
+
+fn is_zero(seconds: &u64) -> bool {
+    *seconds == 0
+}
+
+impl fmt::Display for WaitCaughtUp {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let settled = match self.settle_seconds {
+            0 => String::new(),
+            seconds => format!(", ≥ {}", duration(seconds)),
+        };
+        let (lag, stalls) = (self.max_lag, duration(self.deadline_seconds));
+        write!(
+            f,
+            "wait until caught up (lag ≤ {lag}, stalls ≤ {stalls}{settled})"
+        )
+    }
+}
+
+impl Operation for WaitCaughtUp {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::NotNeeded
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        _on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let connected = context.connected_since.take().unwrap_or_else(Instant::now);
+        let access = context.access()?;
+        while_listed(
+            access,
+            &self.member,
+            caught_up(access, self, connected, progress),
+        )
+        .await
+    }
+}
+
+/// Polling interval.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Pause before the poll that confirms the first good one: the leader has sent a heartbeat by then.
+const HEARTBEAT: Duration = Duration::from_millis(100);
+
+/// Consecutive polls that must find the learner close behind; a single one may be luck.
+const STEADY_POLLS: u32 = 2;
+
+/// Waits until the learner is close behind the leader, in ratio and in entries.
+async fn caught_up(
+    access: &ClusterAccess,
+    wait: &WaitCaughtUp,
+    connected: Instant,
+    progress: &dyn Fn(Progress),
+) -> Result<Outcome, StepError> {
+    let (member, settle) = (&wait.member, Duration::from_secs(wait.settle_seconds));
+    let deadline = Duration::from_secs(wait.deadline_seconds);
+    let limit = LagLimit {
+        max_entries: wait.max_lag,
+    };
+    let mut steady = 0;
+    let mut best = 0;
+    let mut last_progress = Instant::now();
+    loop {
+        let found = measure(access, member).await;
+        let mut last = String::new();
+        match &found {
+            Ok(lag) => {
+                steady = if lag.within(limit) { steady + 1 } else { 0 };
+                if lag.applied_index > best {
+                    (best, last_progress) = (lag.applied_index, Instant::now());
+                }
+                progress(lag_progress(*lag));
+            }
+            Err(why) => {
+                steady = 0;
+                last.clone_from(why);
+            }
+        }
+        if steady >= STEADY_POLLS && connected.elapsed() >= settle {
+            return Ok(Outcome::Plain);
+        }
+        if steady == 0 && last_progress.elapsed() >= deadline {
+            let what = format!("progress of {}", member.name);
+            if let Ok(lag) = found {
+                last = format!("applied {} of {}", lag.applied_index, lag.leader_index);
+            }
+            return Err(StepError::Timeout {
+                what,
+                seconds: wait.deadline_seconds,
+                last,
+            });
+        }
+        sleep(if steady == 1 { HEARTBEAT } else { INTERVAL }).await;
+    }
+}
+
+fn lag_progress(lag: Lag) -> Progress {
+    let message = format!("index {} of {}", lag.applied_index, lag.leader_index);
+    Progress {
+        done: lag.applied_index,
+        total: lag.leader_index,
+        message,
+    }
+}
+
+/// Reads the leader's and the learner's index at about the same time.
+async fn measure(access: &ClusterAccess, member: &JoinTarget) -> Result<Lag, String> {
+    let view = observe(access).await.map_err(|error| error.to_string())?;
+    let leader = view.leader().ok_or("the cluster has no leader")?;
+    let leader_index = leader.status.as_ref().map_err(Clone::clone)?.raft_index;
+    let learner = view
+        .members
+        .iter()
+        .find(|m| m.info.peer_urls.contains(&member.peer_url));
+    let learner = learner.ok_or_else(|| format!("{} is no longer a member", member.name))?;
+    let applied_index = learner.status.as_ref().map_err(Clone::clone)?.applied_index;
+    Ok(Lag {
+        leader_index,
+        applied_index,
+    })
+}

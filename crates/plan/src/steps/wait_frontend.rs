@@ -1,0 +1,108 @@
+//! Waits until the front end's process runs on a node, and keeps running.
+//!
+//! Its health port proves nothing while a pod and a unit run side by side, because the older one
+//! holds it. They are told apart by their programs.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use etcdha_host::node::LocalNode;
+use etcdha_host::processes::Process;
+use etcdha_host::unit_state;
+use etcdha_manifest::frontend_job;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::Operation;
+use super::display::{duration, file_name};
+use super::static_pod::explain;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// A process that fails on its configuration or on the kernel ends well before this.
+const STEADY: Duration = Duration::from_secs(2);
+
+/// The process that is waited for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WaitFrontend {
+    /// Its program: on the host for a unit, in the image for a pod.
+    pub program: PathBuf,
+    /// Its unit; none for a pod.
+    pub unit: Option<String>,
+    /// Longest wait, in seconds.
+    pub deadline_seconds: u64,
+}
+
+impl fmt::Display for WaitFrontend {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let form = if self.unit.is_some() { "unit" } else { "pod" };
+        let longest = duration(self.deadline_seconds);
+        write!(f, "wait until the {form} runs (≤ {longest})")
+    }
+}
+
+impl Operation for WaitFrontend {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::NotNeeded
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        _progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let node = context.node(on)?;
+        let begin = Instant::now();
+        let (mut seen, mut since) = (None, begin);
+        loop {
+            let process = self.process(node).map(|it| (it.pid, it.started));
+            if process != seen {
+                (seen, since) = (process, Instant::now());
+            } else if seen.is_some() && since.elapsed() >= STEADY {
+                return Ok(Outcome::Plain);
+            }
+            if begin.elapsed().as_secs() >= self.deadline_seconds {
+                let error = StepError::Timeout {
+                    what: format!("the front end on {on} to start"),
+                    seconds: self.deadline_seconds,
+                    last: self.reason(node, begin.elapsed()),
+                };
+                return Err(match self.unit {
+                    Some(_) => error,
+                    None => explain(context, [on], frontend_job::NAME, error),
+                });
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+}
+
+impl WaitFrontend {
+    fn process(&self, node: &LocalNode) -> Option<Process> {
+        let mut processes = node.processes(&file_name(&self.program)).into_iter();
+        processes.find(|process| match process.argv.as_slice() {
+            [program, group, command, ..] => {
+                Path::new(program) == self.program
+                    && group == "frontend"
+                    && (command == "run" || command == "care")
+            }
+            _ => false,
+        })
+    }
+
+    fn reason(&self, node: &LocalNode, waited: Duration) -> String {
+        let Some(unit) = &self.unit else {
+            return "its pod does not run; the node needs the image and a running kubelet".into();
+        };
+        // The unit was started just before the wait began.
+        let log = unit_state::recent_log(&node.root, unit, waited.as_secs() + 5);
+        let log = log.unwrap_or_else(|error| format!("{error}: {}", error.source));
+        format!("{unit} does not keep running\n{log}")
+    }
+}

@@ -1,0 +1,176 @@
+//! Waits until all members of a restored cluster serve.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use etcdha_clients::etcd::{ClusterAccess, Connection};
+use etcdha_model::{ClientUrl, ClusterId, MemberId, NodeName};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
+
+use super::Operation;
+use super::display::{counted, duration};
+use super::static_pod::{ETCD, explain};
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// The cluster as it must be once its members have started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoredCluster {
+    /// Its id.
+    pub cluster_id: ClusterId,
+    /// Its members: node, id, client URL.
+    pub members: Vec<RestoredMember>,
+    /// The snapshot's SHA-256, in hex.
+    pub snapshot_sha256: String,
+    /// The revision it begins with.
+    pub first_revision: i64,
+    /// The HashKV at that revision.
+    pub hash_kv: u32,
+    /// Longest wait, in seconds.
+    pub deadline_seconds: u64,
+}
+
+/// A member of the restored cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RestoredMember {
+    /// The node it is on.
+    pub on: NodeName,
+    /// Its id.
+    pub id: MemberId,
+    /// Its client URL.
+    pub client_url: ClientUrl,
+    /// Its manifest, if it is a static pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub manifest: Option<PathBuf>,
+    /// Where its old data is kept.
+    pub before: PathBuf,
+}
+
+/// The cluster to wait for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitRestored {
+    /// The cluster.
+    #[serde(flatten)]
+    pub cluster: RestoredCluster,
+    /// The members that served when the plan was made, for which a rollback waits. Older receipts
+    /// don't say.
+    #[serde(default, rename = "servedBefore")]
+    pub served_before: Option<Vec<NodeName>>,
+}
+
+impl fmt::Display for WaitRestored {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let count = counted(self.cluster.members.len(), "member");
+        let longest = duration(self.cluster.deadline_seconds);
+        write!(
+            f,
+            "wait until {count} of the new cluster serve (≤ {longest})"
+        )
+    }
+}
+
+impl Operation for WaitRestored {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::NotNeeded
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        _on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        // The first member that does not answer may only be waiting for the others.
+        let hosts = self.cluster.members.iter().map(|member| member.on.as_str());
+        let served = serving(context, &self.cluster, progress).await;
+        served.map_err(|error| explain(context, hosts, ETCD, error))
+    }
+}
+
+/// Polling interval.
+const INTERVAL: Duration = Duration::from_millis(300);
+
+/// Timeout of one call while members start: a read is not answered without a leader, and may never
+/// be if it was sent before the election.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Waits until every member serves linearizable reads and lists exactly the expected voters.
+async fn serving(
+    context: &Context,
+    cluster: &RestoredCluster,
+    progress: &dyn Fn(Progress),
+) -> Result<Outcome, StepError> {
+    let mut access = context.access()?.clone();
+    access.timeout = access.timeout.min(CALL_TIMEOUT);
+    let begin = Instant::now();
+    loop {
+        let Some((member, last)) = first_not_serving(&access, cluster).await else {
+            return Ok(Outcome::Plain);
+        };
+        if begin.elapsed().as_secs() >= cluster.deadline_seconds {
+            return Err(StepError::NotStarted {
+                member: member.on.clone(),
+                seconds: cluster.deadline_seconds,
+                last,
+            });
+        }
+        progress(Progress::note(format!("{}: {last}", member.on)));
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn first_not_serving<'a>(
+    access: &ClusterAccess,
+    cluster: &'a RestoredCluster,
+) -> Option<(&'a RestoredMember, String)> {
+    for member in &cluster.members {
+        if let Err(why) = serves(access, cluster, member).await {
+            return Some((member, why));
+        }
+    }
+    None
+}
+
+async fn serves(
+    access: &ClusterAccess,
+    cluster: &RestoredCluster,
+    member: &RestoredMember,
+) -> Result<(), String> {
+    let connection = Connection::open(&member.client_url, access).await;
+    let connection = connection.map_err(|error| error.to_string())?;
+    let status = connection.status().await;
+    let status = status.map_err(|error| error.to_string())?;
+    if (status.cluster_id, status.member_id) != (cluster.cluster_id, member.id) {
+        return Err(format!(
+            "member {} of cluster {} answers, expected {} of {}",
+            status.member_id, status.cluster_id, member.id, cluster.cluster_id
+        ));
+    }
+    let read = connection.linearizable_read().await;
+    read.map_err(|error| error.to_string())?;
+    let (_, listed) = connection
+        .member_list()
+        .await
+        .map_err(|error| error.to_string())?;
+    let mut found: Vec<_> = listed
+        .iter()
+        .filter(|m| !m.is_learner)
+        .map(|m| m.id)
+        .collect();
+    let mut expected: Vec<_> = cluster.members.iter().map(|member| member.id).collect();
+    found.sort();
+    expected.sort();
+    if found == expected {
+        Ok(())
+    } else {
+        Err(format!(
+            "it lists {}",
+            etcdha_model::counted(found.len(), "voter")
+        ))
+    }
+}

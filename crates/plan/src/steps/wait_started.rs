@@ -1,0 +1,145 @@
+//! Waits until the new member has started.
+
+use std::fmt;
+use std::time::Duration;
+
+use etcdha_clients::etcd::{ClusterAccess, Connection, MemberInfo, Membership};
+use etcdha_host::tcp::{self, TcpProbeResult};
+use etcdha_model::Host;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, sleep_until};
+
+use super::Operation;
+use super::display::duration;
+use super::member_list::{JoinTarget, while_listed};
+use super::static_pod::{ETCD, explain};
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// The member to wait for.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WaitStarted {
+    /// The member.
+    pub member: JoinTarget,
+    /// Longest wait, in seconds.
+    pub deadline_seconds: u64,
+}
+
+impl fmt::Display for WaitStarted {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let longest = duration(self.deadline_seconds);
+        write!(f, "wait until started (≤ {longest})")
+    }
+}
+
+impl Operation for WaitStarted {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::NotNeeded
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let access = context.access()?;
+        let wait = started(access, &self.member, self.deadline_seconds, progress);
+        let mut wait = Box::pin(while_listed(access, &self.member, wait));
+        let (since, outcome) = tokio::select! {
+            outcome = &mut wait => (None, outcome),
+            since = connected(&self.member) => (Some(since), (&mut wait).await),
+        };
+        drop(wait);
+        context.connected_since = since;
+        outcome.map_err(|error| explain(context, [on], ETCD, error))
+    }
+}
+
+/// Polling interval.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Time from when etcd listens until its peers have connected to it.
+const PEER_CONNECT_TIME: Duration = Duration::from_secs(1);
+
+/// Completes when the member's peers have connected. With a large database that is long before it
+/// answers clients.
+async fn connected(member: &JoinTarget) -> Instant {
+    let Host::Ip(ip) = member.peer_url.0.host else {
+        return std::future::pending().await;
+    };
+    while !matches!(
+        tcp::probe(ip, member.peer_url.0.port, PEER_CONNECT_TIME).await,
+        TcpProbeResult::Open
+    ) {
+        sleep(INTERVAL).await;
+    }
+    sleep(PEER_CONNECT_TIME).await;
+    Instant::now()
+}
+
+/// Waits until the member list shows the member's name and it answers its clients.
+async fn started(
+    access: &ClusterAccess,
+    member: &JoinTarget,
+    deadline_seconds: u64,
+    progress: &dyn Fn(Progress),
+) -> Result<Outcome, StepError> {
+    let begin = Instant::now();
+    loop {
+        // A poll of a starting member blocks until it serves; then the next one is due immediately.
+        let next = Instant::now() + INTERVAL;
+        let last = match check_started(access, member).await {
+            Ok(()) => return Ok(Outcome::Plain),
+            Err(last) => last,
+        };
+        let waited = begin.elapsed().as_secs();
+        if waited >= deadline_seconds {
+            return Err(StepError::NotStarted {
+                member: member.name.clone(),
+                seconds: deadline_seconds,
+                last,
+            });
+        }
+        progress(Progress::note(last));
+        sleep_until(next).await;
+    }
+}
+
+async fn check_started(access: &ClusterAccess, member: &JoinTarget) -> Result<(), String> {
+    let listed = find(access, member)
+        .await
+        .map_err(|error| error.to_string())?;
+    if !listed.has_started() {
+        // Its own port gives a better reason than the list: refused, or why the handshake fails.
+        return Err(match Connection::open(&member.client_url, access).await {
+            Ok(_) => "it answers but has not published its name".to_owned(),
+            Err(error) => error.to_string(),
+        });
+    }
+    open_listed(access, &listed).await.map(drop)
+}
+
+async fn find(access: &ClusterAccess, member: &JoinTarget) -> Result<MemberInfo, StepError> {
+    let members = Membership::new(access).list().await?;
+    let found = members
+        .into_iter()
+        .find(|m| m.peer_urls.contains(&member.peer_url));
+    found.ok_or_else(|| StepError::PreconditionFailed {
+        what: member.name.to_string(),
+        expected: format!("a member with {}", member.peer_url),
+        found: "none".into(),
+    })
+}
+
+async fn open_listed(access: &ClusterAccess, listed: &MemberInfo) -> Result<Connection, String> {
+    let mut last = "it publishes no client URL".to_owned();
+    for url in &listed.client_urls {
+        match Connection::open(url, access).await {
+            Ok(connection) => return Ok(connection),
+            Err(error) => last = error.to_string(),
+        }
+    }
+    Err(last)
+}

@@ -1,0 +1,186 @@
+//! Waits until apiservers or members have really stopped.
+//!
+//! A running member holds its database locked (flock, as bbolt does) and its peer port open. Either
+//! alone can mislead: data may be deleted under a running member, and a starting one opens its
+//! database before its port. An apiserver has stopped when its port is closed and no process of it
+//! is visible.
+
+use std::fmt;
+use std::path::Path;
+use std::time::Duration;
+
+use etcdha_host::files;
+use etcdha_host::files::FileError;
+use etcdha_host::node::LocalNode;
+use etcdha_host::tcp::{TcpProbeResult, probe};
+use etcdha_model::{EtcdUrl, Host, NodeName, PeerUrl};
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use super::display::duration;
+use super::static_pod::{APISERVER, ETCD, explain_running};
+use super::swap_data::DataSwap;
+use super::wait_apiserver::running;
+use crate::apiserver::ApiserverTarget;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::poll::Poll;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// The programs that have to stop.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WaitStopped {
+    /// Apiservers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub apiservers: Vec<ApiserverTarget>,
+    /// Members, each with the node it is on.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub members: Vec<(NodeName, DataSwap)>,
+    /// Longest wait, in seconds.
+    pub deadline_seconds: u64,
+}
+
+impl fmt::Display for WaitStopped {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let what = if self.members.is_empty() {
+            "apiserver"
+        } else {
+            "etcd"
+        };
+        let longest = duration(self.deadline_seconds);
+        write!(f, "wait until no {what} runs (≤ {longest})")
+    }
+}
+
+impl Operation for WaitStopped {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::NotNeeded
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        _on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let apiservers = self.apiservers.iter().map(|target| target.name.as_str());
+        let members = self.members.iter().map(|(on, _)| on.as_str());
+        stopped(context, self, progress)
+            .await
+            .map_err(|error| explain_running(context, apiservers, APISERVER, error))
+            .map_err(|error| explain_running(context, members, ETCD, error))
+    }
+}
+
+/// Polling interval.
+pub(super) const INTERVAL: Duration = Duration::from_millis(300);
+
+/// Consecutive polls that must find nothing running: a crash-looping process is briefly absent.
+pub(super) const STEADY_POLLS: u32 = 3;
+
+/// Timeout of one connection attempt.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long a member may take to stop during a rollback: the kubelet's grace period of 30 s and
+/// some slack.
+const STOP_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// Waits until all have stopped.
+async fn stopped(
+    context: &Context,
+    wait: &WaitStopped,
+    progress: &dyn Fn(Progress),
+) -> Result<Outcome, StepError> {
+    let check = async || {
+        Ok(first_running(context, wait)
+            .await?
+            .map_or(Ok(Outcome::Plain), Err))
+    };
+    let poll = Poll::for_seconds(wait.deadline_seconds, INTERVAL).steady(STEADY_POLLS);
+    poll.reporting(progress).until("them to stop", check).await
+}
+
+async fn first_running(context: &Context, wait: &WaitStopped) -> Result<Option<String>, StepError> {
+    for target in &wait.apiservers {
+        let node = context.node(target.name.as_str())?;
+        if let Some(why) = apiserver_runs(node, target).await {
+            return Ok(Some(format!(
+                "{}: the apiserver still runs: {why}",
+                node.name
+            )));
+        }
+    }
+    for (on, member) in &wait.members {
+        let node = context.node(on.as_str())?;
+        if let Some(why) = member_runs(node, member.into()).await? {
+            return Ok(Some(format!("{on}: etcd still runs: {why}")));
+        }
+    }
+    Ok(None)
+}
+
+async fn apiserver_runs(node: &LocalNode, target: &ApiserverTarget) -> Option<String> {
+    if is_open(&target.url.0).await {
+        return Some(format!("{} is open", target.url));
+    }
+    let process = running(node, target).into_iter().next()?;
+    Some(format!("process {}", process.pid))
+}
+
+async fn is_open(url: &EtcdUrl) -> bool {
+    match url.host {
+        Host::Ip(ip) => probe(ip, url.port, CONNECT_TIMEOUT).await == TcpProbeResult::Open,
+        // Servers with a DNS name are not probed; the other check has to find them.
+        Host::Dns(_) => false,
+    }
+}
+
+/// What shows on a host whether a member runs.
+pub(super) struct Running<'a> {
+    /// Its data directory.
+    pub(super) data_dir: &'a Path,
+    /// Where it listens for its peers.
+    pub(super) peer_url: &'a PeerUrl,
+}
+
+impl<'a> From<&'a DataSwap> for Running<'a> {
+    fn from(swap: &'a DataSwap) -> Self {
+        Self {
+            data_dir: &swap.data_dir.place,
+            peer_url: &swap.peer_url,
+        }
+    }
+}
+
+/// Returns why a member counts as running; `None` if it does not run.
+pub(super) async fn member_runs(
+    node: &LocalNode,
+    member: Running<'_>,
+) -> Result<Option<String>, FileError> {
+    if files::is_locked(&node.local(&member.data_dir.join("member/snap/db")))? {
+        let path = member.data_dir.display();
+        return Ok(Some(format!("its database in {path} is in use")));
+    }
+    Ok(if is_open(&member.peer_url.0).await {
+        Some(format!("{} is open", member.peer_url))
+    } else {
+        None
+    })
+}
+
+/// Waits for the member to stop, and fails if it keeps running.
+pub(super) async fn ensure_stopped(node: &LocalNode, member: &DataSwap) -> Result<(), StepError> {
+    let how = if member.is_service {
+        "; stop its service, then: etcdha undo"
+    } else {
+        ""
+    };
+    let check = async || {
+        let running = member_runs(node, member.into()).await?;
+        Ok(running.map_or(Ok(()), |why| Err(format!("{why}{how}"))))
+    };
+    let poll = Poll::new(STOP_TIMEOUT, INTERVAL).steady(STEADY_POLLS);
+    poll.until(format!("etcd on {} to stop", node.name), check)
+        .await
+}

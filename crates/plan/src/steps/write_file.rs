@@ -1,0 +1,153 @@
+//! Writes a text file.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use etcdha_host::files;
+use etcdha_model::is_recorded_as;
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use super::backup;
+use super::backup::{Written, back_up, backup_path, undo_writes};
+use super::expectation::{FileExpectation, expect};
+use super::member_list::{JoinTarget, ensure_not_voting};
+use super::static_pod;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// The file to write.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WriteFile {
+    /// A description, for display: `etcd.yaml (existing, 2 members)`.
+    pub what: String,
+    /// Its path.
+    pub path: PathBuf,
+    /// Permission bits.
+    pub mode: u32,
+    /// The whole text. In a step from a receipt it may be a digest: see [`is_recorded_as`].
+    #[serde(serialize_with = "etcdha_model::serialize_recorded")]
+    pub contents: String,
+    /// What must be there now.
+    pub expect: FileExpectation,
+    /// The joining member that this file starts. Undoing then removes the file even if an earlier
+    /// run left it, but only while that member does not vote.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub starts: Option<JoinTarget>,
+}
+
+impl fmt::Display for WriteFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "write {}", self.what)
+    }
+}
+
+impl Operation for WriteFile {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::Exact
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let edit = || write(context, on, self);
+        static_pod::change(context.node(on)?, &self.path, progress, edit).await
+    }
+
+    async fn undo(&self, context: &Context, on: &str, outcome: &Outcome) -> Result<(), StepError> {
+        match &self.starts {
+            Some(member) => remove_joining_manifest(context, on, self, member).await,
+            None => {
+                let edit = || restore(context, on, self, outcome);
+                static_pod::change(context.node(on)?, &self.path, &drop, edit).await
+            }
+        }
+    }
+}
+
+pub(crate) fn write(context: &Context, on: &str, file: &WriteFile) -> Result<Outcome, StepError> {
+    let node = context.node(on)?;
+    let path = node.local(&file.path);
+    let found = files::read_optional(&path)?;
+    if found.as_deref() == Some(file.contents.as_bytes()) {
+        return Ok(Outcome::Unchanged);
+    }
+    expect(&file.path, &file.expect, found.as_deref())?;
+    if let Some(parent) = path.parent() {
+        files::ensure_dir(parent, 0o755)?;
+    }
+    let before = back_up(context, on, &file.path)?;
+    match before {
+        None => files::write_new(&path, file.contents.as_bytes(), file.mode)?,
+        Some(_) => files::write_atomic(&path, file.contents.as_bytes(), file.mode)?,
+    }
+    let mut written = Written::default();
+    written.add(on, &file.path, file.contents.as_bytes(), before);
+    Ok(written.outcome(Vec::new()))
+}
+
+pub(crate) fn restore(
+    context: &Context,
+    on: &str,
+    file: &WriteFile,
+    outcome: &Outcome,
+) -> Result<(), StepError> {
+    if let Outcome::Files {
+        created, replaced, ..
+    } = outcome
+    {
+        return undo_writes(context, created, replaced);
+    }
+    let node = context.node(on)?;
+    let path = node.local(&file.path);
+    let found = files::read_optional(&path)?;
+    let is_ours = found.is_some_and(|found| is_recorded_as(&found, &file.contents));
+    match outcome {
+        Outcome::Replaced { backup, .. } if is_ours => {
+            let old = files::read(&node.local(backup))?;
+            Ok(files::write_atomic(&path, &old, file.mode)?)
+        }
+        // Killed between writing and recording: find the old file's backup by its hash.
+        Outcome::Plain if is_ours => match &file.expect {
+            FileExpectation::Absent => Ok(files::remove(&path)?),
+            FileExpectation::Sha256 { hash } => {
+                let copy = backup::backup_by_hash(context, node, &file.path, hash);
+                let old = files::read(&node.local(&copy))?;
+                Ok(files::write_atomic(&path, &old, file.mode)?)
+            }
+        },
+        Outcome::Created { .. } if is_ours => Ok(files::remove(&path)?),
+        // Someone else has changed it since, or nothing was written.
+        _ => Ok(()),
+    }
+}
+
+/// Removes the manifest of a member whose join is abandoned, and saves a copy. The next attempt
+/// must write a different manifest, because the kubelet remembers how often a pod with this one
+/// crashed.
+async fn remove_joining_manifest(
+    context: &Context,
+    on: &str,
+    file: &WriteFile,
+    member: &JoinTarget,
+) -> Result<(), StepError> {
+    ensure_not_voting(context.access()?, member).await?;
+    let node = context.node(on)?;
+    let path = node.local(&file.path);
+    let Some(found) = files::read_optional(&path)? else {
+        return static_pod::stop(node, &file.path, file.contents.as_bytes(), &drop).await;
+    };
+    let is_old = file.expect == FileExpectation::of(&found);
+    if !is_old && !is_recorded_as(&found, &file.contents) {
+        // Someone else has changed it since.
+        return Ok(());
+    }
+    let copy = backup_path(context, node, &file.path, &found);
+    backup::save_best_effort(&node.local(&copy), &found)?;
+    static_pod::stop(node, &file.path, &found, &drop).await
+}

@@ -1,0 +1,6 @@
+//! Workflows for kube-apiservers: which etcd they use, and pointing them at another.
+
+pub mod leases;
+pub mod nodes;
+pub mod repoint;
+pub mod status;

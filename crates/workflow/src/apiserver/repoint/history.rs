@@ -1,0 +1,94 @@
+//! Reads from receipts what earlier runs did to a node's manifest.
+
+use std::path::Path;
+
+use etcdha_model::{ClusterSpec, NodeName, is_recorded_as};
+use etcdha_plan::{Action, ClusterRecord, FileExpectation, Receipt, StepState};
+
+use super::ServerSelection;
+use crate::node;
+use crate::receipts::owner::is_for_other_cluster;
+use crate::receipts::store::{FoundReceipt, list};
+
+/// The latest replacement of a node's apiserver manifest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LastRepoint {
+    /// SHA-256 of the previous manifest.
+    pub old_sha256: String,
+    /// The new manifest, as recorded in the receipt.
+    pub new_text: String,
+    /// True if the apiserver was verified to work with it.
+    pub is_verified: bool,
+}
+
+/// Returns `names`, preceded by the node at which the latest run of `command` was interrupted: its
+/// apiserver may still be restarting.
+pub(crate) fn unverified_first(
+    spec: &ClusterSpec,
+    receipts: &Path,
+    command: &str,
+    mut names: Vec<NodeName>,
+) -> Vec<NodeName> {
+    let cluster = ClusterRecord::of(spec);
+    let mut newest = list(receipts).unwrap_or_default().into_iter().rev();
+    let latest = newest.find(|found| !is_for_other_cluster(&found.receipt, Some(&cluster)));
+    if let Some(found) = latest.filter(|found| found.receipt.plan.command == command) {
+        let masters = spec.control_planes();
+        let interrupted = masters
+            .filter(|it| change_in(&found.receipt, &it.name).is_some_and(|last| !last.is_verified));
+        for node in node::identity::reachable(spec, interrupted) {
+            names.retain(|name| *name != node.name);
+            names.insert(0, node.name);
+        }
+    }
+    names
+}
+
+/// Returns the node's last repoint or rollback that was started and not undone.
+pub(super) fn last_change(found: &[FoundReceipt], node: &NodeName) -> Option<LastRepoint> {
+    let mut newest = found.iter().rev();
+    newest.find_map(|found| change_in(&found.receipt, node))
+}
+
+/// The last repoint of a node, whether or not it was rolled back since.
+pub(super) fn last_repoint(found: &[FoundReceipt], node: &NodeName) -> Option<LastRepoint> {
+    let is_repoint =
+        |found: &&FoundReceipt| found.receipt.plan.command != ServerSelection::Previous.command();
+    let mut newest = found.iter().rev().filter(is_repoint);
+    newest.find_map(|found| change_in(&found.receipt, node))
+}
+
+fn change_in(receipt: &Receipt, node: &NodeName) -> Option<LastRepoint> {
+    let steps = receipt.plan.steps.iter().zip(&receipt.steps);
+    let of_node = || steps.clone().filter(|(step, _)| step.on == node.as_str());
+    let change = of_node().find_map(|(step, record)| match &step.action {
+        Action::RepointApiserver(repoint) if record.state.has_begun() => Some(repoint),
+        _ => None,
+    })?;
+    let FileExpectation::Sha256 { hash } = &change.file.expect else {
+        return None;
+    };
+    let is_verified = of_node().any(|(step, record)| {
+        matches!(step.action, Action::ProveWriteThrough(_)) && record.state == StepState::Done
+    });
+    Some(LastRepoint {
+        old_sha256: hash.clone(),
+        new_text: change.file.contents.clone(),
+        is_verified,
+    })
+}
+
+impl LastRepoint {
+    /// True if `text` is the manifest that was written.
+    pub(super) fn is_new(&self, text: &str) -> bool {
+        is_recorded_as(text.as_bytes(), &self.new_text)
+    }
+
+    /// True if `text` is the previous manifest.
+    pub(super) fn is_old(&self, text: &str) -> bool {
+        FileExpectation::of(text.as_bytes())
+            == FileExpectation::Sha256 {
+                hash: self.old_sha256.clone(),
+            }
+    }
+}

@@ -1,0 +1,287 @@
+//! `certs check`: reads one certificate directory, or every node's, and runs the checks on it.
+//!
+//! Invariant: nothing is written. A missing directory is a finding if the cluster file expects it,
+//! and an error if the operator named it.
+
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::{link_resolver, resolve_user_path};
+use etcdha_host::walk::{WalkedFile, read_one, walk};
+use etcdha_host::{parallel_map, stat};
+use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, NodeName};
+use etcdha_pki::check::{
+    self, CheckRequest, ExpectedPair, Finding, NodeTree, PairUse, Severity, TreeFile, guess_pairs,
+    member_tree,
+};
+use etcdha_pki::inspect::{self, CertificateFacts, InspectError};
+use jiff::Timestamp;
+
+use super::issuing::ca_files;
+use super::paths::{CertsLocation, locations, unreadable_by_etcd};
+use crate::Refusal;
+
+/// Options common to all checks.
+#[derive(Clone, Debug)]
+pub struct CheckOptions {
+    /// File of the CAs that must have signed everything; `None` trusts each directory's own CA.
+    pub trust: Option<PathBuf>,
+    /// How many days before it expires a certificate is reported.
+    pub warn_days: i64,
+    /// The current time.
+    pub now: Timestamp,
+}
+
+/// One directory that was checked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CheckedTree {
+    /// The node it belongs to, if any.
+    pub node: Option<NodeName>,
+    /// The directory.
+    pub dir: PathBuf,
+    /// Number of files in it.
+    pub files: usize,
+    /// Number of certificates in those files.
+    pub certificates: usize,
+    /// The file whose certificate expires first, and the days until then.
+    pub first_to_expire: Option<(PathBuf, i64)>,
+}
+
+/// What was checked and found.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CheckReport {
+    /// The directories.
+    pub trees: Vec<CheckedTree>,
+    /// Members whose certificates are on hosts that can't be seen from here.
+    pub not_checked: Vec<NodeName>,
+    /// What is wrong, by node and path.
+    pub findings: Vec<Finding>,
+}
+
+/// Why nothing could be checked.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    /// A directory or the trust bundle can't be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// A file was named in place of a directory.
+    #[error("{} is not a directory", path.display())]
+    NotADirectory {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A host does not match the cluster file.
+    #[error("look at the hosts")]
+    Host(#[from] Refusal),
+    /// The trust bundle is invalid.
+    #[error("read the CA certificates in {}", path.display())]
+    Trust {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        #[source]
+        source: Box<InspectError>,
+    },
+}
+
+impl CheckReport {
+    /// How many findings are of that severity.
+    pub fn count(&self, severity: Severity) -> usize {
+        let findings = self.findings.iter();
+        findings
+            .filter(|finding| finding.severity == severity)
+            .count()
+    }
+}
+
+/// Checks one directory. Which pairs it should hold is guessed from the names of its files.
+///
+/// # Errors
+/// [`CheckError`].
+pub fn check_directory(
+    dir: &Path,
+    node: Option<&NodeName>,
+    options: &CheckOptions,
+) -> Result<CheckReport, CheckError> {
+    let resolved = resolve_user_path(dir, None);
+    let files = read(&resolved, &link_resolver(dir, None))?;
+    let tree = NodeTree {
+        node: node.cloned(),
+        expected: guess_pairs(files.iter().map(|file| file.path.as_path())),
+        // An operator who names a directory knows whether the CA's key belongs there.
+        keeps_ca_key: true,
+        files,
+        ..NodeTree::default()
+    };
+    let trusted = trusted(options.trust.as_deref())?;
+    Ok(run_checks(vec![(resolved, tree)], trusted, options))
+}
+
+/// Checks one directory as that of a member.
+///
+/// # Errors
+/// [`CheckError`].
+pub fn check_member(
+    cluster: &ClusterSpec,
+    member: &MemberSpec,
+    dir: &Path,
+    options: &CheckOptions,
+) -> Result<CheckReport, CheckError> {
+    let resolved = resolve_user_path(dir, member.root.as_deref());
+    let mut tree = tree_of(cluster, member, &resolved)?;
+    tree.files = read(&resolved, &link_resolver(dir, member.root.as_deref()))?;
+    let trusted = trusted(options.trust.as_deref())?;
+    Ok(run_checks(vec![(resolved, tree)], trusted, options))
+}
+
+/// Checks the CA, and every member's directory against the cluster file and each other. With
+/// `only`, checks just that member's directory.
+///
+/// # Errors
+/// [`CheckError`].
+pub fn check_cluster(
+    cluster: &ClusterSpec,
+    only: Option<&MemberSpec>,
+    options: &CheckOptions,
+) -> Result<CheckReport, CheckError> {
+    let mut trees = Vec::new();
+    let members: Vec<_> = match only {
+        Some(member) => vec![member],
+        None => {
+            trees.extend(ca_tree(&ca_files(&cluster.pki)));
+            cluster.all_but_workers().collect()
+        }
+    };
+    let (mut not_checked, mut seen) = (Vec::new(), Vec::new());
+    for (member, location) in members.iter().zip(locations(cluster, &members)?) {
+        match location {
+            CertsLocation::Host(dir) | CertsLocation::Generated(dir) => seen.push((member, dir)),
+            CertsLocation::Unreachable => not_checked.push(member.name.clone()),
+        }
+    }
+    let found = parallel_map(seen, |(member, dir)| {
+        let mut tree = tree_of(cluster, member, &dir)?;
+        if stat::is_dir(&dir) {
+            tree.files = read(&dir, &link_resolver(&dir, member.root.as_deref()))?;
+        }
+        Ok((dir, tree))
+    });
+    trees.extend(found.into_iter().collect::<Result<Vec<_>, CheckError>>()?);
+    let ca = Some(ca_files(&cluster.pki).cert).filter(|path| stat::is_file(path));
+    let trusted = trusted(options.trust.as_deref().or(ca.as_deref()))?;
+    Ok(CheckReport {
+        not_checked,
+        ..run_checks(trees, trusted, options)
+    })
+}
+
+/// Reads the CA, if certificates are issued here. Only its two files are read, because the nodes'
+/// directories may be below the same directory.
+fn ca_tree(ca: &CaFiles) -> Option<(PathBuf, NodeTree)> {
+    let dir = ca.cert.parent()?.to_owned();
+    let files: Vec<TreeFile> = [&ca.cert, &ca.key]
+        .into_iter()
+        .filter_map(|path| read_one(path).ok())
+        .map(tree_file)
+        .collect();
+    let tree = NodeTree {
+        expected: vec![ExpectedPair {
+            used_as: PairUse::Ca,
+            cert: ca.cert.clone(),
+            key: ca.key.clone(),
+            extra_names: Vec::new(),
+        }],
+        keeps_ca_key: true,
+        files,
+        ..NodeTree::default()
+    };
+    // With neither file here, certificates are made elsewhere.
+    (!tree.files.is_empty()).then_some((dir, tree))
+}
+
+/// Describes what a member's directory should hold. The CA's key belongs there if certificates are
+/// issued in that directory, or if there is no other host.
+fn tree_of(cluster: &ClusterSpec, member: &MemberSpec, dir: &Path) -> Result<NodeTree, FileError> {
+    Ok(NodeTree {
+        keeps_ca_key: is_single_host(cluster) || ca_files(&cluster.pki).key.starts_with(dir),
+        inaccessible: unreadable_by_etcd(cluster, member, dir)?,
+        ..member_tree(cluster, member, dir)
+    })
+}
+
+/// True if only one host needs certificates.
+fn is_single_host(cluster: &ClusterSpec) -> bool {
+    cluster.all_but_workers().count() == 1
+}
+
+/// Reads a directory that must exist; `follow` resolves the symlinks in it.
+fn read(dir: &Path, follow: &dyn Fn(&Path) -> PathBuf) -> Result<Vec<TreeFile>, CheckError> {
+    if stat::is_file(dir) {
+        let path = dir.to_owned();
+        return Err(CheckError::NotADirectory { path });
+    }
+    Ok(walk(dir, follow)?.into_iter().map(tree_file).collect())
+}
+
+fn trusted(path: Option<&Path>) -> Result<Vec<CertificateFacts>, CheckError> {
+    let Some(path) = path else {
+        return Ok(Vec::new());
+    };
+    inspect::certificates(&files::read(path)?).map_err(|source| CheckError::Trust {
+        path: path.to_owned(),
+        source: Box::new(source),
+    })
+}
+
+fn run_checks(
+    trees: Vec<(PathBuf, NodeTree)>,
+    trusted: Vec<CertificateFacts>,
+    options: &CheckOptions,
+) -> CheckReport {
+    let checked = trees
+        .iter()
+        .map(|(dir, tree)| summary(dir, tree, options.now));
+    let checked = checked.collect();
+    let request = CheckRequest {
+        nodes: trees.into_iter().map(|(_, tree)| tree).collect(),
+        trusted,
+        now: options.now,
+        warn_days: options.warn_days,
+    };
+    CheckReport {
+        trees: checked,
+        not_checked: Vec::new(),
+        findings: check::check(&request),
+    }
+}
+
+fn summary(dir: &Path, tree: &NodeTree, now: Timestamp) -> CheckedTree {
+    let mut expiries = Vec::new();
+    for file in &tree.files {
+        let Ok(bytes) = &file.contents else {
+            continue;
+        };
+        let contents = inspect::read(bytes);
+        expiries.extend(
+            contents
+                .certificates()
+                .map(|facts| (file.path.clone(), facts.days_left(now))),
+        );
+    }
+    CheckedTree {
+        node: tree.node.clone(),
+        dir: dir.to_owned(),
+        files: tree.files.len(),
+        certificates: expiries.len(),
+        first_to_expire: expiries.into_iter().min_by_key(|(_, days)| *days),
+    }
+}
+
+fn tree_file(file: WalkedFile) -> TreeFile {
+    TreeFile {
+        path: file.path,
+        mode: file.mode,
+        uid: file.uid,
+        contents: file.contents,
+    }
+}

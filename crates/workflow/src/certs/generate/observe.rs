@@ -1,0 +1,308 @@
+//! Inspects the CA and each node's certificates and keys. Changes nothing.
+
+use std::path::PathBuf;
+use std::thread;
+
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::LocalNode;
+use etcdha_host::pairs;
+use etcdha_host::stat;
+use etcdha_model::{CaFiles, MemberSpec, NodeName};
+use etcdha_pki::inspect::{self, CertificateFacts};
+use etcdha_pki::{
+    CertificateAuthority, CertificateKind, PairPaths, TemplateFinding, TemplateSet, check_issuer,
+};
+use etcdha_plan::FileExpectation;
+use jiff::Timestamp;
+
+use super::keys::{self, KeyState};
+use super::{CertsDestination, CertsRequest, Existing};
+use crate::Refusal;
+use crate::certs::issuing::{IssuingError, ca_files, load_authority, load_templates};
+use crate::certs::names_in_use::NamesInUse;
+use crate::certs::on_host::{PairCriteria, PairState, check_pair};
+use crate::node;
+use crate::node::files::{ca_in, kinds_for, operator_node, pair_in};
+
+/// What was found.
+#[derive(Debug)]
+pub struct Observed {
+    /// The CA's files.
+    pub ca_files: CaFiles,
+    /// The state of the CA.
+    pub ca: CaState,
+    /// What certificates are made from.
+    pub templates: TemplateSet,
+    /// Warnings about the templates.
+    pub warnings: Vec<TemplateFinding>,
+    /// The nodes asked for.
+    pub nodes: Vec<NodeCerts>,
+}
+
+/// The observed facts, with the CA and the nodes needed to apply the plan.
+#[derive(Debug)]
+pub struct CertsObservation {
+    /// The facts.
+    pub observed: Observed,
+    /// The signing CA, if there is one.
+    pub authority: Option<CertificateAuthority>,
+    /// The nodes for the plan's context.
+    pub context_nodes: Vec<LocalNode>,
+}
+
+/// The state of the CA.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CaState {
+    /// There is none: it will be made.
+    Absent,
+    /// It can sign.
+    Ready,
+    /// It exists but can't sign; holds the reason.
+    Unusable(String),
+}
+
+/// A node's certificate directory and what is in it.
+#[derive(Clone, Debug)]
+pub struct NodeCerts {
+    /// The node.
+    pub name: NodeName,
+    /// The node in the plan's context that holds its files.
+    pub on: String,
+    /// Its certificate directory there.
+    pub directory: PathBuf,
+    /// The path of the CA certificate on that node.
+    pub ca_path: PathBuf,
+    /// Whether the CA certificate is present; `Err` describes what is there instead.
+    pub has_ca: Result<bool, String>,
+    /// Its pairs.
+    pub leaves: Vec<LeafState>,
+}
+
+/// A pair and what was found.
+#[derive(Clone, Debug)]
+pub struct LeafState {
+    /// What it is for.
+    pub kind: CertificateKind,
+    /// Where it is or will be.
+    pub paths: PairPaths,
+    /// What was found.
+    pub state: PairState,
+    /// SHA-256 of the certificate file, if it exists and pairs are being replaced.
+    pub certificate: Option<FileExpectation>,
+    /// The state of its key, if pairs are being replaced.
+    pub key: KeyState,
+    /// The names in the existing certificate.
+    pub names: Vec<String>,
+    /// The names that it covers and its host uses; the new certificate keeps them.
+    pub names_in_use: Vec<String>,
+}
+
+/// Why observation failed.
+#[derive(Debug, thiserror::Error)]
+pub enum GenError {
+    /// A file can't be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// The templates are wrong.
+    #[error(transparent)]
+    Issuing(#[from] IssuingError),
+    /// A host does not match the cluster file.
+    #[error("look at the hosts")]
+    Host(#[from] Refusal),
+}
+
+/// Inspects the CA and every pair.
+///
+/// # Errors
+/// If a file can't be read or a template is invalid.
+pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservation, GenError> {
+    let spec = &request.spec;
+    let templates = load_templates(&spec.pki, request.strictness)?;
+    let files = ca_files(&spec.pki);
+    let (ca, authority) = ca_state(&files, request, now);
+    let trusted = trusted(&files, authority.as_ref())?;
+    let criteria = PairCriteria {
+        spec,
+        trusted: &trusted,
+        now,
+        warn_days: request.expiry_threshold.warn_days(None),
+    };
+    let selected: Vec<_> = spec
+        .all_but_workers()
+        .filter(|member| request.nodes.is_empty() || request.nodes.contains(&member.name))
+        .map(|member| (node_of(request, member), member))
+        .collect();
+    if request.destination == CertsDestination::Hosts {
+        node::identity::ensure(spec, selected.iter().map(|(_, member)| *member))?;
+    }
+    let nodes = inspect_nodes(request, criteria, &selected)?;
+    let mut context_nodes = vec![operator_node()];
+    if request.destination == CertsDestination::Hosts {
+        context_nodes.extend(selected.into_iter().map(|(node, _)| node));
+    }
+    let observed = Observed {
+        ca_files: files,
+        ca,
+        templates: templates.value,
+        warnings: templates.warnings,
+        nodes,
+    };
+    Ok(CertsObservation {
+        observed,
+        authority,
+        context_nodes,
+    })
+}
+
+fn node_of(request: &CertsRequest, member: &MemberSpec) -> LocalNode {
+    match request.destination {
+        CertsDestination::Operator { .. } => operator_node(),
+        CertsDestination::Hosts => node::files::local_node(member),
+    }
+}
+
+fn ca_state(
+    files: &CaFiles,
+    request: &CertsRequest,
+    now: Timestamp,
+) -> (CaState, Option<CertificateAuthority>) {
+    // A CA named in the cluster file must be adopted: a typo must not create a second one.
+    let may_be_made = request.spec.pki.ca.is_none();
+    let half_made = pairs::is_interrupted(&files.key, &files.cert);
+    if may_be_made && !stat::exists(&files.cert) && (half_made || !stat::exists(&files.key)) {
+        return (CaState::Absent, None);
+    }
+    let passphrase = request.passphrase.as_deref().map(String::as_str);
+    let authority = load_authority(files, passphrase).and_then(|authority| {
+        let validity = check_issuer(&authority, now);
+        validity.map_err(|error| format!("{}: {error}", files.cert.display()))?;
+        Ok(authority)
+    });
+    match authority {
+        Ok(authority) => (CaState::Ready, Some(authority)),
+        Err(why) => (CaState::Unusable(why), None),
+    }
+}
+
+/// Returns the CAs that leaves must be signed by: the signing CA, or else whatever certificate is
+/// at its path.
+fn trusted(
+    files: &CaFiles,
+    authority: Option<&CertificateAuthority>,
+) -> Result<Vec<CertificateFacts>, FileError> {
+    let bytes = match authority {
+        Some(authority) => Some(authority.certificate_pem().into_bytes()),
+        None => files::read_optional(&files.cert)?,
+    };
+    Ok(bytes
+        .and_then(|bytes| inspect::certificates(&bytes).ok())
+        .unwrap_or_default())
+}
+
+/// Inspects all nodes on one thread per CPU, because verifying signatures is expensive.
+fn inspect_nodes(
+    request: &CertsRequest,
+    criteria: PairCriteria<'_>,
+    selected: &[(LocalNode, &MemberSpec)],
+) -> Result<Vec<NodeCerts>, FileError> {
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+    let chunk = selected.len().div_ceil(threads).max(1);
+    thread::scope(|scope| {
+        let inspect_one = |(node, member): &(LocalNode, &MemberSpec)| {
+            inspect_node(request, criteria, node, member)
+        };
+        let handles: Vec<_> = selected
+            .chunks(chunk)
+            .map(|chunk| {
+                scope.spawn(move || chunk.iter().map(inspect_one).collect::<Result<Vec<_>, _>>())
+            })
+            .collect();
+        let mut nodes = Vec::with_capacity(selected.len());
+        for handle in handles {
+            match handle.join() {
+                Ok(found) => nodes.extend(found?),
+                Err(panic) => std::panic::resume_unwind(panic),
+            }
+        }
+        Ok(nodes)
+    })
+}
+
+fn inspect_node(
+    request: &CertsRequest,
+    criteria: PairCriteria<'_>,
+    node: &LocalNode,
+    member: &MemberSpec,
+) -> Result<NodeCerts, FileError> {
+    let spec = &request.spec;
+    let directory = match &request.destination {
+        CertsDestination::Operator { directory } => {
+            directory.join("nodes").join(member.name.as_str())
+        }
+        CertsDestination::Hosts => spec.pki.host_dir.clone(),
+    };
+    let kinds = kinds_for(member);
+    let selected = kinds
+        .into_iter()
+        .filter(|kind| request.kinds.is_empty() || request.kinds.contains(kind));
+    let in_use = match request.destination {
+        CertsDestination::Hosts => NamesInUse::read(spec, node)?,
+        CertsDestination::Operator { .. } => NamesInUse::default(),
+    };
+    let mut leaves = Vec::new();
+    for kind in selected {
+        let paths = pair_in(&directory, spec, member, kind);
+        let bytes = node.read(&paths.cert)?;
+        let found = bytes.as_deref().map(inspect::first_certificate);
+        let found = found.and_then(Result::ok);
+        let criteria = PairCriteria {
+            warn_days: request.expiry_threshold.warn_days(found.as_ref()),
+            ..criteria
+        };
+        let state = check_pair(criteria, node, member, kind, &paths)?;
+        let replaces = request.existing != Existing::Keep && state != PairState::Missing;
+        let served = found.as_ref().filter(|_| kind.is_dialled());
+        leaves.push(LeafState {
+            names: served
+                .iter()
+                .flat_map(|it| it.extensions.names.iter())
+                .collect(),
+            names_in_use: served.map(|it| in_use.covered_by(it)).unwrap_or_default(),
+            certificate: bytes
+                .filter(|_| replaces)
+                .map(|bytes| FileExpectation::of(&bytes)),
+            key: if replaces {
+                keys::inspect_key(node, &paths)?
+            } else {
+                KeyState::Missing
+            },
+            kind,
+            paths,
+            state,
+        });
+    }
+    let ca_path = ca_in(&directory, spec);
+    let has_ca = match node.read(&ca_path)? {
+        None => Ok(false),
+        Some(bytes) => {
+            let held = inspect::certificates(&bytes).unwrap_or_default();
+            let all = criteria.trusted.iter();
+            let mut missing = all.filter(|ca| !held.iter().any(|facts| facts.der == ca.der));
+            match (missing.next(), criteria.trusted.is_empty()) {
+                (None, false) => Ok(true),
+                _ => Err(format!(
+                    "{} holds another CA",
+                    node.local(&ca_path).display()
+                )),
+            }
+        }
+    };
+    Ok(NodeCerts {
+        name: member.name.clone(),
+        on: node.name.to_string(),
+        directory,
+        ca_path,
+        has_ca,
+        leaves,
+    })
+}

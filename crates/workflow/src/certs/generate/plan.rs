@@ -1,0 +1,239 @@
+//! Which certificates are made, in which order. Pure: facts in, plan or refusal out.
+
+use etcdha_model::{KeyAlgorithm, counted};
+use etcdha_pki::KeyKind;
+use etcdha_plan::{Action, CaTarget, InstallCa, LeafIssue, MakeLeaves, Plan, Step};
+
+use super::keys::{KeyNotes, KeyState};
+use super::observe::{CaState, LeafState, NodeCerts, Observed};
+use super::{CertsRequest, Existing};
+use crate::Refusal;
+use crate::certs::issuing::{LeafDestination, ca_issue, leaf_issue, names_of};
+use crate::certs::names_in_use::with_names;
+use crate::certs::on_host::PairState;
+
+/// Plans what is missing, or refuses.
+///
+/// # Errors
+/// A [`Refusal`] if the CA can't sign what is needed, or a node has another CA's certificate.
+pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal> {
+    let mut steps = Vec::new();
+    let mut leaves = Vec::new();
+    let mut targets = Vec::new();
+    let mut keys = KeyNotes::default();
+    let mut name_notes = Vec::new();
+    for node in &observed.nodes {
+        if !request.existing.only_renews() && node.has_ca != Ok(true) {
+            targets.push(CaTarget {
+                on: node.on.clone(),
+                path: node.ca_path.clone(),
+            });
+        }
+        for leaf in &node.leaves {
+            if let Some(replace) = should_issue(request.existing, leaf) {
+                let mut issue = issue(request, observed, node, leaf, replace)?;
+                if replace {
+                    decide_key_reuse(&mut issue, request, leaf, &mut keys);
+                    name_notes.extend(changed_names(request, observed, node, leaf));
+                }
+                leaves.push(issue);
+            }
+        }
+    }
+    let needs_ca = !leaves.is_empty() || !targets.is_empty();
+    for node in &observed.nodes {
+        // When renewing without a CA, report the missing CA rather than what the nodes hold.
+        if observed.ca != CaState::Absent || !request.existing.only_renews() {
+            ensure_no_foreign_ca(node, observed)?;
+        }
+    }
+    match &observed.ca {
+        CaState::Unusable(why) if needs_ca => {
+            let fix = "put certificate and key of the CA in place, give its passphrase in \
+                       ETCDHA_CA_PASSPHRASE, or use `certs csr` and `certs sign`";
+            return Err(Refusal::new("ca-unusable", why.clone(), fix));
+        }
+        CaState::Absent if request.existing.only_renews() && needs_ca => {
+            let what = format!("there is no CA at {}", observed.ca_files.cert.display());
+            return Err(Refusal::new(
+                "ca-unusable",
+                what,
+                "name it: pki.ca in the cluster file",
+            ));
+        }
+        CaState::Absent if !request.existing.only_renews() => {
+            let ca = ca_issue(&request.spec, &observed.templates).map_err(unusable)?;
+            steps.push(local_step(Action::MakeCa(ca)));
+        }
+        CaState::Absent | CaState::Ready | CaState::Unusable(_) => {}
+    }
+    let count = leaves.len();
+    if !leaves.is_empty() {
+        steps.push(local_step(Action::MakeLeaves(MakeLeaves { leaves })));
+    }
+    if !targets.is_empty() {
+        steps.push(local_step(Action::InstallCa(InstallCa { targets })));
+    }
+    let warnings = observed.warnings.iter().map(ToString::to_string);
+    name_notes.dedup();
+    let notes = warnings.chain(keys.into_lines()).chain(name_notes);
+    let notes = notes.chain(missing_notes(request, observed)).collect();
+    let command = if request.existing.only_renews() {
+        "certs renew"
+    } else {
+        "certs gen"
+    };
+    Ok(Plan {
+        command: command.into(),
+        hosts_at_once: false,
+        headline: format!(
+            "issue {} of cluster {} for {}",
+            counted(count, "certificate"),
+            request.spec.name,
+            counted(observed.nodes.len(), "node"),
+        ),
+        steps,
+        checked: Vec::new(),
+        notes,
+    })
+}
+
+/// A step on the machine this runs on.
+pub(crate) fn local_step(action: Action) -> Step {
+    Step {
+        on: "here".into(),
+        action,
+        voters: None,
+    }
+}
+
+fn unusable(error: impl std::fmt::Display) -> Refusal {
+    let fix = "correct the template or the cluster file";
+    Refusal::new("template-unusable", error.to_string(), fix)
+}
+
+/// Refuses a node that has another CA's certificate. If the CA is yet to be created, any existing
+/// one is foreign.
+fn ensure_no_foreign_ca(node: &NodeCerts, observed: &Observed) -> Result<(), Refusal> {
+    match &node.has_ca {
+        Ok(_) => Ok(()),
+        Err(why) => {
+            let fix = match observed.ca {
+                CaState::Absent => "adopt that CA (pki.ca in the cluster file), or move it away",
+                _ => "move it away, or name the CA that signed there under pki.ca",
+            };
+            Err(Refusal::new(
+                "foreign-ca",
+                format!("{}: {why}", node.name),
+                fix,
+            ))
+        }
+    }
+}
+
+/// Decides whether the key of a replaced pair is reused.
+fn decide_key_reuse(
+    issue: &mut LeafIssue,
+    request: &CertsRequest,
+    leaf: &LeafState,
+    keys: &mut KeyNotes,
+) {
+    let label = format!("{} {}", issue.node, issue.kind);
+    // The built-in templates only set a default key type; they don't ask to change an existing key.
+    let pki = &request.spec.pki;
+    let is_requested = pki.key_algorithm.is_some() || pki.templates.is_some();
+    let requested = Some(issue.key_algorithm).filter(|_| is_requested);
+    issue.keeps_key = keys.can_reuse(&label, &leaf.key, requested, request.new_keys);
+    if let (true, KeyState::Usable { kind, .. }) = (issue.keeps_key, &leaf.key) {
+        let mut known = KeyAlgorithm::ALL.into_iter();
+        let same = known.find(|algorithm| KeyKind::from(*algorithm) == *kind);
+        issue.key_algorithm = same.unwrap_or(issue.key_algorithm);
+    }
+    issue.expect.clone_from(&leaf.certificate);
+}
+
+fn missing_notes(request: &CertsRequest, observed: &Observed) -> Vec<String> {
+    let nodes = observed.nodes.iter().filter(|node| has_none(request, node));
+    let note = |node: &NodeCerts| {
+        let node = &node.name;
+        format!("{node} has none of these certificates: etcdha certs gen issues them.")
+    };
+    nodes.map(note).collect()
+}
+
+/// Describes what happens to a certificate's names that are not in the cluster file.
+fn changed_names(
+    request: &CertsRequest,
+    observed: &Observed,
+    node: &NodeCerts,
+    leaf: &LeafState,
+) -> Option<String> {
+    let (spec, node) = (&request.spec, &node.name);
+    let declared = names_of(spec, &observed.templates, spec.member(node)?, leaf.kind).ok()?;
+    let is_declared = |name: &str| {
+        declared
+            .iter()
+            .any(|san| san.to_string().eq_ignore_ascii_case(name))
+    };
+    let (mut kept, mut dropped) = (leaf.names_in_use.clone(), leaf.names.clone());
+    kept.retain(|name| !is_declared(name));
+    dropped.retain(|name| !name.is_empty() && !is_declared(name) && !kept.contains(name));
+    let mut note = Vec::new();
+    if !kept.is_empty() {
+        let kept = kept.join(", ");
+        note.push(format!(
+            "{node} keeps {kept}: in use there, but missing in the cluster file."
+        ));
+    }
+    if !dropped.is_empty() {
+        let dropped = dropped.join(", ");
+        note.push(format!(
+            "{node} loses {dropped}: add to extraNames what clients still use."
+        ));
+    }
+    (!note.is_empty()).then(|| note.join(" "))
+}
+
+/// True if certificates are being renewed and the node has none.
+fn has_none(request: &CertsRequest, node: &NodeCerts) -> bool {
+    let is_missing = |leaf: &LeafState| leaf.state == PairState::Missing;
+    request.existing.only_renews() && !node.leaves.is_empty() && node.leaves.iter().all(is_missing)
+}
+
+/// Returns `Some(replace)` if the pair is to be issued.
+fn should_issue(existing: Existing, leaf: &LeafState) -> Option<bool> {
+    match (existing, &leaf.state) {
+        (Existing::Renew | Existing::RenewInvalid, PairState::Missing) => None,
+        (Existing::Renew, _) => Some(true),
+        (_, PairState::Missing) => Some(false),
+        (Existing::ReplaceInvalid | Existing::RenewInvalid, PairState::Invalid(_)) => Some(true),
+        (_, PairState::Valid | PairState::Invalid(_)) => None,
+    }
+}
+
+fn issue(
+    request: &CertsRequest,
+    observed: &Observed,
+    node: &NodeCerts,
+    leaf: &LeafState,
+    replace: bool,
+) -> Result<LeafIssue, Refusal> {
+    let member = request.spec.member(&node.name).ok_or_else(|| {
+        let what = format!("{} is not in the cluster file", node.name);
+        Refusal::new("unknown-member", what, "add it under members:")
+    })?;
+    let place = LeafDestination {
+        on: &node.on,
+        directory: &node.directory,
+        replace,
+    };
+    let member = with_names(member, &leaf.names_in_use);
+    leaf_issue(
+        &request.spec,
+        &observed.templates,
+        &member,
+        leaf.kind,
+        place,
+    )
+    .map_err(unusable)
+}

@@ -1,0 +1,91 @@
+//! Which names in a member's certificates are in use on its host, whatever the cluster file says.
+//!
+//! The file may be outdated: a colleague has moved the member, or `member update` was interrupted.
+//! A certificate without such a name cuts the member off at its next connection.
+
+use std::path::Path;
+
+use etcdha_host::files::FileError;
+use etcdha_host::node::LocalNode;
+use etcdha_manifest::flags::{Flags, Program};
+use etcdha_manifest::pod::StaticPod;
+use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec};
+use etcdha_pki::inspect::{CertificateFacts, covers};
+
+use crate::node::files::MANIFEST_DIR;
+use crate::node::identity::service_flag;
+
+/// The etcd flags that hold its addresses. The last one is a name that peer certificates must have.
+const ETCD_FLAGS: [&str; 5] = [
+    "advertise-client-urls",
+    "initial-advertise-peer-urls",
+    "listen-client-urls",
+    "listen-peer-urls",
+    "peer-cert-allowed-hostname",
+];
+
+/// The names and addresses at which a host's etcd serves, and at which its apiserver reaches etcd.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NamesInUse(Vec<Host>);
+
+impl NamesInUse {
+    /// Reads them from the host's static pods, unit and environment file.
+    ///
+    /// # Errors
+    /// One of these files exists and can't be read.
+    pub(crate) fn read(spec: &ClusterSpec, node: &LocalNode) -> Result<Self, FileError> {
+        let mut found = Self::default();
+        let directory = Path::new(MANIFEST_DIR);
+        for name in node.manifests(directory)? {
+            let bytes = node.read(&directory.join(name))?.unwrap_or_default();
+            // The kubelet does not run it either.
+            let Ok(pod) = StaticPod::parse(&bytes) else {
+                continue;
+            };
+            for (program, names) in [
+                (Program::Etcd, &ETCD_FLAGS[..]),
+                (Program::Apiserver, &["etcd-servers"]),
+            ] {
+                if let Some(container) = program.container(&pod) {
+                    let flags = Flags::of(container, program.dialect());
+                    found.add(names.iter().filter_map(|name| flags.value(name)));
+                }
+            }
+        }
+        let service = &spec.etcd.service;
+        for path in [&service.environment_file, &service.unit] {
+            let bytes = node.read(path)?.unwrap_or_default();
+            let text = String::from_utf8_lossy(&bytes);
+            let values = ETCD_FLAGS.map(|flag| service_flag(&text, flag));
+            found.add(values.iter().flatten().map(String::as_str));
+        }
+        Ok(found)
+    }
+
+    fn add<'a>(&mut self, lists: impl Iterator<Item = &'a str>) {
+        for item in lists.flat_map(|list| list.split(',')) {
+            let host = item.parse::<EtcdUrl>().map(|url| url.host);
+            let host = host.or_else(|_| item.parse::<Host>()).ok();
+            if let Some(host) = host.filter(|host| !self.0.contains(host)) {
+                self.0.push(host);
+            }
+        }
+    }
+
+    /// Lists those that a certificate is valid for, written as certificates have them.
+    pub(crate) fn covered_by(&self, certificate: &CertificateFacts) -> Vec<String> {
+        let covered = self.0.iter().filter(|host| covers(certificate, host));
+        let text = |host: &Host| match host {
+            Host::Ip(ip) => ip.to_string(),
+            Host::Dns(name) => name.trim_end_matches('.').to_owned(),
+        };
+        covered.map(text).collect()
+    }
+}
+
+/// Returns the member with more names for its certificate.
+pub(crate) fn with_names(member: &MemberSpec, names: &[String]) -> MemberSpec {
+    let mut member = member.clone();
+    member.extra_names.extend_from_slice(names);
+    member
+}

@@ -1,0 +1,294 @@
+//! `certs revoke`: maintains the CA's revocation list (CRL), in the format that etcd reads.
+//!
+//! Invariant: a certificate is only revoked by its own CA. etcd compares only serial numbers, so
+//! listing another CA's serial would revoke whichever certificate of this CA has the same one.
+
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::LocalNode;
+use etcdha_model::{CaFiles, PkiSpec};
+use etcdha_pki::inspect::{self, CertificateFacts};
+use etcdha_pki::{
+    CertificateAuthority, CrlError, Revocation, RevocationList, RevocationReason, Serial,
+    format_lifetime,
+};
+use etcdha_plan::{Action, CopyCrl, CrlParams, CrlWrite, FileExpectation, Plan, Transient};
+use jiff::{SignedDuration, Timestamp};
+use zeroize::Zeroizing;
+
+use super::generate::local_step;
+use super::issuing::{ca_files, load_authority};
+use super::sign::{absolute, ca_unusable};
+use crate::Refusal;
+use crate::node::files::operator_node;
+
+/// The operator's options.
+#[derive(Clone, Debug)]
+pub struct RevokeOptions {
+    /// Where the CA is.
+    pub pki: PkiSpec,
+    /// Passphrase of the CA's key, if it is encrypted.
+    pub passphrase: Option<Zeroizing<String>>,
+    /// Certificates to revoke.
+    pub certificates: Vec<PathBuf>,
+    /// Serial numbers to revoke.
+    pub serials: Vec<Serial>,
+    /// The revocation reason.
+    pub reason: Option<RevocationReason>,
+    /// The CRL's path; defaults to beside the CA certificate.
+    pub crl: Option<PathBuf>,
+    /// Where a PEM copy goes.
+    pub copy: Option<PathBuf>,
+    /// How long the CRL is valid.
+    pub lifetime: SignedDuration,
+    /// Whether to issue a new CRL even if nothing is added.
+    pub refresh: bool,
+}
+
+/// The observed CA, CRL and certificates.
+#[derive(Debug)]
+pub struct RevokeObservation {
+    /// The CRL's path.
+    pub crl_path: PathBuf,
+    /// The current CRL, if there is one.
+    pub before: Option<RevocationList>,
+    /// What is to be revoked, in order.
+    pub targets: Vec<Target>,
+    /// The CA that signs.
+    pub authority: CertificateAuthority,
+    /// The only node of the plan's context.
+    pub context_nodes: Vec<LocalNode>,
+    expect: FileExpectation,
+    copy_is_current: bool,
+    was_pem: bool,
+}
+
+/// A certificate to be revoked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    /// Its serial number.
+    pub serial: Serial,
+    /// Its file and subject; none for a bare serial number.
+    pub certificate: Option<(PathBuf, String)>,
+    /// Whether the list has it already.
+    pub is_listed: bool,
+}
+
+/// Why nothing is revoked.
+#[derive(Debug, thiserror::Error)]
+pub enum RevokeError {
+    /// A file can't be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// A file is not a certificate, or not one that this CA can revoke.
+    #[error("{}: {why}", path.display())]
+    Certificate {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        why: String,
+    },
+    /// The existing CRL can't be extended.
+    #[error("{}: {error}", path.display())]
+    List {
+        /// The file.
+        path: PathBuf,
+        /// What is wrong with it.
+        error: CrlError,
+    },
+    /// etcdha chose not to revoke.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+}
+
+/// Returns the default path of a CA's CRL.
+pub(crate) fn crl_path(ca: &CaFiles) -> PathBuf {
+    ca.cert.with_extension("crl")
+}
+
+/// Reads the CA, its CRL and the certificates.
+///
+/// # Errors
+/// If a file can't be read or does not belong to this CA.
+pub fn observe(options: &RevokeOptions) -> Result<RevokeObservation, RevokeError> {
+    let files = ca_files(&options.pki);
+    let passphrase = options.passphrase.as_deref().map(String::as_str);
+    let authority = load_authority(&files, passphrase).map_err(ca_unusable)?;
+    let crl_path = options.crl.clone().unwrap_or_else(|| crl_path(&files));
+    let bytes = files::read_optional(&crl_path)?;
+    let before = bytes
+        .as_deref()
+        .map(|bytes| RevocationList::from_bytes(bytes, &authority))
+        .transpose()
+        .map_err(|error| RevokeError::List {
+            path: crl_path.clone(),
+            error,
+        })?;
+    let expect = match &bytes {
+        Some(bytes) => FileExpectation::of(bytes),
+        None => FileExpectation::Absent,
+    };
+    let copy = match &options.copy {
+        Some(path) => files::read_optional(path)?,
+        None => None,
+    };
+    let current = before.as_ref().map(RevocationList::pem);
+    Ok(RevokeObservation {
+        targets: targets(options, &authority, before.as_ref())?,
+        copy_is_current: copy.is_some_and(|copy| Some(copy) == current.map(String::into_bytes)),
+        was_pem: before
+            .as_ref()
+            .is_some_and(|list| bytes.as_deref() != Some(list.as_der())),
+        crl_path,
+        before,
+        authority,
+        context_nodes: vec![operator_node()],
+        expect,
+    })
+}
+
+fn targets(
+    options: &RevokeOptions,
+    authority: &CertificateAuthority,
+    before: Option<&RevocationList>,
+) -> Result<Vec<Target>, RevokeError> {
+    let mut targets: Vec<Target> = Vec::new();
+    let mut add = |serial: Serial, certificate| {
+        if !targets.iter().any(|target| target.serial == serial) {
+            let is_listed = before.is_some_and(|list| list.contains(&serial));
+            targets.push(Target {
+                serial,
+                certificate,
+                is_listed,
+            });
+        }
+    };
+    for path in &options.certificates {
+        let (serial, subject) = own_certificate(path, authority)?;
+        add(serial, Some((path.clone(), subject)));
+    }
+    for serial in &options.serials {
+        add(serial.clone(), None);
+    }
+    Ok(targets)
+}
+
+/// The serial number and subject of a certificate that the CA issued.
+fn own_certificate(
+    path: &Path,
+    authority: &CertificateAuthority,
+) -> Result<(Serial, String), RevokeError> {
+    let invalid = |why: String| RevokeError::Certificate {
+        path: path.to_owned(),
+        why,
+    };
+    let bytes = files::read(path)?;
+    let facts = inspect::first_certificate(&bytes).map_err(|error| invalid(error.to_string()))?;
+    if facts.der == authority.certificate_der() {
+        let why = "it is the CA itself, which can't be revoked by its own list; make a new CA";
+        return Err(invalid(why.to_owned()));
+    }
+    let ca = CertificateFacts::from_der(authority.certificate_der())
+        .map_err(|error| invalid(error.to_string()))?;
+    if let Err(why) = inspect::signed_by(&facts, &ca) {
+        return Err(invalid(format!("it is not from this CA: {why}")));
+    }
+    let serial = facts.serial.to_string().parse();
+    let serial = serial.map_err(|error: etcdha_pki::SerialError| invalid(error.to_string()))?;
+    Ok((serial, facts.subject.text))
+}
+
+/// Plans the next CRL, if one is needed.
+pub fn plan(options: &RevokeOptions, observation: &RevokeObservation, now: Timestamp) -> Plan {
+    let added: Vec<&Target> = observation
+        .targets
+        .iter()
+        .filter(|t| !t.is_listed)
+        .collect();
+    let is_new = observation.before.is_none();
+    let makes_list = !added.is_empty() || options.refresh;
+    let mut steps = Vec::new();
+    let mut notes = Vec::new();
+    if makes_list {
+        let number = observation
+            .before
+            .as_ref()
+            .map_or(0, RevocationList::number);
+        let number = number.saturating_add(1).to_string();
+        steps.push(local_step(Action::WriteCrl(list(
+            options,
+            observation,
+            &added,
+            number,
+            now,
+        ))));
+        if !observation.authority.signs_crls() {
+            notes.push(
+                "the CA's key usage lacks cRLSign, as a kubeadm CA's does: etcd takes the list, \
+                 openssl and others refuse it"
+                    .to_owned(),
+            );
+        }
+        if observation.was_pem {
+            let path = observation.crl_path.display();
+            notes.push(format!(
+                "{path} is PEM and becomes DER, the form that etcd reads"
+            ));
+        }
+    }
+    if let Some(copy) = &options.copy
+        && (makes_list || (!is_new && !observation.copy_is_current))
+    {
+        steps.push(local_step(Action::CopyCrl(CopyCrl {
+            from: absolute(&observation.crl_path),
+            path: absolute(copy),
+        })));
+    }
+    Plan {
+        command: "certs revoke".into(),
+        hosts_at_once: false,
+        headline: format!(
+            "revoke {} of the CA {}",
+            match added.len() {
+                1 => "1 certificate".to_owned(),
+                count => format!("{count} certificates"),
+            },
+            observation.authority.subject()
+        ),
+        steps,
+        checked: Vec::new(),
+        notes,
+    }
+}
+
+fn list(
+    options: &RevokeOptions,
+    observation: &RevokeObservation,
+    added: &[&Target],
+    number: String,
+    now: Timestamp,
+) -> CrlWrite {
+    let revoked = added.iter().map(|target| Revocation {
+        serial: target.serial.clone(),
+        date: now,
+        reason: options.reason,
+        invalid_since: None,
+    });
+    CrlWrite {
+        path: absolute(&observation.crl_path),
+        expect: observation.expect.clone(),
+        number,
+        serials: added
+            .iter()
+            .map(|target| target.serial.to_string())
+            .collect(),
+        reason: options.reason.map(|reason| reason.to_string()),
+        lifetime: format_lifetime(options.lifetime),
+        order: Transient::new(CrlParams {
+            before: observation.before.clone(),
+            revoked: revoked.collect(),
+            lifetime: options.lifetime,
+        }),
+    }
+}

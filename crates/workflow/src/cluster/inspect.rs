@@ -1,0 +1,76 @@
+//! Observes a running cluster for `status` and `member list`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use etcdha_clients::etcd::{ClusterAccess, ClusterError, observe_all};
+use etcdha_host::tls_probe;
+use etcdha_model::{ClientUrl, ClusterSpec, MemberId, Scheme};
+use etcdha_pki::inspect::CertificateFacts;
+use jiff::Timestamp;
+use tokio::task::JoinSet;
+
+use super::status::{ClusterStatus, cluster_status};
+use crate::member;
+use crate::member::kubernetes_view::KubernetesView;
+use crate::member::pending_removals::PendingRemovals;
+use crate::member::remarks::remark;
+
+/// Observes the cluster and its members' serving certificates, and evaluates both. With
+/// `backup_dir`, it also checks the members' configurations on their hosts.
+///
+/// # Errors
+/// If no endpoint returns a member list.
+pub async fn observe_status(
+    access: &ClusterAccess,
+    spec: Option<&ClusterSpec>,
+    kubeconfig: Option<&Path>,
+    receipts: &Path,
+    backup_dir: Option<&Path>,
+    now: Timestamp,
+) -> Result<ClusterStatus, ClusterError> {
+    let removals = spec.map(|spec| PendingRemovals::read(spec, receipts));
+    let removals = removals.unwrap_or_default();
+    let kubernetes =
+        async { Some(KubernetesView::observe(spec?, kubeconfig, access.timeout).await) };
+    // Kubernetes first: it blocks on reading host files, which must not count against etcd's
+    // timeout.
+    let (kubernetes, view) = tokio::join!(kubernetes, observe_all(access, removals.restored));
+    let view = view?;
+    let mut probing = JoinSet::new();
+    for member in view.members.iter().filter(|member| member.status.is_ok()) {
+        let (id, timeout) = (member.info.id, access.timeout);
+        let urls = match &member.seen_at {
+            Some(url) => vec![url.clone()],
+            None => member.info.client_urls.clone(),
+        };
+        probing.spawn(async move { (id, certificate_days(&urls, timeout, now).await) });
+    }
+    let days = probing.join_all().await.into_iter();
+    let days: BTreeMap<MemberId, i64> = days
+        .filter_map(|(member, days)| Some((member, days?)))
+        .collect();
+    let mut status = cluster_status(spec, &view, &days, &removals);
+    if let Some((spec, kubernetes)) = spec.zip(kubernetes) {
+        remark(&mut status, spec, &view, &kubernetes, &removals.leaving);
+        if let Some(backup_dir) = backup_dir {
+            let configs = member::config::observe(spec, &view, backup_dir);
+            let (problems, notes) = member::config::warnings(spec, &view, &configs);
+            status.problems.extend(problems);
+            status.notes.extend(notes);
+            status.notes.extend(kubernetes.upgrade_hazard(spec, &view));
+        }
+    }
+    Ok(status)
+}
+
+/// Returns the days until the member's serving certificate expires; `None` without TLS.
+async fn certificate_days(urls: &[ClientUrl], timeout: Duration, now: Timestamp) -> Option<i64> {
+    let url = urls.iter().find(|url| url.0.scheme == Scheme::Https)?;
+    let facts = tls_probe::probe(&url.0.host, url.0.port, timeout)
+        .await
+        .ok()?;
+    let certificate = CertificateFacts::from_der(facts.chain.first()?).ok()?;
+    Some(certificate.days_left(now))
+}

@@ -1,0 +1,12 @@
+//! Workflows for the cluster as a whole: status, size, topology, restore and recovery.
+
+pub mod access;
+pub mod declared_members;
+pub mod inspect;
+pub mod recover;
+pub(crate) mod release_notes;
+pub mod restore;
+pub mod second_cluster;
+pub mod size;
+pub mod status;
+pub mod topology;

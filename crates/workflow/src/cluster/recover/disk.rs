@@ -1,0 +1,363 @@
+//! Copies every member's data to this machine and examines it there.
+//!
+//! The members keep running: without a quorum they apply nothing, and every copy is verified.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+
+use etcdha_formats::datadir::read_snap;
+use etcdha_formats::datadir::wal::{Log, LogEnd, SEGMENT_BYTES, Salvage, used_bytes};
+use etcdha_host::files::{self, FileError};
+use etcdha_host::scratch_dir::{ScratchDir, leftovers};
+use etcdha_host::staged_dir::{create_file, make_dir};
+use etcdha_host::{parallel_map, space, stat};
+use etcdha_model::{NodeName, bytes};
+use jiff::Timestamp;
+
+use super::database::{Database, mark_disputed};
+use super::history::apply_change;
+use super::observe::{Survivor, is_media_error, read_log_end};
+use crate::Refusal;
+
+/// Name prefix of the scratch directories.
+const SCRATCH_PREFIX: &str = "etcdha-recover";
+
+/// Bytes per read from a host.
+const CHUNK: usize = 4 << 20;
+
+/// How many times to copy a database that turns out damaged and changed during the copy.
+const ATTEMPTS: usize = 3;
+
+/// The copies of all disks, which are deleted on drop.
+#[derive(Debug)]
+pub struct DiskCopies {
+    /// The disks, in the order of the cluster file.
+    pub disks: Vec<Disk>,
+    scratch: ScratchDir,
+}
+
+impl DiskCopies {
+    /// A private directory that is deleted with the copies.
+    pub fn scratch(&self) -> PathBuf {
+        self.scratch.path()
+    }
+}
+
+/// What one member's disk holds.
+#[derive(Clone, Debug)]
+pub struct Disk {
+    /// Its host.
+    pub node: NodeName,
+    /// Its log, and the part of it that etcd has cut off, if any.
+    pub(super) log: Log,
+    /// The copies of the log's segments.
+    pub(super) segments: Vec<PathBuf>,
+    pub(super) log_modified: Option<Timestamp>,
+    /// The intact databases among `db` and those that a leader sent but etcd has not installed yet.
+    pub(super) databases: Vec<Database>,
+    /// Why `db` is not among them.
+    pub(super) database_damage: Option<String>,
+    /// Index and voters of the newest intact raft snapshot.
+    pub(super) snap: Option<(u64, BTreeSet<u64>)>,
+}
+
+/// Why the disks can't be examined.
+#[derive(Debug, thiserror::Error)]
+pub enum CollectError {
+    /// A file can't be read or written.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// There is not enough free space, or a member is still writing.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+}
+
+impl Disk {
+    /// The highest raft index that the disk shows the member to have reached.
+    pub(super) fn highest_index(&self) -> u64 {
+        let applied = self.databases.iter().map(|database| database.index);
+        let snap = self.snap.iter().map(|(index, _)| *index);
+        applied.chain(snap).fold(self.log.commit, u64::max)
+    }
+
+    /// True if anything on it can be used.
+    pub(super) fn has_data(&self) -> bool {
+        !self.databases.is_empty() || !self.log.fragments.is_empty()
+    }
+
+    /// Returns the end of the member's log, if the disk proves that it had no later entry.
+    pub(super) fn verified_end(&self) -> Option<LogEnd> {
+        let end = self.log.end;
+        // A log without an entry from any leader comes from a start on an emptied disk.
+        let is_verified =
+            self.log.is_end_known && end.term > 1 && self.highest_index() <= end.index;
+        is_verified.then_some(end)
+    }
+
+    /// Returns the last voters that the member knew of; empty if the disk does not show them.
+    pub(super) fn voters(&self) -> BTreeSet<u64> {
+        let databases = self
+            .databases
+            .iter()
+            .map(|it| (it.index, it.voters.clone()));
+        let known = databases.chain(self.snap.clone()).max();
+        let is_complete = self.log.starts_empty && self.log.damage.is_none();
+        let Some((since, mut voters)) = known.or_else(|| is_complete.then(Default::default)) else {
+            return BTreeSet::new();
+        };
+        for fragment in &self.log.fragments {
+            let entries = (fragment.first..).zip(&fragment.entries);
+            for (_, entry) in entries.filter(|(index, _)| *index > since) {
+                apply_change(&mut voters, entry.effect);
+            }
+        }
+        voters
+    }
+
+    /// What was found, in one line for the log and one for the database.
+    pub fn describe(&self) -> [String; 2] {
+        let LogEnd { term, index } = self.log.end;
+        let mut log = if index == 0 {
+            "no log".to_owned()
+        } else {
+            format!("log to term {term}, index {index}")
+        };
+        if let Some(damage) = self.log.damage {
+            let file = self
+                .segments
+                .get(damage.segment)
+                .and_then(|it| it.file_name());
+            let file = file.unwrap_or_default().display();
+            log += &format!("; {} at byte {} of {file}", damage.reason, damage.offset);
+        } else if self.log.is_torn {
+            log += "; its last write was interrupted, which loses nothing";
+        }
+        if index > 0 && self.highest_index() > index {
+            log += &format!("; the member had reached index {}", self.highest_index());
+        }
+        let damage = self.database_damage.iter();
+        let damage = damage.map(|why| format!("database unusable: {why}"));
+        let intact = self.databases.iter().map(|database| {
+            let (index, revision) = (database.index, database.revision.max(1));
+            let mut text = format!("database at index {index}, revision {revision}");
+            if database.is_rolled_back {
+                text += ", without its last transaction, which is damaged";
+            }
+            if database.is_disputed {
+                text += ", with contents that differ from another member's";
+            }
+            text
+        });
+        let databases = damage.chain(intact).collect::<Vec<_>>().join("; ");
+        [log, databases].map(|line| format!("{}: {line}", self.node))
+    }
+}
+
+/// Copies and examines the survivors' data in a new directory below `scratch`.
+///
+/// # Errors
+/// [`CollectError`]; nothing is left behind.
+pub fn collect(survivors: &[Survivor], scratch: &Path) -> Result<DiskCopies, CollectError> {
+    for leftover in leftovers(scratch, SCRATCH_PREFIX) {
+        leftover.remove()?;
+    }
+    let directory = ScratchDir::begin(scratch, SCRATCH_PREFIX)?;
+    check_space(survivors, scratch)?;
+    let root = directory.path();
+    let copies = parallel_map(survivors, |survivor| {
+        copy_disk(survivor, &root.join(format!("disk-{}", survivor.node)))
+    });
+    let mut disks = copies.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let databases = disks.iter_mut().flat_map(|disk| &mut disk.databases);
+    mark_disputed(&mut databases.collect::<Vec<_>>());
+    // The disks were read at different moments, which proves nothing if writes went on.
+    for survivor in survivors {
+        if read_log_end(&survivor.log_dir)?.unwrap_or_default() > survivor.end {
+            let what = format!("the log of {} grew while it was copied", survivor.node);
+            let fix = "the quorum may be back: etcdha status";
+            return Err(Refusal::new("quorum-unknown", what, fix).into());
+        }
+    }
+    Ok(DiskCopies {
+        disks,
+        scratch: directory,
+    })
+}
+
+fn check_space(survivors: &[Survivor], scratch: &Path) -> Result<(), CollectError> {
+    let (mut total, mut largest) = (0, 0);
+    for survivor in survivors {
+        let mut size = 0;
+        for (directory, suffix) in [(&survivor.snap_dir, "db"), (&survivor.log_dir, ".wal")] {
+            for name in names(directory, suffix)? {
+                size += stat::at(&directory.join(name))?.map_or(0, |metadata| metadata.size);
+            }
+        }
+        (total, largest) = (total + size, largest.max(size));
+    }
+    // The copies, the directory that etcd boots from, and the snapshot of a dry run.
+    let (needed, free) = (
+        total + 2 * largest + SEGMENT_BYTES,
+        space::free_bytes(scratch)?,
+    );
+    if free >= needed {
+        return Ok(());
+    }
+    let what = format!(
+        "{} has {} free, and the copies of the data need {}",
+        scratch.display(),
+        bytes(free),
+        bytes(needed)
+    );
+    let fix = "make room, or name another directory: --scratch DIR";
+    Err(Refusal::new("disk-space", what, fix).into())
+}
+
+fn names(directory: &Path, suffix: &str) -> Result<Vec<String>, FileError> {
+    let mut names = files::list(directory)?;
+    names.retain(|name| name.ends_with(suffix));
+    Ok(names)
+}
+
+fn copy_disk(survivor: &Survivor, to: &Path) -> Result<Disk, CollectError> {
+    make_dir(to)?;
+    let mut disk = Disk {
+        node: survivor.node.clone(),
+        log: Log::default(),
+        segments: Vec::new(),
+        log_modified: None,
+        databases: Vec::new(),
+        database_damage: Some("there is none".to_owned()),
+        snap: None,
+    };
+    copy_log(&survivor.log_dir, to, &mut disk)?;
+    let from = &survivor.snap_dir;
+    for name in names(from, "db")? {
+        let examined = copy_database(survivor, &from.join(&name), &to.join(&name))?;
+        if name == "db" {
+            disk.database_damage = examined.as_ref().err().cloned();
+        }
+        disk.databases.extend(examined);
+    }
+    for name in names(from, ".snap")? {
+        let snap = read_snap(&read(&from.join(name))?).ok();
+        let snap = snap.map(|snap| (snap.index, BTreeSet::from_iter(snap.voters)));
+        disk.snap = disk.snap.max(snap);
+    }
+    Ok(disk)
+}
+
+fn copy_log(from: &Path, to: &Path, disk: &mut Disk) -> Result<(), FileError> {
+    let (segments, repaired) = (names(from, ".wal")?, names(from, ".wal.broken")?);
+    let mut fetch = |name: &str| -> Result<(Vec<u8>, usize), FileError> {
+        let (contents, copy) = (read(&from.join(name))?, to.join(name));
+        // A record may end in zeros.
+        let used = (used_bytes(&contents) + CHUNK).min(contents.len());
+        write(&mut create_file(&copy)?, &contents[..used], &copy)?;
+        disk.segments.push(copy);
+        Ok((contents, disk.segments.len() - 1))
+    };
+    let is_short = |contents: &[u8]| (contents.len() as u64) < SEGMENT_BYTES;
+    let mut salvage = Salvage::default();
+    for name in &segments {
+        let (is_last, (contents, _)) = (segments.last() == Some(name), fetch(name)?);
+        salvage.segment(&contents, is_last);
+        if is_last && is_short(&contents) && !repaired.contains(&format!("{name}.broken")) {
+            salvage.truncated(contents.len());
+        }
+    }
+    let mut log = salvage.finish();
+    // etcd cuts its log off at anything that looks like a torn write, and keeps the original.
+    for name in &repaired {
+        let (contents, number) = fetch(name)?;
+        let mut salvage = Salvage::default();
+        salvage.segment(&contents, true);
+        let mut original = salvage.finish();
+        if original.end.term >= log.end.term {
+            log.is_end_known &= original.is_end_known;
+            log.end = log.end.max(original.end);
+            if let (None, Some(mut damage)) = (log.damage, original.damage) {
+                damage.segment = number;
+                log.damage = Some(damage);
+            }
+        }
+        log.commit = log.commit.max(original.commit);
+        let entries = original.fragments.iter_mut().flat_map(|it| &mut it.entries);
+        entries.for_each(|entry| entry.segment = number);
+        log.fragments.splice(0..0, original.fragments);
+    }
+    disk.log = log;
+    if let Some(last) = segments.last() {
+        disk.log_modified = modified(&from.join(last))?;
+    }
+    Ok(())
+}
+
+/// The inner error says why the database is unusable.
+fn copy_database(
+    survivor: &Survivor,
+    from: &Path,
+    to: &Path,
+) -> Result<Result<Database, String>, CollectError> {
+    for _ in 0..ATTEMPTS {
+        let before = modified(from)?;
+        match copy(from, to) {
+            Err(error) if is_media_error(&error) && error.path != to => {
+                return Ok(Err(error.source.to_string()));
+            }
+            copied => copied?,
+        }
+        let examined = Database::examine(to).map(|database| Database {
+            modified: before,
+            ..database
+        });
+        if examined.is_ok() || modified(from)? == before {
+            return Ok(examined);
+        }
+        files::remove(to)?;
+    }
+    let what = format!("the etcd on {} keeps writing its database", survivor.node);
+    let fix = "stop it there, and run this again";
+    Err(Refusal::new("member-runs", what, fix).into())
+}
+
+/// Copies a host's file to a new file on this machine.
+pub(super) fn copy(from: &Path, to: &Path) -> Result<(), FileError> {
+    let (mut file, mut offset) = (create_file(to)?, 0);
+    loop {
+        let chunk = files::read_part(from, offset, CHUNK)?;
+        write(&mut file, &chunk, to)?;
+        offset += chunk.len() as u64;
+        if chunk.len() < CHUNK {
+            return Ok(());
+        }
+    }
+}
+
+/// Reads a checksummed file from a host. Unreadable ranges are filled with bytes that count as
+/// damage.
+fn read(path: &Path) -> Result<Vec<u8>, FileError> {
+    let size = stat::require(path)?.size;
+    let mut contents = Vec::new();
+    for offset in (0..size).step_by(CHUNK) {
+        match files::read_part(path, offset, CHUNK) {
+            Err(error) if is_media_error(&error) => contents.resize(contents.len() + CHUNK, 0xff),
+            chunk => contents.extend_from_slice(&chunk?),
+        }
+    }
+    Ok(contents)
+}
+
+fn write(file: &mut impl Write, contents: &[u8], path: &Path) -> Result<(), FileError> {
+    file.write_all(contents).map_err(|source| FileError {
+        action: "write",
+        path: path.to_owned(),
+        source,
+    })
+}
+
+fn modified(path: &Path) -> Result<Option<Timestamp>, FileError> {
+    let time = stat::require(path)?.modified;
+    Ok(time.and_then(|time| Timestamp::try_from(time).ok()))
+}

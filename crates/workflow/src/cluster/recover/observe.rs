@@ -1,0 +1,230 @@
+//! Finds out which hosts have data, and whether there is a quorum after all. Changes nothing.
+
+use std::collections::BTreeSet;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use etcdha_clients::etcd::{self, ClusterAccess, Connection};
+use etcdha_formats::datadir::bolt::ReadAt;
+use etcdha_formats::datadir::wal::{LogEnd, log_end};
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::HostFile;
+use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName};
+use rustix::io::Errno;
+use tokio::time::sleep;
+
+use crate::cluster::restore::{find_etcd_unit, members_in};
+use crate::member::files::MemberFiles;
+use crate::node;
+use crate::node::files::local_node;
+
+/// How long a log is watched for growth. Kubernetes renews its leases more often than this.
+const GROWTH_WINDOW: Duration = Duration::from_secs(10);
+
+/// A host that has some of a member's data, however damaged.
+#[derive(Clone, Debug)]
+pub struct Survivor {
+    /// Its node.
+    pub node: NodeName,
+    /// Its member ID and cluster ID, if its log still has them.
+    pub identity: Option<(MemberId, ClusterId)>,
+    /// The last entry of its log before any damage in the newest segment.
+    pub end: LogEnd,
+    /// The members that its database lists; empty if that can't be read.
+    pub(super) members: BTreeSet<u64>,
+    /// True if an etcd is using the data now.
+    pub(super) is_running: bool,
+    /// The directory of its database, as a path on this machine.
+    pub(super) snap_dir: PathBuf,
+    /// The directory of its log, as a path on this machine.
+    pub(super) log_dir: PathBuf,
+}
+
+impl Survivor {
+    /// Describes where its log ends, for a plan's list of checks. Later runs search the receipt for
+    /// this exact text.
+    pub fn log_position(&self) -> String {
+        let LogEnd { term, index } = self.end;
+        format!("log of {} to term {term}, index {index}", self.node)
+    }
+}
+
+/// The observed state of the members' hosts.
+#[derive(Clone, Debug, Default)]
+pub struct RecoveryObservation {
+    /// The hosts that have data.
+    pub survivors: Vec<Survivor>,
+    /// What starts etcd on each host that can be reached, with or without data.
+    pub hosts: Vec<(NodeName, MemberFiles)>,
+    /// Nodes without readable data, each with the reason.
+    pub lost: Vec<(NodeName, String)>,
+    /// The lost nodes that are unreachable.
+    pub unreachable: Vec<NodeName>,
+    /// The lost nodes that also lack the files to start etcd with.
+    pub without_etcd_files: Vec<NodeName>,
+    /// True if there is a quorum after all.
+    pub has_quorum: bool,
+    /// A node whose log is growing although its etcd can't be queried, and the error.
+    pub unresponsive: Option<(NodeName, String)>,
+}
+
+/// Inspects every member of the cluster file. A one-member cluster on a node in `started_empty` is
+/// ignored.
+///
+/// # Errors
+/// If an existing file can't be read.
+pub async fn observe(
+    spec: &ClusterSpec,
+    started_empty: &[NodeName],
+    backup_dir: &Path,
+    access: &ClusterAccess,
+) -> Result<RecoveryObservation, FileError> {
+    let (mut observation, mut has_strays) = (RecoveryObservation::default(), false);
+    for member in spec.etcd_members() {
+        let name = member.name.clone();
+        if let Err(refusal) = node::identity::ensure_running(spec, [member]) {
+            observation.unreachable.push(name.clone());
+            observation.lost.push((name, refusal.what));
+            continue;
+        }
+        let found = match MemberFiles::locate(spec, member, backup_dir)? {
+            Ok(found) => found,
+            Err(why) => {
+                observation.lost.push((name, why));
+                continue;
+            }
+        };
+        let can_start = match &found.pod {
+            Some(pod) => pod.missing.is_empty(),
+            None if found.unit.is_none() => false,
+            None => find_etcd_unit(&local_node(member), &spec.etcd.service.unit)?
+                .is_some_and(|unit| unit.missing.is_empty()),
+        };
+        let survivor = survivor(member, &found)?;
+        observation.hosts.push((name.clone(), found));
+        match survivor {
+            Ok(survivor) if survivor.members.len() <= 1 && started_empty.contains(&name) => {
+                has_strays = true;
+                observation
+                    .lost
+                    .push((name, "it has started on an empty disk".into()));
+            }
+            Ok(survivor) => observation.survivors.push(survivor),
+            Err(why) => {
+                observation
+                    .without_etcd_files
+                    .extend((!can_start).then(|| name.clone()));
+                observation.lost.push((name, why));
+            }
+        }
+    }
+    // A member that started empty has the old IDs and its own quorum, so query only the survivors.
+    if !has_strays {
+        let view = etcd::observe_settled(access).await;
+        observation.has_quorum = view.is_ok_and(|view| view.has_quorum);
+    }
+    check_for_leader(spec, &mut observation, access).await?;
+    Ok(observation)
+}
+
+/// Asks every running etcd whether it has a leader. One that has just started without a quorum does
+/// not respond, but neither does one behind a firewall or with a different CA. A growing log tells
+/// them apart: it shows that a leader is sending writes.
+async fn check_for_leader(
+    spec: &ClusterSpec,
+    observation: &mut RecoveryObservation,
+    access: &ClusterAccess,
+) -> Result<(), FileError> {
+    let mut unresponsive = Vec::new();
+    for survivor in observation.survivors.iter().filter(|it| it.is_running) {
+        let Some(member) = spec.member(&survivor.node) else {
+            continue;
+        };
+        let status = match Connection::open(&spec.client_url(member), access).await {
+            Ok(connection) => connection.status().await,
+            Err(error) => Err(error),
+        };
+        match status {
+            Ok(status) => observation.has_quorum |= status.leader.is_some(),
+            Err(error) => unresponsive.push((survivor, error.to_string())),
+        }
+    }
+    if unresponsive.is_empty() || observation.has_quorum {
+        return Ok(());
+    }
+    sleep(GROWTH_WINDOW).await;
+    for (survivor, why) in unresponsive {
+        if read_log_end(&survivor.log_dir)? > Some(survivor.end) {
+            observation.unresponsive = Some((survivor.node.clone(), why));
+        }
+    }
+    Ok(())
+}
+
+fn survivor(
+    member: &MemberSpec,
+    found: &MemberFiles,
+) -> Result<Result<Survivor, String>, FileError> {
+    let node = local_node(member);
+    let snap_dir = node.local(&found.data_dir.join("member/snap"));
+    let (database, log_dir) = (snap_dir.join("db"), node.local(&found.log_dir()));
+    let members = members_in(&database).unwrap_or_default();
+    let has_log = files::list(&log_dir)?.iter().any(|it| it.ends_with(".wal"));
+    if members.is_empty() && !has_log {
+        return Ok(Err(format!("{} holds no member", found.data_dir.display())));
+    }
+    Ok(Ok(Survivor {
+        node: member.name.clone(),
+        identity: found.data_identity,
+        end: read_log_end(&log_dir)?.unwrap_or_default(),
+        members: members.iter().map(|member| member.id).collect(),
+        is_running: files::is_locked(&database)?,
+        snap_dir,
+        log_dir,
+    }))
+}
+
+/// Returns the last entry of the whole log. A newly created segment has no entries yet.
+pub(super) fn read_log_end(log: &Path) -> Result<Option<LogEnd>, FileError> {
+    let mut names = files::list(log)?;
+    names.retain(|name| name.ends_with(".wal"));
+    for name in names.iter().rev() {
+        let path = log.join(name);
+        let file = HostFile::open(&path)?;
+        let found = log_end(io::BufReader::new(HostFileReader { file, at: 0 }));
+        let found = found.map_err(|source| FileError {
+            action: "read",
+            path,
+            source,
+        });
+        match found {
+            Ok(None) => {}
+            Err(error) if is_media_error(&error) => {}
+            found => return found,
+        }
+    }
+    Ok(None)
+}
+
+/// True if the disk or its file system is damaged, as opposed to a failure to reach it.
+pub(super) fn is_media_error(error: &FileError) -> bool {
+    let errno = Errno::from_io_error(&error.source);
+    matches!(errno, Some(Errno::IO | Errno::UCLEAN | Errno::BADMSG))
+}
+
+/// A sequential reader of a host's file.
+struct HostFileReader {
+    file: HostFile,
+    at: u64,
+}
+
+impl Read for HostFileReader {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        let left = self.file.size()?.saturating_sub(self.at);
+        let length = usize::try_from(left).unwrap_or(usize::MAX).min(into.len());
+        self.file.read_exact_at(&mut into[..length], self.at)?;
+        self.at += length as u64;
+        Ok(length)
+    }
+}

@@ -1,0 +1,198 @@
+//! What an operator should know about the releases that a cluster runs. Pure.
+
+use etcdha_clients::etcd::ClusterView;
+use etcdha_model::{
+    ClusterSpec, EtcdSpec, EtcdVersion, FORGOTTEN_PROMOTIONS, FaultScope, PROMOTION_REPAIR_RELEASE,
+};
+
+use crate::Refusal;
+
+/// The releases of the members that respond, lowest first.
+pub(crate) fn releases(view: &ClusterView) -> Vec<EtcdVersion> {
+    let statuses = view.members.iter().filter_map(|m| m.status.as_ref().ok());
+    let mut releases: Vec<EtcdVersion> = statuses.filter_map(|s| s.version.parse().ok()).collect();
+    releases.sort();
+    releases.dedup();
+    releases
+}
+
+/// Refuses to change the members of a cluster that runs a release which etcdha does not know.
+///
+/// # Errors
+/// `version-mismatch`.
+pub(crate) fn require_supported(view: &ClusterView) -> Result<(), Refusal> {
+    for member in &view.members {
+        let Ok(status) = &member.status else { continue };
+        let problem = match status.version.parse::<EtcdVersion>() {
+            Ok(version) => version.too_new(),
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(problem) = problem {
+            let what = format!("{}: {problem}", member.info.display_name());
+            let fix = "use an etcdha that manages it; status and snapshot save work with this one";
+            return Err(Refusal::new("version-mismatch", what, fix));
+        }
+    }
+    Ok(())
+}
+
+/// The target of a downgrade that is enabled and not finished.
+pub(crate) fn pending_downgrade(view: &ClusterView) -> Option<&str> {
+    let mut statuses = view.members.iter().filter_map(|m| m.status.as_ref().ok());
+    statuses.find_map(|status| status.downgrade.as_deref())
+}
+
+/// The two ways out of a pending downgrade.
+pub(crate) const END_DOWNGRADE: &str =
+    "restart every member with that release, or run `etcdctl downgrade cancel`";
+
+/// The problem for `status` while a downgrade is pending.
+pub(crate) fn downgrade_problem(view: &ClusterView) -> Option<String> {
+    let target = pending_downgrade(view)?;
+    Some(format!(
+        "a downgrade to etcd {target} is enabled: {END_DOWNGRADE}"
+    ))
+}
+
+/// The note for `status` when no member runs the cluster file's release, as after `kubeadm
+/// upgrade`.
+pub(crate) fn outdated_file(spec: &ClusterSpec, view: &ClusterView) -> Option<String> {
+    let (declared, running) = (&spec.etcd.version, releases(view));
+    let newest = running.last().filter(|_| !running.contains(declared))?;
+    let has_tag = EtcdVersion::from_image(&spec.etcd.image).is_some();
+    let is_default = spec.etcd.image == EtcdSpec::default_image(declared);
+    let image = if has_tag && !is_default {
+        ", and the tag of etcd.image"
+    } else {
+        ""
+    };
+    Some(format!(
+        "the cluster file says etcd {declared}, but members run {newest}: set etcd.version{image} \
+         to {newest} before you add a member"
+    ))
+}
+
+/// Describes the known fault `id`, if a member runs a release that has it.
+pub(crate) fn fault_of(view: &ClusterView, id: &str) -> Option<String> {
+    releases(view).into_iter().find_map(|release| {
+        let fault = release.faults().find(|fault| fault.id == id)?;
+        Some(format!("etcd {release} {}", fault.what))
+    })
+}
+
+/// Notes for `status`: known faults that can lose data in normal operation, and obstacles to the
+/// next upgrade.
+pub(crate) fn release_notes(view: &ClusterView) -> Vec<String> {
+    let mut notes = Vec::new();
+    for release in releases(view) {
+        let too_new = release.too_new();
+        notes.extend(
+            too_new.map(|it| format!("{it}: it can be shown and backed up, but not changed")),
+        );
+        let faults = release.faults();
+        let faults = faults.filter(|fault| fault.scope == FaultScope::Data);
+        notes.extend(faults.map(|fault| {
+            format!(
+                "etcd {release} {}: upgrade it ({})",
+                fault.what, fault.source
+            )
+        }));
+    }
+    // A single member was never promoted.
+    if view.voters().count() > 1 {
+        notes.extend(forgotten_promotions(&releases(view)));
+    }
+    notes
+}
+
+/// A warning if one of `releases` does not record promotions.
+pub(crate) fn forgotten_promotions(releases: &[EtcdVersion]) -> Option<String> {
+    let mut releases = releases.iter();
+    let release = releases.find(|release| release.has_fault(FORGOTTEN_PROMOTIONS))?;
+    Some(format!(
+        "etcd {release} does not record promotions in its database, and etcd 3.6 does not start from \
+         such data. Before an upgrade to 3.6, {}.",
+        remedy()
+    ))
+}
+
+/// The fix for forgotten promotions. A starting member announces itself, and members on a fixed
+/// release then record it correctly. After one start each, the last to start has missed the others'
+/// announcements; hence two.
+pub(crate) fn remedy() -> String {
+    let (major, minor, patch) = PROMOTION_REPAIR_RELEASE;
+    format!("start every member twice with etcd {major}.{minor}.{patch} or a later 3.5")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::cluster::status::cluster_status;
+    use crate::member::health::require_quorum;
+    use crate::member::pending_removals::PendingRemovals;
+    use crate::member::remove::tests::{spec_of, view};
+
+    fn running(versions: [&str; 3]) -> ClusterView {
+        let mut view = view(&[(1, true), (2, true), (3, true)]);
+        for (member, version) in view.members.iter_mut().zip(versions) {
+            member.status.as_mut().unwrap().version = version.into();
+        }
+        view
+    }
+
+    #[test]
+    fn an_unknown_release_is_shown_and_not_changed() {
+        require_quorum(&running(["3.7.1"; 3])).unwrap();
+        let refusal = require_quorum(&running(["3.7.1", "3.8.0", "3.7.1"])).unwrap_err();
+        assert_eq!(refusal.id, "version-mismatch");
+        assert!(
+            refusal.what.starts_with("m2: etcd 3.8.0 is newer"),
+            "{refusal:?}"
+        );
+
+        let status = cluster_status(
+            None,
+            &running(["3.8.0"; 3]),
+            &BTreeMap::new(),
+            &PendingRemovals::default(),
+        );
+        assert_eq!(status.problems, Vec::<String>::new());
+        assert!(
+            status.notes[0].starts_with("etcd 3.8.0 is newer"),
+            "{status:?}"
+        );
+    }
+
+    #[test]
+    fn status_notes_a_cluster_file_that_names_another_release() {
+        let mut spec = spec_of(3);
+        spec.etcd = EtcdSpec::for_version("3.5.30".parse().unwrap());
+        let notes = |versions| {
+            let status = cluster_status(
+                Some(&spec),
+                &running(versions),
+                &BTreeMap::new(),
+                &PendingRemovals::default(),
+            );
+            status.notes.join("\n")
+        };
+        assert_eq!(
+            notes(["3.6.14"; 3]),
+            "the cluster file says etcd 3.5.30, but members run 3.6.14: set etcd.version to 3.6.14 \
+             before you add a member"
+        );
+        assert_eq!(notes(["3.5.30", "3.6.14", "3.6.14"]), "");
+    }
+
+    #[test]
+    fn a_pending_downgrade_is_a_problem() {
+        let mut view = running(["3.6.14"; 3]);
+        view.members[1].status.as_mut().unwrap().downgrade = Some("3.5.0".into());
+        let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());
+        assert_eq!(status.downgrade.as_deref(), Some("3.5.0"));
+        assert_eq!(status.problems.len(), 1, "{status:?}");
+        assert!(status.problems[0].starts_with("a downgrade to etcd 3.5.0 is enabled"));
+    }
+}

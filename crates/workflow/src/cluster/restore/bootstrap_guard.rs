@@ -1,0 +1,82 @@
+//! Keeps restored members from bootstrapping a cluster on an empty disk: a restore starts each one
+//! with the state `existing` and without `--force-new-cluster`. The members are stopped anyway.
+//!
+//! Invariant: a configuration that can't be edited does not block a restore; the plan notes it.
+
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_manifest::bootstrap::joining_pod;
+use etcdha_model::Topology;
+use etcdha_plan::{Action, CredentialFiles, FileExpectation, SetKubeadmState, Step};
+
+use super::ClusterRestoreRequest;
+use super::observed::{EtcdPod, FoundEtcd, MemberSupervisor, Observed, ObservedApiserver};
+use crate::member::config::joining_unit;
+use crate::member::kubernetes_view::KubernetesView;
+
+/// The text that the pod is started with.
+pub(super) fn manifest(pod: &EtcdPod) -> String {
+    joining_pod(&pod.text).unwrap_or_else(|_| pod.text.clone())
+}
+
+/// Edits the environment files of units.
+pub(super) fn unit_steps(observed: &Observed) -> impl Iterator<Item = Step> {
+    observed.members.iter().filter_map(|member| {
+        let Some(MemberSupervisor::Service { found, .. }) = &member.supervisor else {
+            return None;
+        };
+        let file = joining_unit(found.as_ref()?).ok()?;
+        (file.expect != FileExpectation::of(file.contents.as_bytes())).then(|| Step {
+            on: member.name.to_string(),
+            action: Action::WriteFile(file),
+            voters: None,
+        })
+    })
+}
+
+/// Edits the kubeadm ConfigMap that the snapshot restores. Only a kubeconfig is sure to have
+/// permission for that.
+pub(super) fn kubeadm_step(request: &ClusterRestoreRequest, observed: &Observed) -> Option<Step> {
+    let mut targets = observed
+        .apiservers
+        .iter()
+        .filter_map(|it| it.target.as_ref());
+    let target = targets.find(|it| matches!(it.credentials, CredentialFiles::Kubeconfig { .. }))?;
+    (request.spec.topology == Topology::Stacked).then(|| Step {
+        on: "all".to_owned(),
+        action: Action::SetKubeadmState(SetKubeadmState {
+            url: target.url.clone(),
+            credentials: target.credentials.clone(),
+        }),
+        voters: None,
+    })
+}
+
+/// Checks whether an earlier run restarted all apiservers but did not edit the ConfigMap.
+pub(super) async fn kubeadm_lacks_state(
+    request: &ClusterRestoreRequest,
+    apiservers: &[ObservedApiserver],
+    access: &ClusterAccess,
+) -> bool {
+    if apiservers.is_empty() || apiservers.iter().any(|it| it.ready.is_err()) {
+        return false;
+    }
+    let kubeconfig = request.kubeconfig.as_deref();
+    let view = KubernetesView::observe(&request.spec, kubeconfig, access.timeout).await;
+    matches!(view.kubeadm_state, Some(Ok(_)))
+}
+
+/// Lists the members whose configuration can't be edited.
+pub(super) fn notes(observed: &Observed) -> impl Iterator<Item = String> {
+    observed.members.iter().filter_map(|member| {
+        let why = match member.supervisor.as_ref()? {
+            MemberSupervisor::Pod(FoundEtcd::One(pod)) => joining_pod(&pod.text).err()?,
+            MemberSupervisor::Service { found, .. } => joining_unit(found.as_ref()?).err()?,
+            MemberSupervisor::Pod(_) => return None,
+        };
+        Some(format!(
+            "Check that {} has --initial-cluster-state=existing and no --force-new-cluster. etcdha \
+             can't set that, because {why}.",
+            member.name
+        ))
+    })
+}

@@ -1,0 +1,93 @@
+//! `snapshot restore --cluster`: restores every member of a cluster from one snapshot, in one plan.
+//!
+//! `observe.rs`, `etcd_pod.rs` and `etcd_unit.rs` collect facts, `preflight.rs` has the refusals,
+//! `stages.rs` defines what is built on each host, and `plan.rs` orders the steps.
+//!
+//! A restore is identified by the IDs of its cluster, which derive from the snapshot, the first
+//! revision and the members. On every host they show whether the data there belongs to this
+//! restore. Once the members' data is verified, every node gets a marker file. From then on the old
+//! data is not put back, and the snapshot is not restored again under the same IDs.
+
+mod bootstrap_guard;
+mod etcd_pod;
+mod etcd_unit;
+mod late_writes;
+mod notes;
+mod observe;
+mod observed;
+mod plan;
+mod preflight;
+mod stages;
+#[cfg(test)]
+mod tests;
+mod undeclared;
+mod urls;
+
+use std::fs::File;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+pub(crate) use etcd_pod::find as find_etcd_pod;
+pub(crate) use etcd_unit::{find as find_etcd_unit, flag_in_file, program as unit_program};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
+pub use late_writes::{LastWrites, last_writes};
+pub use observe::{ObserveError, observe, observe_snapshot, supervisor_of};
+pub(crate) use observed::{EnvironmentFile, EtcdPod, EtcdUnit, FoundEtcd};
+#[cfg(test)]
+pub(crate) use observed::{
+    InspectedSnapshot, ObservedApiserver, ObservedData, ObservedMember, RunningMember,
+};
+pub use observed::{MemberSupervisor, Observed};
+pub use plan::{PlannedRestore, plan};
+#[cfg(test)]
+pub(crate) use preflight::REFUSALS;
+#[cfg(test)]
+pub(crate) use undeclared::UndeclaredMember;
+pub(crate) use undeclared::read as members_in;
+
+/// The default revision bump. It is what etcd recommends, exceeds what any cluster writes between
+/// two snapshots, and allows for nine billion such restores.
+pub const DEFAULT_BUMP: u64 = 1_000_000_000;
+
+/// The operator's options.
+#[derive(Clone, Debug)]
+pub struct ClusterRestoreRequest {
+    /// The cluster file.
+    pub spec: ClusterSpec,
+    /// The snapshot file, on this machine.
+    pub snapshot: PathBuf,
+    /// The plain snapshot, if it differs from the named file because it was fetched or decoded.
+    pub opened: Option<Arc<File>>,
+    /// Members that are lost for good: they do not belong to the new cluster.
+    pub without: Vec<NodeName>,
+    /// How much is added to the revision.
+    pub bump: u64,
+    /// Whether to accept a snapshot without a correct digest.
+    pub skip_hash_check: bool,
+    /// Whether to accept a snapshot of a newer release.
+    pub allow_newer: bool,
+    /// Whether to replace a running cluster.
+    pub replace_running: bool,
+    /// The members' last writes at the time the snapshot was built from their disks. If `None`,
+    /// they are read during planning.
+    pub last_writes: Option<LastWrites>,
+    /// Timeout in seconds for processes to exit, for members to serve, and for each apiserver.
+    pub wait_seconds: u64,
+    /// The operator's kubeconfig.
+    pub kubeconfig: Option<PathBuf>,
+    /// Where copies of files are kept, on each node.
+    pub backup_dir: PathBuf,
+}
+
+impl ClusterRestoreRequest {
+    /// True for a member that is lost for good.
+    pub fn is_left_out(&self, name: &NodeName) -> bool {
+        self.without.contains(name)
+    }
+
+    /// The members of the new cluster, in the file's order.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &MemberSpec> {
+        let members = self.spec.etcd_members();
+        members.filter(|member| !self.is_left_out(&member.name))
+    }
+}

@@ -1,0 +1,138 @@
+//! The headline, checks and notes that are printed around the plan's steps. Pure.
+
+use std::path::PathBuf;
+
+use etcdha_model::NodeName;
+use etcdha_plan::RestoredCluster;
+
+use super::ClusterRestoreRequest;
+use super::observed::{MemberSupervisor, Observed};
+use super::preflight;
+use crate::apiserver::nodes::FoundManifest;
+use crate::snapshot::restore::{Digest, ObservedSnapshot, downgrade_note};
+
+pub(super) fn headline(request: &ClusterRestoreRequest, count: usize) -> String {
+    let members = match count {
+        1 => "1 member".to_owned(),
+        count => format!("{count} members"),
+    };
+    let file = request.snapshot.file_name().unwrap_or_default();
+    format!(
+        "replace the data of cluster {} ({members}) with {}",
+        request.spec.name,
+        file.to_string_lossy()
+    )
+}
+
+pub(super) fn checked(observed: &Observed, snapshot: &ObservedSnapshot) -> Vec<String> {
+    let summary = &snapshot.summary;
+    let mut checked = Vec::new();
+    if snapshot.digest == Digest::Valid {
+        checked.push(format!("SHA-256 {}… right", &snapshot.sha256[..16]));
+    }
+    checked.push(format!(
+        "every page and all {} entries readable",
+        summary.entries
+    ));
+    checked.push("names, addresses and files of every member".to_owned());
+    checked.extend(
+        observed
+            .members
+            .iter()
+            .filter_map(preflight::describe_free_space),
+    );
+    checked
+}
+
+pub(super) fn notes(
+    request: &ClusterRestoreRequest,
+    observed: &Observed,
+    snapshot: &ObservedSnapshot,
+    cluster: &RestoredCluster,
+    is_verified: bool,
+) -> Vec<String> {
+    let summary = &snapshot.summary;
+    let mut notes = Vec::new();
+    if is_verified {
+        return notes;
+    }
+    notes.push(format!("Snapshot: revision {}.", summary.revision));
+    let old = observed.running.iter();
+    let old = old.filter(|member| member.cluster_id != cluster.cluster_id);
+    notes.push(match old.max_by_key(|member| member.revision) {
+        Some(newest) if newest.revision.0 <= summary.revision => format!(
+            "Now: revision {} on {}, before the snapshot: what is there is replaced.",
+            newest.revision.0, newest.name
+        ),
+        Some(newest) => format!(
+            "Now: revision {} on {}. {} will be lost.",
+            newest.revision.0,
+            newest.name,
+            preflight::lost(summary.revision, newest.revision.0)
+        ),
+        None => "Now: no member answers. What was written after the snapshot will be lost.".into(),
+    });
+    notes.push(format!(
+        "Revisions begin with {}, and all before it count as compacted: watches and informers from \
+         before fail, so that clients list again. Otherwise they would wait for revisions they have \
+         seen already, and silently miss changes.",
+        cluster.first_revision
+    ));
+    notes.push(
+        "Until the members' data is verified, any failure rolls everything back. After that there is \
+         no rollback, but the old data is kept beside the new on every host."
+            .to_owned(),
+    );
+    if snapshot.digest != Digest::Valid {
+        notes.push("Nothing vouches for the values in this file (--skip-hash-check).".to_owned());
+    }
+    notes.extend(downgrade_note(snapshot));
+    for alarm in &summary.alarms {
+        notes.push(format!(
+            "Dropped: alarm {} of member {:x}, which no longer exists.",
+            alarm.kind(),
+            alarm.member_id
+        ));
+    }
+    if !request.without.is_empty() {
+        let names: Vec<_> = request.without.iter().map(ToString::to_string).collect();
+        notes.push(format!(
+            "Left out for good: {}. The old etcd must never start there again; grow the cluster afterwards: \
+             etcdha member add.",
+            names.join(", ")
+        ));
+    }
+    notes.extend(super::bootstrap_guard::notes(observed));
+    if observed.members.len() == 2 {
+        notes.push("Two members vote: losing either stops writes. Grow at once.".to_owned());
+    }
+    let without = observed.apiservers.iter();
+    let without = without.filter(|seen| matches!(seen.manifest, FoundManifest::None));
+    let without: Vec<_> = without.map(|seen| seen.name.to_string()).collect();
+    if !without.is_empty() {
+        notes.push(format!(
+            "No kube-apiserver in the manifest directory of {}: stop what else uses this etcd yourself.",
+            without.join(", ")
+        ));
+    }
+    let mut supervisors = observed.members.iter().map(|member| &member.supervisor);
+    if supervisors.any(|supervisor| matches!(supervisor, Some(MemberSupervisor::Service { is_managed, .. }) if !is_managed)) {
+        notes.push(
+            "You stop and start the services yourself: the plan says when, and waits.".to_owned(),
+        );
+    }
+    notes
+}
+
+/// Old data of earlier restores.
+pub(super) fn old_data_dirs(observed: &Observed) -> Vec<(NodeName, PathBuf)> {
+    let members = observed.members.iter();
+    let old_data_dirs = members.filter_map(|member| Some((&member.name, member.data.as_ref()?)));
+    old_data_dirs
+        .flat_map(|(name, data)| {
+            data.old_dirs
+                .iter()
+                .map(|path| (name.clone(), path.clone()))
+        })
+        .collect()
+}

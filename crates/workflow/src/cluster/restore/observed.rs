@@ -1,0 +1,249 @@
+//! The facts that a cluster restore is planned from.
+
+use std::path::PathBuf;
+
+use etcdha_formats::snapshot::HashKv;
+use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, NodeName, Revision};
+use etcdha_plan::{ApiserverTarget, OwnerIds, RestoreMark};
+
+use super::ClusterRestoreRequest;
+use super::undeclared::UndeclaredMember;
+use crate::apiserver::nodes::FoundManifest;
+use crate::snapshot::restore::{ObservedDir, ObservedSnapshot};
+
+/// What was found.
+#[derive(Clone, Debug)]
+pub struct Observed {
+    /// The snapshot.
+    pub snapshot: InspectedSnapshot,
+    /// The user and group that etcdha runs as.
+    pub self_ids: OwnerIds,
+    /// The members of the new cluster, in the file's order.
+    pub members: Vec<ObservedMember>,
+    /// The apiservers of nodes that are not lost.
+    pub apiservers: Vec<ObservedApiserver>,
+    /// Members that respond, including left-out ones.
+    pub running: Vec<RunningMember>,
+    /// Left-out nodes whose apiserver port is still open.
+    pub stray_apiservers: Vec<NodeName>,
+    /// True if an apiserver shows that kubeadm's ConfigMap lacks etcd's state `existing`.
+    pub kubeadm_lacks_state: bool,
+    /// Members of the cluster that the cluster file does not name.
+    pub undeclared: Vec<UndeclaredMember>,
+}
+
+impl Observed {
+    /// Returns a `--without` name that is neither in the cluster file nor an undeclared member.
+    pub fn unknown_left_out<'a>(&self, request: &'a ClusterRestoreRequest) -> Option<&'a NodeName> {
+        let mut without = request.without.iter();
+        without.find(|name| {
+            let mut undeclared = self.undeclared.iter();
+            request.spec.member(name).is_none()
+                && !undeclared.any(|candidate| candidate.name == name.as_str())
+        })
+    }
+}
+
+/// A snapshot that was read completely.
+#[derive(Clone, Debug)]
+pub struct InspectedSnapshot {
+    /// What it holds, or what is wrong with it.
+    pub contents: Result<ObservedSnapshot, String>,
+    /// The HashKV that the restored members will report; `None` if the snapshot can't be read or
+    /// the bump is too large.
+    pub expected_hash: Option<HashKv>,
+}
+
+/// The host of a member of the new cluster.
+#[derive(Clone, Debug)]
+pub struct ObservedMember {
+    /// Its name.
+    pub name: NodeName,
+    /// Its root directory on this machine.
+    pub root: PathBuf,
+    /// What runs etcd there; `None` if the host's root directory is missing.
+    pub supervisor: Option<MemberSupervisor>,
+    /// The URL at which it will serve clients.
+    pub client_url: ClientUrl,
+    /// Its data, if the data directory is known.
+    pub data: Option<ObservedData>,
+    /// The owner of the new files; an error names the unknown user or group.
+    pub owner: Result<OwnerIds, String>,
+    /// The marker that an earlier restore left there.
+    pub mark: Option<RestoreMark>,
+}
+
+/// How a member is run.
+#[derive(Clone, Debug)]
+pub enum MemberSupervisor {
+    /// As a static pod.
+    Pod(FoundEtcd),
+    /// By systemd.
+    Service {
+        /// The unit's name.
+        unit: String,
+        /// True if etcdha starts and stops it itself.
+        is_managed: bool,
+        /// The parsed unit; `None` if the host has no such unit.
+        found: Option<Box<EtcdUnit>>,
+    },
+}
+
+impl MemberSupervisor {
+    /// The release that will be started, if known from the image tag or the unit's binary.
+    pub fn release(&self) -> Option<EtcdVersion> {
+        match self {
+            Self::Pod(FoundEtcd::One(pod)) => pod.release.clone(),
+            Self::Pod(_) => None,
+            Self::Service { found, .. } => found.as_ref()?.release.clone(),
+        }
+    }
+
+    /// The peer URLs that its files name.
+    pub fn peer_urls(&self) -> &[String] {
+        match self {
+            Self::Pod(FoundEtcd::One(pod)) => &pod.peer_urls,
+            Self::Pod(_) => &[],
+            Self::Service { found, .. } => found.as_ref().map_or(&[], |unit| &unit.peer_urls),
+        }
+    }
+}
+
+/// A member's systemd unit. Settings that its files don't give as literals are left empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EtcdUnit {
+    /// The unit file.
+    pub path: PathBuf,
+    /// `--initial-advertise-peer-urls`.
+    pub peer_urls: Vec<String>,
+    /// `--advertise-client-urls`.
+    pub client_urls: Vec<String>,
+    /// `--cert-file`.
+    pub cert_file: Option<PathBuf>,
+    /// `--data-dir`.
+    pub data_dir: Option<PathBuf>,
+    /// `--wal-dir`.
+    pub wal_dir: Option<PathBuf>,
+    /// `User=`.
+    pub user: Option<String>,
+    /// The release of its program.
+    pub release: Option<EtcdVersion>,
+    /// Settings that name a file which is not there.
+    pub missing: Vec<String>,
+    /// Its text, followed by that of its drop-ins.
+    pub text: String,
+    /// The environment files that it reads.
+    pub environment: Vec<EnvironmentFile>,
+}
+
+/// A file of variables that a unit reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EnvironmentFile {
+    /// Where it is.
+    pub path: PathBuf,
+    /// Its permission bits.
+    pub mode: u32,
+    /// Its text.
+    pub text: String,
+}
+
+/// What was found of etcd's static pod.
+#[derive(Clone, Debug)]
+pub enum FoundEtcd {
+    /// No pod that runs etcd, nor one that was set aside.
+    None,
+    /// Exactly one.
+    One(Box<EtcdPod>),
+    /// The kubelet would run them all.
+    Several(Vec<PathBuf>),
+    /// A file that can't be read as a pod.
+    Unreadable(PathBuf, String),
+}
+
+/// The manifest of a member.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EtcdPod {
+    /// Where it is, or was before it was set aside.
+    pub path: PathBuf,
+    /// Its permission bits.
+    pub mode: u32,
+    /// Its text.
+    pub text: String,
+    /// True if it was set aside.
+    pub is_set_aside: bool,
+    /// `--name`.
+    pub name: Option<String>,
+    /// `--initial-advertise-peer-urls`.
+    pub peer_urls: Vec<String>,
+    /// `--advertise-client-urls`.
+    pub client_urls: Vec<String>,
+    /// `--cert-file`, on the host.
+    pub cert_file: Option<PathBuf>,
+    /// The release that the image's tag names.
+    pub release: Option<EtcdVersion>,
+    /// The data directory on the host; `None` if it is not mounted from the host.
+    pub data_dir: Option<PathBuf>,
+    /// The separate WAL directory on the host.
+    pub wal_dir: Option<PathBuf>,
+    /// Flags that name a file which is not there, as `--flag=path`.
+    pub missing: Vec<String>,
+}
+
+/// The current state of a member's data.
+#[derive(Clone, Debug)]
+pub struct ObservedData {
+    /// The data directory.
+    pub data_dir: ObservedDir,
+    /// The separate WAL directory.
+    pub wal_dir: Option<ObservedDir>,
+    /// True if the data directory is a mount point; old and new data then stay inside it.
+    pub is_mount: bool,
+    /// True if the separate WAL directory is a mount point.
+    pub is_wal_mount: bool,
+    /// True if there is old data.
+    pub has_member: bool,
+    /// The member ID and cluster ID in the log.
+    pub identity: Option<(MemberId, ClusterId)>,
+    /// True if that log has the IDs but no entries.
+    pub is_log_blank: bool,
+    /// Term and index of the last client write in that log.
+    pub last_write: Option<(u64, u64)>,
+    /// True if that log could be read.
+    pub is_log_readable: bool,
+    /// Directories in which earlier restores have kept data.
+    pub old_dirs: Vec<PathBuf>,
+    /// Directories in which earlier runs have staged new data.
+    pub staged_dirs: Vec<PathBuf>,
+}
+
+/// A node that runs an apiserver, or ran one.
+#[derive(Clone, Debug)]
+pub struct ObservedApiserver {
+    /// The node.
+    pub name: NodeName,
+    /// Its root directory on this machine.
+    pub root: PathBuf,
+    /// Its manifest.
+    pub manifest: FoundManifest,
+    /// True if the manifest was set aside.
+    pub is_set_aside: bool,
+    /// How to connect to it; `None` if there is no CA to verify it with.
+    pub target: Option<ApiserverTarget>,
+    /// Whether it is ready, or why not.
+    pub ready: Result<(), String>,
+}
+
+/// A member that responds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RunningMember {
+    /// Its name in the cluster file.
+    pub name: NodeName,
+    /// The cluster it belongs to.
+    pub cluster_id: ClusterId,
+    /// The revision it has reached.
+    pub revision: Revision,
+    /// The release that it runs.
+    pub release: Option<EtcdVersion>,
+    /// True if it has a quorum.
+    pub has_quorum: bool,
+}

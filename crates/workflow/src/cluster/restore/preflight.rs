@@ -1,0 +1,437 @@
+//! Preflight checks of a cluster restore. Everything that can be checked is checked before the
+//! first process is stopped.
+
+use std::collections::BTreeMap;
+
+use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, Topology, bytes};
+
+use super::observed::{
+    EtcdPod, FoundEtcd, MemberSupervisor, Observed, ObservedApiserver, ObservedMember,
+    RunningMember,
+};
+use super::{ClusterRestoreRequest, DEFAULT_BUMP, undeclared, urls};
+use crate::Refusal;
+use crate::apiserver::nodes::FoundManifest;
+use crate::snapshot::restore::RestoredIds;
+
+/// Ids of the refusals, beside those of `snapshot restore` for one member.
+#[cfg(test)]
+pub(crate) const REFUSALS: [&str; 17] = [
+    "host-root-missing",
+    "hosts-share-root",
+    "members-unnamed",
+    "two-clusters",
+    "left-out-lives",
+    "etcd-manifest-missing",
+    "etcd-manifest-ambiguous",
+    "etcd-manifest-differs",
+    "manifest-not-editable",
+    "file-not-in-pod",
+    "apiserver-manifest-ambiguous",
+    "apiserver-manifest-foreign",
+    "apiserver-unverifiable",
+    "no-etcd-servers",
+    "restored-before",
+    "cluster-lives",
+    "bump-too-small",
+];
+
+/// How many revisions a running cluster may write between being observed and being stopped.
+const MARGIN: i64 = 1_000_000;
+
+/// Checks everything about the hosts except their data.
+pub(super) fn check_hosts(
+    request: &ClusterRestoreRequest,
+    observed: &Observed,
+) -> Result<(), Refusal> {
+    ensure_distinct_roots(observed)?;
+    undeclared::check(request, observed)?;
+    ensure_left_out_are_down(observed, request)?;
+    for member in &observed.members {
+        self::member(request, member)?;
+    }
+    for apiserver in &observed.apiservers {
+        self::apiserver(request, observed, apiserver)?;
+    }
+    Ok(())
+}
+
+/// Members without a root of their own would all be the host that etcdha runs on.
+fn ensure_distinct_roots(observed: &Observed) -> Result<(), Refusal> {
+    let members = observed.members.iter().map(|m| (&m.name, &m.root));
+    let apiservers = observed.apiservers.iter().map(|a| (&a.name, &a.root));
+    let mut seen: Vec<(&NodeName, &std::path::PathBuf)> = Vec::new();
+    for (name, root) in members.chain(apiservers) {
+        if let Some((other, _)) = seen
+            .iter()
+            .find(|(other, known)| *other != name && *known == root)
+        {
+            let what = format!(
+                "{other} and {name} have one root directory: {}",
+                root.display()
+            );
+            let fix = "say how to reach each host: ssh: HOST or root: DIR at each member";
+            return Err(Refusal::new("hosts-share-root", what, fix));
+        }
+        seen.push((name, root));
+    }
+    Ok(())
+}
+
+fn ensure_left_out_are_down(
+    observed: &Observed,
+    request: &ClusterRestoreRequest,
+) -> Result<(), Refusal> {
+    let mut running = observed.running.iter().map(|member| (&member.name, "etcd"));
+    let stray = observed.stray_apiservers.iter();
+    let is_running = running
+        .find(|(name, _)| request.is_left_out(name))
+        .or_else(|| stray.map(|name| (name, "apiserver")).next());
+    let Some((name, what)) = is_running else {
+        return Ok(());
+    };
+    let what = format!(
+        "{name} is to be left out, but its {what} answers: its clients would go on with the old data"
+    );
+    let fix = format!("switch {name} off, or restore it as well: leave it out of --without");
+    Err(Refusal::new("left-out-lives", what, fix))
+}
+
+fn member(request: &ClusterRestoreRequest, member: &ObservedMember) -> Result<(), Refusal> {
+    let name = &member.name;
+    let Some(supervisor) = &member.supervisor else {
+        let what = format!("{name}: its root {} is not there", member.root.display());
+        let fix = format!("mount it; or, if {name} is lost for good: --without {name}");
+        return Err(Refusal::new("host-root-missing", what, fix));
+    };
+    let pod = match supervisor {
+        MemberSupervisor::Service {
+            found: Some(unit), ..
+        } => return ensure_files(name, &unit.missing),
+        // An operator who runs the service by hand may do so without a unit.
+        MemberSupervisor::Service { .. } if !request.spec.etcd.service.manage => return Ok(()),
+        MemberSupervisor::Service { unit, .. } => {
+            let what = format!("{name} has no unit {unit}.service, or it is masked");
+            let fix = format!(
+                "put it back, or write one: etcdha manifest systemd {name}; or leave {name} out: \
+                 --without {name}"
+            );
+            return Err(Refusal::new("etcd-manifest-missing", what, fix));
+        }
+        MemberSupervisor::Pod(FoundEtcd::One(pod)) => pod,
+        MemberSupervisor::Pod(FoundEtcd::None) => {
+            let what = format!("{name} has no manifest of etcd in /etc/kubernetes/manifests");
+            let fix = format!(
+                "put it back there, or write one: etcdha manifest etcd {name}; or leave {name} out: \
+                 --without {name}"
+            );
+            return Err(Refusal::new("etcd-manifest-missing", what, fix));
+        }
+        MemberSupervisor::Pod(FoundEtcd::Several(paths)) => {
+            let paths: Vec<_> = paths.iter().map(|p| p.display().to_string()).collect();
+            let what = format!("{name} has several manifests of etcd: {}", paths.join(", "));
+            let fix = "move all but one out of the directory";
+            return Err(Refusal::new("etcd-manifest-ambiguous", what, fix));
+        }
+        MemberSupervisor::Pod(FoundEtcd::Unreadable(path, why)) => {
+            let what = format!("{} on {name} can't be read: {why}", path.display());
+            return Err(Refusal::new(
+                "manifest-not-editable",
+                what,
+                "correct it by hand",
+            ));
+        }
+    };
+    self::pod(request, member, pod)
+}
+
+/// The pod must be the cluster file's member, and able to start.
+fn pod(
+    request: &ClusterRestoreRequest,
+    member: &ObservedMember,
+    pod: &EtcdPod,
+) -> Result<(), Refusal> {
+    let (name, path) = (&member.name, pod.path.display());
+    let differs = |what: String| {
+        let fix = "make the cluster file and the manifest say the same";
+        Err(Refusal::new("etcd-manifest-differs", what, fix))
+    };
+    let spec = request.spec.member(name);
+    let stated = pod.name.as_deref().unwrap_or("default");
+    let expected = spec.map_or(name.as_str(), MemberSpec::etcd_name);
+    if stated != expected {
+        let what =
+            format!("{path} on {name} starts member {stated}, the cluster file says {expected}");
+        let fix = format!(
+            "if that is etcd's name for {name}, say so in the cluster file: etcdName: {stated} at {name}"
+        );
+        return Err(Refusal::new("etcd-manifest-differs", what, fix));
+    }
+    if pod.data_dir.is_none() {
+        return differs(format!(
+            "{path} on {name}: its data directory is not a directory of the host"
+        ));
+    }
+    ensure_files(name, &pod.missing)
+}
+
+fn ensure_files(name: &NodeName, missing: &[String]) -> Result<(), Refusal> {
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let what = format!(
+        "{name} lacks files without which its etcd does not start: {}",
+        missing.join(" ")
+    );
+    let fix = "put them back, or issue them: etcdha certs gen; see etcdha certs check";
+    Err(Refusal::new("file-not-in-pod", what, fix))
+}
+
+fn apiserver(
+    request: &ClusterRestoreRequest,
+    observed: &Observed,
+    apiserver: &ObservedApiserver,
+) -> Result<(), Refusal> {
+    let name = &apiserver.name;
+    let manifest = match &apiserver.manifest {
+        FoundManifest::None => return Ok(()),
+        FoundManifest::One(manifest) => manifest,
+        FoundManifest::Several(paths) => {
+            let paths: Vec<_> = paths.iter().map(|p| p.display().to_string()).collect();
+            let what = format!("{name} has several apiservers: {}", paths.join(", "));
+            let fix = "move all but one out of the directory";
+            return Err(Refusal::new("apiserver-manifest-ambiguous", what, fix));
+        }
+        FoundManifest::Unreadable(path, why) => {
+            let what = format!("{} on {name} can't be read: {why}", path.display());
+            return Err(Refusal::new(
+                "manifest-not-editable",
+                what,
+                "correct it by hand",
+            ));
+        }
+        FoundManifest::OtherNode(path, address) => {
+            let what = format!("{} of {name} advertises {address}", path.display());
+            let fix = "name each host's root: root: DIR at each member";
+            return Err(Refusal::new("apiserver-manifest-foreign", what, fix));
+        }
+    };
+    let is_served = manifest.settings.etcd.dial.iter().any(|url| {
+        let mut members = request.members().zip(&observed.members);
+        members.any(|(member, seen)| {
+            let ip = |ip| url.0.host == etcdha_model::Host::Ip(ip);
+            (member.addresses().any(ip) && url.0.port == seen.client_url.0.port)
+                || urls::advertised(seen).contains(&url.0)
+        })
+    });
+    if !is_served {
+        let what = format!(
+            "the apiserver of {name} uses {}, none of which is restored",
+            manifest.settings.etcd.flags.servers.join(",")
+        );
+        let fix = "correct --etcd-servers in its manifest, or the cluster file";
+        return Err(Refusal::new("no-etcd-servers", what, fix));
+    }
+    if apiserver.target.is_none() {
+        let what = format!("there is nothing to verify the apiserver of {name} with");
+        let fix = "name an administrator's kubeconfig: --kubeconfig FILE";
+        return Err(Refusal::new("apiserver-unverifiable", what, fix));
+    }
+    Ok(())
+}
+
+/// Refuses if this same restore was verified before and some members have since lost its data. The
+/// others have moved on, and clients have seen the revisions they handed out.
+pub(super) fn ensure_not_restored_before(
+    request: &ClusterRestoreRequest,
+    observed: &Observed,
+    cluster: ClusterId,
+) -> Result<(), Refusal> {
+    let members = observed.members.iter();
+    let lost = members.filter(|member| id_in(member, cluster).is_none());
+    let lost: Vec<_> = lost.map(|member| member.name.as_str()).collect();
+    if lost.is_empty() {
+        return Ok(());
+    }
+    let mark = observed.members.iter().find_map(|m| m.mark.as_ref());
+    let since = mark.map_or(String::new(), |mark| {
+        format!(
+            " on {}, with revisions from {} on",
+            mark.proven_at, mark.first_revision
+        )
+    });
+    let what = format!(
+        "this snapshot was restored before{since}; {} {} lost that data since",
+        lost.join(", "),
+        if lost.len() == 1 { "has" } else { "have" }
+    );
+    let more = request.bump.saturating_add(DEFAULT_BUMP);
+    let mut fix = format!("to lose everything since then: --bump-revision {more} --mark-compacted");
+    if lost.len() * 2 < observed.members.len() {
+        let replace = lost
+            .iter()
+            .map(|name| format!("etcdha member replace {name}"));
+        let replace = replace.collect::<Vec<_>>().join(" and ");
+        fix = format!("{fix}; to keep it: let the other members run, then {replace}");
+    } else if lost.len() < observed.members.len() {
+        // The others have no quorum to replace anybody with.
+        fix = format!("{fix}; to keep it: etcdha cluster recover FILE");
+    }
+    Err(Refusal::new("restored-before", what, fix))
+}
+
+/// The member's ID, if it holds data of this cluster.
+pub(super) fn id_in(member: &ObservedMember, cluster: ClusterId) -> Option<MemberId> {
+    let data = member.data.as_ref()?;
+    let (id, found) = data.identity?;
+    (data.has_member && !data.is_log_blank && found == cluster).then_some(id)
+}
+
+/// True if this restore's data is in place.
+pub(super) fn holds(member: &ObservedMember, ids: &RestoredIds) -> bool {
+    let data = member.data.as_ref();
+    data.is_some_and(|data| data.has_member && data.identity == Some((ids.member, ids.cluster)))
+}
+
+/// Ensures that a running cluster is replaced only on request, and only with revisions that it has
+/// not handed out.
+pub(super) fn check_running_cluster(
+    request: &ClusterRestoreRequest,
+    observed: &Observed,
+    ids: &[RestoredIds],
+    revisions: Revisions,
+) -> Result<(), Refusal> {
+    let Revisions { snapshot, first } = revisions;
+    let new = ids.first().map(|ids| ids.cluster);
+    let others = || {
+        let running = observed.running.iter();
+        running.filter(|member| Some(member.cluster_id) != new)
+    };
+    let Some(newest) = others().map(|member| member.revision.0).max() else {
+        return Ok(());
+    };
+    ensure_single_cluster(others())?;
+    if first < newest.saturating_add(MARGIN) {
+        let needed = newest
+            .saturating_sub(snapshot)
+            .max(0)
+            .saturating_add(MARGIN);
+        let what = format!(
+            "the restored cluster would begin with revision {first}, and revision {newest} has been \
+             handed out: clients would silently miss changes"
+        );
+        let bump = u64::try_from(needed)
+            .unwrap_or(DEFAULT_BUMP)
+            .max(DEFAULT_BUMP);
+        let fix = format!("--bump-revision {bump} --mark-compacted");
+        return Err(Refusal::new("bump-too-small", what, fix));
+    }
+    // Members that lost their data bootstrap a new cluster on their own, which has nothing to lose.
+    let is_running = others().any(|member| member.has_quorum && member.revision.0 > snapshot);
+    if request.replace_running || !is_running {
+        return Ok(());
+    }
+    let names: Vec<_> = others().map(|member| member.name.to_string()).collect();
+    let what = format!(
+        "the cluster is running: {} answer{}, at revision {newest}\n{} would be lost",
+        names.join(", "),
+        if names.len() == 1 { "s" } else { "" },
+        lost(snapshot, newest)
+    );
+    let fix = "keep what it has first: etcdha snapshot save; to replace it anyway: \
+               --replace-running";
+    Err(Refusal::new("cluster-lives", what, fix))
+}
+
+/// Revision of an etcd that nobody has written to.
+const INITIAL_REVISION: i64 = 1;
+
+/// Refuses two clusters that both accept writes: one may be somebody else's, and its data would be
+/// lost too. A member that lost its data and bootstrapped an empty cluster has nothing to lose.
+fn ensure_single_cluster<'a>(
+    running: impl Iterator<Item = &'a RunningMember>,
+) -> Result<(), Refusal> {
+    let mut clusters: BTreeMap<ClusterId, Vec<String>> = BTreeMap::new();
+    for member in running.filter(|member| member.has_quorum && member.revision.0 > INITIAL_REVISION)
+    {
+        let names = clusters.entry(member.cluster_id).or_default();
+        names.push(member.name.to_string());
+    }
+    if clusters.len() < 2 {
+        return Ok(());
+    }
+    let lines: Vec<_> = clusters
+        .iter()
+        .map(|(cluster, names)| format!("{cluster}: {}", names.join(", ")))
+        .collect();
+    let what = format!(
+        "the members of the cluster file belong to {} running clusters\n{}",
+        clusters.len(),
+        lines.join("\n")
+    );
+    let fix = "take those of the other cluster out of the cluster file; or, if all are to become one, stop \
+               the etcd of those whose data is not wanted";
+    Err(Refusal::new("two-clusters", what, fix))
+}
+
+/// Requires a larger bump if the snapshot predates an earlier restore, which also bumped the
+/// revision. No member may be left to report the revisions handed out since then.
+pub(super) fn ensure_beyond_earlier_restores(
+    observed: &Observed,
+    revisions: Revisions,
+) -> Result<(), Refusal> {
+    let Revisions { snapshot, first } = revisions;
+    let marks = observed.members.iter().filter_map(|m| m.mark.as_ref());
+    let later = marks.filter(|mark| mark.first_revision > snapshot);
+    let Some(mark) = later.max_by_key(|mark| mark.first_revision) else {
+        return Ok(());
+    };
+    let required = mark.first_revision.saturating_add_unsigned(DEFAULT_BUMP);
+    if first >= required {
+        return Ok(());
+    }
+    let what = format!(
+        "the restored cluster would begin with revision {first}, and since {} revisions from {} on \
+         have been handed out, by a cluster restored from another snapshot: clients would miss \
+         changes silently",
+        mark.proven_at, mark.first_revision
+    );
+    let fix = format!(
+        "--bump-revision {} --mark-compacted",
+        required.saturating_sub(snapshot)
+    );
+    Err(Refusal::new("bump-too-small", what, fix))
+}
+
+/// The revisions that the checks compare.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Revisions {
+    /// What the snapshot's server had reached.
+    pub(super) snapshot: i64,
+    /// What the restored cluster begins with.
+    pub(super) first: i64,
+}
+
+/// Describes how many revisions came after the snapshot.
+pub(super) fn lost(snapshot: i64, newest: i64) -> String {
+    match newest - snapshot {
+        1 => "1 revision after the snapshot".to_owned(),
+        count => format!("{} revisions after the snapshot", count.max(0)),
+    }
+}
+
+/// Describes a host's free space for the new data beside the old.
+pub(super) fn describe_free_space(member: &ObservedMember) -> Option<String> {
+    let data = member.data.as_ref()?;
+    Some(format!(
+        "{} free on {}",
+        bytes(data.data_dir.free_bytes),
+        member.name
+    ))
+}
+
+/// True if the member runs as a service rather than as a static pod.
+pub(super) fn is_service(request: &ClusterRestoreRequest, name: &NodeName) -> bool {
+    let member = request.spec.member(name);
+    member.is_some_and(|member| request.spec.topology_of(member) == Topology::External)
+}

@@ -1,0 +1,529 @@
+//! `status` and `member list`: the state of the cluster, and what is wrong with it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use etcdha_clients::apiserver::NodeState;
+use etcdha_clients::etcd::{ClusterView, MemberView, Quorum};
+use etcdha_model::{ClusterId, ClusterSpec, MemberId, Revision, counted, shell_word};
+
+use super::declared_members::{MemberDiff, OtherMembers};
+use super::release_notes::{downgrade_problem, outdated_file, pending_downgrade, release_notes};
+use super::second_cluster::{self, Stray};
+use crate::member::pending_removals::PendingRemovals;
+use crate::member::remarks::Remark;
+
+/// Certificates that expire within this many days are a problem: a month is enough to notice, plan
+/// and renew.
+pub const WARN_DAYS: i64 = 30;
+
+/// How many entries a voter may lag behind the leader before that is reported. etcd keeps this many
+/// (5000), and sends a snapshot to a follower that is further behind.
+const LAG_WARNING: u64 = 5000;
+
+/// Defragmenting is recommended if less than this percentage of the database file is in use.
+const IN_USE_WARNING: u64 = 25;
+
+/// Database files smaller than this are not worth defragmenting, in bytes.
+const SMALL_DB: u64 = 100 * 1024 * 1024;
+
+/// A summary of the cluster's state.
+#[derive(Clone, Debug, PartialEq)]
+pub struct ClusterStatus {
+    /// The name in the cluster file, if there is one.
+    pub name: Option<String>,
+    /// The cluster's id.
+    pub cluster_id: ClusterId,
+    /// Releases the members run, lowest first.
+    pub versions: Vec<String>,
+    /// The target release of an enabled downgrade.
+    pub downgrade: Option<String>,
+    /// Highest revision any member reports.
+    pub revision: Option<Revision>,
+    /// How many more members may fail before writes stop.
+    pub tolerates: usize,
+    /// Every member.
+    pub members: Vec<MemberRow>,
+    /// The problems, one line each; empty if the cluster is healthy.
+    pub problems: Vec<String>,
+    /// Information that is not a problem, one line each.
+    pub notes: Vec<String>,
+    /// Members of the cluster file that are listed neither in this cluster nor in another.
+    pub unlisted: Vec<String>,
+    /// Listed members that the cluster file does not name.
+    pub undeclared: Vec<String>,
+    /// Other clusters that answer at the same endpoints.
+    pub others: Vec<OtherMembers>,
+    /// This cluster's hosts that run those other clusters.
+    pub strays: Vec<Stray>,
+}
+
+impl ClusterStatus {
+    /// The command for hosts that run a second cluster, or for voting members that don't answer.
+    pub fn advice(&self) -> Option<String> {
+        let members = self.members.iter();
+        let voters: Vec<_> = members
+            .filter(|it| it.role != MemberRole::Learner)
+            .collect();
+        let down: Vec<_> = voters.iter().filter(|it| it.live.is_none()).collect();
+        let quorum = Quorum {
+            voters: voters.len(),
+        };
+        let has_quorum = quorum.holds_with(voters.len() - down.len());
+        if !self.strays.is_empty() {
+            return second_cluster::advice(&self.strays, has_quorum);
+        }
+        let name = shell_word(&down.first()?.name);
+        Some(match (has_quorum, down.len()) {
+            (true, 1) => format!("If {name} does not come back: etcdha member replace {name}"),
+            (true, _) => format!("If {name} does not come back: etcdha member remove {name}"),
+            (false, _) => {
+                "If the members that are down have lost their data: etcdha cluster recover".into()
+            }
+        })
+    }
+}
+
+/// A summary of one member's state.
+#[derive(Clone, Debug, PartialEq)]
+pub struct MemberRow {
+    /// Its name, or its id while it has not started.
+    pub name: String,
+    /// Its id.
+    pub id: MemberId,
+    /// Peer URLs.
+    pub peer_urls: Vec<String>,
+    /// Client URLs.
+    pub client_urls: Vec<String>,
+    /// Its role.
+    pub role: MemberRole,
+    /// True once it has started and published its name.
+    pub started: bool,
+    /// The status that it reports, if it responds.
+    pub live: Option<LiveMember>,
+    /// Raised alarms.
+    pub alarms: Vec<String>,
+    /// Days until its serving certificate expires.
+    pub certificate_days: Option<i64>,
+    /// Why it is not healthy.
+    pub unhealthy_reason: Option<String>,
+    /// The state of its Node, if Kubernetes was queried.
+    pub node: Option<NodeState>,
+    /// What is unusual about it.
+    pub remark: Option<Remark>,
+}
+
+/// A member's role in its cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberRole {
+    /// It leads.
+    Leader,
+    /// It votes.
+    Voter,
+    /// It does not vote yet.
+    Learner,
+}
+
+impl MemberRole {
+    /// The name used in tables and JSON.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Leader => "leader",
+            Self::Voter => "voter",
+            Self::Learner => "learner",
+        }
+    }
+}
+
+/// The status of a member that responds.
+#[derive(Clone, Debug, PartialEq)]
+pub struct LiveMember {
+    /// Its release.
+    pub version: String,
+    /// Size of the database file in bytes.
+    pub db_size: u64,
+    /// Bytes of it in use.
+    pub db_in_use: u64,
+    /// Last raft index it knows of.
+    pub raft_index: u64,
+    /// Raft term.
+    pub raft_term: u64,
+    /// How many entries it has to apply to catch up with the leader.
+    pub lag: u64,
+    /// How long a linearizable read through it took; learners serve none.
+    pub read: Option<Duration>,
+}
+
+/// Evaluates the observed cluster, and compares it with the cluster file if there is one.
+/// `certificate_days` is keyed by member.
+pub(crate) fn cluster_status(
+    spec: Option<&ClusterSpec>,
+    view: &ClusterView,
+    certificate_days: &BTreeMap<MemberId, i64>,
+    removals: &PendingRemovals,
+) -> ClusterStatus {
+    let leader = view.leader();
+    let leader_index = leader
+        .and_then(|leader| Some(leader.status.as_ref().ok()?.raft_index))
+        .unwrap_or(0);
+    let leader_id = leader.map(|leader| leader.info.id);
+    let members: Vec<_> = view
+        .members
+        .iter()
+        .map(|member| {
+            let alarms = view
+                .alarms
+                .iter()
+                .filter(|alarm| alarm.member == member.info.id);
+            let alarms = alarms.map(|alarm| alarm.kind.clone()).collect();
+            let days = certificate_days.get(&member.info.id).copied();
+            row(member, leader_id, leader_index, alarms, days)
+        })
+        .collect();
+    let mut versions: Vec<_> = members
+        .iter()
+        .filter_map(|row| Some(row.live.as_ref()?.version.clone()))
+        .collect();
+    versions.sort();
+    versions.dedup();
+    let healthy = view.voters().filter(|member| member.is_healthy()).count();
+    let declared = MemberDiff::of(spec, view);
+    let mut status = ClusterStatus {
+        name: spec.map(|spec| spec.name.clone()),
+        cluster_id: view.cluster_id,
+        versions,
+        downgrade: pending_downgrade(view).map(str::to_owned),
+        revision: view.revision(),
+        tolerates: healthy.saturating_sub(view.quorum().needed()),
+        members,
+        problems: Vec::new(),
+        notes: declared.notes(),
+        unlisted: declared.unlisted,
+        undeclared: declared.undeclared,
+        others: declared.others,
+        strays: spec.map_or(Vec::new(), |spec| {
+            second_cluster::strays(spec, view, removals)
+        }),
+    };
+    status.notes.extend(release_notes(view));
+    status
+        .notes
+        .extend(spec.and_then(|spec| outdated_file(spec, view)));
+    status
+        .notes
+        .extend(view.members.iter().filter_map(seen_elsewhere));
+    status.problems = problems(view, &status);
+    status
+}
+
+/// Returns a note for a member that responds, but not at its advertised client URL.
+fn seen_elsewhere(member: &MemberView) -> Option<String> {
+    let (name, seen_at) = (member.info.display_name(), member.seen_at.as_ref()?);
+    let own: Vec<_> = member
+        .info
+        .client_urls
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    let own = own.join(", ");
+    Some(format!(
+        "{name} answers at {seen_at}, but from here not at its own URL {own}"
+    ))
+}
+
+fn row(
+    member: &MemberView,
+    leader: Option<MemberId>,
+    leader_index: u64,
+    alarms: Vec<String>,
+    certificate_days: Option<i64>,
+) -> MemberRow {
+    let info = &member.info;
+    let role = if info.is_learner {
+        MemberRole::Learner
+    } else if leader == Some(info.id) {
+        MemberRole::Leader
+    } else {
+        MemberRole::Voter
+    };
+    let live = member.status.as_ref().ok().map(|status| LiveMember {
+        version: status.version.clone(),
+        db_size: status.db_size,
+        db_in_use: status.db_in_use,
+        raft_index: status.raft_index,
+        raft_term: status.raft_term,
+        lag: leader_index.saturating_sub(status.applied_index),
+        read: member.read.as_ref().ok().copied(),
+    });
+    MemberRow {
+        name: info.display_name(),
+        id: info.id,
+        peer_urls: info.peer_urls.iter().map(ToString::to_string).collect(),
+        client_urls: info.client_urls.iter().map(ToString::to_string).collect(),
+        role,
+        started: info.has_started(),
+        live,
+        alarms,
+        certificate_days,
+        unhealthy_reason: member.problem(),
+        node: None,
+        remark: None,
+    }
+}
+
+fn problems(view: &ClusterView, status: &ClusterStatus) -> Vec<String> {
+    let mut problems = Vec::new();
+    problems.extend(OtherMembers::problems(
+        &status.others,
+        &status.members,
+        &status.strays,
+    ));
+    if !view.has_quorum {
+        problems.push("no quorum: the cluster accepts no writes".to_owned());
+    }
+    if view.leader().is_none() {
+        problems.push("no leader".to_owned());
+    }
+    for row in &status.members {
+        problems.extend(member_problems(row));
+    }
+    if status.versions.len() > 1 {
+        problems.push(format!(
+            "members run different releases: {}",
+            status.versions.join(", ")
+        ));
+    }
+    problems.extend(downgrade_problem(view));
+    let voters = view.quorum().voters;
+    if voters.is_multiple_of(2) {
+        problems.push(format!(
+            "{voters} voting members tolerate no more failures than {} would",
+            voters - 1
+        ));
+    }
+    problems
+}
+
+fn member_problems(row: &MemberRow) -> Vec<String> {
+    let mut problems = Vec::new();
+    let name = &row.name;
+    if let Some(why) = &row.unhealthy_reason {
+        problems.push(format!("{name} is not healthy: {why}"));
+    }
+    if row.role == MemberRole::Learner {
+        problems.push(format!("{name} is a learner: it does not vote yet"));
+    }
+    problems.extend(
+        row.alarms
+            .iter()
+            .map(|alarm| format!("{name} has raised {alarm}")),
+    );
+    match row.certificate_days {
+        Some(days) if days < 0 => {
+            problems.push(format!(
+                "the certificate of {name} expired {} ago",
+                counted(-days, "day")
+            ));
+        }
+        Some(days) if days < WARN_DAYS => {
+            let days = counted(days, "day");
+            problems.push(format!("the certificate of {name} expires in {days}"));
+        }
+        _ => {}
+    }
+    let Some(live) = &row.live else {
+        return problems;
+    };
+    if live.lag > LAG_WARNING && row.role != MemberRole::Learner {
+        problems.push(format!(
+            "{name} is {} raft entries behind the leader",
+            live.lag
+        ));
+    }
+    if live.db_size > SMALL_DB && live.db_in_use * 100 < live.db_size * IN_USE_WARNING {
+        let percent = live.db_in_use * 100 / live.db_size;
+        problems.push(format!(
+            "{name} uses {percent} % of its database file: defragment it"
+        ));
+    }
+    problems
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_clients::etcd::{Alarm, MemberInfo, MemberStatus, OtherCluster};
+
+    use super::*;
+
+    fn member(id: u64, applied_index: u64) -> MemberView {
+        let info = MemberInfo {
+            id: MemberId(id),
+            name: format!("m{id}"),
+            peer_urls: vec![format!("https://10.0.0.{id}:2380").parse().unwrap()],
+            client_urls: vec![format!("https://10.0.0.{id}:2379").parse().unwrap()],
+            is_learner: false,
+        };
+        let status = MemberStatus {
+            cluster_id: ClusterId(1),
+            member_id: MemberId(id),
+            version: "3.5.16".into(),
+            db_size: 10,
+            db_in_use: 1,
+            leader: Some(MemberId(1)),
+            is_learner: false,
+            raft_index: 10_000,
+            applied_index,
+            raft_term: 2,
+            revision: Revision(5),
+            errors: vec![],
+            downgrade: None,
+        };
+        MemberView {
+            info,
+            status: Ok(status),
+            read: Ok(Duration::from_millis(2)),
+            seen_at: None,
+        }
+    }
+
+    fn view(members: Vec<MemberView>) -> ClusterView {
+        ClusterView {
+            cluster_id: ClusterId(1),
+            members,
+            alarms: vec![],
+            has_quorum: true,
+            others: vec![],
+        }
+    }
+
+    fn problems_of(view: &ClusterView, days: &[(u64, i64)]) -> Vec<String> {
+        let days = days
+            .iter()
+            .map(|(id, days)| (MemberId(*id), *days))
+            .collect();
+        cluster_status(None, view, &days, &PendingRemovals::default()).problems
+    }
+
+    #[test]
+    fn a_healthy_cluster_has_no_problem() {
+        let view = view(vec![member(1, 10_000), member(2, 9_990), member(3, 10_000)]);
+        assert_eq!(problems_of(&view, &[(1, 364)]), Vec::<String>::new());
+        let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());
+        assert_eq!(
+            (
+                status.tolerates,
+                status.members[1].live.as_ref().unwrap().lag
+            ),
+            (1, 10)
+        );
+        assert_eq!(status.members[0].role, MemberRole::Leader);
+    }
+
+    #[test]
+    fn forgotten_promotions_matter_where_somebody_was_promoted() {
+        let notes = |members| release_notes(&view(members)).join(" ");
+        let two = notes(vec![member(1, 10_000), member(2, 10_000)]);
+        assert!(two.contains("does not record promotions"), "{two}");
+        assert_eq!(notes(vec![member(1, 10_000)]), "");
+    }
+
+    #[test]
+    fn every_defect_is_named() {
+        let mut dead = member(2, 0);
+        dead.status = Err("connect to https://10.0.0.2:2379: connection refused".into());
+        let mut learner = member(3, 10_000);
+        learner.info.is_learner = true;
+        let mut view = view(vec![member(1, 10_000), dead, learner, member(4, 10)]);
+        view.alarms.push(Alarm {
+            member: MemberId(1),
+            kind: "NOSPACE".into(),
+        });
+        let found = problems_of(&view, &[(1, 12), (4, -3)]);
+        assert_eq!(
+            found,
+            [
+                "m1 has raised NOSPACE",
+                "the certificate of m1 expires in 12 days",
+                "m2 is not healthy: connect to https://10.0.0.2:2379: connection refused",
+                "m3 is a learner: it does not vote yet",
+                "the certificate of m4 expired 3 days ago",
+                "m4 is 9990 raft entries behind the leader",
+            ]
+        );
+        let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());
+        assert_eq!(status.tolerates, 0);
+    }
+
+    const FILE: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
+                        etcd:\n  version: 3.5.16\nmembers:\n- {name: m1, address: 10.0.0.1}\n- {name: m2, address: 10.0.0.2}\n\
+                        - {name: x1, address: 10.0.0.9}\n";
+
+    #[test]
+    fn members_of_file_and_cluster_are_compared() {
+        let spec = ClusterSpec::parse(FILE).unwrap().spec;
+        let mut view = view(vec![
+            member(1, 10_000),
+            member(3, 10_000),
+            member(4, 10_000),
+        ]);
+        let status = cluster_status(
+            Some(&spec),
+            &view,
+            &BTreeMap::new(),
+            &PendingRemovals::default(),
+        );
+        assert_eq!(status.unlisted, ["m2", "x1"]);
+        assert_eq!(status.undeclared, ["m3", "m4"]);
+        // A file may be ahead of its cluster.
+        assert_eq!(status.problems, Vec::<String>::new());
+        assert!(status.notes[0].starts_with("the cluster file names m2, x1"));
+
+        view.others.push(OtherCluster {
+            cluster_id: ClusterId(0xab),
+            endpoints: vec!["https://10.0.0.9:2379".parse().unwrap()],
+            members: Vec::new(),
+            revision: None,
+        });
+        let status = cluster_status(
+            Some(&spec),
+            &view,
+            &BTreeMap::new(),
+            &PendingRemovals::default(),
+        );
+        assert_eq!(status.unlisted, ["m2"]);
+        assert_eq!(
+            status.problems,
+            [
+                "2 clusters answer: m1, m3, m4 in this one, x1 in cluster ab; nothing is changed \
+                 until all endpoints belong to one cluster"
+            ]
+        );
+    }
+
+    #[test]
+    fn known_faults_of_a_release_are_notes() {
+        let mut view = view(vec![member(1, 10_000), member(2, 9_990), member(3, 10_000)]);
+        let notes = |view: &ClusterView| {
+            cluster_status(None, view, &BTreeMap::new(), &PendingRemovals::default()).notes
+        };
+        let found = notes(&view);
+        assert_eq!(found.len(), 1, "{found:?}");
+        assert!(found[0].contains("start every member twice with etcd 3.5.26"));
+        for member in &mut view.members {
+            member.status.as_mut().unwrap().version = "3.5.26".into();
+        }
+        assert_eq!(notes(&view), Vec::<String>::new());
+        view.members[1].status.as_mut().unwrap().version = "3.5.2".into();
+        assert_eq!(notes(&view).len(), 2, "its data, and its promotions");
+    }
+
+    #[test]
+    fn an_even_number_of_voters_and_a_lost_quorum_are_problems() {
+        let mut view = view(vec![member(1, 10_000), member(2, 10_000)]);
+        view.has_quorum = false;
+        let found = problems_of(&view, &[]);
+        assert_eq!(found.len(), 2, "{found:?}");
+        assert!(found[0].starts_with("no quorum"));
+        assert!(found[1].starts_with("2 voting members tolerate no more"));
+    }
+}

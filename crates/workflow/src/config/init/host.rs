@@ -1,0 +1,466 @@
+//! Reads a host that was set up by kubeadm or by hand.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files;
+use etcdha_host::node::local_path;
+use etcdha_manifest::pod::StaticPod;
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
+use etcdha_pki::inspect;
+use etcdha_plan::REMOVED;
+
+use super::certificates::adopt_names;
+use super::control_plane::{self, ControlPlaneFacts, ControlPlaneFiles, drop_default_sans};
+use super::error::InitError;
+use super::etcd_pod::{self, EtcdPodFacts};
+use super::identity::HostHints;
+use super::merge::{format_args_sorted, merge, roles, shared_etcd_settings};
+use super::overrides::Overrides;
+use super::translate::{self, Translation};
+
+/// Where the kubelet of a kubeadm host looks for static pods.
+const MANIFESTS: &str = "/etc/kubernetes/manifests";
+
+/// The administrator's kubeconfig that kubeadm writes.
+const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
+
+/// What was read from one or more hosts, and the resulting cluster.
+#[derive(Clone, Debug)]
+pub struct HostReading {
+    /// The cluster.
+    pub spec: ClusterSpec,
+    /// Manifests that were read, as paths on the host.
+    pub manifests: Vec<PathBuf>,
+    /// How many certificates were read.
+    pub certificates: usize,
+    /// Notes for the operator.
+    pub notes: Vec<String>,
+    /// The nodes that were read.
+    pub hosts: Vec<String>,
+    /// The node that was read; `label` identifies it in messages.
+    pub(super) own: NodeName,
+    pub(super) label: String,
+    pub(super) root: PathBuf,
+    pub(super) has_etcd: bool,
+    pub(super) has_control_plane: bool,
+    /// The other members that `--initial-cluster` names.
+    pub(super) neighbours: Vec<NodeName>,
+    /// The servers that its apiserver uses.
+    pub(super) etcd_servers: Vec<String>,
+    /// Settings that must be equal on every host, as (field, value).
+    pub(super) shared_settings: Vec<(&'static str, String)>,
+    pub(super) ca_key_is_missing: bool,
+    pub(super) ca_notes: Vec<String>,
+}
+
+/// Reads the manifests and certificates below `root`, the host's root directory as seen from here.
+/// `overrides` supplies what they leave open.
+///
+/// # Errors
+/// [`InitError`]; nothing is guessed that decides how a member runs.
+pub fn read_host(root: &Path, overrides: &Overrides) -> Result<HostReading, InitError> {
+    let etcd = local_path(root, &Path::new(MANIFESTS).join("etcd.yaml"));
+    if files::read_optional(&etcd)?.is_none() {
+        ensure_not_removed(root, Path::new("/var/lib/etcd"))?;
+        return Err(InitError::NoManifest { path: etcd });
+    }
+    let mut reading = read_any(root, overrides)?;
+    let topology_note =
+        "no kube-apiserver runs on this host: read as external where --topology is not given";
+    let topology_note = (!reading.has_control_plane).then_some(topology_note);
+    drop_default_sans(&mut reading.spec);
+    Ok(add_general_notes(reading, topology_note))
+}
+
+/// Like [`read_host`], for several hosts of one cluster. A control plane node need not run etcd.
+///
+/// # Errors
+/// [`InitError`], for example if two hosts contradict each other.
+pub fn read_hosts(roots: &[PathBuf], overrides: &Overrides) -> Result<HostReading, InitError> {
+    let readings = roots.iter().map(|root| read_any(root, overrides));
+    let readings = readings.collect::<Result<Vec<_>, _>>()?;
+    if !readings.iter().any(|reading| reading.has_etcd) {
+        return Err(InitError::NoEtcd);
+    }
+    let several = readings.len() > 1;
+    let labelled = readings.into_iter().map(|mut reading| {
+        let (label, root) = (&reading.label, reading.root.display().to_string());
+        for note in &mut reading.notes {
+            // A note needs no label if there is one host, or if it starts with a path below its
+            // root.
+            if several && !note.starts_with(&root) {
+                *note = format!("{label}: {note}");
+            }
+        }
+        reading
+    });
+    merge(labelled.collect())
+        .map(|reading| add_general_notes(reading, None))
+        .map_err(InitError::Disagree)
+}
+
+/// Adds the notes that apply to all hosts together.
+fn add_general_notes(mut reading: HostReading, topology: Option<&str>) -> HostReading {
+    let names: Vec<_> = reading.neighbours.iter().map(NodeName::as_str).collect();
+    let neighbours = (!names.is_empty()).then(|| {
+        format!(
+            "members from --initial-cluster, which etcd reads at its first start only: {}; compare \
+             with etcdha member list",
+            names.join(", ")
+        )
+    });
+    let general = neighbours.into_iter().chain(topology.map(str::to_owned));
+    let mut notes: Vec<_> = general.collect();
+    notes.append(&mut reading.ca_notes);
+    notes.append(&mut reading.notes);
+    reading.notes = notes;
+    reading
+}
+
+/// Reads a host with etcd, with a control plane, or with both.
+fn read_any(root: &Path, overrides: &Overrides) -> Result<HostReading, InitError> {
+    let mut manifests = Vec::new();
+    let etcd = read_manifest(root, "etcd.yaml", &mut manifests)?;
+    let apiserver = read_manifest(root, "kube-apiserver.yaml", &mut manifests)?;
+    let control_plane = match &apiserver {
+        Some(apiserver) => Some(control_plane(root, apiserver, &mut manifests)?),
+        None => None,
+    };
+    let hints = collect_hints(root, overrides, control_plane.as_ref())?;
+    let mut reading = match (etcd, &control_plane) {
+        (Some(etcd), _) => with_etcd(root, &etcd, &hints, control_plane.is_some())?,
+        (None, Some(facts)) => without_etcd(root, facts, &hints)?,
+        (None, None) => {
+            let path = local_path(root, Path::new(MANIFESTS));
+            return Err(InitError::NoPods { path });
+        }
+    };
+    if reading.has_etcd {
+        ensure_not_removed(root, &reading.spec.etcd.data_dir)?;
+    }
+    if let Some(facts) = &control_plane {
+        add_control_plane(&mut reading, facts);
+    }
+    reading.certificates = count_certificates(root, &reading.spec.pki.host_dir)?;
+    reading.manifests = manifests;
+    Ok(reading)
+}
+
+/// Fails on the host of a removed member, even if its manifest has come back. A member that has
+/// joined again has data.
+fn ensure_not_removed(root: &Path, data_dir: &Path) -> Result<(), InitError> {
+    // Only etcd's user may read that directory, and the manifests can be read without it.
+    let names = files::list(&local_path(root, data_dir)).unwrap_or_default();
+    match names.iter().find(|name| name.starts_with(REMOVED)) {
+        Some(mark) if !names.iter().any(|name| name == "member") => Err(InitError::Removed {
+            mark: data_dir.join(mark),
+        }),
+        _ => Ok(()),
+    }
+}
+
+/// Collects what is known about the host apart from its etcd manifest.
+fn collect_hints<'a>(
+    root: &Path,
+    overrides: &'a Overrides,
+    control_plane: Option<&ControlPlaneFacts>,
+) -> Result<HostHints<'a>, InitError> {
+    let hostname = files::read_optional(&local_path(root, Path::new("/etc/hostname")))?;
+    let hostname = hostname.and_then(|bytes| String::from_utf8(bytes).ok());
+    // The kubelet normalizes it the same way.
+    let hostname = hostname.map(|name| name.trim().to_lowercase());
+    let certified = control_plane.and_then(|facts| facts.node_name(hostname.as_deref()));
+    let own = || hostname.as_deref()?.parse().ok();
+    Ok(HostHints {
+        overrides: Some(overrides),
+        is_certified: certified.is_some(),
+        node: certified.or_else(own),
+        address: control_plane.and_then(|facts| facts.address),
+    })
+}
+
+/// A manifest that was read.
+struct Manifest {
+    local_path: PathBuf,
+    bytes: Vec<u8>,
+    pod: StaticPod,
+}
+
+fn read_manifest(
+    root: &Path,
+    name: &str,
+    manifests: &mut Vec<PathBuf>,
+) -> Result<Option<Manifest>, InitError> {
+    let path = Path::new(MANIFESTS).join(name);
+    let seen = local_path(root, &path);
+    let Some(bytes) = files::read_optional(&seen)? else {
+        return Ok(None);
+    };
+    let pod = StaticPod::parse(&bytes).map_err(|error| InitError::Manifest {
+        path: seen.clone(),
+        error,
+    })?;
+    manifests.push(path);
+    Ok(Some(Manifest {
+        local_path: seen,
+        bytes,
+        pod,
+    }))
+}
+
+fn control_plane(
+    root: &Path,
+    apiserver: &Manifest,
+    manifests: &mut Vec<PathBuf>,
+) -> Result<ControlPlaneFacts, InitError> {
+    let manager = read_manifest(root, "kube-controller-manager.yaml", manifests)?;
+    let admin_conf = files::read_optional(&local_path(root, Path::new(ADMIN_CONF)))?;
+    // It holds the administrator's key.
+    let admin_conf = admin_conf.map(zeroize::Zeroizing::new);
+    let mut facts = control_plane::read(&ControlPlaneFiles {
+        apiserver: &apiserver.pod,
+        controller_manager: manager.as_ref().map(|manager| &manager.pod),
+        admin_conf: admin_conf.as_ref().map(|bytes| bytes.as_slice()),
+    });
+    if let Some(path) = facts.certificate.clone() {
+        let seen = local_path(root, &path);
+        match files::read_optional(&seen)? {
+            None => facts
+                .notes
+                .push(format!("{} does not exist", seen.display())),
+            Some(pem) => {
+                if let Err(why) = facts.adopt_certificate(&pem) {
+                    facts.notes.push(format!("{}: {why}", seen.display()));
+                }
+            }
+        }
+    }
+    Ok(facts)
+}
+
+fn with_etcd(
+    root: &Path,
+    manifest: &Manifest,
+    hints: &HostHints<'_>,
+    with_control_plane: bool,
+) -> Result<HostReading, InitError> {
+    let facts = etcd_facts(manifest, hints)?;
+    let Translation {
+        mut spec,
+        mut notes,
+    } = translate::of_etcd(&facts, with_control_plane);
+    spec.etcd.resources = translate::resources(&manifest.bytes).unwrap_or_default();
+    let mut shared_settings = shared_etcd_settings(&spec);
+    let ca = adopt_ca(root, &facts, &mut spec)?;
+    shared_settings.extend(ca.fingerprint.map(|fingerprint| ("pki.ca", fingerprint)));
+    for member in &mut spec.members {
+        if member.name == facts.name {
+            member.root = (root != Path::new("/")).then(|| root.to_owned());
+            adopt_leaves(root, &facts, member, &mut notes)?;
+        }
+    }
+    let neighbours = facts.before.iter().chain(&facts.after);
+    Ok(HostReading {
+        neighbours: neighbours.map(|other| other.name.clone()).collect(),
+        hosts: vec![facts.name.to_string()],
+        label: facts.name.to_string(),
+        own: facts.name.clone(),
+        root: root.to_owned(),
+        has_etcd: true,
+        has_control_plane: false,
+        etcd_servers: Vec::new(),
+        shared_settings,
+        ca_key_is_missing: ca.key_is_missing,
+        ca_notes: ca.notes,
+        spec,
+        notes,
+        manifests: Vec::new(),
+        certificates: 0,
+    })
+}
+
+fn without_etcd(
+    root: &Path,
+    facts: &ControlPlaneFacts,
+    hints: &HostHints<'_>,
+) -> Result<HostReading, InitError> {
+    let nothing = Overrides::default();
+    let overrides = hints.overrides.unwrap_or(&nothing);
+    let node = hints.node.clone().filter(|_| hints.is_certified);
+    let name = node.or_else(|| overrides.name(facts.address.as_slice()).cloned());
+    let name = name.ok_or_else(|| InitError::NoName {
+        path: local_path(root, facts.certificate.as_deref().unwrap_or(Path::new("/"))),
+        address: facts.address,
+    })?;
+    let address = facts.address;
+    let address = address.or_else(|| overrides.addresses(Some(&name)).first().copied());
+    let address = address.ok_or_else(|| InitError::Unsupported {
+        path: local_path(root, &Path::new(MANIFESTS).join("kube-apiserver.yaml")),
+        what: "--advertise-address is missing".to_owned(),
+        fixes: vec![format!(
+            "add --member {name}=10.0.0.11 to this command, with this host's address"
+        )],
+    })?;
+    let mut spec = translate::of_control_plane(&name, address);
+    for member in &mut spec.members {
+        member.root = (root != Path::new("/")).then(|| root.to_owned());
+    }
+    Ok(HostReading {
+        hosts: vec![name.to_string()],
+        label: name.to_string(),
+        own: name,
+        root: root.to_owned(),
+        has_etcd: false,
+        has_control_plane: false,
+        neighbours: Vec::new(),
+        etcd_servers: Vec::new(),
+        shared_settings: Vec::new(),
+        ca_key_is_missing: true,
+        ca_notes: Vec::new(),
+        spec,
+        notes: Vec::new(),
+        manifests: Vec::new(),
+        certificates: 0,
+    })
+}
+
+/// Adopts the settings of the node's control plane.
+fn add_control_plane(reading: &mut HostReading, facts: &ControlPlaneFacts) {
+    reading.has_control_plane = true;
+    let spec = &mut reading.spec;
+    let mut own: Vec<IpAddr> = facts.address.into_iter().collect();
+    for member in &mut spec.members {
+        if member.name == reading.own {
+            member.roles = roles(reading.has_etcd, true);
+            own.extend(member.addresses());
+        }
+    }
+    translate::add_control_plane(spec, facts, &own);
+    let apiserver = &spec.apiserver;
+    let endpoint = facts.server.as_ref().map(|_| {
+        let endpoint = apiserver.control_plane_endpoint.as_ref();
+        endpoint.map_or_else(|| "each node's own address".to_owned(), ToString::to_string)
+    });
+    let shared_settings = [
+        ("name", facts.cluster_name.clone()),
+        (
+            "kubernetes.version",
+            facts.version.as_ref().map(ToString::to_string),
+        ),
+        ("kubernetes.imageRepository", facts.repository.clone()),
+        (
+            "networking.serviceSubnet",
+            facts.service_subnet.as_ref().map(ToString::to_string),
+        ),
+        (
+            "networking.podSubnet",
+            facts.pod_subnet.as_ref().map(ToString::to_string),
+        ),
+        ("networking.dnsDomain", facts.dns_domain.clone()),
+        ("apiserver.port", facts.port.map(|port| port.to_string())),
+        ("apiserver.controlPlaneEndpoint", endpoint),
+        (
+            "apiserver.extraArgs",
+            Some(format_args_sorted(&facts.extra_args)),
+        ),
+    ];
+    let shared_settings = shared_settings.into_iter();
+    reading
+        .shared_settings
+        .extend(shared_settings.filter_map(|(field, value)| Some((field, value?))));
+    reading.etcd_servers.clone_from(&facts.etcd_servers);
+    reading.notes.extend(facts.notes.iter().cloned());
+}
+
+fn etcd_facts(manifest: &Manifest, hints: &HostHints<'_>) -> Result<EtcdPodFacts, InitError> {
+    etcd_pod::read(&manifest.pod, hints).map_err(|error| InitError::Unsupported {
+        path: manifest.local_path.clone(),
+        what: error.what,
+        fixes: error.fixes,
+    })
+}
+
+/// The CA that a host's etcd trusts.
+#[derive(Default)]
+struct AdoptedCa {
+    /// The fingerprint of its certificate.
+    fingerprint: Option<String>,
+    key_is_missing: bool,
+    notes: Vec<String>,
+}
+
+/// Adopts the CA that the host's etcd trusts.
+fn adopt_ca(
+    root: &Path,
+    facts: &EtcdPodFacts,
+    spec: &mut ClusterSpec,
+) -> Result<AdoptedCa, InitError> {
+    let mut adopted = AdoptedCa::default();
+    let Some(trusted) = &facts.trusted_ca else {
+        let note = "--trusted-ca-file is not set: etcdha will make a CA of its own";
+        adopted.notes.push(note.to_owned());
+        return Ok(adopted);
+    };
+    let ca = translate::ca_files(&local_path(root, trusted), spec.pki.layout);
+    match files::read_optional(&ca.cert)? {
+        None => adopted
+            .notes
+            .push(format!("{} does not exist", ca.cert.display())),
+        Some(pem) => {
+            let certificate = inspect::first_certificate(&pem).ok();
+            let shown = |fingerprint| format!("the certificate {fingerprint}");
+            adopted.fingerprint = certificate.map(|facts| shown(facts.fingerprint.to_string()));
+        }
+    }
+    if files::read_optional(&ca.key)?.is_none() {
+        adopted.key_is_missing = true;
+        adopted.notes.push(format!(
+            "{} does not exist: bring the CA's key there, or correct pki.ca.key",
+            ca.key.display()
+        ));
+    }
+    spec.pki.ca = Some(ca);
+    Ok(adopted)
+}
+
+/// Adopts the SANs of the host's server and peer certificates.
+fn adopt_leaves(
+    root: &Path,
+    facts: &EtcdPodFacts,
+    member: &mut MemberSpec,
+    notes: &mut Vec<String>,
+) -> Result<(), InitError> {
+    for path in [&facts.cert_file, &facts.peer_cert_file]
+        .into_iter()
+        .flatten()
+    {
+        let seen = local_path(root, path);
+        match files::read_optional(&seen)? {
+            None => notes.push(format!("{} does not exist", seen.display())),
+            Some(pem) => {
+                if let Err(why) = adopt_names(member, &pem) {
+                    notes.push(format!("{}: {why}", seen.display()));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Counts the files with a certificate in the certificate directory and its `etcd` folder.
+fn count_certificates(root: &Path, dir: &Path) -> Result<usize, InitError> {
+    let mut count = 0;
+    for dir in [dir.to_owned(), dir.join("etcd")] {
+        for name in files::list(&local_path(root, &dir))? {
+            let is_certificate = name.ends_with(".crt") || name.ends_with(".pem");
+            if is_certificate && !name.ends_with("-key.pem") {
+                // A dangling symlink does not count.
+                let bytes = files::read_optional(&local_path(root, &dir.join(name)))?;
+                let bytes = bytes.unwrap_or_default();
+                count += usize::from(inspect::first_certificate(&bytes).is_ok());
+            }
+        }
+    }
+    Ok(count)
+}

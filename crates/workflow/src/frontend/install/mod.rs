@@ -1,0 +1,44 @@
+//! `frontend install`: installs the front end on a set of nodes, or removes it.
+//!
+//! Invariant: a name never resolves to an address that nothing balances yet. The order is files,
+//! kernel, name, controller; removal reverses it. Nodes are root directories, and another host's
+//! kernel can't be changed through its files, so the plan says what is left to do there. On another
+//! host that has joined, the name is set only after the front end runs. When a unit replaces a pod,
+//! or a pod a unit, the old one is removed only after the new one runs.
+
+mod deployment;
+mod observe;
+mod plan;
+mod remove;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+
+use etcdha_model::{ClusterSpec, NodeName};
+pub(crate) use observe::FoundFile;
+#[cfg(test)]
+pub(crate) use observe::{KernelFacts, UnitFacts};
+pub use observe::{
+    ObservedNode, drains_elsewhere, observe, observe_here, observe_kernel,
+    observe_kernel_for_removal, with_own_file,
+};
+pub use plan::plan;
+pub use remove::{clean, plan as plan_removal};
+
+use super::files::FrontendKind;
+
+/// The operator's options.
+#[derive(Clone, Debug)]
+pub struct InstallRequest {
+    /// The declared cluster; paths are absolute.
+    pub spec: ClusterSpec,
+    /// The nodes; all if empty.
+    pub nodes: Vec<NodeName>,
+    /// How the controller runs; by default as it already does on each node.
+    pub kind: Option<FrontendKind>,
+    /// The image, for pods; by default the one that each node has.
+    pub image: Option<String>,
+    /// The program on the hosts, for units; by default the one that each node has.
+    pub binary: Option<PathBuf>,
+}

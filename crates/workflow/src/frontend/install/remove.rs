@@ -1,0 +1,187 @@
+//! Plans the removal of the front end from nodes, in reverse order of installation. Pure.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use etcdha_manifest::frontend::hosts;
+use etcdha_model::{Frontend, counted};
+use etcdha_plan::{Action, FileExpectation, Plan, RemoveDir, SetKernel, Step, WriteFile};
+
+use super::InstallRequest;
+use super::observe::{FoundFile, KernelFacts, ObservedNode, selected_nodes, with_own_file};
+use super::plan::{ensure_distinct_roots, hosts_unusable, is_ours, removal, stop_unit};
+use crate::Refusal;
+use crate::frontend;
+use crate::frontend::files::{CONFIG_DIR, HOSTS, STATE_DIR, all_paths, unit_path};
+
+/// Plans the removal; nodes in reverse order.
+///
+/// # Errors
+/// A [`Refusal`]: `host-root-missing`, `hosts-share-root`, `hosts-block-torn`.
+pub fn plan(request: &InstallRequest, nodes: &[ObservedNode]) -> Result<Plan, Refusal> {
+    let selected = selected_nodes(request, nodes);
+    ensure_distinct_roots(&selected)?;
+    let mut steps = Vec::new();
+    let mut notes = Vec::new();
+    let declared = request.spec.node_frontend();
+    for (node, _) in selected.iter().rev() {
+        let before = steps.len();
+        node_steps(node, &declared, &mut steps)?;
+        let removed = &steps[before..];
+        let balanced = |step: &Step| matches!(step.action, Action::RemoveFile(_));
+        if node.kernel.is_none() && removed.iter().any(balanced) {
+            // Its file is gone by then, and with IPVS nothing else shows which services are ours.
+            let services = with_own_file(&declared, node).services.into_keys();
+            let clean: Vec<_> = services
+                .map(|key| format!("etcdha frontend clean --vip {key}"))
+                .collect();
+            notes.push(format!(
+                "{} is another host: its kernel goes on balancing until a reboot, or there: {}",
+                node.name,
+                clean.join(" && ")
+            ));
+        }
+    }
+    Ok(Plan {
+        command: "frontend install --remove".into(),
+        hosts_at_once: false,
+        headline: format!(
+            "take the front end away from {} of cluster {}",
+            counted(selected.len(), "node"),
+            request.spec.name
+        ),
+        steps,
+        checked: Vec::new(),
+        notes,
+    })
+}
+
+/// Plans the removal of every trace from this host. `operations` are the kernel operations, for
+/// display. `drains` holds the list of drained servers and its lock file, if they are outside the
+/// default directory.
+///
+/// # Errors
+/// A [`Refusal`]: `hosts-block-torn`.
+pub fn clean(
+    here: &ObservedNode,
+    declared: &Frontend,
+    operations: Vec<String>,
+    drains: &[(PathBuf, FoundFile)],
+) -> Result<Plan, Refusal> {
+    let mut steps = Vec::new();
+    node_steps(here, declared, &mut steps)?;
+    let mut add = |action| {
+        steps.push(Step {
+            on: here.name.to_string(),
+            action,
+            voters: None,
+        });
+    };
+    for (path, found) in drains {
+        add(removal(path, found));
+    }
+    // The directory may hold files that are not ours, so it is removed only if it is empty.
+    if let Some(directory) = drains.first().and_then(|(path, _)| path.parent()) {
+        add(Action::RemoveDir(RemoveDir {
+            path: directory.to_owned(),
+            whole: false,
+        }));
+    }
+    Ok(Plan {
+        command: "frontend clean".into(),
+        hosts_at_once: false,
+        headline: "take the front end away from this node".into(),
+        steps,
+        checked: Vec::new(),
+        notes: operations,
+    })
+}
+
+/// Adds the kernel step. A rollback sets up the current services again, except those without
+/// servers.
+fn add_kernel(here: Option<&KernelFacts>, declared: &Frontend, add: &mut impl FnMut(Action)) {
+    let Some(here) = here else { return };
+    let keys = here
+        .to_remove
+        .services
+        .keys()
+        .chain(declared.services.keys());
+    let gone: BTreeSet<_> = keys.map(|key| SocketAddr::new(key.vip, key.port)).collect();
+    let mut before = here.to_remove.clone();
+    before.services.retain(|_, it| !it.servers.is_empty());
+    let before = Some(before.render()).filter(|text| Frontend::parse(text).is_ok());
+    add(Action::SetKernel(SetKernel {
+        before,
+        after: None,
+        gone: gone.into_iter().collect(),
+    }));
+}
+
+/// Adds the steps for one node. The kernel step comes after the removal of the controller, which
+/// would revert it.
+fn node_steps(
+    node: &ObservedNode,
+    declared: &Frontend,
+    steps: &mut Vec<Step>,
+) -> Result<(), Refusal> {
+    let mut add = |action| {
+        steps.push(Step {
+            on: node.name.to_string(),
+            action,
+            voters: None,
+        });
+    };
+    let mut files: Vec<PathBuf> = all_paths();
+    files.reverse();
+    let ours = |path: &Path| {
+        let found = node.files.get(path)?;
+        is_ours(path, &found.bytes).then_some(found)
+    };
+    let controller_files: Vec<_> = files.drain(..2).collect();
+    for path in &controller_files {
+        let Some(found) = ours(path) else { continue };
+        if *path == unit_path() {
+            add(stop_unit(node));
+        }
+        add(removal(path, found));
+    }
+    if let Some(found) = node.files.get(Path::new(HOSTS)) {
+        let broken_block = |error: hosts::HostsError| hosts_unusable(node, &error);
+        if hosts::names(hosts::BlockKind::Frontend, &found.bytes)
+            .map_err(broken_block)?
+            .is_some()
+        {
+            let file = frontend::files::hosts(&found.bytes, &[]).map_err(broken_block)?;
+            add(Action::WriteFile(WriteFile {
+                what: file.what,
+                path: file.path,
+                mode: found.mode,
+                contents: file.contents,
+                expect: FileExpectation::of(&found.bytes),
+                starts: None,
+            }));
+        }
+    }
+    let here = node.kernel.as_ref().filter(|here| here.missing > 0);
+    add_kernel(here, declared, &mut add);
+    for path in &files {
+        if let Some(found) = ours(path) {
+            add(removal(path, found));
+        }
+    }
+    if node.has_state {
+        add(Action::RemoveDir(RemoveDir {
+            path: STATE_DIR.into(),
+            whole: true,
+        }));
+    }
+    let exists = |path: &PathBuf| path.starts_with(CONFIG_DIR) && ours(path).is_some();
+    if node.has_empty_dir || files.iter().any(exists) {
+        add(Action::RemoveDir(RemoveDir {
+            path: CONFIG_DIR.into(),
+            whole: false,
+        }));
+    }
+    Ok(())
+}

@@ -1,0 +1,7 @@
+//! Workflows for the front end: on this node, on all nodes, and for other load balancers.
+
+pub mod files;
+pub mod install;
+pub mod lint;
+pub mod local;
+pub mod write;

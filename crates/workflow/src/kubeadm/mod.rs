@@ -1,0 +1,4 @@
+//! Workflows for kubeadm's configuration.
+
+pub mod config;
+pub mod update;

@@ -1,0 +1,183 @@
+//! `kubeadm update`: the cluster file's settings are merged into the ConfigMap `kubeadm-config`.
+
+use std::path::Path;
+use std::time::Duration;
+
+use etcdha_host::files::FileError;
+use etcdha_manifest::kubeadm::ClusterConfiguration;
+use etcdha_model::{ClusterSpec, NodeName, Topology, counted, recorded_text};
+use etcdha_plan::{Action, Plan, Step, UpdateKubeadmConfig};
+
+use super::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
+use crate::member::kubernetes_view::KubernetesView;
+use crate::node::files::etcd_manifest;
+use crate::{Refusal, node};
+
+/// The facts that the plan is based on.
+#[derive(Clone, Debug)]
+pub struct Observed {
+    /// The ConfigMap, as a step that does not change it yet; or why it can't be read.
+    pub config: Result<UpdateKubeadmConfig, String>,
+    /// The control plane nodes that were reached, and whether each has an etcd pod.
+    pub etcd_pods: Vec<(NodeName, bool)>,
+}
+
+/// Reads the ConfigMap, and checks where etcd runs.
+///
+/// # Errors
+/// A host's manifest can't be read.
+pub async fn observe(
+    spec: &ClusterSpec,
+    kubeconfig: Option<&Path>,
+    timeout: Duration,
+) -> Result<Observed, FileError> {
+    let mut etcd_pods = Vec::new();
+    for node in node::identity::reachable(spec, spec.control_planes()) {
+        etcd_pods.push((node.name.clone(), node.read(&etcd_manifest())?.is_some()));
+    }
+    // The view has the ConfigMap's text only for an external etcd.
+    let mut as_external = spec.clone();
+    as_external.topology = Topology::External;
+    let view = KubernetesView::observe(&as_external, kubeconfig, timeout).await;
+    let missing =
+        || "no control plane node has admin.conf, or the cluster has no such ConfigMap".into();
+    let config = view
+        .kubeadm
+        .ok_or_else(|| view.query_error.unwrap_or_else(missing));
+    Ok(Observed { config, etcd_pods })
+}
+
+/// Plans the edit. Pure.
+///
+/// # Errors
+/// A [`Refusal`]: `kubeadm-config-unread`, `kubeadm-config-by-hand`, `topology-differs`.
+pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
+    let config = observed.config.as_ref().map_err(|why| {
+        let what = format!("the ConfigMap kubeadm-config can't be read: {why}");
+        let fix = "check the apiservers with etcdha apiserver status, or name a --kubeconfig";
+        Refusal::new("kubeadm-config-unread", what, fix)
+    })?;
+    let by_hand = |why: String| {
+        let what = format!("the ClusterConfiguration can't be edited: {why}");
+        let fix = "edit it yourself: kubectl -n kube-system edit configmap kubeadm-config";
+        Refusal::new("kubeadm-config-by-hand", what, fix)
+    };
+    let (mut live, api) = ClusterConfiguration::parse(&config.before).map_err(by_hand)?;
+    if live.is_external() != (spec.topology == Topology::External) {
+        ensure_moved(spec, observed)?;
+    }
+    // The cluster may have been upgraded since the file was written.
+    let mut spec = spec.clone();
+    spec.kubernetes
+        .version
+        .take_if(|version| !api.is_read_by(version));
+    let request = KubeadmRequest {
+        spec: &spec,
+        kind: KubeadmKind::Cluster,
+        api: Some(api),
+        node: None,
+    };
+    let rendered = render_kubeadm_config(&request).map_err(|error| by_hand(error.to_string()))?;
+    let first = rendered.text.split("\n---\n").next().unwrap_or_default();
+    let (desired, _) = ClusterConfiguration::parse(first).map_err(by_hand)?;
+    let after = live.merge(&desired).map_err(by_hand)?;
+    let step = Step {
+        on: "all".into(),
+        action: Action::UpdateKubeadmConfig(UpdateKubeadmConfig {
+            after,
+            what: Some(format!("make {}", counted(live.changes.len(), "change"))),
+            ..config.clone()
+        }),
+        voters: None,
+    };
+    let notes = live.changes.iter().chain(&live.skipped);
+    Ok(Plan {
+        command: "kubeadm update".into(),
+        hosts_at_once: false,
+        headline: format!("update kubeadm's configuration of cluster {}", spec.name),
+        steps: Vec::from_iter((!live.changes.is_empty()).then_some(step)),
+        checked: Vec::new(),
+        notes: notes.map(|note| without_secret(note)).collect(),
+    })
+}
+
+/// Cuts a note off before the value of a flag or a field if that may hold a secret.
+fn without_secret(note: &str) -> String {
+    match note.find(['=', '{']) {
+        Some(at) if recorded_text(note) != note => format!("{}…", &note[..=at]),
+        _ => note.to_owned(),
+    }
+}
+
+/// Ensures that the hosts have the declared topology. With an outdated cluster file, the next
+/// upgrade would point the apiservers at the wrong etcd.
+fn ensure_moved(spec: &ClusterSpec, observed: &Observed) -> Result<(), Refusal> {
+    let is_stacked = spec.topology == Topology::Stacked;
+    for node in spec.control_planes().map(|member| &member.name) {
+        let found = observed.etcd_pods.iter().find(|(name, _)| name == node);
+        let why = match found {
+            Some((_, has_pod)) if *has_pod == is_stacked => continue,
+            Some((_, true)) => "has an etcd pod",
+            Some((_, false)) => "has no etcd pod",
+            None => "can't be reached",
+        };
+        let topology = spec.topology.as_str();
+        let what = format!(
+            "the cluster file says topology: {topology}, kubeadm does not, and {node} {why}"
+        );
+        let fix = "finish the move and remove the old members first, or correct the cluster file";
+        return Err(Refusal::new("topology-differs", what, fix));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_plan::CredentialFiles;
+
+    use super::*;
+
+    fn planned(etcd: &str, has_pod: bool) -> Result<Plan, Refusal> {
+        let file = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
+                    etcd: {version: 3.5.16}\nkubernetes: {version: v1.30.1, proxyMode: ipvs}\n\
+                    members: [{name: m1, address: 10.0.0.11}]\n";
+        let before = format!(
+            "apiVersion: kubeadm.k8s.io/v1beta4\napiServer: {{certSANs: [m1, 10.0.0.11]}}\netcd: {etcd}\n"
+        );
+        let config = UpdateKubeadmConfig {
+            url: "https://10.0.0.11:6443".parse().unwrap(),
+            credentials: CredentialFiles::Kubeconfig {
+                on: "m1".into(),
+                path: "/admin.conf".into(),
+            },
+            after: before.clone(),
+            before,
+            what: None,
+        };
+        let observed = Observed {
+            config: Ok(config),
+            etcd_pods: vec![("m1".parse().unwrap(), has_pod)],
+        };
+        plan(&ClusterSpec::parse(file).unwrap().spec, &observed)
+    }
+
+    #[test]
+    fn the_topology_changes_only_if_the_hosts_agree() {
+        assert!(
+            planned("{local: {dataDir: /var/lib/etcd}}", true)
+                .unwrap()
+                .is_empty()
+        );
+        let external = "{external: {endpoints: ['https://e1:2379']}}";
+        assert_eq!(planned(external, false).unwrap_err().id, "topology-differs");
+        let moved = planned(external, true).unwrap();
+        assert!(moved.steps.len() == 1 && moved.notes[0].starts_with("etcd: {\"local\""));
+    }
+
+    #[test]
+    fn a_secret_in_the_configuration_stays_out_of_the_plan() {
+        let external = "{external: {endpoints: ['https://ada:hush@e1:2379']}}";
+        let stored = serde_json::to_string(&planned(external, true).unwrap()).unwrap();
+        assert!(!stored.contains("hush"), "{stored}");
+    }
+}

@@ -1,0 +1,24 @@
+//! Workflows, grouped by noun: observe, plan, and hand the plan over to be applied.
+//!
+//! Invariant: this crate connects the libraries to each other and to the disk; it prints nothing.
+
+pub mod apiserver;
+pub mod bundle;
+pub mod certs;
+pub mod cluster;
+pub mod config;
+mod documents;
+pub mod frontend;
+pub mod kubeadm;
+pub mod manifest;
+pub mod member;
+pub mod node;
+mod observe_error;
+pub mod receipts;
+mod refusal;
+pub mod snapshot;
+pub mod ssh;
+
+pub use documents::write_documents;
+pub use observe_error::ObserveError;
+pub use refusal::Refusal;

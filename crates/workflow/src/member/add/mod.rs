@@ -1,0 +1,70 @@
+//! `member add`: joins new members to a running cluster, keeping its data in place.
+//!
+//! `observe.rs` collects the facts, `preflight.rs` has the refusals, `plan.rs` orders the steps,
+//! and `services.rs` has those for members under systemd. All additions are planned before the
+//! first begins, because two voters are worse than one.
+
+mod bootstrap_state;
+mod foreign_members;
+mod kubeadm;
+mod observe;
+mod observed;
+mod plan;
+mod preflight;
+mod releases;
+mod services;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::path::PathBuf;
+
+pub use bootstrap_state::is_restart_due;
+use etcdha_model::{ClusterSpec, NodeName};
+pub use kubeadm::update_kubeadm_config;
+pub use observe::{AddObservation, observe};
+pub(crate) use observed::Observed;
+#[cfg(test)]
+pub(crate) use observed::{
+    CaFileState, ConsistencyError, ObservedService, ObservedTarget, PortState,
+};
+pub use plan::plan;
+#[cfg(test)]
+pub(crate) use preflight::REFUSALS;
+pub(crate) use releases::check_can_join;
+use zeroize::Zeroizing;
+
+/// The parameters of `member add`.
+#[derive(Clone, Debug)]
+pub struct MemberAddRequest {
+    /// The cluster file.
+    pub spec: ClusterSpec,
+    /// The members to add, in order.
+    pub names: Vec<NodeName>,
+    /// The maximum number of raft entries that a learner may be behind when it is promoted.
+    pub max_lag: u64,
+    /// Timeout for a member to start, and for progress while it catches up, in seconds.
+    pub wait_seconds: u64,
+    /// Accept two voters at the end, which are worse than one.
+    pub allow_two: bool,
+    /// The passphrase of the CA's key, if it is encrypted.
+    pub passphrase: Option<Zeroizing<String>>,
+    /// Replace certificates on the new hosts that are not valid for them.
+    pub replace_certificates: bool,
+    /// The backup directory on each host, with the manifests that earlier runs replaced.
+    pub backup_dir: PathBuf,
+    /// How to treat the members that are already running.
+    pub existing: ExistingMembers,
+}
+
+/// Options for the members that are already running.
+#[derive(Clone, Debug, Default)]
+pub struct ExistingMembers {
+    /// Lint rules whose errors are accepted.
+    pub ignore_lint: Vec<String>,
+    /// Restart none of them, even if one could bootstrap a second cluster.
+    pub no_restart: bool,
+    /// The member that is about to be removed.
+    pub replaced: Option<NodeName>,
+    /// The directory with the receipts of earlier runs.
+    pub receipts: PathBuf,
+}

@@ -1,0 +1,284 @@
+//! Collects the facts for `member add`: the cluster, the joining hosts and the CA. Read-only.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use etcdha_clients::etcd::{
+    self, ClusterAccess, ClusterError, ClusterView, MemberView, verify_consistency,
+};
+use etcdha_host::files::{self, FileError};
+use etcdha_host::http;
+use etcdha_host::http::request::HttpTls;
+use etcdha_host::node::LocalNode;
+use etcdha_host::systemd;
+use etcdha_host::tcp::{self, TcpProbeResult};
+use etcdha_host::{parallel_map, stat};
+use etcdha_manifest::{attempt_of, holds_etcd_pod};
+use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, Topology};
+use etcdha_pki::inspect::{self, CertificateFacts};
+use etcdha_pki::{CertificateAuthority, Strictness};
+use futures_util::future::join_all;
+use jiff::Timestamp;
+use tokio::task::JoinSet;
+
+use super::MemberAddRequest;
+use super::bootstrap_state::{await_interrupted_restart, dependent_apiservers};
+use super::foreign_members::foreign_members;
+use super::observed::{
+    CaFileState, ConsistencyError, Observed, ObservedService, ObservedTarget, PortState,
+};
+use crate::ObserveError;
+use crate::certs::issuing::load_templates;
+use crate::certs::on_host::{PairCriteria, check_pair};
+use crate::certs::signer::{signer, trusted};
+use crate::member;
+use crate::node;
+use crate::node::files::{
+    MANIFEST_DIR, ca_in, etcd_manifest, kinds_for, local_node, pair_in, supervisor_file,
+};
+
+/// How long a host may take to answer or refuse a connection.
+const PORT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The facts, with the CA and the cluster access needed to apply the plan.
+#[derive(Debug)]
+pub struct AddObservation {
+    /// The facts.
+    pub observed: Observed,
+    /// The signing CA, if there is one.
+    pub authority: Option<CertificateAuthority>,
+    /// Access for the rest of the run: the members that respond, and those that will join.
+    pub access: ClusterAccess,
+}
+
+/// Collects all facts that `member add` needs.
+///
+/// # Errors
+/// No member responds, a host is not the intended one, or its files can't be read.
+pub async fn observe(
+    request: &MemberAddRequest,
+    access: &ClusterAccess,
+    now: Timestamp,
+) -> Result<AddObservation, ObserveError> {
+    let spec = &request.spec;
+    await_interrupted_restart(request, access).await;
+    let view = etcd::observe(access).await?;
+    let mut access = access.with_endpoints(view.live_endpoints());
+    let consistency = if view.has_quorum {
+        verify_consistency(&access, &access.endpoints).await
+    } else {
+        // Without a quorum each read would time out, and the plan is refused anyway.
+        Err(ClusterError::NotCompared {
+            why: "the cluster has no quorum".to_owned(),
+        })
+    };
+    let clocks = clocks(&view, &access).await;
+    let trusted = trusted(&access);
+    let templates = load_templates(&spec.pki, Strictness::Lenient)?.value;
+    let passphrase = request.passphrase.as_deref().map(String::as_str);
+    let signer = signer(spec, passphrase, &trusted);
+    let named = request.names.iter().filter_map(|name| spec.member(name));
+    let new_members: Vec<_> = named
+        .filter(|member| !is_voter(&view, request, member))
+        .collect();
+    node::identity::ensure_running(spec, new_members.iter().copied())?;
+    let standard = PairCriteria {
+        spec,
+        trusted: &trusted,
+        now,
+        warn_days: 0,
+    };
+    let ports = join_all(new_members.iter().map(|member| ports(spec, member))).await;
+    let targets = parallel_map(new_members.into_iter().zip(ports), |(member, ports)| {
+        target(request, member, standard, ports)
+    });
+    let targets = targets.into_iter().collect::<Result<_, _>>()?;
+    let joining = request.names.iter().filter_map(|name| spec.member(name));
+    access
+        .endpoints
+        .extend(joining.map(|member| spec.client_url(member)));
+    let ca = match &signer {
+        Ok(signer) => Ok(signer.authority.subject().to_string()),
+        Err(why) => Err(why.clone()),
+    };
+    let configs = member::config::observe(spec, &view, &request.backup_dir);
+    let observed = Observed {
+        version: lowest_version(&view),
+        consistency: consistency.map_err(ConsistencyError::from),
+        foreign_members: foreign_members(request, &view)?,
+        dependent_apiservers: dependent_apiservers(spec, &configs).await?,
+        configs,
+        view,
+        clocks,
+        ca,
+        ca_fallback_node: signer.as_ref().ok().and_then(|it| it.fallback_node.clone()),
+        templates,
+        targets,
+    };
+    Ok(AddObservation {
+        observed,
+        authority: signer.ok().map(|it| it.authority),
+        access,
+    })
+}
+
+/// Whether the member already votes, so that there is nothing to observe or do for it.
+fn is_voter(view: &ClusterView, request: &MemberAddRequest, member: &MemberSpec) -> bool {
+    let url = request.spec.peer_url(member);
+    let name = member.etcd_name();
+    view.voters()
+        .any(|voter| voter.info.name == name && voter.info.peer_urls.contains(&url))
+}
+
+fn lowest_version(view: &ClusterView) -> Option<EtcdVersion> {
+    let versions = view
+        .members
+        .iter()
+        .filter_map(|member| member.status.as_ref().ok());
+    versions
+        .filter_map(|status| status.version.parse().ok())
+        .min()
+}
+
+/// Reads each member's clock from the `Date` its HTTP server sends.
+async fn clocks(view: &ClusterView, access: &ClusterAccess) -> Vec<(String, i64)> {
+    let mut requests = JoinSet::new();
+    for member in view.members.iter().filter(|member| member.status.is_ok()) {
+        let (member, access) = (member.clone(), access.clone());
+        requests.spawn(async move { clock(&member, &access).await });
+    }
+    requests.join_all().await.into_iter().flatten().collect()
+}
+
+async fn clock(member: &MemberView, access: &ClusterAccess) -> Option<(String, i64)> {
+    let url = member.info.client_urls.first()?;
+    let tls = access.tls.as_ref().map(|tls| HttpTls {
+        ca: &tls.ca,
+        identity: tls
+            .identity
+            .as_ref()
+            .map(|(certificate, key)| (certificate.as_slice(), key)),
+    });
+    let response = http::request::get(&url.0, "/version", tls.as_ref(), access.timeout)
+        .await
+        .ok()?;
+    let ours = SystemTime::now().duration_since(UNIX_EPOCH).ok()?.as_secs();
+    Some((
+        member.info.display_name(),
+        response.date? - i64::try_from(ours).ok()?,
+    ))
+}
+
+async fn ports(spec: &ClusterSpec, member: &MemberSpec) -> Vec<(u16, PortState)> {
+    let state = async |port| (port, port_state(member.address, port).await);
+    let (peer, client) = tokio::join!(state(spec.etcd.peer_port), state(spec.etcd.client_port));
+    vec![peer, client]
+}
+
+fn target(
+    request: &MemberAddRequest,
+    member: &MemberSpec,
+    standard: PairCriteria<'_>,
+    ports: Vec<(u16, PortState)>,
+) -> Result<ObservedTarget, ObserveError> {
+    let spec = &request.spec;
+    let node = local_node(member);
+    let manifest = node.read(&supervisor_file(spec, member))?;
+    let mut certificates = Vec::new();
+    for kind in kinds_for(member) {
+        let paths = pair_in(&spec.pki.host_dir, spec, member, kind);
+        certificates.push((kind, check_pair(standard, &node, member, kind, &paths)?));
+    }
+    Ok(ObservedTarget {
+        name: member.name.clone(),
+        data_dir: node.data_dir(&spec.etcd.data_dir)?,
+        manifest: manifest.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
+        service: service(spec, member, &node)?,
+        earlier_attempts: earlier_attempts(&node, node.backups(&request.backup_dir))?,
+        other_etcd_manifests: other_etcd_manifests(&node)?,
+        ports,
+        free_bytes: node.free_bytes(&spec.etcd.data_dir)?,
+        certificates,
+        ca_file: ca_file(&node, request, standard.trusted)?,
+    })
+}
+
+fn service(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    node: &LocalNode,
+) -> Result<Option<ObservedService>, FileError> {
+    if spec.topology_of(member) == Topology::Stacked {
+        return Ok(None);
+    }
+    let service = &spec.etcd.service;
+    let environment = node.read(&service.environment_file)?;
+    Ok(Some(ObservedService {
+        environment: environment.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
+        binary_exists: stat::is_file(&node.local(&service.binary)),
+        is_managed: service.manage && systemd::is_controllable(&node.root),
+        account: node.account(&service.user)?,
+    }))
+}
+
+/// The highest attempt number in the backups of manifests that earlier runs removed or replaced.
+fn earlier_attempts(node: &LocalNode, backup_dir: &Path) -> Result<u32, FileError> {
+    let file = etcd_manifest();
+    let prefix = format!("{}.", file.file_name().unwrap_or_default().display());
+    let mut highest = 0;
+    for name in files::list(&node.local(backup_dir))? {
+        if name.starts_with(&prefix)
+            && let Some(text) = node.read(&backup_dir.join(&name))?
+        {
+            let attempt = attempt_of(&String::from_utf8_lossy(&text)).unwrap_or(1);
+            highest = highest.max(attempt);
+        }
+    }
+    Ok(highest)
+}
+
+async fn port_state(ip: IpAddr, port: u16) -> PortState {
+    match tcp::probe(ip, port, PORT_TIMEOUT).await {
+        TcpProbeResult::Open => PortState::InUse,
+        TcpProbeResult::Refused => PortState::Free,
+        TcpProbeResult::NoResponse(why) => PortState::Unreachable(why),
+    }
+}
+
+fn other_etcd_manifests(node: &LocalNode) -> Result<Vec<String>, FileError> {
+    let directory = Path::new(MANIFEST_DIR);
+    let ours = etcd_manifest();
+    let mut found = Vec::new();
+    for name in node.manifests(directory)? {
+        let path = directory.join(&name);
+        if path == ours {
+            continue;
+        }
+        let file = node.read(&path)?.unwrap_or_default();
+        if holds_etcd_pod(&file) {
+            found.push(path.display().to_string());
+        }
+    }
+    Ok(found)
+}
+
+fn ca_file(
+    node: &LocalNode,
+    request: &MemberAddRequest,
+    trusted: &[CertificateFacts],
+) -> Result<CaFileState, FileError> {
+    let path = ca_in(&request.spec.pki.host_dir, &request.spec);
+    let Some(bytes) = node.read(&path)? else {
+        return Ok(CaFileState::Missing);
+    };
+    let held = inspect::certificates(&bytes).unwrap_or_default();
+    let all_there = trusted
+        .iter()
+        .all(|ca| held.iter().any(|facts| facts.der == ca.der));
+    Ok(if all_there && !held.is_empty() {
+        CaFileState::Trusted
+    } else {
+        CaFileState::Foreign
+    })
+}

@@ -1,0 +1,118 @@
+//! The facts that `member add` decides on.
+
+use etcdha_clients::etcd::{ClusterError, ClusterView, Consistency};
+use etcdha_host::node::{Account, DataDirState};
+use etcdha_model::{ClusterId, EtcdVersion, NodeName};
+use etcdha_pki::{CertificateKind, TemplateSet};
+use etcdha_plan::WaitApiserver;
+
+use crate::certs::on_host::PairState;
+use crate::member::config::MemberConfig;
+
+/// The input of the `member add` planner.
+#[derive(Clone, Debug)]
+pub struct Observed {
+    /// The running cluster.
+    pub view: ClusterView,
+    /// Whether its members hold the same data.
+    pub consistency: Result<Consistency, ConsistencyError>,
+    /// Declared members that are not in the member list and hold another cluster's data, with that
+    /// cluster's ID.
+    pub foreign_members: Vec<(NodeName, ClusterId)>,
+    /// The cluster's lowest server release.
+    pub version: Option<EtcdVersion>,
+    /// Seconds by which each member's clock is ahead of ours, where it could be read. The
+    /// resolution is one second.
+    pub clocks: Vec<(String, i64)>,
+    /// The subject of the CA that signs, or why none can.
+    pub ca: Result<String, String>,
+    /// The node whose copy of the CA signs, if the configured one is unavailable.
+    pub ca_fallback_node: Option<NodeName>,
+    /// The certificate templates.
+    pub templates: TemplateSet,
+    /// The configurations of the running members.
+    pub configs: Vec<MemberConfig>,
+    /// The apiservers whose only endpoint is a member that could bootstrap a second cluster.
+    pub dependent_apiservers: Vec<WaitApiserver>,
+    /// The hosts that join.
+    pub targets: Vec<ObservedTarget>,
+}
+
+/// Why the members are not known to hold the same data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ConsistencyError {
+    /// Their data differs.
+    Differ(String),
+    /// They could not be compared, which says nothing about the data.
+    NotCompared(String),
+}
+
+impl From<ClusterError> for ConsistencyError {
+    fn from(error: ClusterError) -> Self {
+        match error {
+            ClusterError::Inconsistent { .. } => Self::Differ(error.to_string()),
+            _ => Self::NotCompared(error.to_string()),
+        }
+    }
+}
+
+/// A host that is to join.
+#[derive(Clone, Debug)]
+pub struct ObservedTarget {
+    /// Its name.
+    pub name: NodeName,
+    /// What its data directory holds.
+    pub data_dir: DataDirState,
+    /// The existing manifest or unit at the path of ours.
+    pub manifest: Option<String>,
+    /// Facts for a member under systemd; `None` for a static pod.
+    pub service: Option<ObservedService>,
+    /// The highest attempt number among this member's manifests that earlier runs removed, or 0 if
+    /// there are none.
+    pub earlier_attempts: u32,
+    /// Other files in the manifest directory that hold an etcd pod.
+    pub other_etcd_manifests: Vec<String>,
+    /// The state of the ports that the member will use.
+    pub ports: Vec<(u16, PortState)>,
+    /// Free bytes where the data directory will be.
+    pub free_bytes: u64,
+    /// The certificates found, by kind.
+    pub certificates: Vec<(CertificateKind, PairState)>,
+    /// The CA's certificate on the host.
+    pub ca_file: CaFileState,
+}
+
+/// Facts about the host of a member under systemd.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObservedService {
+    /// The existing environment file at the path of ours.
+    pub environment: Option<String>,
+    /// Whether etcd is installed.
+    pub binary_exists: bool,
+    /// Whether etcdha starts and stops the service itself.
+    pub is_managed: bool,
+    /// The account that runs it.
+    pub account: Option<Account>,
+}
+
+/// The result of a TCP connection attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PortState {
+    /// Refused: the host is up, and nothing listens.
+    Free,
+    /// Something accepts connections.
+    InUse,
+    /// The connection was neither accepted nor refused.
+    Unreachable(String),
+}
+
+/// The CA's certificate on a host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CaFileState {
+    /// There is none.
+    Missing,
+    /// It holds the CA that the cluster trusts.
+    Trusted,
+    /// It holds a different CA, or no certificate.
+    Foreign,
+}

@@ -1,0 +1,460 @@
+//! The preflight checks of `member add`.
+
+use etcdha_clients::etcd::MemberView;
+use etcdha_host::node::DataDirState;
+use etcdha_manifest::is_unit_of;
+use etcdha_model::{MemberSpec, PeerUrl, bytes};
+
+use super::MemberAddRequest;
+use super::observed::{CaFileState, ConsistencyError, Observed, ObservedTarget, PortState};
+use super::releases;
+use crate::Refusal;
+use crate::certs::on_host::PairState;
+use crate::member::config::ensure_no_lint_errors;
+use crate::member::health::{ensure_can_add_member, ensure_no_alarm, no_quorum};
+
+/// Every refusal of this command; `docs/refusals.md` explains each.
+#[cfg(test)]
+pub(crate) const REFUSALS: [&str; 26] = [
+    "no-quorum",
+    "member-unhealthy",
+    "alarm-raised",
+    "two-clusters",
+    "data-inconsistent",
+    "not-compared",
+    "learner-limit",
+    "version-mismatch",
+    "promotions-forgotten",
+    "clock-skew",
+    "peer-url-in-use",
+    "name-in-use",
+    "data-dir-occupied",
+    "port-in-use",
+    "host-unreachable",
+    "manifest-present",
+    "certificate-invalid",
+    "ca-unusable",
+    "disk-space",
+    "two-voters",
+    "unknown-member",
+    "template-unusable",
+    "manifest-impossible",
+    "user-unknown",
+    "program-missing",
+    "lint-error",
+];
+
+/// The maximum clock skew, in seconds. The measurement is accurate to one second. With more skew,
+/// hosts begin to disagree about the validity of certificates and leases.
+const MAX_SKEW_SECONDS: i64 = 3;
+
+/// A joining member needs space for the database, for a snapshot of it while that is received, and
+/// for the write-ahead log (several segments of 64 MB).
+const DISK_FACTOR: u64 = 2;
+
+/// Space for the write-ahead log, in bytes.
+const WAL_SPACE: u64 = 512 * 1024 * 1024;
+
+/// A host's status in the member list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Membership {
+    /// Not listed.
+    NotListed,
+    /// A learner, from an earlier run or added by hand.
+    Learner,
+    /// A voting member: nothing to do.
+    Voter,
+}
+
+pub(super) fn membership(observed: &Observed, peer_url: &PeerUrl) -> Membership {
+    match find(observed, peer_url) {
+        None => Membership::NotListed,
+        Some(member) if member.info.is_learner => Membership::Learner,
+        Some(_) => Membership::Voter,
+    }
+}
+
+fn find<'a>(observed: &'a Observed, peer_url: &PeerUrl) -> Option<&'a MemberView> {
+    observed
+        .view
+        .members
+        .iter()
+        .find(|member| member.info.peer_urls.contains(peer_url))
+}
+
+/// Returns the first refusal that applies.
+pub(super) fn check(request: &MemberAddRequest, observed: &Observed) -> Result<(), Refusal> {
+    check_cluster_identity(observed)?;
+    check_cluster_health(request, observed)?;
+    let mut staying = observed.configs.clone();
+    staying.retain(|config| Some(&config.node) != request.existing.replaced.as_ref());
+    ensure_no_lint_errors(&staying, &request.existing.ignore_lint)?;
+    for target in &observed.targets {
+        let spec = request
+            .spec
+            .member(&target.name)
+            .ok_or_else(|| unknown(target))?;
+        let peer_url = request.spec.peer_url(spec);
+        check_name_and_url_unused(spec, &peer_url, observed)?;
+        if membership(observed, &peer_url) == Membership::Voter {
+            continue;
+        }
+        check_host(request, spec, target, observed)?;
+    }
+    check_final_voter_count(request, observed)
+}
+
+fn unknown(target: &ObservedTarget) -> Refusal {
+    Refusal::new(
+        "unknown-member",
+        format!("{} is not in the cluster file", target.name),
+        "add it under members: with its name and address",
+    )
+}
+
+/// Checks that the responding cluster is the one that the cluster file describes.
+fn check_cluster_identity(observed: &Observed) -> Result<(), Refusal> {
+    let Some((name, cluster)) = observed.foreign_members.first() else {
+        return Ok(());
+    };
+    let what = format!(
+        "{name} of the cluster file holds data of cluster {cluster}, and cluster {} answers: the file mixes two",
+        observed.view.cluster_id
+    );
+    let fix = format!(
+        "start {name} and look at etcdha status; then keep one cluster in the file. Where that data is only left \
+         over, move it away"
+    );
+    Err(Refusal::new("two-clusters", what, fix))
+}
+
+fn check_cluster_health(request: &MemberAddRequest, observed: &Observed) -> Result<(), Refusal> {
+    let view = &observed.view;
+    ensure_no_alarm(view)?;
+    if !view.has_quorum {
+        return Err(no_quorum(view.quorum_status()));
+    }
+    let joining = joining_urls(request);
+    ensure_can_add_member(view, |member| {
+        let mut urls = member.info.peer_urls.iter();
+        urls.any(|url| joining.contains(url))
+    })?;
+    match &observed.consistency {
+        Ok(_) => {}
+        Err(ConsistencyError::Differ(why)) => {
+            let fix = "find the member that differs and replace it before growing";
+            return Err(Refusal::new("data-inconsistent", why.clone(), fix));
+        }
+        Err(ConsistencyError::NotCompared(why)) => {
+            let fix = "run it again, with a longer --timeout where a member was slow; where a user was refused, \
+                       name one with the role root: ETCDHA_USER=NAME:PASSWORD";
+            return Err(Refusal::new("not-compared", why.clone(), fix));
+        }
+    }
+    releases::check_compatible(request, observed)?;
+    check_clock_skew(observed)
+}
+
+fn joining_urls(request: &MemberAddRequest) -> Vec<PeerUrl> {
+    let specs = request
+        .names
+        .iter()
+        .filter_map(|name| request.spec.member(name));
+    specs.map(|spec| request.spec.peer_url(spec)).collect()
+}
+
+fn check_clock_skew(observed: &Observed) -> Result<(), Refusal> {
+    let skewed = observed
+        .clocks
+        .iter()
+        .find(|(_, skew)| skew.abs() > MAX_SKEW_SECONDS);
+    let Some((name, skew)) = skewed else {
+        return Ok(());
+    };
+    let side = if *skew > 0 { "ahead of" } else { "behind" };
+    let what = format!("the clock of {name} is {} s {side} this host's", skew.abs());
+    Err(Refusal::new(
+        "clock-skew",
+        what,
+        "synchronise the clocks (chrony, systemd-timesyncd)",
+    ))
+}
+
+fn check_name_and_url_unused(
+    spec: &MemberSpec,
+    peer_url: &PeerUrl,
+    observed: &Observed,
+) -> Result<(), Refusal> {
+    let name = spec.etcd_name();
+    if let Some(member) = find(observed, peer_url)
+        && member.info.has_started()
+        && member.info.name != name
+    {
+        let (node, taken) = (&spec.name, &member.info.name);
+        let what = format!("{peer_url} is the peer URL of member {taken}");
+        let fix = format!(
+            "give {node} an address of its own in the cluster file; if that is its name in etcd: etcdName: {taken} at {node}"
+        );
+        return Err(Refusal::new("peer-url-in-use", what, fix));
+    }
+    let namesake = observed
+        .view
+        .members
+        .iter()
+        .find(|member| member.info.name == name);
+    if let Some(member) = namesake.filter(|member| !member.info.peer_urls.contains(peer_url)) {
+        let urls: Vec<_> = member
+            .info
+            .peer_urls
+            .iter()
+            .map(ToString::to_string)
+            .collect();
+        let what = format!(
+            "a member named {name} exists with peer URL {}",
+            urls.join(", ")
+        );
+        let fix = "choose another name, or correct the address in the cluster file";
+        return Err(Refusal::new("name-in-use", what, fix));
+    }
+    Ok(())
+}
+
+fn check_host(
+    request: &MemberAddRequest,
+    spec: &MemberSpec,
+    target: &ObservedTarget,
+    observed: &Observed,
+) -> Result<(), Refusal> {
+    let listed = find(observed, &request.spec.peer_url(spec));
+    let resuming = listed.is_some();
+    check_data_dir(request, target, listed, observed)?;
+    for (port, state) in &target.ports {
+        // systemd keeps restarting a staged service until its member is listed.
+        check_port(spec, *port, state, resuming || is_staged(target))?;
+    }
+    check_manifest(request, target, resuming)?;
+    check_service(request, target)?;
+    check_certificates(request, target, observed)?;
+    check_disk_space(request, target, observed)
+}
+
+fn check_data_dir(
+    request: &MemberAddRequest,
+    target: &ObservedTarget,
+    listed: Option<&MemberView>,
+    observed: &Observed,
+) -> Result<(), Refusal> {
+    let found = match &target.data_dir {
+        DataDirState::Empty => return Ok(()),
+        DataDirState::Member {
+            member_id,
+            cluster_id,
+        } => {
+            let its_own = listed.is_some_and(|member| member.info.id == *member_id);
+            if its_own && *cluster_id == observed.view.cluster_id {
+                return Ok(());
+            }
+            format!("holds the data of member {member_id} of cluster {cluster_id}")
+        }
+        // The learner of an earlier run is still initializing its directory, or is stuck there.
+        partial
+            if (listed.is_some() && target.manifest.is_some() || is_staged(target))
+                && partial.is_member_without_log() =>
+        {
+            return Ok(());
+        }
+        DataDirState::Occupied(names) => format!("is not empty: {}", names.join(", ")),
+    };
+    let directory = request.spec.etcd.data_dir.display();
+    let what = format!("the data directory {directory} of {} {found}", target.name);
+    let fix = "etcd would start with that data instead of joining: move it away first";
+    Err(Refusal::new("data-dir-occupied", what, fix))
+}
+
+fn check_port(
+    spec: &MemberSpec,
+    port: u16,
+    state: &PortState,
+    resuming: bool,
+) -> Result<(), Refusal> {
+    match state {
+        PortState::Free => Ok(()),
+        // The member of an earlier run may be up already.
+        PortState::InUse if resuming => Ok(()),
+        PortState::InUse => {
+            let what = format!("something listens on port {port} of {} already", spec.name);
+            let fix = format!(
+                "stop it: ss -tlnp 'sport = :{port}' on {} names it",
+                spec.name
+            );
+            Err(Refusal::new("port-in-use", what, fix))
+        }
+        PortState::Unreachable(_) if resuming => Ok(()),
+        PortState::Unreachable(why) => {
+            let what = format!("{} ({}) does not answer: {why}", spec.name, spec.address);
+            let fix = "check address, network and firewall; members must reach each other";
+            Err(Refusal::new("host-unreachable", what, fix))
+        }
+    }
+}
+
+fn check_manifest(
+    request: &MemberAddRequest,
+    target: &ObservedTarget,
+    resuming: bool,
+) -> Result<(), Refusal> {
+    let name = &target.name;
+    if let Some(other) = target.other_etcd_manifests.first() {
+        let what = format!("{other} on {name} holds an etcd pod as well");
+        let fix = "the kubelet reads every file there: move it out of the manifest directory";
+        return Err(Refusal::new("manifest-present", what, fix));
+    }
+    if let (Some(service), false) = (&target.service, resuming) {
+        let spec = &request.spec.etcd.service;
+        let unit = target.manifest.as_ref().map(|_| &spec.unit);
+        if is_staged(target) {
+            return Ok(());
+        }
+        // systemd.unit(5): an empty unit file, or a link to /dev/null, masks the unit.
+        if target.manifest.as_deref() == Some("") {
+            let unit = spec.unit.file_name().unwrap_or_default().display();
+            let what = format!("{unit} is masked on {name}");
+            let fix = format!("on {name}: systemctl unmask {unit}");
+            return Err(Refusal::new("manifest-present", what, fix));
+        }
+        let environment = service.environment.as_ref();
+        let found = unit.or(environment.map(|_| &spec.environment_file));
+        let Some(found) = found else { return Ok(()) };
+        let what = format!("{name} has {} although it is not a member", found.display());
+        let fix = "stop that etcd and move the file away first";
+        return Err(Refusal::new("manifest-present", what, fix));
+    }
+    if target.manifest.is_some() && !resuming {
+        let what = format!("{name} has an etcd manifest although it is not a member");
+        let fix = "move etcd.yaml out of the manifest directory first";
+        return Err(Refusal::new("manifest-present", what, fix));
+    }
+    Ok(())
+}
+
+/// Whether an earlier run has written the unit, which happens before the member is listed.
+fn is_staged(target: &ObservedTarget) -> bool {
+    let unit = target
+        .manifest
+        .as_deref()
+        .filter(|_| target.service.is_some());
+    unit.is_some_and(|unit| is_unit_of(unit, &target.name))
+}
+
+/// Checks that the etcd binary and the service's user exist.
+fn check_service(request: &MemberAddRequest, target: &ObservedTarget) -> Result<(), Refusal> {
+    let Some(found) = &target.service else {
+        return Ok(());
+    };
+    let (name, service) = (&target.name, &request.spec.etcd.service);
+    if !found.binary_exists {
+        let what = format!("{name} has no {}", service.binary.display());
+        let fix = format!(
+            "install etcd {} there, or set etcd.service.binary",
+            request.spec.etcd.version
+        );
+        return Err(Refusal::new("program-missing", what, fix));
+    }
+    if found.account.is_none() {
+        let user = &service.user;
+        let what = format!("{name} has no user {user}, who is to run etcd");
+        let fix = format!("on {name}: useradd --system --no-create-home {user}");
+        return Err(Refusal::new("user-unknown", what, fix));
+    }
+    Ok(())
+}
+
+fn check_certificates(
+    request: &MemberAddRequest,
+    target: &ObservedTarget,
+    observed: &Observed,
+) -> Result<(), Refusal> {
+    let mut must_issue = target.ca_file == CaFileState::Missing;
+    if target.ca_file == CaFileState::Foreign {
+        let what = format!(
+            "the CA file on {} is not the CA this cluster trusts",
+            target.name
+        );
+        let fix = "move it away: etcdha puts the right one there";
+        return Err(Refusal::new("certificate-invalid", what, fix));
+    }
+    for (kind, state) in &target.certificates {
+        match state {
+            PairState::Valid => {}
+            PairState::Missing => must_issue = true,
+            PairState::Invalid(_) if request.replace_certificates => must_issue = true,
+            PairState::Invalid(why) => {
+                let what = format!(
+                    "the {kind} certificate of {}: {}",
+                    target.name,
+                    why.join("; ")
+                );
+                let fix = "--replace-certificates reissues it";
+                return Err(Refusal::new("certificate-invalid", what, fix));
+            }
+        }
+    }
+    match &observed.ca {
+        Err(why) if must_issue => {
+            let fix = "name the CA's certificate and key under pki.ca, or put valid certificates in place";
+            Err(Refusal::new("ca-unusable", why.clone(), fix))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn check_disk_space(
+    request: &MemberAddRequest,
+    target: &ObservedTarget,
+    observed: &Observed,
+) -> Result<(), Refusal> {
+    let sizes = observed.view.members.iter();
+    let sizes = sizes.filter_map(|member| Some(member.status.as_ref().ok()?.db_size));
+    let needed = sizes
+        .max()
+        .unwrap_or(0)
+        .saturating_mul(DISK_FACTOR)
+        .saturating_add(WAL_SPACE);
+    // A member that is catching up has already used some of the space.
+    if target.free_bytes >= needed || target.data_dir != DataDirState::Empty {
+        return Ok(());
+    }
+    let what = format!(
+        "{} has {} free at {}, and {} are needed",
+        target.name,
+        bytes(target.free_bytes),
+        request.spec.etcd.data_dir.display(),
+        bytes(needed)
+    );
+    Err(Refusal::new(
+        "disk-space",
+        what,
+        "make room, or put the data directory elsewhere",
+    ))
+}
+
+fn check_final_voter_count(request: &MemberAddRequest, observed: &Observed) -> Result<(), Refusal> {
+    let voters = voters_at_end(request, observed);
+    if voters != 2 || request.allow_two || voters == observed.view.quorum().voters {
+        return Ok(());
+    }
+    let what = "the cluster would have two voting members: both must be up for any write, which \
+                is worse than one";
+    let fix = "add two members at once: etcdha member add NAME NAME (or --allow-two)";
+    Err(Refusal::new("two-voters", what, fix))
+}
+
+/// The number of voters once all members are added.
+pub(super) fn voters_at_end(request: &MemberAddRequest, observed: &Observed) -> usize {
+    let joining = joining_urls(request);
+    let new = joining
+        .iter()
+        .filter(|url| membership(observed, url) != Membership::Voter)
+        .count();
+    observed.view.quorum().voters + new
+}

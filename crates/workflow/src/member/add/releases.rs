@@ -1,0 +1,92 @@
+//! Checks that a joining member's etcd release is compatible with the running ones. Pure.
+
+use etcdha_clients::etcd::ClusterView;
+use etcdha_manifest::{ClusterState, render, render_unit};
+use etcdha_model::{ClusterSpec, EtcdVersion, FORGOTTEN_PROMOTIONS, MemberSpec, Topology};
+
+use super::MemberAddRequest;
+use super::observed::Observed;
+use crate::Refusal;
+use crate::cluster::release_notes::{
+    self, END_DOWNGRADE, forgotten_promotions, pending_downgrade, releases, require_supported,
+};
+use crate::node::files::{pod_config, unit_config};
+
+/// Checks that `member` could join with the release and flags of the cluster file. `member replace`
+/// calls this before it removes the old member.
+///
+/// # Errors
+/// `version-mismatch`, `promotions-forgotten`, `manifest-impossible`.
+pub(crate) fn check_can_join(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    view: &ClusterView,
+) -> Result<(), Refusal> {
+    compatible(spec, view, releases(view).first())?;
+    let alone = vec![(member.etcd_name().to_owned(), spec.peer_url(member))];
+    let state = ClusterState::New;
+    let error = match spec.topology_of(member) {
+        Topology::Stacked => render(&pod_config(spec, member, alone, state))
+            .err()
+            .map(|it| it.to_string()),
+        Topology::External => render_unit(&unit_config(spec, member, alone, state))
+            .err()
+            .map(|it| it.to_string()),
+    };
+    let fix = "correct the cluster file: etcdha config check";
+    error.map_or(Ok(()), |what| {
+        Err(Refusal::new("manifest-impossible", what, fix))
+    })
+}
+
+pub(super) fn check_compatible(
+    request: &MemberAddRequest,
+    observed: &Observed,
+) -> Result<(), Refusal> {
+    compatible(&request.spec, &observed.view, observed.version.as_ref())
+}
+
+/// etcd lets a member join if its minor release is the cluster's or the next one. But if etcd 3.6
+/// joins members whose release forgets promotions, those members can't be upgraded to it.
+fn compatible(
+    spec: &ClusterSpec,
+    view: &ClusterView,
+    lowest: Option<&EtcdVersion>,
+) -> Result<(), Refusal> {
+    require_supported(view)?;
+    if let Some(target) = pending_downgrade(view) {
+        let what = format!("a downgrade to etcd {target} is enabled and not finished");
+        return Err(Refusal::new("version-mismatch", what, END_DOWNGRADE));
+    }
+    let Some(cluster) = lowest else {
+        return Ok(());
+    };
+    let joining = &spec.etcd.version;
+    let (ours, theirs) = (joining.minor(), cluster.minor());
+    if ours != theirs && ours != (theirs.0, theirs.1 + 1) {
+        let what = format!("the cluster runs etcd {cluster}, the cluster file asks for {joining}");
+        let fix = format!("set etcd.version to {cluster} in the cluster file, or --etcd-version");
+        return Err(Refusal::new("version-mismatch", what, fix));
+    }
+    let mut running = releases(view).into_iter();
+    let forgets = running.find(|release| release.has_fault(FORGOTTEN_PROMOTIONS));
+    let Some(forgets) = forgets.filter(|release| joining.minor() > release.minor()) else {
+        return Ok(());
+    };
+    let what = format!(
+        "members run etcd {forgets}, which does not record promotions where etcd {joining} looks for them, \
+         so these members could not be upgraded to it"
+    );
+    let fix = format!(
+        "first {}; or grow with etcd {forgets}: --etcd-version {forgets}",
+        release_notes::remedy()
+    );
+    Err(Refusal::new("promotions-forgotten", what, fix))
+}
+
+/// A plan note, if the promotions will get in the way of a later upgrade.
+pub(super) fn note(request: &MemberAddRequest, observed: &Observed) -> Option<String> {
+    let mut running = releases(&observed.view);
+    running.push(request.spec.etcd.version.clone());
+    forgotten_promotions(&running)
+}

@@ -1,0 +1,298 @@
+//! What the running members will do at their next start, according to their manifests and units.
+//!
+//! Invariant: a configuration that can't be read is unknown, never safe.
+
+use std::path::Path;
+
+use etcdha_clients::etcd::{ClusterView, MemberView};
+use etcdha_host::files::FileError;
+use etcdha_host::parallel_map;
+use etcdha_manifest::bootstrap::{Bootstrap, forces_new_cluster, joining_environment, joining_pod};
+use etcdha_manifest::lint::errors_of_running;
+use etcdha_manifest::pod::StaticPod;
+use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, Topology, counted};
+use etcdha_plan::{FileExpectation, WriteFile};
+
+use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::restore::{
+    EnvironmentFile, EtcdPod, EtcdUnit, FoundEtcd, find_etcd_pod, find_etcd_unit,
+};
+use crate::node::files::local_node;
+use crate::{Refusal, node};
+
+/// The lint rule about `--force-new-cluster`.
+const FORCE_NEW_CLUSTER: &str = "M068";
+
+/// The configuration of a running member.
+#[derive(Clone, Debug)]
+pub struct MemberConfig {
+    /// Its node.
+    pub node: NodeName,
+    /// Its ID.
+    pub id: MemberId,
+    /// Whether its host is reachable from here.
+    pub is_reachable: bool,
+    /// What it does on an empty disk.
+    pub bootstrap: Bootstrap,
+    /// The edit that stops it from bootstrapping a cluster, or why there is none.
+    pub join_edit: Result<WriteFile, String>,
+    /// True for a static pod, which restarts when its file changes. systemd reads an environment
+    /// file at the next start.
+    pub is_pod: bool,
+    /// The errors that `manifest lint` finds.
+    pub errors: Vec<ConfigError>,
+}
+
+/// An error in a member's configuration.
+#[derive(Clone, Debug)]
+pub struct ConfigError {
+    /// The lint rule's ID.
+    pub rule: &'static str,
+    /// The file, and what is wrong there.
+    pub message: String,
+    /// What to do.
+    pub fix: String,
+}
+
+/// Reads the configuration of every member that answers and is in the cluster file.
+pub fn observe(spec: &ClusterSpec, view: &ClusterView, backup_dir: &Path) -> Vec<MemberConfig> {
+    let running = view.members.iter().filter(|it| it.status.is_ok());
+    let declared = running.filter_map(|listed| {
+        let mut nodes = spec.etcd_members();
+        Some((nodes.find(|it| is_listed_as(spec, it, listed))?, listed))
+    });
+    parallel_map(declared, |(member, listed): (&MemberSpec, &MemberView)| {
+        let mut config = MemberConfig::unknown(member, listed.info.id);
+        if node::identity::ensure_running(spec, [member]).is_ok() {
+            config.is_reachable = true;
+            if let Err(why) = config.read(spec, member, backup_dir) {
+                config.bootstrap = Bootstrap::Unknown(why);
+            }
+        }
+        config
+    })
+}
+
+impl MemberConfig {
+    pub(crate) fn unknown(member: &MemberSpec, id: MemberId) -> Self {
+        let node = &member.name;
+        let why = format!("its host can't be reached; run `etcdha member add {node}` there");
+        Self {
+            node: member.name.clone(),
+            id,
+            is_reachable: false,
+            bootstrap: Bootstrap::Unknown(why.clone()),
+            join_edit: Err(why),
+            is_pod: false,
+            errors: Vec::new(),
+        }
+    }
+
+    fn read(
+        &mut self,
+        spec: &ClusterSpec,
+        member: &MemberSpec,
+        backup_dir: &Path,
+    ) -> Result<(), String> {
+        let node = local_node(member);
+        let unreadable = |error: FileError| format!("{error}: {}", error.source);
+        if spec.topology_of(member) == Topology::External {
+            let unit = find_etcd_unit(&node, &spec.etcd.service.unit).map_err(unreadable)?;
+            return self.read_unit(&unit.ok_or("its unit was not found")?);
+        }
+        match find_etcd_pod(&node, backup_dir).map_err(unreadable)? {
+            FoundEtcd::One(pod) if !pod.is_set_aside => self.read_pod(&pod),
+            FoundEtcd::Unreadable(path, why) => return Err(format!("{}: {why}", path.display())),
+            FoundEtcd::Several(paths) => {
+                return Err(format!("{} manifests hold an etcd", paths.len()));
+            }
+            _ => return Err("it has no manifest".to_owned()),
+        }
+        Ok(())
+    }
+
+    pub(crate) fn read_pod(&mut self, pod: &EtcdPod) {
+        self.is_pod = true;
+        self.bootstrap = Bootstrap::of_pod(&pod.text);
+        self.join_edit =
+            joining_pod(&pod.text).map(|new| edit(&pod.path, pod.mode, &pod.text, new));
+        let file = pod.path.display().to_string();
+        let parsed = StaticPod::parse(pod.text.as_bytes()).into_iter();
+        let findings = parsed.flat_map(|parsed| errors_of_running(&file, parsed));
+        let errors = findings.map(|finding| ConfigError {
+            rule: finding.rule.id,
+            message: format!("{file}:{}: {}", finding.location.line, finding.message),
+            fix: finding.fix,
+        });
+        self.errors = errors.collect();
+    }
+
+    fn read_unit(&mut self, unit: &EtcdUnit) -> Result<(), String> {
+        let file = environment_of(unit)?;
+        let (path, environment) = (&file.path, &file.text);
+        self.bootstrap = Bootstrap::of_unit(&unit.text, environment);
+        self.join_edit = joining_unit(unit);
+        if forces_new_cluster(environment) {
+            self.errors.push(ConfigError {
+                rule: FORCE_NEW_CLUSTER,
+                message: format!(
+                    "{}: with ETCD_FORCE_NEW_CLUSTER, each start removes all other members",
+                    path.display()
+                ),
+                fix: "remove ETCD_FORCE_NEW_CLUSTER".to_owned(),
+            });
+        }
+        Ok(())
+    }
+
+    /// The warning for a member that would bootstrap a second cluster.
+    pub(crate) fn bootstrap_warning(&self, voters: usize) -> String {
+        let node = &self.node;
+        let fix = match &self.join_edit {
+            Ok(_) if self.is_pod && voters < 3 => {
+                "add a third member with etcdha member add, which then restarts it".to_owned()
+            }
+            Ok(_) if self.is_pod => format!("etcdha member add {node} (restarts its etcd)"),
+            Ok(_) => format!("etcdha member add {node}"),
+            Err(why) => format!("set --initial-cluster-state=existing by hand, because {why}"),
+        };
+        format!("{node} would bootstrap a second cluster on an empty disk; to prevent that: {fix}")
+    }
+
+    /// The note for a member whose bootstrap behaviour could not be checked.
+    pub(crate) fn unchecked_note(&self) -> Option<String> {
+        let Bootstrap::Unknown(why) = &self.bootstrap else {
+            return None;
+        };
+        Some(format!(
+            "{} was not checked for --initial-cluster-state=existing: {why}",
+            self.node
+        ))
+    }
+}
+
+/// Returns the edit that stops a member's unit from bootstrapping a cluster, or why there is none.
+pub(crate) fn joining_unit(unit: &EtcdUnit) -> Result<WriteFile, String> {
+    let file = environment_of(unit)?;
+    let new = joining_environment(&unit.text, &file.text)?;
+    Ok(edit(&file.path, file.mode, &file.text, new))
+}
+
+fn environment_of(unit: &EtcdUnit) -> Result<&EnvironmentFile, String> {
+    match &unit.environment[..] {
+        [file] => Ok(file),
+        files => Err(format!(
+            "its unit reads {}",
+            counted(files.len(), "environment file")
+        )),
+    }
+}
+
+fn edit(path: &Path, mode: u32, old: &str, contents: String) -> WriteFile {
+    let name = path.file_name().unwrap_or_default().display();
+    WriteFile {
+        what: format!("{name} (state: existing)"),
+        path: path.to_owned(),
+        mode,
+        contents,
+        expect: FileExpectation::of(old.as_bytes()),
+        starts: None,
+    }
+}
+
+/// Refuses a change while a running member has a lint error that is not in `ignored`.
+///
+/// # Errors
+/// `lint-error`.
+pub fn ensure_no_lint_errors(configs: &[MemberConfig], ignored: &[String]) -> Result<(), Refusal> {
+    let errors = configs.iter().flat_map(|config| {
+        let errors = config.errors.iter();
+        errors.map(|error| (&config.node, error))
+    });
+    let errors: Vec<_> = errors
+        .filter(|(_, error)| !ignored.iter().any(|rule| rule == error.rule))
+        .collect();
+    let Some((node, first)) = errors.first() else {
+        return Ok(());
+    };
+    let lines = errors.iter();
+    let lines = lines.map(|(node, error)| format!("{node}: {} [{}]", error.message, error.rule));
+    let fix = format!(
+        "on {node}: {}; or accept it with --ignore-lint {}",
+        first.fix, first.rule
+    );
+    let what = lines.collect::<Vec<_>>().join("\n");
+    Err(Refusal::new("lint-error", what, fix))
+}
+
+/// Returns the problems and the notes for `status`. A single member can't cause a split, and one
+/// that is being removed serves no apiserver.
+pub(crate) fn warnings(
+    spec: &ClusterSpec,
+    view: &ClusterView,
+    configs: &[MemberConfig],
+) -> (Vec<String>, Vec<String>) {
+    let (mut problems, mut notes) = (Vec::new(), Vec::new());
+    let voters = view.voters().count();
+    let has_peers = voters > 1;
+    for config in configs.iter().filter(|config| config.is_reachable) {
+        let errors = config.errors.iter();
+        for error in errors.filter(|error| error.rule == FORCE_NEW_CLUSTER) {
+            let list = if has_peers { &mut problems } else { &mut notes };
+            list.push(format!("{}: {}; {}", config.node, error.message, error.fix));
+        }
+        let is_leaving = spec.leaving_members().any(|it| it.name == config.node);
+        if has_peers && !is_leaving {
+            problems.extend(
+                (config.bootstrap == Bootstrap::Founds).then(|| config.bootstrap_warning(voters)),
+            );
+            notes.extend(config.unchecked_note());
+        }
+    }
+    (problems, notes)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+    use crate::member::remove::tests::{spec_of, view};
+
+    /// kubeadm's first member on m1, with one more flag.
+    pub(crate) fn first_member(id: u64, flag: &str) -> MemberConfig {
+        let text = include_str!("../../../../tests/data/manifests/etcd-kubeadm-1.20.yaml");
+        let name = "    - --name=";
+        let mut config = MemberConfig::unknown(&spec_of(3).members[0], MemberId(id));
+        config.is_reachable = true;
+        config.read_pod(&EtcdPod {
+            path: "/etc/kubernetes/manifests/etcd.yaml".into(),
+            text: text.replace(name, &format!("    - --{flag}\n{name}")),
+            ..EtcdPod::default()
+        });
+        config
+    }
+
+    #[test]
+    fn a_leftover_force_new_cluster_is_refused_unless_ignored() {
+        ensure_no_lint_errors(&[first_member(1, "initial-cluster-state=existing")], &[]).unwrap();
+        let forced = [first_member(1, "force-new-cluster")];
+        let refusal = ensure_no_lint_errors(&forced, &["M069".into()]).unwrap_err();
+        assert!(refusal.fix.contains("force-new-cluster"), "{refusal:?}");
+        assert!(refusal.fix.ends_with("--ignore-lint M068"), "{refusal:?}");
+        ensure_no_lint_errors(&forced, &["M068".into()]).unwrap();
+    }
+
+    #[test]
+    fn status_warns_only_if_there_are_other_members() {
+        let problems = |members: &[(u64, bool)], flag| {
+            warnings(&spec_of(3), &view(members), &[first_member(1, flag)]).0
+        };
+        let three = [(1, true), (2, true), (3, true)];
+        assert_eq!(problems(&three[..1], "force-new-cluster"), [""; 0]);
+        assert_eq!(problems(&three, "initial-cluster-state=existing"), [""; 0]);
+        let found = problems(&three, "force-new-cluster");
+        assert!(found[0].contains("force-new-cluster"), "{found:?}");
+        assert!(found[1].contains("etcdha member add m1"), "{found:?}");
+        let found = problems(&three[..2], "initial-cluster-state=new");
+        assert!(found[0].contains("add a third member"), "{found:?}");
+    }
+}

@@ -1,0 +1,117 @@
+//! Health checks shared by the commands that change members. Pure.
+
+use etcdha_clients::etcd::{Alarm, ClusterView, MemberView, QuorumStatus};
+use etcdha_model::NO_ADDITION_WITH_ONE_DOWN;
+
+use crate::Refusal;
+use crate::cluster::release_notes::{fault_of, require_supported};
+
+/// Checks release, alarms and quorum, and returns the quorum status.
+///
+/// # Errors
+/// `version-mismatch`, `alarm-raised`, `no-quorum`.
+pub(crate) fn require_quorum(view: &ClusterView) -> Result<QuorumStatus, Refusal> {
+    require_supported(view)?;
+    ensure_no_alarm(view)?;
+    let quorum_status = view.quorum_status();
+    match quorum_status.fault_tolerance() {
+        Some(_) => Ok(quorum_status),
+        None => Err(no_quorum(quorum_status)),
+    }
+}
+
+pub(crate) fn no_quorum(quorum_status: QuorumStatus) -> Refusal {
+    let what = format!(
+        "the cluster has no quorum: {} of {} voting members work, {} are needed",
+        quorum_status.healthy,
+        quorum_status.voters,
+        quorum_status.quorum().needed()
+    );
+    let fix = "start the missing members; if their data is lost: etcdha cluster recover";
+    Refusal::new("no-quorum", what, fix)
+}
+
+/// Refuses if an alarm is raised. Every member reports an alarm as its own error, so without this
+/// check it would look like a lost quorum.
+///
+/// # Errors
+/// `alarm-raised`.
+pub(crate) fn ensure_no_alarm(view: &ClusterView) -> Result<(), Refusal> {
+    let Some(Alarm { member, kind }) = view.alarms.first() else {
+        return Ok(());
+    };
+    let listed = view.members.iter().find(|it| it.info.id == *member);
+    let name = listed.map(|it| it.info.display_name());
+    let fix = match (kind.as_str(), &name) {
+        ("NOSPACE", _) => "compact, defragment, then `etcdctl alarm disarm`".to_owned(),
+        (_, Some(name)) => format!(
+            "its data is damaged: stop the etcd on {name}, run `etcdctl alarm disarm`, then etcdha member replace {name}"
+        ),
+        (_, None) => "if that member was replaced already: `etcdctl alarm disarm`; else etcd's log names the damaged one"
+            .to_owned(),
+    };
+    let name = name.unwrap_or_else(|| member.to_string());
+    let what = format!("member {name} has raised the alarm {kind}");
+    Err(Refusal::new("alarm-raised", what, fix))
+}
+
+/// Checks that a member can join: there is no learner, and all voters are healthy. `is_exempt`
+/// selects the members that are themselves joining or leaving.
+///
+/// # Errors
+/// `learner-limit`, `member-unhealthy`.
+pub(crate) fn ensure_can_add_member(
+    view: &ClusterView,
+    is_exempt: impl Fn(&MemberView) -> bool,
+) -> Result<(), Refusal> {
+    for member in view.members.iter().filter(|member| !is_exempt(member)) {
+        let name = member.info.display_name();
+        // A manually added learner that never started is unhealthy too, but this says more.
+        if member.info.is_learner {
+            let what = format!("{name} is a learner already, and etcd allows one at a time");
+            let fix = "finish or remove it first: etcdha member promote, or etcdha member remove";
+            return Err(Refusal::new("learner-limit", what, fix));
+        }
+        if let Some(why) = member.problem() {
+            let rule = fault_of(view, NO_ADDITION_WITH_ONE_DOWN)
+                .unwrap_or_else(|| "a member joins only while all others work".to_owned());
+            let what = format!("{name} is not healthy: {why}\n{rule}");
+            let fix = format!("repair it first, or remove it: etcdha member remove {name}");
+            return Err(Refusal::new("member-unhealthy", what, fix));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_model::MemberId;
+
+    use super::*;
+    use crate::member::remove::tests::view;
+
+    #[test]
+    fn an_alarm_is_not_taken_for_a_lost_quorum() {
+        let mut view = view(&[(1, false), (2, false), (3, false)]);
+        assert_eq!(require_quorum(&view).unwrap_err().id, "no-quorum");
+        view.alarms.push(Alarm {
+            member: MemberId(2),
+            kind: "CORRUPT".into(),
+        });
+        let refusal = require_quorum(&view).unwrap_err();
+        assert_eq!(refusal.id, "alarm-raised");
+        assert!(refusal.fix.ends_with("member replace m2"), "{refusal:?}");
+    }
+
+    #[test]
+    fn only_a_release_that_refuses_an_addition_is_blamed_for_it() {
+        let mut view = view(&[(1, true), (2, true), (3, false)]);
+        let message = |view: &ClusterView| ensure_can_add_member(view, |_| false).unwrap_err().what;
+        assert!(message(&view).contains("etcd 3.5.16 accepts no new member"));
+        for status in view.members.iter_mut().flat_map(|it| &mut it.status) {
+            status.version = "3.5.30".into();
+        }
+        assert!(message(&view).ends_with("only while all others work"));
+        ensure_can_add_member(&view, |member| member.info.name == "m3").unwrap();
+    }
+}

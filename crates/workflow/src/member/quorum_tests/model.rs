@@ -1,0 +1,81 @@
+//! A vote-counting model of a cluster, and the effect of steps on it.
+
+use etcdha_clients::etcd::ClusterView;
+use etcdha_model::NodeName;
+use etcdha_plan::Action;
+
+use crate::member::remove::tests::view;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Member {
+    /// Also its host's number.
+    pub(super) id: u64,
+    pub(super) votes: bool,
+    pub(super) works: bool,
+    /// Whether its node is cordoned.
+    pub(super) is_cordoned: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Cluster(pub(super) Vec<Member>);
+
+fn number(name: &NodeName) -> u64 {
+    name.as_str()[1..].parse().unwrap()
+}
+
+impl Cluster {
+    pub(super) fn voters(&self) -> usize {
+        self.0.iter().filter(|it| it.votes).count()
+    }
+
+    /// How many more members may fail with a majority left, or `None` if there is no majority.
+    pub(super) fn tolerates(&self) -> Option<usize> {
+        let working = self.0.iter().filter(|it| it.votes && it.works).count();
+        (0..working).rfind(|failed| (working - failed) * 2 > self.voters())
+    }
+
+    /// The cluster after every cordoned node has been shut down.
+    pub(super) fn after_maintenance(&self) -> Self {
+        let off = |member: &Member| Member {
+            works: member.works && !member.is_cordoned,
+            ..*member
+        };
+        Self(self.0.iter().map(off).collect())
+    }
+
+    pub(super) fn view(&self) -> ClusterView {
+        let members: Vec<_> = self.0.iter().map(|it| (it.id, it.works)).collect();
+        let mut view = view(&members);
+        for (listed, member) in view.members.iter_mut().zip(&self.0) {
+            listed.info.is_learner = !member.votes;
+        }
+        view.has_quorum = self.tolerates().is_some();
+        view
+    }
+
+    fn member(&mut self, id: u64) -> &mut Member {
+        self.0.iter_mut().find(|it| it.id == id).unwrap()
+    }
+
+    pub(super) fn apply(&mut self, action: &Action) {
+        match action {
+            Action::AddLearner(add) if !add.listed => self.0.push(Member {
+                id: number(&add.member.name),
+                votes: false,
+                works: false,
+                is_cordoned: false,
+            }),
+            Action::WaitCaughtUp(wait) => self.member(number(&wait.member.name)).works = true,
+            Action::Promote(promote) => self.member(number(&promote.member.name)).votes = true,
+            Action::RemoveMember(remove) => self.0.retain(|it| it.id != remove.id.0),
+            Action::RetireMember(retire) => assert!(self.0.iter().all(|it| it.id != retire.id.0)),
+            Action::RestartMember(restart) => self.member(restart.id.0).works = false,
+            Action::WaitPublished(wait) => self.member(wait.id.0).works = true,
+            Action::MoveLeader(lead) => {
+                let next = self.member(lead.to.unwrap().0);
+                assert!(next.votes && next.works, "{next:?} is to lead");
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! The real planners, with host facts that cause no other refusals. A refusal yields `None`.
+
+use etcdha_clients::apiserver::NodeState;
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
+use etcdha_plan::Plan;
+
+use super::HOSTS;
+use super::model::Cluster;
+use crate::member;
+use crate::member::add::tests::facts;
+use crate::member::kubernetes_view::KubernetesView;
+use crate::member::pending_removals::PendingRemovals;
+use crate::member::roles::PromoteOptions;
+
+pub(super) struct Planners {
+    pub(super) spec: ClusterSpec,
+    add: (member::add::MemberAddRequest, member::add::Observed),
+    remove: member::remove::MemberRemoveRequest,
+    update: (
+        member::update::MemberUpdateRequest,
+        member::update::Observed,
+    ),
+}
+
+impl Planners {
+    pub(super) fn new() -> Self {
+        let spec = member::remove::tests::spec_of(HOSTS);
+        let mut add = facts::request();
+        let mut remove = member::remove::tests::request("m1");
+        let mut update = member::update::tests::request("10.0.0.12");
+        let mut moving = member::update::tests::observed(&update, &[], &["10.0.0.12"]);
+        moving.certificates.clear();
+        (add.spec, remove.spec, update.spec) = (spec.clone(), spec.clone(), spec.clone());
+        let joining = facts::observed(&add);
+        Self {
+            spec,
+            add: (add, joining),
+            remove,
+            update: (update, moving),
+        }
+    }
+
+    pub(super) fn node(&self, id: u64) -> &MemberSpec {
+        &self.spec.members[usize::try_from(id - 1).unwrap()]
+    }
+
+    pub(super) fn name(&self, id: u64) -> NodeName {
+        self.node(id).name.clone()
+    }
+
+    fn kubernetes(&self, cluster: &Cluster) -> KubernetesView {
+        let cordoned = cluster.0.iter().filter(|member| member.is_cordoned);
+        let nodes = cordoned.map(|member| (self.name(member.id), NodeState::Cordoned));
+        KubernetesView {
+            nodes: nodes.collect(),
+            ..KubernetesView::default()
+        }
+    }
+
+    pub(super) fn add(&self, cluster: &Cluster, names: &[NodeName]) -> Option<Plan> {
+        let (mut request, mut observed) = self.add.clone();
+        (request.names, request.allow_two) = (names.to_vec(), true);
+        let host = |name: &NodeName| {
+            let mut host = facts::host(&request, name.as_str());
+            facts::prepare(&mut host, None);
+            host
+        };
+        (observed.view, observed.targets) = (cluster.view(), names.iter().map(host).collect());
+        member::add::plan(&request, &observed).ok()
+    }
+
+    pub(super) fn promote(&self, cluster: &Cluster, who: u64) -> Option<Plan> {
+        let options = PromoteOptions {
+            max_lag: 1000,
+            wait_seconds: 600,
+            allow_two: true,
+        };
+        member::roles::promote(
+            &self.spec,
+            &cluster.view(),
+            self.name(who).as_str(),
+            options,
+        )
+        .ok()
+    }
+
+    pub(super) fn move_leader(&self, cluster: &Cluster, who: u64) -> Option<Plan> {
+        let who = self.name(who);
+        member::roles::move_leader(&self.spec, &cluster.view(), Some(who.as_str()), &[]).ok()
+    }
+
+    pub(super) fn remove(&self, cluster: &Cluster, who: &str, allow_risk: bool) -> Option<Plan> {
+        let mut request = self.remove.clone();
+        (request.who, request.allow_quorum_risk) = (who.to_owned(), allow_risk);
+        let view = cluster.view();
+        let listed = member::roles::listed(&self.spec, &view, who)?.clone();
+        let observed = member::remove::Observed {
+            node: Some(self.node(listed.info.id.0).clone()),
+            host: member::remove::tests::found(listed.info.id.0, view.cluster_id.0),
+            listed: Some(listed),
+            earlier: PendingRemovals::default(),
+            holds_ca_key: false,
+            kubernetes: self.kubernetes(cluster),
+            apiservers: None,
+            view,
+        };
+        member::remove::plan(&request, &observed).ok()
+    }
+
+    pub(super) fn update(&self, cluster: &Cluster, who: u64, allow_risk: bool) -> Option<Plan> {
+        let (mut request, mut observed) = self.update.clone();
+        (request.name, request.allow_quorum_risk) = (self.name(who), allow_risk);
+        (observed.view, observed.kubernetes) = (cluster.view(), self.kubernetes(cluster));
+        let listed = member::roles::listed(&self.spec, &observed.view, request.name.as_str());
+        observed.listed = listed.cloned();
+        let mut moved = self.node(who).clone();
+        moved.address = "10.0.0.22".parse().unwrap();
+        member::update::plan(&request, &moved, &observed).ok()
+    }
+}

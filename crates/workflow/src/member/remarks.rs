@@ -1,0 +1,136 @@
+//! Adds to `status` what etcd doesn't know about its members: which are leaving or undeclared, and
+//! the state of their Nodes. Pure.
+
+use etcdha_clients::apiserver::NodeState;
+use etcdha_clients::etcd::{ClusterView, MemberView};
+use etcdha_model::{ClusterSpec, MemberId, Role};
+
+use super::kubernetes_view::KubernetesView;
+use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::status::ClusterStatus;
+
+/// What is unusual about a member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Remark {
+    /// Its removal has begun, or the cluster file says that it should leave.
+    Leaving,
+    /// A learner that the cluster file does not name.
+    UnknownLearner,
+    /// A voter whose host is not in the cluster file, or has no Node any more.
+    NoHost,
+}
+
+impl Remark {
+    /// The name in both text and machine-readable output.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Leaving => "leaving",
+            Self::UnknownLearner => "unknown-learner",
+            Self::NoHost => "no-host",
+        }
+    }
+
+    fn of(
+        spec: &ClusterSpec,
+        member: &MemberView,
+        node: Option<NodeState>,
+        leaving: &[MemberId],
+    ) -> Option<Self> {
+        let host = spec
+            .members
+            .iter()
+            .find(|host| is_listed_as(spec, host, member));
+        match (host, member.info.is_learner) {
+            _ if leaving.contains(&member.info.id) => Some(Self::Leaving),
+            (Some(host), _) if spec.is_leaving(host) || !host.roles.contains(&Role::Etcd) => {
+                Some(Self::Leaving)
+            }
+            (None, true) => Some(Self::UnknownLearner),
+            (None, false) => Some(Self::NoHost),
+            // A member may join before its kubelet does.
+            _ => (node == Some(NodeState::Missing) && !member.is_healthy()).then_some(Self::NoHost),
+        }
+    }
+
+    fn note(self, name: &str) -> String {
+        let what = match self {
+            Self::Leaving => "is on its way out; to finish that",
+            Self::UnknownLearner => "is an unknown learner; if nobody is adding it",
+            Self::NoHost => "votes and has no known host; if the host is gone for good",
+        };
+        format!("{name} {what}: etcdha member remove {name}")
+    }
+}
+
+/// Adds remarks and Node states to `status`, which must have been built from `view`.
+pub(crate) fn remark(
+    status: &mut ClusterStatus,
+    spec: &ClusterSpec,
+    view: &ClusterView,
+    kubernetes: &KubernetesView,
+    leaving: &[MemberId],
+) {
+    for (row, member) in status.members.iter_mut().zip(&view.members) {
+        row.node = kubernetes.node_of(spec, member);
+        row.remark = Remark::of(spec, member, row.node, leaving);
+        status
+            .notes
+            .extend(row.remark.map(|remark| remark.note(&row.name)));
+        if let Some(node) = row.node.filter(|node| *node != NodeState::Ready) {
+            status
+                .notes
+                .push(format!("the Node of {} is {}", row.name, node.as_str()));
+        }
+    }
+    status.notes.extend(
+        kubernetes
+            .query_error
+            .iter()
+            .map(|why| format!("Nodes were not checked: {why}")),
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::cluster::status::cluster_status;
+    use crate::member::pending_removals::PendingRemovals;
+    use crate::member::remove::tests::{FILE, view};
+
+    #[test]
+    fn leaving_and_unknown_members_are_marked() {
+        let spec = ClusterSpec::parse(FILE).unwrap().spec;
+        let mut view = view(&[(1, true), (2, true), (3, false), (4, true), (5, true)]);
+        view.members[4].info.is_learner = true;
+        let nodes = [("m1", NodeState::Cordoned), ("m3", NodeState::Missing)];
+        let kubernetes = KubernetesView {
+            nodes: nodes
+                .map(|(name, state)| (name.parse().unwrap(), state))
+                .to_vec(),
+            ..KubernetesView::default()
+        };
+        let mut status = cluster_status(
+            Some(&spec),
+            &view,
+            &BTreeMap::new(),
+            &PendingRemovals::default(),
+        );
+        remark(&mut status, &spec, &view, &kubernetes, &[MemberId(2)]);
+        let marks: Vec<_> = status
+            .members
+            .iter()
+            .map(|row| row.remark.map_or("", Remark::as_str))
+            .collect();
+        assert_eq!(
+            marks,
+            ["", "leaving", "no-host", "no-host", "unknown-learner"]
+        );
+        assert!(
+            status
+                .notes
+                .contains(&"the Node of m1 is Cordoned".to_owned())
+        );
+    }
+}

@@ -1,0 +1,303 @@
+//! Collects the facts for `member remove`: the cluster, the member's host and the apiservers that
+//! use it. Read-only.
+
+use std::path::PathBuf;
+
+use etcdha_clients::etcd::{ClusterAccess, ClusterView, MemberView};
+use etcdha_host::files::FileError;
+use etcdha_host::stat;
+use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, MemberId, MemberSpec, Role};
+use etcdha_plan::{FileExpectation, Supervisor};
+
+use super::MemberRemoveRequest;
+use crate::ObserveError;
+use crate::Refusal;
+use crate::apiserver;
+use crate::apiserver::nodes::{FoundManifest, apiservers_using};
+use crate::apiserver::repoint::{
+    EtcdTlsFiles, RepointRequest, ServerSelection, Serving, unverified_first,
+};
+use crate::certs::signer::ca_key_holder;
+use crate::cluster::second_cluster;
+use crate::member;
+use crate::member::files::MemberFiles;
+use crate::member::kubernetes_view::KubernetesView;
+use crate::member::pending_removals::PendingRemovals;
+use crate::node;
+use crate::node::files::local_node;
+
+/// The facts, with the cluster access needed to apply the plan.
+#[derive(Debug)]
+pub struct RemoveObservation {
+    /// The facts.
+    pub observed: Observed,
+    /// Access for the rest of the run: the members that respond and stay.
+    pub access: ClusterAccess,
+}
+
+/// The input of the `member remove` planner.
+#[derive(Clone, Debug)]
+pub struct Observed {
+    /// The cluster.
+    pub view: ClusterView,
+    /// Its entry in the member list; `None` if it is not, or no longer, a member.
+    pub listed: Option<MemberView>,
+    /// Its node in the cluster file.
+    pub node: Option<MemberSpec>,
+    /// Its host.
+    pub host: Host,
+    /// What receipts say about earlier removals and restores.
+    pub earlier: PendingRemovals,
+    /// Whether that host holds the CA's key, according to the cluster file.
+    pub holds_ca_key: bool,
+    /// What Kubernetes knows.
+    pub kubernetes: KubernetesView,
+    /// The apiservers that use the member, and the request to repoint them.
+    pub apiservers: Option<(RepointRequest, apiserver::repoint::Observed)>,
+}
+
+/// The host of a member.
+#[derive(Clone, Debug)]
+pub enum Host {
+    /// The cluster file does not name it.
+    Unknown,
+    /// It can't be reached, for this reason.
+    Unreachable(String),
+    /// It was reached.
+    Found(ObservedHost),
+}
+
+/// The member's files on its host.
+#[derive(Clone, Debug)]
+pub struct ObservedHost {
+    /// The static pod or unit that runs it.
+    pub supervisor: Supervisor,
+    /// The unit that the operator has to stop.
+    pub unmanaged_unit: Option<String>,
+    /// Its data directory, with links resolved.
+    pub data_dir: PathBuf,
+    /// Its separate WAL directory, if it has one.
+    pub wal_dir: Option<PathBuf>,
+    /// The member and the cluster that the data belongs to.
+    pub data_identity: Option<(MemberId, ClusterId)>,
+    /// Whether there is data, even if it is too damaged to identify.
+    pub has_data: bool,
+}
+
+/// Collects all facts that `member remove` needs.
+///
+/// # Errors
+/// No member responds, or files can't be read.
+pub async fn observe(
+    request: &MemberRemoveRequest,
+    access: &ClusterAccess,
+) -> Result<RemoveObservation, ObserveError> {
+    let earlier = PendingRemovals::read(&request.spec, &request.receipts);
+    let view = second_cluster::observe(&request.spec, access, &earlier).await?;
+    let (node, listed) = find(request, &view);
+    let host = match &node {
+        None => Host::Unknown,
+        Some(member) => host(request, member)?,
+    };
+    let listed = listed.or_else(|| find_by_data(&view, &host));
+    let staying = view.live_endpoints().into_iter().filter(|url| {
+        let mut leaving = listed.iter().flat_map(|member| &member.info.client_urls);
+        !leaving.any(|own| own == url)
+    });
+    let access = access.with_endpoints(staying.collect());
+    let mut observed = Observed {
+        kubernetes: KubernetesView::observe(
+            &request.spec,
+            request.kubeconfig.as_deref(),
+            access.timeout,
+        )
+        .await,
+        apiservers: None,
+        holds_ca_key: ca_key_holder(&request.spec).is_some_and(|it| node.as_ref() == Some(it)),
+        earlier,
+        listed,
+        node,
+        host,
+        view,
+    };
+    if !request.keep_apiservers && !access.endpoints.is_empty() {
+        observed.apiservers = apiservers(request, &observed, &access).await?;
+    }
+    Ok(RemoveObservation { observed, access })
+}
+
+/// Finds the requested member in the cluster file and in the member list.
+fn find(
+    request: &MemberRemoveRequest,
+    view: &ClusterView,
+) -> (Option<MemberSpec>, Option<MemberView>) {
+    let (spec, who) = (&request.spec, request.who.as_str());
+    let listed = member::roles::listed(spec, view, who).cloned();
+    let is_its_node = |node: &&MemberSpec| {
+        let url = spec.peer_url(node);
+        let mut listed = listed.iter();
+        node.name.as_str() == who || listed.any(|member| member.info.peer_urls.contains(&url))
+    };
+    // Search all nodes: the cluster file may already have dropped its etcd role.
+    let node = spec.members.iter().find(is_its_node).cloned();
+    (node, listed)
+}
+
+/// Finds a member by the ID in its data. It may be listed under a different address than in the
+/// cluster file, such as a DNS name, and must not be mistaken for one that has left.
+pub(super) fn find_by_data(view: &ClusterView, host: &Host) -> Option<MemberView> {
+    let Host::Found(host) = host else { return None };
+    let (id, _) = host
+        .data_identity
+        .filter(|(_, cluster)| *cluster == view.cluster_id)?;
+    let mut members = view.members.iter();
+    members.find(|member| member.info.id == id).cloned()
+}
+
+fn host(request: &MemberRemoveRequest, member: &MemberSpec) -> Result<Host, FileError> {
+    let spec = &request.spec;
+    if let Err(refusal) = node::identity::ensure_running(spec, [member]) {
+        return Ok(Host::Unreachable(refusal.what));
+    }
+    let files = match MemberFiles::locate(spec, member, &request.backup_dir)? {
+        Ok(files) => files,
+        Err(why) => return Ok(Host::Unreachable(why)),
+    };
+    let pod = files.pod.filter(|pod| !pod.is_set_aside);
+    let (supervisor, unmanaged_unit) = match (pod, files.unit) {
+        (Some(pod), _) => {
+            let expect = FileExpectation::of(pod.text.as_bytes());
+            let path = pod.path;
+            (Supervisor::Manifest { path, expect }, None)
+        }
+        (None, Some((name, true))) => (Supervisor::Unit { name }, None),
+        (None, unit) => (Supervisor::Nothing, unit.map(|(name, _)| name)),
+    };
+    Ok(Host::Found(ObservedHost {
+        supervisor,
+        unmanaged_unit,
+        has_data: stat::exists(&local_node(member).local(&files.data_dir.join("member"))),
+        data_dir: files.data_dir,
+        wal_dir: files.wal_dir,
+        data_identity: files.data_identity,
+    }))
+}
+
+/// The cluster file as it will be: the member's node stays, without the etcd role.
+fn without(spec: &ClusterSpec, leaving: Option<&MemberSpec>) -> ClusterSpec {
+    let mut spec = spec.clone();
+    let members = spec.members.iter_mut();
+    for member in members.filter(|member| leaving.is_some_and(|it| it.name == member.name)) {
+        member.roles.remove(&Role::Etcd);
+    }
+    spec
+}
+
+/// Observes the apiservers that use the member. Returns `None` if there are none.
+async fn apiservers(
+    request: &MemberRemoveRequest,
+    observed: &Observed,
+    access: &ClusterAccess,
+) -> Result<Option<(RepointRequest, apiserver::repoint::Observed)>, ObserveError> {
+    let names = apiservers_using(&request.spec, &observed.client_urls(&request.spec))?;
+    let names = unverified_first(&request.spec, &request.receipts, "member remove", names);
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let repoint = RepointRequest {
+        spec: without(&request.spec, observed.node.as_ref()),
+        names,
+        selection: ServerSelection::of(request.spec.topology),
+        files: EtcdTlsFiles::default(),
+        joining: Vec::new(),
+        moved: None,
+        migrate: false,
+        wait_seconds: request.wait_seconds,
+        kubeconfig: request.kubeconfig.clone(),
+        receipts: request.receipts.clone(),
+        backup_dir: request.backup_dir.clone(),
+    };
+    let mut facts = apiserver::repoint::observe(&repoint, access).await?;
+    adjust_for_second_cluster(request, observed, &mut facts)?;
+    Ok(Some((repoint, facts)))
+}
+
+/// Corrects the apiserver facts for a second cluster. An apiserver that uses only present or former
+/// hosts of this cluster counts as serving it, whatever responds there now. One that uses a second
+/// cluster does not count as ready.
+fn adjust_for_second_cluster(
+    request: &MemberRemoveRequest,
+    observed: &Observed,
+    facts: &mut apiserver::repoint::Observed,
+) -> Result<(), FileError> {
+    let (spec, view) = (&request.spec, &observed.view);
+    let mut gone: Vec<_> = view
+        .others
+        .iter()
+        .flat_map(|it| it.endpoints.clone())
+        .collect();
+    if !gone.is_empty() {
+        let on_second_cluster = apiservers_using(spec, &gone)?;
+        facts
+            .others
+            .retain(|other| !on_second_cluster.contains(&other.name));
+        for node in facts
+            .nodes
+            .iter_mut()
+            .filter(|it| on_second_cluster.contains(&it.name))
+        {
+            node.ready = Err("it uses a second cluster".to_owned());
+        }
+    }
+    let former = observed
+        .earlier
+        .uncleaned
+        .iter()
+        .filter_map(|name| spec.member(name));
+    gone.extend(former.map(|node| spec.client_url(node)));
+    let listed = view.members.iter().flat_map(|it| &it.info.client_urls);
+    let ours: Vec<_> = listed.chain(&gone).collect();
+    for node in &mut facts.nodes {
+        if let FoundManifest::One(manifest) = &node.manifest
+            && manifest
+                .settings
+                .etcd
+                .dial
+                .iter()
+                .all(|url| ours.contains(&url))
+        {
+            node.serving = Serving::MemberOf(view.cluster_id);
+        }
+    }
+    Ok(())
+}
+
+impl Observed {
+    /// The client URLs under which the member may be used.
+    pub(super) fn client_urls(&self, spec: &ClusterSpec) -> Vec<ClientUrl> {
+        let declared = self.node.iter().map(|node| spec.client_url(node));
+        let listed = self
+            .listed
+            .iter()
+            .flat_map(|it| it.info.client_urls.clone());
+        declared.chain(listed).collect()
+    }
+
+    /// Whether its host serves a second cluster.
+    pub(super) fn serves_second_cluster(&self, spec: &ClusterSpec) -> bool {
+        let mut others = self.view.others.iter().flat_map(|it| &it.endpoints);
+        let urls = self.client_urls(spec);
+        others.any(|url| urls.contains(url))
+    }
+
+    /// Plans the repointing of the apiservers, as `apiserver repoint` does.
+    ///
+    /// # Errors
+    /// A [`Refusal`] of `apiserver repoint`.
+    pub(super) fn plan_repoint(&self) -> Result<Option<etcdha_plan::Plan>, Refusal> {
+        let apiservers = self.apiservers.as_ref();
+        apiservers
+            .map(|(request, facts)| apiserver::repoint::plan(request, facts))
+            .transpose()
+    }
+}

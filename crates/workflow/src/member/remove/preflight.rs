@@ -1,0 +1,173 @@
+//! The preflight checks of `member remove`.
+
+use etcdha_clients::etcd::{MembershipChange, QuorumRisk, QuorumStatus};
+
+use super::MemberRemoveRequest;
+use super::observe::{Host, Observed, find_by_data};
+use crate::Refusal;
+use crate::member::health::{no_quorum, require_quorum};
+
+/// Every refusal of this command besides those of `apiserver repoint`; `docs/refusals.md` explains
+/// each.
+#[cfg(test)]
+pub(crate) const REFUSALS: [&str; 8] = [
+    "unknown-member",
+    "alarm-raised",
+    "no-quorum",
+    "last-member",
+    "quorum-at-risk",
+    "node-about-to-fail",
+    "two-clusters",
+    "member-differs",
+];
+
+/// The member's name for messages.
+pub fn name_of(request: &MemberRemoveRequest, observed: &Observed) -> String {
+    match (&observed.node, &observed.listed) {
+        (Some(node), _) => node.name.to_string(),
+        (None, Some(listed)) => listed.info.display_name(),
+        (None, None) => request.who.clone(),
+    }
+}
+
+pub(super) fn check(request: &MemberRemoveRequest, observed: &Observed) -> Result<(), Refusal> {
+    check_member_known(request, observed)?;
+    check_cluster_identity(request, observed)?;
+    check_member_identity(request, observed)?;
+    // Require a quorum even if only the host is left to clean up: a partitioned member may not know
+    // of one that has joined since.
+    let before = require_quorum(&observed.view)?;
+    let after = quorum_status_after(observed);
+    let name = name_of(request, observed);
+    let Some(listed) = &observed.listed else {
+        return Ok(());
+    };
+    let at_risk_members = observed.kubernetes.at_risk(&request.spec, &observed.view);
+    match observed
+        .view
+        .check_change(MembershipChange::Leave, listed, &at_risk_members)
+    {
+        Ok(()) => Ok(()),
+        Err(QuorumRisk::NoQuorum) => Err(no_quorum(before)),
+        Err(QuorumRisk::LastMember) => {
+            let what = format!("{name} is the only voting member: its data is the cluster");
+            let fix = "save it first (etcdha snapshot save), then remove the whole cluster by hand";
+            Err(Refusal::new("last-member", what, fix))
+        }
+        Err(QuorumRisk::NoFaultTolerance | QuorumRisk::MembersAtRisk)
+            if request.allow_quorum_risk =>
+        {
+            Ok(())
+        }
+        Err(QuorumRisk::MembersAtRisk) => Err(observed.kubernetes.at_risk_refusal(&name)),
+        Err(risk) => Err(at_risk(&name, after, risk)),
+    }
+}
+
+/// The quorum status after the removal.
+pub(super) fn quorum_status_after(observed: &Observed) -> QuorumStatus {
+    let before = observed.view.quorum_status();
+    match &observed.listed {
+        Some(member) if !member.info.is_learner => before.without(member.is_healthy()),
+        _ => before,
+    }
+}
+
+fn check_member_known(request: &MemberRemoveRequest, observed: &Observed) -> Result<(), Refusal> {
+    if observed.node.is_some() || observed.listed.is_some() {
+        return Ok(());
+    }
+    let members = observed.view.members.iter();
+    let names: Vec<_> = members.map(|member| member.info.display_name()).collect();
+    let what = format!(
+        "{} is neither a member nor in the cluster file",
+        request.who
+    );
+    let fix = format!("name one of {}", names.join(", "));
+    Err(Refusal::new("unknown-member", what, fix))
+}
+
+/// Checks that the host does not run an unrelated cluster, which would be stopped.
+fn check_cluster_identity(
+    request: &MemberRemoveRequest,
+    observed: &Observed,
+) -> Result<(), Refusal> {
+    let Host::Found(host) = &observed.host else {
+        return Ok(());
+    };
+    let running = observed.view.cluster_id;
+    // The address is that of a member that is down, or a receipt says that the host was ours.
+    let is_ours = match (&observed.listed, &observed.node) {
+        (Some(listed), _) => listed.status.is_err(),
+        (None, Some(node)) => observed.earlier.uncleaned.contains(&node.name),
+        (None, None) => false,
+    };
+    let is_protected = |cluster| !is_ours || observed.earlier.restored == Some(cluster);
+    match host.data_identity {
+        Some((_, cluster)) if cluster != running && is_protected(cluster) => {
+            let name = name_of(request, observed);
+            let what =
+                format!("{name} holds data of cluster {cluster}, and cluster {running} answers");
+            let fix = "correct the address in the cluster file; where that data is only left over, move it away";
+            Err(Refusal::new("two-clusters", what, fix))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that address, name and data identify the same member. Otherwise the wrong running member
+/// could be stopped.
+fn check_member_identity(
+    request: &MemberRemoveRequest,
+    observed: &Observed,
+) -> Result<(), Refusal> {
+    let Some(node) = &observed.node else {
+        return Ok(());
+    };
+    let by_data = find_by_data(&observed.view, &observed.host);
+    let mut members = observed.view.members.iter();
+    let by_name = members.find(|member| member.info.name == node.etcd_name());
+    let other = match &observed.listed {
+        Some(listed) => by_data.filter(|member| member.info.id != listed.info.id),
+        None => by_name.cloned(),
+    };
+    let Some(other) = other else { return Ok(()) };
+    let urls: Vec<_> = other
+        .info
+        .peer_urls
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    let what = format!(
+        "{} of the cluster file has {}; its name or its data is that of member {} at {}",
+        node.name,
+        request.spec.peer_url(node),
+        other.info.id,
+        urls.join(", ")
+    );
+    let fix = format!(
+        "correct the address in the cluster file, or name the member by its id: etcdha member remove {}",
+        other.info.id
+    );
+    Err(Refusal::new("member-differs", what, fix))
+}
+
+fn at_risk(name: &str, after: QuorumStatus, risk: QuorumRisk) -> Refusal {
+    let left = format!(
+        "without {name}, {} of {} voting members work and {} are needed",
+        after.healthy,
+        after.voters,
+        after.quorum().needed()
+    );
+    let (what, fix) = match risk {
+        QuorumRisk::LosesQuorum => (
+            format!("{left}: all writes would end"),
+            "bring back the members that do not work, or remove one of them first",
+        ),
+        _ => (
+            format!("{left}: the next failure would end all writes"),
+            "add another member first (etcdha member add), or --allow-quorum-risk",
+        ),
+    };
+    Refusal::new("quorum-at-risk", what, fix)
+}

@@ -1,0 +1,286 @@
+//! Tests of the plans and refusals of `member remove`, from constructed facts.
+
+use std::time::Duration;
+
+use etcdha_clients::apiserver::NodeState;
+use etcdha_clients::etcd::{ClusterView, MemberInfo, MemberStatus, MemberView};
+use etcdha_model::{ClusterId, MemberId, Revision};
+use etcdha_plan::{FileExpectation, Supervisor};
+
+use super::*;
+use crate::cluster::second_cluster::tests::other;
+use crate::member::kubernetes_view::KubernetesView;
+use crate::member::pending_removals::PendingRemovals;
+
+pub(crate) const FILE: &str = "\
+apiVersion: etcdha.dev/v1alpha1
+kind: Cluster
+name: prod
+etcd: {version: 3.5.16}
+members:
+- {name: m1, address: 10.0.0.11, root: /m1}
+- {name: m2, address: 10.0.0.12, root: /m2}
+- {name: m3, address: 10.0.0.13, root: /m3}
+";
+
+/// A cluster file with this many hosts, at the addresses that [`view`] gives them.
+pub(crate) fn spec_of(hosts: u64) -> ClusterSpec {
+    let line = |id| format!("- {{name: m{id}, address: 10.0.0.1{id}, root: /m{id}}}\n");
+    let more: String = (4..=hosts).map(line).collect();
+    ClusterSpec::parse(&format!("{FILE}{more}")).unwrap().spec
+}
+
+pub(crate) fn request(who: &str) -> MemberRemoveRequest {
+    MemberRemoveRequest {
+        spec: ClusterSpec::parse(FILE).unwrap().spec,
+        who: who.into(),
+        rejoins: false,
+        keep_apiservers: false,
+        allow_quorum_risk: false,
+        wait_seconds: 180,
+        kubeconfig: None,
+        receipts: "/state/receipts".into(),
+        backup_dir: "/state/backups".into(),
+    }
+}
+
+/// A cluster of members given as ID and health. The first healthy one is the leader.
+pub(crate) fn view(members: &[(u64, bool)]) -> ClusterView {
+    let leader = members.iter().find(|(_, works)| *works);
+    let leader = leader.map(|(id, _)| MemberId(*id));
+    let member = |(id, works): &(u64, bool)| MemberView {
+        info: MemberInfo {
+            id: MemberId(*id),
+            name: format!("m{id}"),
+            peer_urls: vec![format!("https://10.0.0.1{id}:2380").parse().unwrap()],
+            client_urls: vec![format!("https://10.0.0.1{id}:2379").parse().unwrap()],
+            is_learner: false,
+        },
+        status: if *works {
+            Ok(MemberStatus {
+                cluster_id: ClusterId(7),
+                member_id: MemberId(*id),
+                version: "3.5.16".into(),
+                db_size: 1,
+                db_in_use: 1,
+                leader,
+                is_learner: false,
+                raft_index: 100 + id,
+                applied_index: 100,
+                raft_term: 2,
+                revision: Revision(5),
+                errors: vec![],
+                downgrade: None,
+            })
+        } else {
+            Err("refused".into())
+        },
+        read: if *works {
+            Ok(Duration::ZERO)
+        } else {
+            Err("refused".into())
+        },
+        seen_at: None,
+    };
+    ClusterView {
+        cluster_id: ClusterId(7),
+        members: members.iter().map(member).collect(),
+        alarms: vec![],
+        has_quorum: members.iter().filter(|(_, works)| *works).count() * 2 > members.len(),
+        others: vec![],
+    }
+}
+
+fn observed(request: &MemberRemoveRequest, members: &[(u64, bool)], host: Host) -> Observed {
+    let view = view(members);
+    let mut nodes = request.spec.etcd_members();
+    let mut listed = view.members.iter();
+    Observed {
+        node: nodes.find(|it| it.name.as_str() == request.who).cloned(),
+        listed: listed.find(|it| it.info.name == request.who).cloned(),
+        host,
+        earlier: PendingRemovals::default(),
+        holds_ca_key: false,
+        kubernetes: KubernetesView::default(),
+        apiservers: None,
+        view,
+    }
+}
+
+pub(crate) fn found(id: u64, cluster: u64) -> Host {
+    Host::Found(ObservedHost {
+        supervisor: Supervisor::Manifest {
+            path: "/etc/kubernetes/manifests/etcd.yaml".into(),
+            expect: FileExpectation::of(b"text"),
+        },
+        unmanaged_unit: None,
+        data_dir: "/var/lib/etcd".into(),
+        wal_dir: None,
+        data_identity: Some((MemberId(id), ClusterId(cluster))),
+        has_data: true,
+    })
+}
+
+fn render(request: &MemberRemoveRequest, observed: &Observed) -> String {
+    match plan(request, observed) {
+        Ok(plan) => {
+            let line = |step: &etcdha_plan::Step| {
+                let voters = step.voters.unwrap();
+                let (on, action) = (&step.on, &step.action);
+                format!("{on}: {action} [{}/{}]", voters.voters, voters.tolerates)
+            };
+            let steps: Vec<_> = plan.steps.iter().map(line).collect();
+            format!("{}\n{}", steps.join("\n"), plan.notes.join("\n"))
+        }
+        Err(refusal) => format!("[{}] {}\nfix: {}", refusal.id, refusal.what, refusal.fix),
+    }
+}
+
+const FIVE: [(u64, bool); 5] = [(1, true), (2, true), (3, true), (4, true), (5, true)];
+
+#[test]
+fn a_leader_hands_over_leaves_and_is_stopped_in_that_order() {
+    let request = request("m1");
+    insta::assert_snapshot!(render(&request, &observed(&request, &FIVE, found(1, 7))));
+}
+
+#[test]
+fn an_unreachable_host_does_not_block_the_removal() {
+    let request = request("m2");
+    let members = [(1, true), (2, false), (3, true)];
+    let away = Host::Unreachable("m2: ssh m2 failed: no route".into());
+    insta::assert_snapshot!(render(&request, &observed(&request, &members, away)));
+    // The host is back, and is no longer a member.
+    let members = [(1, true), (3, true)];
+    insta::assert_snapshot!(render(&request, &observed(&request, &members, found(2, 7))));
+}
+
+#[test]
+fn a_service_is_stopped_although_its_data_is_lost_or_damaged() {
+    let request = request("m2");
+    let is_stopped = |members: &[(u64, bool)], has_data| {
+        let Host::Found(mut host) = found(2, 7) else {
+            unreachable!()
+        };
+        let name = "etcd".into();
+        (host.supervisor, host.data_identity, host.has_data) =
+            (Supervisor::Unit { name }, None, has_data);
+        render(&request, &observed(&request, members, Host::Found(host))).contains("stop it")
+    };
+    assert!(is_stopped(&[(1, true), (2, false), (3, true)], false));
+    assert!(is_stopped(&[(1, true), (3, true)], true));
+    assert!(!is_stopped(&[(1, true), (3, true)], false), "all is done");
+}
+
+#[test]
+fn unsafe_removals_are_refused() {
+    let mut text = String::new();
+    for (who, members, host) in [
+        ("m1", &[(1, true), (2, true), (3, true)][..], found(1, 7)),
+        ("m1", &[(1, true), (2, true), (3, false)], found(1, 7)),
+        ("m3", &[(1, true), (2, false), (3, false)], found(3, 7)),
+        ("m1", &[(1, true)], found(1, 7)),
+        ("m1", &FIVE, found(1, 8)),
+        ("m9", &FIVE, Host::Unknown),
+    ] {
+        let request = request(who);
+        text += &render(&request, &observed(&request, members, host));
+        text += "\n";
+    }
+    insta::assert_snapshot!(text);
+    let willing = MemberRemoveRequest {
+        allow_quorum_risk: true,
+        ..request("m1")
+    };
+    let three = [(1, true), (2, true), (3, true)];
+    plan(&willing, &observed(&willing, &three, found(1, 7))).unwrap();
+    // The flag does not allow losing the quorum outright.
+    let dead = [(1, true), (2, true), (3, false)];
+    plan(&willing, &observed(&willing, &dead, found(1, 7))).unwrap_err();
+}
+
+#[test]
+fn a_listed_member_is_never_mistaken_for_a_removed_one() {
+    let request = request("m2");
+    let five = observed(&request, &FIVE, found(2, 7));
+    assert_eq!(
+        observe::find_by_data(&five.view, &five.host)
+            .unwrap()
+            .info
+            .id,
+        MemberId(2)
+    );
+    // No member has the address in the cluster file, and the host can't be reached.
+    let unknown = Observed {
+        listed: None,
+        host: Host::Unreachable("no route".into()),
+        ..five.clone()
+    };
+    assert_eq!(plan(&request, &unknown).unwrap_err().id, "member-differs");
+    // The address is m2's, and the data m3's.
+    let mixed = Observed {
+        host: found(3, 7),
+        ..five
+    };
+    assert_eq!(plan(&request, &mixed).unwrap_err().id, "member-differs");
+}
+
+#[test]
+fn every_refusal_is_explained_once() {
+    let document = include_str!("../../../../../docs/refusals.md");
+    let all = REFUSALS.into_iter().chain(crate::member::roles::REFUSALS);
+    for id in all.chain(crate::member::replace::REFUSALS) {
+        let row = format!("| `{id}` | ");
+        assert_eq!(document.matches(&row).count(), 1, "{id}");
+    }
+}
+
+#[test]
+fn a_cordoned_master_counts_as_about_to_fail() {
+    let output = |who, cordoned: &str, allow_quorum_risk| {
+        let request = MemberRemoveRequest {
+            allow_quorum_risk,
+            ..request(who)
+        };
+        let mut observed = observed(&request, &FIVE, Host::Unknown);
+        observed.kubernetes.nodes = vec![(cordoned.parse().unwrap(), NodeState::Cordoned)];
+        render(&request, &observed)
+    };
+    assert!(output("m2", "m3", false).starts_with("[node-about-to-fail] node m3 is Cordoned"));
+    assert!(output("m2", "m3", true).contains("remove member m2"));
+    assert!(output("m2", "m2", false).contains("remove member m2"));
+}
+
+#[test]
+fn a_member_list_without_quorum_is_not_trusted() {
+    let request = request("m2");
+    let cut_off = observed(&request, &[(1, true), (3, false), (4, false)], found(2, 7));
+    assert!(render(&request, &cut_off).starts_with("[no-quorum]"));
+}
+
+#[test]
+fn a_host_that_runs_a_second_cluster_is_stopped_first() {
+    let request = request("m1");
+    let mut split = observed(&request, &[(1, false), (2, true), (3, true)], found(9, 8));
+    let first = |observed: &Observed| {
+        render(&request, observed)
+            .lines()
+            .next()
+            .unwrap()
+            .to_owned()
+    };
+    assert!(
+        first(&split).contains("remove member m1"),
+        "it was stopped by hand"
+    );
+    split.view.others.push(other(8, &[1]));
+    assert!(first(&split).starts_with("m1: stop it"));
+    // The members that respond are those that a restore on m1 left out.
+    split.earlier.restored = Some(ClusterId(8));
+    assert!(first(&split).starts_with("[two-clusters]"));
+
+    let mut returned = observed(&request, &[(2, true), (3, true)], found(9, 8));
+    assert!(first(&returned).starts_with("[two-clusters]"));
+    returned.earlier.uncleaned.push("m1".parse().unwrap());
+    assert!(first(&returned).starts_with("m1: stop it"));
+}

@@ -1,0 +1,68 @@
+//! Writes a member's new address to the cluster file. The old one is kept as an extra address,
+//! because apiserver and kubelet may still use it.
+
+use std::net::IpAddr;
+use std::path::Path;
+
+use etcdha_host::{files, stat};
+use etcdha_manifest::member_lists::with_addresses;
+use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_plan::{FileExpectation, WriteFile};
+
+use crate::ObserveError;
+use crate::Refusal;
+
+/// Returns `spec` with the member moved to `address`.
+pub fn moved(mut spec: ClusterSpec, name: &NodeName, address: IpAddr) -> ClusterSpec {
+    for member in spec
+        .members
+        .iter_mut()
+        .filter(|member| member.name == *name)
+    {
+        member.extra_addresses = member.addresses().filter(|old| *old != address).collect();
+        member.address = address;
+    }
+    spec
+}
+
+/// Returns the edit that moves the member in the cluster file, or `None` if it has that address
+/// already.
+///
+/// # Errors
+/// The file can't be read, or can't be edited without changing anything else.
+pub fn declare(
+    path: &Path,
+    name: &NodeName,
+    address: IpAddr,
+) -> Result<Option<WriteFile>, ObserveError> {
+    let bytes = files::read(path)?;
+    let edit = || {
+        let text = std::str::from_utf8(&bytes).ok()?;
+        let before = ClusterSpec::parse(text).ok()?.spec;
+        let wanted = moved(before.clone(), name, address);
+        if wanted == before {
+            return Some(None);
+        }
+        let edited = with_addresses(
+            text,
+            name.as_str(),
+            address,
+            &wanted.member(name)?.extra_addresses,
+        )?;
+        (ClusterSpec::parse(&edited).ok()?.spec == wanted).then_some(Some(edited))
+    };
+    let contents = edit().ok_or_else(|| {
+        let what = format!("{} can't be edited: expected UTF-8, and no alias at {name}", path.display());
+        let fix = format!("write address: {address} there, and the old one under extraAddresses:; then leave out --address");
+        Refusal::new("update-by-hand", what, fix)
+    })?;
+    let mode = stat::require(path)?.mode;
+    Ok(contents.map(|contents| WriteFile {
+        what: "the cluster file".into(),
+        path: path.to_owned(),
+        mode,
+        contents,
+        expect: FileExpectation::of(&bytes),
+        starts: None,
+    }))
+}

@@ -1,0 +1,308 @@
+//! Collects the facts for `member update`. Read-only.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::Path;
+
+use etcdha_clients::etcd::{self, ClusterAccess, ClusterView, MemberView};
+use etcdha_host::files::FileError;
+use etcdha_host::stat;
+use etcdha_host::tcp::{self, TcpProbeResult};
+use etcdha_manifest::{
+    AddressError, EtcdAddresses, dropped_client_urls, readdress, readdress_environment,
+};
+use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, PeerUrl};
+use etcdha_pki::inspect::first_certificate;
+use etcdha_pki::{CertificateAuthority, CertificateKind, Strictness, TemplateSet};
+use etcdha_plan::{FileExpectation, LeafIssue, WaitApiserver, WriteFile};
+use jiff::Timestamp;
+
+use super::{MemberUpdateRequest, kubeadm_node};
+use crate::ObserveError;
+use crate::apiserver;
+use crate::apiserver::nodes::{apiservers_using, dependent_apiserver};
+use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection, unverified_first};
+use crate::certs::issuing::load_templates;
+use crate::certs::names_in_use::NamesInUse;
+use crate::certs::on_host::{PairCriteria, PairState, check_pair};
+use crate::certs::signer::{signer, trusted};
+use crate::member::files::MemberFiles;
+use crate::member::kubernetes_view::KubernetesView;
+use crate::node;
+use crate::node::files::{kinds_for, local_node, pair_in};
+
+/// The facts, with the CA and the cluster access needed to apply the plan.
+#[derive(Debug)]
+pub struct UpdateObservation {
+    /// The facts.
+    pub observed: Observed,
+    /// The CA, if its key can be used.
+    pub authority: Option<CertificateAuthority>,
+    /// Access to the cluster that works both before and after the move.
+    pub access: ClusterAccess,
+}
+
+/// The input of the `member update` planner.
+#[derive(Clone, Debug)]
+pub struct Observed {
+    /// The cluster.
+    pub view: ClusterView,
+    /// Its entry in the member list.
+    pub listed: Option<MemberView>,
+    /// The configuration to restart it with, or why that can't be changed.
+    pub restart: Result<Restart, String>,
+    /// The node's apiserver, if it has to restart with the member.
+    pub dependent_apiserver: Option<WaitApiserver>,
+    /// The connection error, if no host responds at its address.
+    pub address_error: Option<String>,
+    /// Its certificates.
+    pub certificates: Vec<(CertificateKind, PairState)>,
+    /// Names in its certificates that its host uses: new certificates keep them.
+    pub names_in_use: Vec<String>,
+    /// The certificate that the node's apiserver needs.
+    pub apiserver_certificate: Option<LeafIssue>,
+    /// Templates for new ones.
+    pub templates: TemplateSet,
+    /// Why no certificate can be issued.
+    pub no_ca: Option<String>,
+    /// The node whose copy of the CA signs, if the configured one is unavailable.
+    pub ca_fallback_node: Option<NodeName>,
+    /// Nodes whose apiservers use an address that the member will stop listening on.
+    pub stranded: Vec<NodeName>,
+    /// The apiservers that use a former address, and the request to repoint them.
+    pub apiservers: Option<(RepointRequest, apiserver::repoint::Observed)>,
+    /// What Kubernetes knows.
+    pub kubernetes: KubernetesView,
+}
+
+/// The configuration to restart a member with.
+#[derive(Clone, Debug)]
+pub struct Restart {
+    /// Its manifest or environment file, possibly unchanged.
+    pub file: WriteFile,
+    /// The client URLs that it will stop listening on.
+    pub dropped_urls: Vec<ClientUrl>,
+    /// Its unit, and whether etcdha may restart that.
+    pub unit: Option<(String, bool)>,
+}
+
+/// Observes the cluster, the member's host and the apiservers that use the member.
+///
+/// # Errors
+/// [`ObserveError`].
+pub async fn observe(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    access: &ClusterAccess,
+) -> Result<UpdateObservation, ObserveError> {
+    let spec = &request.spec;
+    // A single member responds only at its old address.
+    let known = [access.endpoints.clone(), former_urls(spec, member)].concat();
+    let view = etcd::observe_settled(&access.with_endpoints(known)).await?;
+    node::identity::ensure_running(spec, [member])?;
+    let node = local_node(member);
+    let trusted = trusted(access);
+    let standard = PairCriteria {
+        spec,
+        trusted: &trusted,
+        now: Timestamp::now(),
+        warn_days: 0,
+    };
+    let (mut certificates, mut names_in_use) = (Vec::new(), Vec::new());
+    let in_use = NamesInUse::read(spec, &node)?;
+    for kind in kinds_for(member) {
+        let paths = pair_in(&spec.pki.host_dir, spec, member, kind);
+        certificates.push((kind, check_pair(standard, &node, member, kind, &paths)?));
+        if let Ok(found) = first_certificate(&node.read(&paths.cert)?.unwrap_or_default()) {
+            names_in_use.extend(in_use.covered_by(&found));
+        }
+    }
+    let passphrase = request.passphrase.as_deref().map(String::as_str);
+    let signer = signer(spec, passphrase, &trusted);
+    let restart = restart(request, member)?;
+    let stranded = match &restart {
+        Ok(restart) if !restart.dropped_urls.is_empty() => {
+            apiservers_using(spec, &restart.dropped_urls)?
+        }
+        _ => Vec::new(),
+    };
+    let address_error =
+        match tcp::probe(member.address, spec.etcd.client_port, access.timeout).await {
+            TcpProbeResult::NoResponse(why) => Some(why),
+            TcpProbeResult::Open | TcpProbeResult::Refused => None,
+        };
+    let listed = listed(request, member, &view);
+    let kubeadm_address_moves =
+        kubeadm_node::kubeadm_address_moves(request, member, listed.as_ref())?;
+    let apiserver_certificate = if kubeadm_address_moves {
+        kubeadm_node::certificate(&spec.pki.host_dir, member)?
+    } else {
+        None
+    };
+    let live = access.with_endpoints(view.live_endpoints());
+    let kubeconfig = request.kubeconfig.as_deref();
+    let mut endpoints = view.live_endpoints();
+    endpoints.push(spec.client_url(member));
+    endpoints.dedup();
+    Ok(UpdateObservation {
+        observed: Observed {
+            listed,
+            apiserver_certificate,
+            dependent_apiserver: match &restart {
+                Ok(Restart { unit: None, .. }) => {
+                    dependent_apiserver(spec, member, request.wait_seconds).await?
+                }
+                _ => None,
+            },
+            restart,
+            address_error,
+            stranded,
+            certificates,
+            names_in_use,
+            templates: load_templates(&spec.pki, Strictness::Lenient)?.value,
+            no_ca: signer.as_ref().err().cloned(),
+            ca_fallback_node: signer.as_ref().ok().and_then(|it| it.fallback_node.clone()),
+            apiservers: apiservers(request, member, kubeadm_address_moves, &live).await?,
+            kubernetes: KubernetesView::observe(spec, kubeconfig, access.timeout).await,
+            view,
+        },
+        authority: signer.ok().map(|it| it.authority),
+        access: access.with_endpoints(endpoints),
+    })
+}
+
+/// Finds the listed member that has one of the host's addresses, old or new.
+fn listed(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    view: &ClusterView,
+) -> Option<MemberView> {
+    let at = |address| {
+        let mut host = member.clone();
+        host.address = address;
+        request.spec.peer_url(&host)
+    };
+    let urls: Vec<_> = member.addresses().map(at).collect();
+    let mut members = view.members.iter();
+    let found = members.find(|known| known.info.peer_urls.iter().any(|url| urls.contains(url)));
+    found.cloned()
+}
+
+/// The member's client URLs at its former addresses.
+pub(super) fn former_urls(spec: &ClusterSpec, member: &MemberSpec) -> Vec<ClientUrl> {
+    let addresses = member.extra_addresses.iter();
+    addresses
+        .map(|ip| ClientUrl::https(Host::Ip(*ip), spec.etcd.client_port))
+        .collect()
+}
+
+async fn apiservers(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    kubeadm_address_moves: bool,
+    access: &ClusterAccess,
+) -> Result<Option<(RepointRequest, apiserver::repoint::Observed)>, ObserveError> {
+    let spec = &request.spec;
+    let mut names = apiservers_using(spec, &former_urls(spec, member))?;
+    let moved = kubeadm_address_moves.then(|| member.name.clone());
+    names.extend(moved.clone().filter(|name| !names.contains(name)));
+    let names = unverified_first(spec, &request.receipts, "member update", names);
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let repoint = RepointRequest {
+        spec: spec.clone(),
+        names,
+        selection: ServerSelection::of(spec.topology),
+        files: EtcdTlsFiles::default(),
+        joining: vec![member.name.clone()],
+        moved,
+        migrate: false,
+        wait_seconds: request.wait_seconds,
+        kubeconfig: request.kubeconfig.clone(),
+        receipts: request.receipts.clone(),
+        backup_dir: request.backup_dir.clone(),
+    };
+    let facts = apiserver::repoint::observe(&repoint, access).await?;
+    Ok(Some((repoint, facts)))
+}
+
+fn restart(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+) -> Result<Result<Restart, String>, FileError> {
+    let files = match MemberFiles::locate(&request.spec, member, &request.backup_dir)? {
+        Ok(files) => files,
+        Err(why) => return Ok(Err(why)),
+    };
+    let (node, path) = (
+        local_node(member),
+        &request.spec.etcd.service.environment_file,
+    );
+    let restart = match (files.pod.filter(|pod| !pod.is_set_aside), files.unit) {
+        (Some(pod), _) => Restart::of(request, member, (&pod.path, pod.mode, &pod.text), None),
+        (None, None) => return Ok(Err("it has no manifest".to_owned())),
+        (None, unit) => {
+            let Some(Ok(text)) = node.read(path)?.map(String::from_utf8) else {
+                return Ok(Err(format!(
+                    "{} is missing, or is not text",
+                    path.display()
+                )));
+            };
+            let mode = stat::require(&node.local(path))?.mode;
+            Restart::of(request, member, (path, mode, &text), unit)
+        }
+    };
+    Ok(restart.map_err(|error| error.to_string()))
+}
+
+impl Restart {
+    /// Builds it by editing the file that currently holds the member's addresses.
+    pub(super) fn of(
+        request: &MemberUpdateRequest,
+        member: &MemberSpec,
+        (path, mode, text): (&Path, u32, &str),
+        unit: Option<(String, bool)>,
+    ) -> Result<Self, AddressError> {
+        let to = addresses(request, member);
+        let (contents, dropped_urls) = match unit {
+            Some(_) => readdress_environment(text, &to)?,
+            None => (readdress(text, &to)?, dropped_client_urls(text, &to)?),
+        };
+        let file = WriteFile {
+            what: format!(
+                "{} ({})",
+                path.file_name().unwrap_or_default().display(),
+                member.address
+            ),
+            path: path.to_owned(),
+            mode,
+            contents,
+            expect: FileExpectation::of(text.as_bytes()),
+            starts: None,
+        };
+        Ok(Self {
+            file,
+            dropped_urls,
+            unit,
+        })
+    }
+}
+
+fn addresses(request: &MemberUpdateRequest, member: &MemberSpec) -> EtcdAddresses {
+    let ports = &request.spec.etcd;
+    let client = |ip| ClientUrl::https(Host::Ip(ip), ports.client_port);
+    let peer = |ip| PeerUrl::https(Host::Ip(ip), ports.peer_port);
+    let loopback = match member.address {
+        IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::LOCALHOST),
+        IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::LOCALHOST),
+    };
+    EtcdAddresses {
+        client: client(member.address),
+        peer: peer(member.address),
+        listen_client: std::iter::once(loopback)
+            .chain(member.addresses())
+            .map(client)
+            .collect(),
+        listen_peer: member.addresses().map(peer).collect(),
+    }
+}

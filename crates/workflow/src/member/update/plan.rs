@@ -1,0 +1,288 @@
+//! The order of steps. Pure: facts in, plan or refusal out.
+
+use etcdha_clients::etcd::{MemberView, MembershipChange, QuorumRisk};
+use etcdha_model::{MemberSpec, Role, UPDATE_PROMOTES};
+use etcdha_plan::{
+    Action, FileExpectation, MakeLeaves, Plan, RestartMember, StartService, UpdateMember,
+    VerifyMembers, WaitPublished,
+};
+
+use super::observe::former_urls;
+use super::{MemberUpdateRequest, Observed};
+use crate::certs::issuing::{LeafDestination, leaf_issue};
+use crate::certs::on_host::PairState;
+use crate::certs::signer::ca_fallback_note;
+use crate::cluster::release_notes::{fault_of, require_supported};
+use crate::member::health::ensure_no_alarm;
+use crate::member::roles::{move_leader_away, with_voters};
+use crate::node::files::OPERATOR;
+use crate::{Refusal, apiserver};
+
+/// Plans the changes that make the member match the cluster file, or refuses them.
+///
+/// # Errors
+/// A [`Refusal`]: `unknown-member`, `member-is-learner`, `alarm-raised`, `member-unhealthy`,
+/// `quorum-at-risk`, `node-about-to-fail`, `update-by-hand`, `address-in-use`, `host-unreachable`,
+/// `ca-unusable`, `template-unusable`, or one of `apiserver repoint`.
+pub fn plan(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    observed: &Observed,
+) -> Result<Plan, Refusal> {
+    let listed = check(member, observed)?;
+    let quorum_status = observed.view.quorum_status();
+    let (spec, on) = (&request.spec, member.name.as_str());
+    let mut plan = Plan {
+        command: "member update".into(),
+        hosts_at_once: false,
+        headline: format!("move {on} of cluster {} to {}", spec.name, member.address),
+        steps: Vec::new(),
+        checked: vec![format!(
+            "{} of {} voting members work",
+            quorum_status.healthy, quorum_status.voters
+        )],
+        notes: Vec::new(),
+    };
+    let step = |on: &str, action| with_voters(quorum_status, on, action);
+    if let Some(leaves) = leaves(request, member, observed)? {
+        plan.steps.push(step(on, leaves));
+        plan.notes
+            .extend(observed.ca_fallback_node.as_ref().map(ca_fallback_note));
+    }
+    if let Some(leaf) = &observed.apiserver_certificate {
+        let leaves = vec![leaf.clone()];
+        plan.steps
+            .push(step(on, Action::MakeLeaves(MakeLeaves { leaves })));
+    }
+    restart(request, member, observed, listed, &mut plan)?;
+    if let Some(update) = update(request, member, observed, listed) {
+        plan.steps.push(step("all", update));
+        if member.roles.contains(&Role::ControlPlane) {
+            plan.notes.push(format!(
+                "Leave the old address on {on}: its kube-apiserver and kubelet still use it."
+            ));
+        }
+    }
+    if !plan.is_empty() {
+        let voters = quorum_status.voters;
+        plan.steps
+            .push(step("all", Action::VerifyMembers(VerifyMembers { voters })));
+    }
+    if let Some((request, facts)) = &observed.apiservers {
+        let repoint = apiserver::repoint::plan(request, facts)?;
+        plan.steps
+            .extend(repoint.steps.into_iter().map(|it| step(&it.on, it.action)));
+        plan.checked.extend(repoint.checked);
+        plan.notes.extend(repoint.notes);
+    }
+    let (gone, end) = (former_urls(spec, member), plan.steps.len());
+    observed
+        .kubernetes
+        .update_endpoints(spec, &gone, &[spec.client_url(member)], &mut plan, end);
+    let file = request.declaration.clone();
+    plan.steps
+        .extend(file.map(|file| step(OPERATOR, Action::WriteFile(file))));
+    Ok(plan)
+}
+
+/// Adds the steps that restart the member with its new addresses, if it needs that.
+fn restart(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    observed: &Observed,
+    listed: &MemberView,
+    plan: &mut Plan,
+) -> Result<(), Refusal> {
+    let (view, on) = (&observed.view, member.name.as_str());
+    let restart = observed.restart.as_ref().map_err(|why| {
+        let what = format!("the etcd of {on} can't be changed: {why}");
+        let fix = "let it listen at the new address as well (--listen-client-urls, --listen-peer-urls) and advertise that, \
+                   restart it, then: etcdctl member update";
+        Refusal::new("update-by-hand", what, fix)
+    })?;
+    let client_url = request.spec.client_url(member);
+    let is_written = restart.file.expect == FileExpectation::of(restart.file.contents.as_bytes());
+    if is_written && listed.info.client_urls.contains(&client_url) {
+        return Ok(());
+    }
+    let quorum_status = view.quorum_status();
+    let apiserver = (observed.dependent_apiserver.clone()).filter(|_| !is_written);
+    // After a killed run the kubelet picks up the new file by itself, but systemd does not.
+    if !is_written || restart.unit.is_some() {
+        check_addresses(request, observed)?;
+        let at_risk_members = observed.kubernetes.at_risk(&request.spec, view);
+        if let Err(risk) = view.check_change(MembershipChange::Restart, listed, &at_risk_members) {
+            let refusal = at_risk(observed, on, risk);
+            if !request.allow_quorum_risk {
+                return Err(refusal);
+            }
+            plan.notes.push(format!("Accepted risk: {}.", refusal.what));
+        }
+        let during_restart = quorum_status.without(listed.is_healthy()).with(false);
+        plan.steps.extend(
+            move_leader_away(view, listed, &at_risk_members)
+                .map(|it| with_voters(quorum_status, "all", it)),
+        );
+        let action = Action::RestartMember(Box::new(RestartMember {
+            id: listed.info.id,
+            file: restart.file.clone(),
+            unit: restart
+                .unit
+                .clone()
+                .and_then(|(unit, is_managed)| is_managed.then_some(unit)),
+            spare: during_restart.fault_tolerance().unwrap_or(0),
+            pauses_writes: quorum_status.voters < 3,
+            apiserver: apiserver.as_ref().map(|wait| wait.file.clone()),
+        }));
+        plan.steps.push(with_voters(during_restart, on, action));
+        if let Some((unit, false)) = &restart.unit {
+            let commands = vec![format!("systemctl restart {unit}")];
+            plan.steps.push(with_voters(
+                during_restart,
+                on,
+                Action::StartService(StartService { commands }),
+            ));
+        }
+    }
+    let wait = WaitPublished {
+        id: listed.info.id,
+        name: on.to_owned(),
+        client_url,
+        gone: restart.dropped_urls.first().cloned(),
+        flag: None,
+        deadline_seconds: request.wait_seconds,
+    };
+    plan.steps
+        .push(with_voters(quorum_status, on, Action::WaitPublished(wait)));
+    let wait = apiserver.map(Action::WaitApiserver);
+    plan.steps
+        .extend(wait.map(|wait| with_voters(quorum_status, on, wait)));
+    Ok(())
+}
+
+fn check_addresses(request: &MemberUpdateRequest, observed: &Observed) -> Result<(), Refusal> {
+    let name = request.name.as_str();
+    if let Some(why) = &observed.address_error {
+        let what = format!("nothing answers at the new address of {name}: {why}");
+        return Err(Refusal::new(
+            "host-unreachable",
+            what,
+            "give the host that address first, beside the old one",
+        ));
+    }
+    if let Some(node) = observed.stranded.first() {
+        let what =
+            format!("the apiserver of {node} uses an address of {name} that would be dropped");
+        return Err(Refusal::new(
+            "address-in-use",
+            what,
+            "first: etcdha apiserver repoint",
+        ));
+    }
+    Ok(())
+}
+
+/// All other members are healthy at this point, so they are either too few or about to fail.
+fn at_risk(observed: &Observed, name: &str, risk: QuorumRisk) -> Refusal {
+    let what = match risk {
+        QuorumRisk::MembersAtRisk => return observed.kubernetes.at_risk_refusal(name),
+        QuorumRisk::NoFaultTolerance => {
+            format!("if another member fails while {name} restarts, writes stop until one is back")
+        }
+        _ => format!("writes stop while {name} restarts, because fewer than three members vote"),
+    };
+    let fix = "accept that for the duration of a restart with --allow-quorum-risk, or grow to five members first";
+    Refusal::new("quorum-at-risk", what, fix)
+}
+
+/// The step that updates the peer URL in the member list, or `None` if it is up to date.
+fn update(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    observed: &Observed,
+    listed: &MemberView,
+) -> Option<Action> {
+    let spec = &request.spec;
+    let after = spec.peer_url(member);
+    if listed.info.peer_urls == [after.clone()] {
+        return None;
+    }
+    let others = spec.etcd_members().filter(|other| {
+        let url = spec.peer_url(other);
+        let mut members = observed.view.members.iter();
+        other.name != member.name && members.any(|known| known.info.peer_urls.contains(&url))
+    });
+    Some(Action::UpdateMember(UpdateMember {
+        id: listed.info.id,
+        name: member.name.to_string(),
+        before: listed.info.peer_urls.first()?.clone(),
+        after,
+        others: others.map(|other| other.name.to_string()).collect(),
+    }))
+}
+
+/// Checks that the member can move and that all others are healthy. Returns its list entry.
+fn check<'o>(member: &MemberSpec, observed: &'o Observed) -> Result<&'o MemberView, Refusal> {
+    let name = &member.name;
+    let Some(listed) = &observed.listed else {
+        let what = format!("no member is at an address of {name}");
+        let fix = "keep its old address in the cluster file until this is done: extraAddresses";
+        return Err(Refusal::new("unknown-member", what, fix));
+    };
+    if listed.info.is_learner {
+        let what = match fault_of(&observed.view, UPDATE_PROMOTES) {
+            Some(fault) => format!("{name} is a learner, and {fault}"),
+            None => format!("{name} is a learner, so its addition is not finished"),
+        };
+        return Err(Refusal::new(
+            "member-is-learner",
+            what,
+            "etcdha member promote first",
+        ));
+    }
+    require_supported(&observed.view)?;
+    ensure_no_alarm(&observed.view)?;
+    // Its own health doesn't matter: an earlier run may have restarted it a moment ago.
+    let members = observed.view.members.iter();
+    let mut others = members.filter(|other| other.info.id != listed.info.id);
+    let unhealthy = others.find_map(|other| Some((other.info.display_name(), other.problem()?)));
+    if let Some((unhealthy, why)) = unhealthy {
+        let what = format!("{unhealthy} is not healthy ({why}), and {name} has to restart");
+        let fix = "repair it first; with another member down, writes would stop";
+        return Err(Refusal::new("member-unhealthy", what, fix));
+    }
+    Ok(listed)
+}
+
+fn leaves(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    observed: &Observed,
+) -> Result<Option<Action>, Refusal> {
+    let mut leaves = Vec::new();
+    for (kind, state) in &observed.certificates {
+        if *state == PairState::Valid {
+            continue;
+        }
+        if let Some(why) = &observed.no_ca {
+            let what = format!("{} needs a certificate for its address: {why}", member.name);
+            return Err(Refusal::new(
+                "ca-unusable",
+                what,
+                "name the CA's files: pki.ca",
+            ));
+        }
+        let place = LeafDestination {
+            on: member.name.as_str(),
+            directory: &request.spec.pki.host_dir,
+            replace: *state != PairState::Missing,
+        };
+        let member = crate::certs::names_in_use::with_names(member, &observed.names_in_use);
+        let leaf = leaf_issue(&request.spec, &observed.templates, &member, *kind, place);
+        leaves.push(leaf.map_err(|error| {
+            let fix = "correct the template or the cluster file";
+            Refusal::new("template-unusable", error.to_string(), fix)
+        })?);
+    }
+    Ok((!leaves.is_empty()).then_some(Action::MakeLeaves(MakeLeaves { leaves })))
+}

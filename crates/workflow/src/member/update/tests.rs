@@ -1,0 +1,205 @@
+//! Tests of the plans and refusals of `member update`, from constructed facts.
+
+use std::path::Path;
+
+use etcdha_clients::apiserver::NodeState;
+use etcdha_manifest::{EtcdAddresses, readdress};
+use etcdha_model::PkiSpec;
+use etcdha_pki::{CertificateKind, Strictness};
+use etcdha_plan::Step;
+
+use super::*;
+use crate::certs::issuing::load_templates;
+use crate::certs::on_host::PairState;
+use crate::member::kubernetes_view::KubernetesView;
+use crate::member::remove::tests::view;
+
+const MANIFEST: &str = include_str!("../../../../../tests/data/manifests/etcd-kubeadm-1.20.yaml");
+
+/// m2 is to move from 10.0.0.12, where it listens, to 10.0.0.22.
+pub(crate) fn request(extra: &str) -> MemberUpdateRequest {
+    let file = format!(
+        "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {{version: 3.5.16}}\nmembers:\n\
+         - {{name: m1, address: 10.0.0.11, root: /m1}}\n\
+         - {{name: m2, address: 10.0.0.22, root: /m2, extraAddresses: [{extra}]}}\n\
+         - {{name: m3, address: 10.0.0.13, root: /m3}}\n"
+    );
+    MemberUpdateRequest {
+        spec: ClusterSpec::parse(&file).unwrap().spec,
+        name: "m2".parse().unwrap(),
+        wait_seconds: 180,
+        passphrase: None,
+        declaration: None,
+        allow_quorum_risk: true,
+        kubeconfig: None,
+        receipts: "/state/receipts".into(),
+        backup_dir: PathBuf::from("/state/backups"),
+    }
+}
+
+/// The facts for a host whose manifest has the addresses in `listens`.
+pub(crate) fn observed(
+    request: &MemberUpdateRequest,
+    members: &[(u64, bool)],
+    listens: &[&str],
+) -> Observed {
+    let view = view(members);
+    let listed = view.members.iter().find(|it| it.info.name == "m2").cloned();
+    let url = |host: &str, port: u16| format!("https://{host}:{port}");
+    let to = EtcdAddresses {
+        client: url(listens[0], 2379).parse().unwrap(),
+        peer: url(listens[0], 2380).parse().unwrap(),
+        listen_client: ["127.0.0.1"]
+            .iter()
+            .chain(listens)
+            .map(|host| url(host, 2379).parse().unwrap())
+            .collect(),
+        listen_peer: listens
+            .iter()
+            .map(|host| url(host, 2380).parse().unwrap())
+            .collect(),
+    };
+    let text = readdress(MANIFEST, &to).unwrap();
+    let file = (
+        Path::new("/etc/kubernetes/manifests/etcd.yaml"),
+        0o600,
+        text.as_str(),
+    );
+    let restart = Restart::of(
+        request,
+        request.spec.member(&request.name).unwrap(),
+        file,
+        None,
+    );
+    Observed {
+        view,
+        listed,
+        restart: Ok(restart.unwrap()),
+        dependent_apiserver: None,
+        address_error: None,
+        stranded: Vec::new(),
+        kubernetes: KubernetesView::default(),
+        certificates: vec![(CertificateKind::Server, PairState::Missing)],
+        templates: load_templates(&PkiSpec::default(), Strictness::Lenient)
+            .unwrap()
+            .value,
+        names_in_use: Vec::new(),
+        no_ca: None,
+        ca_fallback_node: None,
+        apiserver_certificate: None,
+        apiservers: None,
+    }
+}
+
+fn render(request: &MemberUpdateRequest, observed: &Observed) -> String {
+    let member = request.spec.member(&request.name).unwrap();
+    match plan(request, member, observed) {
+        Err(refusal) => format!("refused [{}]", refusal.id),
+        Ok(plan) => {
+            let line = |step: &Step| format!("{}: {}", step.on, step.action);
+            plan.steps.iter().map(line).collect::<Vec<_>>().join("\n")
+        }
+    }
+}
+
+const ALL: [(u64, bool); 3] = [(1, true), (2, true), (3, true)];
+
+#[test]
+fn the_new_address_is_tried_before_the_members_learn_of_it() {
+    let observed = observed(&request("10.0.0.12"), &ALL, &["10.0.0.12"]);
+    insta::assert_snapshot!(render(&request("10.0.0.12"), &observed), @r"
+    m2: write the server certificate
+    m2: write etcd.yaml (10.0.0.22)
+    m2: wait until it serves at 10.0.0.22 (≤ 3m)
+    all: tell the members that m2 is at https://10.0.0.22:2380
+    all: verify: 3 members equal at one revision
+    ");
+}
+
+#[test]
+fn the_old_address_goes_when_nobody_uses_it() {
+    let both = ["10.0.0.22", "10.0.0.12"];
+    let kept = observed(&request("10.0.0.12"), &ALL, &both).restart;
+    let mut observed = observed(&request(""), &ALL, &both);
+    observed.certificates[0].1 = PairState::Valid;
+    let info = &mut observed.listed.as_mut().unwrap().info;
+    info.peer_urls = vec!["https://10.0.0.22:2380".parse().unwrap()];
+    info.client_urls = vec!["https://10.0.0.22:2379".parse().unwrap()];
+    insta::assert_snapshot!(render(&request(""), &observed), @r"
+    m2: write etcd.yaml (10.0.0.22)
+    m2: wait until it serves at 10.0.0.22 (≤ 3m)
+    all: verify: 3 members equal at one revision
+    ");
+    assert_eq!(
+        render(
+            &request("10.0.0.12"),
+            &Observed {
+                restart: kept,
+                ..observed.clone()
+            }
+        ),
+        "",
+        "it is there already"
+    );
+    observed.stranded = vec!["m1".parse().unwrap()];
+    assert_eq!(render(&request(""), &observed), "refused [address-in-use]");
+}
+
+#[test]
+fn a_killed_run_is_resumed() {
+    let mut observed = observed(&request("10.0.0.12"), &ALL, &["10.0.0.22", "10.0.0.12"]);
+    observed.certificates[0].1 = PairState::Valid;
+    insta::assert_snapshot!(render(&request("10.0.0.12"), &observed), @r"
+    m2: wait until it serves at 10.0.0.22 (≤ 3m)
+    all: tell the members that m2 is at https://10.0.0.22:2380
+    all: verify: 3 members equal at one revision
+    ");
+}
+
+#[test]
+fn a_member_restarts_only_while_all_others_work() {
+    let options = request("10.0.0.12");
+    let unhealthy = observed(
+        &request("10.0.0.12"),
+        &[(1, true), (2, true), (3, false)],
+        &["10.0.0.12"],
+    );
+    assert_eq!(render(&options, &unhealthy), "refused [member-unhealthy]");
+    let restarting = observed(
+        &request("10.0.0.12"),
+        &[(1, true), (2, false), (3, true)],
+        &["10.0.0.12"],
+    );
+    assert!(!render(&options, &restarting).starts_with("refused"));
+    let mut learner = observed(&request("10.0.0.12"), &ALL, &["10.0.0.12"]);
+    learner.listed.as_mut().unwrap().info.is_learner = true;
+    assert_eq!(render(&options, &learner), "refused [member-is-learner]");
+    learner.listed = None;
+    assert_eq!(render(&options, &learner), "refused [unknown-member]");
+    let mut service = observed(&request("10.0.0.12"), &ALL, &["10.0.0.12"]);
+    service.restart = Err("it has no manifest".into());
+    assert_eq!(render(&options, &service), "refused [update-by-hand]");
+    let mut no_ca = observed(&request("10.0.0.12"), &ALL, &["10.0.0.12"]);
+    no_ca.no_ca = Some("no key".into());
+    assert_eq!(render(&options, &no_ca), "refused [ca-unusable]");
+}
+
+#[test]
+fn a_restart_that_leaves_no_member_to_spare_needs_the_flag() {
+    let mut options = request("10.0.0.12");
+    options.allow_quorum_risk = false;
+    let five = [2, 1, 3, 4, 5].map(|id| (id, true));
+    for voters in 1..=5 {
+        let mut observed = observed(&options, &five[..voters], &["10.0.0.12"]);
+        let output = render(&options, &observed);
+        assert_eq!(output == "refused [quorum-at-risk]", voters < 5, "{output}");
+        assert_eq!(output.contains("write etcd.yaml"), voters == 5, "{output}");
+        observed.kubernetes.nodes = vec![("m3".parse().unwrap(), NodeState::Cordoned)];
+        let output = render(&options, &observed);
+        assert_eq!(
+            output == "refused [node-about-to-fail]",
+            voters >= 3,
+            "{output}"
+        );
+    }
+}

@@ -1,0 +1,247 @@
+//! `node check`: observes all hosts in parallel and evaluates the rules.
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files::FileError;
+use etcdha_host::node::check::{CheckedHost, Finding, Roles, Rule, evaluate, facts};
+use etcdha_host::node::local_path;
+use etcdha_host::parallel_map;
+use etcdha_host::probe::{self, ProbeRequest, SyncLatency};
+use etcdha_host::stat;
+use etcdha_model::{
+    ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Severity, Topology,
+};
+
+use super::files::local_node;
+use crate::{Refusal, node, ssh};
+
+/// Port of every kubelet.
+const KUBELET_PORT: u16 = 10250;
+
+/// A host that was checked.
+#[derive(Clone, Debug)]
+pub struct CheckedNode {
+    /// Its name.
+    pub name: NodeName,
+    /// How many milliseconds its clock is ahead of this machine's.
+    pub clock_ahead: i64,
+    /// The write latency of its disk, if it is to hold etcd's data.
+    pub disk: Option<SyncLatency>,
+}
+
+/// What was checked and found.
+#[derive(Clone, Debug)]
+pub struct NodeCheckReport {
+    /// The hosts.
+    pub nodes: Vec<CheckedNode>,
+    /// Hosts of which only the files are available, so that most checks can't run.
+    pub not_checked: Vec<NodeName>,
+    /// What is wrong, by node.
+    pub findings: Vec<Finding>,
+}
+
+/// Why a host can't be checked.
+#[derive(Debug, thiserror::Error)]
+pub enum NodeCheckError {
+    /// A host is not the one that the cluster file says.
+    #[error("look at the hosts")]
+    Host(#[from] Refusal),
+    /// A host can't be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+}
+
+/// The facts collected from the hosts.
+#[derive(Clone, Debug, Default)]
+pub struct HostObservations {
+    /// The hosts.
+    pub checked: Vec<CheckedHost>,
+    /// Hosts of which only the files are available.
+    pub not_checked: Vec<NodeName>,
+    /// Those that can't be reached, and why.
+    pub unreachable_hosts: Vec<Finding>,
+}
+
+/// Checks these members of the cluster file, or all.
+///
+/// # Errors
+/// As `observe_hosts`.
+pub fn check(spec: &ClusterSpec, only: &[NodeName]) -> Result<NodeCheckReport, NodeCheckError> {
+    let observations = observe_hosts(spec, only, true)?;
+    let mut findings = observations.unreachable_hosts;
+    findings.extend(evaluate(&observations.checked));
+    let nodes = observations.checked.into_iter().map(|node| CheckedNode {
+        name: node.name,
+        clock_ahead: node.clock.ahead,
+        disk: node.probe.disk.and_then(Result::ok),
+    });
+    Ok(NodeCheckReport {
+        nodes: nodes.collect(),
+        not_checked: observations.not_checked,
+        findings,
+    })
+}
+
+/// Observes the hosts in `only`, or all if that is empty, in parallel. Measures their disks only on
+/// request, because that takes a second.
+///
+/// # Errors
+/// [`NodeCheckError`]. An unreachable host is a finding, not an error.
+pub(crate) fn observe_hosts(
+    spec: &ClusterSpec,
+    only: &[NodeName],
+    measure_disk: bool,
+) -> Result<HostObservations, NodeCheckError> {
+    let is_selected = |member: &&MemberSpec| only.is_empty() || only.contains(&member.name);
+    let (mut observations, mut to_probe) = (HostObservations::default(), Vec::new());
+    for member in spec.members.iter().filter(is_selected) {
+        if let Some(error) = ssh::connect_error(member) {
+            observations.unreachable_hosts.push(Finding {
+                rule: Rule::Unreached,
+                severity: Severity::Error,
+                location: member.name.clone(),
+                message: error.to_string(),
+                fix: error.fix(),
+            });
+            continue;
+        }
+        node::identity::ensure(spec, [member])?;
+        if probe::can_probe(member.root()) {
+            to_probe.push(member);
+        } else {
+            observations.not_checked.push(member.name.clone());
+        }
+    }
+    let checked = parallel_map(to_probe, |member| observe_host(spec, member, measure_disk));
+    observations.checked = checked.into_iter().collect::<Result<_, _>>()?;
+    Ok(observations)
+}
+
+/// What is to run on a member's host.
+pub(crate) fn host_roles(spec: &ClusterSpec, member: &MemberSpec) -> Roles {
+    let has_etcd = member.roles.contains(&Role::Etcd);
+    let has_pods = member.is_worker()
+        || member.roles.contains(&Role::ControlPlane)
+        || (has_etcd && spec.topology_of(member) == Topology::Stacked);
+    let balances = spec.frontend.vip.is_some() && spec.frontend.plane == PlaneChoice::Ipvs;
+    Roles {
+        etcd_ports: if has_etcd {
+            vec![spec.etcd.client_port, spec.etcd.peer_port]
+        } else {
+            Vec::new()
+        },
+        pods: has_pods,
+        ipvs: has_pods && (balances || spec.kubernetes.proxy_mode == Some(ProxyMode::Ipvs)),
+        ipv6: member.addresses().any(|address| address.is_ipv6()),
+    }
+}
+
+fn observe_host(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    measure_disk: bool,
+) -> Result<CheckedHost, FileError> {
+    let (node, roles) = (local_node(member), host_roles(spec, member));
+    let names = names(spec);
+    let servers = servers(spec, member);
+    let probe_request = ProbeRequest {
+        disk: (measure_disk && !roles.etcd_ports.is_empty())
+            .then(|| nearest_existing(&node.root, &spec.etcd.data_dir)),
+        names: names.iter().map(|(name, _)| name.clone()).collect(),
+        servers: servers.iter().map(|(server, ..)| *server).collect(),
+    };
+    Ok(CheckedHost {
+        facts: facts(&node, &roles, &spec.etcd.data_dir)?,
+        clock: probe::clock(&node.root)?,
+        probe: probe::run(&node.root, &probe_request)?,
+        name: member.name.clone(),
+        addresses: member.addresses().collect(),
+        roles,
+        names,
+        servers: servers
+            .into_iter()
+            .map(|(server, owner, what)| (owner, server.port(), what))
+            .collect(),
+    })
+}
+
+/// `directory`, or its nearest ancestor that exists, as a path on the host.
+fn nearest_existing(root: &Path, directory: &Path) -> PathBuf {
+    let exists = |path: &&Path| stat::is_dir(&local_path(root, path));
+    let found = directory.ancestors().find(exists);
+    found.unwrap_or(Path::new("/")).to_owned()
+}
+
+/// Lists the names of the nodes. `extraNames` are for certificates, and may be a load balancer's.
+fn names(spec: &ClusterSpec) -> Vec<(String, NodeName)> {
+    let names = spec.members.iter().map(|member| &member.name);
+    let names = names.filter(|name| name.as_str().parse::<IpAddr>().is_err());
+    names.map(|name| (name.to_string(), name.clone())).collect()
+}
+
+/// The ports on other hosts that a member's host must be able to reach.
+fn servers(spec: &ClusterSpec, member: &MemberSpec) -> Vec<(SocketAddr, NodeName, &'static str)> {
+    let mut servers = Vec::new();
+    for other in spec
+        .members
+        .iter()
+        .filter(|other| other.name != member.name)
+    {
+        let mut add = |port, what| {
+            servers.push((
+                SocketAddr::new(other.address, port),
+                other.name.clone(),
+                what,
+            ));
+        };
+        let has = |one: &MemberSpec, role| one.roles.contains(&role);
+        if has(other, Role::Etcd) {
+            if has(member, Role::Etcd) {
+                add(spec.etcd.peer_port, "etcd's members");
+            }
+            if has(member, Role::Etcd) || has(member, Role::ControlPlane) {
+                add(spec.etcd.client_port, "etcd's clients");
+            }
+        }
+        if has(other, Role::ControlPlane) && host_roles(spec, member).pods {
+            add(spec.apiserver.port, "kube-apiserver");
+        }
+        if has(member, Role::ControlPlane) && host_roles(spec, other).pods {
+            add(KUBELET_PORT, "kubelet");
+        }
+    }
+    servers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
+        etcd: {version: 3.5.16}\nmembers:\n- {name: m1, address: 10.0.0.11, extraNames: [a.test]}\n\
+        - {name: m2, address: 10.0.0.12}\n- {name: e1, address: 10.0.0.21, topology: external, roles: [etcd]}\n\
+        - {name: w1, address: 10.0.0.31, roles: [worker]}\n";
+
+    #[test]
+    fn each_host_is_asked_for_what_it_needs() {
+        let spec = ClusterSpec::parse(FILE).unwrap().spec;
+        let requirements = |name: &str| {
+            let member = spec.member(&name.parse().unwrap()).unwrap();
+            let servers = servers(&spec, member);
+            let servers: Vec<_> = servers.iter().map(|(to, ..)| to.to_string()).collect();
+            (host_roles(&spec, member).pods, servers.join(" "))
+        };
+        let m1 = "10.0.0.12:2380 10.0.0.12:2379 10.0.0.12:6443 10.0.0.12:10250 \
+                  10.0.0.21:2380 10.0.0.21:2379 10.0.0.31:10250";
+        assert_eq!(requirements("m1"), (true, m1.to_owned()));
+        let e1 = "10.0.0.11:2380 10.0.0.11:2379 10.0.0.12:2380 10.0.0.12:2379";
+        assert_eq!(requirements("e1"), (false, e1.to_owned()));
+        assert_eq!(
+            requirements("w1"),
+            (true, "10.0.0.11:6443 10.0.0.12:6443".to_owned())
+        );
+        let names: Vec<_> = names(&spec).into_iter().map(|(name, _)| name).collect();
+        assert_eq!(names, ["m1", "m2", "e1", "w1"]);
+    }
+}

@@ -1,0 +1,276 @@
+//! `node clean` reverts `node prepare`. File changes are planned from the current contents, so
+//! later edits by others are kept. The previous kernel state comes from the receipts.
+//!
+//! Invariant: a host that runs pods or etcd stays prepared. Without IP forwarding, its pods would
+//! immediately lose connectivity.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use etcdha_host::kernel::KernelChange;
+use etcdha_host::node::check::{MODULES_FILE, SETTINGS_FILE};
+use etcdha_host::{files, parallel_map, stat, sysctl};
+use etcdha_manifest::frontend::hosts::{self, BlockKind, HostsError};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
+use etcdha_plan::{
+    Action, ChangeKernel, ClusterRecord, FileExpectation, Plan, Receipt, RemoveFile, WriteFile,
+};
+
+use super::check::NodeCheckError;
+use super::files::{MANIFEST_DIR, local_node};
+use super::prepare::{DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave};
+use crate::frontend::files::HOSTS;
+use crate::receipts::owner::is_for_other_cluster;
+use crate::receipts::store::read_all;
+use crate::{Refusal, node};
+
+const COMMAND: &str = "node clean";
+
+/// Written when a node joins, and deleted by `kubeadm reset`.
+const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
+/// Where any kubelet keeps its pods' volumes.
+const PODS: &str = "/var/lib/kubelet/pods";
+
+/// The prepared hosts according to the receipts, each with its kernel changes in order.
+pub type Prepared = BTreeMap<String, Vec<ChangeKernel>>;
+
+/// Reads the prepared hosts from the cluster's receipts, ignoring those that can't be read.
+pub fn prepared(spec: &ClusterSpec, receipts: &Path) -> Prepared {
+    let (cluster, mut prepared) = (ClusterRecord::of(spec), Prepared::new());
+    for found in read_all(receipts).unwrap_or_default().receipts {
+        if !is_for_other_cluster(&found.receipt, Some(&cluster)) {
+            apply_receipt(&mut prepared, &found.receipt);
+        }
+    }
+    prepared
+}
+
+fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
+    let is_done = receipt.steps.iter().all(|record| record.state.is_done());
+    for (step, record) in receipt.plan.steps.iter().zip(&receipt.steps) {
+        match receipt.plan.command.as_str() {
+            COMMAND if is_done => drop(prepared.remove(&step.on)),
+            node::prepare::COMMAND if record.state.has_begun() => {
+                let known = prepared.entry(step.on.clone()).or_default();
+                if let Action::ChangeKernel(change) = &step.action
+                    && known.iter().all(|earlier| earlier.now != change.now)
+                {
+                    known.push(change.clone());
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The current state of a prepared host.
+#[derive(Clone, Debug)]
+pub struct HostToClean {
+    name: NodeName,
+    is_in_use: bool,
+    kernel: Vec<ChangeKernel>,
+    /// Path, permission bits and contents.
+    files: Vec<(&'static str, u32, Vec<u8>)>,
+}
+
+/// Observes the prepared hosts of the cluster file in parallel.
+pub fn observe(
+    spec: &ClusterSpec,
+    prepared: &Prepared,
+) -> Vec<Result<HostToClean, NodeCheckError>> {
+    let members = spec.members.iter();
+    let selected = members.filter_map(|member| Some((member, prepared.get(member.name.as_str())?)));
+    parallel_map(selected, |(member, kernel)| {
+        observe_host(spec, member, kernel)
+    })
+}
+
+fn observe_host(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    kernel: &[ChangeKernel],
+) -> Result<HostToClean, NodeCheckError> {
+    node::identity::ensure_running(spec, [member])?;
+    let node = local_node(member);
+    let has = |path: &str| stat::at(&node.local(Path::new(path))).map(|found| found.is_some());
+    let mut host = HostToClean {
+        name: member.name.clone(),
+        is_in_use: has(KUBELET_CONF)?,
+        kernel: Vec::new(),
+        files: Vec::new(),
+    };
+    for place in [
+        Path::new(MANIFEST_DIR),
+        Path::new(PODS),
+        &spec.etcd.data_dir.join("member"),
+    ] {
+        let names = files::list(&node.local(place))?;
+        host.is_in_use |= names.iter().any(|name| !name.starts_with('.'));
+    }
+    for change in kernel {
+        // A swap file may have been deleted since, and a sysctl disappears with its module.
+        let is_possible = match &change.back {
+            KernelChange::SwapOn { place } => has(place)?,
+            KernelChange::Set { setting, .. } => has(&sysctl::path(setting).to_string_lossy())?,
+            _ => true,
+        };
+        host.kernel.extend(is_possible.then(|| change.clone()));
+    }
+    for path in [HOSTS, FSTAB, SETTINGS_FILE, MODULES_FILE] {
+        if let Some(found) = node.read(Path::new(path))? {
+            let mode = stat::require(&node.local(Path::new(path)))?.mode;
+            host.files.push((path, mode, found));
+        }
+    }
+    Ok(host)
+}
+
+/// Plans the cleanup. Pure.
+///
+/// # Errors
+/// A [`Refusal`]: `hosts-block-torn`, `fstab-no-text`.
+pub fn plan(hosts: &[HostToClean]) -> Result<Plan, Refusal> {
+    let (mut stages_by_host, mut notes) = (Vec::new(), Vec::new());
+    for host in hosts {
+        let name = &host.name;
+        if host.is_in_use {
+            notes.push(format!(
+                "{name} still has Kubernetes or etcd, so it keeps what node prepare has set."
+            ));
+            continue;
+        }
+        let mut files = Vec::new();
+        for (path, mode, found) in &host.files {
+            files.extend(revert_file(path, *mode, found).map_err(|error| {
+                let id = if *path == FSTAB {
+                    "fstab-no-text"
+                } else {
+                    "hosts-block-torn"
+                };
+                Refusal::new(id, format!("{name}: {path}: {error}"), "repair that line")
+            })?);
+        }
+        let kernel = host.kernel.iter().rev().cloned();
+        let kernel = kernel.map(|it| {
+            Action::ChangeKernel(ChangeKernel {
+                now: it.back,
+                back: it.now,
+            })
+        });
+        stages_by_host.push((name, vec![files, kernel.collect()]));
+    }
+    Ok(Plan {
+        command: COMMAND.into(),
+        hosts_at_once: true,
+        headline: format!(
+            "revert node prepare on {}",
+            counted(stages_by_host.len(), "host")
+        ),
+        steps: interleave(stages_by_host),
+        checked: Vec::new(),
+        notes,
+    })
+}
+
+/// The step that removes etcdha's part from a file, or `None` if it has none.
+fn revert_file(path: &str, mode: u32, found: &[u8]) -> Result<Option<Action>, HostsError> {
+    let expect = FileExpectation::of(found);
+    let (how, left) = match (path, &expect) {
+        (HOSTS, _) => (
+            "without the names of the nodes",
+            hosts::without_block(BlockKind::Nodes, found)?,
+        ),
+        (FSTAB, _) => {
+            let lines = found.split_inclusive(|byte| *byte == b'\n');
+            let lines = lines.flat_map(|line| {
+                line.strip_prefix(DISABLED_PREFIX.as_bytes())
+                    .unwrap_or(line)
+            });
+            ("with its swap", lines.copied().collect())
+        }
+        (_, FileExpectation::Sha256 { hash }) if found.starts_with(FILE_HEADER.as_bytes()) => {
+            return Ok(Some(Action::RemoveFile(RemoveFile {
+                what: path.into(),
+                path: path.into(),
+                mode,
+                sha256: hash.clone(),
+            })));
+        }
+        _ => return Ok(None),
+    };
+    if left == found {
+        return Ok(None);
+    }
+    Ok(Some(Action::WriteFile(WriteFile {
+        what: format!("{path} {how}"),
+        path: path.into(),
+        mode,
+        contents: hosts::text(left)?,
+        expect,
+        starts: None,
+    })))
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_plan::StepState;
+    use jiff::Timestamp;
+
+    use super::*;
+    use crate::node::prepare::tests::{fresh, render, spec};
+
+    fn applied(plan: &Plan) -> Receipt {
+        let mut receipt = Receipt::new(plan.clone(), vec![], "/".into(), Timestamp::UNIX_EPOCH);
+        for record in &mut receipt.steps {
+            record.state = StepState::Done;
+        }
+        receipt
+    }
+
+    #[test]
+    fn a_preparation_is_fully_reverted_and_later_lines_stay() {
+        let preparation = node::prepare::plan(&spec(), &[fresh()]).unwrap();
+        let mut prepared = Prepared::new();
+        // Twice, as after a killed run.
+        apply_receipt(&mut prepared, &applied(&preparation));
+        apply_receipt(&mut prepared, &applied(&preparation));
+        let written = preparation
+            .steps
+            .iter()
+            .filter_map(|step| match &step.action {
+                Action::WriteFile(file) => Some(format!("{}# later\n", file.contents)),
+                _ => None,
+            });
+        let files = [MODULES_FILE, SETTINGS_FILE, FSTAB, HOSTS]
+            .into_iter()
+            .zip(written);
+        let mut host = HostToClean {
+            name: "m1".parse().unwrap(),
+            is_in_use: false,
+            kernel: prepared["m1"].clone(),
+            files: files
+                .map(|(path, text)| (path, 0o644, text.into_bytes()))
+                .collect(),
+        };
+        let cleanup = plan(&[host.clone()]).unwrap();
+        insta::assert_snapshot!(render(&cleanup), @r"
+        remove /etc/modules-load.d/90-etcdha-node.conf
+        remove /etc/sysctl.d/90-etcdha-node.conf
+        /etc/fstab
+        /dev/sda1 / ext4 defaults 0 1
+        /swap.img none swap sw 0 0
+        # later
+        /etc/hosts
+        127.0.1.1 m1
+        # later
+        turn on swap at /swap.img
+        set net.ipv4.ip_forward to 0
+        unload the module br_netfilter
+        ");
+        apply_receipt(&mut prepared, &applied(&cleanup));
+        assert!(prepared.is_empty());
+        host.is_in_use = true;
+        assert!(plan(&[host]).unwrap().is_empty());
+        assert_eq!(revert_file(SETTINGS_FILE, 0o644, b"somebody's"), Ok(None));
+    }
+}

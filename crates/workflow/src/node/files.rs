@@ -1,0 +1,146 @@
+//! Where a member's files are on its host, and what the cluster file says about its pod.
+
+use std::path::{Path, PathBuf};
+
+use etcdha_host::node::LocalNode;
+use etcdha_manifest::{
+    ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, UnitConfig,
+};
+use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, Topology};
+pub use etcdha_pki::kinds_for;
+use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths_of};
+
+/// Where the kubelet looks for static pods.
+pub(crate) const MANIFEST_DIR: &str = "/etc/kubernetes/manifests";
+
+/// Mode of manifests, as kubeadm writes them.
+pub(crate) const MANIFEST_MODE: u32 = 0o600;
+
+/// Mode of unit files, as packages install them.
+pub(crate) const UNIT_MODE: u32 = 0o644;
+
+/// The file that defines how the member runs: its static pod manifest or its unit.
+pub(crate) fn supervisor_file(spec: &ClusterSpec, member: &MemberSpec) -> PathBuf {
+    match spec.topology_of(member) {
+        Topology::Stacked => etcd_manifest(),
+        Topology::External => spec.etcd.service.unit.clone(),
+    }
+}
+
+/// The manifest of the etcd member.
+pub(crate) fn etcd_manifest() -> PathBuf {
+    Path::new(MANIFEST_DIR).join("etcd.yaml")
+}
+
+/// The member's host, as this run accesses it.
+pub fn local_node(member: &MemberSpec) -> LocalNode {
+    LocalNode {
+        name: member.name.clone(),
+        root: member.root().to_owned(),
+    }
+}
+
+/// The node name that stands for the operator's own machine in a plan.
+pub const OPERATOR: &str = "here";
+
+/// This machine, as the node that holds the operator's own files.
+pub fn operator_node() -> LocalNode {
+    // The constant is a valid node name.
+    let name = OPERATOR
+        .parse()
+        .unwrap_or_else(|_| unreachable!("{OPERATOR} is a node name"));
+    LocalNode {
+        name,
+        root: PathBuf::from("/"),
+    }
+}
+
+/// The paths of a member's certificate and key below a certificate directory.
+pub(crate) fn pair_in(
+    directory: &Path,
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    kind: CertificateKind,
+) -> PairPaths {
+    let paths = leaf_paths_of(spec, member, kind);
+    PairPaths {
+        cert: directory.join(paths.cert),
+        key: directory.join(paths.key),
+    }
+}
+
+/// The CA's certificate below a certificate directory.
+pub(crate) fn ca_in(directory: &Path, spec: &ClusterSpec) -> PathBuf {
+    directory.join(ca_paths(spec.pki.layout).cert)
+}
+
+/// The static pod configuration of a member. The caller supplies what depends on the running
+/// cluster.
+pub(crate) fn pod_config(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    initial_cluster: Vec<(String, PeerUrl)>,
+    state: ClusterState,
+) -> EtcdPodConfig {
+    EtcdPodConfig {
+        etcd: etcd_config(spec, member, initial_cluster, state),
+        image: spec.etcd.image.clone(),
+        resources: spec.etcd.resources.clone(),
+        attempt: None,
+    }
+}
+
+/// The unit configuration of a member. The caller supplies what depends on the running cluster.
+pub(crate) fn unit_config(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    initial_cluster: Vec<(String, PeerUrl)>,
+    state: ClusterState,
+) -> UnitConfig {
+    let service = &spec.etcd.service;
+    UnitConfig {
+        etcd: etcd_config(spec, member, initial_cluster, state),
+        binary: service.binary.clone(),
+        user: service.user.clone(),
+        environment_file: service.environment_file.clone(),
+    }
+}
+
+fn etcd_config(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    initial_cluster: Vec<(String, PeerUrl)>,
+    state: ClusterState,
+) -> EtcdConfig {
+    let directory = &spec.pki.host_dir;
+    let server = pair_in(directory, spec, member, CertificateKind::Server);
+    let peer = pair_in(directory, spec, member, CertificateKind::Peer);
+    let ca = ca_in(directory, spec);
+    EtcdConfig {
+        name: member.name.clone(),
+        member: member.etcd_name().to_owned(),
+        advertise_address: member.address,
+        extra_listen_addresses: member.extra_addresses.clone(),
+        version: spec.etcd.version.clone(),
+        data_dir: spec.etcd.data_dir.clone(),
+        pki: EtcdPkiPaths {
+            server_cert: server.cert,
+            server_key: server.key,
+            trusted_ca: ca.clone(),
+            peer_cert: peer.cert,
+            peer_key: peer.key,
+            peer_trusted_ca: ca,
+        },
+        ports: EtcdPorts {
+            client: spec.etcd.client_port,
+            peer: spec.etcd.peer_port,
+            metrics: spec.etcd.metrics_port,
+        },
+        initial_cluster,
+        state,
+        cluster_token: spec.etcd.cluster_token.clone(),
+        quota_backend_bytes: spec.etcd.quota_backend_bytes,
+        snapshot_count: spec.etcd.snapshot_count,
+        extra_args: spec.etcd.extra_args.clone(),
+    }
+}

@@ -1,0 +1,186 @@
+//! Collects the identifying facts of a machine. Unreadable files are ignored; nothing is changed.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use etcdha_balancer::dataplane::RouteOwner;
+use etcdha_balancer::dataplane::route::Routes;
+use etcdha_host::machine;
+use etcdha_host::node::LocalNode;
+use etcdha_manifest::flags::{Flags, Program};
+use etcdha_manifest::pod::StaticPod;
+use etcdha_model::{ClusterSpec, MemberSpec, PkiLayout};
+use etcdha_pki::{CertificateKind, inspect};
+
+use super::RootId;
+use super::claims::{Claim, Source};
+use super::evaluate::HostFacts;
+use crate::node::files::{MANIFEST_DIR, local_node, pair_in};
+
+/// Inspects the machine that would be treated as the member.
+pub(super) fn observe(spec: &ClusterSpec, member: &MemberSpec) -> HostFacts {
+    let node = local_node(member);
+    let is_here = RootId::of(&node.root) == RootId::of(Path::new("/"));
+    let mut claims = pods(&node);
+    claims.extend(service(&node, spec));
+    claims.extend(data(&node, spec));
+    claims.extend(certificates(&node, spec, member));
+    HostFacts {
+        is_here,
+        host_name: if is_here {
+            Some(machine::name()).filter(|name| !name.is_empty())
+        } else {
+            host_name(&node)
+        },
+        addresses: if is_here { on_links(spec) } else { Vec::new() },
+        claims,
+        root: node.root,
+    }
+}
+
+/// Returns the first line of hostname(5) that is not a comment.
+fn host_name(node: &LocalNode) -> Option<String> {
+    let bytes = node.read(Path::new("/etc/hostname")).ok()??;
+    let text = String::from_utf8_lossy(&bytes);
+    let mut lines = text.lines().map(str::trim);
+    let name = lines.find(|line| !line.is_empty() && !line.starts_with('#'))?;
+    Some(name.to_owned())
+}
+
+/// Returns the members' addresses that are assigned to links of this machine.
+pub(super) fn on_links(spec: &ClusterSpec) -> Vec<IpAddr> {
+    let all: BTreeSet<IpAddr> = spec
+        .members
+        .iter()
+        .flat_map(MemberSpec::addresses)
+        .collect();
+    local_among(&all)
+}
+
+/// Returns those of the addresses that links of this machine have.
+pub(super) fn local_among(all: &BTreeSet<IpAddr>) -> Vec<IpAddr> {
+    let found = Routes::open().and_then(|mut routes| routes.local(all));
+    let found = found.unwrap_or_default().into_iter();
+    found
+        .filter(|(address, route)| {
+            all.contains(address) && matches!(route.owner, RouteOwner::Address(_))
+        })
+        .map(|(address, _)| address)
+        .collect()
+}
+
+/// The static pods of etcd and of the apiserver, whatever their files are called.
+fn pods(node: &LocalNode) -> Vec<Claim> {
+    let directory = Path::new(MANIFEST_DIR);
+    let names = node.manifests(directory).unwrap_or_default();
+    names
+        .iter()
+        .filter_map(|name| {
+            let path = directory.join(name);
+            let pod = StaticPod::parse(&node.read(&path).ok()??).ok()?;
+            pod_claim(&pod, path)
+        })
+        .collect()
+}
+
+fn pod_claim(pod: &StaticPod, path: PathBuf) -> Option<Claim> {
+    if let Some(container) = Program::Etcd.container(pod) {
+        let flags = Flags::of(container, Program::Etcd.dialect());
+        let mut urls = flags.list("initial-advertise-peer-urls");
+        urls.extend(flags.list("advertise-client-urls"));
+        let name = flags.value("name");
+        return Some(Claim::of_member(Source::EtcdConfig, path, name, urls));
+    }
+    let container = Program::Apiserver.container(pod)?;
+    let flags = Flags::of(container, Program::Apiserver.dialect());
+    let address = flags.value("advertise-address")?.parse().ok();
+    Some(Claim::new(Source::Apiserver, path, [], address))
+}
+
+/// Returns the claims in etcd's systemd unit and environment file.
+fn service(node: &LocalNode, spec: &ClusterSpec) -> Vec<Claim> {
+    let service = &spec.etcd.service;
+    let paths = [&service.environment_file, &service.unit].into_iter();
+    paths
+        .filter_map(|path| {
+            let bytes = node.read(path).ok()??;
+            service_claim(&String::from_utf8_lossy(&bytes), path)
+        })
+        .collect()
+}
+
+pub(super) fn service_claim(text: &str, path: &Path) -> Option<Claim> {
+    let name = flag_value(text, "name");
+    let urls = ["initial-advertise-peer-urls", "advertise-client-urls"];
+    let urls: Vec<_> = urls
+        .iter()
+        .filter_map(|flag| flag_value(text, flag))
+        .collect();
+    if name.is_none() && urls.is_empty() {
+        return None;
+    }
+    let urls = urls.iter().flat_map(|list| list.split(','));
+    Some(Claim::of_member(
+        Source::EtcdConfig,
+        path.to_owned(),
+        name.as_deref(),
+        urls,
+    ))
+}
+
+/// Returns the value of an etcd flag in a unit or an environment file: `--name m1`, `--name=m1` or
+/// `ETCD_NAME=m1`.
+pub(crate) fn flag_value(text: &str, flag: &str) -> Option<String> {
+    let long = format!("--{flag}");
+    let variable = format!("ETCD_{}", flag.replace('-', "_").to_uppercase());
+    let is_quote = |c: char| c == '"' || c == '\'';
+    let lines = text.lines().map(str::trim);
+    let lines = lines.filter(|line| !line.starts_with(['#', ';']));
+    let mut words = lines.flat_map(str::split_whitespace).peekable();
+    let mut found = None;
+    while let Some(word) = words.next() {
+        let word = word
+            .trim_start_matches("Environment=")
+            .trim_matches(is_quote);
+        let value = match word.split_once('=') {
+            Some((key, value)) if key == long || key == variable => Some(value.to_owned()),
+            None if word == long => words.peek().map(|&value| value.to_owned()),
+            _ => None,
+        };
+        found = value.or(found);
+    }
+    found.map(|value| value.trim_matches(is_quote).to_owned())
+}
+
+fn data(node: &LocalNode, spec: &ClusterSpec) -> Option<Claim> {
+    let path = &spec.etcd.data_dir;
+    let owner = node.data_owner(path)?;
+    let urls = owner.peer_urls.iter().chain(&owner.client_urls);
+    Some(Claim::of_member(
+        Source::Data,
+        path.clone(),
+        Some(&owner.name),
+        urls.map(String::as_str),
+    ))
+}
+
+/// Returns the claims in the host's serving certificates.
+fn certificates(node: &LocalNode, spec: &ClusterSpec, member: &MemberSpec) -> Vec<Claim> {
+    let directory = &spec.pki.host_dir;
+    let kinds = [CertificateKind::Server, CertificateKind::Peer].into_iter();
+    let mut paths: Vec<_> = kinds
+        .map(|kind| pair_in(directory, spec, member, kind).cert)
+        .collect();
+    if spec.pki.layout == PkiLayout::Kubeadm {
+        paths.push(directory.join("apiserver.crt"));
+    }
+    paths
+        .into_iter()
+        .filter_map(|path| {
+            let bytes = node.read(&path).ok()??;
+            let names = inspect::first_certificate(&bytes).ok()?.extensions.names;
+            Some(Claim::new(Source::Certificate, path, names.dns, names.ip))
+        })
+        .collect()
+}

@@ -1,0 +1,10 @@
+//! Workflows for hosts: identifying, checking, preparing and cleaning them.
+
+pub mod check;
+pub mod clean;
+pub mod files;
+pub mod identity;
+pub mod prepare;
+pub mod program;
+pub mod serve;
+pub mod sudo;

@@ -1,0 +1,92 @@
+//! Starts the agent as root through `sudo`, for hosts where that needs a password.
+//!
+//! `sudo` gets a pseudoterminal for its prompt. Some hosts require one (`requiretty`), and it keeps
+//! stdin and stdout free for the agent protocol.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
+
+use etcdha_host::process::{exec_on_terminal, find_in_path, start_self};
+use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use zeroize::Zeroizing;
+
+use crate::ssh::MARKER;
+
+/// The prompt that `sudo` is told to use, because its default one is localized.
+const PROMPT: &str = "etcdha-sudo:";
+
+/// The polling interval while nothing has the terminal open.
+const INTERVAL: Duration = Duration::from_millis(10);
+
+/// Runs `node serve` as root. The password comes through stdin, one line for each prompt.
+///
+/// # Errors
+/// No pseudoterminal is available, or talking to the client fails.
+pub fn serve_as_root() -> io::Result<()> {
+    let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
+    grantpt(&terminal)?;
+    unlockpt(&terminal)?;
+    let name = ptsname(&terminal, Vec::new())?;
+    let name = OsString::from(name.to_string_lossy().into_owned());
+    let mut sudo = start_self(&["node".into(), "sudo".into(), name])?;
+    let mut terminal = File::from(terminal);
+    let (mut output, mut byte) = (Vec::new(), [0]);
+    loop {
+        match terminal.read(&mut byte) {
+            Ok(1) => output.push(byte[0]),
+            // The other end of the terminal is not open yet, or no longer.
+            _ => match sudo.try_wait()? {
+                None => thread::sleep(INTERVAL),
+                Some(ended) if ended.success() => return Ok(()),
+                Some(_) => break,
+            },
+        }
+        if output.ends_with(PROMPT.as_bytes()) {
+            output.clear();
+            send_status("password")?;
+            let Some(password) = next_line()? else { break };
+            terminal.write_all(password.as_bytes())?;
+        }
+    }
+    let output = String::from_utf8_lossy(&output);
+    let last = output.lines().map(str::trim).rfind(|line| !line.is_empty());
+    send_status(&format!("no-root {}", last.unwrap_or_default()))
+}
+
+fn send_status(status: &str) -> io::Result<()> {
+    let mut to = io::stdout();
+    writeln!(to, "\n{MARKER} {status}")?;
+    to.flush()
+}
+
+/// Reads one line without buffering, because what follows is for the agent.
+fn next_line() -> io::Result<Option<Zeroizing<String>>> {
+    const MAX_LEN: usize = 4096;
+    let mut line = Zeroizing::new(Vec::with_capacity(MAX_LEN));
+    let mut byte = [0];
+    while line.last() != Some(&b'\n') && line.len() < MAX_LEN {
+        if rustix::io::read(io::stdin(), &mut byte)? == 0 {
+            return Ok(None);
+        }
+        line.push(byte[0]);
+    }
+    Ok(Some(Zeroizing::new(
+        String::from_utf8_lossy(&line).into_owned(),
+    )))
+}
+
+/// Replaces this process with `sudo` on `terminal`. Returns only if that fails.
+pub fn exec_sudo(terminal: &Path) -> io::Error {
+    let own = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("etcdha"));
+    let args = ["-p", PROMPT, "--"].map(OsString::from);
+    let args = [&args[..], &[own.into(), "node".into(), "serve".into()]].concat();
+    let path = std::env::var_os("PATH");
+    match find_in_path("sudo", path.as_deref()) {
+        Some(sudo) => exec_on_terminal(terminal, &sudo, &args),
+        None => io::Error::new(io::ErrorKind::NotFound, "sudo is missing"),
+    }
+}

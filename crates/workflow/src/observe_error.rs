@@ -1,0 +1,28 @@
+//! The error type for observing members and their apiservers.
+
+use etcdha_clients::etcd::ClusterError;
+use etcdha_host::files::FileError;
+use etcdha_plan::ReceiptError;
+
+use super::Refusal;
+use super::certs::issuing::IssuingError;
+
+/// Why observing failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ObserveError {
+    /// etcd does not respond.
+    #[error(transparent)]
+    Cluster(#[from] ClusterError),
+    /// A file can't be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// A receipt can't be read.
+    #[error(transparent)]
+    Receipt(#[from] ReceiptError),
+    /// The certificate templates are invalid.
+    #[error(transparent)]
+    Issuing(#[from] IssuingError),
+    /// A check refused what was found, such as a host that is not the intended one.
+    #[error("look at the hosts")]
+    Refused(#[from] Refusal),
+}

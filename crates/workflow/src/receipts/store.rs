@@ -1,0 +1,265 @@
+//! Finds receipts of earlier runs, for `resume` and `undo`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files::{self};
+use etcdha_host::machine;
+use etcdha_host::node::receipts_on;
+use etcdha_host::parallel_map;
+use etcdha_host::records::digests;
+use etcdha_host::trust;
+use etcdha_plan::{Receipt, ReceiptError, StepRecord};
+
+use crate::node::files::OPERATOR;
+use crate::ssh;
+
+/// How many of a host's newest receipts are fetched. Nobody undoes older ones.
+const MAX_FETCHED: usize = 30;
+
+/// A receipt and where it was found.
+#[derive(Clone, Debug, PartialEq)]
+pub struct FoundReceipt {
+    /// The file.
+    pub path: PathBuf,
+    /// Its contents.
+    pub receipt: Receipt,
+}
+
+/// What a directory of receipts holds.
+#[derive(Debug, Default)]
+pub struct Listing {
+    /// Those that can be read, oldest first.
+    pub receipts: Vec<FoundReceipt>,
+    /// The errors for the others. A receipt that was truncated long ago must not block the rest.
+    pub damaged: Vec<ReceiptError>,
+}
+
+/// Reads every receipt in a directory. A missing directory counts as empty.
+///
+/// # Errors
+/// The directory can't be read, or another user could have written to it or to a receipt.
+pub fn read_all(directory: &Path) -> Result<Listing, ReceiptError> {
+    trust::ensure_trusted(directory)?;
+    let names = files::list(directory)?;
+    let names = names
+        .iter()
+        .filter(|name| name.ends_with(".json") && !name.starts_with('.'));
+    let mut listing = Listing::default();
+    for name in names {
+        let path = directory.join(name);
+        match Receipt::load_trusted(&path) {
+            Ok(receipt) => listing.receipts.push(FoundReceipt { path, receipt }),
+            Err(error @ ReceiptError::InsecurePermissions(_)) => return Err(error),
+            Err(error) => listing.damaged.push(error),
+        }
+    }
+    Ok(listing)
+}
+
+/// Returns the readable receipts in a directory, and logs the others.
+///
+/// # Errors
+/// As [`read_all`].
+pub fn list(directory: &Path) -> Result<Vec<FoundReceipt>, ReceiptError> {
+    let listing = read_all(directory)?;
+    for error in &listing.damaged {
+        tracing::warn!("skipped: {error}");
+    }
+    Ok(listing.receipts)
+}
+
+/// The receipts of a directory by name, each with the SHA-256 of its text.
+type Digests = BTreeMap<String, String>;
+
+/// Lists the receipts on the hosts that are reached by ssh. Hosts where that fails are skipped.
+pub fn on_hosts() -> BTreeMap<PathBuf, Digests> {
+    let roots = ssh::roots();
+    let remote_dirs = roots.iter().map(|root| receipts_on(root));
+    let mut found = BTreeMap::new();
+    for (digests, remote_dir) in
+        parallel_map(remote_dirs, |remote_dir| (digests(&remote_dir), remote_dir))
+    {
+        match digests {
+            Ok(digests) => drop(found.insert(remote_dir, digests)),
+            Err(error) => tracing::warn!("{error}: {}", error.source),
+        }
+    }
+    found
+}
+
+/// Fetches the receipts of runs from other machines into `directory`, from the copies that the
+/// hosts keep. Returns the files that were written.
+///
+/// # Errors
+/// The directory can't be read or written.
+pub fn fetch(directory: &Path) -> Result<Vec<PathBuf>, ReceiptError> {
+    let remote = on_hosts();
+    if remote.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut known = digests(directory)?;
+    let mut written = Vec::new();
+    for (remote_dir, found) in remote {
+        for (name, digest) in found.into_iter().rev().take(MAX_FETCHED) {
+            if known.get(&name) == Some(&digest) {
+                continue;
+            }
+            let (path, remote) = (directory.join(&name), remote_dir.join(&name));
+            let receipt = match Receipt::load(&remote) {
+                Ok(receipt) => receipt,
+                Err(error) => {
+                    tracing::warn!("skipped: {error}");
+                    continue;
+                }
+            };
+            let own = if known.contains_key(&name) {
+                Receipt::load(&path).ok()
+            } else {
+                None
+            };
+            let Some(receipt) = merge_untrusted(own, receipt, &machine::name()) else {
+                continue;
+            };
+            files::ensure_dir(directory, 0o700)?;
+            receipt.store(&path)?;
+            known.insert(name, digest);
+            written.push(path);
+        }
+    }
+    Ok(written)
+}
+
+/// Returns the receipt to store, given a host's copy. Root on that host could have forged it and
+/// must gain nothing on this machine. So for runs from this machine our own record prevails, and
+/// receipts of others may not claim to be from here or to concern only this machine's files.
+fn merge_untrusted(own: Option<Receipt>, theirs: Receipt, here: &str) -> Option<Receipt> {
+    match own {
+        Some(own) if own.revision >= theirs.revision || own.plan != theirs.plan => None,
+        Some(mut own) if own.is_from(here) => {
+            // Someone else has undone it.
+            for (own, theirs) in own.steps.iter_mut().zip(theirs.steps) {
+                let outcome = std::mem::take(&mut own.outcome);
+                *own = StepRecord { outcome, ..theirs };
+            }
+            (own.result, own.revision) = (theirs.result, theirs.revision);
+            Some(own)
+        }
+        _ => {
+            let concerns_hosts = theirs.plan.nodes().iter().any(|node| *node != OPERATOR);
+            (concerns_hosts && !theirs.is_from(here)).then_some(theirs)
+        }
+    }
+}
+
+/// Removes the temporary files of runs that were killed while writing their receipt.
+pub fn remove_temp_files(directory: &Path) {
+    files::sweep(directory);
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_plan::VerifyMembers;
+    use etcdha_plan::{Action, Outcome, Plan, Step, StepState};
+    use jiff::Timestamp;
+
+    use super::*;
+
+    fn receipt(second: i64, result: Option<&str>) -> Receipt {
+        let plan = Plan {
+            command: "member add".into(),
+            hosts_at_once: false,
+            headline: String::new(),
+            steps: vec![],
+            checked: vec![],
+            notes: vec![],
+        };
+        let now = Timestamp::from_second(second).unwrap();
+        let mut receipt = Receipt::new(plan, vec![], "/".into(), now);
+        receipt.result = result.map(str::to_owned);
+        receipt
+    }
+
+    #[test]
+    fn receipts_are_found_in_the_order_of_time() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(list(&dir.path().join("none")).unwrap().is_empty());
+        for (second, result) in [(20, None), (10, Some("done"))] {
+            let receipt = receipt(second, result);
+            receipt
+                .store(&dir.path().join(receipt.file_name()))
+                .unwrap();
+        }
+        let found = list(dir.path()).unwrap();
+        let times: Vec<_> = found
+            .iter()
+            .map(|f| f.receipt.started_at.as_second())
+            .collect();
+        assert_eq!(times, [10, 20]);
+        assert!(found.last().unwrap().receipt.is_unfinished());
+    }
+
+    #[test]
+    fn a_hosts_receipt_cannot_impersonate_this_machine() {
+        let of = |machine: Option<&str>, on: &str, revision| {
+            let mut receipt = receipt(10, Some("done"));
+            let step = Step {
+                on: on.into(),
+                action: Action::VerifyMembers(VerifyMembers { voters: 1 }),
+                voters: None,
+            };
+            receipt.plan.steps.push(step);
+            receipt.steps.push(StepRecord::default());
+            receipt.machine = machine.map(str::to_owned);
+            receipt.revision = revision;
+            receipt
+        };
+        let taken = |own, theirs| merge_untrusted(own, theirs, "desk").is_some();
+        assert!(taken(None, of(Some("laptop"), "m1", 1)));
+        // Forged: it names no machine, or this one, or only the reader's own files.
+        assert!(!taken(None, of(None, "m1", 1)));
+        assert!(!taken(None, of(Some("desk"), "m1", 1)));
+        assert!(!taken(None, of(Some("laptop"), OPERATOR, 1)));
+        // Our own outcomes are kept, but the undo is adopted.
+        let own = of(Some("desk"), "m1", 1);
+        let mut theirs = of(Some("desk"), "m1", 2);
+        theirs.steps[0].outcome = Outcome::Unchanged;
+        theirs.steps[0].state = StepState::Undone;
+        let merged = merge_untrusted(Some(own.clone()), theirs.clone(), "desk").unwrap();
+        assert_eq!(merged.steps[0].state, StepState::Undone);
+        assert_eq!(merged.steps[0].outcome, own.steps[0].outcome);
+        theirs.plan.steps.clear();
+        assert!(!taken(Some(own.clone()), theirs));
+        assert!(!taken(Some(own.clone()), own));
+    }
+
+    #[test]
+    fn a_damaged_receipt_is_reported_and_skipped() {
+        let dir = tempfile::tempdir().unwrap();
+        let valid = receipt(10, None);
+        valid.store(&dir.path().join(valid.file_name())).unwrap();
+        files::write_atomic(&dir.path().join("x.json"), b"{}", 0o600).unwrap();
+        let listing = read_all(dir.path()).unwrap();
+        assert_eq!(listing.receipts.len(), 1);
+        let error = listing.damaged[0].to_string();
+        assert!(error.contains("x.json is not a receipt"), "{error}");
+    }
+
+    #[test]
+    fn receipts_that_others_could_have_written_are_refused() {
+        let dir = tempfile::tempdir().unwrap();
+        let valid = receipt(10, None);
+        let path = dir.path().join(valid.file_name());
+        valid.store(&path).unwrap();
+        for (path, mode) in [(path.as_path(), 0o666), (dir.path(), 0o777)] {
+            files::change_mode(path, mode).unwrap();
+            let error = read_all(dir.path()).unwrap_err();
+            assert!(
+                matches!(&error, ReceiptError::InsecurePermissions(it) if it.path == path),
+                "{error}"
+            );
+            files::change_mode(path, 0o700).unwrap();
+        }
+        assert_eq!(read_all(dir.path()).unwrap().receipts.len(), 1);
+    }
+}

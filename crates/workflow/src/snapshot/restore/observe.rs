@@ -1,0 +1,317 @@
+//! Collects the facts for `snapshot restore`: the whole file, the directories and the accounts.
+//! Read-only.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+
+use etcdha_formats::datadir::bolt::{Image, Trailer};
+use etcdha_formats::snapshot::digest_while;
+use etcdha_formats::snapshot::restore::{RestoreError, SnapshotSummary, summarize};
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::{DataDirState, LocalNode};
+use etcdha_host::staged_dir::{DirFacts, dir_facts, is_staging_name};
+use etcdha_host::{remote, stat};
+use etcdha_model::MemberId;
+use etcdha_model::hex;
+use etcdha_plan::{Context, EmptyDir, OwnerIds};
+
+use super::{RequestedOwner, RestoreRequest};
+
+/// The input of the restore planner.
+#[derive(Clone, Debug)]
+pub struct Observed {
+    /// The snapshot, or what is wrong with it.
+    pub snapshot: Result<ObservedSnapshot, String>,
+    /// The data directory.
+    pub data_dir: ObservedDir,
+    /// The separate WAL directory, if there is one.
+    pub wal_dir: Option<ObservedDir>,
+    /// The owner of the restored files, or the user or group that does not exist.
+    pub owner: Result<OwnerIds, String>,
+    /// Who etcdha runs as.
+    pub self_ids: OwnerIds,
+}
+
+/// A snapshot that was read completely.
+#[derive(Clone, Debug)]
+pub struct ObservedSnapshot {
+    /// What it holds.
+    pub summary: SnapshotSummary,
+    /// The result of checking its digest.
+    pub digest: Digest,
+    /// SHA-256 of its image, in hex.
+    pub sha256: String,
+}
+
+/// The result of checking a snapshot's digest.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Digest {
+    /// The contents are those that the server sent.
+    Valid,
+    /// The contents don't match the digest.
+    Mismatch {
+        /// The digest in the file, in hex.
+        stated: String,
+    },
+    /// The file ends with its last page, or with preallocated ones, as a copy of a database does.
+    Missing,
+    /// Something else follows the pages.
+    Unknown {
+        /// How many bytes.
+        bytes: u64,
+    },
+}
+
+/// A target directory of the restore.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObservedDir {
+    /// Its path on the node, with links resolved.
+    pub path: PathBuf,
+    /// What is in it.
+    pub occupancy: Occupancy,
+    /// Its mode and owner, if it exists.
+    pub found: Option<EmptyDir>,
+    /// Free bytes on its file system.
+    pub free_bytes: u64,
+    /// The device ID of the file system that it is, or will be, on.
+    pub device: u64,
+}
+
+impl ObservedDir {
+    /// Reserves space for the copy of the snapshot that a remote host receives first, on the same
+    /// file system.
+    pub(crate) fn reserve_space_for(
+        &mut self,
+        root: &Path,
+        snapshot: &Result<ObservedSnapshot, String>,
+    ) {
+        if let Ok(snapshot) = snapshot
+            && remote::host_of(root).is_some()
+        {
+            self.free_bytes = self.free_bytes.saturating_sub(snapshot.summary.image_bytes);
+        }
+    }
+}
+
+/// What is in a directory.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Occupancy {
+    /// Nothing, apart from `lost+found` and leftovers of an interrupted restore.
+    Empty,
+    /// A member's data.
+    Member(MemberId),
+    /// Other entries, by name.
+    Others(Vec<String>),
+}
+
+/// Collects all facts that `snapshot restore` needs. `watch` receives the bytes read and the total,
+/// and cancels by returning false.
+///
+/// # Errors
+/// A file can't be read, or the read was cancelled.
+pub fn observe(
+    request: &RestoreRequest,
+    watch: &(dyn Fn(u64, u64) -> bool + Sync),
+) -> Result<Observed, ObserveError> {
+    let mut data_dir = observe_dir(&request.node, &request.data_dir)?;
+    let wal_dir = request.wal_dir.as_deref();
+    let mut wal_dir = wal_dir
+        .map(|path| observe_dir(&request.node, path))
+        .transpose()?;
+    if let Some(wal) = &mut wal_dir
+        && wal.occupancy != Occupancy::Empty
+        && is_unfinished(&request.node, &data_dir, wal)?
+    {
+        wal.occupancy = Occupancy::Empty;
+    }
+    let owner = owner(&request.node, &request.owner, &data_dir)?;
+    let snapshot = snapshot(&request.snapshot, request.opened.as_ref(), watch)?;
+    data_dir.reserve_space_for(&request.node.root, &snapshot);
+    Ok(Observed {
+        snapshot,
+        data_dir,
+        wal_dir,
+        owner,
+        self_ids: self_ids(),
+    })
+}
+
+/// Who etcdha runs as.
+pub(crate) fn self_ids() -> OwnerIds {
+    OwnerIds {
+        uid: rustix::process::geteuid().as_raw(),
+        gid: rustix::process::getegid().as_raw(),
+    }
+}
+
+/// Whether a killed run filled the WAL directory but not the data directory. Such a log may be
+/// replaced.
+fn is_unfinished(
+    node: &LocalNode,
+    data_dir: &ObservedDir,
+    wal_dir: &ObservedDir,
+) -> Result<bool, FileError> {
+    let [data_dir, wal_dir] = [data_dir, wal_dir].map(|dir| node.local(&dir.path));
+    Context::is_unfinished_log(&data_dir, &wal_dir)
+}
+
+/// Why observing failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ObserveError {
+    /// A file can't be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// It was cancelled.
+    #[error("interrupted")]
+    Interrupted,
+}
+
+/// Reads the whole file: some threads check its pages and entries while another computes the
+/// digest. `opened` is the decoded file, if that is not the one at `path`.
+///
+/// # Errors
+/// The file can't be read, or the read was cancelled.
+pub(crate) fn snapshot(
+    path: &Path,
+    opened: Option<&Arc<File>>,
+    watch: &(dyn Fn(u64, u64) -> bool + Sync),
+) -> Result<Result<ObservedSnapshot, String>, ObserveError> {
+    let failed = |source| FileError {
+        action: "read",
+        path: path.to_owned(),
+        source,
+    };
+    let file = match opened {
+        Some(file) => file.clone(),
+        None => Arc::new(files::open_regular(path)?),
+    };
+    let image = match Image::open(&*file) {
+        Ok(image) => image,
+        Err(error) => return classify_error(error.into()),
+    };
+    let bytes = image.digested_bytes();
+    let cancelled = AtomicBool::new(false);
+    let (summarized, hashed) = thread::scope(|scope| {
+        let hashing =
+            scope.spawn(|| digest_while(&*file, bytes, || !cancelled.load(Ordering::Relaxed)));
+        let summarized = summarize(&image, &|done| watch(done, image.image_bytes()));
+        if matches!(summarized, Err(RestoreError::Interrupted)) {
+            cancelled.store(true, Ordering::Relaxed);
+        }
+        let hashed = hashing.join();
+        (
+            summarized,
+            hashed.unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+        )
+    });
+    let hashed = hashed.map_err(failed)?;
+    let sha256 = hex(&hashed);
+    let digest = match image.trailer() {
+        Trailer::Digest(stated) if stated == hashed => Digest::Valid,
+        Trailer::Digest(stated) => Digest::Mismatch {
+            stated: hex(&stated),
+        },
+        Trailer::Absent => Digest::Missing,
+        Trailer::Unknown { bytes } => Digest::Unknown { bytes },
+    };
+    match summarized {
+        Ok(survey) => Ok(Ok(ObservedSnapshot {
+            summary: survey,
+            digest,
+            sha256,
+        })),
+        Err(error) => classify_error(error),
+    }
+}
+
+fn classify_error<T>(error: RestoreError) -> Result<Result<T, String>, ObserveError> {
+    match error {
+        RestoreError::Interrupted => Err(ObserveError::Interrupted),
+        error => Ok(Err(error.to_string())),
+    }
+}
+
+/// Observes a target directory.
+///
+/// # Errors
+/// It can't be read.
+pub(crate) fn observe_dir(node: &LocalNode, host_path: &Path) -> Result<ObservedDir, FileError> {
+    let path = node.follow(host_path)?;
+    let local = node.local(&path);
+    let found = dir_facts(&local)?;
+    let mut names = files::list(&local)?;
+    names.retain(|name| name != "lost+found" && !is_staging_name(name));
+    let occupancy = match (names.is_empty(), node.data_dir(&path)?) {
+        (true, _) => Occupancy::Empty,
+        (false, DataDirState::Member { member_id, .. }) => Occupancy::Member(member_id),
+        (false, _) => Occupancy::Others(names),
+    };
+    Ok(ObservedDir {
+        free_bytes: node.free_bytes(&path)?,
+        device: device(&local)?,
+        occupancy,
+        found: found.map(|DirFacts { mode, uid, gid }| EmptyDir { mode, uid, gid }),
+        path,
+    })
+}
+
+/// The file system of a path or of its nearest existing parent.
+fn device(path: &Path) -> Result<u64, FileError> {
+    Ok(stat::require(nearest_existing(path))?.device)
+}
+
+fn nearest_existing(path: &Path) -> &Path {
+    let mut candidates = path.ancestors().filter(|path| !path.as_os_str().is_empty());
+    candidates
+        .find(|path| stat::exists(path))
+        .unwrap_or(Path::new("."))
+}
+
+/// Resolves the owner of the restored files. The inner error names an unknown user or group.
+///
+/// # Errors
+/// The accounts or the directory can't be read.
+pub(crate) fn owner(
+    node: &LocalNode,
+    options: &RequestedOwner,
+    data_dir: &ObservedDir,
+) -> Result<Result<OwnerIds, String>, FileError> {
+    let RequestedOwner::Named { user, group } = options else {
+        let ids = match data_dir.found {
+            Some(EmptyDir { uid, gid, .. }) => OwnerIds { uid, gid },
+            None => owner_of(nearest_existing(&node.local(&data_dir.path)))?,
+        };
+        return Ok(Ok(ids));
+    };
+    let Some(account) = node.account(user)? else {
+        return Ok(Err(format!("user {user}")));
+    };
+    let gid = match group {
+        None => account.gid,
+        Some(group) => match node.group(group)? {
+            Some(gid) => gid,
+            None => return Ok(Err(format!("group {group}"))),
+        },
+    };
+    Ok(Ok(OwnerIds {
+        uid: account.uid,
+        gid,
+    }))
+}
+
+fn owner_of(path: &Path) -> Result<OwnerIds, FileError> {
+    let facts = dir_facts(path)?;
+    // The path is the nearest existing ancestor, so the fallback is not expected.
+    let facts = facts.unwrap_or(DirFacts {
+        mode: 0,
+        uid: 0,
+        gid: 0,
+    });
+    Ok(OwnerIds {
+        uid: facts.uid,
+        gid: facts.gid,
+    })
+}

@@ -1,0 +1,123 @@
+//! The files that a job on a member's host reads: found there, or copied from the operator.
+//!
+//! Invariant: a file that the host has is used where it is. etcd's keys are never copied.
+
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::LocalNode;
+use etcdha_host::stat;
+use etcdha_model::{ClusterSpec, Sha256};
+use etcdha_plan::CopySecret;
+use zeroize::Zeroizing;
+
+use crate::Refusal;
+use crate::cluster::access::{ca_path, identities};
+
+/// The directory on the host for copied files.
+const COPIES: &str = "/etc/etcdha/snapshot";
+
+/// Why a job would lack a file.
+#[derive(Debug, thiserror::Error)]
+pub enum HostFilesError {
+    /// A file can't be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// `schedule-file-missing`.
+    #[error("{0}")]
+    Refused(Refusal),
+}
+
+/// Finds the files of one host's job, and collects what has to be copied.
+pub struct HostFiles<'a> {
+    node: &'a LocalNode,
+    /// The copies that are missing or outdated.
+    pub copies: Vec<CopySecret>,
+    /// Digest of the contents of all files that come from the operator.
+    pub digest: Sha256,
+}
+
+impl<'a> HostFiles<'a> {
+    /// Starts with nothing to copy.
+    pub fn new(node: &'a LocalNode) -> Self {
+        Self {
+            node,
+            copies: Vec::new(),
+            digest: Sha256::default(),
+        }
+    }
+
+    /// Returns the CA, certificate and key with which the job connects to etcd: those that are
+    /// named, or else the member's own.
+    ///
+    /// # Errors
+    /// The host lacks one of them.
+    pub fn etcd_tls(
+        &self,
+        spec: &ClusterSpec,
+        ca: Option<PathBuf>,
+        pair: Option<(PathBuf, PathBuf)>,
+    ) -> Result<[PathBuf; 3], HostFilesError> {
+        let (directory, layout) = (&spec.pki.host_dir, spec.pki.layout);
+        let ca = ca.unwrap_or_else(|| ca_path(directory, layout));
+        let pairs = pair.map_or_else(|| identities(directory, layout), |pair| vec![pair]);
+        let mut missing = None;
+        for (cert, key) in pairs {
+            let paths = [ca.clone(), cert, key];
+            match self.first_missing(&paths)? {
+                Some(path) => missing = missing.or(Some(path)),
+                None => return Ok(paths),
+            }
+        }
+        let what = format!(
+            "{} has no {}, so its job could not connect to etcd",
+            self.node.name,
+            missing.unwrap_or(ca).display()
+        );
+        let fix = "name only hosts that run a member: --nodes NAMES; or name the files that the \
+                   hosts have: --cacert FILE --cert FILE --key FILE";
+        Err(refused(what, fix))
+    }
+
+    /// Returns where the job finds a file that the operator named. If only the operator has it,
+    /// it is copied to the host as `name`.
+    ///
+    /// # Errors
+    /// Neither has it; `fix` says what to do then.
+    pub fn provide(
+        &mut self,
+        named: &Path,
+        name: &str,
+        fix: &str,
+    ) -> Result<PathBuf, HostFilesError> {
+        let from = std::path::absolute(named).unwrap_or_else(|_| named.to_owned());
+        if stat::at(&self.node.local(&from))?.is_some() {
+            return Ok(from);
+        }
+        let Some(contents) = files::read_optional(&from)?.map(Zeroizing::new) else {
+            let (host, from) = (&self.node.name, from.display());
+            let what = format!("neither {host} nor this machine has {from}");
+            return Err(refused(what, fix));
+        };
+        self.digest.update(&*contents);
+        let path = Path::new(COPIES).join(name);
+        if self.node.read(&path)?.map(Zeroizing::new) != Some(contents) {
+            let path = path.clone();
+            self.copies.push(CopySecret { from, path });
+        }
+        Ok(path)
+    }
+
+    fn first_missing(&self, paths: &[PathBuf]) -> Result<Option<PathBuf>, FileError> {
+        for path in paths {
+            if stat::at(&self.node.local(path))?.is_none() {
+                return Ok(Some(path.clone()));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn refused(what: String, fix: &str) -> HostFilesError {
+    HostFilesError::Refused(Refusal::new("schedule-file-missing", what, fix))
+}

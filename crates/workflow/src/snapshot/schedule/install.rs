@@ -1,0 +1,275 @@
+//! The plan that installs a schedule on its hosts. Pure.
+//!
+//! Invariant: a timer is enabled only after its service has saved a snapshot. So a run that was
+//! killed earlier leaves the timer off, and the next one repeats the test.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use etcdha_formats::snapshot::schedule::LastRun;
+use etcdha_host::node::LocalNode;
+use etcdha_manifest::snapshot_job::{
+    SnapshotJob, SnapshotJobError, is_ours, render_cron_job, render_static_pod, render_units,
+};
+use etcdha_plan::{
+    Action, CopySecret, FileExpectation, FirstSnapshot, Plan, RemoveFile, SetService, Step,
+    WriteFile,
+};
+
+use super::observe::Observed;
+use crate::Refusal;
+use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, OPERATOR, UNIT_MODE};
+use crate::node::program::HostProgram;
+
+pub(super) const SERVICE: &str = "etcdha-snapshot.service";
+pub(super) const TIMER: &str = "etcdha-snapshot.timer";
+pub(super) const POD: &str = "etcdha-snapshot.yaml";
+
+/// How the scheduled job is run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum JobFile {
+    /// A service and a timer.
+    Systemd,
+    /// A CronJob, to be applied by kubectl.
+    CronJob,
+    /// A static pod that runs a loop.
+    StaticPod,
+}
+
+impl JobFile {
+    /// Returns where its files go by default.
+    pub fn default_directory(self) -> &'static str {
+        match self {
+            Self::Systemd => "/etc/systemd/system",
+            Self::CronJob => ".",
+            Self::StaticPod => MANIFEST_DIR,
+        }
+    }
+
+    pub(super) fn names(self) -> &'static [&'static str] {
+        match self {
+            Self::Systemd => &[SERVICE, TIMER],
+            Self::CronJob => &["etcdha-snapshot-cronjob.yaml"],
+            Self::StaticPod => &[POD],
+        }
+    }
+
+    fn mode(self) -> u32 {
+        match self {
+            Self::Systemd => UNIT_MODE,
+            Self::CronJob | Self::StaticPod => MANIFEST_MODE,
+        }
+    }
+}
+
+/// What to install on one host.
+#[derive(Clone, Debug)]
+pub struct InstallRequest {
+    /// The host.
+    pub node: LocalNode,
+    /// Which files.
+    pub file: JobFile,
+    /// The job.
+    pub job: SnapshotJob,
+    /// Where the files go; absolute.
+    pub directory: PathBuf,
+    /// Files from the operator's machine that the job needs.
+    pub copies: Vec<CopySecret>,
+    /// Where the job records its last run; a CronJob has no host to keep that.
+    pub status_file: Option<PathBuf>,
+}
+
+impl InstallRequest {
+    pub(super) fn program(&self) -> &Path {
+        Path::new(self.job.command.first().map_or("", String::as_str))
+    }
+}
+
+/// The files' names and texts.
+///
+/// # Errors
+/// A path can't be represented in them.
+pub fn rendered(request: &InstallRequest) -> Result<Vec<(&'static str, String)>, SnapshotJobError> {
+    let texts = match request.file {
+        JobFile::Systemd => <[_; 2]>::from(render_units(&request.job)?).to_vec(),
+        JobFile::CronJob => vec![render_cron_job(&request.job)?],
+        JobFile::StaticPod => vec![render_static_pod(&request.job)?],
+    };
+    Ok(request.file.names().iter().copied().zip(texts).collect())
+}
+
+/// A host's request, its rendered files, and its state.
+pub(crate) type ScheduleHost = (InstallRequest, Vec<(&'static str, String)>, Observed);
+
+/// Plans what is missing. `wait` limits each first run.
+///
+/// # Errors
+/// `file-exists` if a file was not written by etcdha.
+pub fn plan(hosts: &[ScheduleHost], wait: Duration) -> Result<Plan, Refusal> {
+    let (mut phased, mut notes, mut names) = (Vec::new(), Vec::new(), Vec::new());
+    for host in hosts {
+        let (request, _, observed) = host;
+        let name = request.node.name.as_str();
+        let label = if name == OPERATOR {
+            "this machine"
+        } else {
+            name
+        };
+        let actions = actions(host, wait)?;
+        if !actions.is_empty() {
+            let program = observed.program.as_ref();
+            let note = program.and_then(|program| program.note(request.program()));
+            notes.extend(note.map(|note| format!("{label}: {note}")));
+            if !observed.can_run {
+                notes.push(format!(
+                    "{label}: etcdha can't start this job, so it is untested; run it once yourself"
+                ));
+            }
+        }
+        phased.extend(actions.into_iter().map(|(phase, action)| {
+            let (on, voters) = (name.to_owned(), None);
+            (phase, Step { on, action, voters })
+        }));
+        names.push(label);
+    }
+    phased.sort_by_key(|(phase, _)| *phase);
+    let directory = hosts.first().map(|(request, ..)| &request.directory);
+    Ok(Plan {
+        command: "snapshot schedule install".to_owned(),
+        hosts_at_once: false,
+        headline: format!(
+            "schedule snapshots, with files in {} on {}",
+            directory.cloned().unwrap_or_default().display(),
+            names.join(", ")
+        ),
+        steps: phased.into_iter().map(|(_, step)| step).collect(),
+        checked: Vec::new(),
+        notes,
+    })
+}
+
+/// All hosts finish one phase before any begins the next.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Phase {
+    Stop,
+    Program,
+    Files,
+    Run,
+    Start,
+}
+
+fn actions(host: &ScheduleHost, wait: Duration) -> Result<Vec<(Phase, Action)>, Refusal> {
+    let (request, _, observed) = host;
+    let program = observed.program.as_ref().and_then(HostProgram::step);
+    let program = program.map(|step| (Phase::Program, Action::InstallProgram(step.clone())));
+    let copies = request.copies.iter().cloned().map(Action::CopySecret);
+    let files = copies.chain(writes(host)?).map(|it| (Phase::Files, it));
+    let mut actions: Vec<_> = program.into_iter().chain(files).collect();
+    let Some(status_file) = request.status_file.as_ref().filter(|_| observed.can_run) else {
+        return Ok(actions);
+    };
+    let record = observed.files.get(status_file);
+    let first_run = |service: Option<&str>| {
+        Action::FirstSnapshot(FirstSnapshot {
+            service: service.map(str::to_owned),
+            status_file: status_file.clone(),
+            deadline_seconds: wait.as_secs(),
+        })
+    };
+    if request.file == JobFile::StaticPod {
+        // A new pod saves immediately only if it finds no record. An unchanged one retries by
+        // itself.
+        if let Some(record) = record.filter(|_| !actions.is_empty()) {
+            actions.push((Phase::Stop, removal(status_file, record)));
+        }
+        let is_new = !actions.is_empty();
+        if is_new || !has_succeeded(record) {
+            actions.push((Phase::Run, first_run(None)));
+        }
+        return Ok(actions);
+    }
+    let changes = !actions.is_empty();
+    if changes && observed.timer_is_on {
+        // A running timer keeps its old times.
+        actions.push((Phase::Stop, set_timer(false)));
+    }
+    let starts_timer = changes || !observed.timer_is_on;
+    if starts_timer || observed.service_failed || !has_succeeded(record) {
+        actions.push((Phase::Run, first_run(Some(SERVICE))));
+    }
+    if starts_timer {
+        actions.push((Phase::Start, set_timer(true)));
+    }
+    Ok(actions)
+}
+
+fn has_succeeded(record: Option<&Vec<u8>>) -> bool {
+    record.is_some_and(|bytes| LastRun::parse(bytes).is_ok_and(|run| run.error.is_none()))
+}
+
+fn writes((request, texts, observed): &ScheduleHost) -> Result<Vec<Action>, Refusal> {
+    let mut writes = Vec::new();
+    for (name, contents) in texts {
+        let path = request.directory.join(name);
+        let expect = match observed.files.get(&path) {
+            Some(bytes) if bytes == contents.as_bytes() => continue,
+            Some(bytes) if is_ours(&String::from_utf8_lossy(bytes)) => FileExpectation::of(bytes),
+            Some(_) => return Err(foreign(&request.node.local(&path))),
+            None => FileExpectation::Absent,
+        };
+        writes.push(Action::WriteFile(WriteFile {
+            what: (*name).to_owned(),
+            path,
+            mode: request.file.mode(),
+            contents: contents.clone(),
+            expect,
+            starts: None,
+        }));
+    }
+    Ok(writes)
+}
+
+fn removal(path: &Path, contents: &[u8]) -> Action {
+    Action::RemoveFile(RemoveFile {
+        what: "the record of an earlier run".to_owned(),
+        path: path.to_owned(),
+        mode: 0o644,
+        sha256: etcdha_model::hex(&etcdha_model::Sha256::digest(contents)),
+    })
+}
+
+fn set_timer(runs: bool) -> Action {
+    Action::SetService(SetService {
+        unit: TIMER.to_owned(),
+        runs,
+        at_boot: true,
+    })
+}
+
+fn foreign(path: &Path) -> Refusal {
+    Refusal::new(
+        "file-exists",
+        format!(
+            "{} already exists, and was not written by etcdha",
+            path.display()
+        ),
+        "move it away, or name another directory: --dir DIR",
+    )
+}
+
+/// The commands that the operator should run next.
+pub fn next_commands(hosts: &[ScheduleHost]) -> &'static str {
+    let untested = hosts.iter().find(|(.., observed)| !observed.can_run);
+    match untested.map(|(request, ..)| request.file) {
+        None => "etcdha status warns if a run fails or is overdue",
+        Some(JobFile::Systemd) => {
+            "systemctl daemon-reload && systemctl start etcdha-snapshot.service && \
+             systemctl enable --now etcdha-snapshot.timer"
+        }
+        Some(JobFile::CronJob) => {
+            "kubectl apply -f etcdha-snapshot-cronjob.yaml && \
+             kubectl -n kube-system create job --from=cronjob/etcdha-snapshot etcdha-snapshot-first"
+        }
+        Some(JobFile::StaticPod) => "kubectl -n kube-system get pods -l component=etcdha-snapshot",
+    }
+}

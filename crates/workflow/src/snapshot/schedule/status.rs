@@ -1,0 +1,176 @@
+//! What `etcdha status` reports about snapshot schedules: runs that failed or are overdue.
+//!
+//! The job's own record survives a reboot. systemd also knows of runs that failed before the job
+//! began. A timer that is not enabled was stopped on purpose, and is not reported.
+
+use std::path::{Path, PathBuf};
+
+use etcdha_formats::snapshot::schedule::LastRun;
+use etcdha_host::files::FileError;
+use etcdha_host::machine;
+use etcdha_host::node::LocalNode;
+use etcdha_host::{parallel_map, stat, systemd, unit_state};
+use etcdha_manifest::snapshot_job::status_file_in;
+use etcdha_model::ClusterSpec;
+use jiff::Timestamp;
+
+use super::install::{JobFile, POD, SERVICE, TIMER};
+use crate::node::files::{MANIFEST_DIR, local_node, operator_node};
+use crate::{node, ssh};
+
+/// Where the Debian package has its units.
+const PACKAGED_UNITS: &str = "/lib/systemd/system";
+
+/// Messages for `status`.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// Schedules that don't work.
+    pub problems: Vec<String>,
+    /// Hosts whose schedules could not be checked.
+    pub notes: Vec<String>,
+}
+
+/// An installed schedule.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Schedule {
+    /// True for a static pod, false for a timer.
+    pub(super) is_pod: bool,
+    /// True if its job records its runs; those of earlier releases don't.
+    pub(super) records: bool,
+    pub(super) last_run: Option<LastRun>,
+    pub(super) service_failed: bool,
+    pub(super) timer_stopped: bool,
+}
+
+/// Checks the schedules on this machine and on the members' hosts that can be reached.
+pub fn check(spec: Option<&ClusterSpec>, now: Timestamp) -> Findings {
+    let members = spec.into_iter().flat_map(ClusterSpec::all_but_workers);
+    let remote = members
+        .filter(|member| member.root() != Path::new("/") && ssh::connect_error(member).is_none());
+    let mut findings = Findings::default();
+    for (member, schedules) in parallel_map(remote, |it| (it, observe(&local_node(it)))) {
+        let name = member.name.as_str();
+        match schedules {
+            Ok(schedules) => {
+                let problems = problems(name, &schedules, now);
+                // Check the host's identity only now, because that costs several requests.
+                let is_right = |spec| node::identity::ensure(spec, [member]).is_ok();
+                if !problems.is_empty() && spec.is_some_and(is_right) {
+                    findings.problems.extend(problems);
+                }
+            }
+            Err(error) => findings.notes.push(unchecked(name, &error)),
+        }
+    }
+    let here = operator_node();
+    match observe(&here) {
+        Ok(schedules) => findings
+            .problems
+            .extend(problems(&machine::name(), &schedules, now)),
+        // An ordinary user may not read manifests, so only report the error if a timer exists.
+        Err(error) if has_timer(&here).unwrap_or(false) => {
+            findings.notes.push(unchecked(&machine::name(), &error));
+        }
+        Err(_) => {}
+    }
+    // This machine may also be a member that was reached by ssh.
+    findings.problems.sort();
+    findings.problems.dedup();
+    findings
+}
+
+fn unchecked(host: &str, error: &FileError) -> String {
+    let cause = &error.source;
+    format!("{host}: snapshot schedules could not be checked: {error}: {cause}")
+}
+
+fn has_timer(node: &LocalNode) -> Result<bool, FileError> {
+    let units = Path::new(JobFile::Systemd.default_directory());
+    let link = node.local(&units.join("timers.target.wants")).join(TIMER);
+    Ok(stat::link_at(&link)?.is_some())
+}
+
+fn observe(node: &LocalNode) -> Result<Vec<Schedule>, FileError> {
+    let mut schedules = Vec::new();
+    if has_timer(node)? {
+        let directories = [JobFile::Systemd.default_directory(), PACKAGED_UNITS];
+        let services = directories.map(|directory| Path::new(directory).join(SERVICE));
+        // Without its service the link is a leftover of a schedule that was deleted.
+        if let Some(mut schedule) = installed(node, &services)? {
+            if systemd::is_controllable(&node.root) {
+                schedule.service_failed = unit_state::of(&node.root, SERVICE)?.has_failed();
+                schedule.timer_stopped = unit_state::of(&node.root, TIMER)?.is_idle();
+            }
+            schedules.push(schedule);
+        }
+    }
+    let pod = installed(node, &[Path::new(MANIFEST_DIR).join(POD)])?;
+    schedules.extend(pod.map(|schedule| Schedule {
+        is_pod: true,
+        ..schedule
+    }));
+    Ok(schedules)
+}
+
+/// Reads the first of these files that exists, and the record that it names.
+fn installed(node: &LocalNode, paths: &[PathBuf]) -> Result<Option<Schedule>, FileError> {
+    for path in paths {
+        let Some(bytes) = node.read(path)? else {
+            continue;
+        };
+        let status_file = status_file_in(&String::from_utf8_lossy(&bytes));
+        let record = match &status_file {
+            Some(path) => node.read(path)?,
+            None => None,
+        };
+        return Ok(Some(Schedule {
+            records: status_file.is_some(),
+            last_run: record.and_then(|bytes| LastRun::parse(&bytes).ok()),
+            ..Schedule::default()
+        }));
+    }
+    Ok(None)
+}
+
+pub(super) fn problems(host: &str, schedules: &[Schedule], now: Timestamp) -> Vec<String> {
+    let problem = |schedule: &Schedule| {
+        let advice = if schedule.is_pod {
+            "/var/log/pods/kube-system_etcdha-snapshot-*"
+        } else {
+            "journalctl -u etcdha-snapshot; to try again: systemctl start etcdha-snapshot"
+        };
+        let time = |run: &LastRun| run.finished_at.strftime("%Y-%m-%d %H:%MZ").to_string();
+        let what = match &schedule.last_run {
+            _ if schedule.timer_stopped => {
+                return Some(format!(
+                    "{host}: no snapshots are taken, because {TIMER} is enabled but stopped; run \
+                     there: systemctl start {TIMER}"
+                ));
+            }
+            Some(
+                run @ LastRun {
+                    error: Some(error), ..
+                },
+            ) => {
+                format!(
+                    "the last scheduled snapshot failed at {}: {error}",
+                    time(run)
+                )
+            }
+            _ if schedule.service_failed => "the last scheduled snapshot failed".to_owned(),
+            Some(run) if run.is_overdue(now) => {
+                format!(
+                    "a scheduled snapshot is overdue: the last run ended at {}",
+                    time(run)
+                )
+            }
+            // A timer that was enabled by hand may still be waiting for its first run.
+            None if schedule.is_pod && schedule.records => {
+                "the snapshot pod has not finished a run".to_owned()
+            }
+            _ => return None,
+        };
+        Some(format!("{host}: {what}; see there: {advice}"))
+    };
+    schedules.iter().filter_map(problem).collect()
+}

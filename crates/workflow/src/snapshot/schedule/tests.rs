@@ -1,0 +1,218 @@
+//! Tests of installation plans and of the findings of `status`, from constructed facts.
+
+use std::path::Path;
+use std::time::Duration;
+
+use etcdha_formats::snapshot::schedule::LastRun;
+use etcdha_host::files;
+use etcdha_host::node::LocalNode;
+use etcdha_manifest::snapshot_job::{SnapshotJob, status_file};
+use etcdha_model::ResourceList;
+use etcdha_plan::InstallProgram;
+use jiff::{SignedDuration, Timestamp};
+
+use super::status::{Schedule, problems};
+use super::*;
+use crate::node::program::HostProgram;
+
+fn node(name: &str, root: &Path) -> LocalNode {
+    LocalNode {
+        name: name.parse().unwrap(),
+        root: root.to_owned(),
+    }
+}
+
+/// A host that has nothing yet.
+fn host(name: &str, file: JobFile) -> ScheduleHost {
+    let request = InstallRequest {
+        node: node(name, Path::new("/")),
+        file,
+        job: SnapshotJob {
+            command: vec!["/usr/local/bin/etcdha".into()],
+            image: "localhost/etcdha:1".into(),
+            on_calendar: "daily".into(),
+            cron: "0 0 * * *".into(),
+            jitter_seconds: 0,
+            read: Vec::new(),
+            write: Vec::new(),
+            write_foreign: Vec::new(),
+            has_time_zone: true,
+            environment_file: "/etc/etcdha/snapshot.env".into(),
+            secret: None,
+            metrics: None,
+            limits: ResourceList::default(),
+        },
+        directory: file.default_directory().into(),
+        copies: Vec::new(),
+        status_file: Some(status_file(&[0; 32])),
+    };
+    let program = HostProgram::Install(InstallProgram {
+        path: "/usr/local/bin/etcdha".into(),
+        sha256: String::new(),
+        replaces: None,
+    });
+    let observed = Observed {
+        can_run: true,
+        program: (file == JobFile::Systemd).then_some(program),
+        ..Observed::default()
+    };
+    let texts = rendered(&request).unwrap();
+    (request, texts, observed)
+}
+
+/// A host whose schedule is installed, and whose last run ended with `error`.
+fn installed(file: JobFile, error: Option<&str>) -> ScheduleHost {
+    let (request, texts, mut observed) = host("m1", file);
+    for (name, text) in &texts {
+        let path = request.directory.join(name);
+        observed.files.insert(path, text.clone().into());
+    }
+    let record = last_run(error).to_json().into();
+    observed.files.insert(status_file(&[0; 32]), record);
+    (observed.timer_is_on, observed.program) = (true, None);
+    (request, texts, observed)
+}
+
+fn last_run(error: Option<&str>) -> LastRun {
+    LastRun {
+        finished_at: "2026-02-03T06:00:00Z".parse().unwrap(),
+        duration_seconds: 60,
+        every_seconds: 3600,
+        jitter_seconds: 300,
+        snapshot: None,
+        error: error.map(str::to_owned),
+    }
+}
+
+fn steps(hosts: &[ScheduleHost]) -> Vec<String> {
+    let plan = plan(hosts, Duration::from_secs(600)).unwrap();
+    let steps = plan.steps.iter();
+    steps.map(|it| format!("{} {}", it.on, it.action)).collect()
+}
+
+const RUN: &str = "m1 run etcdha-snapshot.service once (≤ 10m)";
+const START: &str = "m1 enable and start etcdha-snapshot.timer";
+
+#[test]
+fn no_timer_starts_before_every_host_has_saved_a_snapshot() {
+    let hosts = ["m1", "m2"].map(|name| host(name, JobFile::Systemd));
+    insta::assert_snapshot!(steps(&hosts).join("\n"), @r"
+    m1 copy etcdha to /usr/local/bin/etcdha
+    m2 copy etcdha to /usr/local/bin/etcdha
+    m1 write etcdha-snapshot.service
+    m1 write etcdha-snapshot.timer
+    m2 write etcdha-snapshot.service
+    m2 write etcdha-snapshot.timer
+    m1 run etcdha-snapshot.service once (≤ 10m)
+    m2 run etcdha-snapshot.service once (≤ 10m)
+    m1 enable and start etcdha-snapshot.timer
+    m2 enable and start etcdha-snapshot.timer
+    ");
+}
+
+#[test]
+fn a_job_runs_again_unless_it_is_known_to_work() {
+    let after = |change: fn(&mut ScheduleHost)| {
+        let mut host = installed(JobFile::Systemd, None);
+        change(&mut host);
+        steps(&[host])
+    };
+    assert_eq!(after(|_| ()), [""; 0]);
+    assert_eq!(after(|host| host.2.timer_is_on = false), [RUN, START]);
+    assert_eq!(after(|host| host.2.service_failed = true), [RUN]);
+    assert_eq!(steps(&[installed(JobFile::Systemd, Some("full"))]), [RUN]);
+    let stop = "m1 stop and disable etcdha-snapshot.timer";
+    let write = "m1 write etcdha-snapshot.timer";
+    let changed = after(|host| host.1[1].1.push('\n'));
+    assert_eq!(changed, [stop, write, RUN, START]);
+}
+
+#[test]
+fn a_changed_pod_is_not_credited_with_an_earlier_run() {
+    let mut host = installed(JobFile::StaticPod, None);
+    assert_eq!(steps(std::slice::from_ref(&host)), [""; 0]);
+    host.1[0].1.push('\n');
+    insta::assert_snapshot!(steps(&[host]).join("\n"), @r"
+    m1 remove the record of an earlier run
+    m1 write etcdha-snapshot.yaml
+    m1 wait for the pod's first snapshot (≤ 10m)
+    ");
+}
+
+#[test]
+fn a_job_that_can_not_be_started_is_called_untested() {
+    let mut host = host("m1", JobFile::Systemd);
+    (host.2.can_run, host.2.program) = (false, Some(HostProgram::Missing));
+    let hosts = [host];
+    assert_eq!(steps(&hosts).len(), 2);
+    let notes = plan(&hosts, Duration::ZERO).unwrap().notes;
+    assert!(notes[0].contains("etcdha is missing"), "{notes:?}");
+    assert!(notes[1].contains("untested"), "{notes:?}");
+    assert!(next_commands(&hosts).contains("systemctl start etcdha-snapshot.service"));
+}
+
+#[test]
+fn status_reports_runs_that_failed_or_are_overdue() {
+    let reported = |minutes_later, change: fn(&mut Schedule)| {
+        let mut schedule = Schedule {
+            records: true,
+            last_run: Some(last_run(None)),
+            ..Schedule::default()
+        };
+        change(&mut schedule);
+        let now: Timestamp = last_run(None).finished_at + SignedDuration::from_mins(minutes_later);
+        problems("m1", &[schedule], now).concat()
+    };
+    // The interval, the jitter, the last run's duration and ten minutes.
+    assert_eq!(reported(76, |_| ()), "");
+    // Jobs of earlier releases leave no record.
+    assert_eq!(
+        reported(0, |it| (it.is_pod, it.records, it.last_run) =
+            (true, false, None)),
+        ""
+    );
+    let all = [
+        reported(77, |_| ()),
+        reported(0, |it| it.last_run = Some(last_run(Some("disk full")))),
+        reported(0, |it| (it.service_failed, it.last_run) = (true, None)),
+        reported(0, |it| it.timer_stopped = true),
+        reported(0, |it| (it.is_pod, it.last_run) = (true, None)),
+    ];
+    insta::assert_snapshot!(all.join("\n"), @r"
+    m1: a scheduled snapshot is overdue: the last run ended at 2026-02-03 06:00Z; see there: journalctl -u etcdha-snapshot; to try again: systemctl start etcdha-snapshot
+    m1: the last scheduled snapshot failed at 2026-02-03 06:00Z: disk full; see there: journalctl -u etcdha-snapshot; to try again: systemctl start etcdha-snapshot
+    m1: the last scheduled snapshot failed; see there: journalctl -u etcdha-snapshot; to try again: systemctl start etcdha-snapshot
+    m1: no snapshots are taken, because etcdha-snapshot.timer is enabled but stopped; run there: systemctl start etcdha-snapshot.timer
+    m1: the snapshot pod has not finished a run; see there: /var/log/pods/kube-system_etcdha-snapshot-*
+    ");
+}
+
+#[test]
+fn a_file_is_copied_only_to_a_host_that_lacks_it_and_stays_out_of_the_plan() {
+    let (here, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (node, named) = (node("m1", root.path()), here.path().join("s3"));
+    let provide = || {
+        let mut files = HostFiles::new(&node);
+        let path = files.provide(&named, "s3-credentials", "name one");
+        path.map(|path| (path, files.copies))
+    };
+    let put = |path: &Path| {
+        files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+        files::write_atomic(path, b"hush", 0o600).unwrap();
+    };
+    let Err(HostFilesError::Refused(refusal)) = provide() else {
+        panic!("nobody has the file");
+    };
+    let known = include_str!("../../../../../docs/refusals.md");
+    assert!(known.contains(&format!("| `{}` |", refusal.id)));
+
+    put(&named);
+    let (copy, steps) = provide().unwrap();
+    assert_eq!(copy, Path::new("/etc/etcdha/snapshot/s3-credentials"));
+    assert_eq!(steps.len(), 1);
+    assert!(!serde_json::to_string(&steps).unwrap().contains("hush"));
+    put(&node.local(&copy));
+    assert_eq!(provide().unwrap(), (copy, Vec::new()));
+    put(&node.local(&named));
+    assert_eq!(provide().unwrap(), (named.clone(), Vec::new()));
+}

@@ -1,0 +1,365 @@
+//! Decides which snapshots to remove. Pure, except for the callback that verifies a file.
+
+use std::collections::BTreeMap;
+
+use etcdha_formats::snapshot::{Reason, Retention};
+use etcdha_model::{SnapshotLocation, counted};
+use etcdha_plan::{Action, Plan, RemoveSnapshot, RemoveUpload, Step};
+use jiff::{SignedDuration, Timestamp};
+
+use super::list::{SnapshotListing, State, StoredSnapshot};
+use crate::Refusal;
+use crate::node::files::OPERATOR;
+
+/// The parameters of `snapshot prune`.
+#[derive(Clone, Debug)]
+pub struct PruneRequest {
+    /// The directory, or the prefix of a store.
+    pub directory: SnapshotLocation,
+    /// The retention rules.
+    pub retention: Retention,
+    /// The snapshots that this run has just saved. They are kept regardless of rules and clocks.
+    pub saved: Vec<SnapshotLocation>,
+    /// The age at which an unfinished upload counts as abandoned.
+    pub upload_age: SignedDuration,
+    /// The current time.
+    pub now: Timestamp,
+}
+
+/// A snapshot and the decision about it.
+#[derive(Clone, Debug)]
+pub struct PruneDecision {
+    /// The snapshot.
+    pub stored: StoredSnapshot,
+    /// Why it is kept; if empty, it is removed.
+    pub reasons: Vec<Reason>,
+    /// False for one that etcdha did not save, or that is damaged: it is left alone.
+    pub is_ours: bool,
+}
+
+/// The result of planning a prune.
+#[derive(Clone, Debug)]
+pub struct Pruning {
+    /// Every snapshot, oldest first.
+    pub decisions: Vec<PruneDecision>,
+    /// The plan that removes those that are not kept.
+    pub plan: Plan,
+}
+
+/// Decides what to remove. `is_good` verifies a file, and is called as rarely as possible.
+///
+/// # Errors
+/// No retention rule was given, so everything would be removed.
+pub async fn plan(
+    request: &PruneRequest,
+    found: SnapshotListing,
+    is_good: impl AsyncFnMut(&StoredSnapshot) -> bool,
+) -> Result<Pruning, Refusal> {
+    if request.retention.is_empty() {
+        return Err(Refusal::new(
+            "nothing-to-keep",
+            "no rule says what to keep, so every snapshot would be removed",
+            "say how many to keep: --keep-last 7 --keep-daily 14 --keep-weekly 8",
+        ));
+    }
+    let decisions = apply_retention(request, found.snapshots, is_good).await;
+    let to_remove: Vec<_> = decisions
+        .iter()
+        .filter(|one| one.is_ours && one.reasons.is_empty())
+        .collect();
+    let headline = format!(
+        "remove {} of {} in {}",
+        to_remove.len(),
+        counted(decisions.len(), "snapshot"),
+        request.directory
+    );
+    let to_remove = to_remove
+        .iter()
+        .map(|one| (one.stored.location.clone(), one.stored.taken_at));
+    let removals = found.orphans.into_iter().chain(to_remove);
+    let removals =
+        removals.map(|(path, taken_at)| Action::RemoveSnapshot(RemoveSnapshot { path, taken_at }));
+    let abandoned = found.uploads.into_iter();
+    let abandoned =
+        abandoned.filter(|upload| request.now.duration_since(upload.begun) >= request.upload_age);
+    let sweeps = abandoned.map(|upload| {
+        Action::RemoveUpload(RemoveUpload {
+            path: upload.location,
+            id: upload.id,
+            begun: upload.begun,
+        })
+    });
+    let steps = removals.chain(sweeps).map(|action| Step {
+        on: OPERATOR.to_owned(),
+        action,
+        voters: None,
+    });
+    let plan = Plan {
+        command: "snapshot prune".to_owned(),
+        hosts_at_once: false,
+        headline,
+        steps: steps.collect(),
+        checked: Vec::new(),
+        notes: notes(&decisions),
+    };
+    Ok(Pruning { decisions, plan })
+}
+
+/// Applies the rules to each cluster separately, so that a busy one does not displace another's
+/// snapshots.
+async fn apply_retention(
+    request: &PruneRequest,
+    found: Vec<StoredSnapshot>,
+    mut is_good: impl AsyncFnMut(&StoredSnapshot) -> bool,
+) -> Vec<PruneDecision> {
+    let mut decisions: Vec<PruneDecision> = found
+        .into_iter()
+        .map(|stored| PruneDecision {
+            is_ours: stored.record.is_some() && !matches!(stored.state, State::Damaged(_)),
+            stored,
+            reasons: Vec::new(),
+        })
+        .collect();
+    let mut clusters: BTreeMap<String, Vec<usize>> = BTreeMap::new();
+    for (index, one) in decisions.iter_mut().enumerate() {
+        if one.is_ours && one.stored.is_future_dated(request.now) {
+            one.reasons.push(Reason::InFuture);
+        } else if let (true, Some(record)) = (one.is_ours, &one.stored.record) {
+            let indices = clusters.entry(record.cluster.id.clone()).or_default();
+            indices.push(index);
+        }
+    }
+    for indices in clusters.into_values() {
+        let times: Vec<Timestamp> = indices
+            .iter()
+            .map(|at| decisions[*at].stored.taken_at)
+            .collect();
+        for (index, reasons) in indices.iter().zip(request.retention.evaluate(&times)) {
+            let one = &mut decisions[*index];
+            one.reasons = reasons;
+            if one.reasons.is_empty() && request.saved.contains(&one.stored.location) {
+                one.reasons.push(Reason::JustSaved);
+            }
+        }
+        let is_removed = |index: &usize| decisions[*index].reasons.is_empty();
+        // If nothing is removed, nothing needs to be verified.
+        if indices.iter().any(is_removed) {
+            keep_newest_valid(&mut decisions, &indices, &mut is_good).await;
+        }
+    }
+    decisions
+}
+
+/// Keeps the newest valid snapshot, regardless of the rules.
+async fn keep_newest_valid(
+    decisions: &mut [PruneDecision],
+    indices: &[usize],
+    is_good: &mut impl AsyncFnMut(&StoredSnapshot) -> bool,
+) {
+    for index in indices.iter().rev() {
+        if is_good(&decisions[*index].stored).await {
+            if decisions[*index].reasons.is_empty() {
+                decisions[*index].reasons.push(Reason::LastGood);
+            }
+            return;
+        }
+    }
+}
+
+fn notes(decisions: &[PruneDecision]) -> Vec<String> {
+    let mut notes = Vec::new();
+    for one in decisions.iter().filter(|one| !one.is_ours) {
+        let path = &one.stored.location;
+        notes.push(format!("{path} is left alone: {}", one.stored.state));
+    }
+    for one in decisions {
+        if one.reasons.contains(&Reason::InFuture) {
+            let path = &one.stored.location;
+            notes.push(format!(
+                "{path} is kept and counts for no rule: it is dated in the future"
+            ));
+        }
+        if one.reasons.contains(&Reason::LastGood) {
+            let path = &one.stored.location;
+            notes.push(format!("{path} is kept: none of the newer ones is good"));
+        }
+    }
+    notes
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_formats::snapshot::example_record as record;
+
+    use super::*;
+    use crate::snapshot::store::StoredUpload;
+
+    fn block_on<T>(work: impl Future<Output = T>) -> T {
+        let runtime = tokio::runtime::Builder::new_current_thread().build();
+        runtime.unwrap().block_on(work)
+    }
+
+    fn stored(day: i8, cluster: &str) -> StoredSnapshot {
+        let taken_at: Timestamp = format!("2026-02-{day:02}T00:00:00Z").parse().unwrap();
+        let mut record = record();
+        record.taken_at = taken_at;
+        cluster.clone_into(&mut record.cluster.id);
+        StoredSnapshot {
+            location: SnapshotLocation::Path(format!("/backups/{cluster}-{day:02}.db").into()),
+            size: record.stored_bytes(),
+            taken_at,
+            record: Some(record),
+            state: State::Proven,
+        }
+    }
+
+    fn request() -> PruneRequest {
+        PruneRequest {
+            directory: SnapshotLocation::Path("/backups".into()),
+            retention: Retention::default(),
+            saved: Vec::new(),
+            upload_age: SignedDuration::from_hours(24),
+            now: "2026-03-01T00:00:00Z".parse().unwrap(),
+        }
+    }
+
+    #[test]
+    fn an_old_upload_is_removed() {
+        let upload = |begun: &str| StoredUpload {
+            location: SnapshotLocation::parse("s3://etcd/x.db".as_ref()).unwrap(),
+            id: begun.to_owned(),
+            begun: begun.parse().unwrap(),
+        };
+        let found = SnapshotListing {
+            uploads: vec![
+                upload("2026-02-28T00:00:00Z"),
+                upload("2026-02-28T00:00:01Z"),
+            ],
+            ..SnapshotListing::default()
+        };
+        let request = PruneRequest {
+            retention: Retention {
+                last: 1,
+                ..Retention::default()
+            },
+            ..request()
+        };
+        let pruning = block_on(plan(&request, found, async |_: &StoredSnapshot| true)).unwrap();
+        let steps: Vec<_> = pruning.plan.steps.iter().collect();
+        assert_eq!(steps.len(), 1);
+        assert_eq!(
+            steps[0].action.to_string(),
+            "remove the unfinished upload to s3://etcd/x.db of 2026-02-28T00:00:00Z"
+        );
+    }
+
+    fn removed(
+        found: Vec<StoredSnapshot>,
+        last: usize,
+        mut is_good: impl FnMut(&StoredSnapshot) -> bool,
+    ) -> Vec<String> {
+        let request = PruneRequest {
+            retention: Retention {
+                last,
+                ..Retention::default()
+            },
+            ..request()
+        };
+        let found = SnapshotListing {
+            snapshots: found,
+            ..SnapshotListing::default()
+        };
+        let pruning = block_on(plan(&request, found, async |one: &StoredSnapshot| {
+            is_good(one)
+        }))
+        .unwrap();
+        let steps = pruning.plan.steps.iter();
+        steps.map(|step| step.action.to_string()).collect()
+    }
+
+    #[test]
+    fn each_cluster_has_its_own_count() {
+        let found = vec![
+            stored(1, "a"),
+            stored(2, "a"),
+            stored(3, "b"),
+            stored(4, "a"),
+        ];
+        let removed = removed(found, 2, |_| true);
+        assert_eq!(removed, ["remove snapshot /backups/a-01.db"]);
+    }
+
+    #[test]
+    fn the_newest_good_one_stays_whatever_the_rules_say() {
+        let found = || vec![stored(1, "a"), stored(2, "a"), stored(3, "a")];
+        let mut asked = 0;
+        let gone = removed(found(), 1, |one| {
+            asked += 1;
+            one.location.name() == "a-02.db"
+        });
+        assert_eq!(gone, ["remove snapshot /backups/a-01.db"]);
+        assert_eq!(asked, 2);
+        let none_good = removed(found(), 1, |_| false);
+        assert_eq!(none_good.len(), 2);
+    }
+
+    #[test]
+    fn what_is_not_ours_is_left_alone() {
+        let mut foreign = stored(1, "a");
+        foreign.record = None;
+        foreign.state = State::Unrecorded;
+        let mut damaged = stored(2, "a");
+        damaged.state = State::Damaged("12 bytes".into());
+        let found = vec![foreign, damaged, stored(3, "a"), stored(4, "a")];
+        let removed = removed(found, 1, |_| true);
+        assert_eq!(removed, ["remove snapshot /backups/a-03.db"]);
+    }
+
+    #[test]
+    fn a_future_dated_snapshot_is_kept_and_displaces_none() {
+        let mut ahead = stored(1, "a");
+        ahead.taken_at = "2031-01-01T00:00:00Z".parse().unwrap();
+        let found = vec![ahead, stored(2, "a"), stored(3, "a"), stored(4, "a")];
+        // Keep two, so that the rule about the last valid snapshot can't mask a mistake.
+        let removed = removed(found, 2, |_| true);
+        assert_eq!(removed, ["remove snapshot /backups/a-02.db"]);
+    }
+
+    #[test]
+    fn what_was_just_saved_stays_though_another_host_s_is_newer() {
+        let found = || SnapshotListing {
+            snapshots: vec![stored(1, "a"), stored(2, "a"), stored(3, "a")],
+            ..SnapshotListing::default()
+        };
+        let request = PruneRequest {
+            retention: Retention {
+                last: 1,
+                ..Retention::default()
+            },
+            saved: vec![stored(2, "a").location],
+            ..request()
+        };
+        let pruning = block_on(plan(&request, found(), async |_: &StoredSnapshot| true)).unwrap();
+        let steps: Vec<_> = pruning.plan.steps.iter().collect();
+        assert_eq!(steps.len(), 1, "{steps:?}");
+        assert_eq!(
+            steps[0].action.to_string(),
+            "remove snapshot /backups/a-01.db"
+        );
+        assert_eq!(pruning.decisions[1].reasons, [Reason::JustSaved]);
+    }
+
+    #[test]
+    fn without_a_rule_nothing_is_removed() {
+        let found = SnapshotListing {
+            snapshots: vec![stored(1, "a")],
+            ..SnapshotListing::default()
+        };
+        assert_eq!(
+            block_on(plan(&request(), found, async |_: &StoredSnapshot| true))
+                .unwrap_err()
+                .id,
+            "nothing-to-keep"
+        );
+    }
+}

@@ -1,0 +1,270 @@
+//! Runs the system's `ssh` for a host.
+//!
+//! Most logins need no prompt, and one `ssh` in the background is enough. If that fails, a control
+//! master prompts on the terminal and all further connections share it, so that the user is asked
+//! only once.
+
+use std::env;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::{ChildStdin, ChildStdout};
+use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
+use std::thread;
+use std::time::Duration;
+
+use etcdha_host::process::{SupervisedChild, find_in_path, run_interactive};
+use etcdha_host::{files, parallel_map, stat};
+use tempfile::TempDir;
+
+use super::error::SshError;
+use super::password::askpass_environment;
+use super::scripts::MARKER;
+use crate::node::identity::is_local_address;
+
+/// How long the user has to answer a prompt.
+pub(super) const PROMPT_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// The name prefix of the directories that hold control sockets.
+const CONTROL_DIR_PREFIX: &str = "etcdha-ssh-";
+
+/// An empty control directory of this age is abandoned, since a prompt lasts five minutes at most.
+const ABANDONED: Duration = Duration::from_secs(3600);
+
+/// The operator's options for `ssh`.
+#[derive(Clone, Debug)]
+pub struct SshOptions {
+    /// A different ssh client to use.
+    pub command: Option<String>,
+    /// Whether to accept the keys of unknown hosts.
+    pub accept_new: bool,
+    /// The idle timeout for a host.
+    pub timeout: Duration,
+}
+
+/// The ssh login to one host.
+pub(super) struct Login {
+    pub(super) destination: String,
+    pub(super) options: SshOptions,
+    /// The directory with the control socket, if the login needed a prompt.
+    shared: Mutex<Option<TempDir>>,
+}
+
+/// The stdin of a running `ssh`. Dropping it ends the process.
+pub(super) struct SshStdin {
+    to: ChildStdin,
+    _keep_alive: mpsc::Sender<()>,
+}
+
+impl Write for SshStdin {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.to.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.to.flush()
+    }
+}
+
+/// Runs `work` on all hosts in parallel. Those that need a prompt are then retried one at a time.
+pub(super) fn on_all<R: Send>(
+    logins: &[Login],
+    work: impl Fn(&Login) -> Result<R, SshError> + Sync,
+) -> Vec<Result<R, SshError>> {
+    let retry = |(login, done): (&Login, Result<R, SshError>)| match done {
+        Err(error) if error.may_need_prompt() && File::open("/dev/tty").is_ok() => {
+            login.connect_interactively().and_then(|()| work(login))
+        }
+        done => done,
+    };
+    logins
+        .iter()
+        .zip(parallel_map(logins, &work))
+        .map(retry)
+        .collect()
+}
+
+impl Login {
+    pub(super) fn new(destination: &str, options: &SshOptions) -> Self {
+        Self {
+            destination: destination.to_owned(),
+            options: options.clone(),
+            shared: Mutex::default(),
+        }
+    }
+
+    /// Starts a command on the host, without prompting. The messages of `ssh` go to `output`.
+    pub(super) fn start(
+        &self,
+        line: &str,
+        output: &File,
+    ) -> Result<(SshStdin, ChildStdout), SshError> {
+        let (program, variables) = (self.program()?, askpass_environment()?);
+        let connect = format!("ConnectTimeout={}", self.half_timeout());
+        let no_prompt = if variables.is_empty() {
+            "BatchMode=yes"
+        } else {
+            "NumberOfPasswordPrompts=1"
+        };
+        // Use the operator's shared connection if there is one, but don't leave a new one behind.
+        let mut args = self.args(&["ControlMaster=no", &connect, no_prompt]);
+        args.push(line.into());
+        tracing::info!("{} {}", program.display(), self.destination);
+        let output = output.try_clone().map_err(SshError::local)?;
+        let ((sender, receiver), (_keep_alive, stdin_dropped)) = (mpsc::channel(), mpsc::channel());
+        // A child is killed when the thread that started it exits, so it gets its own thread.
+        thread::spawn(move || {
+            match SupervisedChild::start_piped(&program, &args, &variables, &output) {
+                Ok((ssh, to, from)) => {
+                    drop(sender.send(Ok((SshStdin { to, _keep_alive }, from))));
+                    // Nothing is ever sent: this returns when the `SshStdin` is dropped.
+                    let _ = stdin_dropped.recv();
+                    ssh.terminate();
+                }
+                Err(error) => drop(sender.send(Err(SshError::local(error)))),
+            }
+        });
+        receiver.recv().map_err(SshError::local)?
+    }
+
+    /// Whether ssh's configuration sends this login away from this machine, through a proxy or to
+    /// another address. `ssh -G` prints that configuration without connecting.
+    pub(super) fn leads_elsewhere(&self) -> bool {
+        let Ok(program) = self.program() else {
+            return false;
+        };
+        let args = ["-G", "--", self.destination.as_str()].map(OsString::from);
+        let Ok(output) = run_interactive(&program, &args, &[], self.options.timeout) else {
+            return true;
+        };
+        output
+            .stdout
+            .lines()
+            .any(|line| match line.split_once(' ') {
+                Some(("proxyjump" | "proxycommand", proxy)) => proxy != "none",
+                Some(("hostname", host)) => host.parse().is_ok_and(|ip| !is_local_address(ip)),
+                _ => false,
+            })
+    }
+
+    /// Connects with prompts on the terminal, and keeps the connection open as a control master.
+    fn connect_interactively(&self) -> Result<(), SshError> {
+        sweep(&env::temp_dir());
+        let control_dir = tempfile::Builder::new()
+            .prefix(CONTROL_DIR_PREFIX)
+            .tempdir();
+        *self.shared() = Some(control_dir.map_err(SshError::local)?);
+        let mut args = self.args(&["ControlMaster=yes", "ControlPersist=60"]);
+        args.push(format!("echo; echo {MARKER}").into());
+        let output = run_interactive(
+            &self.program()?,
+            &args,
+            &askpass_environment()?,
+            PROMPT_TIMEOUT,
+        );
+        let output = output.map_err(SshError::local)?;
+        if output.stdout.lines().any(|line| line.trim_end() == MARKER) {
+            Ok(())
+        } else {
+            Err(SshError::of_ssh(&self.destination, &output.stderr))
+        }
+    }
+
+    /// Closes the control master, if there is one.
+    pub(super) fn close(&self) {
+        let args = [vec!["-O".into(), "exit".into()], self.args(&[])].concat();
+        if let (Some(_control_dir), Ok(program)) = (self.shared().take(), self.program()) {
+            // Best effort: it would time out by itself.
+            let _ = run_interactive(&program, &args, &[], Duration::from_secs(2));
+        }
+    }
+
+    /// The arguments of `ssh`, up to and including the host.
+    fn args(&self, options: &[&str]) -> Vec<OsString> {
+        let mut options: Vec<_> = options.iter().map(ToString::to_string).collect();
+        // Ends a write that an unresponsive host would block.
+        options.push(format!("ServerAliveInterval={}", self.half_timeout()));
+        if self.options.accept_new {
+            options.push("StrictHostKeyChecking=accept-new".to_owned());
+        }
+        if let Some(control_dir) = &*self.shared() {
+            options.push(format!("ControlPath={}/ssh", control_dir.path().display()));
+        }
+        let mut args = vec!["-T"];
+        args.extend(options.iter().flat_map(|option| ["-o", option]));
+        args.extend(["--", &self.destination]);
+        args.into_iter().map(OsString::from).collect()
+    }
+
+    /// Half the timeout, in seconds.
+    fn half_timeout(&self) -> u64 {
+        (self.options.timeout.as_secs() / 2).max(2)
+    }
+
+    fn program(&self) -> Result<PathBuf, SshError> {
+        find_program(self.options.command.as_deref())
+    }
+
+    fn shared(&self) -> MutexGuard<'_, Option<TempDir>> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn find_program(client: Option<&str>) -> Result<PathBuf, SshError> {
+    let path = env::var_os("PATH");
+    match client {
+        None => find_in_path("ssh", path.as_deref()).ok_or(SshError::Missing {
+            program: "ssh",
+            package: "openssh-client",
+        }),
+        Some(client) if client.contains('/') && Path::new(client).is_file() => Ok(client.into()),
+        Some(client) => find_in_path(client, path.as_deref())
+            .ok_or_else(|| SshError::NoClient(client.to_owned())),
+    }
+}
+
+/// Removes the control directories of killed runs, once they are too old to be in use. Such a
+/// directory is empty, because its socket is gone.
+fn sweep(directory: &Path) {
+    let left = |path: &PathBuf| {
+        let found = stat::at(path).ok().flatten();
+        let modified = found.and_then(|found| found.modified);
+        modified.is_some_and(|it| it.elapsed().is_ok_and(|age| age > ABANDONED))
+    };
+    let names = files::list(directory).unwrap_or_default().into_iter();
+    let control_dirs = names.filter(|name| name.starts_with(CONTROL_DIR_PREFIX));
+    for path in control_dirs.map(|name| directory.join(name)).filter(left) {
+        // Best effort: another user's is not ours to remove.
+        let _ = files::remove_empty_dir(&path);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_abandoned_control_dirs_are_removed() {
+        let dir = tempfile::tempdir().unwrap();
+        let old = std::time::SystemTime::now() - ABANDONED * 2;
+        let make = |name: &str, socket: Option<&str>, is_old: bool| {
+            let control_dir = dir.path().join(name);
+            files::ensure_dir(&control_dir, 0o700).unwrap();
+            if let Some(socket) = socket {
+                files::write_new(&control_dir.join(socket), b"", 0o600).unwrap();
+            }
+            if is_old {
+                let control_dir = File::open(control_dir).unwrap();
+                control_dir.set_modified(old).unwrap();
+            }
+        };
+        make("etcdha-ssh-left", None, true);
+        make("etcdha-ssh-new", None, false);
+        make("etcdha-ssh-used", Some("ssh"), true);
+        make("other", None, true);
+        sweep(dir.path());
+        let left = files::list(dir.path()).unwrap();
+        assert_eq!(left, ["etcdha-ssh-new", "etcdha-ssh-used", "other"]);
+    }
+}

@@ -1,0 +1,140 @@
+//! Passwords for `ssh` and for `sudo` on a host, read from a file that only its owner can read, or
+//! from the terminal.
+
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::{BufRead, BufReader, Write};
+use std::os::fd::AsRawFd;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+use etcdha_host::process::SUPERVISED_COMMAND;
+use etcdha_host::stat;
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use zeroize::Zeroizing;
+
+use super::error::SshError;
+use crate::config::operator_file::{read_secret, read_text};
+
+/// The environment variable that names the file with the sudo password.
+pub(super) const SUDO_VARIABLE: &str = "ETCDHA_SUDO_PASSWORD_FILE";
+
+/// The most recent password, so that a user with the same login on many hosts is asked once.
+static KNOWN: Mutex<Option<Zeroizing<String>>> = Mutex::new(None);
+
+/// The sudo password for a host, with a newline. `refused` counts those that it has rejected.
+///
+/// # Errors
+/// There is no other password to try, and no terminal to ask on.
+pub(super) fn password(destination: &str, refused: usize) -> Result<Zeroizing<String>, SshError> {
+    // One prompt at a time.
+    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(known) = known.as_ref().filter(|_| refused == 0) {
+        return Ok(known.clone());
+    }
+    let not_root = || SshError::NotRoot {
+        destination: destination.to_owned(),
+    };
+    let given = match std::env::var_os(SUDO_VARIABLE) {
+        Some(path) if refused == 0 => read(SUDO_VARIABLE, Path::new(&path))?,
+        Some(_) => return Err(not_root()),
+        None => prompt_on_terminal(destination).ok_or_else(not_root)?,
+    };
+    let line = Zeroizing::new(format!("{}\n", given.trim_end_matches(['\r', '\n'])));
+    *known = Some(line.clone());
+    Ok(line)
+}
+
+/// The environment variable that names the file with the ssh password. Without it, ssh prompts.
+const SSH_VARIABLE: &str = "ETCDHA_SSH_PASSWORD_FILE";
+
+/// Set when ssh starts this program as its askpass helper; holds the path of the password.
+const ASKPASS_VARIABLE: &str = "ETCDHA_ANSWER_TO_SSH";
+
+/// The environment that makes ssh use this program as its askpass helper, to log in with the
+/// password from the operator's file. Empty if there is no such file.
+///
+/// # Errors
+/// The file can't be read, or others may read it.
+pub(super) fn askpass_environment() -> Result<Vec<(&'static str, OsString)>, SshError> {
+    // The password stays in memory, in a memfd that the helper reads.
+    static GIVEN: Mutex<Option<File>> = Mutex::new(None);
+    let Some(path) = std::env::var_os(SSH_VARIABLE) else {
+        return Ok(Vec::new());
+    };
+    let local_error = |error: &dyn std::error::Error| SshError::Local(error.to_string());
+    let mut given = GIVEN.lock().unwrap_or_else(PoisonError::into_inner);
+    if given.is_none() {
+        let password = read(SSH_VARIABLE, Path::new(&path))?;
+        let memory =
+            memfd_create("password", MemfdFlags::CLOEXEC).map_err(|error| local_error(&error))?;
+        let mut memory = File::from(memory);
+        memory
+            .write_all(password.trim_end_matches(['\r', '\n']).as_bytes())
+            .map_err(|error| local_error(&error))?;
+        *given = Some(memory);
+    }
+    let number = given.as_ref().map_or(-1, AsRawFd::as_raw_fd);
+    let own = std::env::current_exe().map_err(|error| local_error(&error))?;
+    let password_path = format!("/proc/{}/fd/{number}", std::process::id());
+    Ok(vec![
+        ("SSH_ASKPASS", own.into()),
+        ("SSH_ASKPASS_REQUIRE", "force".into()),
+        (ASKPASS_VARIABLE, password_path.into()),
+    ])
+}
+
+/// Acts as ssh's askpass helper. Returns `None` if this process was not started as one, and
+/// `Some(None)` for prompts that are not for a password, such as a host key confirmation.
+pub fn run_as_askpass() -> Option<Option<Zeroizing<String>>> {
+    let password_path = std::env::var_os(ASKPASS_VARIABLE)?;
+    let prompt = std::env::args().nth(1).unwrap_or_default();
+    // This process is the wrapper that is about to exec ssh.
+    if prompt == SUPERVISED_COMMAND {
+        return None;
+    }
+    let is_password = prompt.to_lowercase().contains("password");
+    let password = std::fs::read_to_string(password_path)
+        .ok()
+        .map(Zeroizing::new);
+    Some(password.filter(|_| is_password))
+}
+
+/// Reads a password that its owner alone may read.
+fn read(variable: &str, path: &Path) -> Result<Zeroizing<String>, SshError> {
+    // The value is not shown: it may be the password itself.
+    if !stat::exists(path) {
+        let what = format!(
+            "{variable} does not name a file; expected the path of a file with the password"
+        );
+        return Err(SshError::Local(what));
+    }
+    // A pipe is private to this run, so its permissions are not checked.
+    let text = if stat::is_file(path) {
+        read_secret(path).map_err(|error| error.to_string())
+    } else {
+        read_text(path)
+            .map(Zeroizing::new)
+            .map_err(|error| error.to_string())
+    };
+    text.map_err(SshError::Local)
+}
+
+fn prompt_on_terminal(destination: &str) -> Option<Zeroizing<String>> {
+    let mut terminal = File::options()
+        .read(true)
+        .write(true)
+        .open("/dev/tty")
+        .ok()?;
+    let before = tcgetattr(&terminal).ok()?;
+    let mut no_echo = before.clone();
+    no_echo.local_modes.remove(LocalModes::ECHO);
+    write!(terminal, "Password for sudo on {destination}: ").ok()?;
+    tcsetattr(&terminal, OptionalActions::Flush, &no_echo).ok()?;
+    let mut line = Zeroizing::new(String::new());
+    let read = BufReader::new(&terminal).read_line(&mut line);
+    let _ = tcsetattr(&terminal, OptionalActions::Flush, &before);
+    let _ = writeln!(terminal);
+    read.ok().filter(|length| *length > 0).map(|_| line)
+}

@@ -1,0 +1,57 @@
+//! The two one-line shell scripts that run on a host: one starts etcdha there, one removes it.
+//!
+//! Invariant: they contain no outside input, and no quote, backslash or newline that login shells
+//! could interpret differently. They need only a POSIX `sh`, its usual tools and `gzip`.
+
+/// The prefix of all our messages, which sets them apart from the output of login scripts.
+pub(crate) const MARKER: &str = "etcdha-far-end";
+
+/// The directories in which a host may keep the binary, best first. One must allow execution and be
+/// writable by no other user. `$u` is the user ID.
+const INSTALL_DIRS: &str =
+    r#"/var/lib/etcdha/far "$HOME/.cache/etcdha" /var/tmp/etcdha-$u /tmp/etcdha-$u"#;
+
+/// Checks that `$d` is ours and not a link. Otherwise another user could swap the file.
+const OWN: &str = r#"own() { [ -O "$d" ] && [ ! -L "$d" ]; }"#;
+
+/// Receives the binary into `$d`, or reports why not. It always consumes the whole upload, because
+/// the next directory requests it again.
+const TAKE: &str = r#"take() {
+    mkdir -p "$d" 2>/dev/null && own || { say skips "$d (not writable)"; return 1; };
+    find "$d" -name ".new*" -mtime +0 -exec rm -f {} +;
+    echo "exit 0" >"$new" && chmod 700 "$new" || { say skips "$d (full or read-only)"; return 1; };
+    "$new" 2>/dev/null || { say skips "$d (noexec)"; return 1; };
+    say wants $(uname -m) $(getconf GNU_LIBC_VERSION 2>/dev/null || echo $?); read -r length proof || quit;
+    head -c "$length" | { gzip -dc >"$new" || { cat >/dev/null; false; }; } || { say skips "$d (full, or no gzip)"; return 1; };
+    "$new" node arrived $proof </dev/null >/dev/null 2>&1 || { say unfit $(uname -m); quit; };
+    mv "$new" "$f" && say brought "$d"; }"#;
+
+/// A script that finds the binary with this name, requests an upload if there is none, and execs it
+/// as root.
+pub(super) fn start(name: &str) -> String {
+    line(&format!(
+        r#"{OWN}; {TAKE}; quit() {{ rm -f "$new"; exit 1; }};
+        known() {{ for d in {INSTALL_DIRS}; do f=$d/{name}; own && [ -O "$f" ] && [ -x "$f" ] && return; done; }};
+        bring() {{ for d in {INSTALL_DIRS}; do f=$d/{name} new=$d/.new$$; take && return; own && rm -f "$new"; done; say nowhere; exit 1; }};
+        known || {{ bring; find "$d" -name "etcdha-*" -type f -mtime +30 -exec rm -f {{}} +; }};
+        [ $u = 0 ] && exec "$f" node serve;
+        sudo -n true 2>/dev/null && exec sudo -n "$f" node serve;
+        exec "$f" node become-root"#
+    ))
+}
+
+/// A script that removes every copy, and prints how many there were.
+pub(super) fn remove() -> String {
+    line(&format!(
+        r#"{OWN}; n=0; for d in {INSTALL_DIRS}; do own || continue; rm -f "$d"/.new*;
+        for f in "$d"/etcdha-????????????????; do [ -O "$f" ] && rm -f "$f" && n=$((n+1)); done;
+        rmdir "$d" 2>/dev/null; done; say $n"#
+    ))
+}
+
+fn line(script: &str) -> String {
+    let script = Vec::from_iter(script.lines().map(str::trim)).join(" ");
+    format!(
+        r#"exec /bin/sh -c 'umask 077; u=$(id -u); say() {{ echo; echo {MARKER} "$@"; }}; {script}'"#
+    )
+}

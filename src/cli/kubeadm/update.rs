@@ -1,0 +1,66 @@
+//! `etcdha kubeadm update`.
+
+use clap::Args;
+use etcdha_plan::Context;
+use etcdha_workflow::kubeadm::update::{observe, plan};
+use etcdha_workflow::node::files::{local_node, operator_node};
+
+use crate::cli::args::{ChangeArgs, GlobalArgs, KubeconfigArgs, TimeoutArgs};
+use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::cluster_source::{load_optional, no_file};
+use crate::cli::error::{CliError, Outcome};
+use crate::cli::exit_code::ExitCode;
+use crate::cli::output::Output;
+use crate::cli::runtime::block_on;
+
+/// Merge the cluster file's settings into kubeadm's configuration in the cluster
+///
+/// Edits the ConfigMap kubeadm-config, from which kubeadm join and kubeadm upgrade write manifests:
+/// the control plane endpoint, names for certificates, extra flags of the apiserver and of etcd,
+/// and the topology after a move. All other fields stay, and the plan lists every change. No pod is
+/// restarted.
+///
+/// Examples:
+///   $ etcdha kubeadm update --dry-run
+///   $ etcdha kubeadm update
+///
+/// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(super) struct UpdateArgs {
+    #[command(flatten)]
+    kubeconfig: KubeconfigArgs,
+    #[command(flatten)]
+    timeout: TimeoutArgs,
+    #[command(flatten)]
+    change: ChangeArgs,
+    #[command(flatten)]
+    state: StateArgs,
+}
+
+pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+    let spec = load_optional(global)?.ok_or_else(no_file)?;
+    let kubeconfig = args.kubeconfig.kubeconfig.as_deref();
+    let observed = block_on(observe(&spec, kubeconfig, args.timeout.timeout))??;
+    let change = Change {
+        plan: plan(&spec, &observed).map_err(CliError::refusal)?,
+        args: args.change,
+        state: &args.state.dir(),
+        scope: Scope::cluster(&spec),
+    };
+    let notes = change.plan.notes.clone();
+    let nodes = spec.members.iter().map(local_node);
+    let context = Context {
+        nodes: nodes.chain([operator_node()]).collect(),
+        ..Context::default()
+    };
+    match block_on(change.run_and_report(context, output))?? {
+        Changed::Nothing if !args.change.dry_run => {
+            notes.iter().for_each(|note| output.warn(note));
+            output.note("Nothing to do.");
+        }
+        Changed::Applied(_) => output.note("Next: kubeadm upgrade diff shows the effect on a node"),
+        Changed::Nothing | Changed::DryRun => {}
+    }
+    Ok(ExitCode::Done)
+}

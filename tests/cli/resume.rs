@@ -1,0 +1,81 @@
+//! `etcdha resume` repeats a command on the cluster of its receipt, or not at all.
+
+use serde_json::{Value, json};
+
+use crate::harness::{Sandbox, expect};
+
+fn cluster(name: &str, address: &str) -> String {
+    format!(
+        "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: {name}\netcd: {{version: 3.5.16}}\n\
+         pki: {{dir: pki-{name}}}\nmembers: [{{name: m1, address: {address}}}]\n"
+    )
+}
+
+/// Runs a command with a variable, and returns its exit code.
+fn with_variable(sandbox: &Sandbox, (name, value): (&str, &str), line: &str) -> Option<i32> {
+    let mut command = sandbox.command();
+    let output = command.env(name, value).args(line.split(' ')).output();
+    output.unwrap().status.code()
+}
+
+/// Makes it look as if the latest run was killed before it wrote anything.
+fn interrupt(sandbox: &Sandbox, edit: impl FnOnce(&mut Value)) {
+    let name = sandbox.files_below("state/receipts").pop().unwrap();
+    let path = format!("state/receipts/{name}");
+    let mut receipt: Value = serde_json::from_str(&sandbox.read(&path)).unwrap();
+    receipt.as_object_mut().unwrap().remove("result");
+    edit(&mut receipt);
+    sandbox.file(&path, &receipt.to_string());
+    std::fs::remove_dir_all(sandbox.path().join("pki-staging")).unwrap();
+}
+
+#[test]
+fn a_cluster_file_that_a_variable_named_is_used_again() {
+    let sandbox = Sandbox::with_state();
+    sandbox.file("etcdha.yaml", &cluster("prod", "10.0.0.11"));
+    sandbox.file("staging.yaml", &cluster("staging", "10.5.0.11"));
+    let config = ("ETCDHA_CONFIG", "staging.yaml");
+    assert_eq!(with_variable(&sandbox, config, "certs gen --yes"), Some(0));
+    let resume = "resume -c staging.yaml";
+
+    // Twice, because the resumed run may be interrupted as well.
+    for _ in 0..2 {
+        interrupt(&sandbox, |_| {});
+        let today = ("ETCDHA_PKI_DIR", "pki-prod");
+        assert_eq!(with_variable(&sandbox, today, resume), Some(0));
+        assert!(sandbox.has("pki-staging/etcd/ca.crt"));
+    }
+
+    // As earlier releases recorded it.
+    let old = |arguments: Value| {
+        move |receipt: &mut Value| {
+            receipt.as_object_mut().unwrap().remove("includesVariables");
+            receipt["arguments"] = arguments;
+        }
+    };
+    interrupt(&sandbox, old(json!(["certs", "gen", "--yes"])));
+    expect(0, sandbox.run(resume));
+    interrupt(&sandbox, old(json!(["resume", "-c", "staging.yaml"])));
+    let refused = expect(2, sandbox.run(resume)).stderr;
+    assert!(
+        refused.contains("run `etcdha certs gen` again"),
+        "{refused}"
+    );
+    assert!(!sandbox.has("pki-prod"));
+}
+
+#[test]
+fn a_cluster_file_that_was_replaced_is_refused() {
+    for address in ["10.0.0.11", "10.5.0.11"] {
+        let sandbox = Sandbox::with_state();
+        let staging = cluster("staging", "10.5.0.11");
+        sandbox.file("etcdha.yaml", &staging);
+        expect(0, sandbox.run("certs gen --yes"));
+        interrupt(&sandbox, |_| {});
+        sandbox.file("staging.yaml", &staging);
+        sandbox.file("etcdha.yaml", &cluster("prod", address));
+        let refused = expect(3, sandbox.run("resume -c staging.yaml")).stderr;
+        assert!(refused.contains("[other-cluster]"), "{refused}");
+        assert!(!sandbox.has("pki-prod"));
+    }
+}

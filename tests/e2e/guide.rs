@@ -1,0 +1,30 @@
+//! The code blocks of a page in `docs/`, so that tests run what the page prints.
+
+use std::fs;
+use std::path::Path;
+
+pub(crate) struct Guide(String);
+
+impl Guide {
+    pub(crate) fn read(page: &str) -> Guide {
+        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs");
+        Guide(fs::read_to_string(docs.join(page)).unwrap())
+    }
+
+    fn blocks(&self) -> impl Iterator<Item = &str> {
+        self.0.split("```").skip(1).step_by(2)
+    }
+
+    /// The first block that contains this text.
+    pub(crate) fn block(&self, text: &str) -> &str {
+        self.blocks().find(|block| block.contains(text)).unwrap()
+    }
+
+    /// The arguments of every call of this etcdha command.
+    pub(crate) fn commands(&self, command: &str) -> Vec<String> {
+        let joined = self.blocks().collect::<String>().replace("\\\n", " ");
+        let lines = joined.lines().filter_map(|it| it.strip_prefix("etcdha "));
+        let calls = lines.filter(|line| line.starts_with(command));
+        calls.map(str::to_owned).collect()
+    }
+}

@@ -1,0 +1,113 @@
+//! What etcdha installs on the nodes of a stock cluster runs there: the front end as a unit and as
+//! a pod, and the snapshot pod.
+
+use std::fs;
+use std::process::Command;
+
+use etcdha_testbed::{BedConfig, Host, run, wait};
+
+use super::masters::{Masters, READY};
+use crate::guide::Guide;
+use crate::support::{BINARY, PROGRAM};
+
+const VIP: &str = "169.254.247.1";
+const NAME: &str = "api.prod.test";
+const UNIT: &str = "/etc/systemd/system/etcdha-frontend.service";
+const POD: &str = "/etc/kubernetes/manifests/etcdha-frontend.yaml";
+const ON_HOST: &str = "/usr/local/bin/etcdha";
+
+/// A master and a worker that have neither etcdha nor its image.
+fn cluster() -> Masters {
+    let mut masters = Masters::booted(BedConfig::new(PROGRAM).systemd_hosts(&["m1", "w1"]));
+    masters.init(&format!("apiServer: {{certSANs: [{VIP}, {NAME}]}}"));
+    masters.join().worker(masters.host("w1")).unwrap();
+    masters.declare("stacked", &[("m1", ""), ("w1", "roles: [worker]")]);
+    let text = fs::read_to_string(masters.file("etcdha.yaml")).unwrap()
+        + &format!("frontend: {{vip: {VIP}, plane: nft}}\n")
+        + &format!("apiserver: {{controlPlaneEndpoint: '{NAME}:6443'}}\n");
+    masters.operator().write("etcdha.yaml", &text).unwrap();
+    masters
+}
+
+/// Returns everything that etcdha has printed.
+fn etcdha(masters: &Masters, code: i32, line: &str) -> String {
+    let yes = (!line.contains("--dry-run")).then_some("--yes");
+    let args: Vec<_> = line.split_whitespace().chain(yes).collect();
+    let output = masters.run_expecting(code, &args);
+    output.stdout + &output.stderr
+}
+
+/// Waits until only this form runs, and the apiserver answers at the endpoint's name.
+fn balances_by(worker: &Host, form: &str) {
+    let forms = [UNIT, POD].map(|path| worker.path(path).exists());
+    assert_eq!(forms, [form == UNIT, form == POD]);
+    let server = format!("--server=https://{NAME}:6443");
+    let kubeconfig = "--kubeconfig=/etc/kubernetes/kubelet.conf";
+    wait::until("the front end to balance", READY, || {
+        let unit = worker.check(&["systemctl", "is-active", "etcdha-frontend"]);
+        let runs = [unit.is_ok(), worker.pod("etcdha-frontend")?.is_some()];
+        anyhow::ensure!(runs == forms, "unit and pod run: {runs:?}");
+        let ask = ["get", "--raw=/livez", "--request-timeout=5s"];
+        worker.check(&[&["kubectl", kubeconfig, &server], &ask[..]].concat())
+    })
+    .unwrap();
+}
+
+#[test]
+fn on_kubernetes_the_front_end_changes_its_form_and_the_snapshot_pod_saves() {
+    let masters = cluster();
+    let worker = masters.host("w1");
+    for command in Guide::read("frontend-install.md").commands("frontend install") {
+        etcdha(&masters, 0, &command);
+    }
+    balances_by(worker, UNIT);
+    let again = etcdha(&masters, 0, "frontend install");
+    assert!(again.contains("Nothing to do"), "{again}");
+
+    // A boot starts with an empty kernel table.
+    worker.power_off().unwrap();
+    worker.power_on().unwrap();
+    balances_by(worker, UNIT);
+
+    let archive = masters.file("etcdha.tar");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/image");
+    let made = run(Command::new(script).arg(BINARY).arg(&archive)).unwrap();
+    worker.import_image(&archive).unwrap();
+    etcdha(&masters, 0, "frontend install --by pod");
+    balances_by(worker, POD);
+
+    fs::remove_file(worker.path(ON_HOST)).unwrap();
+    the_pod_stays_if_the_unit_does_not_run(&masters);
+    etcdha(&masters, 0, "frontend install --by unit");
+    assert!(worker.path(ON_HOST).exists());
+    balances_by(worker, UNIT);
+
+    masters.host("m1").import_image(&archive).unwrap();
+    the_snapshot_pod_saves(&masters, made.stdout.lines().last().unwrap());
+}
+
+fn the_pod_stays_if_the_unit_does_not_run(masters: &Masters) {
+    let worker = masters.host("w1");
+    let broken = "#!/bin/sh\necho wrong processor; exit 1\n";
+    worker.write("/opt/etcdha", broken).unwrap();
+    worker.check(&["chmod", "+x", "/opt/etcdha"]).unwrap();
+    let printed = etcdha(
+        masters,
+        1,
+        "frontend install --by unit --binary /opt/etcdha",
+    );
+    assert!(printed.contains("wrong processor"), "{printed}");
+    balances_by(worker, POD);
+}
+
+fn the_snapshot_pod_saves(masters: &Masters, image: &str) {
+    let install = "snapshot schedule install --as static-pod /var/backups/etcd --keep-last 28";
+    let install = format!("{install} --image {image}");
+    etcdha(masters, 0, &install);
+    let list = ["snapshot", "list", "-o", "json"];
+    let backups = masters.host("m1").path("/var/backups/etcd");
+    let listed = run(Command::new(BINARY).args(list).arg(backups)).unwrap();
+    assert!(listed.stdout.contains("\"proven\""), "{listed:?}");
+    let again = etcdha(masters, 0, &install);
+    assert!(again.contains("in place already"), "{again}");
+}

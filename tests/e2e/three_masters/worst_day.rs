@@ -1,0 +1,163 @@
+//! The README's main job and then three disasters, with the commands that the documents print.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::time::Instant;
+
+use etcdha_testbed::{Host, Output, wait};
+
+use super::NAMES;
+use super::restore::{create, has};
+use crate::kubernetes::masters::{Masters, READY};
+
+/// Returns how long the API was down in each disaster, counted from the operator's command.
+pub(super) fn run() -> String {
+    let masters = &Masters::initialized(&NAMES);
+    main_job(masters);
+    the_timer_saves(masters);
+    let restore = damaged_data_is_restored(masters);
+    let recover = one_good_disk_is_recovered(masters);
+    let replace = an_emptied_first_master_is_replaced(masters);
+    format!("restore: {restore} s, recover: {recover} s, replace: {replace} s")
+}
+
+/// Runs a line of a document. Only the addresses and the login are the test's, and `--yes` stands
+/// for the answer at the terminal.
+fn follow(masters: &Masters, page: &str, line: &str) -> Output {
+    let text = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap();
+    let printed = |it: &str| it.split(" #").next().unwrap().trim() == line;
+    assert!(text.lines().any(printed), "{page} does not print: {line}");
+    let mut line = line.replace("root@", "admin@");
+    for (number, name) in (11..).zip(NAMES) {
+        let address = masters.host(name).address().to_string();
+        line = line.replace(&format!("10.0.0.{number}"), &address);
+    }
+    let mut args: Vec<_> = line.split(' ').skip(1).collect();
+    let asks = [
+        "add", "repoint", "restore", "recover", "replace", "schedule",
+    ];
+    if args.get(1).is_some_and(|verb| asks.contains(verb)) {
+        args.push("--yes");
+    }
+    masters.run_expecting(0, &args)
+}
+
+fn main_job(masters: &Masters) {
+    let workers = [masters.host("m2"), masters.host("m3")];
+    masters.join().workers(&workers).unwrap();
+    let readme = |line| follow(masters, "README.md", line);
+    let manifest = masters.host("m1").manifest_path("kube-apiserver.yaml");
+    let before = fs::read(&manifest).unwrap();
+    readme("etcdha kubeadm discover root@10.0.0.11 --member m2=10.0.0.12 --member m3=10.0.0.13");
+    let output = readme("etcdha member add m2 m3").stderr;
+    assert!(output.contains("restart its apiserver"), "{output}");
+    assert_eq!(fs::read(&manifest).unwrap(), before);
+    readme("etcdha apiserver repoint m1");
+    readme("etcdha status");
+    masters.add_apiservers(&NAMES[1..]);
+    masters.wait_healthy();
+}
+
+fn the_timer_saves(masters: &Masters) {
+    let line =
+        "etcdha snapshot schedule install --as systemd /var/backups/etcd --every 6h --keep-last 28";
+    follow(masters, "docs/backups.md", line);
+    for host in NAMES.map(|name| masters.host(name)) {
+        host.check(&["systemctl", "is-active", "etcdha-snapshot.timer"])
+            .unwrap();
+        let saved = host.check(&["ls", "/var/backups/etcd"]).unwrap().stdout;
+        assert!(saved.lines().any(|it| it.ends_with(".db")), "{saved}");
+    }
+}
+
+fn damaged_data_is_restored(masters: &Masters) -> u64 {
+    create(masters, "saved");
+    follow(masters, "README.md", "etcdha snapshot save backups/");
+    create(masters, "unsaved");
+    power_cut(masters, &NAMES, |host| {
+        overwrite(&host.path("/var/lib/etcd/member/snap/db"));
+    });
+    let start = Instant::now();
+    let restore = "etcdha snapshot restore --cluster backups/";
+    follow(masters, "README.md", restore);
+    let took = served_by_all(masters, "saved", start);
+    assert!(!has(masters, "m1", "unsaved"));
+    took
+}
+
+fn one_good_disk_is_recovered(masters: &Masters) -> u64 {
+    create(masters, "late");
+    // A linearizable read through m2 proves that its member has the write.
+    assert!(has(masters, "m2", "late"));
+    power_cut(masters, &NAMES, |host| {
+        if host.name() != "m2" {
+            overwrite(&host.path("/var/lib/etcd/member/snap/db"));
+            let logs = fs::read_dir(host.path("/var/lib/etcd/member/wal")).unwrap();
+            logs.for_each(|log| overwrite(&log.unwrap().path()));
+        }
+    });
+    let start = Instant::now();
+    let recover = "etcdha cluster recover rescued.db";
+    let output = follow(masters, "docs/restore.md", recover).stderr;
+    // The two lost disks were a majority, and may have had more.
+    assert!(output.contains("may be missing"), "{output}");
+    served_by_all(masters, "late", start)
+}
+
+fn an_emptied_first_master_is_replaced(masters: &Masters) -> u64 {
+    create(masters, "kept");
+    let m1 = masters.host("m1");
+    power_cut(masters, &["m1"], |host| {
+        fs::remove_dir_all(host.path("/var/lib/etcd/member")).unwrap();
+        fs::remove_dir_all(host.path("/var/log/pods")).unwrap();
+    });
+    wait::until("m1's etcd to start, and to give up", READY, || {
+        let grep = [
+            "grep",
+            "-rqE",
+            r#""level":"(fatal|panic)""#,
+            "/var/log/pods",
+        ];
+        m1.check(&grep)
+    })
+    .unwrap();
+    let output = masters.run_expecting(5, &["status"]).stdout;
+    assert!(output.contains("etcdha member replace m1"), "{output}");
+    assert!(!output.contains("To stop"), "{output}");
+    let start = Instant::now();
+    masters.run_expecting(0, &["member", "replace", "m1", "--yes"]);
+    served_by_all(masters, "kept", start)
+}
+
+/// Switches hosts off, damages their disks, and returns when they have booted again.
+fn power_cut(masters: &Masters, names: &[&str], damage: impl Fn(&Host)) {
+    let hosts = || names.iter().map(|name| masters.host(name));
+    hosts().for_each(|host| host.power_off().unwrap());
+    hosts().for_each(&damage);
+    hosts().for_each(|host| host.power_on().unwrap());
+    // The hard case: the kubelet has started its pods, and has reached no apiserver.
+    for host in hosts() {
+        wait::until_true("the kubelet to start its pods", READY, || {
+            host.check(&["pgrep", "kube-scheduler"]).is_ok()
+        })
+        .unwrap();
+    }
+}
+
+fn overwrite(path: &Path) {
+    let file = File::options().write(true).open(path).unwrap();
+    file.write_all_at(&vec![0x5a; 1 << 20], 0).unwrap();
+}
+
+/// Checks that every master serves this object and that the cluster is healthy. Returns the seconds
+/// from `start` until they all served.
+fn served_by_all(masters: &Masters, object: &str, start: Instant) -> u64 {
+    for name in NAMES {
+        masters.kubectl(name).wait_ready(READY).unwrap();
+        assert!(has(masters, name, object), "{object} on {name}");
+    }
+    let took = start.elapsed().as_secs();
+    masters.wait_healthy();
+    took
+}
