@@ -355,7 +355,14 @@ mod tests {
             "    - kube-apiserver\n",
             "    - sh\n    - -c\n    - kube-apiserver\n",
         );
+        // The edit went to the first container, and the apiserver kept its servers.
+        let twins = KUBEADM.replace(
+            "  containers:\n",
+            "  containers:\n  - name: kube-apiserver\n    command: [proxy, --etcd-cafile=a, \
+             --etcd-certfile=b, --etcd-keyfile=c, --etcd-servers=d]\n",
+        );
         for (text, expected) in [
+            (&twins, "two containers of one name"),
             (&anchored, "can't edit a value with an anchor"),
             (&shell, "starts through a shell"),
         ] {

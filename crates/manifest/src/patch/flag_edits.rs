@@ -322,22 +322,25 @@ fn dialect(container: &Container) -> Dialect {
         .dialect()
 }
 
-/// The index of the container of that name.
+/// The index of the only container of that name. With two, an edit could reach the wrong one.
 pub(super) fn find_container(pod: &StaticPod, name: &str) -> Result<usize, PatchError> {
-    pod.containers
-        .iter()
-        .position(|container| container.name.value == name)
-        .ok_or_else(|| {
-            let names: Vec<&str> = pod
-                .containers
-                .iter()
-                .map(|c| c.name.value.as_str())
-                .collect();
-            PatchError::NoContainer {
+    let containers = pod.containers.iter().enumerate();
+    let mut named = containers.filter(|(_, container)| container.name.value == name);
+    match (named.next(), named.next()) {
+        (Some((index, _)), None) => Ok(index),
+        (_, Some((_, second))) => Err(PatchError::Uneditable {
+            at: second.name.at,
+            what: "a pod with two containers of one name",
+            instead: "a pod with distinct container names",
+        }),
+        (None, None) => {
+            let names = pod.containers.iter().map(|it| it.name.value.as_str());
+            Err(PatchError::NoContainer {
                 wanted: name.to_owned(),
-                found: names.join(", "),
-            }
-        })
+                found: Vec::from_iter(names).join(", "),
+            })
+        }
+    }
 }
 
 /// The node of a container, unless it is reached through an alias.
