@@ -66,10 +66,7 @@ pub mod model {
 
 pub mod pki {
     pub use etcdha_pki::*;
-    pub use etcdha_pki::{
-        BlockLocation as Place, RemoteKeyOps as Holder,
-        register_remote_key_ops as reach_remote_keys,
-    };
+    pub use etcdha_pki::{BlockLocation as Place, RemoteKeyOps as Holder};
 
     pub mod check {
         pub use etcdha_pki::check::InaccessibleFile as ClosedFile;

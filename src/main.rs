@@ -36,6 +36,6 @@ fn main() -> ExitCode {
             error.exit_code()
         }
     };
-    cli::release_hosts();
+
     code.into()
 }

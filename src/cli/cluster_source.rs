@@ -1,106 +1,83 @@
 //! Loads a command's cluster from the cluster file, from flags, or from both.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use etcdha_host::{Host, parallel_map};
 use etcdha_model::{
-    ClusterSpec, Diagnostic, NodeName, PkiSpec, Severity, SpecError, is_ssh_destination,
+    ClusterSpec, Diagnostic, NodeName, PkiSpec, SSH_DESTINATION_FORMS, Severity, SpecError,
+    is_ssh_destination,
 };
+use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::{
     ClusterFile, ClusterFileError, DEFAULT_PATHS, load_cluster_file,
 };
-use etcdha_workflow::ssh::{self, ConnectReport, SshError, SshOptions};
+use etcdha_workflow::ssh::{SshError, named_target};
 
-use super::args::GlobalArgs;
 use super::change::record_remote_baseline;
 use super::cluster_args::{CaArgs, ClusterArgs};
 use super::error::CliError;
-use super::output::{Output, sanitize};
+use super::output::sanitize;
+use super::session::Session;
 
 /// Reads the cluster file, if any, and connects to its `ssh:` hosts.
 ///
 /// # Errors
 /// As [`load_optional_offline`].
-pub(super) fn load_optional(global: &GlobalArgs) -> Result<Option<ClusterSpec>, CliError> {
-    let mut spec = load_optional_offline(global)?;
-    if let Some(spec) = &mut spec {
-        connect_ssh_hosts(spec, global);
-    }
-    Ok(spec)
+pub(super) fn load_optional(session: &Session) -> Result<Option<Cluster>, CliError> {
+    Ok(load_optional_offline(session)?.map(|spec| connect(spec, session)))
 }
 
 /// Connects to the `ssh:` hosts. An unreachable host is only a warning here; a command that needs
 /// it is refused later.
-fn connect_ssh_hosts(spec: &mut ClusterSpec, global: &GlobalArgs) {
-    let output = Output::new(global.output, global.quiet, global.color);
-    let report = ssh::connect(spec, &build_ssh_options(spec.ssh.command.clone(), global));
-    report_uploads(&report, &output);
-    for (host, error) in report.failed {
-        output.warn(format!("{host}: {}", sanitize(&error.to_string())));
+fn connect(spec: ClusterSpec, session: &Session) -> Cluster {
+    let (ssh, hosts) = session.ssh_with(spec.ssh.command.clone());
+    let cluster = Cluster::connect(spec, ssh, hosts.clone());
+    session.report_uploads();
+    for member in cluster.members.iter().filter(|member| !member.is_worker()) {
+        if let Some(error) = cluster.host(member).login_error() {
+            session
+                .output()
+                .warn(format!("{}: {}", member.name, sanitize(&error.what)));
+        }
     }
-    record_remote_baseline();
+    record_remote_baseline(hosts);
+    cluster
 }
 
 /// Reads the cluster file, if any, without connecting to a host.
 ///
 /// # Errors
 /// The file named with `--config` is missing, or the file is invalid. Exit 2.
-pub(super) fn load_optional_offline(global: &GlobalArgs) -> Result<Option<ClusterSpec>, CliError> {
-    let file = read(global)?;
+pub(super) fn load_optional_offline(session: &Session) -> Result<Option<ClusterSpec>, CliError> {
+    let file = read(session)?;
     Ok(file.map(|file| file.checked.spec))
 }
 
-/// Connects to an ssh destination and returns its root directory.
+/// Connects to an ssh destination.
 ///
 /// # Errors
 /// An invalid name (exit 2), or an unreachable host.
-pub(super) fn connect_host(name: &str, global: &GlobalArgs) -> Result<PathBuf, CliError> {
+pub(super) fn connect_host(name: &str, session: &Session) -> Result<Host, CliError> {
     if !is_ssh_destination(name) {
         return Err(
             CliError::usage(format!("{name:?} is not a valid host name"))
-                .expected("a name that ssh knows, or USER@ADDRESS"),
+                .expected(SSH_DESTINATION_FORMS),
         );
     }
-    Ok(connect_hosts(&[name.to_owned()], global)?.swap_remove(0))
+    Ok(connect_hosts(&[name.to_owned()], session)?.swap_remove(0))
 }
 
-/// Connects to ssh destinations and returns their root directories, in the same order.
+/// Connects to ssh destinations and returns their hosts, in the same order.
 ///
 /// # Errors
 /// Lists every unreachable host.
-pub(super) fn connect_hosts(
-    names: &[String],
-    global: &GlobalArgs,
-) -> Result<Vec<PathBuf>, CliError> {
-    let (roots, report) = ssh::connect_named(names, &ssh_options(global));
-    report_uploads(
-        &report,
-        &Output::new(global.output, global.quiet, global.color),
-    );
-    let failed = report.failed.into_iter().map(|(_, error)| ssh_error(error));
-    CliError::all(failed).map_or(Ok(roots), Err)
-}
-
-fn report_uploads(report: &ConnectReport, output: &Output) {
-    for (host, dir) in &report.uploaded {
-        output.note(format!(
-            "{host}: copied etcdha to {}; `etcdha node clean` removes it",
-            sanitize(dir)
-        ));
-    }
-}
-
-/// Returns the ssh options from the cluster file, if any, and from flags.
-pub(super) fn ssh_options(global: &GlobalArgs) -> SshOptions {
-    let spec = load_optional_offline(global).ok().flatten();
-    build_ssh_options(spec.and_then(|spec| spec.ssh.command), global)
-}
-
-fn build_ssh_options(command: Option<String>, global: &GlobalArgs) -> SshOptions {
-    SshOptions {
-        command,
-        timeout: global.ssh_timeout,
-        accept_new: global.accept_new,
-    }
+pub(super) fn connect_hosts(names: &[String], session: &Session) -> Result<Vec<Host>, CliError> {
+    let (_, connections) = session.ssh();
+    let hosts = parallel_map(names, |name| connections.connect(&named_target(name)));
+    session.report_uploads();
+    let failed = hosts.iter().filter_map(Host::login_error);
+    let failed = failed.map(|error| CliError::failed(error.what.clone()).fix(&error.fix));
+    CliError::all(failed).map_or(Ok(hosts), Err)
 }
 
 /// Converts an ssh error, adding its fix.
@@ -113,21 +90,16 @@ pub(super) fn ssh_error(error: SshError) -> CliError {
 ///
 /// # Errors
 /// As [`load_optional`]. Also conflicting flags, or neither a file nor `--member`. Exit 2.
-pub(super) fn load(global: &GlobalArgs, args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
-    let mut spec = load_offline(global, args)?;
-    connect_ssh_hosts(&mut spec, global);
-    Ok(spec)
+pub(super) fn load(session: &Session, args: &ClusterArgs) -> Result<Cluster, CliError> {
+    Ok(connect(load_offline(session, args)?, session))
 }
 
 /// Like [`load`], but does not connect to any host.
 ///
 /// # Errors
 /// As [`load_optional_offline`] and [`load`].
-pub(super) fn load_offline(
-    global: &GlobalArgs,
-    args: &ClusterArgs,
-) -> Result<ClusterSpec, CliError> {
-    or_flags(load_optional_offline(global)?, args)
+pub(super) fn load_offline(session: &Session, args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
+    or_flags(load_optional_offline(session)?, args)
 }
 
 fn or_flags(file: Option<ClusterSpec>, args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
@@ -168,17 +140,17 @@ fn checked(spec: Result<ClusterSpec, String>) -> Result<ClusterSpec, CliError> {
 ///
 /// # Errors
 /// As [`load_optional`].
-pub(super) fn load_pki(global: &GlobalArgs, args: &CaArgs) -> Result<PkiSpec, CliError> {
-    let mut pki = load_optional(global)?
-        .map(|spec| spec.pki)
+pub(super) fn load_pki(session: &Session, args: &CaArgs) -> Result<PkiSpec, CliError> {
+    let mut pki = load_optional(session)?
+        .map(|cluster| cluster.spec.pki)
         .unwrap_or_default();
     args.apply_to(&mut pki);
     Ok(pki)
 }
 
 /// Reads the cluster file, if any, without applying flags.
-pub(super) fn read(global: &GlobalArgs) -> Result<Option<ClusterFile>, CliError> {
-    load_cluster_file(global.config.as_deref()).map_err(file_error)
+pub(super) fn read(session: &Session) -> Result<Option<ClusterFile>, CliError> {
+    load_cluster_file(session.config.as_deref()).map_err(file_error)
 }
 
 /// The error for when neither `./etcdha.yaml` nor `/etc/etcdha/etcdha.yaml` exists.

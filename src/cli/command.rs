@@ -28,6 +28,7 @@ use super::node::{self, NodeArgs};
 use super::output::{Format, Output};
 use super::overview;
 use super::resume::{self, ResumeArgs};
+use super::session::Session;
 use super::snapshot::{self, SnapshotArgs};
 use super::status::{self, StatusArgs};
 use super::suggestions;
@@ -89,26 +90,27 @@ pub fn run(line: CommandLine, output: &Output) -> Outcome {
     };
     invocation::begin(line.recorded);
     super::change::record_baseline(&super::change::dir_of_this_run());
+    let session = &Session::new(line.global);
     match command {
-        Command::Apiserver(args) => apiserver::run(&args, &line.global, output),
-        Command::Bundle(args) => bundle::run(&args, &line.global, output),
-        Command::Certs(args) => certs::run(&args, &line.global, output),
-        Command::Cluster(args) => cluster::run(&args, &line.global, output),
+        Command::Apiserver(args) => apiserver::run(&args, session, output),
+        Command::Bundle(args) => bundle::run(&args, session, output),
+        Command::Certs(args) => certs::run(&args, session, output),
+        Command::Cluster(args) => cluster::run(&args, session, output),
         Command::Completions(args) => completions::run(&args, output),
-        Command::Config(args) => config::run(&args, &line.global, output),
-        Command::Frontend(args) => frontend::run(&args, &line.global, output),
-        Command::Init(args) => init::run(&args, &line.global, output),
+        Command::Config(args) => config::run(&args, session, output),
+        Command::Frontend(args) => frontend::run(&args, session, output),
+        Command::Init(args) => init::run(&args, session, output),
         Command::KeptProgram(args) => supervised_child::run(&args),
-        Command::Kubeadm(args) => kubeadm::run(&args, &line.global, output),
+        Command::Kubeadm(args) => kubeadm::run(&args, session, output),
         Command::Man(args) => man::run(&args, output),
-        Command::Manifest(args) => manifest::run(&args, &line.global, output),
-        Command::Member(args) => member::run(&args, &line.global, output),
-        Command::Node(args) => node::run(&args, &line.global, output),
-        Command::Resume(args) => resume::run(&args, &line.global, output),
-        Command::Snapshot(args) => snapshot::run(&args, &line.global, output),
-        Command::Undo(args) => undo::run(&args, &line.global, output),
-        Command::Status(args) => status::run(&args, &line.global, output),
-        Command::Topology(args) => topology::run(&args, &line.global, output),
+        Command::Manifest(args) => manifest::run(&args, session, output),
+        Command::Member(args) => member::run(&args, session, output),
+        Command::Node(args) => node::run(&args, session, output),
+        Command::Resume(args) => resume::run(&args, session, output),
+        Command::Snapshot(args) => snapshot::run(&args, session, output),
+        Command::Undo(args) => undo::run(&args, session, output),
+        Command::Status(args) => status::run(&args, session, output),
+        Command::Topology(args) => topology::run(&args, session, output),
         Command::Version(args) => version::run(&args, output),
     }
 }

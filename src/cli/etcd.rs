@@ -1,7 +1,8 @@
 //! Builds the etcd connection settings from flags and the cluster file.
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError};
-use etcdha_model::{ClientUrl, ClusterId, ClusterSpec};
+use etcdha_model::{ClientUrl, ClusterId};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::ObserveError;
 use etcdha_workflow::cluster::access::{AccessError, AccessRequest, cluster_access};
 
@@ -14,10 +15,7 @@ use super::etcdctl;
 ///
 /// # Errors
 /// A named file that can't be read, or no CA to verify servers with.
-pub(super) fn access(
-    args: &EtcdArgs,
-    spec: Option<&ClusterSpec>,
-) -> Result<ClusterAccess, CliError> {
+pub(super) fn access(args: &EtcdArgs, spec: Option<&Cluster>) -> Result<ClusterAccess, CliError> {
     let mut request = AccessRequest {
         endpoints: args.endpoints.clone(),
         cacert: args.cacert.clone(),

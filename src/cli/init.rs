@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_host::Host;
 use etcdha_model::{CheckedSpec, ClusterSpec, counted};
 use etcdha_workflow::Refusal;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
@@ -12,13 +13,13 @@ use etcdha_workflow::config::init::{
 use etcdha_workflow::ssh;
 use serde::Serialize;
 
-use super::args::GlobalArgs;
 use super::cluster_args::ClusterArgs;
 use super::cluster_source::{connect_host as reach, spec_error};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::json::v1;
 use super::output::{Output, Page, Report, sanitize};
+use super::session::Session;
 
 /// Write a commented cluster file
 ///
@@ -167,33 +168,33 @@ impl InitArgs {
         }
     }
 
-    fn root(&self, global: &GlobalArgs) -> Result<PathBuf, CliError> {
+    fn host(&self, session: &Session) -> Result<Host, CliError> {
         match (self.source(), &self.root) {
             (Source::Ssh(host), Some(_)) => Err(CliError::usage(format!(
                 "{host} is reached by ssh, and --root names a directory of this machine"
             ))
             .fix("leave out one of them")),
-            (Source::Ssh(host), None) => reach(host, global),
-            (_, Some(root)) => Ok(root.clone()),
-            (_, None) => Ok(PathBuf::from("/")),
+            (Source::Ssh(host), None) => reach(host, session),
+            (_, Some(root)) => Ok(Host::at(root)),
+            (_, None) => Ok(Host::Local),
         }
     }
 }
 
-pub(super) fn run(args: &InitArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &InitArgs, session: &Session, output: &Output) -> Outcome {
     let is_read = !matches!(args.source(), Source::Flags);
     if !is_read && args.cluster.member.is_empty() {
         return Err(CliError::usage("neither --from-host nor --member is given")
             .fix("on a control plane node: etcdha init --from-host")
             .fix("anywhere: etcdha init --member m1=10.0.0.11 --etcd-version 3.5.24"));
     }
-    let file = global
+    let file = session
         .config
         .clone()
         .unwrap_or_else(|| DEFAULT_PATHS[0].into());
-    let (cluster, roots) = paths_for(&file, &args.cluster, &[args.root(global)?])?;
-    let host = match (is_read, roots.as_slice()) {
-        (true, [root]) => Some(read_host(root, &overrides(&cluster)).map_err(host_error)?),
+    let (cluster, hosts) = paths_for(&file, &args.cluster, &[args.host(session)?])?;
+    let host = match (is_read, hosts.as_slice()) {
+        (true, [host]) => Some(read_host(host, &overrides(&cluster)).map_err(host_error)?),
         _ => None,
     };
     let spec = match &host {
@@ -234,7 +235,7 @@ pub(super) fn write(
     output: &Output,
 ) -> Outcome {
     let mut spec = spec.map_err(CliError::usage)?;
-    ssh::declare(&mut spec);
+    ssh::complete_destinations(&mut spec);
     let checked = spec.checked();
     let checked = checked.map_err(|error| spec_error(None, &error))?;
     let content = checked.spec.render();
@@ -262,15 +263,18 @@ pub(super) fn write(
 pub(super) fn paths_for(
     file: &Path,
     cluster: &ClusterArgs,
-    roots: &[PathBuf],
-) -> Result<(ClusterArgs, Vec<PathBuf>), CliError> {
+    hosts: &[Host],
+) -> Result<(ClusterArgs, Vec<Host>), CliError> {
     let is_current_dir = file.parent().is_none_or(|dir| dir.as_os_str().is_empty());
     if is_current_dir {
-        return Ok((cluster.clone(), roots.to_vec()));
+        return Ok((cluster.clone(), hosts.to_vec()));
     }
-    let roots = roots.iter().map(std::path::absolute);
-    let roots = roots.collect::<Result<Vec<_>, _>>()?;
-    Ok((cluster.with_absolute_paths()?, roots))
+    let hosts = hosts.iter().map(|host| match host {
+        Host::Mounted(root) => std::path::absolute(root).map(Host::at),
+        Host::Local | Host::Ssh(_) => Ok(host.clone()),
+    });
+    let hosts = hosts.collect::<Result<Vec<_>, _>>()?;
+    Ok((cluster.with_absolute_paths()?, hosts))
 }
 
 /// Explains why hosts can't be read into a cluster file, and what to do about it.

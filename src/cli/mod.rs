@@ -35,6 +35,7 @@ mod reference;
 mod resume;
 mod runtime;
 mod secrets;
+mod session;
 mod snapshot;
 mod status;
 mod suggestions;
@@ -61,6 +62,3 @@ pub fn run_as_askpass() -> Option<std::process::ExitCode> {
     let printed = answer.and_then(|password| writeln!(std::io::stdout(), "{}", *password).ok());
     Some(printed.map_or(ExitCode::Failed, |()| ExitCode::Done).into())
 }
-
-/// Closes the ssh connections. Call it after all output is written.
-pub use etcdha_workflow::ssh::disconnect_all as release_hosts;

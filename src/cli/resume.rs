@@ -9,13 +9,14 @@ use etcdha_plan::{ClusterRecord, Receipt};
 use etcdha_workflow::receipts::owner::is_for_other_cluster;
 use etcdha_workflow::receipts::store::FoundReceipt;
 
-use super::args::{ChangeArgs, GlobalArgs};
+use super::args::ChangeArgs;
 use super::change::{Scope, StateArgs, nothing_to_do};
 use super::cluster_source;
 use super::command::{self, parse, parse_recorded};
 use super::error::{CliError, Outcome};
 use super::invocation;
 use super::output::{Output, sanitize};
+use super::session::Session;
 use super::undo::{list_receipts, load};
 
 const CONFIG: [&str; 3] = ["--config", "-c", "-f"];
@@ -40,8 +41,8 @@ pub(super) struct ResumeArgs {
     state: StateArgs,
 }
 
-pub(super) fn run(args: &ResumeArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let Some(FoundReceipt { path, receipt }) = find(args, global, output)? else {
+pub(super) fn run(args: &ResumeArgs, session: &Session, output: &Output) -> Outcome {
+    let Some(FoundReceipt { path, receipt }) = find(args, session, output)? else {
         return nothing_to_do("the latest plan has finished", output);
     };
     if receipt
@@ -68,14 +69,14 @@ pub(super) fn run(args: &ResumeArgs, global: &GlobalArgs, output: &Output) -> Ou
         }
         // Receipts of earlier releases don't record whether ETCDHA_CONFIG named the file.
         if !receipt.includes_variables && without_flags(arguments.clone(), &CONFIG) == arguments {
-            let config = absolute(global.config.as_deref())?;
+            let config = absolute(session.config.as_deref())?;
             arguments = with_flag(arguments, CONFIG[0], config.as_deref());
         }
         std::env::set_current_dir(&receipt.directory).map_err(|error| {
             CliError::failed(format!("change to {}", receipt.directory.display())).cause(&error)
         })?;
     } else {
-        arguments = for_this_machine(arguments, global.config.as_deref(), args.state.named());
+        arguments = for_this_machine(arguments, session.config.as_deref(), args.state.named());
         // The recorded `--yes` was another operator's consent to the plan that they saw.
         if !args.change.yes {
             arguments.retain(|word| !is_yes(word));
@@ -107,12 +108,12 @@ pub(super) fn run(args: &ResumeArgs, global: &GlobalArgs, output: &Output) -> Ou
 /// Finds the latest receipt of this cluster, if it is unfinished and its run is no longer active.
 fn find(
     args: &ResumeArgs,
-    global: &GlobalArgs,
+    session: &Session,
     output: &Output,
 ) -> Result<Option<FoundReceipt>, CliError> {
-    let spec = cluster_source::load_optional(global)?;
-    let cluster = spec.as_ref().map(ClusterRecord::of);
-    let mut newest = list_receipts(&args.state, output)?
+    let spec = cluster_source::load_optional(session)?;
+    let cluster = spec.as_deref().map(ClusterRecord::of);
+    let mut newest = list_receipts(&session.hosts(), &args.state, output)?
         .receipts
         .into_iter()
         .rev();

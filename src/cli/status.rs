@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::apiserver::{apiserver_tables, json_apiserver, json_lease};
-use super::args::{EtcdArgs, GlobalArgs, KubeconfigArgs};
+use super::args::{EtcdArgs, KubeconfigArgs};
 use super::change::{backups, dir_of_this_run, receipts};
 use super::cluster_source;
 use super::error::Outcome;
@@ -23,6 +23,7 @@ use super::member::{address, json_member};
 use super::output::json::v1;
 use super::output::{Output, Page, Report, Style, Table, bytes, count, elapsed, wrapped};
 use super::runtime::block_on;
+use super::session::Session;
 
 /// Show the members and what is wrong with them
 ///
@@ -171,8 +172,8 @@ fn cells(row: &MemberRow) -> [String; 13] {
     ]
 }
 
-pub(super) fn run(args: &StatusArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load_optional(global)?;
+pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = cluster_source::load_optional(session)?;
     let access = etcd::access(&args.etcd, spec.as_ref())?;
     let now = Timestamp::now();
     let kubeconfig = args.kubernetes.kubeconfig.as_deref();

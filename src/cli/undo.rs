@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use etcdha_host::machine;
-use etcdha_model::{ClusterSpec, shell_word};
+use etcdha_host::{Hosts, machine};
+use etcdha_model::shell_word;
 use etcdha_plan::{Action, ClusterRecord, Context, Receipt, ReceiptError, RolledBack, roll_back};
-use etcdha_workflow::node::files::{OPERATOR, local_node, operator_node};
+use etcdha_workflow::Cluster;
+use etcdha_workflow::node::files::{OPERATOR, operator_node};
 use etcdha_workflow::receipts::owner::{Owner, is_for_other_cluster, owner};
 use etcdha_workflow::receipts::rollback::{
     Rollback, UndoStatus, affected_nodes, expired, plan_rollback, undo_statuses, undo_text,
@@ -20,7 +21,7 @@ use etcdha_workflow::receipts::undo_checks::{
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::args::{ChangeArgs, EtcdArgs, GlobalArgs};
+use super::args::{ChangeArgs, EtcdArgs};
 use super::change::{self, ChangeResult, InterruptGuard, Scope, StateArgs, StepEvents, list};
 use super::cluster_args::ClusterArgs;
 use super::cluster_source;
@@ -29,6 +30,7 @@ use super::exit_code::ExitCode;
 use super::output::json::v1;
 use super::output::{Consent, Output, Page, Report, Style, Table, sanitize, wrapped};
 use super::runtime::block_on;
+use super::session::Session;
 
 /// Undo the latest change, as far as possible
 ///
@@ -61,7 +63,7 @@ pub(super) struct UndoArgs {
 /// A receipt and its cluster.
 struct Target {
     found: FoundReceipt,
-    spec: Option<ClusterSpec>,
+    spec: Option<Cluster>,
 }
 
 /// The steps that would be undone.
@@ -194,9 +196,9 @@ fn step_list(numbers: &[usize]) -> String {
     format!("{noun} {}:", runs.collect::<Vec<_>>().join(", "))
 }
 
-pub(super) fn run(args: &UndoArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &UndoArgs, session: &Session, output: &Output) -> Outcome {
     let state = args.state.dir();
-    let Some(target) = find(args, global, output)? else {
+    let Some(target) = find(args, session, output)? else {
         return change::nothing_to_do("no plan is in effect", output);
     };
     let found = &target.found;
@@ -222,7 +224,7 @@ pub(super) fn run(args: &UndoArgs, global: &GlobalArgs, output: &Output) -> Outc
         return Ok(ExitCode::Done);
     }
     let _lock = scope.lock(&state, "undo")?;
-    change::ensure_no_concurrent_change(&state, &scope)?;
+    change::ensure_no_concurrent_change(&session.hosts(), &state, &scope)?;
     let receipt = load(&found.path)?;
     let is_same =
         |now: Rollback| (&now.steps, now.end) == (&plan.rollback.steps, plan.rollback.end);
@@ -309,9 +311,9 @@ fn run_rollback(
 }
 
 /// Finds the named receipt, or this cluster's latest one that is still in effect.
-fn find(args: &UndoArgs, global: &GlobalArgs, output: &Output) -> Result<Option<Target>, CliError> {
-    let Declared { spec, file_error } = declared(args, global)?;
-    let cluster = spec.as_ref().map(ClusterRecord::of);
+fn find(args: &UndoArgs, session: &Session, output: &Output) -> Result<Option<Target>, CliError> {
+    let Declared { spec, file_error } = declared(args, session)?;
+    let cluster = spec.as_deref().map(ClusterRecord::of);
     let found = match &args.receipt {
         Some(path) => {
             let receipt = load(path)?;
@@ -325,7 +327,7 @@ fn find(args: &UndoArgs, global: &GlobalArgs, output: &Output) -> Result<Option<
             })
         }
         None => {
-            let mut newest = list_receipts(&args.state, output)?
+            let mut newest = list_receipts(&session.hosts(), &args.state, output)?
                 .receipts
                 .into_iter()
                 .rev();
@@ -397,10 +399,14 @@ fn other_cluster_error(path: &Path, other: &str) -> CliError {
 }
 
 /// Lists the receipts in the state directory, and warns about unreadable ones.
-pub(super) fn list_receipts(state: &StateArgs, output: &Output) -> Result<Listing, CliError> {
+pub(super) fn list_receipts(
+    hosts: &Hosts,
+    state: &StateArgs,
+    output: &Output,
+) -> Result<Listing, CliError> {
     let state = state.dir();
     change::check_state_permissions(&state)?;
-    change::fetch_remote_receipts(&state).map_err(receipt_error)?;
+    change::fetch_remote_receipts(hosts, &state).map_err(receipt_error)?;
     let listing = read_all(&change::receipts(&state)).map_err(receipt_error)?;
     for error in &listing.damaged {
         output.warn(format!("skipped: {error}"));
@@ -423,21 +429,24 @@ pub(super) fn receipt_error(error: ReceiptError) -> CliError {
 #[derive(Default)]
 struct Declared {
     /// `None` if there is neither, as for plans that changed only the operator's own directories.
-    spec: Option<ClusterSpec>,
+    spec: Option<Cluster>,
     /// Why the file is unusable. Not every plan needs it.
     file_error: Option<CliError>,
 }
 
-fn declared(args: &UndoArgs, global: &GlobalArgs) -> Result<Declared, CliError> {
+fn declared(args: &UndoArgs, session: &Session) -> Result<Declared, CliError> {
     let by_flags = !args.cluster.member.is_empty();
-    let spec = match cluster_source::load_optional(global) {
-        Ok(Some(spec)) => cluster_source::with_flags(spec, &args.cluster)?,
-        Ok(None) if by_flags => cluster_source::from_flags(&args.cluster)?,
+    let spec = match cluster_source::load_optional(session) {
+        Ok(Some(Cluster { spec, hosts })) => Cluster {
+            spec: cluster_source::with_flags(spec, &args.cluster)?,
+            hosts,
+        },
+        Ok(None) if by_flags => cluster_source::from_flags(&args.cluster)?.into(),
         Ok(None) => return Ok(Declared::default()),
         Err(file_error) => {
             let spec = by_flags.then(|| cluster_source::from_flags(&args.cluster));
             return Ok(Declared {
-                spec: spec.transpose()?,
+                spec: spec.transpose()?.map(Cluster::from),
                 file_error: Some(file_error),
             });
         }
@@ -464,7 +473,12 @@ fn observe(args: &UndoArgs, target: &Target, receipt: &Receipt) -> Result<Rollba
     if includes_operator {
         found.insert(OPERATOR.to_owned(), vote_here(receipt));
     }
-    let expired = expired(receipt, target.spec.as_ref(), Timestamp::now());
+    let expired = expired(
+        receipt,
+        target.spec.as_ref(),
+        &unreachable,
+        Timestamp::now(),
+    )?;
     let rollback = plan_rollback(receipt, &found, &expired).without(receipt, unreachable);
     if let Some(spec) = &target.spec
         && let Some(refusal) = block_on(check_old_addresses(spec, receipt, &rollback))??
@@ -477,13 +491,17 @@ fn observe(args: &UndoArgs, target: &Target, receipt: &Receipt) -> Result<Rollba
 /// Builds the context: nodes from the cluster file or flags, and etcd if the plan changed it.
 fn build_context(
     args: &UndoArgs,
-    spec: Option<&ClusterSpec>,
+    spec: Option<&Cluster>,
     receipt: &Receipt,
 ) -> Result<Context, CliError> {
-    let members = spec.iter().flat_map(|spec| &spec.members);
+    let changed = receipt.plan.nodes();
+    let members = spec.iter().flat_map(|spec| {
+        let members = spec.members.iter();
+        spec.nodes(members.filter(|it| !it.is_worker() || changed.contains(it.name.as_str())))
+    });
     // Changes to another machine's local files can't be undone from here.
     let own = receipt.is_from(&machine::name()).then(operator_node);
-    let nodes = members.map(local_node).chain(own).collect();
+    let nodes = members.chain(own).collect();
     let touches_etcd = receipt.plan.steps.iter().any(|step| step.voters.is_some());
     let mut actions = receipt.plan.steps.iter().map(|step| &step.action);
     let access = if touches_etcd {
@@ -496,6 +514,7 @@ fn build_context(
     };
     Ok(Context {
         nodes,
+        hosts: spec.map(|spec| spec.hosts.clone()).unwrap_or_default(),
         access,
         backup_dir: change::backups(&args.state.dir()),
         ..Context::default()

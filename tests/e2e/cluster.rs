@@ -126,6 +126,7 @@ impl Cluster {
         let read = |path| std::fs::read(path).unwrap();
         ClusterAccess {
             endpoints: vec![endpoint.parse().unwrap()],
+            hosts: etcdha_host::Hosts::default(),
             tls: Some(TlsMaterial {
                 ca: read(&self.tls.ca),
                 identity: Some((read(&self.tls.cert), read(&self.tls.key).into())),

@@ -7,8 +7,9 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::links::strip_root;
-use super::remote::{self, Request};
+use super::files::FileError;
+use super::host::Host;
+use super::remote::Request;
 
 /// The user whose read access is checked.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,16 +36,21 @@ pub struct Blocker {
 }
 
 impl Reader {
-    /// Returns the first component between `root` and `path` that this user can't enter or read.
-    /// `None` if there is none, or if that can't be determined. `root` itself is not checked.
-    pub fn blocker(&self, path: &Path, root: &Path) -> Option<Blocker> {
-        let request = |path| Request::Blocker(path, self.clone());
-        if let Some(response) = remote::call::<Option<Blocker>>(path, request) {
-            let mut blocker = response.ok()??;
-            // Translate the host's path to the local one.
-            blocker.path = root.join(strip_root(&blocker.path));
-            return Some(blocker);
-        }
+    /// Returns the first component of a host's path that this user can't enter or read. `None` if
+    /// there is none, or if that can't be determined. The root directory is not checked.
+    ///
+    /// # Errors
+    /// The host can't be reached.
+    pub fn blocker(&self, host: &Host, path: &Path) -> Result<Option<Blocker>, FileError> {
+        let request = Request::Blocker(path.to_owned(), self.clone());
+        let local = |root: &Path| Ok(self.blocker_below(root, host.path(path).path()));
+        Ok(host.dispatch(request, local)?.map(|blocker| Blocker {
+            path: host.root().with_path(&blocker.path).shown(),
+            ..blocker
+        }))
+    }
+
+    fn blocker_below(&self, root: &Path, path: &Path) -> Option<Blocker> {
         let inside = path.ancestors();
         let inside =
             inside.take_while(|component| component.starts_with(root) && *component != root);
@@ -100,8 +106,9 @@ mod tests {
         let (owner, group) = (metadata.uid(), metadata.gid());
         let blocker = |uid, groups: &[u32]| {
             let groups = groups.to_vec();
-            let found = Reader { uid, groups }.blocker(&file, root.path());
-            found.map(|blocker| (blocker.path, blocker.is_dir))
+            let found = Reader { uid, groups }
+                .blocker(&Host::at(root.path()), Path::new("/pki/server.key"));
+            found.unwrap().map(|blocker| (blocker.path, blocker.is_dir))
         };
         let (closed, denied) = (Some((file.clone(), false)), Some((directory.clone(), true)));
         assert_eq!(blocker(owner, &[]), None);

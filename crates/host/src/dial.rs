@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::remote;
+use super::hosts::Hosts;
 
 /// Timeout for connecting through one host, before the next route is tried.
 const PROXY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,8 +34,8 @@ pub type Stream = Box<dyn Duplex>;
 ///
 /// # Errors
 /// The error of the last route that was tried.
-pub async fn dial(host: &Host, port: u16) -> io::Result<Stream> {
-    for proxy in remote::proxies_for(host) {
+pub async fn dial(hosts: &Hosts, host: &Host, port: u16) -> io::Result<Stream> {
+    for proxy in hosts.proxies_for(host) {
         let server = host.bare();
         let dialing = tokio::task::spawn_blocking(move || proxy.dial(&server, port));
         match timeout(PROXY_TIMEOUT, dialing).await {
@@ -64,9 +64,14 @@ pub async fn dial(host: &Host, port: u16) -> io::Result<Stream> {
 ///
 /// # Errors
 /// As [`dial`], or the handshake fails.
-pub async fn dial_tls(host: &Host, port: u16, config: Arc<ClientConfig>) -> io::Result<Stream> {
+pub async fn dial_tls(
+    hosts: &Hosts,
+    host: &Host,
+    port: u16,
+    config: Arc<ClientConfig>,
+) -> io::Result<Stream> {
     let name = server_name(host).map_err(io::Error::other)?;
-    let stream = dial(host, port).await?;
+    let stream = dial(hosts, host, port).await?;
     Ok(Box::new(over_tls(stream, name, config).await?))
 }
 

@@ -14,9 +14,12 @@ use std::time::Duration;
 
 use etcdha_model::{bytes as size, is_withheld};
 use rustix::fs::OFlags;
+use rustix::io::Errno;
 
+use super::host::Host;
 use super::links;
-use super::remote::{self, Request};
+use super::path::HostPath;
+use super::remote::{Request, keys};
 
 /// Marks the name of a temporary file that is being written.
 const STAGED_MARKER: &str = ".etcdha-new-";
@@ -79,11 +82,13 @@ const MAX_READ_BYTES: u64 = 64 << 20;
 ///
 /// # Errors
 /// The file can't be read, or is too large to be read whole.
-pub fn read_optional(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
-    if let Some((host, inside)) = remote::host_of(path) {
-        let (exists, bytes) = host.request(&Request::Read(inside), &[])?;
+pub fn read_optional(path: impl Into<HostPath>) -> Result<Option<Vec<u8>>, FileError> {
+    let path = path.into();
+    if let Some((host, inside)) = path.remote() {
+        let (exists, bytes) = host.request(&Request::Read(inside.to_owned()), &[])?;
         return Ok(Some(bytes).filter(|_| exists));
     }
+    let path = path.path();
     match read_bounded(path, MAX_READ_BYTES) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -109,12 +114,18 @@ fn read_bounded(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
 }
 
 /// Returns why a user other than root could replace a program, if one could: the program, or a
-/// directory above it up to `root`, is missing, owned by another user, or writable by others. A
+/// directory above it on its host, is missing, owned by another user, or writable by others. A
 /// directory with the sticky bit protects its entries.
-pub fn replaceable_by_others(program: &Path, root: &Path) -> Option<String> {
-    if let Some(response) = remote::call(program, Request::ReplaceableByOthers) {
-        return response.unwrap_or_else(|error: FileError| Some(error.source.to_string()));
-    }
+///
+/// # Errors
+/// The host can't be reached.
+pub fn replaceable_by_others(host: &Host, program: &Path) -> Result<Option<String>, FileError> {
+    host.dispatch(Request::ReplaceableByOthers(program.to_owned()), |root| {
+        Ok(replaceable_below(root, host.path(program).path()))
+    })
+}
+
+fn replaceable_below(root: &Path, program: &Path) -> Option<String> {
     let ancestors = program.ancestors().take_while(|it| it.starts_with(root));
     for ancestor in ancestors {
         let Ok(found) = fs::metadata(ancestor) else {
@@ -142,20 +153,26 @@ pub fn replaceable_by_others(program: &Path, root: &Path) -> Option<String> {
 ///
 /// # Errors
 /// As [`read_optional`], or the file does not exist.
-pub fn read(path: &Path) -> Result<Vec<u8>, FileError> {
-    let not_found = || failed("read", path)(io::Error::from_raw_os_error(2));
-    read_optional(path)?.ok_or_else(not_found)
+pub fn read(path: impl Into<HostPath>) -> Result<Vec<u8>, FileError> {
+    let path = path.into();
+    read_optional(&path)?.ok_or_else(|| path.error("read", Errno::NOENT.into()))
 }
 
 /// Reads `length` bytes at `offset`; fewer at the end of the file.
 ///
 /// # Errors
 /// It can't be read.
-pub fn read_part(path: &Path, offset: u64, length: usize) -> Result<Vec<u8>, FileError> {
-    if let Some((host, inside)) = remote::host_of(path) {
-        let request = Request::ReadPart(inside, offset, length);
+pub fn read_part(
+    path: impl Into<HostPath>,
+    offset: u64,
+    length: usize,
+) -> Result<Vec<u8>, FileError> {
+    let path = path.into();
+    if let Some((host, inside)) = path.remote() {
+        let request = Request::ReadPart(inside.to_owned(), offset, length);
         return host.request::<()>(&request, &[]).map(|(_, bytes)| bytes);
     }
+    let path = path.path();
     let read = || {
         let mut file = File::open(path)?;
         file.seek(SeekFrom::Start(offset))?;
@@ -170,28 +187,25 @@ pub fn read_part(path: &Path, offset: u64, length: usize) -> Result<Vec<u8>, Fil
 ///
 /// # Errors
 /// It can't be opened or locked.
-pub fn is_locked(path: &Path) -> Result<bool, FileError> {
-    if let Some(response) = remote::call(path, Request::IsLocked) {
-        return response;
-    }
-    let file = match File::open(path) {
-        Ok(file) => file,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        Err(error) => return Err(failed("open", path)(error)),
-    };
-    match file.try_lock() {
-        Ok(()) => Ok(false),
-        Err(TryLockError::WouldBlock) => Ok(true),
-        Err(TryLockError::Error(error)) => Err(failed("lock", path)(error)),
-    }
+pub fn is_locked(path: impl Into<HostPath>) -> Result<bool, FileError> {
+    path.into().dispatch(Request::IsLocked, |path| {
+        let file = match File::open(path) {
+            Ok(file) => file,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            Err(error) => return Err(failed("open", path)(error)),
+        };
+        match file.try_lock() {
+            Ok(()) => Ok(false),
+            Err(TryLockError::WouldBlock) => Ok(true),
+            Err(TryLockError::Error(error)) => Err(failed("lock", path)(error)),
+        }
+    })
 }
 
 /// Opens a regular file for random access. Pipes and devices are rejected.
-pub fn open_regular(path: &Path) -> Result<File, FileError> {
-    if remote::host_of(path).is_some() {
-        let reason = "it is on another host: run etcdha there, or copy it here";
-        return Err(failed("read", path)(io::Error::other(reason)));
-    }
+pub fn open_regular(path: impl Into<HostPath>) -> Result<File, FileError> {
+    let path = path.into();
+    let path = path.local()?;
     let metadata = fs::metadata(path).map_err(failed("read", path))?;
     if metadata.is_dir() {
         return Err(failed("read", path)(io::ErrorKind::IsADirectory.into()));
@@ -204,37 +218,35 @@ pub fn open_regular(path: &Path) -> Result<File, FileError> {
 }
 
 /// Fails if the directory does not exist.
-pub fn require_dir(path: &Path) -> Result<(), FileError> {
-    if let Some(response) = remote::call(path, Request::RequireDir) {
-        return response;
-    }
-    let opened = fs::read_dir(path).map(drop);
-    let opened = opened.map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => {
-            let what = "No such file or directory: create it, or name another one";
-            io::Error::new(io::ErrorKind::NotFound, what)
-        }
-        _ => error,
-    });
-    opened.map_err(failed("open directory", path))
+pub fn require_dir(path: impl Into<HostPath>) -> Result<(), FileError> {
+    path.into().dispatch(Request::RequireDir, |path| {
+        let opened = fs::read_dir(path).map(drop);
+        let opened = opened.map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound => {
+                let what = "No such file or directory: create it, or name another one";
+                io::Error::new(io::ErrorKind::NotFound, what)
+            }
+            _ => error,
+        });
+        opened.map_err(failed("open directory", path))
+    })
 }
 
 /// Returns the sorted names in a directory; empty if it does not exist.
-pub fn list(path: &Path) -> Result<Vec<String>, FileError> {
-    if let Some(response) = remote::call(path, Request::List) {
-        return response;
-    }
-    let entries = match fs::read_dir(path) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(failed("list", path)(error)),
-    };
-    let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-    let mut names = names
-        .collect::<io::Result<Vec<_>>>()
-        .map_err(failed("list", path))?;
-    names.sort();
-    Ok(names)
+pub fn list(path: impl Into<HostPath>) -> Result<Vec<String>, FileError> {
+    path.into().dispatch(Request::List, |path| {
+        let entries = match fs::read_dir(path) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(error) => return Err(failed("list", path)(error)),
+        };
+        let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
+        let mut names = names
+            .collect::<io::Result<Vec<_>>>()
+            .map_err(failed("list", path))?;
+        names.sort();
+        Ok(names)
+    })
 }
 
 /// Changes the owner and group of a file or directory; `None` leaves that ID unchanged. Symbolic
@@ -242,33 +254,42 @@ pub fn list(path: &Path) -> Result<Vec<String>, FileError> {
 ///
 /// # Errors
 /// The path does not exist, or permission is denied.
-pub fn chown(path: &Path, uid: Option<u32>, gid: Option<u32>) -> Result<(), FileError> {
-    if let Some(response) = remote::call(path, |path| Request::Chown(path, uid, gid)) {
-        return response;
-    }
-    refuse_device("set the owner of", path)?;
-    std::os::unix::fs::lchown(path, uid, gid).map_err(failed("set the owner of", path))
+pub fn chown(
+    path: impl Into<HostPath>,
+    uid: Option<u32>,
+    gid: Option<u32>,
+) -> Result<(), FileError> {
+    path.into().dispatch(
+        |path| Request::Chown(path, uid, gid),
+        |path| {
+            refuse_device("set the owner of", path)?;
+            std::os::unix::fs::lchown(path, uid, gid).map_err(failed("set the owner of", path))
+        },
+    )
 }
 
 /// Sets the permission bits of a file or directory.
 ///
 /// # Errors
 /// The path does not exist, or permission is denied.
-pub fn change_mode(path: &Path, mode: u32) -> Result<(), FileError> {
-    if let Some(response) = remote::call(path, |path| Request::ChangeMode(path, mode)) {
-        return response;
-    }
-    refuse_device("set the mode of", path)?;
-    fs::set_permissions(path, Permissions::from_mode(mode)).map_err(failed("set the mode of", path))
+pub fn change_mode(path: impl Into<HostPath>, mode: u32) -> Result<(), FileError> {
+    path.into().dispatch(
+        |path| Request::ChangeMode(path, mode),
+        |path| {
+            refuse_device("set the mode of", path)?;
+            fs::set_permissions(path, Permissions::from_mode(mode))
+                .map_err(failed("set the mode of", path))
+        },
+    )
 }
 
 /// Creates a directory with `mode`, and missing parents with 0755. An existing directory is left
 /// unchanged.
-pub fn ensure_dir(path: &Path, mode: u32) -> Result<(), FileError> {
-    if let Some(response) = remote::call(path, |path| Request::EnsureDir(path, mode)) {
-        return response;
-    }
-    make_dir(path, mode, SyncMode::PerFile)
+pub fn ensure_dir(path: impl Into<HostPath>, mode: u32) -> Result<(), FileError> {
+    path.into().dispatch(
+        |path| Request::EnsureDir(path, mode),
+        |path| make_dir(path, mode, SyncMode::PerFile),
+    )
 }
 
 /// As [`ensure_dir`], but `sync` may leave it to the caller to sync the file system later.
@@ -295,13 +316,17 @@ pub(super) fn make_dir(path: &Path, mode: u32, sync: SyncMode) -> Result<(), Fil
 
 /// Atomically replaces or creates `path` with `contents` and `mode`. A replaced file keeps its
 /// owner. If `path` is a symbolic link, its target is replaced.
-pub fn write_atomic(path: &Path, contents: &[u8], mode: u32) -> Result<(), FileError> {
-    if let Some((host, inside)) = remote::host_of(path) {
-        return host
-            .request(&Request::Write(inside, mode), contents)
-            .map(|(done, _)| done);
+pub fn write_atomic(
+    path: impl Into<HostPath>,
+    contents: &[u8],
+    mode: u32,
+) -> Result<(), FileError> {
+    let path = path.into();
+    if let Some((host, inside)) = path.remote() {
+        let request = Request::Write(inside.to_owned(), mode);
+        return host.request(&request, contents).map(|(done, _)| done);
     }
-    let path = &links::write_target(path);
+    let path = &links::write_target(path.path());
     let staged = stage(path, contents, mode, SyncMode::PerFile)?;
     staged
         .persist(path)
@@ -310,12 +335,13 @@ pub fn write_atomic(path: &Path, contents: &[u8], mode: u32) -> Result<(), FileE
 }
 
 /// Writes a new file. Fails if the path exists, even if it was created concurrently.
-pub fn write_new(path: &Path, contents: &[u8], mode: u32) -> Result<(), FileError> {
-    if let Some((host, inside)) = remote::host_of(path) {
-        return host
-            .request(&Request::WriteNew(inside, mode), contents)
-            .map(|(done, _)| done);
+pub fn write_new(path: impl Into<HostPath>, contents: &[u8], mode: u32) -> Result<(), FileError> {
+    let path = path.into();
+    if let Some((host, inside)) = path.remote() {
+        let request = Request::WriteNew(inside.to_owned(), mode);
+        return host.request(&request, contents).map(|(done, _)| done);
     }
+    let path = path.path();
     let staged = stage(path, contents, mode, SyncMode::PerFile)?;
     staged
         .persist_noclobber(path)
@@ -329,20 +355,21 @@ pub fn write_new(path: &Path, contents: &[u8], mode: u32) -> Result<(), FileErro
 /// # Errors
 /// The first failure. Files that were written before it stay.
 pub fn write_new_all(
-    paths: &[PathBuf],
+    paths: &[HostPath],
     contents: &[u8],
     mode: u32,
     dir_mode: u32,
 ) -> Result<(), FileError> {
-    if paths.iter().any(|path| remote::host_of(path).is_some()) {
+    if paths.iter().any(|path| path.remote().is_some()) {
         return paths.iter().try_for_each(|path| {
-            ensure_dir(parent_of(path), dir_mode)?;
+            ensure_dir(path.with_path(parent_of(path.path())), dir_mode)?;
             write_new(path, contents, mode)
         });
     }
     // Each staged file stays open until it is renamed.
     const MAX_OPEN_FILES: usize = 200;
     let sync = SyncMode::of(paths.len());
+    let paths: Vec<_> = paths.iter().map(HostPath::path).collect();
     for paths in paths.chunks(MAX_OPEN_FILES) {
         let mut staged = Vec::with_capacity(paths.len());
         for path in paths {
@@ -358,9 +385,7 @@ pub fn write_new_all(
             persisted.map_err(|error| failed("create", path)(error.error))?;
         }
         match sync {
-            SyncMode::PerFile => directories
-                .iter()
-                .try_for_each(|directory| sync_dir(directory))?,
+            SyncMode::PerFile => directories.iter().try_for_each(sync_dir)?,
             SyncMode::WholeFileSystem => sync_file_systems(&directories)?,
         }
     }
@@ -373,7 +398,7 @@ fn stage(
     mode: u32,
     sync: SyncMode,
 ) -> Result<tempfile::NamedTempFile, FileError> {
-    remote::keys::reject_placeholders(contents).map_err(failed("write", path))?;
+    keys::reject_placeholders(contents).map_err(failed("write", path))?;
     if is_withheld(contents) {
         let reason = "the receipt holds only a digest of its text: run the command again";
         return Err(failed("write", path)(io::Error::other(reason)));
@@ -448,10 +473,14 @@ fn os_error(error: io::Error) -> io::Error {
 
 /// Removes the leftovers of killed runs from a directory: staged files that are not locked. Best
 /// effort, because a leftover must not prevent a write.
-pub fn sweep(directory: &Path) {
-    if remote::call::<()>(directory, Request::Sweep).is_some() {
-        return;
-    }
+pub fn sweep(directory: impl Into<HostPath>) {
+    let _ = directory.into().dispatch(Request::Sweep, |directory| {
+        sweep_local(directory);
+        Ok(())
+    });
+}
+
+fn sweep_local(directory: &Path) {
     let names = list(directory).unwrap_or_default();
     let staged = |name: &&String| name.starts_with('.') && name.contains(STAGED_MARKER);
     for name in names.iter().filter(staged) {
@@ -483,75 +512,69 @@ fn is_past_lock_delay(file: &File) -> bool {
 }
 
 /// Removes a file. Succeeds if it does not exist.
-pub fn remove(path: &Path) -> Result<(), FileError> {
-    if let Some(response) = remote::call(path, Request::Remove) {
-        return response;
-    }
-    refuse_device("remove", path)?;
-    match fs::remove_file(path) {
-        Ok(()) => sync_parent(path),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(failed("remove", path)(error)),
-    }
+pub fn remove(path: impl Into<HostPath>) -> Result<(), FileError> {
+    path.into().dispatch(Request::Remove, |path| {
+        refuse_device("remove", path)?;
+        match fs::remove_file(path) {
+            Ok(()) => sync_parent(path),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(failed("remove", path)(error)),
+        }
+    })
 }
 
 /// Removes a directory recursively. Succeeds if it does not exist.
-pub fn remove_tree(path: &Path) -> Result<(), FileError> {
-    if let Some(response) = remote::call(path, Request::RemoveTree) {
-        return response;
-    }
-    match fs::remove_dir_all(path) {
-        Ok(()) => sync_parent(path),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(failed("remove", path)(error)),
-    }
+pub fn remove_tree(path: impl Into<HostPath>) -> Result<(), FileError> {
+    path.into()
+        .dispatch(Request::RemoveTree, |path| match fs::remove_dir_all(path) {
+            Ok(()) => sync_parent(path),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(failed("remove", path)(error)),
+        })
 }
 
 /// True for a directory that contains nothing but leftovers of killed runs.
-pub fn has_only_leftovers(directory: &Path) -> bool {
-    if let Some(response) = remote::call(directory, Request::HasOnlyLeftovers) {
-        return response.unwrap_or_default();
-    }
-    let Ok(mut entries) = fs::read_dir(directory) else {
-        return false;
-    };
-    entries
-        .all(|entry| entry.is_ok_and(|it| it.file_name().to_string_lossy().contains(STAGED_MARKER)))
+///
+/// # Errors
+/// The directory can't be listed.
+pub fn has_only_leftovers(directory: impl Into<HostPath>) -> Result<bool, FileError> {
+    let directory = directory.into();
+    let is_leftover = |name: &String| name.contains(STAGED_MARKER);
+    Ok(super::stat::is_dir(&directory)? && list(&directory)?.iter().all(is_leftover))
 }
 
 /// Removes a directory if it is empty or contains only leftovers of killed runs. Otherwise, or if
 /// it does not exist, does nothing.
-pub fn remove_empty_dir(path: &Path) -> Result<(), FileError> {
-    if let Some(response) = remote::call(path, Request::RemoveEmptyDir) {
-        return response;
-    }
-    sweep(path);
-    match fs::remove_dir(path) {
-        Ok(()) => sync_parent(path),
-        Err(error)
-            if matches!(
-                error.kind(),
-                io::ErrorKind::NotFound
-                    | io::ErrorKind::DirectoryNotEmpty
-                    | io::ErrorKind::ResourceBusy
-            ) =>
-        {
-            Ok(())
+pub fn remove_empty_dir(path: impl Into<HostPath>) -> Result<(), FileError> {
+    path.into().dispatch(Request::RemoveEmptyDir, |path| {
+        sweep(path);
+        match fs::remove_dir(path) {
+            Ok(()) => sync_parent(path),
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::NotFound
+                        | io::ErrorKind::DirectoryNotEmpty
+                        | io::ErrorKind::ResourceBusy
+                ) =>
+            {
+                Ok(())
+            }
+            Err(error) => Err(failed("remove directory", path)(error)),
         }
-        Err(error) => Err(failed("remove directory", path)(error)),
-    }
+    })
 }
 
 /// Renames within one filesystem and makes the new name durable.
-pub fn rename(from: &Path, to: &Path) -> Result<(), FileError> {
-    if let Some(response) = remote::call_with_paths(from, to, Request::Rename) {
-        return response;
-    }
-    refuse_device("rename", from)?;
-    refuse_device("replace", to)?;
-    fs::rename(from, to).map_err(failed("rename", from))?;
-    sync_parent(to)?;
-    sync_parent(from)
+pub fn rename(from: impl Into<HostPath>, to: impl Into<HostPath>) -> Result<(), FileError> {
+    from.into()
+        .dispatch_with(&to.into(), Request::Rename, |from, to| {
+            refuse_device("rename", from)?;
+            refuse_device("replace", to)?;
+            fs::rename(from, to).map_err(failed("rename", from))?;
+            sync_parent(to)?;
+            sync_parent(from)
+        })
 }
 
 /// Renames without syncing, for callers that sync the directory themselves.
@@ -582,13 +605,12 @@ pub(super) fn sync_file_systems(directories: &[&Path]) -> Result<(), FileError> 
 }
 
 /// Makes a directory's entries durable.
-pub fn sync_dir(directory: &Path) -> Result<(), FileError> {
-    if let Some(response) = remote::call(directory, Request::SyncDir) {
-        return response;
-    }
-    File::open(directory)
-        .and_then(|handle| handle.sync_all())
-        .map_err(failed("sync directory", directory))
+pub fn sync_dir(directory: impl Into<HostPath>) -> Result<(), FileError> {
+    directory.into().dispatch(Request::SyncDir, |directory| {
+        File::open(directory)
+            .and_then(|handle| handle.sync_all())
+            .map_err(failed("sync directory", directory))
+    })
 }
 
 /// Syncs the directory that holds `path`, so that a rename or removal survives a power cut.
@@ -677,7 +699,7 @@ mod tests {
         rustix::fs::mknodat(rustix::fs::CWD, &pipe, rustix::fs::FileType::Fifo, mode, 0).unwrap();
         let link = dir.path().join(".a.etcdha-new-link");
         std::os::unix::fs::symlink(other.path(), &link).unwrap();
-        write_atomic(&dir.path().join("a"), b"one", 0o600).unwrap();
+        write_atomic(dir.path().join("a"), b"one", 0o600).unwrap();
         assert_eq!(list(dir.path()).unwrap().len(), 3);
         assert!(other.path().exists());
     }
@@ -689,8 +711,8 @@ mod tests {
         let error = open_regular(Path::new("/dev/null")).unwrap_err();
         let why = std::error::Error::source(&error).unwrap().to_string();
         assert!(why.contains("a pipe or a device"), "{why}");
-        write_new(&dir.path().join("x"), b"", 0o600).unwrap();
-        open_regular(&dir.path().join("x")).unwrap();
+        write_new(dir.path().join("x"), b"", 0o600).unwrap();
+        open_regular(dir.path().join("x")).unwrap();
     }
 
     #[test]
@@ -727,8 +749,8 @@ mod tests {
         ensure_dir(&path, 0o700).unwrap();
         ensure_dir(&path, 0o755).unwrap();
         assert_eq!(mode_of(&path), 0o700);
-        assert_eq!(read_optional(&path.join("none")).unwrap(), None);
-        remove(&path.join("none")).unwrap();
+        assert_eq!(read_optional(path.join("none")).unwrap(), None);
+        remove(path.join("none")).unwrap();
     }
 
     #[test]
@@ -737,7 +759,8 @@ mod tests {
         let paths: Vec<PathBuf> = (0..450)
             .map(|number| dir.path().join(format!("n{}/{number}.crt", number % 7)))
             .collect();
-        write_new_all(&paths, b"CA", 0o644, 0o700).unwrap();
+        let targets: Vec<_> = paths.iter().map(HostPath::from).collect();
+        write_new_all(&targets, b"CA", 0o644, 0o700).unwrap();
         for path in &paths {
             assert_eq!(fs::read(path).unwrap(), b"CA");
             assert_eq!(fs::metadata(path).unwrap().mode() & 0o777, 0o644);
@@ -745,11 +768,11 @@ mod tests {
         let parent = fs::metadata(dir.path().join("n3")).unwrap();
         assert_eq!(parent.mode() & 0o777, 0o700);
         write_atomic(&paths[3], b"mine", 0o644).unwrap();
-        for paths in [&paths[3..4], &paths[..]] {
+        for paths in [&targets[3..4], &targets[..]] {
             assert!(write_new_all(paths, b"CA", 0o644, 0o700).is_err());
         }
         assert_eq!(fs::read(&paths[3]).unwrap(), b"mine");
-        let left = list(&dir.path().join("n3")).unwrap();
+        let left = list(dir.path().join("n3")).unwrap();
         assert!(left.iter().all(|name| !name.starts_with('.')), "{left:?}");
     }
 

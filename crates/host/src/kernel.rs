@@ -1,7 +1,5 @@
 //! Kernel state that lasts until the next boot: modules, sysctl settings and swap.
 
-use std::env;
-use std::ffi::OsString;
 use std::fmt;
 use std::io;
 use std::path::Path;
@@ -10,14 +8,12 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::files::{FileError, failed, read_optional};
-use super::remote::{self, Request};
-use super::{process, sysctl};
+use super::host::Host;
+use super::remote::Request;
+use super::sysctl;
 
 /// Timeout for one change: swap has to be read back into memory.
 const TIMEOUT: Duration = Duration::from_secs(300);
-
-/// Directories of administration programs; the `PATH` of an ssh login may lack them.
-const ADMIN_PATH: &str = "/usr/sbin:/sbin:/usr/bin:/bin";
 
 /// A change to a running kernel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,25 +60,29 @@ impl fmt::Display for KernelChange {
     }
 }
 
-/// Applies a change on the host with this root directory: this machine, or one reached by ssh.
+/// Applies a change on this machine, or on one reached by ssh.
 ///
 /// # Errors
 /// The required program is missing or fails, or the kernel does not know the setting.
-pub fn change(root: &Path, change: &KernelChange) -> Result<(), FileError> {
-    if let Some(response) = remote::call(root, |_| Request::Kernel(change.clone())) {
-        return response;
-    }
-    if root != Path::new("/") {
+pub fn change(host: &Host, change: &KernelChange) -> Result<(), FileError> {
+    if let Host::Mounted(root) = host {
         let why = io::Error::other("only its files are accessible from here");
         return Err(failed("change the kernel of", root)(why));
     }
+    let run = |program, args: &[&str]| host.run_checked(program, args, TIMEOUT).map(drop);
+    let is_swap_active = |place: &String| {
+        let table = read_optional(host.path("/proc/swaps"))?.unwrap_or_default();
+        Ok::<_, FileError>(swaps(&String::from_utf8_lossy(&table)).contains(place))
+    };
     match change {
         KernelChange::Load { module } => run("modprobe", &[module]),
         // A module that is in use stays loaded, which is harmless. `modprobe -r br_netfilter` would
         // also unload `bridge`, and so delete every bridge.
-        KernelChange::Unload { module } => run("rmmod", &[module]).or(Ok(())),
-        KernelChange::Set { setting, value } => sysctl::set(setting, value)
-            .map_err(|error| failed("set", Path::new(setting))(error.source)),
+        KernelChange::Unload { module } => host.run("rmmod", &[module], TIMEOUT).map(drop),
+        KernelChange::Set { setting, value } => host
+            .dispatch(Request::Sysctl(setting.clone(), value.clone()), |_| {
+                set(setting, value)
+            }),
         // Both programs fail if there is nothing to do, as after a killed run.
         KernelChange::SwapOn { place } if is_swap_active(place)? => Ok(()),
         KernelChange::SwapOff { place } if !is_swap_active(place)? => Ok(()),
@@ -91,10 +91,9 @@ pub fn change(root: &Path, change: &KernelChange) -> Result<(), FileError> {
     }
 }
 
-fn is_swap_active(place: &str) -> Result<bool, FileError> {
-    let table = read_optional(Path::new("/proc/swaps"))?.unwrap_or_default();
-    let active = swaps(&String::from_utf8_lossy(&table));
-    Ok(active.iter().any(|it| it == place))
+/// Changes a sysctl setting of this machine.
+pub(crate) fn set(setting: &str, value: &str) -> Result<(), FileError> {
+    sysctl::set(setting, value).map_err(|error| failed("set", Path::new(setting))(error.source))
 }
 
 /// Lists the devices and files in `/proc/swaps`, which escapes four characters in octal.
@@ -115,22 +114,6 @@ pub(crate) fn swaps(table: &str) -> Vec<String> {
         .collect()
 }
 
-fn run(program: &str, args: &[&str]) -> Result<(), FileError> {
-    let mut path = env::var_os("PATH").unwrap_or_default();
-    path.push(OsString::from(format!(":{ADMIN_PATH}")));
-    let missing = || failed("start", Path::new(program))(io::ErrorKind::NotFound.into());
-    let found = process::find_in_path(program, Some(&path)).ok_or_else(missing)?;
-    let output = process::run_captured(&found, args, TIMEOUT)?;
-    if output.code == Some(0) {
-        return Ok(());
-    }
-    let command = format!("{program} {}", args.join(" "));
-    let message = output.text.trim().to_owned();
-    Err(failed("run", Path::new(&command))(io::Error::other(
-        message,
-    )))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -140,14 +123,14 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let place = dir.path().join("swap").display().to_string();
         let off = KernelChange::SwapOff { place };
-        change(Path::new("/"), &off).unwrap();
-        assert!(change(dir.path(), &off).is_err());
+        change(&Host::Local, &off).unwrap();
+        assert!(change(&Host::at(dir.path()), &off).is_err());
     }
 
     #[test]
     fn an_unknown_setting_is_reported() {
         let (setting, value) = ("kernel.no_such_setting".to_owned(), "1".to_owned());
-        let error = change(Path::new("/"), &KernelChange::Set { setting, value }).unwrap_err();
+        let error = change(&Host::Local, &KernelChange::Set { setting, value }).unwrap_err();
         assert!(
             error.to_string().contains("kernel.no_such_setting"),
             "{error}"

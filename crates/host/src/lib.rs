@@ -1,11 +1,14 @@
 //! Files, locks, processes and connections, on this machine and on hosts that are reached by ssh.
-//! Everything that touches a host's disk goes through here.
+//! Everything that touches a host goes through here, as a [`Host`] or a [`HostPath`].
 
 pub mod access;
 pub mod client_key;
 pub mod dial;
 pub mod files;
+mod host;
+mod hosts;
 pub mod http;
+pub mod interrupt;
 pub mod kernel;
 mod links;
 pub mod lock;
@@ -15,6 +18,7 @@ mod names;
 pub mod node;
 pub mod pairs;
 mod parallel;
+mod path;
 pub mod probe;
 pub mod process;
 pub mod processes;
@@ -22,6 +26,7 @@ pub mod program;
 pub mod records;
 pub mod remote;
 pub mod reserved;
+mod run;
 pub mod scratch;
 pub mod scratch_dir;
 pub mod selinux;
@@ -35,8 +40,18 @@ pub mod tcp;
 pub mod tcp_connect;
 pub mod tls_probe;
 pub mod trust;
-pub mod unit_state;
+
 pub mod walk;
 pub mod write_behind;
 
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub use host::Host;
+pub use hosts::{Connector, Hosts};
 pub use parallel::parallel_map;
+pub use path::HostPath;
+
+/// Locks a mutex. A panic aborts the program, so poisoning needs no handling.
+pub fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -5,25 +5,12 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-use super::files::{FileError, failed};
-use super::remote::{self, Request};
-
 /// Most links followed in one path; the kernel's own limit.
 const MAX_LINKS: usize = 40;
 
-/// Resolves all links in a path. Components that don't exist are taken as written.
-///
-/// # Errors
-/// The links form a loop, or one can't be read.
-pub(crate) fn follow(path: &Path) -> Result<PathBuf, FileError> {
-    follow_below(Path::new("/"), path).map_err(failed("follow links to", path))
-}
-
-/// As [`follow`], for a host whose root directory is `root`. Returns an absolute path on that host.
+/// Resolves all links in a path of the host whose root directory is `root`. Returns an absolute
+/// path on that host. Components that don't exist are taken as written.
 pub(crate) fn follow_below(root: &Path, path: &Path) -> io::Result<PathBuf> {
-    if let Some(response) = remote::call(&root.join(strip_root(path)), Request::Follow) {
-        return response.map_err(|error: FileError| error.source);
-    }
     let mut pending = parts(path);
     let mut resolved = PathBuf::from("/");
     let mut links = 0;

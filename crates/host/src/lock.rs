@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::files::{self, FileError};
 use super::machine;
+use super::path::HostPath;
 use super::remote::{self, Job, JobResult, RemoteFileError, RemoteHost, RpcError, decode, encode};
 use super::trust::{self, InsecurePermissions};
 
@@ -61,10 +62,12 @@ pub enum LockError {
 
 impl RunLock {
     /// Takes the lock without waiting. `holder` describes this run to others.
-    pub fn take(path: &Path, holder: &str) -> Result<Self, LockError> {
-        if let Some((host, path)) = remote::host_of(path) {
-            return take_remote(&host, &path, holder);
+    pub fn take(path: impl Into<HostPath>, holder: &str) -> Result<Self, LockError> {
+        let path = path.into();
+        if let Some((host, path)) = path.remote() {
+            return take_remote(host, path, holder);
         }
+        let path = path.path();
         if let Some(parent) = path.parent() {
             files::ensure_dir(parent, 0o700)?;
         }
@@ -156,7 +159,7 @@ fn take_remote(host: &Arc<RemoteHost>, path: &Path, holder: &str) -> Result<RunL
 }
 
 fn take_once(host: &Arc<RemoteHost>, path: &Path, holder: &str) -> Result<RunLock, LockError> {
-    let at = |path: PathBuf| host.root().join(super::links::strip_root(&path));
+    let at = |path: PathBuf| host.shown(&path);
     let refused = match Arc::clone(host).hold(JOB, encode(&(path, holder))) {
         Ok(guard) => {
             let _held = Held::Remote { _hold: guard };
@@ -175,7 +178,7 @@ fn take_once(host: &Arc<RemoteHost>, path: &Path, holder: &str) -> Result<RunLoc
             let path = at(path);
             InsecurePermissions { path, why, fix }.into()
         }
-        RemoteLockError::File(failure) => failure.to_error(host.root()).into(),
+        RemoteLockError::File(failure) => failure.to_error(host).into(),
     })
 }
 

@@ -21,6 +21,7 @@ use zeroize::Zeroizing;
 
 use super::files::{self, FileError, SyncMode, failed};
 use super::links::write_target;
+use super::path::HostPath;
 use super::remote::{self, PairHeader, Request};
 use super::stat;
 
@@ -28,11 +29,11 @@ use super::stat;
 #[derive(Debug)]
 pub struct Pair {
     /// The key's path.
-    pub key_path: PathBuf,
+    pub key_path: HostPath,
     /// The new key; `None` if the existing one stays.
     pub key: Option<SecretBytes>,
     /// The certificate's path.
-    pub cert_path: PathBuf,
+    pub cert_path: HostPath,
     /// The certificate.
     pub cert: Vec<u8>,
 }
@@ -79,9 +80,12 @@ impl PairFile {
 }
 
 /// Returns the mode for a certificate that is written to `path`.
-pub fn certificate_mode(path: &Path) -> u32 {
-    let found = stat::at(path).ok().flatten();
-    PairFile::Certificate.mode_replacing(found.map(|found| found.mode))
+///
+/// # Errors
+/// The existing file can't be inspected.
+pub fn certificate_mode(path: &HostPath) -> Result<u32, FileError> {
+    let old = stat::at(path)?.map(|found| found.mode);
+    Ok(PairFile::Certificate.mode_replacing(old))
 }
 
 /// Threads that write and sync in parallel: file systems batch concurrent syncs into one commit.
@@ -99,16 +103,18 @@ const CERT_ONLY: &str = "renewed";
 /// # Errors
 /// The first failure. Pairs committed before it stay; the others are unchanged.
 pub fn commit(pairs: &[Pair], dir_mode: u32) -> Result<(), FileError> {
-    if pairs
-        .iter()
-        .any(|pair| remote::host_of(&pair.key_path).is_some())
-    {
+    if pairs.iter().any(|pair| pair.key_path.remote().is_some()) {
         return commit_remote(pairs, dir_mode);
     }
     let sync = SyncMode::of(pairs.len());
     let pairs: Vec<_> = pairs
         .iter()
-        .map(|pair| (pair, Targets::of(&pair.key_path, &pair.cert_path)))
+        .map(|pair| {
+            (
+                pair,
+                Targets::of(pair.key_path.path(), pair.cert_path.path()),
+            )
+        })
         .collect();
     let directories: BTreeSet<&Path> = pairs
         .iter()
@@ -127,9 +133,9 @@ pub fn commit(pairs: &[Pair], dir_mode: u32) -> Result<(), FileError> {
     });
     if let Err(error) = staging {
         for (_, targets) in &pairs {
-            let _ = files::remove(&staged(&targets.key, NEXT));
-            let _ = files::remove(&staged(&targets.cert, NEXT));
-            let _ = files::remove(&staged(&targets.cert, CERT_ONLY));
+            let _ = files::remove(staged(&targets.key, NEXT));
+            let _ = files::remove(staged(&targets.cert, NEXT));
+            let _ = files::remove(staged(&targets.cert, CERT_ONLY));
         }
         return Err(error);
     }
@@ -151,16 +157,13 @@ pub fn commit(pairs: &[Pair], dir_mode: u32) -> Result<(), FileError> {
 
 /// Has each host commit its own pairs, one host after the other, in the given order.
 fn commit_remote(pairs: &[Pair], dir_mode: u32) -> Result<(), FileError> {
-    let host_of = |pair: &Pair| remote::host_of(&pair.key_path).map(|(host, _)| host);
-    let is_same_host = |one: &Pair, other: &Pair| match (host_of(one), host_of(other)) {
-        (Some(one), Some(other)) => one.root() == other.root(),
-        (one, other) => one.is_none() && other.is_none(),
-    };
+    let host_of = |pair: &Pair| pair.key_path.remote().map(|(host, _)| host.clone());
+    let is_same_host = |one: &Pair, other: &Pair| host_of(one) == host_of(other);
     pairs.chunk_by(is_same_host).try_for_each(|pairs| {
         let Some(host) = pairs.first().and_then(host_of) else {
             return commit(pairs, dir_mode);
         };
-        let inside = |path: &Path| remote::host_of(path).map_or_else(|| path.to_owned(), |it| it.1);
+
         let mut bytes = Zeroizing::new(Vec::new());
         let mut headers = Vec::with_capacity(pairs.len());
         for pair in pairs {
@@ -168,9 +171,9 @@ fn commit_remote(pairs: &[Pair], dir_mode: u32) -> Result<(), FileError> {
             bytes.extend_from_slice(key.unwrap_or_default());
             bytes.extend_from_slice(&pair.cert);
             headers.push(PairHeader {
-                key_path: inside(&pair.key_path),
+                key_path: pair.key_path.path().to_owned(),
                 key: key.map(<[u8]>::len),
-                cert_path: inside(&pair.cert_path),
+                cert_path: pair.cert_path.path().to_owned(),
                 cert: pair.cert.len(),
             });
         }
@@ -208,17 +211,33 @@ fn sync_all(directories: &[&Path], sync: SyncMode) -> Result<(), FileError> {
 }
 
 /// Finishes or rolls back what an interrupted [`commit`] left of this pair.
-pub fn recover(key_path: &Path, cert_path: &Path) -> Result<(), FileError> {
-    if let Some(response) = remote::call_with_paths(key_path, cert_path, Request::RecoverPair) {
-        return response;
-    }
-    Targets::of(key_path, cert_path).recover()
+pub fn recover(
+    key_path: impl Into<HostPath>,
+    cert_path: impl Into<HostPath>,
+) -> Result<(), FileError> {
+    key_path.into().dispatch_with(
+        &cert_path.into(),
+        Request::RecoverPair,
+        |key_path, cert_path| Targets::of(key_path, cert_path).recover(),
+    )
 }
 
 /// True if a [`commit`] of this pair was killed and has not been recovered.
-pub fn is_interrupted(key_path: &Path, cert_path: &Path) -> bool {
-    let Targets { key, cert } = Targets::of(key_path, cert_path);
-    stat::exists(&staged(&key, NEXT)) || stat::exists(&staged(&cert, NEXT))
+///
+/// # Errors
+/// The staged files can't be inspected.
+pub fn is_interrupted(
+    key_path: impl Into<HostPath>,
+    cert_path: impl Into<HostPath>,
+) -> Result<bool, FileError> {
+    key_path.into().dispatch_with(
+        &cert_path.into(),
+        Request::IsPairInterrupted,
+        |key, cert| {
+            let Targets { key, cert } = Targets::of(key, cert);
+            Ok(stat::exists(staged(&key, NEXT))? || stat::exists(staged(&cert, NEXT))?)
+        },
+    )
 }
 
 /// The files that a commit replaces: the paths of a pair with their links resolved.
@@ -344,11 +363,11 @@ mod tests {
 
     fn pair(dir: &Path, name: &str, text: &str) -> Pair {
         Pair {
-            key_path: dir.join(format!("{name}.key")),
+            key_path: dir.join(format!("{name}.key")).into(),
             key: Some(SecretBytes(Zeroizing::new(
                 format!("{text} key").into_bytes(),
             ))),
-            cert_path: dir.join(format!("{name}.crt")),
+            cert_path: dir.join(format!("{name}.crt")).into(),
             cert: format!("{text} cert").into_bytes(),
         }
     }
@@ -370,13 +389,17 @@ mod tests {
         }
         let pair = pair(dir.path(), "etcd", "new");
         commit(std::slice::from_ref(&pair), 0o700).unwrap();
-        assert!(fs::symlink_metadata(&pair.key_path).unwrap().is_symlink());
+        assert!(
+            fs::symlink_metadata(pair.key_path.path())
+                .unwrap()
+                .is_symlink()
+        );
         assert_eq!(fs::read(live.join("etcd.crt")).unwrap(), b"new cert");
         assert_eq!(fs::read(live.join("etcd.key")).unwrap(), b"new key");
         assert_eq!(names(&live).len(), 2);
         // Killed between the two renames.
-        files::write_new(&staged(&live.join("etcd.crt"), NEXT), b"newest cert", 0o644).unwrap();
-        assert!(is_interrupted(&pair.key_path, &pair.cert_path));
+        files::write_new(staged(&live.join("etcd.crt"), NEXT), b"newest cert", 0o644).unwrap();
+        assert!(is_interrupted(&pair.key_path, &pair.cert_path).unwrap());
         recover(&pair.key_path, &pair.cert_path).unwrap();
         assert_eq!(fs::read(live.join("etcd.crt")).unwrap(), b"newest cert");
         assert_eq!(names(&live).len(), 2);
@@ -408,7 +431,7 @@ mod tests {
             let old = pair(dir.path(), "server", "old");
             commit(std::slice::from_ref(&old), 0o700).unwrap();
             let new = pair(dir.path(), "server", "new");
-            let (key, cert) = (new.key_path.as_path(), new.cert_path.as_path());
+            let (key, cert) = (new.key_path.path(), new.cert_path.path());
             let contents = &new.key.as_ref().unwrap().0;
             if staged_files > 0 {
                 stage(
@@ -425,7 +448,7 @@ mod tests {
                 stage((cert, key), kind, &new.cert, NEXT, SyncMode::PerFile).unwrap();
             }
             if staged_files > 2 {
-                files::rename(&staged(key, NEXT), key).unwrap();
+                files::rename(staged(key, NEXT), key).unwrap();
             }
             recover(key, cert).unwrap();
             let expected = if staged_files > 2 { &new } else { &old };
@@ -464,7 +487,7 @@ mod tests {
                 .unwrap();
             }
             if is_renamed {
-                files::rename(&staged(&cert_path, CERT_ONLY), &cert_path).unwrap();
+                files::rename(staged(&cert_path, CERT_ONLY), &cert_path).unwrap();
             }
             let whole: &[u8] = if is_renamed { b"new cert" } else { b"old cert" };
             let fits = || {
@@ -473,7 +496,7 @@ mod tests {
             };
             fits();
             assert!(
-                !is_interrupted(&key_path, &cert_path),
+                !is_interrupted(&key_path, &cert_path).unwrap(),
                 "there is nothing to finish"
             );
             recover(&key_path, &cert_path).unwrap();
@@ -483,8 +506,8 @@ mod tests {
             let again = Pair {
                 key: None,
                 cert: b"last cert".to_vec(),
-                key_path: key_path.clone(),
-                cert_path: cert_path.clone(),
+                key_path: key_path.clone().into(),
+                cert_path: cert_path.clone().into(),
             };
             commit(&[again], 0o700).unwrap();
             assert_eq!(fs::read(&cert_path).unwrap(), b"last cert");
@@ -513,7 +536,7 @@ mod tests {
         ] {
             let dir = tempfile::tempdir().unwrap();
             let mut new = pair(dir.path(), "server", "old");
-            let paths = [new.key_path.clone(), new.cert_path.clone()];
+            let paths = [&new.key_path, &new.cert_path].map(|it| it.path().to_owned());
             for (path, mode) in paths.iter().zip(modes) {
                 files::write_atomic(path, b"old", mode).unwrap();
                 files::chown(path, Some(owner.0), Some(owner.1)).unwrap();
@@ -541,10 +564,10 @@ mod tests {
         if rustix::process::geteuid().is_root() {
             files::chown(&new.key_path, Some(4321), Some(8765)).unwrap();
         }
-        let key = fs::metadata(&new.key_path).unwrap();
+        let key = fs::metadata(new.key_path.path()).unwrap();
         let cert_path = new.cert_path.clone();
         commit(&[new], 0o700).unwrap();
-        let cert = fs::metadata(cert_path).unwrap();
+        let cert = fs::metadata(cert_path.path()).unwrap();
         assert_eq!((cert.uid(), cert.gid()), (key.uid(), key.gid()));
     }
 
@@ -552,7 +575,7 @@ mod tests {
     fn a_directory_that_cannot_be_made_is_an_error_and_leaves_nothing() {
         let dir = tempfile::tempdir().unwrap();
         let pairs = tempfile::tempdir().unwrap();
-        files::write_atomic(&dir.path().join("file"), b"", 0o644).unwrap();
+        files::write_atomic(dir.path().join("file"), b"", 0o644).unwrap();
         let lost = pair(&dir.path().join("file/none"), "server", "new");
         let error = commit(&[pair(pairs.path(), "peer", "new"), lost], 0o700).unwrap_err();
         assert!(

@@ -1,21 +1,30 @@
 //! Runs work that mostly waits, such as calls to other hosts, in parallel.
 
 use std::panic::resume_unwind;
+use std::sync::Mutex;
 use std::thread::{self, ScopedJoinHandle};
 
-/// Calls `work` on each item, each on its own thread. The results are in input order.
+use crate::locked;
+
+/// Most items that are worked on at a time.
+const MAX_THREADS: usize = 32;
+
+/// Calls `work` on each item, many at a time. The results are in input order.
 pub fn parallel_map<T: Send, R: Send>(
     items: impl IntoIterator<Item = T>,
     work: impl Fn(T) -> R + Sync,
 ) -> Vec<R> {
-    thread::scope(|scope| {
-        let work = &work;
-        let threads = items
-            .into_iter()
-            .map(|item| scope.spawn(move || work(item)));
-        let threads: Vec<_> = threads.collect();
+    let items: Vec<_> = items.into_iter().enumerate().collect();
+    let threads = items.len().min(MAX_THREADS);
+    let queue = Mutex::new(items.into_iter());
+    let next = || locked(&queue).next();
+    let worker = || Vec::from_iter(std::iter::from_fn(next).map(|(at, item)| (at, work(item))));
+    let mut results: Vec<_> = thread::scope(|scope| {
+        let threads: Vec<_> = (0..threads).map(|_| scope.spawn(worker)).collect();
         let done = threads.into_iter().map(ScopedJoinHandle::join);
-        done.map(|item| item.unwrap_or_else(|panic| resume_unwind(panic)))
+        done.flat_map(|done| done.unwrap_or_else(|panic| resume_unwind(panic)))
             .collect()
-    })
+    });
+    results.sort_by_key(|(at, _)| *at);
+    results.into_iter().map(|(_, result)| result).collect()
 }

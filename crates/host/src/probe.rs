@@ -11,7 +11,8 @@ use std::time::{Duration, Instant, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use super::files::{FileError, failed};
-use super::remote::{self, Request};
+use super::host::Host;
+use super::remote::Request;
 
 /// A host's clock, relative to this machine's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,21 +80,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Clock samples; the one with the shortest round trip is the most accurate.
 const CLOCK_SAMPLES: usize = 3;
 
-/// True if the host with this root directory can be probed: this machine, or a host reached by ssh.
-pub fn can_probe(root: &Path) -> bool {
-    root == Path::new("/") || remote::host_of(root).is_some()
-}
-
 /// Measures the host's clock offset.
 ///
 /// # Errors
 /// The host can't be reached any more.
-pub fn clock(root: &Path) -> Result<Clock, FileError> {
+pub fn clock(host: &Host) -> Result<Clock, FileError> {
     let mut best: Option<Clock> = None;
     for _ in 0..CLOCK_SAMPLES {
         let (sent_at, started) = (SystemTime::now(), Instant::now());
-        let remote_time =
-            remote::call(root, |_| Request::Clock).unwrap_or_else(|| Ok(SystemTime::now()))?;
+        let remote_time = host.dispatch(Request::Clock, |_| Ok(SystemTime::now()))?;
         let uncertainty = started.elapsed() / 2;
         let ahead = ahead(remote_time, sent_at + uncertainty);
         if best.is_none_or(|best| uncertainty < best.uncertainty) {
@@ -118,17 +113,16 @@ fn ahead(remote_time: SystemTime, local_time: SystemTime) -> i64 {
 ///
 /// # Errors
 /// The host can't be reached any more.
-pub fn run(root: &Path, request: &ProbeRequest) -> Result<ProbeReport, FileError> {
-    remote::call(root, |_| Request::Probe(request.clone()))
-        .unwrap_or_else(|| Ok(run_local(request)))
+pub fn run(host: &Host, request: &ProbeRequest) -> Result<ProbeReport, FileError> {
+    host.dispatch(Request::Probe(request.clone()), |_| Ok(run_local(request)))
 }
 
 /// False if the host does not have this address, so that a server could not bind to it.
 ///
 /// # Errors
 /// The host can't be reached any more.
-pub fn can_listen(root: &Path, address: IpAddr) -> Result<bool, FileError> {
-    remote::call(root, |_| Request::CanListen(address)).unwrap_or_else(|| {
+pub fn can_listen(host: &Host, address: IpAddr) -> Result<bool, FileError> {
+    host.dispatch(Request::CanListen(address), |_| {
         let error = std::net::UdpSocket::bind((address, 0)).err();
         Ok(error.is_none_or(|error| error.kind() != ErrorKind::AddrNotAvailable))
     })
@@ -207,7 +201,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let open = listener.local_addr().unwrap();
         let found = run(
-            Path::new("/"),
+            &Host::Local,
             &ProbeRequest {
                 disk: Some(dir.path().to_owned()),
                 names: Vec::new(),
@@ -225,7 +219,7 @@ mod tests {
             ..ProbeRequest::default()
         };
         assert!(run_local(&nowhere).disk.unwrap().is_err());
-        assert!(clock(Path::new("/")).unwrap().ahead.abs() < 1000);
+        assert!(clock(&Host::Local).unwrap().ahead.abs() < 1000);
     }
 
     #[test]

@@ -11,13 +11,13 @@
 
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
-use std::io::{self, Read, Seek};
+use std::io::{self, BufRead, BufReader, Read, Seek};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, ExitStatus, Stdio};
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -27,6 +27,7 @@ use rustix::process::{
 };
 
 use super::files::{FileError, failed};
+use super::interrupt;
 
 /// The hidden subcommand that calls [`exec_supervised`].
 pub const SUPERVISED_COMMAND: &str = "kept-program";
@@ -49,6 +50,9 @@ pub struct SupervisedChild {
 /// How long a process may take to exit after SIGTERM.
 const TERM_GRACE: Duration = Duration::from_secs(5);
 
+/// How long an interrupted run still waits for `ssh`, which may be closing a shared connection.
+const INTERRUPT_GRACE: Duration = Duration::from_millis(300);
+
 /// The exit code and output of a program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CapturedOutput {
@@ -56,6 +60,20 @@ pub struct CapturedOutput {
     pub code: Option<i32>,
     /// The beginning of what it wrote to stdout and stderr.
     pub text: String,
+}
+
+impl CapturedOutput {
+    /// Collects the lines of a program that `run` starts, and ends it after [`MAX_OUTPUT_BYTES`].
+    pub(crate) fn of(
+        run: impl FnOnce(&mut dyn FnMut(&str) -> bool) -> Result<Option<i32>, FileError>,
+    ) -> Result<Self, FileError> {
+        let mut text = String::new();
+        let code = run(&mut |line| {
+            text.push_str(line);
+            (text.len() as u64) < MAX_OUTPUT_BYTES
+        })?;
+        Ok(Self { code, text })
+    }
 }
 
 impl SupervisedChild {
@@ -138,37 +156,73 @@ impl Drop for SupervisedChild {
 /// Runs a program to completion and captures its output. It is killed after `timeout`.
 ///
 /// # Errors
-/// No process can be created.
+/// No process can be created, or the run was interrupted.
 pub fn run_captured(
     program: &Path,
     args: &[&str],
     timeout: Duration,
 ) -> Result<CapturedOutput, FileError> {
-    let fail = failed("start", program);
-    let (mut reader, writer) = io::pipe().map_err(fail)?;
+    CapturedOutput::of(|on_line| {
+        run_streaming(program, args, timeout, &mut |line| {
+            line.is_none_or(&mut *on_line)
+        })
+    })
+}
+
+/// Runs a program and returns its exit code. `keep_going` gets each line of its output, and `None`
+/// while there is none. The program is killed when that returns `false`, or after `timeout`.
+pub(crate) fn run_streaming(
+    program: &Path,
+    args: &[&str],
+    timeout: Duration,
+    keep_going: &mut dyn FnMut(Option<&str>) -> bool,
+) -> Result<Option<i32>, FileError> {
+    let pipe = interrupt::check().and_then(|()| io::pipe());
+    let (reader, writer) = pipe.map_err(failed("start", program))?;
     let args: Vec<OsString> = args.iter().map(OsString::from).collect();
     let writer = File::from(std::os::fd::OwnedFd::from(writer));
     let mut child = SupervisedChild::start(program, &args, Path::new("/"), &writer)?;
     drop(writer);
-    let (sender, receiver) = mpsc::channel();
-    // Read on a thread, because a process that the program left behind may hold the pipe open.
+    let (lines, begin, mut code) = (read_lines(reader), Instant::now(), None);
+    loop {
+        interrupt::check().map_err(failed("run", program))?;
+        let line = lines.recv_timeout(interrupt::INTERVAL);
+        // A process that the program has left behind may hold the pipe open.
+        match (&line, code) {
+            (Ok(_), _) => {}
+            (Err(_), Some(code)) => return Ok(code),
+            (Err(error), None) => {
+                code = child
+                    .try_wait()
+                    .map_err(failed("run", program))?
+                    .map(|it| it.code());
+                if code.is_none() && *error == RecvTimeoutError::Disconnected {
+                    thread::sleep(Duration::from_millis(1));
+                }
+            }
+        }
+        if !keep_going(line.ok().as_deref()) || begin.elapsed() > timeout {
+            return Ok(code.flatten());
+        }
+    }
+}
+
+/// Reads on a thread, because a blocked read can't be interrupted. Very long lines are split.
+fn read_lines(reader: impl Read + Send + 'static) -> mpsc::Receiver<String> {
+    let (sender, receiver) = mpsc::sync_channel(64);
     thread::spawn(move || {
-        let mut text = Vec::new();
-        let _ = (&mut reader).take(MAX_OUTPUT_BYTES).read_to_end(&mut text);
-        // The receiver is gone after the timeout.
-        let _ = sender.send(text);
+        let (mut reader, mut line) = (BufReader::new(reader), Vec::new());
+        while let Ok(1..) = (&mut reader)
+            .take(MAX_OUTPUT_BYTES)
+            .read_until(b'\n', &mut line)
+            && sender
+                .send(String::from_utf8_lossy(&line).into_owned())
+                .is_ok()
+        {
+            line.clear();
+        }
     });
-    let text = receiver.recv_timeout(timeout);
-    let code = if text.is_ok() {
-        // It has closed its output, so it is about to exit.
-        wait_for_code(&mut child)
-    } else {
-        None
-    };
-    Ok(CapturedOutput {
-        code,
-        text: String::from_utf8_lossy(&text.unwrap_or_default()).into_owned(),
-    })
+    receiver
 }
 
 /// The output of a program that may have prompted on the terminal.
@@ -211,7 +265,9 @@ pub fn run_interactive(
     .map_err(fail())?;
     let begin = Instant::now();
     while child.try_wait().map_err(fail())?.is_none() {
-        if begin.elapsed() > timeout {
+        if begin.elapsed() > timeout
+            || (interrupt::is_requested() && begin.elapsed() > INTERRUPT_GRACE)
+        {
             // Both fail only if it has just exited.
             let _ = child.kill();
             let _ = child.wait();
@@ -231,19 +287,6 @@ pub fn read_head(file: &mut File) -> io::Result<String> {
     file.rewind()?;
     file.take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
-/// Waits briefly for the exit code of a program that is about to exit.
-fn wait_for_code(child: &mut SupervisedChild) -> Option<i32> {
-    const ATTEMPTS: u32 = 200;
-    for _ in 0..ATTEMPTS {
-        match child.try_wait() {
-            Ok(Some(status)) => return status.code(),
-            Ok(None) => thread::sleep(Duration::from_millis(5)),
-            Err(_) => return None,
-        }
-    }
-    None
 }
 
 #[expect(
@@ -360,6 +403,14 @@ pub fn disable_core_dumps() {
     let _ = setrlimit(Resource::Core, none);
 }
 
+/// Raises this process's limit of open files as far as it may. Each ssh connection takes three.
+pub fn raise_open_files_limit() {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let current = maximum.map(|maximum| maximum.min(1 << 16));
+    // With the old limit, a login fails and says why.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current, maximum });
+}
+
 /// The first executable file of this name in a list of directories such as `PATH`.
 pub fn find_in_path(name: &str, path: Option<&OsStr>) -> Option<PathBuf> {
     std::env::split_paths(path?)
@@ -414,7 +465,7 @@ mod tests {
         let second = dir.path().join("b");
         for (place, mode) in [(&first, 0o644), (&second, 0o755)] {
             fs::create_dir(place).unwrap();
-            super::super::files::write_atomic(&place.join("etcd"), b"x", mode).unwrap();
+            super::super::files::write_atomic(place.join("etcd"), b"x", mode).unwrap();
         }
         let path = std::env::join_paths([Path::new("."), &first, &second]).unwrap();
         let found = find_in_path("etcd", Some(&path));

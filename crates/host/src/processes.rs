@@ -8,7 +8,8 @@ use rustix::process::{Pid, Signal, geteuid, kill_process};
 use serde::{Deserialize, Serialize};
 
 use super::files::{FileError, failed};
-use super::remote::{self, Request};
+use super::host::Host;
+use super::remote::Request;
 
 /// Clock ticks in a second, as `/proc` counts them (`USER_HZ`).
 const TICKS: u64 = 100;
@@ -53,20 +54,23 @@ impl Process {
     }
 }
 
-/// True if processes of the host with this root directory can be signalled. The PIDs below a
-/// mounted root refer to other processes on this machine.
-pub fn can_stop(root: &Path) -> bool {
-    remote::host_of(root).is_some() || (root == Path::new("/") && geteuid().is_root())
+/// True if the host's processes can be signalled. The PIDs below a mounted root refer to other
+/// processes on this machine.
+pub fn can_stop(host: &Host) -> bool {
+    host.remote().is_some() || (host.is_local() && geteuid().is_root())
 }
 
 /// Signals a process that `of` has found, unless it has ended since.
 ///
 /// # Errors
 /// It may not be signalled, or the host can't be reached.
-pub fn stop(root: &Path, process: &Process, stop: Stop) -> Result<(), FileError> {
-    if let Some(response) = remote::call(root, |_| Request::Stop(process.clone(), stop)) {
-        return response;
-    }
+pub fn stop(host: &Host, process: &Process, stop: Stop) -> Result<(), FileError> {
+    host.dispatch(Request::Stop(process.clone(), stop), |root| {
+        signal(root, process, stop)
+    })
+}
+
+fn signal(root: &Path, process: &Process, stop: Stop) -> Result<(), FileError> {
     let directory = root.join(format!("proc/{}", process.pid));
     let is_running = read_one(&directory, process.pid).is_some_and(|now| now.is_same(process));
     let pid = i32::try_from(process.pid).ok().and_then(Pid::from_raw);
@@ -85,22 +89,19 @@ pub fn stop(root: &Path, process: &Process, stop: Stop) -> Result<(), FileError>
     }
 }
 
-/// Finds the processes on the host with this root directory whose first or second argument is a
+/// Finds the processes on a host whose first or second argument is a
 /// program of that name.
 ///
 /// They are read from the host's own `/proc`, or from this machine's if the root has none mounted;
 /// then processes of other hosts may be included. Best effort, because a process may exit while it
 /// is read.
-pub(crate) fn of(root: &Path, program: &str) -> Vec<Process> {
-    let request = |_| Request::Processes(program.to_owned());
-    if let Some(response) = remote::call(root, request) {
-        return response.unwrap_or_default();
-    }
-    let own = read_all(&root.join("proc"), program);
-    match own {
-        Some(found) => found,
-        None => read_all(Path::new("/proc"), program).unwrap_or_default(),
-    }
+pub(crate) fn of(host: &Host, program: &str) -> Result<Vec<Process>, FileError> {
+    host.dispatch(Request::Processes(program.to_owned()), |root| {
+        let own = read_all(&root.join("proc"), program);
+        Ok(own
+            .or_else(|| read_all(Path::new("/proc"), program))
+            .unwrap_or_default())
+    })
 }
 
 /// Returns `None` if the directory lists no process at all.
@@ -201,7 +202,8 @@ mod tests {
             .spawn()
             .unwrap();
         let find = || {
-            of(Path::new("/"), "sleep")
+            of(&Host::Local, "sleep")
+                .unwrap()
                 .into_iter()
                 .find(|it| it.pid == child.id())
         };
@@ -210,11 +212,11 @@ mod tests {
             started: found.started - 1,
             ..found.clone()
         };
-        stop(Path::new("/"), &earlier, Stop::Kill).unwrap();
+        stop(&Host::Local, &earlier, Stop::Kill).unwrap();
         let mounted = tempfile::tempdir().unwrap();
         std::os::unix::fs::symlink("/proc", mounted.path().join("proc")).unwrap();
-        assert!(stop(mounted.path(), &found, Stop::Kill).is_err());
-        stop(Path::new("/"), &found, Stop::Terminate).unwrap();
+        assert!(stop(&Host::at(mounted.path()), &found, Stop::Kill).is_err());
+        stop(&Host::Local, &found, Stop::Terminate).unwrap();
         assert_eq!(child.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
     }
 
@@ -225,7 +227,8 @@ mod tests {
         let own = std::env::args().next().unwrap();
         let own = own.rsplit('/').next().unwrap().to_owned();
         assert!(
-            of(root.path(), &own)
+            of(&Host::at(root.path()), &own)
+                .unwrap()
                 .iter()
                 .any(|p| p.pid == std::process::id())
         );
@@ -234,7 +237,7 @@ mod tests {
             files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
             files::write_atomic(&path, line.as_bytes(), 0o644).unwrap();
         }
-        let found = of(root.path(), "kube-apiserver");
+        let found = of(&Host::at(root.path()), "kube-apiserver").unwrap();
         assert_eq!(
             found,
             [Process {
@@ -243,6 +246,6 @@ mod tests {
                 ..Process::default()
             }]
         );
-        assert!(of(root.path(), &own).is_empty());
+        assert!(of(&Host::at(root.path()), &own).unwrap().is_empty());
     }
 }

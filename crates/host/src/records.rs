@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
 
 use etcdha_model::{Sha256, hex};
 
 use super::files::{self, FileError, failed};
-use super::remote::{self, Request};
+use super::path::HostPath;
+use super::remote::Request;
 use super::trust;
 
 /// Returns the SHA-256 of each record in a directory, by name; empty if the directory does not
@@ -15,29 +15,28 @@ use super::trust;
 ///
 /// # Errors
 /// The directory can't be read, or others may write to it.
-pub fn digests(directory: &Path) -> Result<BTreeMap<String, String>, FileError> {
-    if let Some(response) = remote::call(directory, Request::Records) {
-        return response;
-    }
-    let insecure = |error: trust::InsecurePermissions| io::Error::other(error.why);
-    trust::ensure_trusted(directory)
-        .map_err(|error| failed("trust", directory)(insecure(error)))?;
-    let mut found = BTreeMap::new();
-    for name in files::list(directory)? {
-        let path = directory.join(&name);
-        if !name.ends_with(".json")
-            || name.starts_with('.')
-            || trust::ensure_trusted(&path).is_err()
-        {
-            continue;
+pub fn digests(directory: impl Into<HostPath>) -> Result<BTreeMap<String, String>, FileError> {
+    directory.into().dispatch(Request::Records, |directory| {
+        let insecure = |error: trust::InsecurePermissions| io::Error::other(error.why);
+        trust::ensure_trusted(directory)
+            .map_err(|error| failed("trust", directory)(insecure(error)))?;
+        let mut found = BTreeMap::new();
+        for name in files::list(directory)? {
+            let path = directory.join(&name);
+            if !name.ends_with(".json")
+                || name.starts_with('.')
+                || trust::ensure_trusted(&path).is_err()
+            {
+                continue;
+            }
+            // Skip a record that has been removed since.
+            if let Some(text) = files::read_optional(&path)? {
+                // The record of a run in progress is padded with spaces.
+                found.insert(name, hex(&Sha256::digest(text.trim_ascii_end())));
+            }
         }
-        // Skip a record that has been removed since.
-        if let Some(text) = files::read_optional(&path)? {
-            // The record of a run in progress is padded with spaces.
-            found.insert(name, hex(&Sha256::digest(text.trim_ascii_end())));
-        }
-    }
-    Ok(found)
+        Ok(found)
+    })
 }
 
 #[cfg(test)]
@@ -48,9 +47,9 @@ mod tests {
     fn digests_ignore_padding_and_skip_insecure_records() {
         let dir = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str, mode| {
-            files::write_atomic(&dir.path().join(name), text.as_bytes(), mode).unwrap();
+            files::write_atomic(dir.path().join(name), text.as_bytes(), mode).unwrap();
         };
-        assert!(digests(&dir.path().join("none")).unwrap().is_empty());
+        assert!(digests(dir.path().join("none")).unwrap().is_empty());
         write("a.json", "{}", 0o600);
         write("b.json", "{}  \n", 0o600);
         write("c.json", "{}", 0o666);

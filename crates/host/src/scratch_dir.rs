@@ -91,7 +91,7 @@ mod tests {
         assert!(leftovers(dir.path(), "drill").is_empty(), "it lives");
         scratch.remove().unwrap();
         assert_eq!(files::list(dir.path()).unwrap(), ["drill"]);
-        assert!(files::list(&dir.path().join("drill")).unwrap().is_empty());
+        assert!(files::list(dir.path().join("drill")).unwrap().is_empty());
     }
 
     #[test]

@@ -11,7 +11,8 @@ use rustix::fs::{XattrFlags, getxattr, lsetxattr};
 use rustix::io::Errno;
 
 use super::files::{FileError, failed};
-use super::remote::{self, Request};
+use super::path::HostPath;
+use super::remote::Request;
 
 const LABEL: &str = "security.selinux";
 
@@ -20,14 +21,15 @@ const LABEL: &str = "security.selinux";
 ///
 /// # Errors
 /// A label can't be read or set.
-pub fn copy_label(model: &Path, tree: &Path) -> Result<(), FileError> {
-    if let Some(done) = remote::call_with_paths(model, tree, Request::CopyLabel) {
-        return done;
-    }
-    match label_of(model).map_err(failed("read the SELinux label of", model))? {
-        Some(label) => relabel(tree, &label).map_err(failed("set the SELinux label of", tree)),
-        None => Ok(()),
-    }
+pub fn copy_label(model: impl Into<HostPath>, tree: impl Into<HostPath>) -> Result<(), FileError> {
+    model.into().dispatch_with(
+        &tree.into(),
+        Request::CopyLabel,
+        |model, tree| match label_of(model).map_err(failed("read the SELinux label of", model))? {
+            Some(label) => relabel(tree, &label).map_err(failed("set the SELinux label of", tree)),
+            None => Ok(()),
+        },
+    )
 }
 
 fn label_of(path: &Path) -> io::Result<Option<Vec<u8>>> {

@@ -20,8 +20,8 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
 use super::files::{self, FileError};
-use super::remote::{self, Request};
-use super::stat::{self, FileKind};
+use super::path::HostPath;
+use super::remote::Request;
 
 /// Part of the name of a directory under construction.
 const PART: &str = ".part-";
@@ -142,10 +142,10 @@ impl StagedDir {
         let contents = self.contents();
         if !self.target.is_dir() {
             rename_new(&contents, &self.target)?;
-            return files::sync_dir(&parent_of(&self.target));
+            return files::sync_dir(parent_of(&self.target));
         }
         for name in files::list(&contents)? {
-            rename_new(&contents.join(&name), &self.target.join(&name))?;
+            rename_new(contents.join(&name), self.target.join(&name))?;
         }
         files::sync_dir(&self.target)
     }
@@ -222,7 +222,7 @@ impl Leftover {
     /// # Errors
     /// The directory can't be listed.
     pub fn is_committed(&self) -> Result<bool, FileError> {
-        Ok(files::list(&self.path.join(CONTENTS))?.is_empty())
+        Ok(files::list(self.path.join(CONTENTS))?.is_empty())
     }
 
     /// Removes the directory.
@@ -284,20 +284,20 @@ fn parent_of(path: &Path) -> PathBuf {
 ///
 /// # Errors
 /// The destination exists, or the rename fails.
-pub fn rename_new(from: &Path, to: &Path) -> Result<(), FileError> {
-    if let Some(response) = remote::call_with_paths(from, to, Request::RenameNew) {
-        return response;
-    }
-    let renamed = match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
-        // Network file systems (NFS, sshfs) don't support rename flags.
-        Err(Errno::INVAL | Errno::NOSYS) => rename_absent(from, to),
-        renamed => renamed.map_err(io::Error::from),
-    };
-    renamed.map_err(|source| FileError {
-        action: "move the finished directory to",
-        path: to.to_owned(),
-        source,
-    })
+pub fn rename_new(from: impl Into<HostPath>, to: impl Into<HostPath>) -> Result<(), FileError> {
+    from.into()
+        .dispatch_with(&to.into(), Request::RenameNew, |from, to| {
+            let renamed = match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
+                // Network file systems (NFS, sshfs) don't support rename flags.
+                Err(Errno::INVAL | Errno::NOSYS) => rename_absent(from, to),
+                renamed => renamed.map_err(io::Error::from),
+            };
+            renamed.map_err(|source| FileError {
+                action: "move the finished directory to",
+                path: to.to_owned(),
+                source,
+            })
+        })
 }
 
 /// Non-atomic fallback: something created between the check and the rename is replaced, but never a
@@ -352,58 +352,32 @@ const FUSE: rustix::fs::FsWord = 0x6573_5546;
 ///
 /// # Errors
 /// A path's metadata can't be read.
-pub fn is_same_mount(one: &Path, other: &Path) -> Result<bool, FileError> {
-    if let Some(response) = remote::call_with_paths(one, other, Request::IsSameMount) {
-        return response;
-    }
-    let statx = |path: &Path| {
-        let flags = rustix::fs::AtFlags::empty();
-        let wanted = rustix::fs::StatxFlags::BASIC_STATS | rustix::fs::StatxFlags::MNT_ID;
-        let found = rustix::fs::statx(CWD, path, flags, wanted);
-        found.map_err(|source| FileError {
-            action: "look at",
-            path: path.to_owned(),
-            source: source.into(),
+pub fn is_same_mount(
+    one: impl Into<HostPath>,
+    other: impl Into<HostPath>,
+) -> Result<bool, FileError> {
+    one.into()
+        .dispatch_with(&other.into(), Request::IsSameMount, |one, other| {
+            let statx = |path: &Path| {
+                let flags = rustix::fs::AtFlags::empty();
+                let wanted = rustix::fs::StatxFlags::BASIC_STATS | rustix::fs::StatxFlags::MNT_ID;
+                let found = rustix::fs::statx(CWD, path, flags, wanted);
+                found.map_err(|source| FileError {
+                    action: "inspect",
+                    path: path.to_owned(),
+                    source: source.into(),
+                })
+            };
+            let system = rustix::fs::statfs(one)
+                .map_err(|error| files::failed("inspect", one)(error.into()))?;
+            if system.f_type == FUSE {
+                return Ok(false);
+            }
+            let (one, other) = (statx(one)?, statx(other)?);
+            let device = |found: &rustix::fs::Statx| (found.stx_dev_major, found.stx_dev_minor);
+            // Kernels before 5.8 give 0 for both mounts.
+            Ok(device(&one) == device(&other) && one.stx_mnt_id == other.stx_mnt_id)
         })
-    };
-    let system =
-        rustix::fs::statfs(one).map_err(|error| files::failed("look at", one)(error.into()))?;
-    if system.f_type == FUSE {
-        return Ok(false);
-    }
-    let (one, other) = (statx(one)?, statx(other)?);
-    let device = |found: &rustix::fs::Statx| (found.stx_dev_major, found.stx_dev_minor);
-    // Kernels before 5.8 give 0 for both mounts.
-    Ok(device(&one) == device(&other) && one.stx_mnt_id == other.stx_mnt_id)
-}
-
-/// A directory's mode and owner.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct DirFacts {
-    /// Permission bits.
-    pub mode: u32,
-    /// Owner.
-    pub uid: u32,
-    /// Group.
-    pub gid: u32,
-}
-
-/// Returns a directory's mode and owner; `None` if it does not exist.
-///
-/// # Errors
-/// Its metadata can't be read, or it is not a directory.
-pub fn dir_facts(path: &Path) -> Result<Option<DirFacts>, FileError> {
-    match stat::at(path)? {
-        None => Ok(None),
-        Some(found) if found.kind == FileKind::Dir => Ok(Some(DirFacts {
-            mode: found.mode,
-            uid: found.uid,
-            gid: found.gid,
-        })),
-        Some(_) => Err(files::failed("look at", path)(
-            io::ErrorKind::NotADirectory.into(),
-        )),
-    }
 }
 
 #[cfg(test)]
@@ -468,7 +442,7 @@ mod tests {
         assert!(staged.commit().is_err());
         drop(staged);
         assert_eq!(files::list(dir.path()).unwrap(), ["etcd"]);
-        assert!(files::list(&target.join("member")).unwrap().is_empty());
+        assert!(files::list(target.join("member")).unwrap().is_empty());
     }
 
     #[test]

@@ -9,7 +9,8 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 
 use super::files::{FileError, failed};
-use super::remote::{self, Request};
+use super::path::HostPath;
+use super::remote::Request;
 
 /// Kinds of files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,24 +70,26 @@ impl From<&Metadata> for FileStat {
 ///
 /// # Errors
 /// stat(2) fails.
-pub fn at(path: &Path) -> Result<Option<FileStat>, FileError> {
-    remote::call(path, Request::Stat).unwrap_or_else(|| to_stat(path, fs::metadata(path)))
+pub fn at(path: impl Into<HostPath>) -> Result<Option<FileStat>, FileError> {
+    path.into()
+        .dispatch(Request::Stat, |path| to_stat(path, fs::metadata(path)))
 }
 
 /// As [`at`], but does not follow a final symbolic link.
 ///
 /// # Errors
 /// As [`at`].
-pub fn link_at(path: &Path) -> Result<Option<FileStat>, FileError> {
-    remote::call(path, Request::StatLink)
-        .unwrap_or_else(|| to_stat(path, fs::symlink_metadata(path)))
+pub fn link_at(path: impl Into<HostPath>) -> Result<Option<FileStat>, FileError> {
+    path.into().dispatch(Request::StatLink, |path| {
+        to_stat(path, fs::symlink_metadata(path))
+    })
 }
 
 fn to_stat(path: &Path, found: io::Result<Metadata>) -> Result<Option<FileStat>, FileError> {
     match found {
         Ok(found) => Ok(Some(FileStat::from(&found))),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(failed("look at", path)(error)),
+        Err(error) => Err(failed("inspect", path)(error)),
     }
 }
 
@@ -94,26 +97,39 @@ fn to_stat(path: &Path, found: io::Result<Metadata>) -> Result<Option<FileStat>,
 ///
 /// # Errors
 /// As [`at`], or the path does not exist.
-pub fn require(path: &Path) -> Result<FileStat, FileError> {
-    let not_found = || failed("look at", path)(io::Error::from_raw_os_error(2));
-    at(path)?.ok_or_else(not_found)
+pub fn require(path: impl Into<HostPath>) -> Result<FileStat, FileError> {
+    let path = path.into();
+    at(&path)?.ok_or_else(|| path.error("inspect", rustix::io::Errno::NOENT.into()))
 }
 
 /// True if the path exists, following links.
-pub fn exists(path: &Path) -> bool {
-    at(path).is_ok_and(|found| found.is_some())
+///
+/// # Errors
+/// As [`at`]: it is unknown whether the path exists.
+pub fn exists(path: impl Into<HostPath>) -> Result<bool, FileError> {
+    Ok(kind(&path.into())?.is_some())
 }
 
 /// True for a directory.
-pub fn is_dir(path: &Path) -> bool {
-    is(path, FileKind::Dir)
+///
+/// # Errors
+/// As [`exists`].
+pub fn is_dir(path: impl Into<HostPath>) -> Result<bool, FileError> {
+    Ok(kind(&path.into())? == Some(FileKind::Dir))
 }
 
 /// True for a regular file.
-pub fn is_file(path: &Path) -> bool {
-    is(path, FileKind::File)
+///
+/// # Errors
+/// As [`exists`].
+pub fn is_file(path: impl Into<HostPath>) -> Result<bool, FileError> {
+    Ok(kind(&path.into())? == Some(FileKind::File))
 }
 
-fn is(path: &Path, kind: FileKind) -> bool {
-    at(path).is_ok_and(|found| found.is_some_and(|found| found.kind == kind))
+fn kind(path: &HostPath) -> Result<Option<FileKind>, FileError> {
+    match at(path) {
+        // Nothing exists below a regular file.
+        Err(error) if error.source.kind() == ErrorKind::NotADirectory => Ok(None),
+        found => Ok(found?.map(|found| found.kind)),
+    }
 }

@@ -1,51 +1,104 @@
-//! Starts and stops systemd units on a host, using that host's `systemctl`.
+//! Controls and inspects the systemd units of a host, with its `systemctl` and `journalctl`.
 
-use std::env;
-use std::io;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::files::{FileError, failed};
-use super::process;
-use super::remote::{self, Request};
-use super::stat;
+use crate::files::FileError;
+use crate::host::Host;
+use crate::{processes, stat};
 
 /// Exists if the host was booted with systemd (sd_booted(3)).
-const BOOTED_DIR: &str = "run/systemd/system";
+const BOOTED_DIR: &str = "/run/systemd/system";
 
 /// Timeout for one command: a service may take 90 s to stop.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// Timeout for a command that only reads.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// The exit code of `systemctl` for an unknown unit.
 const NOT_LOADED: i32 = 5;
 
-/// True if systemd runs on the host with this root directory and can be controlled: on this
-/// machine, and on hosts reached by ssh. A mounted root gives no access to processes.
-pub fn is_controllable(root: &Path) -> bool {
-    let is_remote = remote::host_of(root).is_some();
-    let is_local = root == Path::new("/") && rustix::process::geteuid().is_root();
-    (is_remote || is_local) && stat::is_dir(&root.join(BOOTED_DIR))
+/// Properties of a unit, as in `org.freedesktop.systemd1(5)`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UnitState {
+    /// `ActiveState`: `active`, `activating`, `inactive`, `failed` and so on.
+    pub active: String,
+    /// `Result` of the last run: `success`, `exit-code` and so on.
+    pub result: String,
+    /// True while a start or stop is queued or running.
+    pub has_job: bool,
+}
+
+impl UnitState {
+    /// True if the unit neither runs nor is about to.
+    pub fn is_idle(&self) -> bool {
+        !self.has_job && (self.active == "inactive" || self.has_failed())
+    }
+
+    /// True if the last run failed.
+    pub fn has_failed(&self) -> bool {
+        self.active == "failed"
+    }
+}
+
+/// True if systemd runs on the host and this run can control it.
+///
+/// # Errors
+/// The host can't be reached.
+pub fn is_controllable(host: &Host) -> Result<bool, FileError> {
+    Ok(processes::can_stop(host) && stat::is_dir(host.path(BOOTED_DIR))?)
 }
 
 /// True if a unit is both active and enabled for `target`. A killed run may leave only one of the
 /// two.
 ///
 /// # Errors
-/// The unit's link in `target` can't be checked.
-pub fn is_enabled_and_active(root: &Path, target: &str, unit: &str) -> Result<bool, FileError> {
-    let link = root.join(format!("etc/systemd/system/{target}.wants/{unit}"));
-    // `is-active` also fails for a unit that is merely inactive.
-    Ok(stat::link_at(&link)?.is_some() && systemctl(root, &["is-active", "--quiet", unit]).is_ok())
+/// The unit's link in `target` or its state can't be checked.
+pub fn is_enabled_and_active(host: &Host, target: &str, unit: &str) -> Result<bool, FileError> {
+    let wants = host.path(format!("/etc/systemd/system/{target}.wants"));
+    Ok(stat::link_at(wants.join(unit))?.is_some() && is_active(host, unit)?)
 }
 
-/// Returns a unit's log since `since`, newest line first. A long log loses its oldest lines.
+/// True if a unit is active.
+///
+/// # Errors
+/// `systemctl` can't be run.
+pub fn is_active(host: &Host, unit: &str) -> Result<bool, FileError> {
+    let output = host.run("systemctl", &["is-active", "--quiet", unit], TIMEOUT)?;
+    Ok(output.code == Some(0))
+}
+
+/// True if systemd says that the unit neither runs nor is being started. An etcd that waits for
+/// its quorum is `activating`, for which `is-active` fails too.
+///
+/// # Errors
+/// `systemctl` can't be run.
+pub fn is_stopped(host: &Host, unit: &str) -> Result<bool, FileError> {
+    let output = host.run("systemctl", &["is-active", unit], TIMEOUT)?;
+    Ok(matches!(output.text.trim(), "inactive" | "failed"))
+}
+
+/// Returns the state of a unit. An unknown unit is inactive.
+///
+/// # Errors
+/// `systemctl` can't be run, or fails.
+pub fn unit_state(host: &Host, unit: &str) -> Result<UnitState, FileError> {
+    let args = ["show", "--property=ActiveState,Result,Job", unit];
+    let text = host.run_checked("systemctl", &args, READ_TIMEOUT)?;
+    let value = |prefix| text.lines().find_map(|line| line.strip_prefix(prefix));
+    Ok(UnitState {
+        active: value("ActiveState=").unwrap_or_default().to_owned(),
+        result: value("Result=").unwrap_or_default().to_owned(),
+        has_job: value("Job=").is_some_and(|job| !job.is_empty() && job != "0"),
+    })
+}
+
+/// Returns a unit's log since `since` on the host's clock, newest line first. A long log loses its
+/// oldest lines.
 ///
 /// # Errors
 /// `journalctl` can't be started.
-pub fn journal(root: &Path, unit: &str, since: SystemTime) -> Result<String, FileError> {
-    if let Some(response) = remote::call(root, |_| Request::Journal(unit.to_owned(), since)) {
-        return response;
-    }
+pub fn journal(host: &Host, unit: &str, since: SystemTime) -> Result<String, FileError> {
     let since = since.duration_since(SystemTime::UNIX_EPOCH);
     let since = format!("--since=@{}", since.unwrap_or_default().as_secs());
     let args = [
@@ -56,47 +109,29 @@ pub fn journal(root: &Path, unit: &str, since: SystemTime) -> Result<String, Fil
         "--output=cat",
         "--no-pager",
     ];
-    Ok(process::run_captured(&find("journalctl")?, &args, TIMEOUT)?.text)
+    Ok(host.run("journalctl", &args, READ_TIMEOUT)?.text)
 }
 
-fn find(program: &str) -> Result<PathBuf, FileError> {
-    let found = process::find_in_path(program, env::var_os("PATH").as_deref());
-    found.ok_or_else(|| failed("start", Path::new(program))(io::ErrorKind::NotFound.into()))
-}
-
-/// True if systemd says that the unit neither runs nor is being started. An etcd that waits for
-/// its quorum is `activating`, for which `is-active` fails too.
-pub fn is_stopped(root: &Path, unit: &str) -> bool {
-    systemctl(root, &["is-active", unit])
-        .is_err_and(|error| matches!(error.source.to_string().as_str(), "inactive" | "failed"))
+/// Returns the last lines that a unit has logged in the past `seconds`.
+///
+/// # Errors
+/// `journalctl` can't be run, or fails.
+pub fn recent_log(host: &Host, unit: &str, seconds: u64) -> Result<String, FileError> {
+    let (unit, since) = (format!("--unit={unit}"), format!("--since=-{seconds}s"));
+    let args = ["--quiet", "--output=cat", &unit, &since];
+    let text = host.run_checked("journalctl", &args, READ_TIMEOUT)?;
+    let lines: Vec<_> = text.lines().filter(|it| !it.trim().is_empty()).collect();
+    Ok(lines[lines.len().saturating_sub(8)..].join("\n"))
 }
 
 /// Runs `systemctl` on the host. Stopping an unknown unit succeeds.
 ///
 /// # Errors
 /// It can't be started, or fails.
-pub fn systemctl(root: &Path, args: &[&str]) -> Result<(), FileError> {
-    if let Some((host, _)) = remote::host_of(root) {
-        let args = args.iter().map(|arg| (*arg).to_owned()).collect();
-        return host
-            .request(&Request::Systemctl(args), &[])
-            .map(|(response, _)| response);
+pub fn systemctl(host: &Host, args: &[&str]) -> Result<(), FileError> {
+    let output = host.run("systemctl", args, TIMEOUT)?;
+    if output.code == Some(NOT_LOADED) && args.first() == Some(&"stop") {
+        return Ok(());
     }
-    let output = process::run_captured(&find("systemctl")?, args, TIMEOUT)?;
-    match output.code {
-        Some(0) => Ok(()),
-        Some(NOT_LOADED) if args.first() == Some(&"stop") => Ok(()),
-        _ => {
-            let message = output.text.trim();
-            let message = if message.is_empty() {
-                format!("no answer within {} s", TIMEOUT.as_secs())
-            } else {
-                message.to_owned()
-            };
-            let command = format!("systemctl {}", args.join(" "));
-            Err(failed("run", Path::new(&command))(io::Error::other(
-                message,
-            )))
-        }
-    }
+    output.checked("systemctl", args, TIMEOUT).map(drop)
 }

@@ -8,6 +8,7 @@ use etcdha_model::Host;
 use tokio::time::timeout;
 
 use super::dial::dial;
+use super::hosts::Hosts;
 
 /// The result of a connection attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,13 +22,15 @@ pub enum TcpProbeResult {
 }
 
 /// Tries to connect, with a timeout.
-pub async fn probe(ip: IpAddr, port: u16, time_limit: Duration) -> TcpProbeResult {
+pub async fn probe(hosts: &Hosts, ip: IpAddr, port: u16, time_limit: Duration) -> TcpProbeResult {
     let host = Host::Ip(ip);
     let connect = async {
-        match dial(&host, port).await {
+        match dial(hosts, &host, port).await {
             // A reset ends one connection, and says nothing about the port. Behind address
             // translation it may be the answer to a clash with an earlier connection.
-            Err(error) if error.kind() == ErrorKind::ConnectionReset => dial(&host, port).await,
+            Err(error) if error.kind() == ErrorKind::ConnectionReset => {
+                dial(hosts, &host, port).await
+            }
             connected => connected,
         }
     };
@@ -66,12 +69,12 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let timeout = Duration::from_secs(5);
         assert_eq!(
-            probe(address.ip(), address.port(), timeout).await,
+            probe(&Hosts::default(), address.ip(), address.port(), timeout).await,
             TcpProbeResult::Open
         );
         drop(listener);
         assert_eq!(
-            probe(address.ip(), address.port(), timeout).await,
+            probe(&Hosts::default(), address.ip(), address.port(), timeout).await,
             TcpProbeResult::Refused
         );
     }
@@ -85,7 +88,13 @@ mod tests {
             let (stream, _) = listener.accept().unwrap();
             rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO)).unwrap();
         };
-        let probe = probe(address.ip(), address.port(), Duration::from_secs(60));
+        let hosts = Hosts::default();
+        let probe = probe(
+            &hosts,
+            address.ip(),
+            address.port(),
+            Duration::from_secs(60),
+        );
         let (state, ()) = tokio::join!(biased; probe, reset);
         assert_eq!(state, TcpProbeResult::Open);
     }

@@ -18,6 +18,7 @@ use tokio::time::timeout;
 
 use super::client_key::ClientIdentity;
 use super::dial::{Stream, dial, over_tls, server_name};
+use super::hosts::Hosts;
 
 /// What the server presented.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,8 +71,13 @@ pub enum TlsProbeError {
 /// # Errors
 /// [`TlsProbeError`]. It is not an error if the server presents its certificates and then rejects
 /// ours.
-pub async fn probe(host: &Host, port: u16, timeout: Duration) -> Result<TlsFacts, TlsProbeError> {
-    probe_as(host, port, None, timeout).await
+pub async fn probe(
+    hosts: &Hosts,
+    host: &Host,
+    port: u16,
+    timeout: Duration,
+) -> Result<TlsFacts, TlsProbeError> {
+    probe_as(hosts, host, port, None, timeout).await
 }
 
 /// As [`probe`], but presents a certificate to a server that asks for one, and waits briefly for
@@ -80,12 +86,13 @@ pub async fn probe(host: &Host, port: u16, timeout: Duration) -> Result<TlsFacts
 /// # Errors
 /// As [`probe`].
 pub async fn probe_as(
+    hosts: &Hosts,
     host: &Host,
     port: u16,
     identity: Option<ClientIdentity>,
     time_limit: Duration,
 ) -> Result<TlsFacts, TlsProbeError> {
-    let connecting = timeout(time_limit, dial(host, port));
+    let connecting = timeout(time_limit, dial(hosts, host, port));
     let stream = connecting
         .await
         .unwrap_or_else(|_| Err(timed_out(time_limit)));
@@ -338,7 +345,9 @@ mod tests {
             for client_ca in [None, Some(ca.as_str())] {
                 let (port, der) = serve("127.0.0.1", version, client_ca).await;
                 let host: Host = "127.0.0.1".parse().unwrap();
-                let facts = probe(&host, port, TIMEOUT).await.unwrap();
+                let facts = probe(&Hosts::default(), &host, port, TIMEOUT)
+                    .await
+                    .unwrap();
                 assert_eq!(facts.chain, [der]);
                 assert_eq!(facts.asks_for_certificate, client_ca.is_some());
                 assert_eq!(
@@ -364,15 +373,21 @@ mod tests {
             let host: Host = "localhost".parse().unwrap();
             for (certificate, key, accepted) in [(&good, &good_key, true), (&bad, &bad_key, false)]
             {
-                let identity = ClientIdentity::from_pem(certificate.as_bytes(), key.as_bytes());
-                let facts = probe_as(&host, port, Some(identity.unwrap()), TIMEOUT);
+                let identity = ClientIdentity::from_pem(
+                    certificate.as_bytes(),
+                    &key.as_bytes().to_vec().into(),
+                );
+                let (hosts, identity) = (Hosts::default(), identity.unwrap());
+                let facts = probe_as(&hosts, &host, port, Some(identity), TIMEOUT);
                 let refusal = facts.await.unwrap().refusal;
                 assert_eq!(refusal.is_none(), accepted, "{refusal:?}");
             }
         }
-        let error = ClientIdentity::from_pem(good.as_bytes(), bad_key.as_bytes()).unwrap_err();
+        let error = ClientIdentity::from_pem(good.as_bytes(), &bad_key.as_bytes().to_vec().into())
+            .unwrap_err();
         assert!(matches!(error, IdentityError::Pair(_)), "{error}");
-        let error = ClientIdentity::from_pem(b"", good_key.as_bytes()).unwrap_err();
+        let error =
+            ClientIdentity::from_pem(b"", &good_key.as_bytes().to_vec().into()).unwrap_err();
         assert!(matches!(error, IdentityError::Certificate(_)), "{error}");
     }
 
@@ -380,7 +395,13 @@ mod tests {
     async fn ipv6_servers_are_reached() {
         let (port, der) = serve("::1", &TLS13, None).await;
         let host: Host = "[::1]".parse().unwrap();
-        assert_eq!(probe(&host, port, TIMEOUT).await.unwrap().chain, [der]);
+        assert_eq!(
+            probe(&Hosts::default(), &host, port, TIMEOUT)
+                .await
+                .unwrap()
+                .chain,
+            [der]
+        );
     }
 
     #[tokio::test]
@@ -389,13 +410,17 @@ mod tests {
         let host: Host = "127.0.0.1".parse().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let silent = probe(&host, port, timeout).await.unwrap_err();
+        let silent = probe(&Hosts::default(), &host, port, timeout)
+            .await
+            .unwrap_err();
         assert!(
             matches!(silent, TlsProbeError::Handshake { .. }),
             "{silent}"
         );
         drop(listener);
-        let refused = probe(&host, port, timeout).await.unwrap_err();
+        let refused = probe(&Hosts::default(), &host, port, timeout)
+            .await
+            .unwrap_err();
         assert!(
             matches!(refused, TlsProbeError::Connect { .. }),
             "{refused}"

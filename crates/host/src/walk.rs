@@ -12,9 +12,9 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::files::{FileError, failed};
-use super::links::strip_root;
-use super::remote::{self, RemoteHost, Request};
+use super::files::FileError;
+use super::path::HostPath;
+use super::remote::{RemoteHost, Request};
 
 /// Certificate directories are never deeper; kubeadm's has two levels.
 const MAX_DEPTH: usize = 8;
@@ -28,7 +28,7 @@ const MAX_BYTES: u64 = 16 * 1024 * 1024;
 /// A file that was found.
 #[derive(Clone)]
 pub struct WalkedFile {
-    /// Its path, including the directory.
+    /// Its path, including the directory, as [`HostPath::shown`] gives it.
     pub path: PathBuf,
     /// Permission bits.
     pub mode: u32,
@@ -52,12 +52,16 @@ impl fmt::Debug for WalkedFile {
 ///
 /// # Errors
 /// The directory itself can't be read, or holds too many files.
-pub fn walk(dir: &Path, follow: &dyn Fn(&Path) -> PathBuf) -> Result<Vec<WalkedFile>, FileError> {
-    if let Some((host, inside)) = remote::host_of(dir) {
-        return fetch_remote(&host, &Request::Walk(inside));
+pub fn walk(
+    dir: impl Into<HostPath>,
+    follow: &dyn Fn(&Path) -> PathBuf,
+) -> Result<Vec<WalkedFile>, FileError> {
+    let dir = dir.into();
+    if let Some((host, inside)) = dir.remote() {
+        return fetch_remote(host, &Request::Walk(inside.to_owned()));
     }
     let mut found = Vec::new();
-    let mut pending = vec![(dir.to_owned(), 0)];
+    let mut pending = vec![(dir.path().to_owned(), 0)];
     while let Some((here, depth)) = pending.pop() {
         let dir_error = |source| FileError {
             action: "read directory",
@@ -97,12 +101,13 @@ pub fn walk(dir: &Path, follow: &dyn Fn(&Path) -> PathBuf) -> Result<Vec<WalkedF
 ///
 /// # Errors
 /// The file does not exist.
-pub fn read_one(path: &Path) -> Result<WalkedFile, FileError> {
-    if let Some((host, inside)) = remote::host_of(path) {
-        let read = fetch_remote(&host, &Request::WalkOne(inside))?.pop();
-        let not_found = || failed("read", path)(std::io::Error::from_raw_os_error(2));
-        return read.ok_or_else(not_found);
+pub fn read_one(path: impl Into<HostPath>) -> Result<WalkedFile, FileError> {
+    let path = path.into();
+    if let Some((host, inside)) = path.remote() {
+        let read = fetch_remote(host, &Request::WalkOne(inside.to_owned()))?.pop();
+        return read.ok_or_else(|| path.error("read", rustix::io::Errno::NOENT.into()));
     }
+    let path = path.path();
     fs::metadata(path).map_err(|source| FileError {
         action: "read",
         path: path.to_owned(),
@@ -153,7 +158,7 @@ fn fetch_remote(host: &RemoteHost, request: &Request) -> Result<Vec<WalkedFile>,
         Zeroizing::new(part.to_vec())
     };
     let file = |file: FileHeader| WalkedFile {
-        path: host.root().join(strip_root(&file.path)),
+        path: host.shown(&file.path),
         mode: file.mode,
         uid: file.uid,
         contents: file.contents.map(&mut next),
@@ -213,9 +218,9 @@ mod tests {
     fn files_are_found_with_mode_and_contents_through_links_but_not_loops() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        ensure_dir(&dir.join("etcd"), 0o700).unwrap();
-        write_atomic(&dir.join("etcd/ca.crt"), b"ca", 0o644).unwrap();
-        write_atomic(&dir.join("etcd/ca.key"), b"key", 0o600).unwrap();
+        ensure_dir(dir.join("etcd"), 0o700).unwrap();
+        write_atomic(dir.join("etcd/ca.crt"), b"ca", 0o644).unwrap();
+        write_atomic(dir.join("etcd/ca.key"), b"key", 0o600).unwrap();
         symlink("etcd/ca.crt", dir.join("link.crt")).unwrap();
         symlink("..", dir.join("etcd/circle")).unwrap();
         symlink("nowhere", dir.join("dangling.crt")).unwrap();
@@ -237,8 +242,8 @@ mod tests {
                 ("link.crt".to_owned(), 0o644, Some(b"ca".to_vec())),
             ]
         );
-        assert!(walk(&dir.join("none"), &Path::to_owned).is_err());
-        assert!(read_one(&dir.join("none")).is_err());
-        assert!(read_one(&dir.join("etcd")).unwrap().contents.is_err());
+        assert!(walk(dir.join("none"), &Path::to_owned).is_err());
+        assert!(read_one(dir.join("none")).is_err());
+        assert!(read_one(dir.join("etcd")).unwrap().contents.is_err());
     }
 }

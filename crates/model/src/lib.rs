@@ -23,6 +23,7 @@ mod shell_word;
 mod size;
 mod snapshot_location;
 mod spec;
+mod ssh_destination;
 mod subnets;
 mod text;
 mod urls;
@@ -62,9 +63,9 @@ pub use spec::{
     ApiserverSpec, CaFiles, CheckedFrontend, CheckedSpec, ClusterSpec, DEFAULT_VIP, DEFAULT_VIP6,
     Diagnostic, EtcdSpec, ExtraArg, Frontend, FrontendSpec, KubernetesSpec, MemberSpec,
     NetworkingSpec, PkiLayout, PkiSpec, Probe, ProbeTrust, ProxyMode, ProxySpec, ResourceList,
-    Resources, Role, ServiceSpec, SpecError, SshSpec, Topology, is_ssh_destination, node_path,
-    tagged_release,
+    Resources, Role, ServiceSpec, SpecError, SshSpec, Topology, node_path, tagged_release,
 };
+pub use ssh_destination::{SSH_DESTINATION_FORMS, SshDestination, is_ssh_destination};
 pub use subnets::{Subnets, SubnetsError};
 pub use text::{InvalidText, decode_text};
 pub use urls::{

@@ -23,6 +23,7 @@ use super::encrypted_pem;
 use super::pem::{PemBlock, PemError, pem_blocks, pem_encode};
 use super::public_key::{self, KeyKind, PublicKey, SignatureScheme};
 use super::remote;
+use super::remote::RemoteKeyOps;
 
 /// An error loading, generating or using a private key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -107,7 +108,7 @@ enum Secret {
     /// A key in memory, with its PKCS#8 encoding.
     Local(Pair, Zeroizing<Vec<u8>>),
     /// A key on a remote host, which does the signing.
-    Remote(Box<RemoteKey>),
+    Remote(Box<RemoteKey>, Box<dyn RemoteKeyOps>),
 }
 
 enum Pair {
@@ -146,12 +147,26 @@ impl PrivateKey {
     /// Reads the one private key of a PEM file; other blocks, such as `EC PARAMETERS` or
     /// certificates, are skipped. `passphrase` is used only when the key is encrypted.
     pub fn from_pem(file: &[u8], passphrase: Option<&str>) -> Result<Self, KeyError> {
+        Self::from_pem_on(file, passphrase, None)
+    }
+
+    /// As [`PrivateKey::from_pem`]. If the file holds a placeholder, `host` has the key.
+    pub fn from_pem_on(
+        file: &[u8],
+        passphrase: Option<&str>,
+        host: Option<Box<dyn RemoteKeyOps>>,
+    ) -> Result<Self, KeyError> {
         let blocks = pem_blocks(file)?;
         let keys: Vec<&PemBlock> = blocks
             .iter()
             .filter(|block| block.label.ends_with("PRIVATE KEY"))
             .collect();
         match keys.as_slice() {
+            [key] if key.label == RemoteKey::LABEL => {
+                let host =
+                    host.ok_or_else(|| remote::key_error("its host is not connected".into()))?;
+                Self::from_remote(&key.contents, passphrase, host)
+            }
             [key] => Self::from_block(key, passphrase),
             [] => {
                 let labels: Vec<&str> = blocks.iter().map(|block| block.label.as_str()).collect();
@@ -167,7 +182,6 @@ impl PrivateKey {
     fn from_block(block: &PemBlock, passphrase: Option<&str>) -> Result<Self, KeyError> {
         let secret = || passphrase.ok_or(KeyError::PassphraseNeeded);
         match block.label.as_str() {
-            RemoteKey::LABEL => Self::from_remote(&block.contents, passphrase),
             "ENCRYPTED PRIVATE KEY" => {
                 let plain = encrypted_pem::decrypt_pkcs8(&block.contents, secret()?)?;
                 Self::from_der(&plain)
@@ -187,21 +201,26 @@ impl PrivateKey {
         }
     }
 
-    fn from_remote(contents: &[u8], passphrase: Option<&str>) -> Result<Self, KeyError> {
+    fn from_remote(
+        contents: &[u8],
+        passphrase: Option<&str>,
+        host: Box<dyn RemoteKeyOps>,
+    ) -> Result<Self, KeyError> {
         let damaged = |reason: &str| KeyError::Malformed {
             reason: reason.to_owned(),
         };
         let key = RemoteKey::from_contents(contents);
         let mut key = key.ok_or_else(|| damaged("it is not a valid remote key placeholder"))?;
         if key.is_encrypted {
-            key = remote::open(&key, passphrase.ok_or(KeyError::PassphraseNeeded)?)?;
+            let passphrase = passphrase.ok_or(KeyError::PassphraseNeeded)?;
+            key = host.open(&key, passphrase).map_err(remote::key_error)?;
         }
         let public = key.public.as_deref().map(PublicKey::from_der);
         let public = public.and_then(Result::ok);
         Ok(Self {
             public: public
                 .ok_or_else(|| damaged("neither PKCS#8, PKCS#1 nor SEC1 that can sign"))?,
-            secret: Secret::Remote(Box::new(key)),
+            secret: Secret::Remote(Box::new(key), host),
         })
     }
 
@@ -255,7 +274,7 @@ impl PrivateKey {
     pub fn to_pem(&self) -> Zeroizing<String> {
         match &self.secret {
             Secret::Local(_, pkcs8) => pem_encode("PRIVATE KEY", pkcs8),
-            Secret::Remote(key) => Zeroizing::new(key.to_block() + "\n"),
+            Secret::Remote(key, _) => Zeroizing::new(key.to_block() + "\n"),
         }
     }
 
@@ -263,7 +282,7 @@ impl PrivateKey {
     pub fn to_pkcs8_der(&self) -> &[u8] {
         match &self.secret {
             Secret::Local(_, pkcs8) => pkcs8,
-            Secret::Remote(_) => &[],
+            Secret::Remote(..) => &[],
         }
     }
 
@@ -294,8 +313,9 @@ impl PrivateKey {
         };
         let pair = match &self.secret {
             Secret::Local(pair, _) => pair,
-            Secret::Remote(key) => {
-                return remote::sign(key, self.signature_scheme().tls_code(), message);
+            Secret::Remote(key, host) => {
+                let signed = host.sign(key, self.signature_scheme().tls_code(), message);
+                return signed.map_err(remote::key_error);
             }
         };
         match pair {

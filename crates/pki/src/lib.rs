@@ -59,7 +59,7 @@ pub use pem::{
 };
 pub use profile::{CaConstraint, CsrWhitelist, Profile};
 pub use public_key::{KeyKind, PublicKey, PublicKeyError, SignatureScheme};
-pub use remote::{RemoteKeyOps, register_remote_key_ops};
+pub use remote::RemoteKeyOps;
 pub use san::{San, SanError, distinct_sans};
 pub use serial::{Serial, SerialError};
 pub use signing_config::{ProfileError, SigningConfig};

@@ -6,8 +6,10 @@ use std::time::Duration;
 
 use etcdha_clients::apiserver::{ApiAccess, Credentials, EtcdFlags, Kubeconfig, ProcessIdentity};
 use etcdha_clients::etcd::{ClusterAccess, TlsMaterial};
+use etcdha_host::Hosts;
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::FileError;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_model::{ApiserverUrl, ClientUrl, NodeName, Scheme, decode_text};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
@@ -77,7 +79,7 @@ impl CredentialFiles {
     ///
     /// # Errors
     /// A file is missing or can't be read.
-    pub fn load(&self, nodes: &[LocalNode]) -> Result<Credentials, StepError> {
+    pub fn load(&self, nodes: &[Node]) -> Result<Credentials, StepError> {
         let (Self::Kubeconfig { on, .. } | Self::Files { on, .. }) = self;
         let node = nodes.iter().find(|node| node.name.as_str() == on);
         let node =
@@ -94,16 +96,13 @@ impl CredentialFiles {
                 let text = Zeroizing::new(text.into_owned());
                 let config =
                     Kubeconfig::parse(&text, directory).map_err(|error| unusable(&error))?;
-                let credentials = config.credentials(|file| read_required(node, file));
+                let credentials = config.credentials(&node.host, |file| read_required(node, file));
                 credentials.map_err(|error| unusable(&error))
             }
             Self::Files { ca, pair, .. } => Ok(Credentials {
                 ca: read_required(node, ca)?,
                 identity: match pair {
-                    Some((cert, key)) => Some((
-                        read_required(node, cert)?,
-                        Zeroizing::new(read_required(node, key)?),
-                    )),
+                    Some((cert, key)) => Some((read_required(node, cert)?, read_key(node, key)?)),
                     None => None,
                 },
                 token: None,
@@ -117,8 +116,14 @@ impl ApiserverTarget {
     ///
     /// # Errors
     /// Its credentials can't be read.
-    pub fn access(&self, nodes: &[LocalNode], timeout: Duration) -> Result<ApiAccess, StepError> {
+    pub fn access(
+        &self,
+        hosts: &Hosts,
+        nodes: &[Node],
+        timeout: Duration,
+    ) -> Result<ApiAccess, StepError> {
         Ok(ApiAccess {
+            hosts: hosts.clone(),
             url: self.url.clone(),
             credentials: self.credentials.load(nodes)?,
             timeout,
@@ -131,22 +136,27 @@ impl EtcdUse {
     ///
     /// # Errors
     /// A file is missing or can't be read.
-    pub fn access(&self, node: &LocalNode, timeout: Duration) -> Result<ClusterAccess, FileError> {
+    pub fn access(
+        &self,
+        hosts: &Hosts,
+        node: &Node,
+        timeout: Duration,
+    ) -> Result<ClusterAccess, FileError> {
         let is_tls = self.dial.iter().any(|url| url.0.scheme == Scheme::Https);
         let tls = match (&self.ca_file, is_tls) {
             (Some(ca), true) => Some(TlsMaterial {
                 ca: read_required(node, ca)?,
                 identity: match (&self.cert_file, &self.key_file) {
-                    (Some(cert), Some(key)) => Some((
-                        read_required(node, cert)?,
-                        Zeroizing::new(read_required(node, key)?),
-                    )),
+                    (Some(cert), Some(key)) => {
+                        Some((read_required(node, cert)?, read_key(node, key)?))
+                    }
                     _ => None,
                 },
             }),
             _ => None,
         };
         Ok(ClusterAccess {
+            hosts: hosts.clone(),
             endpoints: self.dial.clone(),
             tls,
             credentials: None,
@@ -155,10 +165,14 @@ impl EtcdUse {
     }
 }
 
-fn read_required(node: &LocalNode, path: &Path) -> Result<Vec<u8>, FileError> {
-    node.read_followed(path)?.ok_or_else(|| FileError {
-        action: "read",
-        path: node.local(path),
-        source: std::io::ErrorKind::NotFound.into(),
-    })
+fn read_required(node: &Node, path: &Path) -> Result<Vec<u8>, FileError> {
+    let missing = || {
+        node.path(path)
+            .error("read", std::io::ErrorKind::NotFound.into())
+    };
+    node.read(path)?.ok_or_else(missing)
+}
+
+fn read_key(node: &Node, path: &Path) -> Result<KeyFile, FileError> {
+    Ok(KeyFile::of(&node.path(path), read_required(node, path)?))
 }

@@ -1,6 +1,6 @@
 //! The context in which steps run: nodes, etcd, the CA.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::s3::S3Access;
 use etcdha_host::files::FileError;
-use etcdha_host::node::{LocalNode, receipts_on};
-use etcdha_host::{parallel_map, remote, stat};
+use etcdha_host::node::{Node, receipts_on};
+use etcdha_host::{Host, HostPath, Hosts, parallel_map, stat};
 use etcdha_pki::CertificateAuthority;
 
 use super::engine::{Events, Executor, Progress};
@@ -24,7 +24,9 @@ use super::verify_rollback::{self, NotServing};
 #[derive(Debug, Default)]
 pub struct Context {
     /// The nodes that steps name.
-    pub nodes: Vec<LocalNode>,
+    pub nodes: Vec<Node>,
+    /// The ssh connections, through which servers are dialled.
+    pub hosts: Hosts,
     /// How to reach etcd.
     pub access: Option<ClusterAccess>,
     /// How to reach the snapshot store.
@@ -41,14 +43,14 @@ pub struct Context {
     /// Since when the most recently started learner is known to be connected to its peers.
     pub connected_since: Option<tokio::time::Instant>,
     /// The identity of each node's root directory when a step first used it.
-    pub roots: Mutex<BTreeMap<PathBuf, Directory>>,
+    pub roots: Mutex<BTreeMap<Host, Directory>>,
 }
 
 /// Identifies a directory by device and inode number.
 type Directory = (u64, u64);
 
 impl Context {
-    pub(super) fn node(&self, name: &str) -> Result<&LocalNode, StepError> {
+    pub(super) fn node(&self, name: &str) -> Result<&Node, StepError> {
         let found = self.nodes.iter().find(|node| node.name.as_str() == name);
         let node = found
             .ok_or_else(|| StepError::Missing(format!("node {name} is not known to this run")))?;
@@ -56,15 +58,31 @@ impl Context {
         Ok(node)
     }
 
+    /// As [`Context::path_on`], given the node's name.
+    pub(super) fn path(&self, on: &str, path: &Path) -> Result<HostPath, StepError> {
+        Ok(self.path_on(self.node(on)?, path))
+    }
+
+    /// A file that a step names. A step on this machine may name one of another host, as in
+    /// `m1:/etc/hosts`.
+    pub(super) fn path_on(&self, node: &Node, path: &Path) -> HostPath {
+        let remote = node.host.is_local().then(|| self.hosts.resolve(path));
+        let remote = remote.filter(|path| path.remote().is_some());
+        remote.unwrap_or_else(|| node.path(path))
+    }
+
     /// Fails if the node's root was unmounted. The files below the mount point are not the node's,
     /// so nothing there shows that a step was undone or that a file is missing.
-    fn ensure_same_root(&self, node: &LocalNode) -> Result<(), StepError> {
-        let now = stat::at(&node.root).ok().flatten();
+    fn ensure_same_root(&self, node: &Node) -> Result<(), StepError> {
+        let now = match stat::at(node.host.root()) {
+            Err(error) if node.host.remote().is_some() => return Err(error.into()),
+            found => found.ok().flatten(),
+        };
         let now = now.map(|found| (found.device, found.inode));
         let mut roots = self.roots.lock().unwrap_or_else(PoisonError::into_inner);
         let first = match now {
-            Some(now) => Some(*roots.entry(node.root.clone()).or_insert(now)),
-            None => roots.get(&node.root).copied(),
+            Some(now) => Some(*roots.entry(node.host.clone()).or_insert(now)),
+            None => roots.get(&node.host).copied(),
         };
         if now == first {
             Ok(())
@@ -72,7 +90,7 @@ impl Context {
             Err(StepError::PreconditionFailed {
                 what: format!("the root directory of {}", node.name),
                 expected: "the one that this run began with".into(),
-                found: "another: its mount or connection has ended".into(),
+                found: "another: its mount has ended".into(),
             })
         }
     }
@@ -101,13 +119,14 @@ impl Context {
     }
 
     /// True if the separate WAL directory holds only what a killed restore to `data_dir` put there.
-    /// The next restore removes that before it starts. Paths are local.
+    /// The next restore removes that before it starts.
     ///
     /// # Errors
     /// A file can't be read.
-    pub fn is_unfinished_log(data_dir: &Path, wal_dir: &Path) -> Result<bool, FileError> {
-        remote_steps::is_unfinished_log_remote(data_dir, wal_dir)
-            .unwrap_or_else(|| restore_data_dir::is_unfinished_log(data_dir, wal_dir))
+    pub fn is_unfinished_log(data_dir: &HostPath, wal_dir: &HostPath) -> Result<bool, FileError> {
+        remote_steps::is_unfinished_log_remote(data_dir, wal_dir).unwrap_or_else(|| {
+            restore_data_dir::is_unfinished_log(data_dir.local()?, wal_dir.local()?)
+        })
     }
 
     /// Removes the leftovers of killed restores to this directory.
@@ -123,15 +142,13 @@ impl Context {
 }
 
 impl Executor for Context {
-    fn receipts_of_hosts(&self) -> Vec<PathBuf> {
-        let roots = self.nodes.iter().map(|node| &node.root);
-        let remote_roots: BTreeSet<_> = roots
-            .filter(|root| remote::host_of(root).is_some())
-            .collect();
-        remote_roots
-            .into_iter()
-            .map(|root| receipts_on(root))
-            .collect()
+    fn receipts_of_hosts(&self) -> Vec<HostPath> {
+        let hosts = self.nodes.iter().map(|node| &node.host);
+        let remote = hosts.filter(|host| host.remote().is_some());
+        let mut places: Vec<_> = remote.map(receipts_on).collect();
+        places.sort();
+        places.dedup();
+        places
     }
 
     async fn execute(
@@ -154,6 +171,7 @@ impl Executor for Context {
             let mut own = Self {
                 nodes: vec![all.node(&step.on)?.clone()],
                 backup_dir: all.backup_dir.clone(),
+                hosts: all.hosts.clone(),
                 ..Self::default()
             };
             runtime.block_on(Box::pin(own.execute(step, &drop)))

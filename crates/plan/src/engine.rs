@@ -12,6 +12,8 @@ use std::collections::BTreeSet;
 use std::future::Future;
 use std::path::{Path, PathBuf};
 
+use etcdha_host::{HostPath, interrupt};
+
 use super::journal::Journal;
 use super::receipt::{Receipt, ReceiptError, StepRecord, StepState};
 use super::step::{Outcome, Reversibility, Step, StepError};
@@ -42,7 +44,7 @@ pub trait Executor {
     }
 
     /// Returns the directories on hosts that get a copy of this run's receipt, for other operators.
-    fn receipts_of_hosts(&self) -> Vec<PathBuf> {
+    fn receipts_of_hosts(&self) -> Vec<HostPath> {
         Vec::new()
     }
 
@@ -177,6 +179,7 @@ pub async fn apply(
     let mut journal = Journal::begin(receipt, receipts, executor.receipts_of_hosts())?;
     let (plan, mut first) = (journal.receipt.plan.clone(), 0);
     while first < plan.steps.len() {
+        stop_if_interrupted(true).await;
         let steps = plan.batch(first);
         if let Err((index, error)) =
             execute_batch(&mut journal, first, steps, executor, events).await
@@ -195,6 +198,14 @@ pub async fn apply(
         receipt_path: journal.path,
         outcomes,
     })
+}
+
+/// After a signal, waits to be dropped. A cancelled call looks like a failure, but must not be
+/// recorded as one, nor start a rollback.
+async fn stop_if_interrupted(condition: bool) {
+    if condition && interrupt::is_requested() {
+        std::future::pending::<()>().await;
+    }
 }
 
 /// Executes steps in parallel and records their results. Returns the first failure.
@@ -220,6 +231,7 @@ async fn execute_batch(
         [step] => vec![executor.execute(step, &report).await],
         _ => executor.execute_all(steps).await,
     };
+    stop_if_interrupted(results.iter().any(Result::is_err)).await;
     let mut first_failure = Ok(());
     for ((index, step), result) in indices.zip(steps).zip(results) {
         match record(journal, index, result, events) {
@@ -367,7 +379,9 @@ async fn undo_steps(
         if is_reversible {
             events.undoing(index, &step);
         }
-        match executor.undo(&step, &record.outcome).await {
+        let result = executor.undo(&step, &record.outcome).await;
+        stop_if_interrupted(result.is_err()).await;
+        match result {
             Ok(()) if is_reversible => {
                 journal.mark_best_effort(index, StepState::Undone);
                 undone.push(index + 1);

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::reserved::ReservedFile;
-use etcdha_host::{files, parallel_map, remote};
+use etcdha_host::{HostPath, files, parallel_map};
 use etcdha_model::without_private_keys;
 use jiff::Timestamp;
 
@@ -32,7 +32,7 @@ pub(super) struct Journal {
     pub(super) path: PathBuf,
     reserved: Option<ReservedFile>,
     /// Directories on hosts that get a copy, for operators who work from another machine.
-    copies: Vec<PathBuf>,
+    copies: Vec<HostPath>,
     /// Why the file is out of date, if it is.
     pub(super) write_error: Option<ReceiptError>,
 }
@@ -42,7 +42,7 @@ impl Journal {
     pub(super) fn begin(
         receipt: Receipt,
         receipts: &Path,
-        copies: Vec<PathBuf>,
+        copies: Vec<HostPath>,
     ) -> Result<Self, ReceiptError> {
         files::ensure_dir(receipts, 0o700)?;
         let path = receipts.join(receipt.file_name());
@@ -59,7 +59,7 @@ impl Journal {
     }
 
     /// Continues the receipt of an earlier run.
-    pub(super) fn reopen(receipt: Receipt, path: PathBuf, copies: Vec<PathBuf>) -> Self {
+    pub(super) fn reopen(receipt: Receipt, path: PathBuf, copies: Vec<HostPath>) -> Self {
         Self {
             receipt,
             path,
@@ -145,9 +145,9 @@ impl Journal {
         }
         let (name, text) = (self.receipt.file_name(), self.receipt.encode(&self.path));
         let Ok(text) = text else { return };
-        let write = |place: &PathBuf| {
+        let write = |place: &HostPath| {
             files::ensure_dir(place, 0o700)?;
-            files::write_atomic(&place.join(&name), &text, RECEIPT_MODE)
+            files::write_atomic(place.join(&name), &text, RECEIPT_MODE)
         };
         let copies = std::mem::take(&mut self.copies);
         for written in parallel_map(copies, |place| write(&place).map(|()| place)) {
@@ -156,12 +156,7 @@ impl Journal {
                 // An unreachable host was reported when the run began, or will be by the step that
                 // needs it.
                 Err(error) if error.source.kind() == ErrorKind::NotConnected => {}
-                Err(error) => {
-                    let host =
-                        remote::host_of(&error.path).map(|(host, _)| host.name().to_string());
-                    let host = host.unwrap_or_default();
-                    tracing::warn!("{host} has no copy of the receipt: {}", error.source);
-                }
+                Err(error) => tracing::warn!("no copy of the receipt: {error}: {}", error.source),
             }
         }
     }

@@ -21,7 +21,7 @@ pub use apiserver::{ApiserverTarget, CredentialFiles, EtcdUse};
 pub use context::Context;
 pub use engine::{Applied, Events, Executor, Failure, Progress, RolledBack, apply, roll_back};
 pub use receipt::{ClusterRecord, MemberRecord, Receipt, ReceiptError, StepRecord, StepState};
-pub use remote_keys::use_remote_keys;
+pub use remote_keys::parse_key;
 pub use remote_steps::{AgentState, client_writes};
 pub use step::{
     CreatedFile, FileBackup, Outcome, Plan, ReplacedFile, Reversibility, Step, StepError,

@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use etcdha_host::HostPath;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::machine;
 use etcdha_host::trust::{self, InsecurePermissions};
@@ -215,10 +216,11 @@ impl Receipt {
     }
 
     /// Reads a receipt.
-    pub fn load(path: &Path) -> Result<Self, ReceiptError> {
-        let bytes = files::read(path)?;
+    pub fn load(path: impl Into<HostPath>) -> Result<Self, ReceiptError> {
+        let path = path.into();
+        let bytes = files::read(&path)?;
         let fail = |reason: String| ReceiptError::Unreadable {
-            path: path.to_owned(),
+            path: path.shown(),
             reason,
         };
         let receipt: Self =

@@ -1,11 +1,13 @@
 //! Generates private keys on the hosts that use them, and decrypts encrypted ones there.
 
-use std::path::Path;
+use std::sync::Arc;
 
-use etcdha_host::remote::keys::{self, record_host, register, sign_remote};
-use etcdha_host::remote::{self, Job, JobResult, RemoteHost, RpcError, decode, encode};
+use etcdha_host::HostPath;
+use etcdha_host::client_key::KeyFile;
+use etcdha_host::remote::keys::{self, KeyStore, register, sign_remote};
+use etcdha_host::remote::{Job, JobResult, RemoteHost, RpcError, decode, encode};
 use etcdha_model::{KeyAlgorithm, RemoteKey};
-use etcdha_pki::{PrivateKey, RemoteKeyOps, register_remote_key_ops};
+use etcdha_pki::{KeyError, PrivateKey, RemoteKeyOps};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -23,33 +25,40 @@ enum KeyRequest {
 }
 
 /// Generates a key on the host of `path`.
-pub(super) fn generate(path: &Path, algorithm: KeyAlgorithm) -> Result<PrivateKey, StepError> {
-    let made = match remote::host_of(path) {
+pub(super) fn generate(path: &HostPath, algorithm: KeyAlgorithm) -> Result<PrivateKey, StepError> {
+    let made = match path.remote() {
         None => PrivateKey::generate(algorithm),
         Some((host, _)) => {
-            let key = call(&host, &KeyRequest::Generate(algorithm));
+            let key = call(host, &KeyRequest::Generate(algorithm));
             let key = key.map_err(|why| StepError::Pki(why.into()))?;
-            PrivateKey::from_pem(key.to_block().as_bytes(), None)
+            parse_key(&KeyFile::of(path, key.to_block().into_bytes()), None)
         }
     };
     made.map_err(|error| StepError::Pki(error.into()))
 }
 
-/// Enables signing with remote keys, on their hosts.
-pub fn use_remote_keys() {
-    register_remote_key_ops(RemoteKeyOps {
-        sign: |key, scheme, message| {
-            sign_remote(key, scheme, message).map_err(|error| error.to_string())
-        },
-        open: |key, passphrase| {
-            let root = keys::root_of(key).map_err(|error| error.to_string())?;
-            let (host, _) = remote::host_of(&root).ok_or("its host is not connected")?;
-            call(
-                &host,
-                &KeyRequest::Decrypt(Box::new(key.clone()), passphrase.to_owned()),
-            )
-        },
-    });
+/// Parses a key file of any host. The key of a remote host signs there.
+///
+/// # Errors
+/// As [`PrivateKey::from_pem`].
+pub fn parse_key(file: &KeyFile, passphrase: Option<&str>) -> Result<PrivateKey, KeyError> {
+    let holder = |host| -> Box<dyn RemoteKeyOps> { Box::new(KeyHolder(host)) };
+    PrivateKey::from_pem_on(&file.pem, passphrase, file.holder.clone().map(holder))
+}
+
+struct KeyHolder(Arc<RemoteHost>);
+
+impl RemoteKeyOps for KeyHolder {
+    fn sign(&self, key: &RemoteKey, scheme: u16, message: &[u8]) -> Result<Vec<u8>, String> {
+        sign_remote(&self.0, key, scheme, message).map_err(|error| error.to_string())
+    }
+
+    fn open(&self, key: &RemoteKey, passphrase: &str) -> Result<RemoteKey, String> {
+        call(
+            &self.0,
+            &KeyRequest::Decrypt(Box::new(key.clone()), passphrase.to_owned()),
+        )
+    }
 }
 
 fn call(host: &RemoteHost, request: &KeyRequest) -> Result<RemoteKey, String> {
@@ -58,25 +67,23 @@ fn call(host: &RemoteHost, request: &KeyRequest) -> Result<RemoteKey, String> {
         RpcError::Failed(why) => decode(&why).unwrap_or(why),
         RpcError::Lost(why) => why,
     })?;
-    let key = decode(&response).map_err(|error| error.to_string())?;
-    record_host(host.root(), &key);
-    Ok(key)
+    decode(&response).map_err(|error| error.to_string())
 }
 
 /// Agent side: handles a key job for a run on another machine.
 pub(super) fn serve_job(job: &Job<'_>) -> JobResult {
     let request = decode(&job.request).map_err(|error| encode(&error.to_string()))?;
-    handle(request)
+    handle(job.keys, request)
         .map(|key| encode(&key))
         .map_err(|why| encode(&why))
 }
 
-fn handle(request: KeyRequest) -> Result<RemoteKey, String> {
+fn handle(store: &KeyStore, request: KeyRequest) -> Result<RemoteKey, String> {
     let key = match request {
         KeyRequest::Generate(algorithm) => PrivateKey::generate(algorithm),
         KeyRequest::Decrypt(key, passphrase) => {
             let passphrase = Zeroizing::new(passphrase);
-            let found = keys::key_bytes(&key).map_err(|error| error.to_string())?;
+            let found = keys::key_bytes(store, &key).map_err(|error| error.to_string())?;
             PrivateKey::from_pem(&found, Some(&passphrase))
         }
     };
@@ -84,6 +91,7 @@ fn handle(request: KeyRequest) -> Result<RemoteKey, String> {
     // The digest that its file will have.
     let file = sha256(pem.as_bytes());
     Ok(register(
+        store,
         "PRIVATE KEY",
         pem.trim_end().as_bytes(),
         None,
@@ -95,20 +103,20 @@ fn handle(request: KeyRequest) -> Result<RemoteKey, String> {
 mod tests {
     use std::ffi::OsString;
     use std::os::unix::net::UnixStream;
-    use std::path::PathBuf;
+
     use std::time::Duration;
     use std::{fs, thread};
 
-    use etcdha_host::files;
     use etcdha_host::process::{find_in_path, run_interactive};
-    use etcdha_host::remote::Link;
+    use etcdha_host::remote::{self, Link, Target};
+    use etcdha_host::{Host, files};
     use etcdha_pki::inspect;
 
     use super::*;
     use crate::AgentState;
 
-    /// Registers this machine as a remote host.
-    fn register_host(name: &str) -> PathBuf {
+    /// This machine as a remote host.
+    fn remote_host() -> Host {
         let (client_end, agent_end) = UnixStream::pair().unwrap();
         let from = agent_end.try_clone().unwrap();
         thread::spawn(move || {
@@ -121,10 +129,11 @@ mod tests {
             remote::IDLE_TIMEOUT,
         )
         .unwrap();
-        let root = Path::new("/run/etcdha/hosts").join(name);
-        remote::register(root.clone(), Vec::new(), Ok(link), None);
-        use_remote_keys();
-        root
+        let target = Target {
+            name: "m1".into(),
+            ..Target::default()
+        };
+        Host::Ssh(RemoteHost::new(target, Ok(link), None))
     }
 
     fn signs(key: &PrivateKey) {
@@ -137,10 +146,10 @@ mod tests {
 
     #[test]
     fn keys_of_every_kind_are_generated_and_used_on_their_host() {
-        let root = register_host("test-born");
+        let host = remote_host();
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("server.key");
-        let there = root.join(path.strip_prefix("/").unwrap());
+        let there = host.path(&path);
         for algorithm in KeyAlgorithm::ALL {
             let made = generate(&there, algorithm).unwrap();
             signs(&made);
@@ -154,7 +163,7 @@ mod tests {
             assert_eq!(sha256(pem.as_bytes()), sha256(&own));
             let read = files::read(&there).unwrap();
             assert_eq!(sha256(&read), sha256(&own));
-            signs(&PrivateKey::from_pem(&read, None).unwrap());
+            signs(&parse_key(&KeyFile::read(&there).unwrap(), None).unwrap());
             assert_eq!(inspect::read(&read).items.len(), 1);
             let response = |contents: &[u8]| {
                 let contents = inspect::read(contents);
@@ -168,7 +177,7 @@ mod tests {
 
     #[test]
     fn an_encrypted_key_is_decrypted_on_its_host() {
-        let root = register_host("test-opened");
+        let host = remote_host();
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("ca.key");
         let openssl = find_in_path("openssl", std::env::var_os("PATH").as_deref()).unwrap();
@@ -179,8 +188,8 @@ mod tests {
             .chain([path.clone().into()]);
         let words: Vec<_> = words.collect();
         run_interactive(&openssl, &words, &[], Duration::from_secs(10)).unwrap();
-        let read = files::read(&root.join(path.strip_prefix("/").unwrap())).unwrap();
-        let open = |passphrase| PrivateKey::from_pem(&read, passphrase).map(|key| signs(&key));
+        let read = KeyFile::read(host.path(&path)).unwrap();
+        let open = |passphrase| parse_key(&read, passphrase).map(|key| signs(&key));
         open(Some("secret")).unwrap();
         assert_eq!(
             open(None).unwrap_err().to_string(),
@@ -190,6 +199,10 @@ mod tests {
             open(Some("other")).unwrap_err().to_string(),
             "the passphrase does not open the private key"
         );
-        assert!(inspect::read(&read).private_keys().all(|key| key.encrypted));
+        assert!(
+            inspect::read(&read.pem)
+                .private_keys()
+                .all(|key| key.encrypted)
+        );
     }
 }

@@ -13,11 +13,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{ClientWrites, LocalNode, read_client_writes};
-use etcdha_host::remote;
+use etcdha_host::node::{ClientWrites, Node, read_client_writes};
 use etcdha_host::remote::{
     Job, JobResult, Payload, RemoteFileError, RemoteHost, RpcError, decode, encode,
 };
+use etcdha_host::{Host, HostPath};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -87,9 +87,9 @@ impl RemoteStepError {
         }
     }
 
-    fn error(self, root: &Path) -> StepError {
+    fn error(self, host: &RemoteHost) -> StepError {
         match self {
-            Self::File(failure) => StepError::File(failure.to_error(root)),
+            Self::File(failure) => StepError::File(failure.to_error(host)),
             Self::PreconditionFailed {
                 what,
                 expected,
@@ -114,7 +114,7 @@ impl Context {
     }
 
     pub(super) fn agent_for_node(&self, on: &str) -> Result<Option<Arc<RemoteHost>>, StepError> {
-        Ok(remote::host_of(&self.node(on)?.root).map(|(host, _)| host))
+        Ok(self.node(on)?.host.remote().cloned())
     }
 
     /// Executes the step on the agent.
@@ -209,21 +209,20 @@ impl Context {
 }
 
 /// As [`Context::is_unfinished_log`], for two remote paths; `None` if either is local.
-pub(super) fn is_unfinished_log_remote(data: &Path, wal: &Path) -> Option<Result<bool, FileError>> {
-    let ((host, data), (_, wal)) = (remote::host_of(data)?, remote::host_of(wal)?);
+pub(super) fn is_unfinished_log_remote(
+    data: &HostPath,
+    wal: &HostPath,
+) -> Option<Result<bool, FileError>> {
+    let ((host, data_dir), (_, wal)) = (data.remote()?, wal.remote()?);
     let request = DataRequest {
         on: "host".to_owned(),
         backup_dir: PathBuf::new(),
-        task: Task::IsUnfinishedLog(data, wal),
+        task: Task::IsUnfinishedLog(data_dir.to_owned(), wal.to_owned()),
     };
-    let response = call(&host, &request, &[], &mut |_| true);
+    let response = call(host, &request, &[], &mut |_| true);
     Some(response.map_err(|error| match error {
         StepError::File(error) => error,
-        error => FileError {
-            action: "look at",
-            path: host.root().to_owned(),
-            source: std::io::Error::other(error.to_string()),
-        },
+        error => data.error("inspect", std::io::Error::other(error.to_string())),
     }))
 }
 
@@ -232,17 +231,17 @@ pub(super) fn is_unfinished_log_remote(data: &Path, wal: &Path) -> Option<Result
 ///
 /// # Errors
 /// The log can't be read, or the host can't be reached.
-pub fn client_writes(node: &LocalNode, log: &Path) -> Result<ClientWrites, StepError> {
-    let log = node.local(log);
-    let Some((host, log)) = remote::host_of(&log) else {
-        return Ok(read_client_writes(&log)?);
+pub fn client_writes(node: &Node, log: &Path) -> Result<ClientWrites, StepError> {
+    let log = node.path(log);
+    let Some((host, log)) = log.remote() else {
+        return Ok(read_client_writes(log.local()?)?);
     };
     let request = DataRequest {
         on: node.name.to_string(),
         backup_dir: PathBuf::new(),
-        task: Task::ClientWrites(log),
+        task: Task::ClientWrites(log.to_owned()),
     };
-    call(&host, &request, &[], &mut |_| true)
+    call(host, &request, &[], &mut |_| true)
 }
 
 /// Returns the name by which the agent knows a snapshot.
@@ -261,7 +260,7 @@ fn call<T: DeserializeOwned>(
         Ok((response, _)) => decode(&response).map_err(invalid_response),
         Err(RpcError::Failed(why)) => {
             let reason: RemoteStepError = decode(&why).map_err(invalid_response)?;
-            Err(reason.error(host.root()))
+            Err(reason.error(host))
         }
         Err(RpcError::Lost(why)) => Err(StepError::File(host.lost(&why))),
     }
@@ -336,9 +335,9 @@ impl AgentState {
         let name =
             name.map_err(|_| StepError::Missing(format!("{on} is not a valid node name")))?;
         let mut context = Context {
-            nodes: vec![LocalNode {
+            nodes: vec![Node {
                 name,
-                root: PathBuf::from("/"),
+                host: Host::Local,
             }],
             backup_dir: request.backup_dir,
             ..Context::default()
@@ -369,7 +368,7 @@ impl AgentState {
                 .map(|()| encode(&())),
             Task::ClientWrites(log) => Ok(encode(&read_client_writes(&log)?)),
             Task::IsUnfinishedLog(data, wal) => {
-                Ok(encode(&Context::is_unfinished_log(&data, &wal)?))
+                Ok(encode(&restore_data_dir::is_unfinished_log(&data, &wal)?))
             }
         }
     }

@@ -11,7 +11,7 @@ use etcdha_host::files::{self, FileError};
 pub fn write_documents(dir: &Path, documents: &[(String, String)]) -> Result<(), FileError> {
     files::ensure_dir(dir, 0o755)?;
     for (name, text) in documents {
-        files::write_atomic(&dir.join(name), text.as_bytes(), 0o644)?;
+        files::write_atomic(dir.join(name), text.as_bytes(), 0o644)?;
     }
     Ok(())
 }

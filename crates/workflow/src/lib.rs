@@ -19,6 +19,7 @@ mod refusal;
 pub mod snapshot;
 pub mod ssh;
 
+pub use cluster::hosts::Cluster;
 pub use documents::write_documents;
 pub use observe_error::ObserveError;
 pub use refusal::Refusal;

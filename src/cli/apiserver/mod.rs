@@ -10,9 +10,9 @@ pub(in crate::cli) use repoint::EtcdFileArgs;
 pub(in crate::cli) use roll::{Row, parse_wait, rows};
 pub(in crate::cli) use status::{apiserver_tables, json_apiserver, json_lease};
 
-use super::args::GlobalArgs;
 use super::error::Outcome;
 use super::output::Output;
+use super::session::Session;
 
 /// Show and change which etcd the kube-apiservers use
 #[derive(Args, Debug)]
@@ -28,10 +28,10 @@ enum ApiserverCommand {
     Status(Box<status::StatusArgs>),
 }
 
-pub(super) fn run(args: &ApiserverArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &ApiserverArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        ApiserverCommand::Repoint(args) => repoint::run(args, global, output),
-        ApiserverCommand::Rollback(args) => rollback::run(args, global, output),
-        ApiserverCommand::Status(args) => status::run(args, global, output),
+        ApiserverCommand::Repoint(args) => repoint::run(args, session, output),
+        ApiserverCommand::Rollback(args) => rollback::run(args, session, output),
+        ApiserverCommand::Status(args) => status::run(args, session, output),
     }
 }

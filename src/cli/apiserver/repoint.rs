@@ -8,9 +8,9 @@ use etcdha_model::{ClientUrl, ClusterSpec};
 use etcdha_workflow::apiserver::repoint::{EtcdTlsFiles, ServerSelection};
 
 use super::roll::{RollArgs, roll};
-use crate::cli::args::GlobalArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
+use crate::cli::session::Session;
 
 /// Point the kube-apiservers at other etcd members, one node at a time
 ///
@@ -106,12 +106,12 @@ impl FromStr for Servers {
     }
 }
 
-pub(super) fn run(args: &RepointArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &RepointArgs, session: &Session, output: &Output) -> Outcome {
     let target = |spec: &ClusterSpec| match &args.servers {
         Some(Servers(target)) => target.clone(),
         None => ServerSelection::of(spec.topology),
     };
-    roll(&args.roll, target, args.files.options(), global, output)
+    roll(&args.roll, target, args.files.options(), session, output)
 }
 
 #[cfg(test)]

@@ -7,14 +7,15 @@ use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::{ClusterSpec, NodeName, parse_duration};
 use etcdha_plan::{Action, Applied, Context, Outcome as StepOutcome, Plan};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::apiserver::nodes::control_plane;
 use etcdha_workflow::apiserver::repoint::{
     EtcdTlsFiles, Observed, RepointRequest, ServerSelection, bootstrap_warnings, observe, plan,
 };
-use etcdha_workflow::node::files::{local_node, operator_node};
+use etcdha_workflow::node::files::operator_node;
 use serde::Serialize;
 
-use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs};
+use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{
     Change, Changed, Scope, StateArgs, backups, fetch_remote_receipts, receipts,
 };
@@ -24,6 +25,7 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table, sanitize};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 
@@ -143,11 +145,11 @@ pub(super) fn roll(
     args: &RollArgs,
     target: impl FnOnce(&ClusterSpec) -> ServerSelection,
     files: EtcdTlsFiles,
-    global: &GlobalArgs,
+    session: &Session,
     output: &Output,
 ) -> Outcome {
-    let spec = cluster_source::load(global, &args.cluster)?;
-    fetch_remote_receipts(&args.state.dir()).map_err(receipt_error)?;
+    let spec = cluster_source::load(session, &args.cluster)?;
+    fetch_remote_receipts(&spec.hosts, &args.state.dir()).map_err(receipt_error)?;
     let target = target(&spec);
     let access = access(args, &spec, &target)?;
     let kubeconfig = args.kubeconfig.as_ref();
@@ -184,7 +186,7 @@ pub(super) fn roll(
 /// list; otherwise each apiserver's own files are used.
 fn access(
     args: &RollArgs,
-    spec: &ClusterSpec,
+    spec: &Cluster,
     target: &ServerSelection,
 ) -> Result<ClusterAccess, CliError> {
     if target.needs_members() {
@@ -194,6 +196,7 @@ fn access(
             endpoints: Vec::new(),
             tls: None,
             credentials: None,
+            hosts: spec.hosts.clone(),
             timeout: args.etcd.timeout.timeout,
         })
     }
@@ -232,9 +235,11 @@ async fn apply(
     plan: Plan,
     output: &Output,
 ) -> Outcome {
-    let nodes = control_plane(&request.spec).map(local_node);
+    let mut nodes = request.spec.nodes(control_plane(&request.spec));
+    nodes.push(operator_node());
     let context = Context {
-        nodes: nodes.chain([operator_node()]).collect(),
+        nodes,
+        hosts: request.spec.hosts.clone(),
         ..Context::default()
     };
     let change = Change {

@@ -4,9 +4,9 @@ use clap::Args;
 use etcdha_workflow::apiserver::repoint::{EtcdTlsFiles, ServerSelection};
 
 use super::roll::{RollArgs, roll};
-use crate::cli::args::GlobalArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
+use crate::cli::session::Session;
 
 /// Undo the last repoint, one node at a time
 ///
@@ -25,7 +25,7 @@ pub(super) struct RollbackArgs {
     roll: RollArgs,
 }
 
-pub(super) fn run(args: &RollbackArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &RollbackArgs, session: &Session, output: &Output) -> Outcome {
     let target = |_: &_| ServerSelection::Previous;
-    roll(&args.roll, target, EtcdTlsFiles::default(), global, output)
+    roll(&args.roll, target, EtcdTlsFiles::default(), session, output)
 }

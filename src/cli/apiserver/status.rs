@@ -9,13 +9,14 @@ use etcdha_workflow::apiserver::status::{ApiserverRow, ApiserverStatus, observe}
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::cli::args::{EtcdArgs, GlobalArgs};
+use crate::cli::args::EtcdArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, Table, elapsed, sanitize};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
 
 /// Show which etcd members the kube-apiservers use, and whether they are ready
@@ -182,8 +183,8 @@ pub(in crate::cli) fn json_lease(row: &LeaseRow) -> v1::Leader {
     }
 }
 
-pub(super) fn run(args: &StatusArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load(global, &args.cluster)?;
+pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = cluster_source::load(session, &args.cluster)?;
     let access = etcd::access(&args.etcd, Some(&spec))?;
     let kubeconfig = args
         .kubeconfig

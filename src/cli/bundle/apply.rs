@@ -3,7 +3,7 @@
 use clap::Args;
 use etcdha_plan::Context;
 use etcdha_workflow::bundle::plan;
-use etcdha_workflow::node::files::local_node;
+
 use serde::Serialize;
 
 use super::inspect::{SourceArgs, describe, print_next_commands};
@@ -69,7 +69,8 @@ pub(super) fn run(args: &ApplyArgs, output: &Output) -> Outcome {
         scope: Scope::cluster(&opened.spec),
     };
     let context = Context {
-        nodes: vec![local_node(&opened.member)],
+        nodes: vec![opened.spec.node(&opened.member)],
+        hosts: opened.spec.hosts.clone(),
         ..Context::default()
     };
     let changed = block_on(change.run(context, output))??;

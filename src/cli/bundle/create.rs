@@ -10,7 +10,6 @@ use etcdha_workflow::frontend::files::FrontendKind;
 use serde::Serialize;
 
 use super::inspect::describe;
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_source::{ensure_known_nodes, load_optional_offline, no_file};
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
@@ -18,6 +17,7 @@ use crate::cli::frontend::parse_kind;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, sanitize};
 use crate::cli::recipients;
+use crate::cli::session::Session;
 
 /// Pack each node's files into a tar.gz
 ///
@@ -98,8 +98,8 @@ impl Report for v1::BundleList {
     }
 }
 
-pub(super) fn run(args: &CreateArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_optional_offline(global)?.ok_or_else(no_file)?;
+pub(super) fn run(args: &CreateArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = load_optional_offline(session)?.ok_or_else(no_file)?;
     ensure_known_nodes(&args.nodes, &spec)?;
     let packing = PackOptions {
         compression: None,

@@ -6,9 +6,9 @@ mod inspect;
 
 use clap::{Args, Subcommand};
 
-use super::args::GlobalArgs;
 use super::error::Outcome;
 use super::output::Output;
+use super::session::Session;
 
 /// Carry a node's files to a host without ssh
 #[derive(Args, Debug)]
@@ -24,9 +24,9 @@ enum BundleCommand {
     Apply(apply::ApplyArgs),
 }
 
-pub(super) fn run(args: &BundleArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &BundleArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        BundleCommand::Create(args) => create::run(args, global, output),
+        BundleCommand::Create(args) => create::run(args, session, output),
         BundleCommand::Inspect(args) => inspect::run(args, output),
         BundleCommand::Apply(args) => apply::run(args, output),
     }

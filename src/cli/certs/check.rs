@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use etcdha_host::node::local_path;
+use etcdha_host::HostPath;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, is_ssh_destination};
 use etcdha_pki::check::{Finding, Rule, Severity};
 use etcdha_workflow::certs::check::{
@@ -14,13 +14,13 @@ use etcdha_workflow::cluster::status::WARN_DAYS;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::{connect_host, load, load_optional};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, sanitize};
+use crate::cli::session::Session;
 
 /// Check certificates and keys, in a directory or of every node
 ///
@@ -190,13 +190,13 @@ fn summary(report: &CheckReport) -> String {
     )
 }
 
-pub(super) fn run(args: &CheckArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outcome {
     let options = CheckOptions {
         trust: args.cacert.clone(),
         warn_days: args.warn_days,
         now: Timestamp::now(),
     };
-    let mut report = check(args, global, &options)?;
+    let mut report = check(args, session, &options)?;
     if args.errors_only {
         report
             .findings
@@ -221,23 +221,22 @@ fn is_urgent(found: &Finding, strict: bool) -> bool {
     strict || has_deadline || found.severity == Severity::Error
 }
 
-/// Resolves `HOST:DIR` to a path below that host's root. A local directory of that name wins.
-fn resolve_dir(dir: &Path, global: &GlobalArgs) -> Result<PathBuf, CliError> {
+/// Resolves `HOST:DIR` to a path on that host. A local directory of that name wins.
+fn resolve_dir(dir: &Path, session: &Session) -> Result<HostPath, CliError> {
     let location = dir.to_str().and_then(|text| text.split_once(":/"));
     match location.filter(|(host, _)| is_ssh_destination(host) && !dir.exists()) {
-        Some((host, on_host)) => Ok(local_path(&connect_host(host, global)?, Path::new(on_host))),
-        None => Ok(dir.to_owned()),
+        Some((host, on_host)) => Ok(connect_host(host, session)?.path(on_host)),
+        None => Ok(dir.into()),
     }
 }
 
 fn check(
     args: &CheckArgs,
-    global: &GlobalArgs,
+    session: &Session,
     options: &CheckOptions,
 ) -> Result<CheckReport, CliError> {
-    let dir = args.dir.as_deref().map(|dir| resolve_dir(dir, global));
-    let Some(dir) = dir.transpose()? else {
-        let cluster = load(global, &args.cluster)
+    let Some(dir) = &args.dir else {
+        let cluster = load(session, &args.cluster)
             .map_err(|error| error.fix("or name a directory: etcdha certs check DIR"))?;
         let only = args.node.as_ref().map(|node| member(&cluster, node));
         let only = only.transpose()?;
@@ -245,10 +244,11 @@ fn check(
     };
     let by_flags = !args.cluster.member.is_empty();
     let is_known = by_flags || args.node.is_some();
-    if !is_known || (!by_flags && load_optional(global)?.is_none()) {
+    if !is_known || (!by_flags && load_optional(session)?.is_none()) {
+        let dir = resolve_dir(dir, session)?;
         return check_directory(&dir, args.node.as_ref(), options).map_err(check_error);
     }
-    let cluster = load(global, &args.cluster)?;
+    let cluster = load(session, &args.cluster)?;
     let flag = match &args.cluster.member[..] {
         [only] => Some(only.name()),
         _ => None,
@@ -260,7 +260,7 @@ fn check(
             .fix("name it: --node NAME"));
     };
     let member = member(&cluster, node)?;
-    check_member(&cluster, member, &dir, options).map_err(check_error)
+    check_member(&cluster, member, &resolve_dir(dir, session)?, options).map_err(check_error)
 }
 
 fn member<'a>(cluster: &'a ClusterSpec, node: &NodeName) -> Result<&'a MemberSpec, CliError> {

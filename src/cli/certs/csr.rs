@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::expiring::ExpiringArgs;
 use super::issue::{absolute, ensure_certificate_nodes, observe_error};
 use super::renew::parse_kind;
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source;
@@ -21,6 +21,7 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, Table, sanitize};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Make keys and signing requests, so that the CA's key can stay offline
 ///
@@ -182,8 +183,8 @@ impl Report for CsrReport {
     }
 }
 
-pub(super) fn run(args: &CsrArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let request = request(args, global)?;
+pub(super) fn run(args: &CsrArgs, session: &Session, output: &Output) -> Outcome {
+    let request = request(args, session)?;
     let observation = observe(&request, Timestamp::now()).map_err(observe_error)?;
     let plan = plan(&request, &observation).map_err(CliError::refusal)?;
     for warning in &observation.warnings {
@@ -191,6 +192,7 @@ pub(super) fn run(args: &CsrArgs, global: &GlobalArgs, output: &Output) -> Outco
     }
     let context = Context {
         nodes: observation.context_nodes,
+        hosts: request.spec.hosts.clone(),
         ..Context::default()
     };
     let change = Change {
@@ -217,8 +219,8 @@ pub(super) fn run(args: &CsrArgs, global: &GlobalArgs, output: &Output) -> Outco
     })
 }
 
-fn request(args: &CsrArgs, global: &GlobalArgs) -> Result<CertsRequest, CliError> {
-    let spec = absolute(cluster_source::load(global, &args.cluster)?);
+fn request(args: &CsrArgs, session: &Session) -> Result<CertsRequest, CliError> {
+    let spec = absolute(cluster_source::load(session, &args.cluster)?);
     ensure_certificate_nodes(&args.nodes, &spec)?;
     let place = if args.hosts {
         CertsDestination::Hosts

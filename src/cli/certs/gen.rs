@@ -7,11 +7,12 @@ use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest, Existing}
 
 use super::expiring::ExpiringArgs;
 use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::StateArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
+use crate::cli::session::Session;
 use crate::cli::{cluster_source, secrets};
 
 /// Issue the missing certificates of every node, and the CA if there is none
@@ -61,8 +62,8 @@ pub(super) struct GenArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn run(args: &GenArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = absolute(cluster_source::load(global, &args.cluster)?);
+pub(super) fn run(args: &GenArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = absolute(cluster_source::load(session, &args.cluster)?);
     ensure_certificate_nodes(&args.nodes, &spec)?;
     let place = if args.hosts {
         CertsDestination::Hosts

@@ -1,16 +1,18 @@
 //! Code shared by `certs gen` and `certs renew`: observe, plan, apply and report.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_plan::{Action, Applied, Context, MakeLeaves, Outcome as StepOutcome, Plan};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::certs::generate::{
     CertsObservation, CertsRequest, GenError, NodeCerts, observe, plan,
 };
 use etcdha_workflow::certs::issuing::IssuingError;
 use etcdha_workflow::certs::on_host::PairState;
+use etcdha_workflow::certs::sign;
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -226,12 +228,11 @@ fn kubeadm_name(word: &str) -> Option<&'static str> {
 }
 
 /// Makes the operator's local paths absolute, so that a plan does not depend on the directory.
-pub(super) fn absolute(mut spec: ClusterSpec) -> ClusterSpec {
-    let absolute = |path: &Path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-    spec.pki.dir = absolute(&spec.pki.dir);
+pub(super) fn absolute(mut spec: Cluster) -> Cluster {
+    spec.pki.dir = sign::absolute(&spec.pki.dir);
     if let Some(ca) = &mut spec.pki.ca {
-        ca.cert = absolute(&ca.cert);
-        ca.key = absolute(&ca.key);
+        ca.cert = sign::absolute(&ca.cert);
+        ca.key = sign::absolute(&ca.key);
     }
     spec
 }
@@ -272,6 +273,7 @@ async fn apply(
 ) -> Result<Changed, CliError> {
     let context = Context {
         nodes: observation.context_nodes,
+        hosts: issue.request.spec.hosts.clone(),
         authority: observation.authority,
         ..Context::default()
     };
@@ -354,7 +356,7 @@ fn report(
             let Some(result) = results.get(&pair) else {
                 continue;
             };
-            let bytes = host.and_then(|host| host.read(&leaf.paths.cert).ok().flatten());
+            let bytes = host.map_or(Ok(None), |host| host.read(&leaf.paths.cert))?;
             rows.push(Row {
                 node: node.name.to_string(),
                 path: leaf

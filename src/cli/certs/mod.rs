@@ -14,9 +14,9 @@ mod sign;
 
 use clap::{Args, Subcommand};
 
-use super::args::GlobalArgs;
 use super::error::Outcome;
 use super::output::Output;
+use super::session::Session;
 
 /// Issue, renew, show and check certificates
 #[derive(Args, Debug)]
@@ -36,14 +36,14 @@ enum CertsCommand {
     Sign(Box<sign::SignArgs>),
 }
 
-pub(super) fn run(args: &CertsArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &CertsArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        CertsCommand::Check(args) => check::run(args, global, output),
-        CertsCommand::Csr(args) => csr::run(args, global, output),
-        CertsCommand::Gen(args) => r#gen::run(args, global, output),
-        CertsCommand::Renew(args) => renew::run(args, global, output),
-        CertsCommand::Revoke(args) => revoke::run(args, global, output),
+        CertsCommand::Check(args) => check::run(args, session, output),
+        CertsCommand::Csr(args) => csr::run(args, session, output),
+        CertsCommand::Gen(args) => r#gen::run(args, session, output),
+        CertsCommand::Renew(args) => renew::run(args, session, output),
+        CertsCommand::Revoke(args) => revoke::run(args, session, output),
         CertsCommand::Show(args) => show::run(args, output),
-        CertsCommand::Sign(args) => sign::run(args, global, output),
+        CertsCommand::Sign(args) => sign::run(args, session, output),
     }
 }

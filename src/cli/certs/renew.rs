@@ -7,11 +7,12 @@ use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest, Existing}
 use etcdha_workflow::certs::on_host::ExpiryThreshold;
 
 use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::StateArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::output::Output;
+use crate::cli::session::Session;
 use crate::cli::{cluster_source, secrets};
 
 /// Renew certificates in place, with the same CA and the names from the cluster file
@@ -74,8 +75,8 @@ pub(super) fn parse_kind(text: &str) -> Result<CertificateKind, String> {
     found.ok_or_else(|| format!("expected one of {}", names()))
 }
 
-pub(super) fn run(args: &RenewArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = absolute(cluster_source::load(global, &args.cluster)?);
+pub(super) fn run(args: &RenewArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = absolute(cluster_source::load(session, &args.cluster)?);
     ensure_certificate_nodes(&args.nodes, &spec)?;
     if let Some(days) = args.within.filter(|days| *days < 0) {
         return Err(

@@ -11,7 +11,7 @@ use etcdha_workflow::certs::revoke::{
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_args::CaArgs;
 use crate::cli::error::{CliError, Outcome};
@@ -19,6 +19,7 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table, sanitize};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::{cluster_source, secrets};
 
 /// Revoke certificates, and write the CA's revocation list as etcd reads it
@@ -168,8 +169,8 @@ impl Report for RevokeReport {
     }
 }
 
-pub(super) fn run(args: &RevokeArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let options = build_options(args, global)?;
+pub(super) fn run(args: &RevokeArgs, session: &Session, output: &Output) -> Outcome {
+    let options = build_options(args, session)?;
     let observation = observe(&options).map_err(revoke_error)?;
     ensure_distinct_files(&options, &observation)?;
     let plan = plan(&options, &observation, Timestamp::now());
@@ -183,6 +184,7 @@ pub(super) fn run(args: &RevokeArgs, global: &GlobalArgs, output: &Output) -> Ou
     } = observation;
     let context = Context {
         nodes: world_nodes,
+        hosts: options.hosts.clone(),
         authority: Some(authority),
         ..Context::default()
     };
@@ -206,10 +208,11 @@ pub(super) fn run(args: &RevokeArgs, global: &GlobalArgs, output: &Output) -> Ou
     Ok(ExitCode::Done)
 }
 
-fn build_options(args: &RevokeArgs, global: &GlobalArgs) -> Result<RevokeOptions, CliError> {
-    let pki = cluster_source::load_pki(global, &args.ca)?;
+fn build_options(args: &RevokeArgs, session: &Session) -> Result<RevokeOptions, CliError> {
+    let pki = cluster_source::load_pki(session, &args.ca)?;
     Ok(RevokeOptions {
         pki,
+        hosts: session.hosts(),
         passphrase: secrets::ca_passphrase(),
         certificates: args.certificates.clone(),
         serials: args.serial.clone(),

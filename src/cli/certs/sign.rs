@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::expiring::ExpiringArgs;
 use super::issue::{date, issuing_error, names};
 use super::renew::parse_kind;
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_args::CaArgs;
 use crate::cli::error::{CliError, Outcome};
@@ -24,6 +24,7 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, Table, sanitize};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::{cluster_source, secrets};
 
 /// Sign requests with the CA, each under the profile of its kind
@@ -180,8 +181,8 @@ impl Report for SignReport {
     }
 }
 
-pub(super) fn run(args: &SignArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let options = build_options(args, global)?;
+pub(super) fn run(args: &SignArgs, session: &Session, output: &Output) -> Outcome {
+    let options = build_options(args, session)?;
     let observation = observe(&options, Timestamp::now()).map_err(sign_error)?;
     for warning in &observation.warnings {
         output.warn(warning);
@@ -196,6 +197,7 @@ pub(super) fn run(args: &SignArgs, global: &GlobalArgs, output: &Output) -> Outc
     let ca = authority.subject().to_string();
     let context = Context {
         nodes: world_nodes,
+        hosts: options.hosts.clone(),
         authority: Some(authority),
         ..Context::default()
     };
@@ -217,7 +219,7 @@ pub(super) fn run(args: &SignArgs, global: &GlobalArgs, output: &Output) -> Outc
     })
 }
 
-fn build_options(args: &SignArgs, global: &GlobalArgs) -> Result<SignOptions, CliError> {
+fn build_options(args: &SignArgs, session: &Session) -> Result<SignOptions, CliError> {
     if !args.names.is_empty() && args.requests.len() > 1 {
         let count = args.requests.len();
         return Err(CliError::usage(format!(
@@ -225,11 +227,12 @@ fn build_options(args: &SignArgs, global: &GlobalArgs) -> Result<SignOptions, Cl
         ))
         .fix("sign one request at a time with --names"));
     }
-    let mut pki = cluster_source::load_pki(global, &args.ca)?;
+    let mut pki = cluster_source::load_pki(session, &args.ca)?;
     pki.templates = args.templates.clone().or(pki.templates);
     pki.leaf_validity = args.leaf_validity.clone().or(pki.leaf_validity);
     Ok(SignOptions {
         pki,
+        hosts: session.hosts(),
         passphrase: secrets::ca_passphrase(),
         requests: args.requests.clone(),
         out: args.out.clone(),

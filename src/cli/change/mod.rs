@@ -114,7 +114,7 @@ impl Change<'_> {
             return Ok(Changed::Nothing);
         }
         let _lock = self.scope.lock(self.state, &self.plan.command)?;
-        ensure_no_concurrent_change(self.state, &self.scope)?;
+        ensure_no_concurrent_change(&context.hosts, self.state, &self.scope)?;
         context.backup_dir = backups(self.state);
         let directory = std::env::current_dir().unwrap_or_default();
         let mut receipt = Receipt::new(self.plan, arguments(), directory, Timestamp::now());

@@ -6,10 +6,11 @@ use std::path::Path;
 use etcdha_host::lock::{LockError, RunLock, holder};
 use etcdha_host::node::HOST_STATE;
 use etcdha_host::trust::{InsecurePermissions, ensure_trusted};
-use etcdha_model::{ClusterSpec, Host};
+use etcdha_host::{HostPath, Hosts};
+use etcdha_model::Host;
 use etcdha_plan::{ClusterRecord, MemberRecord, Receipt, RestoreDataDir};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::receipts::owner::{Owner, owner};
-use etcdha_workflow::ssh;
 
 use super::super::error::CliError;
 
@@ -18,31 +19,34 @@ use super::super::error::CliError;
 /// A cluster is locked by the addresses of its members, because its id changes with a restore and
 /// its name is the operator's choice. A cluster file from before the cluster grew lists fewer
 /// members, but always one that the other files list too.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct Scope {
     cluster: Option<ClusterRecord>,
     // Sorted, so that all runs take their locks in the same order and can't deadlock.
     locks: BTreeSet<String>,
+    /// The connections through which the members' hosts are locked too.
+    hosts: Hosts,
 }
 
 impl Scope {
     /// The cluster that `spec` declares.
-    pub(in crate::cli) fn cluster(spec: &ClusterSpec) -> Self {
-        Self::of(ClusterRecord::of(spec))
+    pub(in crate::cli) fn cluster(spec: &Cluster) -> Self {
+        Self::of(&spec.hosts, ClusterRecord::of(spec))
     }
 
     /// The cluster that a receipt names.
-    pub(in crate::cli) fn of(cluster: ClusterRecord) -> Self {
+    fn of(hosts: &Hosts, cluster: ClusterRecord) -> Self {
         let members = cluster.members.iter();
         Self {
             locks: members.map(lock_of).collect(),
             cluster: Some(cluster),
+            hosts: hosts.clone(),
         }
     }
 
     /// The initial cluster of a restored member. Members that are known only by host name are not
     /// locked.
-    pub(in crate::cli) fn initial_cluster(params: &RestoreDataDir) -> Self {
+    pub(in crate::cli) fn initial_cluster(hosts: &Hosts, params: &RestoreDataDir) -> Self {
         let members = params.members.iter().flat_map(|peer| {
             let addresses = peer.peer_urls.iter().filter_map(|url| match url.0.host {
                 Host::Ip(address) if !address.is_loopback() => Some(address),
@@ -58,17 +62,16 @@ impl Scope {
         if members.is_empty() {
             Self::default()
         } else {
-            Self::of(ClusterRecord {
-                name: params.token.clone(),
-                members,
-            })
+            let name = params.token.clone();
+            Self::of(hosts, ClusterRecord { name, members })
         }
     }
 
     /// The locks that a receipt's run held, plus those of the cluster as it is declared now.
-    pub(in crate::cli) fn of_receipt(receipt: &Receipt, spec: Option<&ClusterSpec>) -> Self {
+    pub(in crate::cli) fn of_receipt(receipt: &Receipt, spec: Option<&Cluster>) -> Self {
         let today = spec.map(Self::cluster).unwrap_or_default();
-        let then = receipt.cluster.clone().map(Self::of).unwrap_or_default();
+        let then = receipt.cluster.clone().map(|it| Self::of(&today.hosts, it));
+        let then = then.unwrap_or_default();
         let is_name = |lock: &&String| !lock.contains('/') && !lock.starts_with('.');
         let mut locks: BTreeSet<_> = receipt.locks.iter().filter(is_name).cloned().collect();
         locks.extend(today.locks);
@@ -78,14 +81,15 @@ impl Scope {
         Self {
             cluster: then.cluster.or(today.cluster),
             locks,
+            hosts: today.hosts,
         }
     }
 
     /// A named local resource that belongs to no cluster.
     pub(in crate::cli) fn local(name: impl Into<String>) -> Self {
         Self {
-            cluster: None,
             locks: BTreeSet::from([name.into()]),
+            ..Self::default()
         }
     }
 
@@ -125,12 +129,16 @@ impl Scope {
         let local = self
             .locks
             .iter()
-            .map(|name| (state.to_owned(), name.clone()));
+            .map(|name| (HostPath::from(state), name.clone()));
         // Also lock on the hosts, to exclude runs on other machines and on the hosts themselves.
         let members = self.cluster.iter().flat_map(|cluster| &cluster.members);
+        let connected = self.hosts.connected();
         let remote = members.filter_map(|member| {
-            let root = ssh::root_of_member(member.name.as_str())?;
-            Some((root.join(&HOST_STATE[1..]), lock_of(member)))
+            let host = connected
+                .iter()
+                .find(|host| host.name() == member.name.as_str())?;
+            let host = etcdha_host::Host::Ssh(host.clone());
+            Some((host.path(HOST_STATE), lock_of(member)))
         });
         local
             .chain(remote)
@@ -169,7 +177,7 @@ pub(in crate::cli) fn insecure_state_error(error: &InsecurePermissions) -> CliEr
         ))
 }
 
-fn take_lock(state: &Path, name: &str, command: &str) -> Result<RunLock, CliError> {
+fn take_lock(state: &HostPath, name: &str, command: &str) -> Result<RunLock, CliError> {
     let path = state.join("locks").join(format!("{name}.lock"));
     RunLock::take(&path, &holder(command)).map_err(|error| match error {
         LockError::Held { holder, .. } => {
@@ -177,33 +185,30 @@ fn take_lock(state: &Path, name: &str, command: &str) -> Result<RunLock, CliErro
                 .fix("wait for it to end; a run that was killed holds no lock")
         }
         LockError::InsecurePermissions(error) => insecure_state_error(&error),
-        LockError::File(error) => {
-            let is_remote = ssh::roots().iter().any(|root| state.starts_with(root));
-            CliError::from(error).fix(if is_remote {
-                "look at the host: its disk may be full or read-only"
-            } else {
-                "run it as root, or name a directory of yours: --state-dir DIR"
-            })
-        }
+        LockError::File(error) => CliError::from(error).fix(if state.remote().is_some() {
+            "look at the host: its disk may be full or read-only"
+        } else {
+            "run it as root, or name a directory of yours: --state-dir DIR"
+        }),
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use etcdha_model::{EtcdSpec, MemberSpec, Topology};
+    use etcdha_model::{ClusterSpec, EtcdSpec, MemberSpec, Topology};
     use etcdha_plan::{InitialPeer, Plan, TargetDir};
     use jiff::Timestamp;
 
     use super::*;
 
-    fn spec(name: &str, addresses: &[&str]) -> ClusterSpec {
+    fn spec(name: &str, addresses: &[&str]) -> Cluster {
         let mut spec = ClusterSpec::new(name, Topology::Stacked, EtcdSpec::default());
         let members = addresses.iter().enumerate().map(|(index, address)| {
             let name = format!("m{index}").parse().unwrap();
             MemberSpec::new(name, address.parse().unwrap(), Topology::Stacked)
         });
         spec.members = members.collect();
-        spec
+        spec.into()
     }
 
     fn cluster(name: &str, addresses: &[&str]) -> Scope {
@@ -246,7 +251,7 @@ mod tests {
             .record_in(&mut receipt);
         // Lock names must not escape their directory.
         receipt.locks.extend(["../x".into(), ".x".into()]);
-        let locks = |receipt: &Receipt, spec: Option<&ClusterSpec>| {
+        let locks = |receipt: &Receipt, spec: Option<&Cluster>| {
             let scope = Scope::of_receipt(receipt, spec);
             assert!(scope.is_about(receipt), "a change meanwhile is noticed");
             Vec::from_iter(scope.locks)
@@ -279,7 +284,7 @@ mod tests {
                 wal_dir: None,
                 owner: None,
             };
-            Vec::from_iter(Scope::initial_cluster(&params).locks)
+            Vec::from_iter(Scope::initial_cluster(&Hosts::default(), &params).locks)
         };
         assert_eq!(
             initial_cluster("https://10.0.0.1:2380"),

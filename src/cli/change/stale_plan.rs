@@ -8,8 +8,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use etcdha_host::{HostPath, Hosts};
 use etcdha_plan::{Receipt, ReceiptError};
-use etcdha_workflow::receipts::store::{fetch, on_hosts};
+use etcdha_workflow::receipts::store::{Digests, fetch, on_hosts};
 
 use super::state::receipts;
 use super::{CliError, Scope};
@@ -28,8 +29,7 @@ pub(in crate::cli) struct ReceiptSet {
 static BASELINE: Mutex<Option<ReceiptSet>> = Mutex::new(None);
 
 /// The same for the receipts on ssh hosts, by directory.
-static REMOTE_BASELINE: Mutex<Option<BTreeMap<PathBuf, BTreeMap<String, String>>>> =
-    Mutex::new(None);
+static REMOTE_BASELINE: Mutex<Option<Vec<(HostPath, Digests)>>> = Mutex::new(None);
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -42,23 +42,26 @@ pub(in crate::cli) fn record_baseline(state: &Path) {
 }
 
 /// Records the baseline for ssh hosts. Called once they are connected.
-pub(in crate::cli) fn record_remote_baseline() {
-    locked(&REMOTE_BASELINE).get_or_insert_with(on_hosts);
+pub(in crate::cli) fn record_remote_baseline(hosts: &Hosts) {
+    locked(&REMOTE_BASELINE).get_or_insert_with(|| on_hosts(hosts));
 }
 
 /// Resets the baseline between the plans of one command, so that the receipts of earlier plans
 /// don't count as concurrent changes. The next plan is made from the current state.
-pub(in crate::cli) fn reset_baseline(state: &Path) {
+pub(in crate::cli) fn reset_baseline(hosts: &Hosts, state: &Path) {
     *locked(&BASELINE) = Some(ReceiptSet::now(state));
-    *locked(&REMOTE_BASELINE) = Some(on_hosts());
+    *locked(&REMOTE_BASELINE) = Some(on_hosts(hosts));
 }
 
 /// Fetches the receipts of other machines and adds them to the baseline.
 ///
 /// # Errors
 /// The state directory can't be read or written.
-pub(in crate::cli) fn fetch_remote_receipts(state: &Path) -> Result<(), ReceiptError> {
-    let written = fetch(&receipts(state))?;
+pub(in crate::cli) fn fetch_remote_receipts(
+    hosts: &Hosts,
+    state: &Path,
+) -> Result<(), ReceiptError> {
+    let written = fetch(hosts, &receipts(state))?;
     if let Some(baseline) = &mut *locked(&BASELINE) {
         let now = ReceiptSet::now(state).files;
         let fetched = now.into_iter().filter(|(path, _)| written.contains(path));
@@ -73,13 +76,14 @@ pub(in crate::cli) fn fetch_remote_receipts(state: &Path) -> Result<(), ReceiptE
 /// # Errors
 /// Exit 3.
 pub(in crate::cli) fn ensure_no_concurrent_change(
+    hosts: &Hosts,
     state: &Path,
     scope: &Scope,
 ) -> Result<(), CliError> {
     let newer = locked(&BASELINE)
         .as_ref()
         .and_then(|baseline| baseline.newer(state, scope));
-    match newer.or_else(|| newer_remote(scope)) {
+    match newer.or_else(|| newer_remote(hosts, scope)) {
         None => Ok(()),
         Some(path) => Err(stale_plan_error(&path)),
     }
@@ -87,20 +91,20 @@ pub(in crate::cli) fn ensure_no_concurrent_change(
 
 /// Finds a receipt for the scope's cluster on an ssh host that is new or changed since the
 /// baseline.
-fn newer_remote(scope: &Scope) -> Option<PathBuf> {
+fn newer_remote(hosts: &Hosts, scope: &Scope) -> Option<PathBuf> {
     let first = locked(&REMOTE_BASELINE);
     let first = first.as_ref().filter(|first| !first.is_empty())?;
-    let now = on_hosts().into_iter();
+    let now = on_hosts(hosts).into_iter();
     let modified = now.flat_map(|(directory, found)| {
-        let before = first.get(&directory);
+        let before = first.iter().find(|(known, _)| *known == directory);
         let is_new = |(name, digest): &(String, String)| {
-            before.is_some_and(|before| before.get(name) != Some(digest))
+            before.is_some_and(|(_, before)| before.get(name) != Some(digest))
         };
         let names = found.into_iter().filter(is_new).map(|(name, _)| name);
         names.map(|name| directory.join(name)).collect::<Vec<_>>()
     });
-    let is_ours = |path: &PathBuf| Receipt::load(path).map_or(true, |it| scope.is_about(&it));
-    modified.into_iter().find(is_ours)
+    let is_ours = |path: &HostPath| Receipt::load(path).map_or(true, |it| scope.is_about(&it));
+    Some(modified.into_iter().find(is_ours)?.shown())
 }
 
 /// Returns the refusal for a stale plan.
@@ -162,7 +166,7 @@ mod tests {
         let (name, address) = ("m1".parse().unwrap(), address.parse().unwrap());
         spec.members
             .push(MemberSpec::new(name, address, Topology::Stacked));
-        Scope::cluster(&spec)
+        Scope::cluster(&spec.into())
     }
 
     #[test]

@@ -4,11 +4,11 @@ mod recover;
 
 use clap::{Args, Subcommand};
 
-use super::args::GlobalArgs;
 use super::change::with_applied_plans;
 use super::error::Outcome;
 use super::member::{self, GrowArgs, ShrinkArgs};
 use super::output::Output;
+use super::session::Session;
 
 /// Grow or shrink a cluster, or bring back one that has lost most of its members
 #[derive(Args, Debug)]
@@ -24,10 +24,10 @@ enum ClusterCommand {
     Shrink(Box<ShrinkArgs>),
 }
 
-pub(super) fn run(args: &ClusterCommandArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &ClusterCommandArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        ClusterCommand::Grow(args) => member::grow(args, global, output),
-        ClusterCommand::Recover(args) => recover::run(args, global, output),
-        ClusterCommand::Shrink(args) => with_applied_plans(member::shrink(args, global, output)),
+        ClusterCommand::Grow(args) => member::grow(args, session, output),
+        ClusterCommand::Recover(args) => recover::run(args, session, output),
+        ClusterCommand::Shrink(args) => with_applied_plans(member::shrink(args, session, output)),
     }
 }

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_formats::snapshot::packing::PackOptions;
-use etcdha_model::{ClusterSpec, NodeName, shell_word};
+use etcdha_model::{NodeName, shell_word};
 use etcdha_plan::Plan;
+use etcdha_workflow::Cluster;
 use etcdha_workflow::cluster::recover::{
     Backup, COMMAND, CollectError, Disk, DiskCopies, EarlierRecovery, History, PastEvents,
     RecoveryObservation, Survivor, boot, check, check_disks, choose_program, collect, histories,
@@ -20,7 +21,7 @@ use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
 use jiff::Timestamp;
 
 use crate::cli::apiserver::parse_wait;
-use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs, KubeconfigArgs};
+use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
 use crate::cli::change::{
     PlanReport, StateArgs, backups, fetch_remote_receipts, nothing_to_do, receipts,
 };
@@ -29,6 +30,7 @@ use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, elapsed, sanitize};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::snapshot::{ClusterRestore, SavedReport, ensure_members_remain, save_unreported};
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
@@ -116,15 +118,15 @@ pub(super) struct RecoverArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn run(args: &RecoverArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &RecoverArgs, session: &Session, output: &Output) -> Outcome {
     let named = args.program.as_deref();
     let program = named.map(|path| find_program(Some(path), None)).transpose();
     let program = program.map_err(CliError::refusal)?;
-    let spec = cluster_source::load(global, &args.cluster)?;
+    let spec = cluster_source::load(session, &args.cluster)?;
     cluster_source::ensure_known_nodes(&args.started_empty, &spec)?;
     let access = etcd::access(&args.etcd, Some(&spec))?;
     let state = args.state.dir();
-    fetch_remote_receipts(&state).map_err(receipt_error)?;
+    fetch_remote_receipts(&spec.hosts, &state).map_err(receipt_error)?;
     let earlier = EarlierRecovery::read(&spec, &receipts(&state)).map_err(receipt_error)?;
     let earlier = earlier.filter(|_| !args.save_only);
     let observing = output.progress("looking at the members' disks");
@@ -153,7 +155,7 @@ pub(super) fn run(args: &RecoverArgs, global: &GlobalArgs, output: &Output) -> O
 /// One run of the command.
 struct Recovery<'a> {
     args: &'a RecoverArgs,
-    spec: ClusterSpec,
+    spec: Cluster,
     /// The etcd given with `--etcd`.
     program: Option<EtcdProgram>,
     last_writes: LastWrites,
@@ -331,7 +333,7 @@ impl Recovery<'_> {
                 .scratch()
                 .join(args.file.file_name().unwrap_or("rescued.db".as_ref()))
         } else {
-            unused_name(&std::path::absolute(&args.file)?)
+            unused_name(&std::path::absolute(&args.file)?)?
         };
         let mut failures = Vec::new();
         for history in &histories {

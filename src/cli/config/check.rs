@@ -7,12 +7,12 @@ use etcdha_model::{ClusterSpec, Diagnostic};
 use etcdha_workflow::config::file::{ClusterFileError, load_cluster_file, release_diagnostics};
 use serde::Serialize;
 
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_source::{diagnostic_error, file_error, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, sanitize};
+use crate::cli::session::Session;
 
 /// Check the cluster file
 ///
@@ -98,8 +98,8 @@ fn summary(path: &Path, spec: &ClusterSpec, warnings: usize) -> String {
     )
 }
 
-pub(super) fn run(args: &CheckArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let named = args.file.as_deref().or(global.config.as_deref());
+pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outcome {
+    let named = args.file.as_deref().or(session.config.as_deref());
     let report = match load_cluster_file(named) {
         Ok(Some(file)) => {
             let mut diagnostics = release_diagnostics(&file.checked.spec);

@@ -6,9 +6,9 @@ mod show;
 
 use clap::{Args, Subcommand};
 
-use super::args::GlobalArgs;
 use super::error::Outcome;
 use super::output::Output;
+use super::session::Session;
 
 /// Check, show and describe the cluster file
 #[derive(Args, Debug)]
@@ -24,10 +24,10 @@ enum ConfigCommand {
     Show(Box<show::ShowArgs>),
 }
 
-pub(super) fn run(args: &ConfigArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &ConfigArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        ConfigCommand::Check(args) => check::run(args, global, output),
+        ConfigCommand::Check(args) => check::run(args, session, output),
         ConfigCommand::Schema(args) => schema::run(args, output),
-        ConfigCommand::Show(args) => show::run(args, global, output),
+        ConfigCommand::Show(args) => show::run(args, session, output),
     }
 }

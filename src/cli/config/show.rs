@@ -2,12 +2,12 @@
 
 use clap::Args;
 
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Format, Output};
+use crate::cli::session::Session;
 
 /// Print the cluster as other commands see it
 ///
@@ -26,8 +26,8 @@ pub(super) struct ShowArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn run(args: &ShowArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_offline(global, &args.cluster)?;
+pub(super) fn run(args: &ShowArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = load_offline(session, &args.cluster)?;
     let document = spec.document();
     let text = match output.format {
         Format::Json => serde_json::to_string_pretty(&document)

@@ -11,12 +11,13 @@ use serde::Serialize;
 use super::controller_client::{ControllerClientArgs, observed_health};
 use super::frontend_error;
 use super::target::TargetArgs;
-use crate::cli::args::{GlobalArgs, TimeoutArgs};
+use crate::cli::args::TimeoutArgs;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, Table, sanitize};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Check the front end: its file, the kernel, and every connection to the apiservers
 ///
@@ -91,8 +92,8 @@ impl Report for CheckReport {
     }
 }
 
-pub(super) fn run(args: &CheckArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let target = args.target.resolve(global)?;
+pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outcome {
+    let target = args.target.resolve(session)?;
     let report = args.care.query(&target.frontend)?;
     let expected = args.care.expected(report.as_ref())?;
     let mut seen = report.as_ref().map(observed_health).unwrap_or_default();

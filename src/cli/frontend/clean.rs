@@ -18,13 +18,14 @@ use tokio::time::{Instant, sleep};
 
 use super::frontend_error;
 use super::target::TargetArgs;
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Remove the front end from this node
 ///
@@ -87,7 +88,7 @@ async fn ensure_no_controller() -> Result<(), Refusal> {
     while controller::fetch_status(HEALTH, TIMEOUT).await.is_some() {
         if Instant::now() >= end {
             return Err(manual_controller_refusal(
-                &operator_node().processes("etcdha"),
+                &operator_node().processes("etcdha").unwrap_or_default(),
             ));
         }
         sleep(PAUSE).await;
@@ -115,9 +116,9 @@ fn manual_controller_refusal(processes: &[Process]) -> Refusal {
     Refusal::new("care-runs", what, how)
 }
 
-pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &CleanArgs, session: &Session, output: &Output) -> Outcome {
     let mut here = observe_here().map_err(CliError::from)?;
-    let frontend = with_own_file(&args.target.resolve_or_empty(global)?, &here);
+    let frontend = with_own_file(&args.target.resolve_or_empty(session)?, &here);
     let (facts, operations) = observe_kernel_for_removal(&frontend).map_err(frontend_error)?;
     here.kernel = Some(facts);
     let state = args.state.dir();

@@ -18,11 +18,11 @@ use tokio::sync::mpsc;
 use super::controller_client::{Listen, listen as listen_address};
 use super::log::Log;
 use super::target::TargetArgs;
-use crate::cli::args::GlobalArgs;
 use crate::cli::change::StateArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
+use crate::cli::session::Session;
 
 /// How often the files are polled for changes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -59,8 +59,8 @@ pub(super) struct ControllerArgs {
     state: StateArgs,
 }
 
-pub(super) fn run(args: &ControllerArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let target = args.target.resolve(global)?;
+pub(super) fn run(args: &ControllerArgs, session: &Session, output: &Output) -> Outcome {
+    let target = args.target.resolve(session)?;
     if target.frontend.services.is_empty() || args.target.lacks_servers() {
         return Err(CliError::usage("there is nothing to balance")
             .fix("name a virtual address and its apiservers"));
@@ -76,7 +76,7 @@ pub(super) fn run(args: &ControllerArgs, global: &GlobalArgs, output: &Output) -
         // Stat the files before reading them, so that no change goes unnoticed.
         let mut watcher = Watcher {
             args,
-            global,
+            session,
             declared: WatchedFiles::of(target.path.as_deref(), &target.frontend),
             path: target.path,
             drains: WatchedFiles::from([drains_file.clone()]),
@@ -205,7 +205,7 @@ fn stamp(path: &Path) -> Option<(SystemTime, u64)> {
 /// Reloads the files when they change, or on SIGHUP.
 struct Watcher<'a> {
     args: &'a ControllerArgs,
-    global: &'a GlobalArgs,
+    session: &'a Session,
     path: Option<PathBuf>,
     declared: WatchedFiles,
     drains_file: PathBuf,
@@ -246,7 +246,7 @@ impl Watcher<'_> {
     }
 
     fn read(&mut self) -> Result<ControllerConfig, CliError> {
-        let frontend = self.args.target.resolve(self.global)?.frontend;
+        let frontend = self.args.target.resolve(self.session)?.frontend;
         if frontend.services.is_empty() {
             return Err(CliError::usage("there is nothing to balance")
                 .fix("to end it: etcdha frontend clean"));

@@ -22,12 +22,13 @@ use super::controller_client::ControllerClientArgs;
 use super::frontend_error;
 use super::plan::document as operation_document;
 use super::target::{TargetArgs, parse_optional_port};
-use crate::cli::args::{ChangeArgs, GlobalArgs, TimeoutArgs};
+use crate::cli::args::{ChangeArgs, TimeoutArgs};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Consent, Output, Page, Report, Style, Table};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Take apiservers out of use on this node, for example before an upgrade
 ///
@@ -199,29 +200,29 @@ impl Report for DrainReport<'_> {
     }
 }
 
-pub(super) fn drain(args: &DrainArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn drain(args: &DrainArgs, session: &Session, output: &Output) -> Outcome {
     let allow_last = args.allow_last;
     run(
         &args.which,
         DrainAction::Drain { allow_last },
-        global,
+        session,
         output,
     )
 }
 
-pub(super) fn undrain(args: &UndrainArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    run(&args.which, DrainAction::Undrain, global, output)
+pub(super) fn undrain(args: &UndrainArgs, session: &Session, output: &Output) -> Outcome {
+    run(&args.which, DrainAction::Undrain, session, output)
 }
 
-fn run(args: &SelectionArgs, action: DrainAction, global: &GlobalArgs, output: &Output) -> Outcome {
-    let frontend = args.target.resolve(global)?.frontend;
+fn run(args: &SelectionArgs, action: DrainAction, session: &Session, output: &Output) -> Outcome {
+    let frontend = args.target.resolve(session)?.frontend;
     let file = args.care.file();
     // A dry run writes nothing to disk, not even the lock file.
     let _lock = if args.change.dry_run {
         None
     } else {
         Some(RunLock::take(
-            &file.with_extension("lock"),
+            file.with_extension("lock"),
             "frontend drain",
         )?)
     };

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_host::Host;
 use etcdha_model::NodeName;
 use etcdha_plan::Context;
 use etcdha_workflow::frontend::files::FrontendKind;
@@ -12,16 +13,16 @@ use etcdha_workflow::frontend::install::{
 };
 use etcdha_workflow::frontend::local::{drains_file, load_drains};
 use etcdha_workflow::node;
-use etcdha_workflow::node::files::local_node;
 
 use super::frontend_error;
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Install the front end on the nodes of the cluster file, or remove it
 ///
@@ -86,8 +87,8 @@ pub(in crate::cli) fn kind(text: &str) -> Result<FrontendKind, String> {
     })
 }
 
-pub(super) fn run(args: &InstallArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let Some(spec) = cluster_source::load_optional(global)? else {
+pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Outcome {
+    let Some(spec) = cluster_source::load_optional(session)? else {
         return Err(cluster_source::no_file());
     };
     cluster_source::ensure_known_nodes(&args.nodes, &spec)?;
@@ -116,8 +117,10 @@ pub(super) fn run(args: &InstallArgs, global: &GlobalArgs, output: &Output) -> O
         scope: Scope::cluster(&request.spec).and("frontend"),
     };
     let members = request.spec.members.iter();
+    let members = members.filter(|it| named(&it.name) || !it.is_worker());
     let context = Context {
-        nodes: members.map(local_node).collect(),
+        nodes: request.spec.nodes(members),
+        hosts: request.spec.hosts.clone(),
         ..Context::default()
     };
     let next = if args.remove {
@@ -144,7 +147,7 @@ fn observe_local_kernel(
     let frontend = request.spec.node_frontend();
     let here = nodes
         .iter_mut()
-        .filter(|node| is_selected(node) && node.root.as_deref() == Some(Path::new("/")));
+        .filter(|node| is_selected(node) && node.host == Some(Host::Local));
     for node in here {
         node.kernel = Some(if args.remove {
             let frontend = with_own_file(&frontend, node);

@@ -9,12 +9,12 @@ use etcdha_model::counted;
 use etcdha_workflow::frontend::lint::lint_files;
 use serde::Serialize;
 
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_source::load_optional;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, sanitize};
+use crate::cli::session::Session;
 
 /// Find known mistakes in configurations of haproxy, keepalived, nginx and kube-proxy
 ///
@@ -164,9 +164,9 @@ fn print_finding(page: &mut Page, found: &Finding) {
     page.line(format!("    {} {}", Style::Good.paint("fix:"), rule.fix));
 }
 
-pub(super) fn run(args: &LintArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_optional(global)?;
-    let report = lint_files(&args.files, spec.as_ref()).map_err(CliError::from)?;
+pub(super) fn run(args: &LintArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = load_optional(session)?;
+    let report = lint_files(&args.files, spec.as_deref()).map_err(CliError::from)?;
     let report = Linted {
         report,
         files: args.files.len(),

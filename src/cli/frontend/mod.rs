@@ -19,9 +19,9 @@ use clap::{Args, Subcommand};
 use etcdha_workflow::frontend::local::FrontendError;
 pub(super) use install::kind as parse_kind;
 
-use super::args::GlobalArgs;
 use super::error::{CliError, Outcome};
 use super::output::Output;
+use super::session::Session;
 
 /// Balance one virtual address over the apiservers, in this node's kernel
 #[derive(Args, Debug)]
@@ -47,19 +47,19 @@ enum FrontendCommand {
     Write(Box<write::WriteArgs>),
 }
 
-pub(super) fn run(args: &FrontendArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &FrontendArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        FrontendCommand::Check(args) => check::run(args, global, output),
-        FrontendCommand::Clean(args) => clean::run(args, global, output),
-        FrontendCommand::Drain(args) => drain::drain(args, global, output),
-        FrontendCommand::Install(args) => install::run(args, global, output),
-        FrontendCommand::Lint(args) => lint::run(args, global, output),
-        FrontendCommand::Once(args) => once::run(args, global, output),
+        FrontendCommand::Check(args) => check::run(args, session, output),
+        FrontendCommand::Clean(args) => clean::run(args, session, output),
+        FrontendCommand::Drain(args) => drain::drain(args, session, output),
+        FrontendCommand::Install(args) => install::run(args, session, output),
+        FrontendCommand::Lint(args) => lint::run(args, session, output),
+        FrontendCommand::Once(args) => once::run(args, session, output),
         FrontendCommand::Probe(args) => probe::run(args, output),
-        FrontendCommand::Run(args) => controller::run(args, global, output),
-        FrontendCommand::Status(args) => status::run(args, global, output),
-        FrontendCommand::Undrain(args) => drain::undrain(args, global, output),
-        FrontendCommand::Write(args) => write::run(args, global, output),
+        FrontendCommand::Run(args) => controller::run(args, session, output),
+        FrontendCommand::Status(args) => status::run(args, session, output),
+        FrontendCommand::Undrain(args) => drain::undrain(args, session, output),
+        FrontendCommand::Write(args) => write::run(args, session, output),
     }
 }
 

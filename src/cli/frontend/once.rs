@@ -16,13 +16,14 @@ use serde::Serialize;
 use super::frontend_error;
 use super::plan::PlanReport;
 use super::target::TargetArgs;
-use crate::cli::args::{ChangeArgs, GlobalArgs, TimeoutArgs};
+use crate::cli::args::{ChangeArgs, TimeoutArgs};
 use crate::cli::change::StateArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Consent, Output, Page, Report, Style};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Set up the front end on this node, once
 ///
@@ -145,8 +146,8 @@ fn in_use(wanted: &DesiredState) -> BTreeMap<SocketAddr, usize> {
     services.collect()
 }
 
-pub(super) fn run(args: &OnceArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let target = args.target.resolve(global)?;
+pub(super) fn run(args: &OnceArgs, session: &Session, output: &Output) -> Outcome {
+    let target = args.target.resolve(session)?;
     if args.target.lacks_servers() {
         return Err(
             CliError::usage("--vip names no apiservers").fix("add --server 10.0.0.11 for each")

@@ -13,11 +13,11 @@ use serde::Serialize;
 use super::controller_client::{ControllerClientArgs, MissingController};
 use super::frontend_error;
 use super::target::TargetArgs;
-use crate::cli::args::GlobalArgs;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, Table, bytes, count, elapsed, sanitize};
+use crate::cli::session::Session;
 
 /// Show the state of the front end on this node
 ///
@@ -346,8 +346,8 @@ fn service_document(
     }
 }
 
-pub(super) fn run(args: &StatusArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let (frontend, file_error) = match args.target.resolve(global) {
+pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outcome {
+    let (frontend, file_error) = match args.target.resolve(session) {
         Ok(target) => (target.frontend, None),
         // The kernel keeps balancing even if the file is invalid.
         Err(error) => match args.target.uses_file().then(from_kernel) {

@@ -10,9 +10,9 @@ use etcdha_model::{
 };
 use etcdha_workflow::frontend::local::{DEFAULT_PATHS, load};
 
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_source::file_error;
 use crate::cli::error::CliError;
+use crate::cli::session::Session;
 
 /// kubeadm's default port for kube-apiserver.
 const PORT: u16 = 6443;
@@ -48,10 +48,10 @@ pub(super) struct Target {
 
 impl TargetArgs {
     /// Reads the file, or uses the flags instead.
-    pub(super) fn resolve(&self, global: &GlobalArgs) -> Result<Target, CliError> {
+    pub(super) fn resolve(&self, session: &Session) -> Result<Target, CliError> {
         let (mut frontend, warnings, path) = match self.vip {
             Some(vip) => (self.frontend_from_flags(vip), Vec::new(), None),
-            None => match load(global.config.as_deref()).map_err(file_error)? {
+            None => match load(session.config.as_deref()).map_err(file_error)? {
                 Some(file) => (file.frontend, file.warnings, Some(file.path)),
                 None => return Err(nothing_declared()),
             },
@@ -83,12 +83,12 @@ impl TargetArgs {
     }
 
     /// Like [`Self::resolve`], but returns an empty front end if none is declared.
-    pub(super) fn resolve_or_empty(&self, global: &GlobalArgs) -> Result<Frontend, CliError> {
-        if self.vip.is_none() && global.config.is_none() {
+    pub(super) fn resolve_or_empty(&self, session: &Session) -> Result<Frontend, CliError> {
+        if self.vip.is_none() && session.config.is_none() {
             let file = load(None).map_err(file_error)?;
             return Ok(file.map(|file| file.frontend).unwrap_or_default());
         }
-        Ok(self.resolve(global)?.frontend)
+        Ok(self.resolve(session)?.frontend)
     }
 
     /// True if the front end comes from a file.

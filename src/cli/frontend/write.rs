@@ -12,7 +12,7 @@ use etcdha_workflow::frontend::write::{
 use etcdha_workflow::node;
 use etcdha_workflow::node::files::operator_node;
 
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_source::{load_optional, no_file};
 use crate::cli::error::{CliError, Outcome};
@@ -20,6 +20,7 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::program_path::default_program_path;
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Write the files of a node's front end, of the kind you name
 ///
@@ -111,8 +112,8 @@ impl Kind {
     }
 }
 
-pub(super) fn run(args: &WriteArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_optional(global)?.ok_or_else(no_file)?;
+pub(super) fn run(args: &WriteArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = load_optional(session)?.ok_or_else(no_file)?;
     let request = WriteRequest {
         spec: &spec,
         member: node(&spec, args.node.as_ref())?,
@@ -126,7 +127,9 @@ pub(super) fn run(args: &WriteArgs, global: &GlobalArgs, output: &Output) -> Out
         node::identity::ensure(&spec, [request.member])?;
     }
     let files = rendered(&request).map_err(write_error)?;
-    if let Some(obstacle) = obstacle(&request).filter(|_| !args.stdout) {
+    if !args.stdout
+        && let Some(obstacle) = obstacle(&request)?
+    {
         output.warn(obstacle);
     }
     if args.stdout {
@@ -147,6 +150,7 @@ pub(super) fn run(args: &WriteArgs, global: &GlobalArgs, output: &Output) -> Out
     };
     let context = Context {
         nodes: vec![operator_node()],
+        hosts: spec.hosts.clone(),
         ..Context::default()
     };
     match block_on(change.run_and_report(context, output))?? {

@@ -11,13 +11,13 @@ use etcdha_workflow::kubeadm::config::{
 };
 use serde::Serialize;
 
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
+use crate::cli::session::Session;
 
 /// Print a configuration file for kubeadm
 ///
@@ -113,8 +113,8 @@ impl Report for ConfigReport {
     }
 }
 
-pub(super) fn run(args: &ConfigArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_offline(global, &args.cluster)?;
+pub(super) fn run(args: &ConfigArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = load_offline(session, &args.cluster)?;
     let request = KubeadmRequest {
         spec: &spec,
         kind: args.kind.into(),

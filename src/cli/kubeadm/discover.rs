@@ -1,18 +1,19 @@
 //! `etcdha kubeadm discover`.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
-use etcdha_model::is_ssh_destination;
+use etcdha_host::Host;
+use etcdha_model::{SSH_DESTINATION_FORMS, is_ssh_destination};
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::config::init::read_hosts;
 
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::connect_hosts;
 use crate::cli::error::Outcome;
 use crate::cli::init::{host_error, overrides, paths_for, write};
 use crate::cli::output::Output;
+use crate::cli::session::Session;
 
 /// Read a kubeadm cluster's hosts into a cluster file
 ///
@@ -50,26 +51,26 @@ pub(super) struct DiscoverArgs {
     cluster: ClusterArgs,
 }
 
-fn destination(text: &str) -> Result<String, &'static str> {
+fn destination(text: &str) -> Result<String, String> {
     if is_ssh_destination(text) {
         Ok(text.to_owned())
     } else {
-        Err("expected a name that ssh knows, or USER@ADDRESS")
+        Err(format!("expected {SSH_DESTINATION_FORMS}"))
     }
 }
 
-pub(super) fn run(args: &DiscoverArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let file = global
+pub(super) fn run(args: &DiscoverArgs, session: &Session, output: &Output) -> Outcome {
+    let file = session
         .config
         .clone()
         .unwrap_or_else(|| DEFAULT_PATHS[0].into());
-    let roots = match (args.hosts.as_slice(), args.root.as_slice()) {
-        ([], []) => vec![Path::new("/").to_owned()],
-        ([], roots) => roots.to_vec(),
-        (hosts, _) => connect_hosts(hosts, global)?,
+    let hosts = match (args.hosts.as_slice(), args.root.as_slice()) {
+        ([], []) => vec![Host::Local],
+        ([], roots) => roots.iter().map(Host::at).collect(),
+        (hosts, _) => connect_hosts(hosts, session)?,
     };
-    let (cluster, roots) = paths_for(&file, &args.cluster, &roots)?;
-    let reading = read_hosts(&roots, &overrides(&cluster)).map_err(host_error)?;
+    let (cluster, hosts) = paths_for(&file, &args.cluster, &hosts)?;
+    let reading = read_hosts(&hosts, &overrides(&cluster)).map_err(host_error)?;
     let spec = cluster.apply_to(reading.spec.clone());
     write(
         file,

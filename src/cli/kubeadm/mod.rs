@@ -6,9 +6,9 @@ mod update;
 
 use clap::{Args, Subcommand};
 
-use super::args::GlobalArgs;
 use super::error::Outcome;
 use super::output::Output;
+use super::session::Session;
 
 /// Read a kubeadm cluster, and make kubeadm's configuration files
 #[derive(Args, Debug)]
@@ -24,10 +24,10 @@ enum KubeadmCommand {
     Update(update::UpdateArgs),
 }
 
-pub(super) fn run(args: &KubeadmArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &KubeadmArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        KubeadmCommand::Config(args) => config::run(args, global, output),
-        KubeadmCommand::Discover(args) => discover::run(args, global, output),
-        KubeadmCommand::Update(args) => update::run(args, global, output),
+        KubeadmCommand::Config(args) => config::run(args, session, output),
+        KubeadmCommand::Discover(args) => discover::run(args, session, output),
+        KubeadmCommand::Update(args) => update::run(args, session, output),
     }
 }

@@ -3,15 +3,16 @@
 use clap::Args;
 use etcdha_plan::Context;
 use etcdha_workflow::kubeadm::update::{observe, plan};
-use etcdha_workflow::node::files::{local_node, operator_node};
+use etcdha_workflow::node::files::operator_node;
 
-use crate::cli::args::{ChangeArgs, GlobalArgs, KubeconfigArgs, TimeoutArgs};
+use crate::cli::args::{ChangeArgs, KubeconfigArgs, TimeoutArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_source::{load_optional, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Merge the cluster file's settings into kubeadm's configuration in the cluster
 ///
@@ -38,8 +39,8 @@ pub(super) struct UpdateArgs {
     state: StateArgs,
 }
 
-pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_optional(global)?.ok_or_else(no_file)?;
+pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = load_optional(session)?.ok_or_else(no_file)?;
     let kubeconfig = args.kubeconfig.kubeconfig.as_deref();
     let observed = block_on(observe(&spec, kubeconfig, args.timeout.timeout))??;
     let change = Change {
@@ -49,9 +50,10 @@ pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Ou
         scope: Scope::cluster(&spec),
     };
     let notes = change.plan.notes.clone();
-    let nodes = spec.members.iter().map(local_node);
+    let nodes = spec.nodes(spec.all_but_workers()).into_iter();
     let context = Context {
         nodes: nodes.chain([operator_node()]).collect(),
+        hosts: spec.hosts.clone(),
         ..Context::default()
     };
     match block_on(change.run_and_report(context, output))?? {

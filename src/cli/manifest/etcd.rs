@@ -6,12 +6,12 @@ use clap::Args;
 use etcdha_workflow::manifest::render::{render_pod, store_pod};
 
 use super::member::MemberChoice;
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Format, Output};
+use crate::cli::session::Session;
 
 /// Print the static pod of an etcd member
 ///
@@ -46,8 +46,8 @@ pub(super) struct EtcdArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn run(args: &EtcdArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_offline(global, &args.cluster)?;
+pub(super) fn run(args: &EtcdArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = load_offline(session, &args.cluster)?;
     let request = args.choice.resolve(&spec, "manifest etcd")?;
     let text =
         render_pod(&request, args.attempt).map_err(|error| CliError::usage(error.to_string()))?;

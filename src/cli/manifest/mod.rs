@@ -7,9 +7,9 @@ mod systemd;
 
 use clap::{Args, Subcommand};
 
-use super::args::GlobalArgs;
 use super::error::Outcome;
 use super::output::Output;
+use super::session::Session;
 
 /// Make and check static pod manifests and systemd units of etcd
 #[derive(Args, Debug)]
@@ -25,10 +25,10 @@ enum ManifestCommand {
     Systemd(Box<systemd::SystemdArgs>),
 }
 
-pub(super) fn run(args: &ManifestArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &ManifestArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        ManifestCommand::Etcd(args) => etcd::run(args, global, output),
+        ManifestCommand::Etcd(args) => etcd::run(args, session, output),
         ManifestCommand::Lint(args) => lint::run(args, output),
-        ManifestCommand::Systemd(args) => systemd::run(args, global, output),
+        ManifestCommand::Systemd(args) => systemd::run(args, session, output),
     }
 }

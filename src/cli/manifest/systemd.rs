@@ -9,13 +9,13 @@ use etcdha_workflow::manifest::render::{UnitRequest, render_service, store_unit}
 use serde::Serialize;
 
 use super::member::MemberChoice;
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
+use crate::cli::session::Session;
 
 /// Print the systemd unit of an etcd member on a host of its own
 ///
@@ -86,8 +86,8 @@ impl Report for UnitReport {
     }
 }
 
-pub(super) fn run(args: &SystemdArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_offline(global, &args.cluster)?;
+pub(super) fn run(args: &SystemdArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = load_offline(session, &args.cluster)?;
     let member = args.choice.resolve(&spec, "manifest systemd")?;
     let name = member.member.name.to_string();
     let service = args.apply_to(spec.etcd.service.clone());

@@ -11,19 +11,19 @@ use etcdha_plan::{Action, Applied, Context, Outcome as StepOutcome, Plan};
 use etcdha_workflow::member::add::{
     AddObservation, ExistingMembers, MemberAddRequest, observe, plan, update_kubeadm_config,
 };
-use etcdha_workflow::node::files::{local_node, operator_node};
+use etcdha_workflow::node::files::operator_node;
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::common::{CommonArgs, ExistingArgs};
 use crate::cli::apiserver::parse_wait;
-use crate::cli::args::GlobalArgs;
 use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, elapsed};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd, secrets};
 
 /// The default for how many entries a learner may be behind.
@@ -146,8 +146,8 @@ impl Report for GrowthReport {
     }
 }
 
-pub(super) fn run(args: &AddArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load(global, &args.common.cluster)?;
+pub(super) fn run(args: &AddArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = cluster_source::load(session, &args.common.cluster)?;
     let access = etcd::access(&args.common.etcd, Some(&spec))?;
     let request = MemberAddRequest {
         names: names(args, &spec)?,
@@ -222,13 +222,12 @@ async fn grow(
 ) -> Outcome {
     let named = plan.nodes();
     let is_needed = |name: &NodeName| request.names.contains(name) || named.contains(name.as_str());
-    let members = request
-        .spec
-        .members
-        .iter()
-        .filter(|member| is_needed(&member.name));
+    let spec = &request.spec;
+    let mut nodes = spec.nodes(spec.members.iter().filter(|it| is_needed(&it.name)));
+    nodes.push(operator_node());
     let context = Context {
-        nodes: members.map(local_node).chain([operator_node()]).collect(),
+        nodes,
+        hosts: spec.hosts.clone(),
         access: Some(observation.access.clone()),
         authority: observation.authority,
         ..Context::default()
@@ -247,7 +246,7 @@ async fn grow(
     let restarts = plan.steps.iter();
     let restarts = restarts.filter(|step| matches!(step.action, Action::RestartMember(_)));
     let restarted = restarts.map(|step| step.on.clone()).collect();
-    let next = next(&request.spec);
+    let next = next(spec);
     let access = observation.access.clone();
     let members = observation.observed.view.members.iter();
     let endpoints = members.filter_map(|member| member.info.client_urls.first().cloned());
@@ -257,11 +256,11 @@ async fn grow(
         plan,
         args: args.common.change,
         state: &args.common.state.dir(),
-        scope: Scope::cluster(&request.spec),
+        scope: Scope::cluster(spec),
     };
     let changed = change.run(context, output).await?;
     let availability = availability.finish().await;
-    let name = request.spec.name.clone();
+    let name = spec.name.clone();
     let report = match changed {
         Changed::DryRun => return Ok(ExitCode::Done),
         Changed::Nothing => GrowthReport {

@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use etcdha_clients::etcd::{ClusterView, observe_settled};
 use etcdha_manifest::lint::all_rules;
-use etcdha_model::ClusterSpec;
+use etcdha_workflow::Cluster;
 use etcdha_workflow::member::add::ExistingMembers;
 
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
@@ -32,7 +32,7 @@ pub(in crate::cli) struct CommonArgs {
 
 impl CommonArgs {
     /// Observes the current members.
-    pub(super) fn observe(&self, spec: &ClusterSpec) -> Result<ClusterView, CliError> {
+    pub(super) fn observe(&self, spec: &Cluster) -> Result<ClusterView, CliError> {
         let access = etcd::access(&self.etcd, Some(spec))?;
         block_on(observe_settled(&access))?.map_err(|error| etcd::cluster_error(&error))
     }

@@ -9,13 +9,14 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::{address, json_member};
-use crate::cli::args::{EtcdArgs, GlobalArgs, KubeconfigArgs};
+use crate::cli::args::{EtcdArgs, KubeconfigArgs};
 use crate::cli::change::{dir_of_this_run, receipts};
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
 
 /// List the members of the cluster
@@ -72,8 +73,8 @@ impl Report for MemberList {
     }
 }
 
-pub(super) fn run(args: &ListArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load_optional(global)?;
+pub(super) fn run(args: &ListArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = cluster_source::load_optional(session)?;
     let access = etcd::access(&args.etcd, spec.as_ref())?;
     let (kubeconfig, receipts) = (
         args.kubernetes.kubeconfig.as_deref(),

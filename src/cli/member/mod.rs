@@ -16,10 +16,10 @@ pub(super) use remove::clean_hosts;
 pub(super) use resize::{GrowArgs, ShrinkArgs, grow, shrink};
 pub(super) use row::{address, json_member};
 
-use super::args::GlobalArgs;
 use super::change::with_applied_plans;
 use super::error::Outcome;
 use super::output::Output;
+use super::session::Session;
 
 /// Show and change the members of a cluster
 #[derive(Args, Debug)]
@@ -39,14 +39,14 @@ enum MemberCommand {
     Update(Box<update::UpdateArgs>),
 }
 
-pub(super) fn run(args: &MemberArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &MemberArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        MemberCommand::Add(args) => add::run(args, global, output),
-        MemberCommand::List(args) => list::run(args, global, output),
-        MemberCommand::MoveLeader(args) => roles::move_leader(args, global, output),
-        MemberCommand::Promote(args) => roles::promote(args, global, output),
-        MemberCommand::Remove(args) => remove::run(args, global, output),
-        MemberCommand::Replace(args) => with_applied_plans(replace::run(args, global, output)),
-        MemberCommand::Update(args) => update::run(args, global, output),
+        MemberCommand::Add(args) => add::run(args, session, output),
+        MemberCommand::List(args) => list::run(args, session, output),
+        MemberCommand::MoveLeader(args) => roles::move_leader(args, session, output),
+        MemberCommand::Promote(args) => roles::promote(args, session, output),
+        MemberCommand::Remove(args) => remove::run(args, session, output),
+        MemberCommand::Replace(args) => with_applied_plans(replace::run(args, session, output)),
+        MemberCommand::Update(args) => update::run(args, session, output),
     }
 }

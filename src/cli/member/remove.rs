@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport};
-use etcdha_model::{ClusterSpec, NodeName, counted};
+use etcdha_model::{NodeName, counted};
 use etcdha_plan::{Context, VotersAfter};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::member::remove::{
     Host, MemberRemoveRequest, RemoveObservation, name_of, observe, plan,
 };
-use etcdha_workflow::node::files::{local_node, operator_node};
+
 use serde::Serialize;
 
 use super::common::CommonArgs;
 use crate::cli::apiserver::parse_wait;
-use crate::cli::args::GlobalArgs;
 use crate::cli::change::{
     Change, Changed, Scope, backups, fetch_remote_receipts, receipts, reset_baseline,
 };
@@ -23,6 +23,7 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, elapsed};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 
@@ -138,8 +139,8 @@ impl Report for RemovalReport {
     }
 }
 
-pub(super) fn run(args: &RemoveArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load(global, &args.common.cluster)?;
+pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = cluster_source::load(session, &args.common.cluster)?;
     let (request, observation) = observe_removal(args, spec, output)?;
     if let Some(report) = block_on(apply(args, &request, observation, output))?? {
         output.emit(&report)?;
@@ -153,7 +154,7 @@ pub(in crate::cli) fn clean_hosts(
     names: &[NodeName],
     rejoins: bool,
     common: &CommonArgs,
-    global: &GlobalArgs,
+    session: &Session,
     output: &Output,
 ) -> Result<(), CliError> {
     for name in names {
@@ -167,11 +168,11 @@ pub(in crate::cli) fn clean_hosts(
             },
             common: common.clone(),
         };
-        let spec = cluster_source::load(global, &common.cluster)?;
+        let spec = cluster_source::load(session, &common.cluster)?;
         let (request, observation) = observe_removal(&args, spec, output)?;
         if observation.observed.listed.is_none() {
             block_on(apply(&args, &request, observation, output))??;
-            reset_baseline(&common.state.dir());
+            reset_baseline(&request.spec.hosts, &common.state.dir());
         }
     }
     Ok(())
@@ -179,10 +180,10 @@ pub(in crate::cli) fn clean_hosts(
 
 fn observe_removal(
     args: &RemoveArgs,
-    spec: ClusterSpec,
+    spec: Cluster,
     output: &Output,
 ) -> Result<(MemberRemoveRequest, RemoveObservation), CliError> {
-    fetch_remote_receipts(&args.common.state.dir()).map_err(receipt_error)?;
+    fetch_remote_receipts(&spec.hosts, &args.common.state.dir()).map_err(receipt_error)?;
     let access = etcd::access(&args.common.etcd, Some(&spec))?;
     let request = MemberRemoveRequest {
         who: args.who.clone(),
@@ -222,14 +223,8 @@ async fn apply(
         Host::Unknown | Host::Found(_) => None,
     };
     let context = Context {
-        nodes: spec
-            .members
-            .iter()
-            .map(local_node)
-            .chain([operator_node()])
-            .collect(),
         access: Some(observation.access.clone()),
-        ..Context::default()
+        ..spec.context_for(&plan)
     };
     let availability = AvailabilityProbe::start(observation.access);
     let change = Change {

@@ -13,12 +13,12 @@ use super::add::{self, AddArgs};
 use super::common::{CommonArgs, ExistingArgs};
 use super::remove::{self, RemovalFlags, RemoveArgs};
 use crate::cli::apiserver::parse_wait;
-use crate::cli::args::GlobalArgs;
 use crate::cli::change::{backups, fetch_remote_receipts, receipts, reset_baseline};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 
@@ -58,8 +58,8 @@ pub(super) struct ReplaceArgs {
     common: CommonArgs,
 }
 
-pub(super) fn run(args: &ReplaceArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load(global, &args.common.cluster)?;
+pub(super) fn run(args: &ReplaceArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = cluster_source::load(session, &args.common.cluster)?;
     let (who, with) = (&args.who, args.with.as_ref().unwrap_or(&args.who));
     // Check before removing: a typo in the successor's name would leave the cluster a member short.
     let new = add::etcd_member(&spec, with)?;
@@ -68,7 +68,7 @@ pub(super) fn run(args: &ReplaceArgs, global: &GlobalArgs, output: &Output) -> O
         return Err(CliError::usage(what).fix("name the node as the file does"));
     };
     let state = args.common.state.dir();
-    fetch_remote_receipts(&state).map_err(receipt_error)?;
+    fetch_remote_receipts(&spec.hosts, &state).map_err(receipt_error)?;
     let earlier = PendingRemovals::read(&spec, &receipts(&state));
     let access = etcd::access(&args.common.etcd, Some(&spec))?;
     let view = block_on(second_cluster::observe(&spec, &access, &earlier))?;
@@ -78,21 +78,22 @@ pub(super) fn run(args: &ReplaceArgs, global: &GlobalArgs, output: &Output) -> O
     staying.retain(|config| config.node != *who);
     member::config::ensure_no_lint_errors(&staying, &args.existing.lint.ignore_lint)
         .map_err(CliError::refusal)?;
-    let add = || add(args, with, global, output);
-    let remove = |old: &str| remove(args, old, global, output);
+    let add = || add(args, with, session, output);
+    let remove = |old: &str| remove(args, old, session, output);
     match choose_strategy(&spec, &view, (old, new), &earlier).map_err(CliError::refusal)? {
         ReplaceStrategy::Join => add(),
         ReplaceStrategy::CleanThenJoin => {
             let hosts = std::slice::from_ref(who);
-            remove::clean_hosts(hosts, with == who, &args.common, global, output)?;
+            remove::clean_hosts(hosts, with == who, &args.common, session, output)?;
             add()
         }
         ReplaceStrategy::JoinThenRemove(old) => {
             let what = format!("{who} is removed");
-            then(args, add()?, &what, output, || remove(&old))
+            then(args, add()?, &what, session, output, || remove(&old))
         }
         ReplaceStrategy::RemoveThenJoin(old) => {
-            then(args, remove(&old)?, &format!("{with} joins"), output, add)
+            let what = format!("{with} joins");
+            then(args, remove(&old)?, &what, session, output, add)
         }
     }
 }
@@ -102,6 +103,7 @@ fn then(
     args: &ReplaceArgs,
     first: ExitCode,
     what: &str,
+    session: &Session,
     output: &Output,
     next: impl FnOnce() -> Outcome,
 ) -> Outcome {
@@ -112,21 +114,21 @@ fn then(
     if args.common.change.dry_run {
         return Ok(first);
     }
-    reset_baseline(&args.common.state.dir());
+    reset_baseline(&session.hosts(), &args.common.state.dir());
     next()
 }
 
-fn remove(args: &ReplaceArgs, old: &str, global: &GlobalArgs, output: &Output) -> Outcome {
+fn remove(args: &ReplaceArgs, old: &str, session: &Session, output: &Output) -> Outcome {
     let remove = RemoveArgs {
         who: old.to_owned(),
         rejoins: args.with.as_ref().is_none_or(|with| *with == args.who),
         how: args.how.clone(),
         common: args.common.clone(),
     };
-    remove::run(&remove, global, output)
+    remove::run(&remove, session, output)
 }
 
-fn add(args: &ReplaceArgs, with: &NodeName, global: &GlobalArgs, output: &Output) -> Outcome {
+fn add(args: &ReplaceArgs, with: &NodeName, session: &Session, output: &Output) -> Outcome {
     let add = AddArgs {
         names: vec![with.clone()],
         max_lag: add::MAX_LAG,
@@ -138,5 +140,5 @@ fn add(args: &ReplaceArgs, with: &NodeName, global: &GlobalArgs, output: &Output
         existing: args.existing.clone(),
         common: args.common.clone(),
     };
-    add::run(&add, global, output)
+    add::run(&add, session, output)
 }

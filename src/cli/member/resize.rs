@@ -14,12 +14,12 @@ use super::add::{self, AddArgs};
 use super::common::{CommonArgs, ExistingArgs};
 use super::remove::{self, RemovalFlags, RemoveArgs};
 use crate::cli::apiserver::parse_wait;
-use crate::cli::args::GlobalArgs;
 use crate::cli::change::{self, backups, receipts, reset_baseline};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
+use crate::cli::session::Session;
 
 /// Add members until the cluster has three or five, data in place
 ///
@@ -87,8 +87,8 @@ fn nothing_to_do(view: &ClusterView, output: &Output) -> Outcome {
     change::nothing_to_do(&format!("there are {voters}"), output)
 }
 
-pub(in crate::cli) fn grow(args: &GrowArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load(global, &args.common.cluster)?;
+pub(in crate::cli) fn grow(args: &GrowArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = cluster_source::load(session, &args.common.cluster)?;
     let view = args.common.observe(&spec)?;
     let mut names = joining(&spec, &view, args.to).map_err(CliError::refusal)?;
     let state = args.common.state.dir();
@@ -113,14 +113,14 @@ pub(in crate::cli) fn grow(args: &GrowArgs, global: &GlobalArgs, output: &Output
         existing: args.existing.clone(),
         common: args.common.clone(),
     };
-    add::run(&add, global, output)
+    add::run(&add, session, output)
 }
 
-pub(in crate::cli) fn shrink(args: &ShrinkArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load(global, &args.common.cluster)?;
+pub(in crate::cli) fn shrink(args: &ShrinkArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = cluster_source::load(session, &args.common.cluster)?;
     // An earlier run may have ended after removing a member but before cleaning its host.
     let begun = PendingRemovals::read(&spec, &receipts(&args.common.state.dir()));
-    remove::clean_hosts(&begun.uncleaned, false, &args.common, global, output)?;
+    remove::clean_hosts(&begun.uncleaned, false, &args.common, session, output)?;
     let view = args.common.observe(&spec)?;
     let first = leaving(&spec, &view, args.to);
     if first.is_empty() {
@@ -135,7 +135,7 @@ pub(in crate::cli) fn shrink(args: &ShrinkArgs, global: &GlobalArgs, output: &Ou
     let mut next = first.first().cloned();
     for index in 0..first.len() {
         let Some(who) = next else { break };
-        let code = remove(args, who, global, output)?;
+        let code = remove(args, who, session, output)?;
         if code != ExitCode::Done {
             return Ok(code);
         }
@@ -143,7 +143,7 @@ pub(in crate::cli) fn shrink(args: &ShrinkArgs, global: &GlobalArgs, output: &Ou
             first.get(index + 1).cloned()
         } else {
             // The leader may have changed by now, or a member may have failed.
-            reset_baseline(&args.common.state.dir());
+            reset_baseline(&spec.hosts, &args.common.state.dir());
             let view = args.common.observe(&spec)?;
             leaving(&spec, &view, args.to).into_iter().next()
         };
@@ -151,12 +151,12 @@ pub(in crate::cli) fn shrink(args: &ShrinkArgs, global: &GlobalArgs, output: &Ou
     Ok(ExitCode::Done)
 }
 
-fn remove(args: &ShrinkArgs, who: String, global: &GlobalArgs, output: &Output) -> Outcome {
+fn remove(args: &ShrinkArgs, who: String, session: &Session, output: &Output) -> Outcome {
     let remove = RemoveArgs {
         who,
         rejoins: false,
         how: args.how.clone(),
         common: args.common.clone(),
     };
-    remove::run(&remove, global, output)
+    remove::run(&remove, session, output)
 }

@@ -4,24 +4,24 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::{ClusterView, observe_settled};
-use etcdha_model::ClusterSpec;
 use etcdha_plan::{Context, Plan};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::Refusal;
 use etcdha_workflow::member;
 use etcdha_workflow::member::kubernetes_view::KubernetesView;
 use etcdha_workflow::member::roles::PromoteOptions;
-use etcdha_workflow::node::files::{local_node, operator_node};
+
 use serde::Serialize;
 
 use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
-use crate::cli::args::GlobalArgs;
 use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
 
 /// Move leadership to another member
@@ -120,8 +120,8 @@ impl Report for RoleReport {
     }
 }
 
-pub(super) fn move_leader(args: &MoveLeaderArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let plan = |spec: &ClusterSpec, view: &ClusterView, kubernetes: &KubernetesView| {
+pub(super) fn move_leader(args: &MoveLeaderArgs, session: &Session, output: &Output) -> Outcome {
+    let plan = |spec: &Cluster, view: &ClusterView, kubernetes: &KubernetesView| {
         let plan = member::roles::move_leader(
             spec,
             view,
@@ -131,16 +131,16 @@ pub(super) fn move_leader(args: &MoveLeaderArgs, global: &GlobalArgs, output: &O
         let name = plan.headline.trim_end_matches(" leads").to_owned();
         Ok((plan, name))
     };
-    run(&args.common, v1::MemberRole::Leader, plan, global, output)
+    run(&args.common, v1::MemberRole::Leader, plan, session, output)
 }
 
-pub(super) fn promote(args: &PromoteArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn promote(args: &PromoteArgs, session: &Session, output: &Output) -> Outcome {
     let options = PromoteOptions {
         max_lag: args.max_lag,
         wait_seconds: args.wait.as_secs(),
         allow_two: args.allow_two,
     };
-    let plan = |spec: &ClusterSpec, view: &ClusterView, kubernetes: &KubernetesView| {
+    let plan = |spec: &Cluster, view: &ClusterView, kubernetes: &KubernetesView| {
         let mut plan = member::roles::promote(spec, view, &args.who, options)?;
         if !plan.is_empty() {
             let configs = member::config::observe(spec, view, &backups(&args.common.state.dir()));
@@ -151,17 +151,17 @@ pub(super) fn promote(args: &PromoteArgs, global: &GlobalArgs, output: &Output) 
         }
         Ok((plan, args.who.clone()))
     };
-    run(&args.common, v1::MemberRole::Voter, plan, global, output)
+    run(&args.common, v1::MemberRole::Voter, plan, session, output)
 }
 
 fn run(
     args: &CommonArgs,
     kind: v1::MemberRole,
-    plan: impl Fn(&ClusterSpec, &ClusterView, &KubernetesView) -> Result<(Plan, String), Refusal>,
-    global: &GlobalArgs,
+    plan: impl Fn(&Cluster, &ClusterView, &KubernetesView) -> Result<(Plan, String), Refusal>,
+    session: &Session,
     output: &Output,
 ) -> Outcome {
-    let spec = cluster_source::load(global, &args.cluster)?;
+    let spec = cluster_source::load(session, &args.cluster)?;
     let access = etcd::access(&args.etcd, Some(&spec))?;
     block_on(async {
         let view = observe_settled(&access).await;
@@ -169,11 +169,10 @@ fn run(
         let kubeconfig = args.kubernetes.kubeconfig.as_deref();
         let kubernetes = KubernetesView::observe(&spec, kubeconfig, access.timeout).await;
         let (plan, member) = plan(&spec, &view, &kubernetes).map_err(CliError::refusal)?;
-        let nodes = spec.members.iter().map(local_node);
+
         let context = Context {
-            nodes: nodes.chain([operator_node()]).collect(),
             access: Some(access.with_endpoints(view.live_endpoints())),
-            ..Context::default()
+            ..spec.context_for(&plan)
         };
         let change = Change {
             plan,

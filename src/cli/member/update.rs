@@ -8,17 +8,16 @@ use etcdha_model::NodeName;
 use etcdha_plan::Context;
 use etcdha_workflow::member;
 use etcdha_workflow::member::update::{MemberUpdateRequest, declare, moved, observe, plan};
-use etcdha_workflow::node::files::{local_node, operator_node};
 
 use super::add::etcd_member;
 use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
-use crate::cli::args::GlobalArgs;
 use crate::cli::change::{Change, Changed, Scope, backups, fetch_remote_receipts, receipts};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd, secrets};
 
@@ -60,17 +59,17 @@ pub(super) struct UpdateArgs {
     common: CommonArgs,
 }
 
-pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let mut spec = cluster_source::load(global, &args.common.cluster)?;
+pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outcome {
+    let mut spec = cluster_source::load(session, &args.common.cluster)?;
     etcd_member(&spec, &args.node)?;
-    fetch_remote_receipts(&args.common.state.dir()).map_err(receipt_error)?;
+    fetch_remote_receipts(&spec.hosts, &args.common.state.dir()).map_err(receipt_error)?;
     let mut declaration = None;
     if let Some(address) = args.address {
-        let file = cluster_source::read(global)?.ok_or_else(cluster_source::no_file)?;
+        let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
         let checked = moved(file.checked.spec, &args.node, address).checked();
         checked.map_err(|error| cluster_source::spec_error(None, &error))?;
         declaration = declare(&std::path::absolute(file.path)?, &args.node, address)?;
-        spec = moved(spec, &args.node, address);
+        spec.spec = moved(spec.spec, &args.node, address);
     }
     let member = etcd_member(&spec, &args.node)?.clone();
     let access = etcd::access(&args.common.etcd, Some(&spec))?;
@@ -101,16 +100,9 @@ pub(super) fn run(args: &UpdateArgs, global: &GlobalArgs, output: &Output) -> Ou
                 .map_err(CliError::refusal)?;
         }
         let context = Context {
-            nodes: request
-                .spec
-                .members
-                .iter()
-                .map(local_node)
-                .chain([operator_node()])
-                .collect(),
             access: Some(observation.access),
             authority: observation.authority,
-            ..Context::default()
+            ..request.spec.context_for(&plan)
         };
         let change = Change {
             plan,

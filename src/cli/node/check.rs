@@ -6,12 +6,12 @@ use etcdha_model::{NodeName, Severity, counted};
 use etcdha_workflow::node::check::{CheckedNode, NodeCheckReport, check};
 use serde::Serialize;
 
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_source::{ensure_known_nodes, load_optional, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, Table, sanitize};
+use crate::cli::session::Session;
 
 /// Check whether hosts are ready for etcd and Kubernetes
 ///
@@ -146,8 +146,8 @@ fn print_finding(page: &mut Page, found: &Finding) {
     ));
 }
 
-pub(super) fn run(args: &CheckArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_optional(global)?.ok_or_else(no_file)?;
+pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = load_optional(session)?.ok_or_else(no_file)?;
     ensure_known_nodes(&args.nodes, &spec)?;
     let report = CheckDocument(check(&spec, &args.nodes).map_err(CliError::from)?);
     output.emit(&report)?;

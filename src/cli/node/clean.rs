@@ -1,24 +1,25 @@
 //! `etcdha node clean`.
 
 use clap::Args;
-use etcdha_model::is_ssh_destination;
-use etcdha_plan::Context;
+use etcdha_model::{SSH_DESTINATION_FORMS, is_ssh_destination};
+
 use etcdha_workflow::member::pending_removals::PendingRemovals;
 use etcdha_workflow::node;
 use etcdha_workflow::node::clean::Prepared;
-use etcdha_workflow::node::files::local_node;
+
 use etcdha_workflow::ssh::clean;
 use serde::Serialize;
 
-use crate::cli::args::GlobalArgs;
+use super::context_for;
 use crate::cli::change::{Change, Scope, receipts, with_applied_plans};
-use crate::cli::cluster_source::{load, load_optional_offline, ssh_error, ssh_options};
+use crate::cli::cluster_source::{load, load_optional_offline, ssh_error};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::member::{CommonArgs, clean_hosts};
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Remove what former members and etcdha have left on hosts
 ///
@@ -72,14 +73,14 @@ impl Report for CleanReport {
     }
 }
 
-pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &CleanArgs, session: &Session, output: &Output) -> Outcome {
     if let Some(invalid) = args.hosts.iter().find(|name| !is_ssh_destination(name)) {
         return Err(
             CliError::usage(format!("{invalid:?} is not a valid host name"))
-                .expected("a member, a name that ssh knows, or USER@ADDRESS"),
+                .expected(format!("a member, {SSH_DESTINATION_FORMS}")),
         );
     }
-    let spec = load_optional_offline(global)?;
+    let spec = load_optional_offline(session)?;
     let receipts = receipts(&args.common.state.dir());
     let mut removed = spec
         .as_ref()
@@ -88,7 +89,7 @@ pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Out
         .uncleaned;
     removed.retain(|name| args.hosts.is_empty() || args.hosts.contains(&name.to_string()));
     let (mut done, mut failed) = (Vec::new(), Vec::new());
-    match clean_hosts(&removed, false, &args.common, global, output) {
+    match clean_hosts(&removed, false, &args.common, session, output) {
         // The uploaded binaries can be deleted even if etcd does not answer.
         Err(error) if error.exit_code() == ExitCode::Failed && !args.common.change.dry_run => {
             failed.push(error);
@@ -101,14 +102,14 @@ pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Out
         .unwrap_or_default();
     prepared.retain(|name, _| args.hosts.is_empty() || args.hosts.contains(name));
     if !prepared.is_empty() {
-        let unprepared = unprepare(&prepared, &args.common, global, output);
+        let unprepared = unprepare(&prepared, &args.common, session, output);
         failed.extend(with_applied_plans(unprepared)?);
     }
     if args.common.change.dry_run {
         output.note("The copies of etcdha would be deleted.");
         return CliError::all(failed).map_or(Ok(ExitCode::Done), Err);
     }
-    for (name, cleaned) in clean(spec.as_ref(), &args.hosts, &ssh_options(global)) {
+    for (name, cleaned) in clean(spec.as_ref(), &args.hosts, &session.ssh().0) {
         match cleaned {
             Ok(removed) => done.push((name, removed)),
             Err(error) => failed.push(ssh_error(error)),
@@ -128,10 +129,10 @@ pub(super) fn run(args: &CleanArgs, global: &GlobalArgs, output: &Output) -> Out
 fn unprepare(
     prepared: &Prepared,
     common: &CommonArgs,
-    global: &GlobalArgs,
+    session: &Session,
     output: &Output,
 ) -> Result<Vec<CliError>, CliError> {
-    let spec = load(global, &common.cluster)?;
+    let spec = load(session, &common.cluster)?;
     let (mut hosts, mut failed) = (Vec::new(), Vec::new());
     for observation in node::clean::observe(&spec, prepared) {
         match observation {
@@ -150,10 +151,7 @@ fn unprepare(
         state: &common.state.dir(),
         scope: Scope::cluster(&spec).and("nodes"),
     };
-    let context = Context {
-        nodes: spec.members.iter().map(local_node).collect(),
-        ..Context::default()
-    };
+    let context = context_for(&spec, &change.plan);
     block_on(change.run(context, output))??;
     Ok(failed)
 }

@@ -7,12 +7,13 @@ mod prepare;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use etcdha_workflow::{node, ssh};
+use etcdha_plan::{Context, Plan};
+use etcdha_workflow::{Cluster, node, ssh};
 
-use super::args::GlobalArgs;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::Output;
+use super::session::Session;
 
 /// Check and prepare hosts, or remove etcdha from them
 #[derive(Args, Debug)]
@@ -46,11 +47,11 @@ enum NodeCommand {
     },
 }
 
-pub(super) fn run(args: &NodeArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &NodeArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        NodeCommand::Check(args) => return check::run(args, global, output),
-        NodeCommand::Prepare(args) => return prepare::run(args, global, output),
-        NodeCommand::Clean(args) => return clean::run(args, global, output),
+        NodeCommand::Check(args) => return check::run(args, session, output),
+        NodeCommand::Prepare(args) => return prepare::run(args, session, output),
+        NodeCommand::Clean(args) => return clean::run(args, session, output),
         NodeCommand::Serve => node::serve::serve().map_err(CliError::from)?,
         NodeCommand::Arrived { proof } => {
             ssh::verify_upload(proof).map_err(CliError::from)?;
@@ -59,4 +60,15 @@ pub(super) fn run(args: &NodeArgs, global: &GlobalArgs, output: &Output) -> Outc
         NodeCommand::Sudo { terminal } => return Err(node::sudo::exec_sudo(terminal).into()),
     }
     Ok(ExitCode::Done)
+}
+
+/// The context of a plan. It leaves out the workers that the plan does not touch.
+fn context_for(spec: &Cluster, plan: &Plan) -> Context {
+    let is_touched = |name: &str| plan.steps.iter().any(|step| step.on == name);
+    let members = spec.members.iter();
+    Context {
+        nodes: spec.nodes(members.filter(|it| !it.is_worker() || is_touched(it.name.as_str()))),
+        hosts: spec.hosts.clone(),
+        ..Context::default()
+    }
 }

@@ -2,18 +2,20 @@
 
 use clap::Args;
 use etcdha_model::NodeName;
-use etcdha_plan::Context;
+
 use etcdha_workflow::node;
-use etcdha_workflow::node::files::local_node;
+
 use etcdha_workflow::node::prepare::{observe, plan};
 
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use super::context_for;
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_source::{ensure_known_nodes, load_optional, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Prepare hosts for Kubernetes: kernel modules, settings, swap and names
 ///
@@ -44,8 +46,8 @@ pub(super) struct PrepareArgs {
     state: StateArgs,
 }
 
-pub(super) fn run(args: &PrepareArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = load_optional(global)?.ok_or_else(no_file)?;
+pub(super) fn run(args: &PrepareArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = load_optional(session)?.ok_or_else(no_file)?;
     ensure_known_nodes(&args.nodes, &spec)?;
     let is_selected = |name: &NodeName| args.nodes.is_empty() || args.nodes.contains(name);
     let selected = spec
@@ -61,10 +63,7 @@ pub(super) fn run(args: &PrepareArgs, global: &GlobalArgs, output: &Output) -> O
         scope: Scope::cluster(&spec).and("nodes"),
     };
     let notes = change.plan.notes.clone();
-    let context = Context {
-        nodes: spec.members.iter().map(local_node).collect(),
-        ..Context::default()
-    };
+    let context = context_for(&spec, &change.plan);
     match block_on(change.run_and_report(context, output))?? {
         Changed::DryRun => {}
         Changed::Nothing if !notes.is_empty() => notes.iter().for_each(|note| output.warn(note)),

@@ -13,7 +13,6 @@ use super::style::Style;
 use super::writer::Output;
 use crate::cli::args::ChangeArgs;
 use crate::cli::error::CliError;
-use crate::cli::runtime::was_signalled;
 
 /// How often a waiting prompt checks for a signal.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -122,7 +121,7 @@ fn read_answer() -> Result<String, CliError> {
             Ok(read) => {
                 return read.map_err(|error| CliError::failed("read the answer").cause(&error));
             }
-            Err(_) if was_signalled() => return Err(CliError::interrupted()),
+            Err(_) if etcdha_host::interrupt::is_requested() => return Err(CliError::interrupted()),
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => {
                 return Err(CliError::failed("read the answer"));

@@ -7,7 +7,6 @@ use std::io::{self, IsTerminal, Write};
 
 use anstream::{AutoStream, ColorChoice};
 use etcdha_model::without_private_keys;
-use etcdha_workflow::ssh::with_host_paths;
 
 use super::format::Format;
 use super::json;
@@ -52,7 +51,7 @@ impl Output {
             Format::Json => json::to_json(report)?,
             Format::Yaml => json::to_yaml(report)?,
         };
-        self.raw(&without_private_keys(&with_host_paths(&text)))
+        self.raw(&without_private_keys(&text))
     }
 
     /// Prints a human-readable result to stderr, for when stdout is reserved for a document.
@@ -103,8 +102,7 @@ impl Output {
 
     /// Writes to stderr, ignoring write errors.
     pub(super) fn write_stderr(&self, text: &str) {
-        let text = with_host_paths(text);
-        let text = &without_private_keys(&text);
+        let text = &without_private_keys(text);
         let mut stream = AutoStream::new(io::stderr().lock(), self.colour);
         let _ = stream.write_all(colour_marks(text).as_bytes());
         let _ = stream.flush();

@@ -9,12 +9,12 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::store_args::{self, StoreArgs};
-use crate::cli::args::GlobalArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, Table, bytes, count, sanitize};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// List the snapshots in a directory or a store, oldest first
 ///
@@ -190,7 +190,7 @@ pub(super) fn list_error(error: ListError) -> CliError {
     }
 }
 
-pub(super) fn run(args: &ListArgs, _global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &ListArgs, _session: &Session, output: &Output) -> Outcome {
     let store = args.store.access([&args.place])?;
     let now = Timestamp::now();
     let found = block_on(list_snapshots(&args.place, store.as_ref(), now))?.map_err(list_error)?;

@@ -23,10 +23,10 @@ pub(super) use restore::{ClusterRestore, ensure_members_remain};
 pub(super) use save::{SavedReport, save_unreported};
 use source::SourceArgs;
 
-use super::args::GlobalArgs;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::{Output, Report};
+use super::session::Session;
 
 /// Save snapshots, verify them, restore members from them
 #[derive(Args, Debug)]
@@ -49,16 +49,16 @@ enum SnapshotCommand {
     Verify(verify::VerifyArgs),
 }
 
-pub(super) fn run(args: &SnapshotArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &SnapshotArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
         SnapshotCommand::Drill(args) => drill::run(args, output),
         SnapshotCommand::Hashkv(args) => hashkv::run(args, output),
         SnapshotCommand::Inspect(args) => inspect::run(args, output),
-        SnapshotCommand::List(args) => list::run(args, global, output),
-        SnapshotCommand::Prune(args) => prune::run(args, global, output),
-        SnapshotCommand::Save(args) => save::run(args, global, output),
-        SnapshotCommand::Schedule(args) => schedule::run(args, global, output),
-        SnapshotCommand::Restore(args) => restore::run(args, global, output),
+        SnapshotCommand::List(args) => list::run(args, session, output),
+        SnapshotCommand::Prune(args) => prune::run(args, session, output),
+        SnapshotCommand::Save(args) => save::run(args, session, output),
+        SnapshotCommand::Schedule(args) => schedule::run(args, session, output),
+        SnapshotCommand::Restore(args) => restore::run(args, session, output),
         SnapshotCommand::Status(args) => status::run(args, output),
         SnapshotCommand::Verify(args) => verify::run(args, output),
     }

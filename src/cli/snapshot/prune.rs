@@ -17,13 +17,14 @@ use serde::Serialize;
 
 use super::list::{item, list_error, time, warn_of_future_dates};
 use super::store_args::{self, StoreArgs};
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Remove old snapshots, never the newest good one
 ///
@@ -148,7 +149,7 @@ impl Report for PruneReport {
     }
 }
 
-pub(super) fn run(args: &PruneArgs, _global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &PruneArgs, _session: &Session, output: &Output) -> Outcome {
     let store = args.store.access([&args.place])?;
     let request = PruneRequest {
         directory: args.place.clone(),

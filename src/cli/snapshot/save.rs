@@ -19,7 +19,7 @@ use serde::Serialize;
 
 use super::pack_args::PackArgs;
 use super::store_args::{self, StoreArgs};
-use crate::cli::args::{EtcdArgs, GlobalArgs};
+use crate::cli::args::EtcdArgs;
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::etcd;
@@ -27,6 +27,7 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Progress, Report, Style, Table, bytes, count, sanitize};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Save a snapshot of the cluster and verify it against the members
 ///
@@ -74,8 +75,8 @@ pub(super) struct SaveArgs {
     store: StoreArgs,
 }
 
-pub(super) fn run(args: &SaveArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load_optional(global)?;
+pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = cluster_source::load_optional(session)?;
     let mut access = etcd::access(&args.etcd, spec.as_ref())?;
     if let (Some(endpoint), true) = (&args.endpoint, args.etcd.endpoints.is_empty()) {
         // If the given endpoint is reachable, it also provides the list of the other members.
@@ -88,7 +89,7 @@ pub(super) fn run(args: &SaveArgs, global: &GlobalArgs, output: &Output) -> Outc
         scratch: args.pack.scratch.clone(),
         store: args.store.access(args.to.iter().chain([&args.path]))?,
         endpoint: args.endpoint.clone(),
-        cluster_name: spec.map(|spec| spec.name),
+        cluster_name: spec.map(|cluster| cluster.spec.name),
         now: Timestamp::now(),
     };
     block_on(async {

@@ -16,7 +16,7 @@ use super::store_args::{self, StoreArgs};
 use crate::cli::error::CliError;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, Progress, bytes, sanitize};
-use crate::cli::runtime::{block_on, was_signalled};
+use crate::cli::runtime::block_on;
 
 /// The snapshot, and the flags for reading one that is compressed, encrypted or in a store.
 #[derive(Args, Clone, Debug)]
@@ -155,7 +155,7 @@ pub(super) fn open_at(request: &SourceRequest, output: &Output) -> Result<Source
     // Run inside the runtime, which handles signals.
     let opened = block_on(snapshot::source::open(request, |opening| {
         shown.update(opening);
-        !was_signalled()
+        !etcdha_host::interrupt::is_requested()
     }))?;
     match opened {
         Ok(source) => {

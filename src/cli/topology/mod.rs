@@ -4,9 +4,9 @@ mod moving;
 
 use clap::{Args, Subcommand};
 
-use super::args::GlobalArgs;
 use super::error::Outcome;
 use super::output::Output;
+use super::session::Session;
 
 /// Move etcd between the control plane nodes and hosts of its own
 #[derive(Args, Debug)]
@@ -20,8 +20,8 @@ enum TopologyCommand {
     Move(Box<moving::MoveArgs>),
 }
 
-pub(super) fn run(args: &TopologyArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &TopologyArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        TopologyCommand::Move(args) => moving::run(args, global, output),
+        TopologyCommand::Move(args) => moving::run(args, session, output),
     }
 }

@@ -7,18 +7,19 @@ use clap::Args;
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, Quorum};
 use etcdha_model::{ClusterSpec, NodeName, Topology};
 use etcdha_plan::{Applied, Context, Plan};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::apiserver::nodes::control_plane;
 use etcdha_workflow::apiserver::repoint::{RepointRequest, ServerSelection};
 use etcdha_workflow::cluster::topology::{
     MoveObservation, TopologyMoveRequest, observe, plan, still_voting,
 };
 use etcdha_workflow::member::add::MemberAddRequest;
-use etcdha_workflow::node::files::{local_node, operator_node};
+
 use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::cli::apiserver::{EtcdFileArgs, Row, parse_wait, rows};
-use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs};
+use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{
     Change, Changed, Scope, StateArgs, backups, fetch_remote_receipts, receipts,
 };
@@ -29,6 +30,7 @@ use crate::cli::member::ExistingArgs;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, elapsed};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd, secrets};
 
@@ -147,8 +149,8 @@ impl Report for MoveReport {
     }
 }
 
-pub(super) fn run(args: &MoveArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load(global, &args.cluster)?;
+pub(super) fn run(args: &MoveArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = cluster_source::load(session, &args.cluster)?;
     if spec.leaving_members().next().is_none() {
         return Err(nothing_moves(&spec));
     }
@@ -190,7 +192,7 @@ fn nothing_moves(spec: &ClusterSpec) -> CliError {
         ))
 }
 
-fn request(args: &MoveArgs, spec: ClusterSpec) -> Result<TopologyMoveRequest, CliError> {
+fn request(args: &MoveArgs, spec: Cluster) -> Result<TopologyMoveRequest, CliError> {
     let staying: Vec<NodeName> = spec
         .staying_members()
         .map(|member| member.name.clone())
@@ -205,7 +207,7 @@ fn request(args: &MoveArgs, spec: ClusterSpec) -> Result<TopologyMoveRequest, Cl
         );
     }
     let state = args.state.dir();
-    fetch_remote_receipts(&state).map_err(receipt_error)?;
+    fetch_remote_receipts(&spec.hosts, &state).map_err(receipt_error)?;
     let kubeconfig = args.kubeconfig.as_ref();
     Ok(TopologyMoveRequest {
         repoint: RepointRequest {
@@ -251,15 +253,9 @@ async fn apply(
     });
     let still_voting = still_voting(spec, view);
     let context = Context {
-        nodes: spec
-            .members
-            .iter()
-            .map(local_node)
-            .chain([operator_node()])
-            .collect(),
         access: Some(observation.members.access.clone()),
         authority: observation.members.authority,
-        ..Context::default()
+        ..spec.context_for(&plan)
     };
     let availability = AvailabilityProbe::start(observation.members.access);
     let change = Change {

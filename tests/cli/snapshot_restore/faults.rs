@@ -32,9 +32,9 @@ fn files_are_chowned_to_their_owner() {
         return;
     }
     expect(0, sandbox.run(args));
-    let nobody = etcdha_host::node::LocalNode {
+    let nobody = etcdha_host::node::Node {
         name: "here".parse().unwrap(),
-        root: "/".into(),
+        host: etcdha_host::Host::Local,
     };
     let nobody = nobody.account("nobody").unwrap().unwrap();
     for path in ["", "member", "member/snap", "member/snap/db", "member/wal"] {

@@ -83,7 +83,14 @@ fn respond(status: &SharedStatus, path: &str) -> Option<Content> {
 /// if another program responds.
 pub async fn fetch_status(address: SocketAddr, timeout: Duration) -> Option<ControllerReport> {
     let url = format!("http://{address}").parse().ok()?;
-    let answer = http::request::get(&url, "/status.json", None, timeout).await;
+    let answer = http::request::get(
+        &etcdha_host::Hosts::default(),
+        &url,
+        "/status.json",
+        None,
+        timeout,
+    )
+    .await;
     let body = answer.ok().filter(|it| it.status == 200)?.body;
     let report: ControllerReport = serde_json::from_str(&body).ok()?;
     (report.kind == KIND && report.api_version == API_VERSION).then_some(report)

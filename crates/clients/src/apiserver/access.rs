@@ -3,8 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use etcdha_host::http;
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::http::request::{HttpError, HttpRequest, HttpResponse, HttpTls};
+use etcdha_host::{Hosts, http};
 use etcdha_model::ApiserverUrl;
 use serde_json::Value;
 use zeroize::Zeroizing;
@@ -17,7 +18,7 @@ pub struct Credentials {
     /// The CA certificates that verify the server, PEM.
     pub ca: Vec<u8>,
     /// Client certificate and key, PEM.
-    pub identity: Option<(Vec<u8>, Zeroizing<Vec<u8>>)>,
+    pub identity: Option<(Vec<u8>, KeyFile)>,
     /// A bearer token.
     pub token: Option<Zeroizing<String>>,
 }
@@ -40,6 +41,8 @@ impl Credentials {
 pub struct ApiAccess {
     /// Its URL. The server's certificate is verified against this host.
     pub url: ApiserverUrl,
+    /// The hosts through which it is dialled.
+    pub hosts: Hosts,
     /// The trusted CA and the client's credentials.
     pub credentials: Credentials,
     /// The timeout of one request.
@@ -61,7 +64,7 @@ impl ApiAccess {
             token: self.credentials.token.as_ref(),
             ..request
         };
-        http::request::send(&self.url.0, &request, Some(&tls), self.timeout).await
+        http::request::send(&self.hosts, &self.url.0, &request, Some(&tls), self.timeout).await
     }
 
     /// Like `send`, but treats any status other than 2xx as an error.

@@ -191,6 +191,7 @@ mod tests {
             }
         });
         ApiAccess {
+            hosts: etcdha_host::Hosts::default(),
             url: url.parse().unwrap(),
             credentials: Credentials {
                 ca: Vec::new(),

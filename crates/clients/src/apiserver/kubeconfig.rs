@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use etcdha_host::Host;
+use etcdha_host::client_key::KeyFile;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
@@ -141,6 +143,7 @@ impl Kubeconfig {
     /// `KubeconfigError::File`.
     pub fn credentials<E>(
         &self,
+        host: &Host,
         read: impl Fn(&Path) -> Result<Vec<u8>, E>,
     ) -> Result<Credentials, KubeconfigError>
     where
@@ -153,7 +156,10 @@ impl Kubeconfig {
                 .map_err(|error| KubeconfigError::File(Box::new(error))),
         };
         let identity = match (&self.certificate, &self.key) {
-            (Some(certificate), Some(key)) => Some((bytes(certificate)?.to_vec(), bytes(key)?)),
+            (Some(certificate), Some(key)) => {
+                let (pem, holder) = (bytes(key)?, host.remote().cloned());
+                Some((bytes(certificate)?.to_vec(), KeyFile { pem, holder }))
+            }
             _ => None,
         };
         Ok(Credentials {
@@ -209,11 +215,11 @@ users:
     #[test]
     fn the_current_context_is_read() {
         let config = Kubeconfig::parse(ADMIN, Path::new("/etc/kubernetes")).unwrap();
-        let found = config.credentials(none).unwrap();
+        let found = config.credentials(&Host::Local, none).unwrap();
         assert_eq!(found.ca, b"CA");
         let (certificate, key) = found.identity.unwrap();
         assert_eq!(
-            (certificate.as_slice(), key.as_slice()),
+            (certificate.as_slice(), key.pem.as_slice()),
             (&b"CERT"[..], &b"KEY"[..])
         );
         assert!(found.token.is_none());
@@ -229,7 +235,7 @@ users:
             .replace("client-key-data: S0VZ", "client-key: /abs/key")
             .replace("client-certificate-data: Q0VSVA==", "token: hush");
         let config = Kubeconfig::parse(&text, Path::new("/etc/kubernetes")).unwrap();
-        let found = config.credentials(none).unwrap();
+        let found = config.credentials(&Host::Local, none).unwrap();
         assert_eq!(found.ca, b"/etc/kubernetes/pki/ca.crt");
         assert!(found.identity.is_none() && found.has_identity());
         assert!(!format!("{config:?} {found:?}").contains("hush"));

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use etcdha_host::Hosts;
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::http;
 use etcdha_host::http::request::HttpTls;
 use etcdha_model::ClientUrl;
@@ -14,6 +16,8 @@ use zeroize::Zeroizing;
 pub struct ClusterAccess {
     /// The endpoints to try first; the member list supplies the rest.
     pub endpoints: Vec<ClientUrl>,
+    /// The hosts through which they are dialled.
+    pub hosts: Hosts,
     /// Absent for clear-text clusters.
     pub tls: Option<TlsMaterial>,
     /// For clusters with authentication switched on.
@@ -45,7 +49,7 @@ pub struct TlsMaterial {
     /// One or more CA certificates.
     pub ca: Vec<u8>,
     /// The client certificate and key, for servers that ask for one.
-    pub identity: Option<(Vec<u8>, Zeroizing<Vec<u8>>)>,
+    pub identity: Option<(Vec<u8>, KeyFile)>,
 }
 
 impl fmt::Debug for TlsMaterial {
@@ -85,10 +89,11 @@ mod tests {
     #[test]
     fn secrets_do_not_show_in_debug_output() {
         let access = ClusterAccess {
+            hosts: Hosts::default(),
             endpoints: vec![],
             tls: Some(TlsMaterial {
                 ca: b"ca".to_vec(),
-                identity: Some((b"cert".to_vec(), Zeroizing::new(b"hush".to_vec()))),
+                identity: Some((b"cert".to_vec(), b"hush".to_vec().into())),
             }),
             credentials: Some(Credentials {
                 user: "root".into(),

@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use etcdha_host::Hosts;
 use etcdha_host::dial::{Stream, dial, dial_tls};
 use etcdha_model::{ClientUrl, EtcdUrl, Host, Scheme};
 use hyper_util::rt::TokioIo;
@@ -51,8 +52,9 @@ pub(super) async fn connect(
         .connect_timeout(access.timeout)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES);
-    let (host, port) = (url.host.clone(), url.port);
-    let connector = tower::service_fn(move |_: Uri| open(host.clone(), port, tls.clone()));
+    let (hosts, host, port) = (access.hosts.clone(), url.host.clone(), url.port);
+    let connector =
+        tower::service_fn(move |_: Uri| open(hosts.clone(), host.clone(), port, tls.clone()));
     match tokio::time::timeout(access.timeout, builder.connect_with_connector(connector)).await {
         Ok(connected) => connected.map_err(|error| fail(innermost(&error))),
         Err(_) => Err(fail(format!("no answer within {:?}", access.timeout))),
@@ -72,13 +74,14 @@ fn library_endpoint(url: &EtcdUrl) -> Result<Endpoint, String> {
 }
 
 async fn open(
+    hosts: Hosts,
     host: Host,
     port: u16,
     tls: Option<Arc<ClientConfig>>,
 ) -> io::Result<TokioIo<Stream>> {
     let stream = match tls {
-        Some(config) => dial_tls(&host, port, config).await,
-        None => dial(&host, port).await,
+        Some(config) => dial_tls(&hosts, &host, port, config).await,
+        None => dial(&hosts, &host, port).await,
     };
     stream.map(TokioIo::new)
 }

@@ -186,7 +186,7 @@ fn roots(named: Option<PathBuf>) -> Result<Vec<u8>, AccessError> {
     let paths = from_environment.into_iter().chain(ROOTS.map(str::to_owned));
     let mut searched = Vec::new();
     for candidate in paths {
-        if let Some(bytes) = files::read_optional(candidate.as_ref())? {
+        if let Some(bytes) = files::read_optional(&candidate)? {
             return Ok(bytes);
         }
         searched.push(candidate);

@@ -16,7 +16,8 @@ use tokio::time::timeout;
 use zeroize::Zeroizing;
 
 use super::connection::{Connection, root_cause};
-use crate::client_key::ClientIdentity;
+use crate::Hosts;
+use crate::client_key::{ClientIdentity, KeyFile};
 use crate::dial::{Stream, dial, dial_tls};
 
 /// Size limit for a response body. Health responses have a few hundred bytes, small Kubernetes
@@ -28,7 +29,7 @@ pub struct HttpTls<'a> {
     /// CA certificates.
     pub ca: &'a [u8],
     /// Client certificate and key.
-    pub identity: Option<(&'a [u8], &'a Zeroizing<Vec<u8>>)>,
+    pub identity: Option<(&'a [u8], &'a KeyFile)>,
 }
 
 /// An HTTP request. Its `Debug` shows neither token nor body.
@@ -92,12 +93,13 @@ pub struct HttpError {
 /// # Errors
 /// As [`send`].
 pub async fn get(
+    hosts: &Hosts,
     url: &EtcdUrl,
     path: &str,
     tls: Option<&HttpTls<'_>>,
     timeout: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    send(url, &HttpRequest::get(path), tls, timeout).await
+    send(hosts, url, &HttpRequest::get(path), tls, timeout).await
 }
 
 /// Sends a request and reads the response, with a timeout.
@@ -105,12 +107,13 @@ pub async fn get(
 /// # Errors
 /// No complete response within the size limit arrived. No status code counts as an error.
 pub async fn send(
+    hosts: &Hosts,
     url: &EtcdUrl,
     request: &HttpRequest<'_>,
     tls: Option<&HttpTls<'_>>,
     time_limit: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    let sending = timeout(time_limit, connect_and_send(url, request, tls));
+    let sending = timeout(time_limit, connect_and_send(hosts, url, request, tls));
     let response = match sending.await {
         Ok(response) => response,
         Err(_) => Err(format!("no answer within {time_limit:?}")),
@@ -124,18 +127,19 @@ pub async fn send(
 }
 
 async fn connect_and_send(
+    hosts: &Hosts,
     url: &EtcdUrl,
     request: &HttpRequest<'_>,
     tls: Option<&HttpTls<'_>>,
 ) -> Result<HttpResponse, String> {
     match (url.scheme, tls) {
         (Scheme::Http, _) => {
-            let stream = dial(&url.host, url.port).await;
+            let stream = dial(hosts, &url.host, url.port).await;
             exchange(stream.map_err(|error| error.to_string())?, url, request).await
         }
         (Scheme::Https, None) => Err("no CA to verify it with".to_owned()),
         (Scheme::Https, Some(tls)) => {
-            let stream = dial_tls(&url.host, url.port, Arc::new(config(tls)?)).await;
+            let stream = dial_tls(hosts, &url.host, url.port, Arc::new(config(tls)?)).await;
             exchange(stream.map_err(|error| error.to_string())?, url, request).await
         }
     }
@@ -234,7 +238,14 @@ mod tests {
     async fn an_oversized_response_is_rejected() {
         let response = format!("HTTP/1.1 200 OK\r\n\r\n{}", "x".repeat(MAX_BODY + 1));
         let url = serve(response.leak()).await;
-        let error = get(&url, "/version", None, Duration::from_secs(20)).await;
+        let error = get(
+            &Hosts::default(),
+            &url,
+            "/version",
+            None,
+            Duration::from_secs(20),
+        )
+        .await;
         let reason = error.unwrap_err().reason;
         assert!(reason.contains("length limit exceeded"), "{reason}");
     }
@@ -246,9 +257,15 @@ mod tests {
              Content-Length: 2\r\n\r\nno",
         )
         .await;
-        let response = get(&url, "/readyz", None, Duration::from_secs(5))
-            .await
-            .unwrap();
+        let response = get(
+            &Hosts::default(),
+            &url,
+            "/readyz",
+            None,
+            Duration::from_secs(5),
+        )
+        .await
+        .unwrap();
         let expected = HttpResponse {
             status: 503,
             date: Some(1_795_247_700),
@@ -260,7 +277,7 @@ mod tests {
     #[tokio::test]
     async fn a_server_that_does_not_speak_http_is_an_error() {
         let url = serve("SSH-2.0-OpenSSH\r\n\r\n").await;
-        let error = get(&url, "/", None, Duration::from_secs(5))
+        let error = get(&Hosts::default(), &url, "/", None, Duration::from_secs(5))
             .await
             .unwrap_err();
         assert!(
@@ -271,7 +288,7 @@ mod tests {
 
     /// Serves TLS on `ip`, one request per connection, to clients that its CA signed. Returns the
     /// URL, the CA certificate, and a client certificate and key.
-    async fn serve_tls(ip: &str) -> (EtcdUrl, String, (String, Zeroizing<Vec<u8>>)) {
+    async fn serve_tls(ip: &str) -> (EtcdUrl, String, (String, KeyFile)) {
         let ca_key = KeyPair::generate().unwrap();
         let mut ca_params = CertificateParams::new(vec![]).unwrap();
         ca_params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -317,7 +334,7 @@ mod tests {
                 stream.write_all(response.as_bytes()).await.unwrap();
             }
         });
-        let client_key = Zeroizing::new(client_key.serialize_pem().into_bytes());
+        let client_key = KeyFile::from(client_key.serialize_pem().into_bytes());
         (url.parse().unwrap(), ca.pem(), (client.pem(), client_key))
     }
 
@@ -330,7 +347,9 @@ mod tests {
                 ca: ca.as_bytes(),
                 identity: Some((client.as_bytes(), &key)),
             };
-            let response = get(&url, "/version", Some(&tls), timeout).await.unwrap();
+            let response = get(&Hosts::default(), &url, "/version", Some(&tls), timeout)
+                .await
+                .unwrap();
             let host = url.to_string().replace("https://", "host: ");
             assert_eq!((response.status, response.body), (200, host));
 
@@ -338,7 +357,14 @@ mod tests {
                 identity: None,
                 ..tls
             };
-            let error = get(&url, "/version", Some(&anonymous), timeout).await;
+            let error = get(
+                &Hosts::default(),
+                &url,
+                "/version",
+                Some(&anonymous),
+                timeout,
+            )
+            .await;
             let reason = error.unwrap_err().reason;
             assert!(reason.contains("CertificateRequired"), "{reason}");
 
@@ -347,7 +373,14 @@ mod tests {
                 ca: other_ca.as_bytes(),
                 identity: Some((client.as_bytes(), &key)),
             };
-            let error = get(&url, "/version", Some(&other_ca), timeout).await;
+            let error = get(
+                &Hosts::default(),
+                &url,
+                "/version",
+                Some(&other_ca),
+                timeout,
+            )
+            .await;
             let reason = error.unwrap_err().reason;
             assert!(reason.contains("invalid peer certificate"), "{reason}");
         }

@@ -146,11 +146,11 @@ mod tests {
         let handler = |path: &str| (path == "/metrics").then(|| "up 1\n".to_owned().into());
         tokio::spawn(serve(listener, Arc::new(handler)));
         let timeout = Duration::from_secs(5);
-        let found = http::request::get(&url, "/metrics", None, timeout)
+        let found = http::request::get(&crate::Hosts::default(), &url, "/metrics", None, timeout)
             .await
             .unwrap();
         assert_eq!((found.status, found.body.as_str()), (200, "up 1\n"));
-        let none = http::request::get(&url, "/secrets", None, timeout)
+        let none = http::request::get(&crate::Hosts::default(), &url, "/secrets", None, timeout)
             .await
             .unwrap();
         assert_eq!(none.status, 404);

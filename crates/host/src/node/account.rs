@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::local::LocalNode;
+use super::Node;
 use crate::files::FileError;
 
 /// A host's user database.
@@ -21,7 +21,7 @@ pub struct Account {
     pub gid: u32,
 }
 
-impl LocalNode {
+impl Node {
     /// Looks up an account by name or UID; `None` if the host has no such account.
     ///
     /// # Errors
@@ -32,7 +32,7 @@ impl LocalNode {
     }
 }
 
-impl LocalNode {
+impl Node {
     /// Looks up a group's ID by name or GID; `None` if the host has no such group.
     ///
     /// # Errors

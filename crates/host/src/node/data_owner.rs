@@ -5,7 +5,7 @@ use std::path::Path;
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::datadir::schema::{BucketName, MemberJson};
 
-use super::{HostFile, LocalNode};
+use super::{HostFile, Node};
 
 /// A member as recorded in its own database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -18,12 +18,12 @@ pub struct DataOwner {
     pub client_urls: Vec<String>,
 }
 
-impl LocalNode {
+impl Node {
     /// Returns the member whose data is in `data_dir`. `None` if there is no data or it can't be
     /// read: a running etcd may write to it concurrently.
     pub fn data_owner(&self, data_dir: &Path) -> Option<DataOwner> {
         let (member_id, _) = self.log_identity(&data_dir.join("member/wal")).ok()??;
-        let path = self.local(&data_dir.join("member/snap/db"));
+        let path = self.path(data_dir.join("member/snap/db"));
         let image = Image::open(HostFile::open(&path).ok()?).ok()?;
         let buckets = image.buckets().ok()?;
         let members = buckets

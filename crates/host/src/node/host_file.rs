@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
-use std::path::{Path, PathBuf};
+
 use std::sync::{Arc, Mutex, PoisonError};
 
 use etcdha_formats::datadir::bolt::ReadAt;
 
 use crate::files::{self, FileError};
-use crate::{remote, stat};
+use crate::{HostPath, stat};
 
 /// Bytes fetched per request.
 const BLOCK_BYTES: u64 = 64 << 10;
@@ -24,8 +24,8 @@ pub enum HostFile {
     Local(File),
     /// On a remote host.
     Remote {
-        /// Its path below the host's local root directory.
-        path: PathBuf,
+        /// The file.
+        path: HostPath,
         /// Its length when it was opened.
         size: u64,
         /// Cached blocks, by number.
@@ -38,8 +38,8 @@ impl HostFile {
     ///
     /// # Errors
     /// It does not exist, is not a regular file, or can't be read.
-    pub fn open(path: &Path) -> Result<Self, FileError> {
-        if remote::host_of(path).is_none() {
+    pub fn open(path: &HostPath) -> Result<Self, FileError> {
+        if path.remote().is_none() {
             return files::open_regular(path).map(Self::Local);
         }
         Ok(Self::Remote {

@@ -3,21 +3,21 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use super::links::local_path;
+use crate::Host;
 
 /// Path components that every node has, and that reveal where its root is.
 const ROOT_MARKER: [&str; 2] = ["etc", "kubernetes"];
 
 /// A path on a host, with that host's local root directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostPath {
+pub struct TypedPath {
     /// The host's root directory; `/` for this machine.
     pub root: PathBuf,
     /// The path on the host.
     pub path: PathBuf,
 }
 
-impl HostPath {
+impl TypedPath {
     /// Splits a typed path into a host's root and the path on that host, if the root can be
     /// inferred. `root` is a host's root that is already known.
     pub fn of(typed: &Path, root: Option<&Path>) -> Option<Self> {
@@ -31,14 +31,14 @@ impl HostPath {
 
     /// Returns the local path, with links followed as the host would.
     pub(crate) fn local(&self) -> PathBuf {
-        local_path(&self.root, &self.path)
+        Host::at(&self.root).path(&self.path).path().to_owned()
     }
 }
 
 /// Resolves a typed path within its host. Returns it unchanged if the kernel resolves it the same
-/// way, or if no host can be inferred. `root` is as for [`HostPath::of`].
+/// way, or if no host can be inferred. `root` is as for [`TypedPath::of`].
 pub fn resolve_user_path(typed: &Path, root: Option<&Path>) -> PathBuf {
-    let Some(place) = HostPath::of(typed, root) else {
+    let Some(place) = TypedPath::of(typed, root) else {
         return typed.to_owned();
     };
     let local = place.local();
@@ -51,10 +51,10 @@ pub fn resolve_user_path(typed: &Path, root: Option<&Path>) -> PathBuf {
 /// Returns a resolver for paths found below `directory`, which follows links from the root of that
 /// directory's host.
 pub fn link_resolver(directory: &Path, root: Option<&Path>) -> impl Fn(&Path) -> PathBuf + use<> {
-    let root = HostPath::of(directory, root).map(|place| place.root);
+    let root = TypedPath::of(directory, root).map(|place| place.root);
     move |path| match &root {
         Some(root) => {
-            HostPath::of(path, Some(root)).map_or_else(|| path.to_owned(), |it| it.local())
+            TypedPath::of(path, Some(root)).map_or_else(|| path.to_owned(), |it| it.local())
         }
         None => path.to_owned(),
     }
@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn the_host_is_inferred_from_the_path() {
         let of = |path: &str, root: Option<&str>| {
-            let place = HostPath::of(Path::new(path), root.map(Path::new))?;
+            let place = TypedPath::of(Path::new(path), root.map(Path::new))?;
             Some(format!("{} {}", place.root.display(), place.path.display()))
         };
         let told = |text: &str| Some(text.to_owned());
@@ -112,7 +112,7 @@ mod tests {
         assert_eq!(follow(&typed), there);
         assert_eq!(follow(&typed.join("ca.crt")), there.join("ca.crt"));
         assert_eq!(follow(Path::new("ca.crt")), Path::new("ca.crt"));
-        files::write_atomic(&there.join("ca.crt"), b"", 0o600).unwrap();
+        files::write_atomic(there.join("ca.crt"), b"", 0o600).unwrap();
         let plain = host.join("etc/kubernetes");
         assert_eq!(follow(&plain), plain);
     }

@@ -4,17 +4,18 @@ use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
 
 use super::failure::RemoteFileError;
 use super::heartbeat::{HEARTBEAT_INTERVAL, IDLE_TIMEOUT, IdleTimer};
+use super::keys::KeyStore;
 use super::request::Request;
 use super::tunnel;
 use super::wire::{
     AgentMessage, ClientMessage, Hello, PROTOCOL, Payload, decode, encode, receive, send,
 };
-use crate::{lock, machine};
+use crate::{lock, locked, machine, run};
 
 /// Name of the job that executes a [`Request`].
 pub(super) const FILES_JOB: &str = "files";
@@ -37,6 +38,8 @@ pub struct Job<'a> {
     pub is_cancelled: &'a AtomicBool,
     /// Further bytes as they arrive; closed when the job is cancelled.
     pub(super) more: Receiver<Vec<u8>>,
+    /// The private keys that the client knows by placeholders.
+    pub keys: &'a KeyStore,
     /// Reports progress.
     pub report_progress: &'a dyn Fn(Payload),
     /// Streams bytes to the client before the job ends.
@@ -61,10 +64,6 @@ impl JobHandle {
     }
 }
 
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Serves until `from` ends or the idle timeout passes. Then cancels the running jobs and waits
 /// until they have rolled back.
 ///
@@ -79,13 +78,8 @@ pub fn serve(
     let (to, running, is_over) = (Mutex::new(to), Running::default(), AtomicBool::new(false));
     // A failed send means that the client has gone.
     let reply = |message: &AgentMessage, bytes: &[u8]| send(&mut *locked(&to), message, bytes);
-    let hello = Hello {
-        protocol: PROTOCOL,
-        version: version.to_owned(),
-        uid: rustix::process::geteuid().as_raw(),
-        machine: machine::id(),
-    };
-    reply(&AgentMessage::Hello(hello), &[])?;
+    reply(&AgentMessage::Hello(hello(version)), &[])?;
+    let keys = KeyStore::default();
     thread::scope(|scope| {
         let heartbeat = scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) && reply(&AgentMessage::Heartbeat, &[]).is_ok() {
@@ -124,7 +118,7 @@ pub fn serve(
                         more: Some(more_sender),
                     };
                     locked(&running).insert(id, handle);
-                    let (reply, running) = (&reply, &running);
+                    let (reply, running, keys) = (&reply, &running, &keys);
                     scope.spawn(move || {
                         let result = run_job(
                             Job {
@@ -133,6 +127,7 @@ pub fn serve(
                                 bytes,
                                 is_cancelled: &is_cancelled,
                                 more,
+                                keys,
                                 report_progress: &|progress| {
                                     drop(reply(&AgentMessage::Progress { id, progress }, &[]));
                                 },
@@ -160,6 +155,15 @@ pub fn serve(
     })
 }
 
+fn hello(version: &str) -> Hello {
+    Hello {
+        protocol: PROTOCOL,
+        version: version.to_owned(),
+        uid: rustix::process::geteuid().as_raw(),
+        machine: machine::id(),
+    }
+}
+
 /// Reads frames on a thread; the channel closes at the end of input. A blocked read can't be
 /// interrupted, so the thread may end only with the process.
 fn listen(from: impl Read + Send + 'static) -> (Receiver<Frame>, IdleTimer) {
@@ -181,7 +185,8 @@ fn run_job(
     handler: &(dyn Fn(&Job<'_>) -> JobResult + Sync),
 ) -> Result<(Payload, Vec<u8>), Payload> {
     let result = match job.name {
-        FILES_JOB => return run_request(&job.request, std::mem::take(&mut job.bytes)),
+        FILES_JOB => return run_request(job.keys, &job.request, std::mem::take(&mut job.bytes)),
+        run::JOB => run::serve_job(&job),
         lock::JOB => lock::serve_job(&job),
         tunnel::JOB => tunnel::serve_job(job),
         _ => handler(&job),
@@ -189,9 +194,13 @@ fn run_job(
     result.map(|response| (response, Vec::new()))
 }
 
-fn run_request(request: &str, bytes: Vec<u8>) -> Result<(Payload, Vec<u8>), Payload> {
+fn run_request(
+    keys: &KeyStore,
+    request: &str,
+    bytes: Vec<u8>,
+) -> Result<(Payload, Vec<u8>), Payload> {
     let request: Request = decode(request).map_err(|error| encode(&error.to_string()))?;
     request
-        .run(bytes)
+        .run(keys, bytes)
         .map_err(|error| encode(&RemoteFileError::of(&error)))
 }

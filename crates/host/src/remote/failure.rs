@@ -1,11 +1,12 @@
 //! Transfers a remote file error, so that it reads like a local one.
 
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
+use super::RemoteHost;
 use crate::files::FileError;
 
 /// The error kinds that callers distinguish, for errors without an OS error code.
@@ -44,18 +45,22 @@ impl RemoteFileError {
         }
     }
 
-    /// Converts back to an error, with its path below `root`, the host's local root directory.
-    pub fn to_error(&self, root: &Path) -> FileError {
+    /// Converts back to an error about a file of `host`.
+    pub fn to_error(&self, host: &RemoteHost) -> FileError {
+        FileError {
+            action: intern(&self.action),
+            path: host.shown(&self.path),
+            source: self.source(),
+        }
+    }
+
+    pub(super) fn source(&self) -> io::Error {
         let kind = self.kind.as_deref();
         let kind = KINDS.iter().find(|(_, name)| Some(*name) == kind);
         let kind = kind.map_or(ErrorKind::Other, |(kind, _)| *kind);
-        FileError {
-            action: intern(&self.action),
-            path: root.join(self.path.strip_prefix("/").unwrap_or(&self.path)),
-            source: match self.code {
-                Some(code) => io::Error::from_raw_os_error(code),
-                None => io::Error::new(kind, self.text.clone()),
-            },
+        match self.code {
+            Some(code) => io::Error::from_raw_os_error(code),
+            None => io::Error::new(kind, self.text.clone()),
         }
     }
 }
@@ -95,8 +100,8 @@ mod tests {
             };
             let json = serde_json::to_string(&RemoteFileError::of(&there)).unwrap();
             let here: RemoteFileError = serde_json::from_str(&json).unwrap();
-            let here = here.to_error(Path::new("/mnt/m1"));
-            assert_eq!(here.to_string(), "write /mnt/m1/etc/x");
+            let here = here.to_error(&RemoteHost::not_connected("m1"));
+            assert_eq!(here.to_string(), "write m1:/etc/x");
             assert_eq!((here.source.kind(), here.source.to_string()), (kind, text));
         }
     }

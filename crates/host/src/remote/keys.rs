@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
 
 use etcdha_model::{RemoteKey, Sha256, hex, replace_private_keys};
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
@@ -18,8 +18,11 @@ use rustls::sign::{Signer, SigningKey};
 use rustls::{SignatureAlgorithm, SignatureScheme};
 use zeroize::Zeroizing;
 
+use super::RemoteHost;
 use super::request::Request;
-use crate::files::{FileError, read_optional};
+use crate::client_key::KeyFile;
+use crate::files::read_optional;
+use crate::locked;
 
 /// Label prefix of a key whose file is binary.
 const BINARY: &str = "DER";
@@ -39,21 +42,15 @@ const SCHEMES: [SignatureScheme; 10] = [
 ];
 
 /// Agent side: the keys for which placeholders were sent, as stored, by ID.
-static LOCAL_KEYS: Mutex<BTreeMap<String, Zeroizing<Vec<u8>>>> = Mutex::new(BTreeMap::new());
-
-/// Client side: the root directory of the host that has each known key, by ID.
-static KEY_HOSTS: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new());
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+#[derive(Default)]
+pub struct KeyStore(Mutex<BTreeMap<String, Zeroizing<Vec<u8>>>>);
 
 fn digest(bytes: &[u8]) -> String {
     hex(&Sha256::digest(bytes))
 }
 
 /// Replaces the private keys in a file's contents with placeholders.
-pub(super) fn without_keys(path: &Path, bytes: Vec<u8>) -> Vec<u8> {
+pub(super) fn without_keys(store: &KeyStore, path: &Path, bytes: Vec<u8>) -> Vec<u8> {
     // A parser that reads only its beginning would take a bundle for a key.
     if is_bundle(&bytes) {
         drop(Zeroizing::new(bytes));
@@ -61,14 +58,14 @@ pub(super) fn without_keys(path: &Path, bytes: Vec<u8>) -> Vec<u8> {
     }
     if let Ok(der) = PrivateKeyDer::try_from(bytes.as_slice()) {
         let label = format!("{BINARY} {}", label_of(&der));
-        let key = register(&label, &bytes, Some(path), Some(digest(&bytes)));
+        let key = register(store, &label, &bytes, Some(path), Some(digest(&bytes)));
         drop(Zeroizing::new(bytes));
         return key.to_block().into_bytes();
     }
     let length = bytes.trim_ascii().len();
     let replaced = replace_private_keys(&bytes, &mut |label, block| {
         let file = (block.len() == length).then(|| digest(&bytes));
-        let key = register(label, block, Some(path), file);
+        let key = register(store, label, block, Some(path), file);
         Ok::<_, std::convert::Infallible>(Some(key.to_block().into_bytes()))
     });
     let Ok(replaced) = replaced;
@@ -108,9 +105,15 @@ fn label_of(key: &PrivateKeyDer<'_>) -> &'static str {
 
 /// Registers a key of this host, as stored, and returns a placeholder with which a client can use
 /// it and write it to files here. `file` is the SHA-256 of its file, if that contains nothing else.
-pub fn register(label: &str, key: &[u8], path: Option<&Path>, file: Option<String>) -> RemoteKey {
+pub fn register(
+    store: &KeyStore,
+    label: &str,
+    key: &[u8],
+    path: Option<&Path>,
+    file: Option<String>,
+) -> RemoteKey {
     let id = digest(key);
-    locked(&LOCAL_KEYS).insert(id.clone(), Zeroizing::new(key.to_vec()));
+    locked(&store.0).insert(id.clone(), Zeroizing::new(key.to_vec()));
     let signing = signing_key(label, key);
     let signs = |scheme: &SignatureScheme| {
         let signing = signing.as_ref()?;
@@ -153,11 +156,11 @@ fn signing_key(label: &str, key: &[u8]) -> Option<Arc<dyn SigningKey>> {
 ///
 /// # Errors
 /// This host does not have one of the keys.
-pub(super) fn with_keys(bytes: &[u8]) -> io::Result<Zeroizing<Vec<u8>>> {
+pub(super) fn with_keys(store: &KeyStore, bytes: &[u8]) -> io::Result<Zeroizing<Vec<u8>>> {
     let replaced = replace_private_keys(bytes, &mut |label, block| {
         let ours = (label == RemoteKey::LABEL).then(|| RemoteKey::all_in(block).pop());
         ours.flatten()
-            .map(|key| key_bytes(&key).map(|key| key.to_vec()))
+            .map(|key| key_bytes(store, &key).map(|key| key.to_vec()))
             .transpose()
     });
     replaced.map(|bytes| Zeroizing::new(bytes.into_owned()))
@@ -167,15 +170,15 @@ pub(super) fn with_keys(bytes: &[u8]) -> io::Result<Zeroizing<Vec<u8>>> {
 ///
 /// # Errors
 /// The key is not on this host, or not any more.
-pub fn key_bytes(key: &RemoteKey) -> io::Result<Zeroizing<Vec<u8>>> {
-    let held = || locked(&LOCAL_KEYS).get(&key.id).cloned();
+pub fn key_bytes(store: &KeyStore, key: &RemoteKey) -> io::Result<Zeroizing<Vec<u8>>> {
+    let held = || locked(&store.0).get(&key.id).cloned();
     if let Some(found) = held() {
         return Ok(found);
     }
     // The placeholder came from another agent process.
     if let Some(path) = &key.path {
         let found = read_optional(path).map_err(|error| error.source)?;
-        drop(without_keys(path, found.unwrap_or_default()));
+        drop(without_keys(store, path, found.unwrap_or_default()));
     }
     held().ok_or_else(|| {
         io::Error::other(
@@ -184,46 +187,33 @@ pub fn key_bytes(key: &RemoteKey) -> io::Result<Zeroizing<Vec<u8>>> {
     })
 }
 
-pub(super) fn sign(key: &RemoteKey, scheme: u16, message: &[u8]) -> io::Result<Vec<u8>> {
-    let signing = signing_key(&key.label, &key_bytes(key)?);
+pub(super) fn sign(
+    store: &KeyStore,
+    key: &RemoteKey,
+    scheme: u16,
+    message: &[u8],
+) -> io::Result<Vec<u8>> {
+    let signing = signing_key(&key.label, &key_bytes(store, key)?);
     let signer = signing.and_then(|signing| signing.choose_scheme(&[scheme.into()]));
     let signer = signer.ok_or_else(|| io::Error::other("the key does not support this scheme"))?;
     signer.sign(message).map_err(io::Error::other)
-}
-
-/// Records which host has the keys whose placeholders are in these contents.
-pub(super) fn record_hosts(root: &Path, contents: &[u8]) {
-    for key in RemoteKey::all_in(contents) {
-        record_host(root, &key);
-    }
-}
-
-/// Records which host has a key.
-pub fn record_host(root: &Path, key: &RemoteKey) {
-    locked(&KEY_HOSTS).insert(key.id.clone(), root.to_owned());
-}
-
-/// Returns the root directory of the host that has a key.
-///
-/// # Errors
-/// No agent has reported the key in this run.
-pub fn root_of(key: &RemoteKey) -> io::Result<PathBuf> {
-    let known = locked(&KEY_HOSTS).get(&key.id).cloned();
-    known.ok_or_else(|| io::Error::other("the host of this private key is unknown"))
 }
 
 /// Signs a message on the host that has the key.
 ///
 /// # Errors
 /// The host can't be reached, or no longer has the key.
-pub fn sign_remote(key: &RemoteKey, scheme: u16, message: &[u8]) -> io::Result<Vec<u8>> {
-    let root = root_of(key)?;
-    let (host, _) = super::host_of(&root).ok_or(io::ErrorKind::NotConnected)?;
+pub fn sign_remote(
+    host: &RemoteHost,
+    key: &RemoteKey,
+    scheme: u16,
+    message: &[u8],
+) -> io::Result<Vec<u8>> {
     let request = Request::Sign(Box::new(key.clone()), scheme);
-    let signed = host.request::<()>(&request, message);
-    signed
-        .map(|(_, signature)| signature)
-        .map_err(|error: FileError| error.source)
+    match host.request::<()>(&request, message) {
+        Ok((_, signature)) => Ok(signature),
+        Err(error) => Err(error.source),
+    }
 }
 
 /// Fails if contents that are to be written on this machine hold a placeholder for another host's
@@ -240,12 +230,15 @@ pub(crate) fn reject_placeholders(contents: &[u8]) -> io::Result<()> {
 
 /// A key on a remote host, for TLS connections from this machine.
 #[derive(Clone, Debug)]
-pub struct RemoteSigningKey(RemoteKey);
+pub(crate) struct RemoteSigningKey(RemoteKey, Arc<RemoteHost>);
 
 impl RemoteSigningKey {
     /// Returns the remote key whose placeholder is in a PEM file; `None` if there is none.
-    pub(crate) fn of(pem: &[u8]) -> Option<Self> {
-        RemoteKey::all_in(pem).pop().map(Self)
+    pub(crate) fn of(file: &KeyFile) -> Option<Self> {
+        Some(Self(
+            RemoteKey::all_in(&file.pem).pop()?,
+            file.holder.clone()?,
+        ))
     }
 }
 
@@ -253,7 +246,7 @@ impl SigningKey for RemoteSigningKey {
     fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
         let mut schemes = self.0.schemes.iter().copied().map(SignatureScheme::from);
         let scheme = schemes.find(|scheme| offered.contains(scheme))?;
-        Some(Box::new(RemoteSigner(self.0.clone(), scheme)))
+        Some(Box::new(RemoteSigner(self.clone(), scheme)))
     }
 
     fn algorithm(&self) -> SignatureAlgorithm {
@@ -274,11 +267,12 @@ impl SigningKey for RemoteSigningKey {
 }
 
 #[derive(Debug)]
-struct RemoteSigner(RemoteKey, SignatureScheme);
+struct RemoteSigner(RemoteSigningKey, SignatureScheme);
 
 impl Signer for RemoteSigner {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rustls::Error> {
-        sign_remote(&self.0, self.1.into(), message)
+        let Self(RemoteSigningKey(key, host), scheme) = self;
+        sign_remote(host, key, (*scheme).into(), message)
             .map_err(|error| rustls::Error::General(format!("its host failed to sign: {error}")))
     }
 
@@ -295,11 +289,15 @@ mod tests {
     fn a_pkcs12_bundle_is_replaced_with_an_empty_one() {
         let mut bundle = vec![0x30, 0x82, 0x01, 0x00, 2, 1, 3, 0x30, 0x81, 0xf0];
         bundle.resize(260, b'k');
-        let sent = without_keys(Path::new("/etc/etcd/all.p12"), bundle);
+        let sent = without_keys(&KeyStore::default(), Path::new("/etc/etcd/all.p12"), bundle);
         assert_eq!(sent, EMPTY_BUNDLE);
         let certificate = [0x30, 0x82, 0x01, 0x00, 0x30, 0x81, 2, 1, 3, 0x30].to_vec();
         assert_eq!(
-            without_keys(Path::new("/x.der"), certificate.clone()),
+            without_keys(
+                &KeyStore::default(),
+                Path::new("/x.der"),
+                certificate.clone()
+            ),
             certificate
         );
     }

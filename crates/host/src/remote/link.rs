@@ -6,10 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::heartbeat::{HEARTBEAT_INTERVAL, IdleTimer};
 use super::wire::{AgentMessage, ClientMessage, Hello, Payload, receive, send};
+use crate::interrupt;
+
+/// How long an interrupted call waits for its job to end.
+const CANCEL_GRACE: Duration = Duration::from_millis(500);
 
 /// The jobs that await a response, by ID; or, once the connection has ended, the reason.
 type PendingJobs = Arc<Mutex<Result<HashMap<u64, Sender<Event>>, String>>>;
@@ -128,10 +132,16 @@ impl Link {
         keep_going: &mut dyn FnMut(Option<Payload>) -> bool,
     ) -> Result<(Payload, Vec<u8>), RpcError> {
         let (id, events) = self.begin_job(job, request, bytes)?;
-        let mut is_wanted = true;
+        let (mut is_wanted, mut interrupted) = (true, None);
         loop {
-            let event = match events.next() {
+            if interrupt::is_requested()
+                && interrupted.get_or_insert_with(Instant::now).elapsed() > CANCEL_GRACE
+            {
+                return Err(RpcError::Lost(interrupt::REASON.to_owned()));
+            }
+            let event = match events.events.recv_timeout(interrupt::INTERVAL) {
                 Ok(event) => event,
+                Err(RecvTimeoutError::Timeout) if !self.idle_timer.is_expired() => Event::Heartbeat,
                 Err(RecvTimeoutError::Disconnected) => return Err(self.lost()),
                 Err(RecvTimeoutError::Timeout) => {
                     let why = format!("no sign of life for {} s", self.idle_timeout.as_secs());
@@ -144,7 +154,7 @@ impl Link {
                 Event::Progress(it) => keep_going(Some(it)),
                 Event::Heartbeat | Event::Bytes(_) => keep_going(None),
             };
-            if is_wanted && !keep_going {
+            if is_wanted && (!keep_going || interrupted.is_some()) {
                 is_wanted = false;
                 self.send_message(&ClientMessage::Cancel { id }, &[])?;
             }
@@ -180,6 +190,7 @@ impl Link {
         request: Payload,
         bytes: &[u8],
     ) -> Result<(u64, JobEvents), RpcError> {
+        interrupt::check().map_err(|error| RpcError::Lost(error.to_string()))?;
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let events = self.subscribe(id).map_err(RpcError::Lost)?;
         let job = job.to_owned();

@@ -1,9 +1,5 @@
-//! Remote hosts. Their files have local paths below a root directory for each host, and an
-//! operation on such a path is carried out by etcdha on that host, the agent. This is transparent
-//! to callers of [`super::files`].
-//!
-//! Invariant: nothing ever exists below such a root directory on this machine. Once a connection
-//! has ended, every operation on a path below it fails.
+//! Hosts that are reached by ssh. Each operation on such a host is a request to etcdha there, the
+//! agent, which calls the same function of this crate.
 
 mod agent;
 mod failure;
@@ -21,12 +17,12 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
 pub use agent::{Job, JobResult, serve};
-use etcdha_model::Host;
+
 pub use failure::RemoteFileError;
 pub use heartbeat::IDLE_TIMEOUT;
 pub(crate) use link::JobGuard;
@@ -36,16 +32,35 @@ use serde::de::DeserializeOwned;
 pub use wire::{PROTOCOL, Payload, decode, encode};
 
 use super::files::FileError;
+use super::{interrupt, locked};
 
 /// Reconnects, if that is possible without a prompt.
 pub type Reconnect = Box<dyn Fn() -> Result<Link, String> + Send + Sync>;
 
-/// A host that is reached through its agent.
+/// A host to log in to.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Target {
+    /// The name that is shown in front of its paths.
+    pub name: String,
+    /// What `ssh` is given.
+    pub destination: String,
+    /// The names and addresses of the servers on it.
+    pub servers: Vec<etcdha_model::Host>,
+}
+
+/// Why the login to a host failed.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LoginError {
+    /// What happened.
+    pub what: String,
+    /// What to do about it.
+    pub fix: String,
+}
+
+/// A host that is reached through its agent. Two are equal if they have the same destination.
 pub struct RemoteHost {
-    /// The local path that stands for its root directory.
-    root: PathBuf,
-    /// Its host names and addresses.
-    names: Vec<Host>,
+    target: Target,
+    login_error: Option<LoginError>,
     connection: Mutex<Connection>,
     /// True while there is no connection. Readable without the mutex, which is held while
     /// reconnecting.
@@ -87,141 +102,68 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 /// Time after a failed reconnect before the next attempt.
 const RECONNECT_BACKOFF: Duration = Duration::from_secs(10);
 
-static HOSTS: RwLock<Vec<Arc<RemoteHost>>> = RwLock::new(Vec::new());
-
-/// Fast path: skips the lock when there are no remote hosts.
-static HAS_HOSTS: AtomicBool = AtomicBool::new(false);
-
-/// Servers that are dialled directly, even if others are dialled through agents.
-static DIRECT: RwLock<Vec<Host>> = RwLock::new(Vec::new());
-
-/// Registers a remote host: `root` stands for its root directory, and servers at `names` are
-/// dialled through it.
-pub fn register(
-    root: PathBuf,
-    names: Vec<Host>,
-    link: Result<Link, String>,
-    reconnect: Option<Reconnect>,
-) {
-    let mut hosts = HOSTS.write().unwrap_or_else(PoisonError::into_inner);
-    hosts.retain(|host| host.root != root);
-    hosts.push(Arc::new(RemoteHost::new(root, names, link, reconnect)));
-    HAS_HOSTS.store(true, Ordering::Relaxed);
-}
-
-/// Closes all connections. The roots stay registered, so that local files are never mistaken for a
-/// host's.
-pub fn disconnect_all() {
-    let mut hosts = HOSTS.write().unwrap_or_else(PoisonError::into_inner);
-    for host in &mut *hosts {
-        let over = Err("the run has ended".to_owned());
-        *host = Arc::new(RemoteHost::new(host.root.clone(), Vec::new(), over, None));
+impl std::fmt::Debug for RemoteHost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name())
     }
 }
 
-/// Dials servers at these names directly from now on.
-pub fn dial_directly(names: impl IntoIterator<Item = Host>) {
-    let mut direct = DIRECT.write().unwrap_or_else(PoisonError::into_inner);
-    direct.extend(names);
-}
-
-/// Returns the hosts through which a server can be dialled, best first: its own host, and another
-/// one in case it has none or that host is unreachable. Empty if it is dialled directly.
-pub(crate) fn proxies_for(server: &Host) -> Vec<Arc<RemoteHost>> {
-    let is_direct = || {
-        DIRECT
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .contains(server)
-    };
-    if !HAS_HOSTS.load(Ordering::Relaxed) || server.is_loopback() || is_direct() {
-        return Vec::new();
+impl PartialEq for RemoteHost {
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
     }
-    let hosts = HOSTS.read().unwrap_or_else(PoisonError::into_inner);
-    let mut proxies = hosts.clone();
-    proxies.sort_by_cached_key(|host| {
-        let is_disconnected = host.is_disconnected.load(Ordering::Relaxed);
-        (is_disconnected, !host.names.contains(server))
-    });
-    proxies.truncate(2);
-    proxies
 }
 
-/// Returns the remote host of a path, and the path on that host; `None` for a local path.
-pub fn host_of(path: &Path) -> Option<(Arc<RemoteHost>, PathBuf)> {
-    if !HAS_HOSTS.load(Ordering::Relaxed) {
-        return None;
+impl Eq for RemoteHost {}
+
+impl PartialOrd for RemoteHost {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
     }
-    let hosts = HOSTS.read().unwrap_or_else(PoisonError::into_inner);
-    let (host, host_path) = hosts
-        .iter()
-        .find_map(|host| Some((host, path.strip_prefix(&host.root).ok()?)))?;
-    Some((Arc::clone(host), Path::new("/").join(host_path)))
 }
 
-/// Sends a request, built from the path on the host, to the host of `path`; `None` for a local
-/// path.
-pub(super) fn call<T: DeserializeOwned>(
-    path: &Path,
-    request: impl FnOnce(PathBuf) -> Request,
-) -> Option<Result<T, FileError>> {
-    let (host, host_path) = host_of(path)?;
-    Some(
-        host.request(&request(host_path), &[])
-            .map(|(response, _)| response),
-    )
-}
-
-/// As [`call`], for two paths. Fails unless both are on the same host.
-pub(super) fn call_with_paths<T: DeserializeOwned>(
-    one: &Path,
-    other: &Path,
-    request: impl FnOnce(PathBuf, PathBuf) -> Request,
-) -> Option<Result<T, FileError>> {
-    let (first, second) = (host_of(one), host_of(other));
-    let is_same = match (&first, &second) {
-        (None, None) => return None,
-        (Some((host, _)), Some((known, _))) => host.root == known.root,
-        _ => false,
-    };
-    match (first, second) {
-        (Some((host, one)), Some((_, other))) if is_same => Some(
-            host.request(&request(one, other), &[])
-                .map(|(response, _)| response),
-        ),
-        _ => Some(Err(FileError {
-            action: "rename",
-            path: one.to_owned(),
-            source: io::ErrorKind::CrossesDevices.into(),
-        })),
+impl Ord for RemoteHost {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        self.target.destination.cmp(&other.target.destination)
     }
 }
 
 impl RemoteHost {
-    fn new(
-        root: PathBuf,
-        names: Vec<Host>,
-        link: Result<Link, String>,
+    /// A host with the result of its login. Without a link, every operation on it fails.
+    pub fn new(
+        target: Target,
+        link: Result<Link, LoginError>,
         reconnect: Option<Reconnect>,
-    ) -> Self {
-        let is_disconnected = AtomicBool::new(link.is_err());
-        let connection = Mutex::new(Connection {
-            link: link.map(Arc::new),
-            held: BTreeMap::new(),
-            last_failure: None,
-        });
-        Self {
-            root,
-            names,
-            connection,
-            is_disconnected,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            target,
+            login_error: link.as_ref().err().cloned(),
+            is_disconnected: AtomicBool::new(link.is_err()),
+            connection: Mutex::new(Connection {
+                link: link.map(Arc::new).map_err(|error| error.what),
+                held: BTreeMap::new(),
+                last_failure: None,
+            }),
             reconnect,
-        }
+        })
+    }
+
+    /// A host that this command does not log in to.
+    pub(crate) fn not_connected(name: &str) -> Arc<Self> {
+        let target = Target {
+            name: name.to_owned(),
+            destination: name.to_owned(),
+            servers: Vec::new(),
+        };
+        let error = LoginError {
+            what: "this command has no ssh connection to it".to_owned(),
+            fix: format!("name {name} in the cluster file, with ssh:"),
+        };
+        Self::new(target, Err(error), None)
     }
 
     fn connection(&self) -> MutexGuard<'_, Connection> {
-        let connection = self.connection.lock();
-        connection.unwrap_or_else(PoisonError::into_inner)
+        locked(&self.connection)
     }
 
     /// Sends a request to the host's agent.
@@ -242,17 +184,23 @@ impl RemoteHost {
             Err(RpcError::Lost(_)) if request.is_idempotent() => send(),
             result => result,
         };
+        self.response(result)
+    }
+
+    /// Decodes the result of a job whose error is a [`RemoteFileError`].
+    pub(crate) fn response<T: DeserializeOwned>(
+        &self,
+        result: Result<(Payload, Vec<u8>), RpcError>,
+    ) -> Result<(T, Vec<u8>), FileError> {
         let (response, bytes) = result.map_err(|error| match error {
             RpcError::Failed(error) => match decode::<RemoteFileError>(&error) {
-                Ok(failure) => failure.to_error(&self.root),
+                Ok(failure) => failure.to_error(self),
                 Err(error) => self.lost(&error.to_string()),
             },
             RpcError::Lost(why) => self.lost(&why),
         })?;
         let response = decode(&response).map_err(|error| self.lost(&error.to_string()))?;
-        if request.returns_contents() {
-            keys::record_hosts(&self.root, &bytes);
-        }
+
         Ok((response, bytes))
     }
 
@@ -306,6 +254,7 @@ impl RemoteHost {
         let mut connection = self.connection();
         if let (Ok(ended), Some(reconnect)) = (&connection.link, &self.reconnect)
             && ended.has_ended()
+            && !interrupt::is_requested()
         {
             // A rollback of many files must not wait for a reconnect for each one.
             if let Some((when, why)) = &connection.last_failure
@@ -358,21 +307,45 @@ impl RemoteHost {
             .map_or(Duration::ZERO, |link| link.release_timeout())
     }
 
-    /// Its name for ssh.
-    pub fn name(&self) -> impl std::fmt::Display {
-        self.root.file_name().unwrap_or_default().display()
+    /// The name that is shown in front of its paths.
+    pub fn name(&self) -> &str {
+        &self.target.name
     }
 
-    /// The local path that stands for its root directory.
-    pub fn root(&self) -> &Path {
-        &self.root
+    /// How it is reached.
+    pub fn target(&self) -> &Target {
+        &self.target
+    }
+
+    /// Why the first login failed, if it did.
+    pub fn login_error(&self) -> Option<&LoginError> {
+        self.login_error.as_ref()
+    }
+
+    pub(crate) fn is_disconnected(&self) -> bool {
+        self.is_disconnected.load(Ordering::Relaxed)
+    }
+
+    /// Ends the connection, unless another thread is busy with a login.
+    pub(crate) fn disconnect(&self) {
+        if let Ok(mut connection) = self.connection.try_lock() {
+            connection.link = Err("the run has ended".to_owned());
+        }
+    }
+
+    /// Writes a path of this host as `m1:/etc/hosts`.
+    pub(crate) fn shown(&self, path: &Path) -> PathBuf {
+        let mut shown = std::ffi::OsString::from(self.name());
+        shown.push(":");
+        shown.push(path);
+        shown.into()
     }
 
     /// Returns the error for an operation that failed because the connection has ended.
     pub fn lost(&self, why: &str) -> FileError {
         FileError {
             action: "reach",
-            path: self.root.clone(),
+            path: self.shown(Path::new("/")),
             source: io::Error::new(io::ErrorKind::NotConnected, why.to_owned()),
         }
     }

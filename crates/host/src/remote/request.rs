@@ -8,15 +8,13 @@ use etcdha_model::RemoteKey;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::keys;
+use super::keys::{self, KeyStore};
 use super::wire::{Payload, encode};
 use crate::access::Reader;
 use crate::files::{self, FileError, failed};
 use crate::pairs::{self, Pair, SecretBytes};
 use crate::walk::{self, WalkedFile};
-use crate::{
-    kernel, links, probe, processes, program, records, space, staged_dir, stat, systemd, unit_state,
-};
+use crate::{Host, kernel, probe, processes, program, records, space, staged_dir, stat};
 
 /// A request to an agent. Paths are absolute paths on its host.
 #[derive(Debug, Serialize, Deserialize)]
@@ -37,10 +35,9 @@ pub(crate) enum Request {
     List(PathBuf),
     /// [`files::require_dir`].
     RequireDir(PathBuf),
-    /// [`links::follow`].
+    /// [`Host::follow`].
     Follow(PathBuf),
-    /// [`files::has_only_leftovers`].
-    HasOnlyLeftovers(PathBuf),
+
     /// [`files::is_locked`].
     IsLocked(PathBuf),
     /// [`files::replaceable_by_others`].
@@ -55,14 +52,11 @@ pub(crate) enum Request {
     Processes(String),
     /// [`processes::stop`].
     Stop(processes::Process, processes::Stop),
-    /// [`systemd::journal`].
-    Journal(String, SystemTime),
+
     /// [`records::digests`].
     Records(PathBuf),
-    /// [`systemd::systemctl`].
-    Systemctl(Vec<String>),
-    /// [`kernel::change`].
-    Kernel(kernel::KernelChange),
+    /// [`kernel::set`].
+    Sysctl(String, String),
     /// [`probe::clock`].
     Clock,
     /// [`probe::run`].
@@ -75,10 +69,7 @@ pub(crate) enum Request {
     Version(PathBuf),
     /// [`program::copy`].
     CopyProgram(PathBuf, PathBuf),
-    /// [`unit_state::of`].
-    UnitState(String),
-    /// [`unit_state::recent_log`].
-    RecentLog(String, u64),
+
     /// [`files::write_new`].
     WriteNew(PathBuf, u32),
     /// [`files::ensure_dir`].
@@ -109,6 +100,8 @@ pub(crate) enum Request {
     CommitPairs(Vec<PairHeader>, u32),
     /// [`pairs::recover`].
     RecoverPair(PathBuf, PathBuf),
+    /// [`pairs::is_interrupted`].
+    IsPairInterrupted(PathBuf, PathBuf),
     /// Signs with a key of this host.
     Sign(Box<RemoteKey>, u16),
 }
@@ -145,11 +138,9 @@ impl Request {
                 let paths = pairs.iter().map(|pair| pair.cert_path.to_string_lossy());
                 return Some(format!("install {}", Vec::from_iter(paths).join(", ")));
             }
-            Self::Systemctl(args) => return Some(format!("systemctl {}", args.join(" "))),
+            Self::Sysctl(setting, value) => return Some(format!("set {setting} to {value}")),
             Self::Stop(process, stop) => return Some(format!("{stop:?} process {}", process.pid)),
-            Self::Kernel(kernel_change) => {
-                return Some(format!("change the kernel: {kernel_change:?}"));
-            }
+
             _ => return None,
         };
         Some(format!("{verb} {}", path.display()))
@@ -163,76 +154,71 @@ impl Request {
         )
     }
 
-    /// True if the response holds whole files, which may include key placeholders.
-    pub(super) fn returns_contents(&self) -> bool {
-        matches!(self, Self::Read(_) | Self::Walk(_) | Self::WalkOne(_))
-    }
-
     /// Executes the request on this machine. `bytes` are the contents to write.
-    pub(super) fn run(self, bytes: Vec<u8>) -> Result<(Payload, Vec<u8>), FileError> {
+    pub(super) fn run(
+        self,
+        store: &KeyStore,
+        bytes: Vec<u8>,
+    ) -> Result<(Payload, Vec<u8>), FileError> {
         let bytes = Zeroizing::new(bytes);
         let response = match self {
             Self::Read(path) => {
                 let found = files::read_optional(&path)?;
                 let exists = encode(&found.is_some());
-                return Ok((exists, keys::without_keys(&path, found.unwrap_or_default())));
+                return Ok((
+                    exists,
+                    keys::without_keys(store, &path, found.unwrap_or_default()),
+                ));
             }
             Self::ReadPart(path, offset, length) => {
                 return Ok((encode(&()), files::read_part(&path, offset, length)?));
             }
             Self::Walk(path) => {
-                return Ok(walk_response(walk::walk(&path, &|path| path.to_owned())?));
+                return Ok(walk_response(
+                    store,
+                    walk::walk(&path, &|path| path.to_owned())?,
+                ));
             }
-            Self::WalkOne(path) => return Ok(walk_response(vec![walk::read_one(&path)?])),
+            Self::WalkOne(path) => return Ok(walk_response(store, vec![walk::read_one(&path)?])),
             Self::Sign(key, scheme) => {
                 let path = key.path.clone().unwrap_or_default();
-                let signed = keys::sign(&key, scheme, &bytes);
+                let signed = keys::sign(store, &key, scheme, &bytes);
                 return Ok((encode(&()), signed.map_err(failed("sign with", &path))?));
             }
             Self::Stat(path) => encode(&stat::at(&path)?),
             Self::StatLink(path) => encode(&stat::link_at(&path)?),
             Self::List(path) => encode(&files::list(&path)?),
             Self::RequireDir(path) => encode(&files::require_dir(&path)?),
-            Self::Follow(path) => encode(&links::follow(&path)?),
-            Self::HasOnlyLeftovers(path) => encode(&files::has_only_leftovers(&path)),
+            Self::Follow(path) => encode(&Host::Local.follow(&path)?),
             Self::IsLocked(path) => encode(&files::is_locked(&path)?),
             Self::ReplaceableByOthers(path) => {
-                encode(&files::replaceable_by_others(&path, "/".as_ref()))
+                encode(&files::replaceable_by_others(&Host::Local, &path)?)
             }
-            Self::Blocker(path, reader) => encode(&reader.blocker(&path, "/".as_ref())),
+            Self::Blocker(path, reader) => encode(&reader.blocker(&Host::Local, &path)?),
             Self::IsSameMount(one, other) => encode(&staged_dir::is_same_mount(&one, &other)?),
             Self::FreeBytes(path) => encode(&space::free_bytes(&path)?),
-            Self::Processes(program) => encode(&processes::of("/".as_ref(), &program)),
-            Self::Stop(process, stop) => encode(&processes::stop("/".as_ref(), &process, stop)?),
-            Self::Journal(unit, since) => encode(&systemd::journal("/".as_ref(), &unit, since)?),
-            Self::Systemctl(args) => {
-                let args: Vec<_> = args.iter().map(String::as_str).collect();
-                encode(&systemd::systemctl("/".as_ref(), &args)?)
-            }
-            Self::Kernel(kernel_change) => encode(&kernel::change("/".as_ref(), &kernel_change)?),
+            Self::Processes(program) => encode(&processes::of(&Host::Local, &program)?),
+            Self::Stop(process, stop) => encode(&processes::stop(&Host::Local, &process, stop)?),
+            Self::Sysctl(setting, value) => encode(&kernel::set(&setting, &value)?),
             Self::Clock => encode(&SystemTime::now()),
             Self::Probe(probe_request) => encode(&probe::run_local(&probe_request)),
             Self::Records(path) => encode(&records::digests(&path)?),
             Self::Write(path, mode) => {
-                let bytes = keys::with_keys(&bytes).map_err(failed("write", &path))?;
+                let bytes = keys::with_keys(store, &bytes).map_err(failed("write", &path))?;
                 encode(&files::write_atomic(&path, &bytes, mode)?)
             }
             Self::WriteNew(path, mode) => {
-                let bytes = keys::with_keys(&bytes).map_err(failed("write", &path))?;
+                let bytes = keys::with_keys(store, &bytes).map_err(failed("write", &path))?;
                 encode(&files::write_new(&path, &bytes, mode)?)
             }
             Self::Digest(path) => encode(&program::digest(&path)?),
             Self::Version(path) => encode(&program::version(&path)?),
             Self::CopyProgram(from, to) => encode(&program::copy(&from, &to)?),
-            Self::UnitState(unit) => encode(&unit_state::of("/".as_ref(), &unit)?),
-            Self::RecentLog(unit, age) => {
-                encode(&unit_state::recent_log("/".as_ref(), &unit, age)?)
-            }
             Self::EnsureDir(path, mode) => encode(&files::ensure_dir(&path, mode)?),
             Self::Chown(path, uid, gid) => encode(&files::chown(&path, uid, gid)?),
             Self::ChangeMode(path, mode) => encode(&files::change_mode(&path, mode)?),
             Self::CopyLabel(model, tree) => encode(&crate::selinux::copy_label(&model, &tree)?),
-            Self::CanListen(address) => encode(&probe::can_listen("/".as_ref(), address)?),
+            Self::CanListen(address) => encode(&probe::can_listen(&Host::Local, address)?),
             Self::Sweep(path) => encode(&files::sweep(&path)),
             Self::Remove(path) => encode(&files::remove(&path)?),
             Self::RemoveTree(path) => encode(&files::remove_tree(&path)?),
@@ -240,20 +226,22 @@ impl Request {
             Self::Rename(from, to) => encode(&files::rename(&from, &to)?),
             Self::RenameNew(from, to) => encode(&staged_dir::rename_new(&from, &to)?),
             Self::SyncDir(path) => encode(&files::sync_dir(&path)?),
-            Self::CommitPairs(headers, dir_mode) => {
-                encode(&pairs::commit(&split_pairs(headers, &bytes)?, dir_mode)?)
-            }
+            Self::CommitPairs(headers, dir_mode) => encode(&pairs::commit(
+                &split_pairs(store, headers, &bytes)?,
+                dir_mode,
+            )?),
+            Self::IsPairInterrupted(key, cert) => encode(&pairs::is_interrupted(&key, &cert)?),
             Self::RecoverPair(key, cert) => encode(&pairs::recover(&key, &cert)?),
         };
         Ok((response, Vec::new()))
     }
 }
 
-fn walk_response(mut files: Vec<WalkedFile>) -> (Payload, Vec<u8>) {
+fn walk_response(store: &KeyStore, mut files: Vec<WalkedFile>) -> (Payload, Vec<u8>) {
     for file in &mut files {
         if let Ok(contents) = &mut file.contents {
             let found = std::mem::take(&mut **contents);
-            *contents = Zeroizing::new(keys::without_keys(&file.path, found));
+            *contents = Zeroizing::new(keys::without_keys(store, &file.path, found));
         }
     }
     let (files, mut contents) = walk::encode_files(&files);
@@ -261,7 +249,11 @@ fn walk_response(mut files: Vec<WalkedFile>) -> (Payload, Vec<u8>) {
 }
 
 /// Splits the concatenated contents into pairs.
-fn split_pairs(headers: Vec<PairHeader>, bytes: &[u8]) -> Result<Vec<Pair>, FileError> {
+fn split_pairs(
+    store: &KeyStore,
+    headers: Vec<PairHeader>,
+    bytes: &[u8],
+) -> Result<Vec<Pair>, FileError> {
     let mut left = bytes;
     let mut next = |length: usize| {
         let (part, rest) = left.split_at(length.min(left.len()));
@@ -269,13 +261,15 @@ fn split_pairs(headers: Vec<PairHeader>, bytes: &[u8]) -> Result<Vec<Pair>, File
         part.to_vec()
     };
     let pair = |header: PairHeader| {
-        let key = header.key.map(|length| keys::with_keys(&next(length)));
+        let key = header
+            .key
+            .map(|length| keys::with_keys(store, &next(length)));
         let key = key.transpose().map_err(failed("write", &header.key_path))?;
         Ok(Pair {
             key: key.map(SecretBytes),
             cert: next(header.cert),
-            key_path: header.key_path,
-            cert_path: header.cert_path,
+            key_path: header.key_path.into(),
+            cert_path: header.cert_path.into(),
         })
     };
     headers.into_iter().map(pair).collect()

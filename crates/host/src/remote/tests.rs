@@ -11,10 +11,11 @@ use rustls::sign::SigningKey;
 
 use super::*;
 use crate::access::Reader;
+use crate::client_key::KeyFile;
 use crate::files::{self, FileError};
 use crate::lock::{LockError, RunLock};
 use crate::pairs::{self, Pair, SecretBytes};
-use crate::{links, processes, space, staged_dir, stat, walk};
+use crate::{Host, HostPath, processes, space, staged_dir, stat, walk};
 
 /// Connects to an agent that runs in this process.
 fn link(work: fn(&Job<'_>) -> JobResult) -> Link {
@@ -24,19 +25,28 @@ fn link(work: fn(&Job<'_>) -> JobResult) -> Link {
     Link::begin(local.try_clone().unwrap(), local, IDLE_TIMEOUT).unwrap()
 }
 
+fn remote_host(link: Link, reconnect: Option<Reconnect>) -> Host {
+    let target = Target {
+        name: "m1".into(),
+        ..Target::default()
+    };
+    Host::Ssh(RemoteHost::new(target, Ok(link), reconnect))
+}
+
 fn no_handler(job: &Job<'_>) -> JobResult {
     Err(encode(&job.name))
 }
 
 /// The results of operations on a directory, with its path masked.
 struct Transcript<'a> {
+    host: &'a Host,
     dir: &'a Path,
     lines: Vec<String>,
 }
 
 impl Transcript<'_> {
-    fn at(&self, name: &str) -> PathBuf {
-        self.dir.join(name)
+    fn at(&self, name: &str) -> HostPath {
+        self.host.path(self.dir.join(name))
     }
 
     fn add<T: std::fmt::Debug>(&mut self, what: &str, result: Result<T, FileError>) {
@@ -44,15 +54,15 @@ impl Transcript<'_> {
             Ok(done) => format!("{done:?}"),
             Err(error) => format!("{error}: {} ({:?})", error.source, error.source.kind()),
         };
-        let place = self.dir.display().to_string();
+        let place = self.host.path(self.dir).to_string();
         self.lines
             .push(format!("{what}: {}", text.replace(&place, "DIR")));
     }
 }
 
-fn run_all_operations(dir: &Path) -> Vec<String> {
+fn run_all_operations(host: &Host, dir: &Path) -> Vec<String> {
     let lines = Vec::new();
-    let mut transcript = Transcript { dir, lines };
+    let mut transcript = Transcript { host, dir, lines };
     files_are_written_and_read(&mut transcript);
     files_are_inspected(&mut transcript);
     names_change(&mut transcript);
@@ -61,12 +71,12 @@ fn run_all_operations(dir: &Path) -> Vec<String> {
 
 fn files_are_written_and_read(transcript: &mut Transcript<'_>) {
     let [dir, file, none] = ["a", "a/x", "a/none"].map(|name| transcript.at(name));
-    transcript.add("make", files::ensure_dir(&transcript.at("a/b"), 0o750));
+    transcript.add("make", files::ensure_dir(transcript.at("a/b"), 0o750));
     transcript.add("write", files::write_atomic(&file, b"\0text\xff", 0o640));
     transcript.add("write new", files::write_new(&file, b"", 0o640));
     transcript.add(
         "write nowhere",
-        files::write_atomic(&none.join("x"), b"", 0o600),
+        files::write_atomic(none.join("x"), b"", 0o600),
     );
     transcript.add("read", files::read(&file));
     transcript.add("read none", files::read(&none));
@@ -84,7 +94,7 @@ fn files_are_written_and_read(transcript: &mut Transcript<'_>) {
     let (key, cert) = (pair.key_path.clone(), pair.cert_path.clone());
     transcript.add("pair", pairs::commit(&[pair], 0o700));
     transcript.add("recover", pairs::recover(&key, &cert));
-    let walked = walk::walk(&transcript.at("pki"), &|path| path.to_owned()).map(|files| {
+    let walked = walk::walk(transcript.at("pki"), &|path| path.to_owned()).map(|files| {
         let file = |file: &walk::WalkedFile| {
             let contents = file.contents.clone().map(|it| it.to_vec());
             (file.path.clone(), file.mode, contents)
@@ -102,20 +112,21 @@ fn files_are_inspected(transcript: &mut Transcript<'_>) {
         transcript.add("look", found);
         transcript.add("list", files::list(path));
         transcript.add("demand", files::require_dir(path));
-        transcript.add("spent", Ok(files::has_only_leftovers(path)));
+        transcript.add("spent", files::has_only_leftovers(path));
         transcript.add("locked", files::is_locked(path));
     }
     let link = transcript.at("link");
-    symlink("a/x", real_path(&link)).unwrap();
+    symlink("a/x", transcript.dir.join("link")).unwrap();
     let found = stat::link_at(&link).map(|found| found.map(|it| it.kind));
     transcript.add("look at a link", found);
     transcript.add("one mount", staged_dir::is_same_mount(&dir, &file));
     transcript.add("space", space::free_bytes(&dir).map(|_| ()));
-    let open = files::replaceable_by_others(&file, transcript.dir);
-    transcript.add("open to others", Ok(open.is_some()));
+    let (host, on_host) = (transcript.host, transcript.dir.join("a/x"));
+    let open = files::replaceable_by_others(host, &on_host);
+    transcript.add("open to others", open.map(|it| it.is_some()));
     let (uid, groups) = (7, Vec::new());
-    let barrier = Reader { uid, groups }.blocker(&file, transcript.dir);
-    transcript.add("barrier", Ok(barrier.is_some()));
+    let barrier = Reader { uid, groups }.blocker(host, &on_host);
+    transcript.add("barrier", barrier.map(|it| it.is_some()));
 }
 
 fn names_change(transcript: &mut Transcript<'_>) {
@@ -124,72 +135,62 @@ fn names_change(transcript: &mut Transcript<'_>) {
     transcript.add("rename none", files::rename(&file, &new));
     transcript.add(
         "rename onto",
-        staged_dir::rename_new(&new, &transcript.at("a/b")),
+        staged_dir::rename_new(&new, transcript.at("a/b")),
     );
     transcript.add("remove", files::remove(&new));
     transcript.add(
         "remove a full directory",
-        files::remove_empty_dir(transcript.dir),
+        files::remove_empty_dir(transcript.host.path(transcript.dir)),
     );
-    transcript.add("remove all", files::remove_tree(&transcript.at("a")));
-    transcript.add("is there", Ok(stat::exists(&transcript.at("a"))));
-}
-
-/// Returns the real local path behind a possibly remote one.
-fn real_path(dir: &Path) -> PathBuf {
-    host_of(dir).map_or_else(|| dir.to_owned(), |(_, inside)| inside)
+    transcript.add("remove all", files::remove_tree(transcript.at("a")));
+    transcript.add("is there", stat::exists(transcript.at("a")));
 }
 
 #[test]
 fn a_remote_file_behaves_like_a_local_one() {
-    let root = PathBuf::from("/run/etcdha/hosts/test-alike");
-    register(root.clone(), Vec::new(), Ok(link(no_handler)), None);
+    let host = remote_host(link(no_handler), None);
     let [local, remote] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-    let expected = run_all_operations(local.path());
-    let remote_path = root.join(links::strip_root(remote.path()));
-    assert_eq!(run_all_operations(&remote_path), expected);
+    let expected = run_all_operations(&Host::Local, local.path());
+    assert_eq!(run_all_operations(&host, remote.path()), expected);
     assert!(expected.len() > 30);
-    assert!(
-        !root.exists(),
-        "nothing is made below a far host's root directory"
-    );
+
     assert!(fs::metadata(remote.path().join("pki/x.key")).is_ok());
 
     let own = std::env::current_exe().unwrap();
     let own = own.file_name().unwrap().to_string_lossy();
-    assert!(!processes::of(&root, &own).is_empty());
-    let across = files::rename(&remote_path.join("pki"), &local.path().join("x")).unwrap_err();
+    assert!(!processes::of(&host, &own).unwrap().is_empty());
+    let pki = host.path(remote.path().join("pki"));
+    let across = files::rename(pki, local.path().join("x")).unwrap_err();
     assert_eq!(across.source.kind(), io::ErrorKind::CrossesDevices);
 }
 
 #[test]
 fn a_private_key_stays_where_it_is_and_signs_there() {
-    let root = PathBuf::from("/run/etcdha/hosts/test-keys");
-    register(root.clone(), Vec::new(), Ok(link(no_handler)), None);
+    let host = remote_host(link(no_handler), None);
     let dir = tempfile::tempdir().unwrap();
     let key = rcgen::KeyPair::generate().unwrap();
     let text = format!("{}\n# its certificate is beside it\n", key.serialize_pem());
-    let on_host = |name: &str| root.join(links::strip_root(&dir.path().join(name)));
+    let on_host = |name: &str| host.path(dir.path().join(name));
     for (name, contents) in [("x.key", text.as_bytes()), ("x.der", key.serialized_der())] {
-        files::write_new(&dir.path().join(name), contents, 0o600).unwrap();
-        let read = files::read(&on_host(name)).unwrap();
-        let walked = walk::read_one(&on_host(name)).unwrap().contents.unwrap();
+        files::write_new(dir.path().join(name), contents, 0o600).unwrap();
+        let read = files::read(on_host(name)).unwrap();
+        let walked = walk::read_one(on_host(name)).unwrap().contents.unwrap();
         for returned in [&read, &*walked] {
             let secret = &key.serialized_der()[36..60];
             assert!(!returned.windows(24).any(|part| part == secret));
             assert!(!String::from_utf8_lossy(returned).contains("BEGIN PRIVATE KEY"));
         }
         // Written back to its host, the placeholder becomes the key; nobody else gets the key.
-        files::write_atomic(&on_host("copy"), &read, 0o600).unwrap();
+        files::write_atomic(on_host("copy"), &read, 0o600).unwrap();
         assert_eq!(fs::read(dir.path().join("copy")).unwrap(), contents);
-        let error = files::write_new(&dir.path().join("here"), &read, 0o600).unwrap_err();
+        let error = files::write_new(dir.path().join("here"), &read, 0o600).unwrap_err();
         assert!(
             error.source.to_string().contains("another host"),
             "{}",
             error.source
         );
 
-        let identity = keys::RemoteSigningKey::of(&read).unwrap();
+        let identity = keys::RemoteSigningKey::of(&KeyFile::of(&on_host(name), read)).unwrap();
         let offered = [
             SignatureScheme::RSA_PSS_SHA256,
             SignatureScheme::ECDSA_NISTP256_SHA256,
@@ -207,9 +208,8 @@ fn a_private_key_stays_where_it_is_and_signs_there() {
 
 #[test]
 fn a_tunnel_forwards_in_both_directions() {
-    let root = PathBuf::from("/run/etcdha/hosts/test-dial");
-    register(root.clone(), Vec::new(), Ok(link(no_handler)), None);
-    let (host, _) = host_of(&root).unwrap();
+    let host = remote_host(link(no_handler), None);
+    let host = host.remote().unwrap();
     let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let port = server.local_addr().unwrap().port();
     let echo = thread::spawn(move || {
@@ -234,7 +234,6 @@ fn a_tunnel_forwards_in_both_directions() {
 
 #[test]
 fn a_lost_connection_is_reconnected_or_reported() {
-    let root = PathBuf::from("/run/etcdha/hosts/test-lost");
     let broken = || {
         let (local, remote) = UnixStream::pair().unwrap();
         let (from, to) = (remote.try_clone().unwrap(), remote.try_clone().unwrap());
@@ -243,44 +242,31 @@ fn a_lost_connection_is_reconnected_or_reported() {
         remote.shutdown(std::net::Shutdown::Both).unwrap();
         link
     };
-    register(
-        root.clone(),
-        Vec::new(),
-        Ok(broken()),
-        Some(Box::new(|| Ok(link(no_handler)))),
-    );
-    assert!(!files::list(&root.join("proc")).unwrap().is_empty());
+    let host = remote_host(broken(), Some(Box::new(|| Ok(link(no_handler)))));
+    assert!(!files::list(host.path("/proc")).unwrap().is_empty());
 
-    register(root.clone(), Vec::new(), Ok(broken()), None);
-    let error = files::list(&root.join("proc")).unwrap_err();
-    assert_eq!(error.to_string(), format!("reach {}", root.display()));
+    let host = remote_host(broken(), None);
+    let error = files::list(host.path("/proc")).unwrap_err();
+    assert_eq!(error.to_string(), "reach m1:/");
     assert!(
         error.source.to_string().contains("connection has ended"),
         "{}",
         error.source
     );
-    assert!(files::write_atomic(&root.join("tmp/etcdha-test"), b"", 0o600).is_err());
-    assert!(!stat::exists(&root));
+    assert!(files::write_atomic(host.path("/tmp/etcdha-test"), b"", 0o600).is_err());
+    assert!(stat::exists(host.root()).is_err());
 }
 
 #[test]
 fn a_lock_outlives_the_connection_that_took_it() {
-    let (root, dir) = (
-        PathBuf::from("/run/etcdha/hosts/test-lock"),
-        tempfile::tempdir().unwrap(),
-    );
+    let dir = tempfile::tempdir().unwrap();
     let (local, remote) = UnixStream::pair().unwrap();
     let (from, to) = (remote.try_clone().unwrap(), remote.try_clone().unwrap());
     thread::spawn(move || serve(from, to, "0.0.0", &no_handler));
     let first = Link::begin(local.try_clone().unwrap(), local, IDLE_TIMEOUT).unwrap();
-    register(
-        root.clone(),
-        Vec::new(),
-        Ok(first),
-        Some(Box::new(|| Ok(link(no_handler)))),
-    );
+    let host = remote_host(first, Some(Box::new(|| Ok(link(no_handler)))));
     let path = dir.path().join("run.lock");
-    let held = RunLock::take(&root.join(links::strip_root(&path)), "first").unwrap();
+    let held = RunLock::take(host.path(&path), "first").unwrap();
     let is_held = || matches!(RunLock::take(&path, "second"), Err(LockError::Held { .. }));
     assert!(is_held());
     remote.shutdown(std::net::Shutdown::Both).unwrap();

@@ -82,7 +82,7 @@ pub(super) fn dial(link: &Arc<Link>, host: &str, port: u16) -> io::Result<UnixSt
     let lost = |error| match error {
         RpcError::Lost(why) => io::Error::new(io::ErrorKind::NotConnected, why),
         RpcError::Failed(why) => match decode::<RemoteFileError>(&why) {
-            Ok(failure) => failure.to_error(Path::new("")).source,
+            Ok(failure) => failure.source(),
             Err(error) => io::Error::other(error),
         },
     };

@@ -6,6 +6,7 @@ use super::check::{Violation, certificate_name};
 use super::cluster::{ClusterSpec, MemberSpec, Role, Topology};
 use super::diagnostic::Diagnostic;
 use crate::Severity;
+use crate::{SSH_DESTINATION_FORMS, is_ssh_destination};
 
 /// More voting members slow down every write without adding useful fault tolerance.
 const MAX_MEMBERS: usize = 7;
@@ -221,13 +222,6 @@ fn ssh_client(spec: &ClusterSpec) -> Option<Diagnostic> {
     })
 }
 
-/// True if `text` is usable as an `ssh` destination. `ssh` would parse a leading `-` as a flag, and
-/// in `HOST:DIR` a colon ends the name.
-pub fn is_ssh_destination(text: &str) -> bool {
-    let is_forbidden = |c: char| !c.is_ascii_graphic() || ":/'\"\\$`".contains(c);
-    !text.is_empty() && !text.starts_with('-') && !text.contains(is_forbidden)
-}
-
 fn ssh(member: &MemberSpec, path: &str) -> Option<Diagnostic> {
     let (name, destination) = (&member.name, member.ssh.as_deref()?);
     let path = format!("{path}.ssh");
@@ -240,8 +234,7 @@ fn ssh(member: &MemberSpec, path: &str) -> Option<Diagnostic> {
     let is_valid = is_ssh_destination(destination);
     (!is_valid).then(|| {
         let message = format!("{name}: {destination:?} is not a valid ssh destination");
-        Diagnostic::error(path, message)
-            .expected("a name that ssh knows, or USER@ADDRESS, such as root@10.0.0.12")
+        Diagnostic::error(path, message).expected(SSH_DESTINATION_FORMS)
     })
 }
 

@@ -318,7 +318,12 @@ impl MemberSpec {
         self.roles.contains(&Role::Worker)
     }
 
-    /// The host's root directory as seen from here: `/` for this host.
+    /// True if the cluster file says how to reach it: it has `root:` or `ssh:`.
+    pub fn is_elsewhere(&self) -> bool {
+        self.root.is_some() || self.ssh.is_some()
+    }
+
+    /// Where its root directory is mounted; `/` without `root:`, also for a member with `ssh:`.
     pub fn root(&self) -> &Path {
         self.root.as_deref().unwrap_or(Path::new("/"))
     }

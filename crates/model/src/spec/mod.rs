@@ -32,7 +32,6 @@ mod schema_frontend;
 mod tests;
 mod yaml;
 
-pub use check_members::is_ssh_destination;
 pub use cluster::{ClusterSpec, MemberSpec, Role, SshSpec, Topology, node_path};
 pub use diagnostic::{CheckedSpec, Diagnostic, SpecError};
 pub use etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};

@@ -187,7 +187,7 @@ impl Executor for Reader {
     ) -> Result<Outcome, StepError> {
         let names = etcdha_host::files::list(&self.receipts).unwrap();
         let name = names.iter().find(|name| !name.starts_with('.')).unwrap();
-        let records = Receipt::load(&self.receipts.join(name)).unwrap().steps;
+        let records = Receipt::load(self.receipts.join(name)).unwrap().steps;
         let records = records.into_iter();
         self.seen
             .push(records.map(|it| (it.state, it.outcome)).unzip());

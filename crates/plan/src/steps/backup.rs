@@ -7,8 +7,9 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
+use etcdha_host::HostPath;
 use etcdha_host::files;
-use etcdha_host::node::{LocalNode, backup_name};
+use etcdha_host::node::{Node, backup_name};
 use etcdha_host::stat::{self, FileStat};
 use zeroize::Zeroizing;
 
@@ -27,13 +28,13 @@ pub(crate) fn back_up(
     path: &Path,
 ) -> Result<Option<FileBackup>, StepError> {
     let node = context.node(on)?;
-    let local = node.local(path);
+    let local = context.path_on(node, path);
     let Some(old) = files::read_optional(&local)?.map(Zeroizing::new) else {
         return Ok(None);
     };
     let found = stat::require(&local)?;
     let backup = backup_path(context, node, path, &old);
-    let copy = node.local(&backup);
+    let copy = node.path(&backup);
     if let Some(parent) = copy.parent() {
         files::ensure_dir(parent, 0o700)?;
     }
@@ -48,7 +49,7 @@ pub(crate) fn back_up(
 
 /// Saves a file that only speeds up the next attempt. Ignores a full disk, which must not stop a
 /// rollback.
-pub(super) fn save_best_effort(copy: &Path, text: &[u8]) -> Result<(), StepError> {
+pub(super) fn save_best_effort(copy: &HostPath, text: &[u8]) -> Result<(), StepError> {
     let write = || {
         if let Some(parent) = copy.parent() {
             files::ensure_dir(parent, 0o700)?;
@@ -114,7 +115,7 @@ pub(crate) fn undo_writes(
     }
     for file in created.iter().rev() {
         if has_hash(context, &file.on, &file.path, &file.sha256)? {
-            files::remove(&context.node(&file.on)?.local(&file.path))?;
+            files::remove(&context.path(&file.on, &file.path)?)?;
         }
     }
     Ok(())
@@ -122,7 +123,7 @@ pub(crate) fn undo_writes(
 
 /// True if the file still has the contents that the step wrote.
 fn has_hash(context: &Context, on: &str, path: &Path, hash: &str) -> Result<bool, StepError> {
-    let found = files::read_optional(&context.node(on)?.local(path))?.map(Zeroizing::new);
+    let found = files::read_optional(&context.path(on, path)?)?.map(Zeroizing::new);
     Ok(found.is_some_and(|found| sha256(&found) == hash))
 }
 
@@ -134,8 +135,8 @@ pub(super) fn restore_backup(
     before: &FileBackup,
 ) -> Result<(), StepError> {
     let node = context.node(on)?;
-    let old = Zeroizing::new(files::read(&node.local(&before.backup))?);
-    let local = node.local(path);
+    let old = Zeroizing::new(files::read(node.path(&before.backup))?);
+    let local = context.path_on(node, path);
     files::write_atomic(&local, &old, before.mode)?;
     // Skip chown if the owner is unchanged, so that no privilege is needed.
     let has_same_owner = |found: FileStat| (found.uid, found.gid) == (before.uid, before.gid);
@@ -146,17 +147,12 @@ pub(super) fn restore_backup(
 }
 
 /// A backup's name carries its content's hash, so that a rerun never overwrites another one.
-pub(super) fn backup_path(context: &Context, node: &LocalNode, path: &Path, old: &[u8]) -> PathBuf {
+pub(super) fn backup_path(context: &Context, node: &Node, path: &Path, old: &[u8]) -> PathBuf {
     backup_by_hash(context, node, path, &sha256(old))
 }
 
 /// As `backup_path`, given only the SHA-256 of the old contents.
-pub(super) fn backup_by_hash(
-    context: &Context,
-    node: &LocalNode,
-    path: &Path,
-    hash: &str,
-) -> PathBuf {
+pub(super) fn backup_by_hash(context: &Context, node: &Node, path: &Path, hash: &str) -> PathBuf {
     node.backups(&context.backup_dir)
         .join(backup_name(path, hash))
 }
@@ -171,9 +167,9 @@ mod tests {
 
     fn context(root: &Path) -> Context {
         Context {
-            nodes: vec![LocalNode {
+            nodes: vec![Node {
                 name: "m1".parse().unwrap(),
-                root: root.to_owned(),
+                host: etcdha_host::Host::at(root),
             }],
             backup_dir: "/state/backups".into(),
             ..Context::default()

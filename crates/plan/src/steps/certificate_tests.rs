@@ -5,7 +5,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use etcdha_host::files;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_model::KeyAlgorithm;
 use etcdha_pki::{
     CaRequest, CaSection, LeafRequest, PrivateKey, Profile, Subject, inspect, issue_ca,
@@ -42,9 +42,9 @@ impl Hosts {
     /// m1 and m2, and a CA that signs.
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let node = |name: &str| LocalNode {
+        let node = |name: &str| Node {
             name: name.parse().unwrap(),
-            root: dir.path().join(name),
+            host: etcdha_host::Host::at(dir.path().join(name)),
         };
         let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
         let context = Context {
@@ -58,11 +58,11 @@ impl Hosts {
 
     fn read(&self, on: &str, path: &str) -> Option<Vec<u8>> {
         let node = self.context.node(on).unwrap();
-        files::read_optional(&node.local(Path::new(path))).unwrap()
+        files::read_optional(node.path(Path::new(path))).unwrap()
     }
 
     fn put(&self, on: &str, path: &str, contents: &[u8], mode: u32) {
-        let file = self.context.node(on).unwrap().local(Path::new(path));
+        let file = self.context.node(on).unwrap().path(Path::new(path));
         files::ensure_dir(file.parent().unwrap(), 0o755).unwrap();
         files::write_atomic(&file, contents, mode).unwrap();
     }
@@ -71,8 +71,8 @@ impl Hosts {
     fn pair(&self, on: &str) -> [Option<FileState>; 2] {
         [CERT, KEY].map(|path| {
             let contents = self.read(on, path)?;
-            let local = self.context.node(on).unwrap().local(Path::new(path));
-            let metadata = fs::metadata(local).unwrap();
+            let local = self.context.node(on).unwrap().path(Path::new(path));
+            let metadata = fs::metadata(local.local().unwrap()).unwrap();
             Some((
                 contents,
                 metadata.mode() & 0o7777,
@@ -190,9 +190,9 @@ fn a_renewal_is_undone_byte_for_byte_with_mode_and_owner() {
         hosts.issued("m1");
         let root = hosts.dir.path().join("m1/pki");
         for (file, mode) in [("server.key", 0o440), ("server.crt", 0o664)] {
-            files::change_mode(&root.join(file), mode).unwrap();
+            files::change_mode(root.join(file), mode).unwrap();
             if rustix::process::geteuid().is_root() {
-                files::chown(&root.join(file), Some(4321), Some(8765)).unwrap();
+                files::chown(root.join(file), Some(4321), Some(8765)).unwrap();
             }
         }
         let before = hosts.pair("m1");
@@ -210,8 +210,11 @@ fn a_renewal_is_undone_byte_for_byte_with_mode_and_owner() {
         };
         assert_eq!(replaced.len(), if keeps_key { 1 } else { 2 });
         for file in replaced {
-            let copy = hosts.context.node("m1").unwrap().local(&file.before.backup);
-            assert_eq!(fs::metadata(copy).unwrap().mode() & 0o7777, 0o600);
+            let copy = hosts.context.node("m1").unwrap().path(&file.before.backup);
+            assert_eq!(
+                fs::metadata(copy.local().unwrap()).unwrap().mode() & 0o7777,
+                0o600
+            );
         }
         undo_pairs::leaves(&hosts.context, &plan, &outcome).unwrap();
         assert_eq!(hosts.pair("m1"), before);
@@ -290,7 +293,7 @@ fn a_failure_half_way_leaves_every_pair_as_it_was() {
         ..leaf
     });
     files::remove(&place).unwrap();
-    files::ensure_dir(&place.join("in-the-way"), 0o755).unwrap();
+    files::ensure_dir(place.join("in-the-way"), 0o755).unwrap();
     assert!(hosts.issue(&plan).is_err());
     assert_eq!(hosts.pair("m1"), before[0]);
 }

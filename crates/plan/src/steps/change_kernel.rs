@@ -37,11 +37,11 @@ impl Operation for ChangeKernel {
         on: &str,
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        change(&context.node(on)?.root, &self.now)?;
+        change(&context.node(on)?.host, &self.now)?;
         Ok(Outcome::Plain)
     }
 
     async fn undo(&self, context: &Context, on: &str, _outcome: &Outcome) -> Result<(), StepError> {
-        Ok(change(&context.node(on)?.root, &self.back)?)
+        Ok(change(&context.node(on)?.host, &self.back)?)
     }
 }

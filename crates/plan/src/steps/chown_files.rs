@@ -47,18 +47,18 @@ impl Operation for ChownFiles {
     ) -> Result<Outcome, StepError> {
         let node = context.node(on)?;
         for path in &self.entered {
-            let local = node.local(path);
+            let local = node.path(path);
             files::chown(&local, None, Some(self.gid))?;
             files::change_mode(&local, GROUP_DIR_MODE)?;
         }
         // Files that already have the right owner are unaffected.
         for path in &self.owned {
             // A data directory may be a link to another disk.
-            let target = node.local(&node.follow(path)?);
-            let local = if stat::is_dir(&target) {
+            let target = node.path(&node.follow(path)?);
+            let local = if stat::is_dir(&target)? {
                 target
             } else {
-                node.local(path)
+                node.path(path)
             };
             files::chown(&local, Some(self.uid), Some(self.gid))?;
         }

@@ -49,9 +49,9 @@ impl Operation for CopyCrl {
 /// Writes PEM, for tools that read nothing else.
 fn copy(context: &Context, on: &str, from: &Path, path: &Path) -> Result<Outcome, StepError> {
     let node = context.node(on)?;
-    let bytes = files::read(&node.local(from))?;
+    let bytes = files::read(context.path_on(node, from))?;
     let list = RevocationList::from_bytes(&bytes, authority(context)?).map_err(pki)?;
     back_up(context, on, path)?;
-    put(&node.local(path), list.pem().as_bytes())?;
+    put(&context.path_on(node, path), list.pem().as_bytes())?;
     Ok(Outcome::Plain)
 }

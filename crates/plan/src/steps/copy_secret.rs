@@ -40,8 +40,8 @@ impl Operation for CopySecret {
         on: &str,
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        let contents = Zeroizing::new(files::read(&self.from)?);
-        let path = context.node(on)?.local(&self.path);
+        let contents = Zeroizing::new(files::read(context.hosts.resolve(&self.from))?);
+        let path = context.node(on)?.path(&self.path);
         if let Some(directory) = path.parent() {
             files::ensure_dir(directory, 0o700)?;
         }

@@ -5,9 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use etcdha_formats::snapshot::schedule::LastRun;
-use etcdha_host::node::LocalNode;
-use etcdha_host::systemd::systemctl;
-use etcdha_host::unit_state::{self, UnitState};
+use etcdha_host::node::Node;
+use etcdha_host::systemd::{self, UnitState, systemctl};
 use etcdha_manifest::snapshot_job;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -72,11 +71,11 @@ impl Operation for FirstSnapshot {
 
     async fn undo(&self, context: &Context, on: &str, _outcome: &Outcome) -> Result<(), StepError> {
         if let Some(service) = &self.service {
-            let root = &context.node(on)?.root;
-            systemctl(root, &["stop", service])?;
+            let host = &context.node(on)?.host;
+            systemctl(host, &["stop", service])?;
             // Otherwise the failure would be blamed on the schedule that is restored.
-            if unit_state::of(root, service)?.has_failed() {
-                systemctl(root, &["reset-failed", service])?;
+            if systemd::unit_state(host, service)?.has_failed() {
+                systemctl(host, &["reset-failed", service])?;
             }
         }
         Ok(())
@@ -84,20 +83,20 @@ impl Operation for FirstSnapshot {
 }
 
 impl FirstSnapshot {
-    async fn run_service(&self, node: &LocalNode, service: &str) -> Result<LastRun, StepError> {
+    async fn run_service(&self, node: &Node, service: &str) -> Result<LastRun, StepError> {
         let begin = Instant::now();
         // A start would only join a run of the previous schedule.
         self.wait_until_idle(node, service, begin).await?;
         let (before, started) = (self.last_run(node)?, Instant::now());
-        systemctl(&node.root, &["daemon-reload"])?;
-        systemctl(&node.root, &["start", "--no-block", service])?;
+        systemctl(&node.host, &["daemon-reload"])?;
+        systemctl(&node.host, &["start", "--no-block", service])?;
         let state = self.wait_until_idle(node, service, begin).await?;
         match self.last_run(node)? {
             Some(run) if Some(&run) != before.as_ref() => Ok(run),
             // The job did not get as far as recording anything, so only the journal knows why.
             _ => {
                 let seconds = started.elapsed().as_secs() + 1;
-                let log = unit_state::recent_log(&node.root, service, seconds)
+                let log = systemd::recent_log(&node.host, service, seconds)
                     .unwrap_or_else(|error| format!("{error}: {}", error.source));
                 let why = format!("{service} ended with result {}\n{log}", state.result);
                 Err(failure(node, why.trim_end()))
@@ -107,12 +106,12 @@ impl FirstSnapshot {
 
     async fn wait_until_idle(
         &self,
-        node: &LocalNode,
+        node: &Node,
         service: &str,
         begin: Instant,
     ) -> Result<UnitState, StepError> {
         loop {
-            let state = unit_state::of(&node.root, service)?;
+            let state = systemd::unit_state(&node.host, service)?;
             if state.is_idle() {
                 return Ok(state);
             }
@@ -122,7 +121,7 @@ impl FirstSnapshot {
     }
 
     /// The plan has removed the record of any earlier run.
-    async fn wait_for_pod(&self, node: &LocalNode) -> Result<LastRun, StepError> {
+    async fn wait_for_pod(&self, node: &Node) -> Result<LastRun, StepError> {
         let begin = Instant::now();
         loop {
             if let Some(run) = self.last_run(node)? {
@@ -134,7 +133,7 @@ impl FirstSnapshot {
         }
     }
 
-    async fn pause(&self, node: &LocalNode, begin: Instant, last: String) -> Result<(), StepError> {
+    async fn pause(&self, node: &Node, begin: Instant, last: String) -> Result<(), StepError> {
         if begin.elapsed().as_secs() >= self.deadline_seconds {
             return Err(StepError::Timeout {
                 what: format!("the first snapshot on {}", node.name),
@@ -146,13 +145,13 @@ impl FirstSnapshot {
         Ok(())
     }
 
-    fn last_run(&self, node: &LocalNode) -> Result<Option<LastRun>, StepError> {
+    fn last_run(&self, node: &Node) -> Result<Option<LastRun>, StepError> {
         let bytes = node.read(&self.status_file)?;
         Ok(bytes.and_then(|bytes| LastRun::parse(&bytes).ok()))
     }
 }
 
-fn failure(node: &LocalNode, why: &str) -> StepError {
+fn failure(node: &Node, why: &str) -> StepError {
     let why = etcdha_model::without_credentials(why);
     StepError::Missing(format!("the job failed on {}: {why}", node.name))
 }

@@ -83,7 +83,7 @@ pub(super) fn install(context: &Context, targets: &[CaTarget]) -> Result<Outcome
     let pem = trusted_pem(context)?;
     let (mut written, mut missing) = (Written::default(), Vec::new());
     for target in targets {
-        let path = context.node(&target.on)?.local(&target.path);
+        let path = context.path(&target.on, &target.path)?;
         match files::read_optional(&path)? {
             Some(found) if found == pem.as_bytes() => continue,
             Some(_) => return Err(unexpected_file(&path)),

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use etcdha_host::HostPath;
 use etcdha_host::{files, program};
 use serde::{Deserialize, Serialize};
 
@@ -49,7 +50,7 @@ impl Operation for InstallProgram {
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let node = context.node(on)?;
-        let path = node.local(&self.path);
+        let path = node.path(&self.path);
         let found = program::digest(&path)?;
         if found.as_ref() == Some(&self.sha256) {
             return Ok(Outcome::Unchanged);
@@ -64,10 +65,10 @@ impl Operation for InstallProgram {
             });
         }
         if let Some(old) = &found {
-            let backup = node.local(&backup_by_hash(context, node, &self.path, old));
+            let backup = node.path(backup_by_hash(context, node, &self.path, old));
             copy(&path, &backup, 0o700)?;
         }
-        copy(&node.local(Path::new(program::RUNNING)), &path, 0o755)?;
+        copy(&node.path(Path::new(program::RUNNING)), &path, 0o755)?;
         Ok(Outcome::Plain)
     }
 
@@ -76,17 +77,17 @@ impl Operation for InstallProgram {
             return Ok(());
         };
         let node = context.node(on)?;
-        let path = node.local(&self.path);
+        let path = node.path(&self.path);
         if *outcome != Outcome::Unchanged && program::digest(&path)?.as_ref() == Some(&self.sha256)
         {
             let backup = backup_by_hash(context, node, &self.path, old);
-            program::copy(&node.local(&backup), &path)?;
+            program::copy(node.path(&backup), &path)?;
         }
         Ok(())
     }
 }
 
-fn copy(from: &Path, to: &Path, directory_mode: u32) -> Result<(), StepError> {
+fn copy(from: &HostPath, to: &HostPath, directory_mode: u32) -> Result<(), StepError> {
     if let Some(directory) = to.parent() {
         files::ensure_dir(directory, directory_mode)?;
     }
@@ -95,7 +96,7 @@ fn copy(from: &Path, to: &Path, directory_mode: u32) -> Result<(), StepError> {
 
 #[cfg(test)]
 mod tests {
-    use etcdha_host::node::LocalNode;
+    use etcdha_host::node::Node;
 
     use super::*;
 
@@ -103,9 +104,9 @@ mod tests {
     async fn another_program_is_replaced_and_restored_but_an_unexpected_one_stays() {
         let dir = tempfile::tempdir().unwrap();
         let mut context = Context {
-            nodes: vec![LocalNode {
+            nodes: vec![Node {
                 name: "m1".parse().unwrap(),
-                root: dir.path().to_owned(),
+                host: etcdha_host::Host::at(dir.path()),
             }],
             backup_dir: "/backups".into(),
             ..Context::default()
@@ -116,7 +117,7 @@ mod tests {
             files::write_atomic(&path, text.as_bytes(), 0o755).unwrap();
             program::digest(&path).unwrap()
         };
-        let installed = || files::read(&dir.path().join("bin/etcdha")).unwrap();
+        let installed = || files::read(dir.path().join("bin/etcdha")).unwrap();
         let step = InstallProgram {
             path: "/bin/etcdha".into(),
             sha256: put("proc/self/exe", "new").unwrap(),

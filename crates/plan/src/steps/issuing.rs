@@ -1,8 +1,8 @@
 //! Helpers for the steps that issue certificates.
 
-use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use etcdha_host::HostPath;
 use etcdha_host::pairs::SecretBytes;
 use etcdha_host::{files, pairs, stat};
 use etcdha_pki::{CertificateAuthority, PrivateKey};
@@ -38,16 +38,18 @@ pub(super) fn missing_params() -> StepError {
     )
 }
 
-pub(super) fn refuse_existing(paths: &[&PathBuf]) -> Result<(), StepError> {
-    match paths.iter().find(|path| stat::exists(path)) {
-        Some(path) => Err(unexpected_file(path)),
-        None => Ok(()),
+pub(super) fn refuse_existing(paths: &[&HostPath]) -> Result<(), StepError> {
+    for path in paths {
+        if stat::exists(*path)? {
+            return Err(unexpected_file(path));
+        }
     }
+    Ok(())
 }
 
-pub(super) fn unexpected_file(path: &Path) -> StepError {
+pub(super) fn unexpected_file(path: &HostPath) -> StepError {
     StepError::PreconditionFailed {
-        what: path.display().to_string(),
+        what: path.to_string(),
         expected: "no file".into(),
         found: "a file".into(),
     }
@@ -55,8 +57,10 @@ pub(super) fn unexpected_file(path: &Path) -> StepError {
 
 /// Creates the parent directories of these files, outer ones first: one that holds a key must not
 /// be created as the mere parent of another, which would make it world-readable.
-pub(super) fn make_parents(paths: &[&PathBuf]) -> Result<(), StepError> {
-    let parents: BTreeSet<&Path> = paths.iter().filter_map(|path| path.parent()).collect();
+pub(super) fn make_parents(paths: &[&HostPath]) -> Result<(), StepError> {
+    let mut parents: Vec<_> = paths.iter().filter_map(|path| path.parent()).collect();
+    parents.sort();
+    parents.dedup();
     for parent in parents {
         files::ensure_dir(parent, KEYS_DIR_MODE)?;
     }
@@ -75,7 +79,7 @@ pub(crate) fn remove_created(
     };
     for (on, path) in places {
         if paths.iter().any(|created| created == path) {
-            files::remove(&context.node(on)?.local(path))?;
+            files::remove(&context.path(on, path)?)?;
         }
     }
     Ok(())
@@ -89,15 +93,15 @@ pub(super) fn write_public(
     replace: bool,
     written: &mut Written,
 ) -> Result<(), StepError> {
-    let local = context.node(on)?.local(path);
+    let local = context.path(on, path)?;
     let old = if replace {
         back_up(context, on, path)?
     } else {
         None
     };
     match &old {
-        Some(_) => files::write_atomic(&local, contents, pairs::certificate_mode(&local))?,
-        None if stat::exists(&local) => return Err(unexpected_file(&local)),
+        Some(_) => files::write_atomic(&local, contents, pairs::certificate_mode(&local)?)?,
+        None if stat::exists(&local)? => return Err(unexpected_file(&local)),
         None => files::write_new(&local, contents, CERT_MODE)?,
     }
     written.add(on, path, contents, old);

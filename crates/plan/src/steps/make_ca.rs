@@ -1,15 +1,16 @@
 //! Creates a certificate authority. Its key is generated only when the step runs.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use etcdha_host::HostPath;
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::pairs::Pair;
 use etcdha_host::{files, pairs, stat};
 use etcdha_model::KeyAlgorithm;
-use etcdha_pki::{CaRequest, CertificateAuthority, PrivateKey, issue_ca};
+use etcdha_pki::{CaRequest, CertificateAuthority, issue_ca};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroizing;
 
 use super::Operation;
 use super::issuing::{KEYS_DIR_MODE, missing_params, pki, refuse_existing, secret};
@@ -64,12 +65,15 @@ pub(super) fn make(context: &mut Context, on: &str, ca: &CaIssue) -> Result<Outc
     let request = ca.order.get().ok_or_else(missing_params)?;
     let (cert_path, key_path) = {
         let node = context.node(on)?;
-        (node.local(&ca.cert_path), node.local(&ca.key_path))
+        (
+            context.path_on(node, &ca.cert_path),
+            context.path_on(node, &ca.key_path),
+        )
     };
     // A certificate that has appeared since the plan was made is not a leftover of a killed run.
     refuse_existing(&[&cert_path])?;
     pairs::recover(&key_path, &cert_path)?;
-    if stat::exists(&cert_path) && adopt_existing(&cert_path, &key_path, context)? {
+    if stat::exists(&cert_path)? && adopt_existing(&cert_path, &key_path, context)? {
         return Ok(Outcome::Unchanged);
     }
     refuse_existing(&[&cert_path, &key_path])?;
@@ -91,11 +95,16 @@ pub(super) fn make(context: &mut Context, on: &str, ca: &CaIssue) -> Result<Outc
 }
 
 /// Adopts the CA that a killed run had almost finished writing.
-fn adopt_existing(cert: &Path, key: &Path, context: &mut Context) -> Result<bool, StepError> {
-    let (Some(cert), Some(key)) = (files::read_optional(cert)?, files::read_optional(key)?) else {
+fn adopt_existing(
+    cert: &HostPath,
+    key: &HostPath,
+    context: &mut Context,
+) -> Result<bool, StepError> {
+    let (Some(cert), Some(key)) = (files::read_optional(cert)?, KeyFile::read_optional(key)?)
+    else {
         return Ok(false);
     };
-    let key = PrivateKey::from_pem(&Zeroizing::new(key), None).map_err(pki)?;
+    let key = remote_keys::parse_key(&key, None).map_err(pki)?;
     context.authority = Some(CertificateAuthority::from_pem(&cert, key).map_err(pki)?);
     Ok(true)
 }

@@ -4,13 +4,14 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::thread;
 
+use etcdha_host::HostPath;
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::pairs::Pair;
 use etcdha_host::{files, pairs, stat};
 use etcdha_model::KeyAlgorithm;
 use etcdha_pki::{CertificateAuthority, LeafRequest, PrivateKey, Profile, issue_leaf};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroizing;
 
 use super::Operation;
 use super::backup::{Written, back_up, undo_writes};
@@ -189,7 +190,10 @@ fn make_leaf<'a>(
         .as_ref()
         .map_or_else(|| authority(context), Ok)?;
     let node = context.node(&leaf.on)?;
-    let (cert_path, key_path) = (node.local(&leaf.cert_path), node.local(&leaf.key_path));
+    let (cert_path, key_path) = (
+        context.path_on(node, &leaf.cert_path),
+        context.path_on(node, &leaf.key_path),
+    );
     match &leaf.expect {
         _ if !leaf.replace => refuse_existing(&[&cert_path])?,
         // Someone else may have renewed it while the operator read the plan.
@@ -203,7 +207,7 @@ fn make_leaf<'a>(
     // An interrupted pair whose key is in place needs only its certificate. If it were replaced
     // instead, a second kill could leave the new key beside the old certificate.
     pairs::recover(&key_path, &cert_path)?;
-    if !leaf.replace && stat::exists(&cert_path) {
+    if !leaf.replace && stat::exists(&cert_path)? {
         return Ok(None);
     }
     let key = if leaf.keeps_key {
@@ -241,14 +245,14 @@ fn make_leaf<'a>(
 }
 
 /// Loads the existing key that the plan expects to keep.
-fn existing_key(path: &Path) -> Result<PrivateKey, StepError> {
+fn existing_key(path: &HostPath) -> Result<PrivateKey, StepError> {
     let precondition_failed = |found: String| StepError::PreconditionFailed {
-        what: path.display().to_string(),
+        what: path.to_string(),
         expected: "a private key that can stay".into(),
         found,
     };
-    let Some(pem) = files::read_optional(path)?.map(Zeroizing::new) else {
+    let Some(file) = KeyFile::read_optional(path)? else {
         return Err(precondition_failed("no file".into()));
     };
-    PrivateKey::from_pem(&pem, None).map_err(|error| precondition_failed(error.to_string()))
+    remote_keys::parse_key(&file, None).map_err(|error| precondition_failed(error.to_string()))
 }

@@ -3,11 +3,11 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::{files, pairs};
 use etcdha_model::KeyAlgorithm;
-use etcdha_pki::{LeafRequest, PrivateKey, SigningRequest};
+use etcdha_pki::{LeafRequest, SigningRequest};
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroizing;
 
 use super::Operation;
 use super::backup::{Written, undo_writes};
@@ -124,15 +124,15 @@ fn make_one(
     let params = request.order.get().ok_or_else(missing_params)?;
     let node = context.node(&request.on)?;
     let (key_path, request_path) = (
-        node.local(&request.key_path),
-        node.local(&request.request_path),
+        context.path_on(node, &request.key_path),
+        context.path_on(node, &request.request_path),
     );
-    pairs::recover(&key_path, &node.local(&request.cert_path))?;
-    let key = match files::read_optional(&key_path)?.map(Zeroizing::new) {
-        Some(pem) => PrivateKey::from_pem(&pem, None).map_err(pki)?,
+    pairs::recover(&key_path, context.path_on(node, &request.cert_path))?;
+    let key = match KeyFile::read_optional(&key_path)? {
+        Some(file) => remote_keys::parse_key(&file, None).map_err(pki)?,
         None if request.key_is_there => {
             return Err(StepError::PreconditionFailed {
-                what: key_path.display().to_string(),
+                what: key_path.to_string(),
                 expected: "a private key".into(),
                 found: "no file".into(),
             });

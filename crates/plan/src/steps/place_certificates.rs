@@ -94,7 +94,7 @@ impl PlaceCertificates {
         let places: Vec<_> = self
             .written()
             .into_iter()
-            .map(|path| node.local(path))
+            .map(|path| node.path(path))
             .collect();
         make_parents(&places.iter().collect::<Vec<_>>())?;
         if let Some((path, text)) = &self.ca {
@@ -108,7 +108,7 @@ impl PlaceCertificates {
                 &pair.expect,
                 node.read(&pair.cert_path)?.as_deref(),
             )?;
-            let (cert_path, key_path) = (node.local(&pair.cert_path), node.local(&pair.key_path));
+            let (cert_path, key_path) = (node.path(&pair.cert_path), node.path(&pair.key_path));
             pairs::recover(&key_path, &cert_path)?;
             written.add(
                 on,

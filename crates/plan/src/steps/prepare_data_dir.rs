@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdha_clients::etcd::{MemberInfo, Membership};
+use etcdha_host::Hosts;
 use etcdha_host::node::DataDirState;
 use etcdha_host::tcp::TcpProbeResult;
 use etcdha_host::{files, stat, tcp};
@@ -74,8 +75,8 @@ async fn prepare(
             found: format!("{found:?}"),
         });
     }
-    let local = node.local(path);
-    if stat::is_dir(&local) {
+    let local = node.path(path);
+    if stat::is_dir(&local)? {
         return Ok(Outcome::Unchanged);
     }
     files::ensure_dir(&local, 0o700)?;
@@ -142,9 +143,14 @@ async fn clear(
             found: format!("the data of current member {}", current.id),
         });
     }
-    wait_until_stopped(&member.peer_url.0.host, member.peer_url.0.port).await;
-    let local = node.local(path);
-    files::remove_tree(&local.join("member"))?;
+    wait_until_stopped(
+        &context.hosts,
+        &member.peer_url.0.host,
+        member.peer_url.0.port,
+    )
+    .await;
+    let local = node.path(path);
+    files::remove_tree(local.join("member"))?;
     if matches!(outcome, Outcome::CreatedFiles { .. }) {
         files::remove_empty_dir(&local)?;
     }
@@ -153,10 +159,10 @@ async fn clear(
 
 /// Waits until the port is closed, or gives up. The data is removed either way, since the member
 /// can't rejoin.
-async fn wait_until_stopped(host: &Host, port: u16) {
+async fn wait_until_stopped(hosts: &Hosts, host: &Host, port: u16) {
     let Host::Ip(ip) = *host else { return };
     let is_closed =
-        async || tcp::probe(ip, port, Duration::from_secs(1)).await != TcpProbeResult::Open;
+        async || tcp::probe(hosts, ip, port, Duration::from_secs(1)).await != TcpProbeResult::Open;
     Poll::new(STOP_TIMEOUT, STOP_INTERVAL)
         .holds(is_closed)
         .await;

@@ -42,7 +42,7 @@ impl Operation for RemoveDir {
         on: &str,
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        let path = context.node(on)?.local(&self.path);
+        let path = context.node(on)?.path(&self.path);
         if self.whole {
             files::remove_tree(&path)?;
         } else {

@@ -46,25 +46,32 @@ impl Operation for RemoveFile {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let edit = || remove(context, on, self);
-        static_pod::change(context.node(on)?, &self.path, progress, edit).await
+        static_pod::change(
+            &context.hosts,
+            context.node(on)?,
+            &self.path,
+            progress,
+            edit,
+        )
+        .await
     }
 
     async fn undo(&self, context: &Context, on: &str, _outcome: &Outcome) -> Result<(), StepError> {
         let edit = || restore(context, on, self);
-        static_pod::change(context.node(on)?, &self.path, &drop, edit).await
+        static_pod::change(&context.hosts, context.node(on)?, &self.path, &drop, edit).await
     }
 }
 
 /// Backs up the file and removes it.
 fn remove(context: &Context, on: &str, file: &RemoveFile) -> Result<Outcome, StepError> {
     let node = context.node(on)?;
-    let path = node.local(&file.path);
+    let path = node.path(&file.path);
     let Some(found) = files::read_optional(&path)? else {
         return Ok(Outcome::Unchanged);
     };
     let hash = file.sha256.clone();
     expect(&file.path, &FileExpectation::Sha256 { hash }, Some(&found))?;
-    let backup = node.local(&backup_path(context, node, &file.path, &found));
+    let backup = node.path(backup_path(context, node, &file.path, &found));
     if let Some(parent) = backup.parent() {
         files::ensure_dir(parent, 0o700)?;
     }
@@ -79,12 +86,12 @@ fn remove(context: &Context, on: &str, file: &RemoveFile) -> Result<Outcome, Ste
 /// Restores the file, unless the path exists again.
 fn restore(context: &Context, on: &str, file: &RemoveFile) -> Result<(), StepError> {
     let node = context.node(on)?;
-    let path = node.local(&file.path);
-    if stat::exists(&path) {
+    let path = node.path(&file.path);
+    if stat::exists(&path)? {
         return Ok(());
     }
     let copy = super::backup::backup_by_hash(context, node, &file.path, &file.sha256);
-    let old = files::read(&node.local(&copy))?;
+    let old = files::read(node.path(&copy))?;
     if let Some(parent) = path.parent() {
         files::ensure_dir(parent, 0o755)?;
     }

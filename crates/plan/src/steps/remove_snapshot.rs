@@ -6,6 +6,7 @@ use std::path::Path;
 
 use etcdha_clients::s3::S3Client;
 use etcdha_formats::snapshot::{SnapshotRecord, record_path};
+use etcdha_host::HostPath;
 use etcdha_host::files;
 use etcdha_model::{ObjectLocation, SnapshotLocation};
 use jiff::Timestamp;
@@ -45,18 +46,19 @@ impl Operation for RemoveSnapshot {
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         match &self.path {
-            SnapshotLocation::Path(path) => remove_file(&context.node(on)?.local(path), self),
+            SnapshotLocation::Path(path) => remove_file(&context.path(on, path)?, self),
             SnapshotLocation::Object(object) => remove_object(context, object, self).await,
         }
     }
 }
 
-fn remove_file(path: &Path, step: &RemoveSnapshot) -> Result<Outcome, StepError> {
-    let record_path = record_path(path);
+fn remove_file(path: &HostPath, step: &RemoveSnapshot) -> Result<Outcome, StepError> {
+    let name = Path::new(path.file_name().unwrap_or_default());
+    let record_path = path.with_file_name(record_path(name));
     let Some(bytes) = files::read_optional(&record_path)? else {
         return Ok(Outcome::Unchanged);
     };
-    ensure_same(&bytes, &record_path.display().to_string(), step)?;
+    ensure_same(&bytes, &record_path.to_string(), step)?;
     files::remove(path)?;
     files::remove(&record_path)?;
     Ok(Outcome::Plain)
@@ -108,13 +110,13 @@ mod tests {
             path: path.clone().into(),
             taken_at: taken_at.parse().unwrap(),
         };
-        let error = remove_file(&path, &step("2026-02-03T04:05:05Z")).unwrap_err();
+        let error = remove_file(&HostPath::from(&path), &step("2026-02-03T04:05:05Z")).unwrap_err();
         assert!(
             matches!(error, StepError::PreconditionFailed { .. }),
             "{error}"
         );
         assert!(path.exists() && record_path(&path).exists());
-        remove_file(&path, &step("2026-02-03T04:05:06Z")).unwrap();
+        remove_file(&HostPath::from(&path), &step("2026-02-03T04:05:06Z")).unwrap();
         assert!(files::list(dir.path()).unwrap().is_empty());
     }
 }

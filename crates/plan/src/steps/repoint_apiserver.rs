@@ -5,7 +5,7 @@ use std::path::Path;
 
 use etcdha_clients::etcd::Connection;
 use etcdha_host::files;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_host::node::backup_name;
 use etcdha_manifest::is_attempt_of;
 use etcdha_model::is_recorded_as;
@@ -74,17 +74,19 @@ async fn repoint(
     repoint: &Repoint,
     progress: &dyn Fn(Progress),
 ) -> Result<Outcome, StepError> {
-    let access = repoint.etcd.access(context.node(on)?, REQUEST_TIMEOUT)?;
+    let access = repoint
+        .etcd
+        .access(&context.hosts, context.node(on)?, REQUEST_TIMEOUT)?;
     for endpoint in &access.endpoints {
         Connection::open(endpoint, &access).await?.status().await?;
     }
     let (node, file) = (context.node(on)?, &repoint.file);
     let (found, text) = (
-        files::read(&node.local(&file.path))?,
+        files::read(node.path(&file.path))?,
         file.contents.as_bytes(),
     );
     if found == text {
-        static_pod::start(node, &file.path, progress).await?;
+        static_pod::start(&context.hosts, node, &file.path, progress).await?;
         return Ok(Outcome::Unchanged);
     }
     let mut outcome = Outcome::Plain;
@@ -100,7 +102,7 @@ async fn repoint(
         );
         outcome = written.outcome(Vec::new());
     }
-    static_pod::replace(node, &file.path, text, file.mode, progress).await?;
+    static_pod::replace(&context.hosts, node, &file.path, text, file.mode, progress).await?;
     Ok(outcome)
 }
 
@@ -108,7 +110,7 @@ async fn repoint(
 /// while the old pod stopped: see [`static_pod::replace`].
 fn is_retired(
     context: &Context,
-    node: &LocalNode,
+    node: &Node,
     file: &WriteFile,
     found: &[u8],
 ) -> Result<bool, StepError> {
@@ -135,7 +137,7 @@ async fn restore_manifest(
     if *hash == sha256(file.contents.as_bytes()) {
         return Ok(());
     }
-    let found = files::read_optional(&node.local(&file.path))?.unwrap_or_default();
+    let found = files::read_optional(node.path(&file.path))?.unwrap_or_default();
     let is_ours = is_recorded_as(&found, &file.contents);
     // Someone else has changed it since, or nothing was written.
     if sha256(&found) == *hash || !(is_ours || is_retired(context, node, file, &found)?) {
@@ -146,13 +148,22 @@ async fn restore_manifest(
         // Killed before it was recorded, or written by an earlier run: find it by its hash.
         None => backup::backup_by_hash(context, node, &file.path, hash),
     };
-    let old = files::read(&node.local(&backup))?;
+    let old = files::read(node.path(&backup))?;
     if is_ours {
         remember_crash(context, node, &file.path, &found)?;
     }
     // If this run is killed, the manifest that worked stays.
     let fallback = if is_ours { &old } else { &found };
-    static_pod::replace_through(node, &file.path, fallback, &old, file.mode, &drop).await?;
+    static_pod::replace_through(
+        &context.hosts,
+        node,
+        &file.path,
+        fallback,
+        &old,
+        file.mode,
+        &drop,
+    )
+    .await?;
     if !repoint.was_ready {
         return Ok(());
     }
@@ -169,14 +180,14 @@ async fn restore_manifest(
 /// manifest crashed, so the next attempt must write a different one.
 fn remember_crash(
     context: &Context,
-    node: &LocalNode,
+    node: &Node,
     path: &Path,
     text: &[u8],
 ) -> Result<(), StepError> {
     let name = path.file_name().unwrap_or_default().display().to_string();
     let name = backup_name(Path::new(&format!("{name}.crashed")), &sha256(text));
     let copy = node.backups(&context.backup_dir).join(name);
-    backup::save_best_effort(&node.local(&copy), text)
+    backup::save_best_effort(&node.path(&copy), text)
 }
 
 #[cfg(test)]
@@ -224,9 +235,9 @@ mod tests {
 
         let root = tempfile::tempdir().unwrap();
         let context = Context {
-            nodes: vec![LocalNode {
+            nodes: vec![Node {
                 name: "m1".parse().unwrap(),
-                root: root.path().to_owned(),
+                host: etcdha_host::Host::at(root.path()),
             }],
             backup_dir: "/backups".into(),
             ..Context::default()

@@ -81,8 +81,16 @@ impl Operation for RestartMember {
             text,
             backup::back_up(context, on, &file.path)?,
         );
-        let replace = static_pod::replace(node, &file.path, text, file.mode, progress);
-        static_pod::while_stopped(node, self.apiserver.as_deref(), progress, replace).await?;
+        let replace =
+            static_pod::replace(&context.hosts, node, &file.path, text, file.mode, progress);
+        static_pod::while_stopped(
+            &context.hosts,
+            node,
+            self.apiserver.as_deref(),
+            progress,
+            replace,
+        )
+        .await?;
         Ok(written.outcome(Vec::new()))
     }
 
@@ -102,6 +110,7 @@ impl Operation for RestartMember {
             self.restart(context, on, &drop).await
         };
         static_pod::while_stopped(
+            &context.hosts,
             context.node(on)?,
             self.apiserver.as_deref(),
             &drop,
@@ -154,8 +163,8 @@ impl RestartMember {
     ) -> Result<(), StepError> {
         let node = context.node(on)?;
         match &self.unit {
-            Some(unit) => Ok(systemctl(&node.root, &["restart", "--no-block", unit])?),
-            None => static_pod::start(node, &self.file.path, progress).await,
+            Some(unit) => Ok(systemctl(&node.host, &["restart", "--no-block", unit])?),
+            None => static_pod::start(&context.hosts, node, &self.file.path, progress).await,
         }
     }
 }
@@ -166,7 +175,7 @@ mod tests {
     use std::time::Duration;
 
     use etcdha_clients::etcd::ClusterAccess;
-    use etcdha_host::node::LocalNode;
+    use etcdha_host::node::Node;
 
     use super::*;
 
@@ -176,11 +185,12 @@ mod tests {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", silent.local_addr().unwrap());
         let mut context = Context {
-            nodes: vec![LocalNode {
+            nodes: vec![Node {
                 name: "m1".parse().unwrap(),
-                root: root.path().to_owned(),
+                host: etcdha_host::Host::at(root.path()),
             }],
             access: Some(ClusterAccess {
+                hosts: etcdha_host::Hosts::default(),
                 endpoints: vec![url.parse().unwrap()],
                 tls: None,
                 credentials: None,

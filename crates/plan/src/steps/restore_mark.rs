@@ -5,8 +5,9 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_host::HostPath;
 use etcdha_host::files::FileError;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_model::ClusterId;
 use serde::{Deserialize, Serialize};
 
@@ -38,18 +39,15 @@ pub const SET_ASIDE: &str = "set-aside";
 /// File name of a [`RestoreMark`] in the backup directory.
 pub const MARK: &str = "restored.json";
 
-/// Returns the local path of a manifest that was set aside.
-pub(super) fn set_aside(context: &Context, node: &LocalNode, manifest: &Path) -> PathBuf {
+/// Returns the path of a manifest that was set aside.
+pub(super) fn set_aside(context: &Context, node: &Node, manifest: &Path) -> HostPath {
     let name = manifest.file_name().unwrap_or_default();
     let backups = node.backups(&context.backup_dir);
-    node.local(&backups.join(SET_ASIDE).join(name))
+    node.path(backups.join(SET_ASIDE).join(name))
 }
 
 /// Returns a node's mark, if it has a valid one.
-pub(super) fn mark_on(
-    context: &Context,
-    node: &LocalNode,
-) -> Result<Option<RestoreMark>, FileError> {
+pub(super) fn mark_on(context: &Context, node: &Node) -> Result<Option<RestoreMark>, FileError> {
     let found = node.read(&node.backups(&context.backup_dir).join(MARK))?;
     Ok(found.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
 }

@@ -4,7 +4,8 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use etcdha_host::node::LocalNode;
+use etcdha_host::Hosts;
+use etcdha_host::node::Node;
 use etcdha_host::systemd::systemctl;
 use etcdha_host::{files, stat};
 use etcdha_model::{ClusterId, MemberId, PeerUrl};
@@ -103,20 +104,21 @@ impl Operation for RetireMember {
                 path,
                 expect: known,
             } => {
-                let local = node.local(path);
+                let local = node.path(path);
                 if let Some(found) = files::read_optional(&local)? {
                     expect(path, known, Some(&found))?;
                     back_up(context, on, path)?;
-                    static_pod::stop(node, path, &found, progress).await?;
+                    static_pod::stop(&context.hosts, node, path, &found, progress).await?;
                 }
             }
             Supervisor::Unit { name } => {
-                systemctl(&node.root, &["stop", name])?;
-                systemctl(&node.root, &["disable", name])?;
+                systemctl(&node.host, &["stop", name])?;
+                systemctl(&node.host, &["disable", name])?;
             }
             Supervisor::Nothing => {}
         }
-        self.wait_until_stopped(node, progress).await?;
+        self.wait_until_stopped(&context.hosts, node, progress)
+            .await?;
         self.set_data_aside(node)
     }
 
@@ -138,7 +140,8 @@ impl Operation for RetireMember {
 impl RetireMember {
     async fn wait_until_stopped(
         &self,
-        node: &LocalNode,
+        hosts: &Hosts,
+        node: &Node,
         progress: &dyn Fn(Progress),
     ) -> Result<(), StepError> {
         let check = async || {
@@ -146,7 +149,7 @@ impl RetireMember {
                 data_dir: &self.data_dir,
                 peer_url: &self.peer_url,
             };
-            Ok(member_runs(node, member).await?.map_or(Ok(()), Err))
+            Ok(member_runs(hosts, node, member).await?.map_or(Ok(()), Err))
         };
         let poll = Poll::for_seconds(self.deadline_seconds, INTERVAL).steady(STEADY_POLLS);
         poll.reporting(progress)
@@ -155,7 +158,7 @@ impl RetireMember {
     }
 
     /// Moves only this member's data: someone may have put other data there.
-    fn set_data_aside(&self, node: &LocalNode) -> Result<Outcome, StepError> {
+    fn set_data_aside(&self, node: &Node) -> Result<Outcome, StepError> {
         let log = match &self.wal_dir {
             Some(wal) => wal.clone(),
             None => self.data_dir.join("member/wal"),
@@ -164,7 +167,7 @@ impl RetireMember {
             Some(found) if found == (self.id, self.cluster_id) => {}
             // No etcd starts on data without a readable WAL; it would only keep the host from
             // joining again.
-            None => files::ensure_dir(&node.local(&self.aside()), 0o700)?,
+            None => files::ensure_dir(node.path(self.aside()), 0o700)?,
             Some((id, cluster)) => {
                 return Err(StepError::PreconditionFailed {
                     what: self.data_dir.display().to_string(),
@@ -175,16 +178,16 @@ impl RetireMember {
         }
         // A first member that bootstraps its cluster again gets the same ID, so data with this ID
         // may have been set aside before.
-        let has_data = |directory: &Path| stat::exists(&node.local(&directory.join("member")));
+        let has_data = |directory: &Path| stat::exists(node.path(directory.join("member")));
         let (mut name, mut number) = (self.name_aside(), 1);
-        while has_data(&self.data_dir) && has_data(&self.data_dir.join(&name)) {
+        while has_data(&self.data_dir)? && has_data(&self.data_dir.join(&name))? {
             number += 1;
             name = format!("{}-{number}", self.name_aside());
         }
         // Move the data first: a WAL without its data does not start.
         let into = |directory: &Path| {
-            let aside = node.local(&directory.join(&name));
-            (node.local(directory), aside)
+            let aside = node.path(directory.join(&name));
+            (node.path(directory), aside)
         };
         let (place, aside) = into(&self.data_dir);
         move_all(&place, &aside, |name| name == "member")?;
@@ -192,7 +195,7 @@ impl RetireMember {
             let (place, aside) = into(wal);
             move_all(&place, &aside, is_wal_entry)?;
         }
-        Ok(if stat::exists(&aside.join("member")) {
+        Ok(if stat::exists(aside.join("member"))? {
             Outcome::Noted {
                 text: format!(
                     "its data is kept in {}",

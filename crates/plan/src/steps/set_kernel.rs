@@ -8,6 +8,7 @@ use std::time::Duration;
 use etcdha_balancer::dataplane::nft::NftError;
 use etcdha_balancer::dataplane::plan::{DesiredState, plan};
 use etcdha_balancer::dataplane::{DataPlane, DataPlaneError, desired_state};
+use etcdha_host::Hosts;
 use etcdha_host::tcp;
 use etcdha_host::tcp::TcpProbeResult;
 use etcdha_model::CheckedFrontend;
@@ -65,20 +66,20 @@ impl Operation for SetKernel {
 
     async fn run(
         &self,
-        _context: &mut Context,
+        context: &mut Context,
         _on: &str,
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        set(self, progress).await
+        set(&context.hosts, self, progress).await
     }
 
     async fn undo(
         &self,
-        _context: &Context,
+        context: &Context,
         _on: &str,
         _outcome: &Outcome,
     ) -> Result<(), StepError> {
-        restore(self).await
+        restore(&context.hosts, self).await
     }
 }
 
@@ -95,9 +96,13 @@ pub(crate) const CONTROLLER_ADDRESS: SocketAddr =
 
 /// Sets up the declared load balancing, leaving out servers that refuse connections now; or removes
 /// it.
-async fn set(step: &SetKernel, progress: &dyn Fn(Progress)) -> Result<Outcome, StepError> {
+async fn set(
+    hosts: &Hosts,
+    step: &SetKernel,
+    progress: &dyn Fn(Progress),
+) -> Result<Outcome, StepError> {
     match (&step.after, &step.before) {
-        (Some(after), _) => balance(&parse(after)?).await,
+        (Some(after), _) => balance(hosts, &parse(after)?).await,
         (None, _) => {
             wait_for_controller_exit(progress).await?;
             remove_services(step.gone.iter().copied().map(ServiceKey::from))
@@ -106,9 +111,9 @@ async fn set(step: &SetKernel, progress: &dyn Fn(Progress)) -> Result<Outcome, S
 }
 
 /// Restores the previous configuration.
-async fn restore(step: &SetKernel) -> Result<(), StepError> {
+async fn restore(hosts: &Hosts, step: &SetKernel) -> Result<(), StepError> {
     match (&step.before, &step.after) {
-        (Some(before), _) => balance(&parse(before)?).await.map(drop),
+        (Some(before), _) => balance(hosts, &parse(before)?).await.map(drop),
         (None, Some(after)) => {
             wait_for_controller_exit(&|_| {}).await?;
             remove_services(parse(after)?.services.into_keys()).map(drop)
@@ -123,11 +128,11 @@ fn parse(text: &str) -> Result<Frontend, StepError> {
     checked.map(|checked| checked.frontend).map_err(broken)
 }
 
-async fn balance(frontend: &Frontend) -> Result<Outcome, StepError> {
+async fn balance(hosts: &Hosts, frontend: &Frontend) -> Result<Outcome, StepError> {
     let mut refused = BTreeSet::new();
     let servers = frontend.services.values().flat_map(|it| it.servers.keys());
     for address in servers.copied().collect::<BTreeSet<_>>() {
-        let port_state = tcp::probe(address.ip(), address.port(), PROBE_TIMEOUT).await;
+        let port_state = tcp::probe(hosts, address.ip(), address.port(), PROBE_TIMEOUT).await;
         if port_state == TcpProbeResult::Refused {
             refused.insert(address);
         }
@@ -204,12 +209,14 @@ fn reconcile(
 async fn wait_for_controller_exit(progress: &dyn Fn(Progress)) -> Result<(), StepError> {
     let (ip, port) = (CONTROLLER_ADDRESS.ip(), CONTROLLER_ADDRESS.port());
     let check = async || {
-        Ok(match tcp::probe(ip, port, PROBE_TIMEOUT).await {
-            TcpProbeResult::Open => Err(format!(
-                "{CONTROLLER_ADDRESS} still answers: stop its pod, unit or process"
-            )),
-            _ => Ok(()),
-        })
+        Ok(
+            match tcp::probe(&Hosts::default(), ip, port, PROBE_TIMEOUT).await {
+                TcpProbeResult::Open => Err(format!(
+                    "{CONTROLLER_ADDRESS} still answers: stop its pod, unit or process"
+                )),
+                _ => Ok(()),
+            },
+        )
     };
     let poll = Poll::new(CONTROLLER_STOP_TIMEOUT, Duration::from_millis(250)).reporting(progress);
     poll.until("the front end's controller to stop", check)

@@ -69,6 +69,7 @@ impl SetKubeadmState {
     async fn set(&self, context: &Context) -> Result<Outcome, String> {
         let credentials = self.credentials.load(&context.nodes);
         let access = ApiAccess {
+            hosts: context.hosts.clone(),
             url: self.url.clone(),
             credentials: credentials.map_err(|error| error.to_string())?,
             timeout: TIMEOUT,

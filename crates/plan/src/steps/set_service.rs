@@ -56,7 +56,7 @@ impl Operation for SetService {
         on: &str,
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        let was_stopped = self.only_stops() && is_stopped(&context.node(on)?.root, &self.unit);
+        let was_stopped = self.only_stops() && is_stopped(&context.node(on)?.host, &self.unit)?;
         let outcome = set(context, on, self)?;
         Ok(if was_stopped {
             Outcome::Unchanged
@@ -80,21 +80,21 @@ impl Operation for SetService {
 
 /// Starts or stops a unit. A service that can't join yet is not waited for.
 fn set(context: &Context, on: &str, wanted: &SetService) -> Result<Outcome, StepError> {
-    let root = &context.node(on)?.root;
+    let host = &context.node(on)?.host;
     let unit = wanted.unit.as_str();
     // Its files may have changed.
-    systemctl(root, &["daemon-reload"])?;
+    systemctl(host, &["daemon-reload"])?;
     match (wanted.runs, wanted.at_boot) {
         (true, at_boot) => {
             if at_boot {
-                systemctl(root, &["enable", unit])?;
+                systemctl(host, &["enable", unit])?;
             }
-            systemctl(root, &["start", "--no-block", unit])?;
+            systemctl(host, &["start", "--no-block", unit])?;
         }
         (false, at_boot) => {
-            systemctl(root, &["stop", unit])?;
+            systemctl(host, &["stop", unit])?;
             if at_boot {
-                systemctl(root, &["disable", unit])?;
+                systemctl(host, &["disable", unit])?;
             }
         }
     }

@@ -92,7 +92,7 @@ impl Operation for RequestSign {
 
 fn sign(context: &Context, on: &str, sign: &RequestSign) -> Result<Outcome, StepError> {
     let params = sign.order.get().ok_or_else(missing_params)?;
-    let cert_path = context.node(on)?.local(&sign.cert_path);
+    let cert_path = context.path(on, &sign.cert_path)?;
     if !sign.replace {
         refuse_existing(&[&cert_path])?;
     }

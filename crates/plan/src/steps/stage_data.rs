@@ -4,7 +4,7 @@
 use std::fmt;
 
 use etcdha_host::files;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -92,9 +92,9 @@ async fn stage(
     }
 }
 
-pub(super) fn discard(node: &LocalNode, swap: &DataSwap) -> Result<(), StepError> {
+pub(super) fn discard(node: &Node, swap: &DataSwap) -> Result<(), StepError> {
     for places in std::iter::once(&swap.data_dir).chain(&swap.wal_dir) {
-        files::remove_tree(&node.local(&places.new))?;
+        files::remove_tree(node.path(&places.new))?;
     }
     Ok(())
 }

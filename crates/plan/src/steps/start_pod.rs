@@ -56,7 +56,7 @@ impl Operation for StartPod {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let outcome = start(context, on, self)?;
-        static_pod::start(context.node(on)?, &self.path, progress).await?;
+        static_pod::start(&context.hosts, context.node(on)?, &self.path, progress).await?;
         Ok(outcome)
     }
 
@@ -68,7 +68,7 @@ impl Operation for StartPod {
 /// Writes the manifest.
 fn start(context: &Context, on: &str, pod: &StartPod) -> Result<Outcome, StepError> {
     let node = context.node(on)?;
-    let path = node.local(&pod.path);
+    let path = node.path(&pod.path);
     let outcome = match files::read_optional(&path)? {
         Some(found) if found == pod.contents.as_bytes() => Outcome::Unchanged,
         Some(_) => {
@@ -84,7 +84,7 @@ fn start(context: &Context, on: &str, pod: &StartPod) -> Result<Outcome, StepErr
         }
     };
     if pod.member.is_none() {
-        files::remove(&set_aside(context, node, &pod.path))?;
+        files::remove(set_aside(context, node, &pod.path))?;
     }
     Ok(outcome)
 }
@@ -96,14 +96,14 @@ async fn undo_start(context: &Context, on: &str, pod: &StartPod) -> Result<(), S
     };
     ensure_no_mark(context, on, member.cluster_id)?;
     let node = context.node(on)?;
-    let text = match files::read_optional(&node.local(&pod.path))? {
+    let text = match files::read_optional(node.path(&pod.path))? {
         Some(found) => is_recorded_as(&found, &pod.contents).then_some(found),
         // A killed rollback may have left the process running. The manifest identifies it, and a
         // receipt may hold only its digest.
-        None => files::read_optional(&set_aside(context, node, &pod.path))?,
+        None => files::read_optional(set_aside(context, node, &pod.path))?,
     };
     if let Some(text) = text {
-        static_pod::stop(node, &pod.path, &text, &drop).await?;
+        static_pod::stop(&context.hosts, node, &pod.path, &text, &drop).await?;
     }
-    wait_stopped::ensure_stopped(node, member).await
+    wait_stopped::ensure_stopped(&context.hosts, node, member).await
 }

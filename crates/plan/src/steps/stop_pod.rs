@@ -50,13 +50,20 @@ impl Operation for StopPod {
     ) -> Result<Outcome, StepError> {
         let outcome = copy_aside(context, on, self)?;
         let text = self.contents.as_bytes();
-        static_pod::stop(context.node(on)?, &self.path, text, progress).await?;
+        static_pod::stop(
+            &context.hosts,
+            context.node(on)?,
+            &self.path,
+            text,
+            progress,
+        )
+        .await?;
         Ok(outcome)
     }
 
     async fn undo(&self, context: &Context, on: &str, _outcome: &Outcome) -> Result<(), StepError> {
         undo_stop(context, on, self)?;
-        static_pod::start(context.node(on)?, &self.path, &drop).await
+        static_pod::start(&context.hosts, context.node(on)?, &self.path, &drop).await
     }
 }
 
@@ -66,9 +73,9 @@ const ASIDE_MODE: u32 = 0o600;
 /// Copies the manifest, durably, before the original is removed.
 fn copy_aside(context: &Context, on: &str, pod: &StopPod) -> Result<Outcome, StepError> {
     let node = context.node(on)?;
-    let (path, aside) = (node.local(&pod.path), set_aside(context, node, &pod.path));
+    let (path, aside) = (node.path(&pod.path), set_aside(context, node, &pod.path));
     let Some(found) = files::read_optional(&path)? else {
-        return if stat::is_file(&aside) {
+        return if stat::is_file(&aside)? {
             Ok(Outcome::Unchanged)
         } else {
             Err(precondition_failed(pod, "no file"))
@@ -95,12 +102,12 @@ fn precondition_failed(pod: &StopPod, found: &str) -> StepError {
 /// Restores the manifest that was set aside, unless someone has written another one since.
 fn undo_stop(context: &Context, on: &str, pod: &StopPod) -> Result<(), StepError> {
     let node = context.node(on)?;
-    let (path, aside) = (node.local(&pod.path), set_aside(context, node, &pod.path));
+    let (path, aside) = (node.path(&pod.path), set_aside(context, node, &pod.path));
     let Some(old) = files::read_optional(&aside)? else {
         return Ok(());
     };
     if let Some(old_data) = &pod.old_data
-        && stat::exists(&node.local(&old_data.join("member")))
+        && stat::exists(node.path(old_data.join("member")))?
     {
         // On an empty directory etcd would bootstrap a new cluster.
         return Err(StepError::PreconditionFailed {
@@ -109,7 +116,7 @@ fn undo_stop(context: &Context, on: &str, pod: &StopPod) -> Result<(), StepError
             found: format!("it is still in {}", old_data.display()),
         });
     }
-    if !stat::exists(&path) {
+    if !stat::exists(&path)? {
         files::write_new(&path, &old, pod.mode)?;
     }
     Ok(files::remove(&aside)?)

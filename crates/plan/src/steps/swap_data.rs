@@ -5,10 +5,11 @@
 //! deleted.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use etcdha_host::HostPath;
 use etcdha_host::files::FileError;
-use etcdha_host::node::{ClientWrites, LocalNode};
+use etcdha_host::node::{ClientWrites, Node};
 use etcdha_host::staged_dir::rename_new;
 use etcdha_host::{files, selinux, stat};
 use etcdha_model::{ClusterId, MemberId, PeerUrl};
@@ -76,7 +77,7 @@ impl DataSwap {
     ///
     /// # Errors
     /// It can't be determined which data is in place.
-    pub fn writes_since(&self, node: &LocalNode) -> Result<Option<ClientWrites>, FileError> {
+    pub fn writes_since(&self, node: &Node) -> Result<Option<ClientWrites>, FileError> {
         if !has_new_log(node, self)? {
             return Ok(None);
         }
@@ -91,7 +92,7 @@ impl SwapPaths {
     ///
     /// # Errors
     /// A directory can't be listed.
-    pub fn undone(&self, node: &LocalNode) -> Result<PathBuf, FileError> {
+    pub fn undone(&self, node: &Node) -> Result<PathBuf, FileError> {
         let before = self
             .before
             .file_name()
@@ -101,7 +102,7 @@ impl SwapPaths {
         let mut path = self.before.with_file_name(format!("{head}undone{tail}"));
         let mut number = 1;
         // The same snapshot may be restored and rolled back more than once.
-        while !files::list(&node.local(&path))?.is_empty() {
+        while !files::list(node.path(&path))?.is_empty() {
             number += 1;
             path.set_file_name(format!("{head}undone{tail}-{number}"));
         }
@@ -137,37 +138,37 @@ impl Operation for DataSwap {
 /// The only entry of a data directory that belongs to etcd.
 const MEMBER: &str = "member";
 
-/// The three directories as local paths.
-struct LocalPaths {
-    place: PathBuf,
-    new: PathBuf,
-    before: PathBuf,
+/// The three directories on their host.
+struct HostPaths {
+    place: HostPath,
+    new: HostPath,
+    before: HostPath,
 }
 
-impl LocalPaths {
-    fn of(node: &LocalNode, paths: &SwapPaths) -> Self {
+impl HostPaths {
+    fn of(node: &Node, paths: &SwapPaths) -> Self {
         Self {
-            place: node.local(&paths.place),
-            new: node.local(&paths.new),
-            before: node.local(&paths.before),
+            place: node.path(&paths.place),
+            new: node.path(&paths.new),
+            before: node.path(&paths.before),
         }
     }
 }
 
 /// True if the new data is in place, whether or not its server has run since.
-pub(super) fn is_new_in_place(node: &LocalNode, swap: &DataSwap) -> Result<bool, FileError> {
-    let data = LocalPaths::of(node, &swap.data_dir);
+pub(super) fn is_new_in_place(node: &Node, swap: &DataSwap) -> Result<bool, FileError> {
+    let data = HostPaths::of(node, &swap.data_dir);
     Ok(has_member(&data.place)? && !has_member(&data.new)? && has_new_log(node, swap)?)
 }
 
-fn has_member(directory: &Path) -> Result<bool, FileError> {
-    Ok(stat::at(&directory.join(MEMBER))?.is_some())
+fn has_member(directory: &HostPath) -> Result<bool, FileError> {
+    Ok(stat::at(directory.join(MEMBER))?.is_some())
 }
 
 /// Gives the new data the SELinux label of the directory that it will be moved into.
-pub(super) fn copy_labels(node: &LocalNode, swap: &DataSwap) -> Result<(), FileError> {
+pub(super) fn copy_labels(node: &Node, swap: &DataSwap) -> Result<(), FileError> {
     for paths in std::iter::once(&swap.data_dir).chain(&swap.wal_dir) {
-        let local = LocalPaths::of(node, paths);
+        let local = HostPaths::of(node, paths);
         if stat::at(&local.new)?.is_some() {
             selinux::copy_label(&local.place, &local.new)?;
         }
@@ -175,29 +176,29 @@ pub(super) fn copy_labels(node: &LocalNode, swap: &DataSwap) -> Result<(), FileE
     Ok(())
 }
 
-fn has_new_log(node: &LocalNode, swap: &DataSwap) -> Result<bool, FileError> {
+fn has_new_log(node: &Node, swap: &DataSwap) -> Result<bool, FileError> {
     Ok(node.log_identity(&swap.log_dir())? == Some((swap.member_id, swap.cluster_id)))
 }
 
 /// Moves the old data aside and the new data into its place.
 async fn swap(context: &Context, on: &str, swap: &DataSwap) -> Result<Outcome, StepError> {
     let node = context.node(on)?;
-    let data = LocalPaths::of(node, &swap.data_dir);
-    let wal = swap.wal_dir.as_ref().map(|wal| LocalPaths::of(node, wal));
+    let data = HostPaths::of(node, &swap.data_dir);
+    let wal = swap.wal_dir.as_ref().map(|wal| HostPaths::of(node, wal));
     if is_new_in_place(node, swap)? {
         files::remove_empty_dir(&data.new)?;
         return Ok(Outcome::Unchanged);
     }
     // The preceding wait has seen the member stop; this check is for a resumed run.
-    if wait_stopped::member_runs(node, swap.into())
+    if wait_stopped::member_runs(&context.hosts, node, swap.into())
         .await?
         .is_some()
     {
-        wait_stopped::ensure_stopped(node, swap).await?;
+        wait_stopped::ensure_stopped(&context.hosts, node, swap).await?;
     }
-    if !stat::is_dir(&data.new.join(MEMBER)) {
+    if !stat::is_dir(data.new.join(MEMBER))? {
         return Err(StepError::PreconditionFailed {
-            what: data.new.display().to_string(),
+            what: data.new.to_string(),
             expected: "the data that was made before".into(),
             found: "none".into(),
         });
@@ -228,7 +229,7 @@ pub(super) fn is_wal_entry(name: &str) -> bool {
 }
 
 /// Ensures that the directory exists, with the owner and the mode that etcd needs.
-fn prepare_dir(place: &Path, swap: &DataSwap) -> Result<(), FileError> {
+fn prepare_dir(place: &HostPath, swap: &DataSwap) -> Result<(), FileError> {
     files::ensure_dir(place, 0o700)?;
     if let Some(owner) = swap.owner {
         files::chown(place, Some(owner.uid), Some(owner.gid))?;
@@ -238,8 +239,8 @@ fn prepare_dir(place: &Path, swap: &DataSwap) -> Result<(), FileError> {
 
 /// Moves the matching entries to another directory, which is created if there is something to move.
 pub(super) fn move_all(
-    from: &Path,
-    to: &Path,
+    from: &HostPath,
+    to: &HostPath,
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<(), FileError> {
     let mut names = files::list(from)?;
@@ -249,7 +250,7 @@ pub(super) fn move_all(
     }
     files::ensure_dir(to, 0o700)?;
     for name in names {
-        rename_new(&from.join(&name), &to.join(&name))?;
+        rename_new(from.join(&name), to.join(&name))?;
     }
     files::sync_dir(to)?;
     files::sync_dir(from)
@@ -260,13 +261,13 @@ pub(super) fn move_all(
 async fn undo_swap(context: &Context, on: &str, swap: &DataSwap) -> Result<(), StepError> {
     ensure_no_mark(context, on, swap.cluster_id)?;
     let node = context.node(on)?;
-    let data = LocalPaths::of(node, &swap.data_dir);
+    let data = HostPaths::of(node, &swap.data_dir);
     let is_swapped = is_new_in_place(node, swap)?;
     if !is_swapped && !has_member(&data.before)? {
         // The swap never started, or there was no old data.
         return restore_wal(node, swap);
     }
-    wait_stopped::ensure_stopped(node, swap).await?;
+    wait_stopped::ensure_stopped(&context.hosts, node, swap).await?;
     if is_swapped {
         // Move it away atomically first, so that what is deleted later is no longer in use.
         let target = destination(node, swap, &swap.data_dir)?;
@@ -286,9 +287,9 @@ async fn undo_swap(context: &Context, on: &str, swap: &DataSwap) -> Result<(), S
 
 /// Returns where a rollback moves restored files: to a directory that is kept, or back to the
 /// staging directory, which is discarded.
-fn destination(node: &LocalNode, swap: &DataSwap, paths: &SwapPaths) -> Result<PathBuf, StepError> {
+fn destination(node: &Node, swap: &DataSwap, paths: &SwapPaths) -> Result<HostPath, StepError> {
     if swap.writes_since(node)?.is_none() {
-        return Ok(node.local(&paths.new));
+        return Ok(node.path(&paths.new));
     }
     let kept = paths.undone(node)?;
     tracing::warn!(
@@ -296,14 +297,14 @@ fn destination(node: &LocalNode, swap: &DataSwap, paths: &SwapPaths) -> Result<P
         node.name,
         kept.display()
     );
-    Ok(node.local(&kept))
+    Ok(node.path(&kept))
 }
 
-fn restore_wal(node: &LocalNode, swap: &DataSwap) -> Result<(), StepError> {
+fn restore_wal(node: &Node, swap: &DataSwap) -> Result<(), StepError> {
     let Some(paths) = &swap.wal_dir else {
         return Ok(());
     };
-    let wal = LocalPaths::of(node, paths);
+    let wal = HostPaths::of(node, paths);
     if has_new_log(node, swap)? {
         move_all(&wal.place, &destination(node, swap, paths)?, is_wal_entry)?;
     }
@@ -313,6 +314,8 @@ fn restore_wal(node: &LocalNode, swap: &DataSwap) -> Result<(), StepError> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use etcdha_model::{ClusterId, MemberId};
 
     use super::*;
@@ -339,9 +342,9 @@ mod tests {
     impl Fixture {
         fn new(has_wal: bool) -> Self {
             let root = tempfile::tempdir().unwrap();
-            let node = LocalNode {
+            let node = Node {
                 name: "m1".parse().unwrap(),
-                root: root.path().to_owned(),
+                host: etcdha_host::Host::at(root.path()),
             };
             let fixture = Self {
                 context: Context {
@@ -376,12 +379,12 @@ mod tests {
             fixture
         }
 
-        fn node(&self) -> &LocalNode {
+        fn node(&self) -> &Node {
             &self.context.nodes[0]
         }
 
         fn write(&self, path: &str, bytes: &[u8]) {
-            let local = self.node().local(Path::new(path));
+            let local = self.node().path(Path::new(path));
             files::ensure_dir(local.parent().unwrap(), 0o755).unwrap();
             files::write_atomic(&local, bytes, 0o600).unwrap();
         }
@@ -392,7 +395,7 @@ mod tests {
         }
 
         fn has(&self, path: &str) -> bool {
-            self.node().local(Path::new(path)).exists()
+            stat::exists(self.node().path(path)).unwrap()
         }
 
         fn swap(&self) -> Outcome {
@@ -462,10 +465,10 @@ mod tests {
                 for (from, to) in &moves[..done] {
                     let local = |path: &str| {
                         let path = path.replace("SEGMENT", SEGMENT);
-                        fixture.node().local(Path::new(&path))
+                        fixture.node().path(Path::new(&path))
                     };
                     files::ensure_dir(local(to).parent().unwrap(), 0o700).unwrap();
-                    files::rename(&local(from), &local(to)).unwrap();
+                    files::rename(local(from), local(to)).unwrap();
                 }
                 if resumes {
                     fixture.swap();

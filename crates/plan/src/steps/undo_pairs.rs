@@ -5,6 +5,7 @@
 
 use std::path::Path;
 
+use etcdha_host::HostPath;
 use etcdha_host::{files, pairs, stat};
 use zeroize::Zeroizing;
 
@@ -41,13 +42,13 @@ impl WrittenFile<'_> {
             Self::Replaced(file) => (&file.on, &file.path, &file.sha256),
         };
         let node = context.node(on)?;
-        let now = hash_of(&node.local(path))?;
+        let now = hash_of(&context.path_on(node, path))?;
         if now.as_ref() == Some(written) {
             return Ok(FileState::Ours);
         }
         let before = match self {
             Self::Created(_) => None,
-            Self::Replaced(file) => hash_of(&node.local(&file.before.backup))?,
+            Self::Replaced(file) => hash_of(&node.path(&file.before.backup))?,
         };
         Ok(if now == before {
             FileState::Before
@@ -58,7 +59,7 @@ impl WrittenFile<'_> {
 
     fn undo(self, context: &Context) -> Result<(), StepError> {
         match self {
-            Self::Created(file) => Ok(files::remove(&context.node(&file.on)?.local(&file.path))?),
+            Self::Created(file) => Ok(files::remove(&context.path(&file.on, &file.path)?)?),
             Self::Replaced(file) => {
                 backup::restore_backup(context, &file.on, &file.path, &file.before)
             }
@@ -66,7 +67,7 @@ impl WrittenFile<'_> {
     }
 }
 
-fn hash_of(path: &Path) -> Result<Option<String>, StepError> {
+fn hash_of(path: &HostPath) -> Result<Option<String>, StepError> {
     let found = files::read_optional(path)?.map(Zeroizing::new);
     Ok(found.map(|found| sha256(&found)))
 }
@@ -141,7 +142,10 @@ fn changed(leaf: &LeafIssue) -> StepError {
 /// find it in the backup directory.
 fn unrecorded(context: &Context, leaf: &LeafIssue) -> Result<(), StepError> {
     let node = context.node(&leaf.on)?;
-    let (cert, key) = (node.local(&leaf.cert_path), node.local(&leaf.key_path));
+    let (cert, key) = (
+        context.path_on(node, &leaf.cert_path),
+        context.path_on(node, &leaf.key_path),
+    );
     pairs::recover(&key, &cert)?;
     let Some(FileExpectation::Sha256 { hash }) = leaf.expect.as_ref().filter(|_| leaf.replace)
     else {
@@ -152,10 +156,10 @@ fn unrecorded(context: &Context, leaf: &LeafIssue) -> Result<(), StepError> {
     }
     let kept = node.backups(&context.backup_dir);
     let copy = backup::backup_by_hash(context, node, &leaf.cert_path, hash);
-    let old = files::read_optional(&node.local(&copy))?;
+    let old = files::read_optional(node.path(&copy))?;
     match old.filter(|_| leaf.keeps_key) {
         Some(old) => {
-            let mode = pairs::certificate_mode(&cert);
+            let mode = pairs::certificate_mode(&cert)?;
             Ok(files::write_atomic(&cert, &old, mode)?)
         }
         None => Err(StepError::PreconditionFailed {
@@ -178,7 +182,7 @@ pub(crate) fn requests(
 ) -> Result<(), StepError> {
     for request in requests {
         let on = request.on.as_str();
-        let has_certificate = stat::exists(&context.node(on)?.local(&request.cert_path));
+        let has_certificate = stat::exists(&context.path(on, &request.cert_path)?)?;
         let mut places = vec![(on, request.request_path.as_path())];
         places.extend((!has_certificate).then_some((on, request.key_path.as_path())));
         remove_created(context, &places, outcome)?;

@@ -1,10 +1,11 @@
 //! Edits kubeadm's ClusterConfiguration, from which the next join or upgrade writes manifests.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use etcdha_clients::apiserver::{ApiAccess, KubeadmConfigMap};
+use etcdha_host::HostPath;
 use etcdha_host::files;
 use etcdha_model::{ApiserverUrl, is_recorded_as, is_withheld, recorded_sha256, recorded_text};
 use serde::{Deserialize, Serialize};
@@ -100,19 +101,20 @@ impl UpdateKubeadmConfig {
 
     /// Returns the backup path for old text that may hold a secret, of which a receipt has only the
     /// digest.
-    fn backup(&self, context: &Context) -> Result<PathBuf, StepError> {
+    fn backup(&self, context: &Context) -> Result<HostPath, StepError> {
         let (node, hash) = (
             context.node(self.credentials_node())?,
             recorded_sha256(&self.before),
         );
         let name = Path::new("kubeadm-config.yaml");
-        Ok(node.local(&backup_by_hash(context, node, name, &hash)))
+        Ok(node.path(backup_by_hash(context, node, name, &hash)))
     }
 
     /// Replaces `old` with `new`. Returns false, and changes nothing, if the ConfigMap holds
     /// neither.
     async fn swap(&self, context: &Context, old: &str, new: &str) -> Result<bool, StepError> {
         let access = ApiAccess {
+            hosts: context.hosts.clone(),
             url: self.url.clone(),
             credentials: self.credentials.load(&context.nodes)?,
             timeout: TIMEOUT,

@@ -2,7 +2,6 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::Path;
 
 use etcdha_clients::etcd::Membership;
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
@@ -60,11 +59,9 @@ impl Operation for UpdateMember {
             };
             for other in &self.others {
                 // For a host that is only mounted, this machine connects instead.
-                let root = Some(context.node(other)?.root.as_path());
-                let root = root
-                    .filter(|root| probe::can_probe(root))
-                    .unwrap_or(Path::new("/"));
-                let found = probe::run(root, &request)?.servers;
+                let host = Some(&context.node(other)?.host).filter(|host| host.can_run());
+                let found =
+                    probe::run(host.unwrap_or(&etcdha_host::Host::Local), &request)?.servers;
                 if found != [ConnectResult::Open] {
                     return Err(StepError::PreconditionFailed {
                         what: format!("{} as {other} sees it", self.after),

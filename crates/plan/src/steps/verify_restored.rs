@@ -88,7 +88,7 @@ async fn verify(context: &Context, expected: &RestoredCluster) -> Result<Outcome
         let node = context.node(member.on.as_str())?;
         write_mark(context, expected, member, now)?;
         if let Some(manifest) = &member.manifest {
-            files::remove(&set_aside(context, node, manifest))?;
+            files::remove(set_aside(context, node, manifest))?;
         }
     }
     Ok(Outcome::Noted { text })
@@ -186,7 +186,7 @@ fn write_mark(
     };
     let json = serde_json::to_vec_pretty(&mark)
         .map_err(|error| StepError::Missing(format!("encode the mark: {error}")))?;
-    let local = node.local(&path);
+    let local = node.path(&path);
     if let Some(parent) = local.parent() {
         files::ensure_dir(parent, 0o700)?;
     }

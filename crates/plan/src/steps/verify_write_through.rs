@@ -7,7 +7,8 @@ use std::time::Duration;
 use aws_lc_rs::rand;
 use etcdha_clients::apiserver::{ApiAccess, ProbeObject, StoredForm};
 use etcdha_clients::etcd::{ClusterError, Connection, connect_all};
-use etcdha_host::node::LocalNode;
+use etcdha_host::Hosts;
+use etcdha_host::node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -91,13 +92,20 @@ async fn verify(
     progress: &dyn Fn(Progress),
 ) -> Result<Outcome, StepError> {
     let node = context.node(target.name.as_str())?;
-    let access = target.access(&context.nodes, REQUEST_TIMEOUT)?;
+    let access = target.access(&context.hosts, &context.nodes, REQUEST_TIMEOUT)?;
     if !access.credentials.has_identity() {
-        return write_directly(node, etcd, "there is no kubeconfig").await;
+        return write_directly(&context.hosts, node, etcd, "there is no kubeconfig").await;
     }
     let others: Vec<_> = others
         .iter()
-        .filter_map(|other| Some((other, other.access(&context.nodes, REQUEST_TIMEOUT).ok()?)))
+        .filter_map(|other| {
+            Some((
+                other,
+                other
+                    .access(&context.hosts, &context.nodes, REQUEST_TIMEOUT)
+                    .ok()?,
+            ))
+        })
         .collect();
     let object = ProbeObject::of(target.name.as_str());
     let mut refused = 0;
@@ -110,7 +118,7 @@ async fn verify(
                 Attempt::Forbidden(why) => {
                     refused += 1;
                     if refused >= MAX_DENIALS {
-                        Ok(write_directly(node, etcd, &why).await?)
+                        Ok(write_directly(&context.hosts, node, etcd, &why).await?)
                     } else {
                         Err(why)
                     }
@@ -130,7 +138,7 @@ async fn attempt(
     object: &ProbeObject,
     access: &ApiAccess,
     others: &[(&ApiserverTarget, ApiAccess)],
-    node: &LocalNode,
+    node: &Node,
     etcd: &EtcdUse,
 ) -> Result<Attempt, StepError> {
     let token = token()?;
@@ -141,7 +149,7 @@ async fn attempt(
         });
     }
     let key = object.key(&etcd.prefix);
-    let stored = match read_stored(node, etcd, &key).await? {
+    let stored = match read_stored(&access.hosts, node, etcd, &key).await? {
         Ok(Some(value)) => ProbeObject::stored_form(&value, &token),
         Ok(None) => StoredForm::Other,
         Err(why) => return Ok(Attempt::Retry(why)),
@@ -214,11 +222,12 @@ async fn read_other_write(
 
 /// Reads a key from whichever server of the apiserver's etcd answers.
 async fn read_stored(
-    node: &LocalNode,
+    hosts: &Hosts,
+    node: &Node,
     etcd: &EtcdUse,
     key: &str,
 ) -> Result<Result<Option<Vec<u8>>, String>, StepError> {
-    let access = etcd.access(node, REQUEST_TIMEOUT)?;
+    let access = etcd.access(hosts, node, REQUEST_TIMEOUT)?;
     let connections = match connect_all(&access).await {
         Ok(connections) => connections,
         Err(error) => return Ok(Err(error.to_string())),
@@ -235,8 +244,13 @@ async fn read_stored(
 
 /// Writes a key directly to etcd with the apiserver's client certificate, and reads it through
 /// every server.
-async fn write_directly(node: &LocalNode, etcd: &EtcdUse, why: &str) -> Result<Outcome, StepError> {
-    let attempt = async || write_directly_once(node, etcd).await;
+async fn write_directly(
+    hosts: &Hosts,
+    node: &Node,
+    etcd: &EtcdUse,
+    why: &str,
+) -> Result<Outcome, StepError> {
+    let attempt = async || write_directly_once(hosts, node, etcd).await;
     let servers = Poll::new(VERIFY_TIMEOUT, INTERVAL)
         .retry(StepError::is_transient, attempt)
         .await?;
@@ -248,8 +262,12 @@ async fn write_directly(node: &LocalNode, etcd: &EtcdUse, why: &str) -> Result<O
     Ok(Outcome::Noted { text })
 }
 
-async fn write_directly_once(node: &LocalNode, etcd: &EtcdUse) -> Result<usize, StepError> {
-    let access = etcd.access(node, REQUEST_TIMEOUT)?;
+async fn write_directly_once(
+    hosts: &Hosts,
+    node: &Node,
+    etcd: &EtcdUse,
+) -> Result<usize, StepError> {
+    let access = etcd.access(hosts, node, REQUEST_TIMEOUT)?;
     let key = format!("{DIRECT_KEY_PREFIX}/{}", node.name);
     let token = token()?;
     let mut connections = Vec::new();

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use etcdha_clients::apiserver::{RunningApiserver, ensure_ready};
-use etcdha_host::node::LocalNode;
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -13,7 +14,7 @@ use super::display::duration;
 use super::static_pod::{APISERVER, explain};
 use crate::apiserver::{ApiserverTarget, EtcdUse};
 use crate::context::Context;
-use crate::engine::Progress;
+use crate::engine::{Progress, error_chain};
 use crate::poll::Poll;
 use crate::step::{Outcome, Reversibility, StepError};
 
@@ -89,7 +90,9 @@ impl Wait<'_> {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let node = context.node(self.target.name.as_str())?;
-        let access = self.target.access(&context.nodes, REQUEST_TIMEOUT)?;
+        let access = self
+            .target
+            .access(&context.hosts, &context.nodes, REQUEST_TIMEOUT)?;
         let mut seen_down = false;
         let check = async || {
             let ready = ensure_ready(&access).await;
@@ -106,8 +109,8 @@ impl Wait<'_> {
     }
 
     /// The kubelet takes a moment to stop the old pod, which answers as if nothing had happened.
-    fn is_replaced(&self, node: &LocalNode, seen_down: bool) -> Result<(), String> {
-        let found = running(node, self.target);
+    fn is_replaced(&self, node: &Node, seen_down: bool) -> Result<(), String> {
+        let found = running(node, self.target).map_err(|error| error_chain(&error))?;
         if let Some(etcd) = self.etcd
             && !found.is_empty()
         {
@@ -115,9 +118,10 @@ impl Wait<'_> {
             let new = found.iter().filter(is_new).count();
             return takes_over(new, found.len() - new, seen_down);
         }
-        let age = node
+        let written = node
             .modified(self.file)
-            .and_then(|at| SystemTime::now().duration_since(at).ok());
+            .map_err(|error| error_chain(&error))?;
+        let age = written.and_then(|at| SystemTime::now().duration_since(at).ok());
         if seen_down || age.is_some_and(|age| age > SURELY_REPLACED) {
             Ok(())
         } else {
@@ -146,14 +150,17 @@ fn is_down(why: &str) -> bool {
 }
 
 /// Returns the visible processes of this apiserver.
-pub(super) fn running(node: &LocalNode, target: &ApiserverTarget) -> Vec<RunningApiserver> {
-    let processes = node.processes(APISERVER);
+pub(super) fn running(
+    node: &Node,
+    target: &ApiserverTarget,
+) -> Result<Vec<RunningApiserver>, FileError> {
+    let processes = node.processes(APISERVER)?;
     let apiservers = processes
         .iter()
         .filter_map(|process| RunningApiserver::of(process.pid, &process.argv));
-    apiservers
+    Ok(apiservers
         .filter(|running| running.identity == target.process)
-        .collect()
+        .collect())
 }
 
 #[cfg(test)]

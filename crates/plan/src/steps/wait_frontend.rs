@@ -7,9 +7,10 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use etcdha_host::node::LocalNode;
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
 use etcdha_host::processes::Process;
-use etcdha_host::unit_state;
+use etcdha_host::systemd;
 use etcdha_manifest::frontend_job;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -18,7 +19,7 @@ use super::Operation;
 use super::display::{duration, file_name};
 use super::static_pod::explain;
 use crate::context::Context;
-use crate::engine::Progress;
+use crate::engine::{Progress, error_chain};
 use crate::step::{Outcome, Reversibility, StepError};
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -61,7 +62,8 @@ impl Operation for WaitFrontend {
         let begin = Instant::now();
         let (mut seen, mut since) = (None, begin);
         loop {
-            let process = self.process(node).map(|it| (it.pid, it.started));
+            let found = self.process(node);
+            let process = found.iter().flatten().next().map(|it| (it.pid, it.started));
             if process != seen {
                 (seen, since) = (process, Instant::now());
             } else if seen.is_some() && since.elapsed() >= STEADY {
@@ -71,7 +73,10 @@ impl Operation for WaitFrontend {
                 let error = StepError::Timeout {
                     what: format!("the front end on {on} to start"),
                     seconds: self.deadline_seconds,
-                    last: self.reason(node, begin.elapsed()),
+                    last: match found {
+                        Ok(_) => self.reason(node, begin.elapsed()),
+                        Err(error) => error_chain(&error),
+                    },
                 };
                 return Err(match self.unit {
                     Some(_) => error,
@@ -84,24 +89,24 @@ impl Operation for WaitFrontend {
 }
 
 impl WaitFrontend {
-    fn process(&self, node: &LocalNode) -> Option<Process> {
-        let mut processes = node.processes(&file_name(&self.program)).into_iter();
-        processes.find(|process| match process.argv.as_slice() {
+    fn process(&self, node: &Node) -> Result<Option<Process>, FileError> {
+        let mut processes = node.processes(&file_name(&self.program))?.into_iter();
+        Ok(processes.find(|process| match process.argv.as_slice() {
             [program, group, command, ..] => {
                 Path::new(program) == self.program
                     && group == "frontend"
                     && (command == "run" || command == "care")
             }
             _ => false,
-        })
+        }))
     }
 
-    fn reason(&self, node: &LocalNode, waited: Duration) -> String {
+    fn reason(&self, node: &Node, waited: Duration) -> String {
         let Some(unit) = &self.unit else {
             return "its pod does not run; the node needs the image and a running kubelet".into();
         };
         // The unit was started just before the wait began.
-        let log = unit_state::recent_log(&node.root, unit, waited.as_secs() + 5);
+        let log = systemd::recent_log(&node.host, unit, waited.as_secs() + 5);
         let log = log.unwrap_or_else(|error| format!("{error}: {}", error.source));
         format!("{unit} does not keep running\n{log}")
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use etcdha_clients::etcd::{ClusterAccess, Connection, Membership};
 use etcdha_host::http;
 use etcdha_host::http::request::HttpTls;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_model::{ClientUrl, MemberId};
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ use super::Operation;
 use super::display::duration;
 use super::static_pod::{ETCD, explain};
 use crate::context::Context;
-use crate::engine::Progress;
+use crate::engine::{Progress, error_chain};
 use crate::poll::Poll;
 use crate::step::{Outcome, Reversibility, StepError};
 
@@ -86,7 +86,7 @@ impl WaitPublished {
     pub async fn wait(
         &self,
         access: &ClusterAccess,
-        node: &LocalNode,
+        node: &Node,
         progress: &dyn Fn(Progress),
     ) -> Result<(), StepError> {
         let what = format!("an answer from {} at {}", self.name, self.client_url);
@@ -95,7 +95,7 @@ impl WaitPublished {
             .await
     }
 
-    async fn check(&self, access: &ClusterAccess, node: &LocalNode) -> Result<(), String> {
+    async fn check(&self, access: &ClusterAccess, node: &Node) -> Result<(), String> {
         if let Some(gone) = &self.gone
             && Connection::open(gone, access).await.is_ok()
         {
@@ -128,14 +128,21 @@ impl WaitPublished {
         &self,
         flag: &str,
         access: &ClusterAccess,
-        node: &LocalNode,
+        node: &Node,
     ) -> Result<(), String> {
         let tls = access.tls.as_ref().map(|tls| HttpTls {
             ca: &tls.ca,
             identity: (tls.identity.as_ref()).map(|(cert, key)| (cert.as_slice(), key)),
         });
         let url = &self.client_url.0;
-        let vars = http::request::get(url, "/debug/vars", tls.as_ref(), access.timeout).await;
+        let vars = http::request::get(
+            &access.hosts,
+            url,
+            "/debug/vars",
+            tls.as_ref(),
+            access.timeout,
+        )
+        .await;
         let why = match vars {
             Ok(vars) if vars.status == 200 => {
                 let has_it = has_flag(&vars.body.replace("\",\"", " "), flag);
@@ -146,8 +153,10 @@ impl WaitPublished {
             Ok(vars) => format!("{url}/debug/vars answers {}", vars.status),
             Err(error) => error.to_string(),
         };
-        let mut processes = node.processes(ETCD).into_iter();
-        let has_it = processes.any(|it| has_flag(&it.argv.join(" "), flag));
+        let processes = node.processes(ETCD).map_err(|error| error_chain(&error))?;
+        let has_it = processes
+            .iter()
+            .any(|it| has_flag(&it.argv.join(" "), flag));
         has_it.then_some(()).ok_or(why)
     }
 }

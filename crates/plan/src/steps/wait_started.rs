@@ -4,6 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Connection, MemberInfo, Membership};
+use etcdha_host::Hosts;
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_model::Host;
 use serde::{Deserialize, Serialize};
@@ -49,7 +50,7 @@ impl Operation for WaitStarted {
         let mut wait = Box::pin(while_listed(access, &self.member, wait));
         let (since, outcome) = tokio::select! {
             outcome = &mut wait => (None, outcome),
-            since = connected(&self.member) => (Some(since), (&mut wait).await),
+            since = connected(&access.hosts, &self.member) => (Some(since), (&mut wait).await),
         };
         drop(wait);
         context.connected_since = since;
@@ -65,12 +66,12 @@ const PEER_CONNECT_TIME: Duration = Duration::from_secs(1);
 
 /// Completes when the member's peers have connected. With a large database that is long before it
 /// answers clients.
-async fn connected(member: &JoinTarget) -> Instant {
+async fn connected(hosts: &Hosts, member: &JoinTarget) -> Instant {
     let Host::Ip(ip) = member.peer_url.0.host else {
         return std::future::pending().await;
     };
     while !matches!(
-        tcp::probe(ip, member.peer_url.0.port, PEER_CONNECT_TIME).await,
+        tcp::probe(hosts, ip, member.peer_url.0.port, PEER_CONNECT_TIME).await,
         TcpProbeResult::Open
     ) {
         sleep(INTERVAL).await;

@@ -9,9 +9,10 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
+use etcdha_host::Hosts;
 use etcdha_host::files;
 use etcdha_host::files::FileError;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_host::tcp::{TcpProbeResult, probe};
 use etcdha_model::{EtcdUrl, Host, NodeName, PeerUrl};
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,7 @@ use super::swap_data::DataSwap;
 use super::wait_apiserver::running;
 use crate::apiserver::ApiserverTarget;
 use crate::context::Context;
-use crate::engine::Progress;
+use crate::engine::{Progress, error_chain};
 use crate::poll::Poll;
 use crate::step::{Outcome, Reversibility, StepError};
 
@@ -104,33 +105,37 @@ async fn stopped(
 async fn first_running(context: &Context, wait: &WaitStopped) -> Result<Option<String>, StepError> {
     for target in &wait.apiservers {
         let node = context.node(target.name.as_str())?;
-        if let Some(why) = apiserver_runs(node, target).await {
-            return Ok(Some(format!(
-                "{}: the apiserver still runs: {why}",
-                node.name
-            )));
-        }
+        let why = match apiserver_runs(&context.hosts, node, target).await {
+            Ok(None) => continue,
+            Ok(Some(why)) => format!("still runs: {why}"),
+            Err(error) => format!("may still run: {}", error_chain(&error)),
+        };
+        return Ok(Some(format!("{}: the apiserver {why}", node.name)));
     }
     for (on, member) in &wait.members {
         let node = context.node(on.as_str())?;
-        if let Some(why) = member_runs(node, member.into()).await? {
+        if let Some(why) = member_runs(&context.hosts, node, member.into()).await? {
             return Ok(Some(format!("{on}: etcd still runs: {why}")));
         }
     }
     Ok(None)
 }
 
-async fn apiserver_runs(node: &LocalNode, target: &ApiserverTarget) -> Option<String> {
-    if is_open(&target.url.0).await {
-        return Some(format!("{} is open", target.url));
+async fn apiserver_runs(
+    hosts: &Hosts,
+    node: &Node,
+    target: &ApiserverTarget,
+) -> Result<Option<String>, FileError> {
+    if is_open(hosts, &target.url.0).await {
+        return Ok(Some(format!("{} is open", target.url)));
     }
-    let process = running(node, target).into_iter().next()?;
-    Some(format!("process {}", process.pid))
+    let found = running(node, target)?;
+    Ok(found.first().map(|it| format!("process {}", it.pid)))
 }
 
-async fn is_open(url: &EtcdUrl) -> bool {
+async fn is_open(hosts: &Hosts, url: &EtcdUrl) -> bool {
     match url.host {
-        Host::Ip(ip) => probe(ip, url.port, CONNECT_TIMEOUT).await == TcpProbeResult::Open,
+        Host::Ip(ip) => probe(hosts, ip, url.port, CONNECT_TIMEOUT).await == TcpProbeResult::Open,
         // Servers with a DNS name are not probed; the other check has to find them.
         Host::Dns(_) => false,
     }
@@ -155,14 +160,15 @@ impl<'a> From<&'a DataSwap> for Running<'a> {
 
 /// Returns why a member counts as running; `None` if it does not run.
 pub(super) async fn member_runs(
-    node: &LocalNode,
+    hosts: &Hosts,
+    node: &Node,
     member: Running<'_>,
 ) -> Result<Option<String>, FileError> {
-    if files::is_locked(&node.local(&member.data_dir.join("member/snap/db")))? {
+    if files::is_locked(node.path(member.data_dir.join("member/snap/db")))? {
         let path = member.data_dir.display();
         return Ok(Some(format!("its database in {path} is in use")));
     }
-    Ok(if is_open(&member.peer_url.0).await {
+    Ok(if is_open(hosts, &member.peer_url.0).await {
         Some(format!("{} is open", member.peer_url))
     } else {
         None
@@ -170,14 +176,18 @@ pub(super) async fn member_runs(
 }
 
 /// Waits for the member to stop, and fails if it keeps running.
-pub(super) async fn ensure_stopped(node: &LocalNode, member: &DataSwap) -> Result<(), StepError> {
+pub(super) async fn ensure_stopped(
+    hosts: &Hosts,
+    node: &Node,
+    member: &DataSwap,
+) -> Result<(), StepError> {
     let how = if member.is_service {
         "; stop its service, then: etcdha undo"
     } else {
         ""
     };
     let check = async || {
-        let running = member_runs(node, member.into()).await?;
+        let running = member_runs(hosts, node, member.into()).await?;
         Ok(running.map_or(Ok(()), |why| Err(format!("{why}{how}"))))
     };
     let poll = Poll::new(STOP_TIMEOUT, INTERVAL).steady(STEADY_POLLS);

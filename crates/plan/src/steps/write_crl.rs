@@ -1,8 +1,9 @@
 //! Writes the CA's next revocation list.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use etcdha_host::HostPath;
 use etcdha_host::files;
 use etcdha_pki::{Revocation, RevocationList, revoke};
 use jiff::Timestamp;
@@ -86,7 +87,7 @@ const DIR_MODE: u32 = 0o755;
 /// Writes DER, the one form that etcd reads.
 fn write(context: &Context, on: &str, crl: &CrlWrite) -> Result<Outcome, StepError> {
     let params = crl.order.get().ok_or_else(missing_params)?;
-    let path = context.node(on)?.local(&crl.path);
+    let path = context.path(on, &crl.path)?;
     expect(
         &crl.path,
         &crl.expect,
@@ -109,11 +110,8 @@ fn write(context: &Context, on: &str, crl: &CrlWrite) -> Result<Outcome, StepErr
 }
 
 /// Writes a public file.
-pub(super) fn put(path: &Path, contents: &[u8]) -> Result<(), StepError> {
-    if let Some(parent) = path
-        .parent()
-        .filter(|parent| !parent.as_os_str().is_empty())
-    {
+pub(super) fn put(path: &HostPath, contents: &[u8]) -> Result<(), StepError> {
+    if let Some(parent) = path.parent() {
         files::ensure_dir(parent, DIR_MODE)?;
     }
     Ok(files::write_atomic(path, contents, CERT_MODE)?)

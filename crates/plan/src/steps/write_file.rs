@@ -56,7 +56,14 @@ impl Operation for WriteFile {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let edit = || write(context, on, self);
-        static_pod::change(context.node(on)?, &self.path, progress, edit).await
+        static_pod::change(
+            &context.hosts,
+            context.node(on)?,
+            &self.path,
+            progress,
+            edit,
+        )
+        .await
     }
 
     async fn undo(&self, context: &Context, on: &str, outcome: &Outcome) -> Result<(), StepError> {
@@ -64,7 +71,7 @@ impl Operation for WriteFile {
             Some(member) => remove_joining_manifest(context, on, self, member).await,
             None => {
                 let edit = || restore(context, on, self, outcome);
-                static_pod::change(context.node(on)?, &self.path, &drop, edit).await
+                static_pod::change(&context.hosts, context.node(on)?, &self.path, &drop, edit).await
             }
         }
     }
@@ -72,7 +79,7 @@ impl Operation for WriteFile {
 
 pub(crate) fn write(context: &Context, on: &str, file: &WriteFile) -> Result<Outcome, StepError> {
     let node = context.node(on)?;
-    let path = node.local(&file.path);
+    let path = context.path_on(node, &file.path);
     let found = files::read_optional(&path)?;
     if found.as_deref() == Some(file.contents.as_bytes()) {
         return Ok(Outcome::Unchanged);
@@ -104,12 +111,12 @@ pub(crate) fn restore(
         return undo_writes(context, created, replaced);
     }
     let node = context.node(on)?;
-    let path = node.local(&file.path);
+    let path = context.path_on(node, &file.path);
     let found = files::read_optional(&path)?;
     let is_ours = found.is_some_and(|found| is_recorded_as(&found, &file.contents));
     match outcome {
         Outcome::Replaced { backup, .. } if is_ours => {
-            let old = files::read(&node.local(backup))?;
+            let old = files::read(node.path(backup))?;
             Ok(files::write_atomic(&path, &old, file.mode)?)
         }
         // Killed between writing and recording: find the old file's backup by its hash.
@@ -117,7 +124,7 @@ pub(crate) fn restore(
             FileExpectation::Absent => Ok(files::remove(&path)?),
             FileExpectation::Sha256 { hash } => {
                 let copy = backup::backup_by_hash(context, node, &file.path, hash);
-                let old = files::read(&node.local(&copy))?;
+                let old = files::read(node.path(&copy))?;
                 Ok(files::write_atomic(&path, &old, file.mode)?)
             }
         },
@@ -138,9 +145,16 @@ async fn remove_joining_manifest(
 ) -> Result<(), StepError> {
     ensure_not_voting(context.access()?, member).await?;
     let node = context.node(on)?;
-    let path = node.local(&file.path);
+    let path = context.path_on(node, &file.path);
     let Some(found) = files::read_optional(&path)? else {
-        return static_pod::stop(node, &file.path, file.contents.as_bytes(), &drop).await;
+        return static_pod::stop(
+            &context.hosts,
+            node,
+            &file.path,
+            file.contents.as_bytes(),
+            &drop,
+        )
+        .await;
     };
     let is_old = file.expect == FileExpectation::of(&found);
     if !is_old && !is_recorded_as(&found, &file.contents) {
@@ -148,6 +162,6 @@ async fn remove_joining_manifest(
         return Ok(());
     }
     let copy = backup_path(context, node, &file.path, &found);
-    backup::save_best_effort(&node.local(&copy), &found)?;
-    static_pod::stop(node, &file.path, &found, &drop).await
+    backup::save_best_effort(&node.path(&copy), &found)?;
+    static_pod::stop(&context.hosts, node, &file.path, &found, &drop).await
 }

@@ -2,7 +2,7 @@
 
 use etcdha_clients::apiserver::Lease;
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, Connection};
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_model::ClientUrl;
 use jiff::Timestamp;
 
@@ -47,10 +47,11 @@ pub struct HeldLease {
 ///
 /// The time of the last renewal does not help: a holder may release its lease as it exits, and a
 /// restored lease is as old as its snapshot.
-pub(crate) fn allow_for_restarts(rows: &mut [LeaseRow], masters: &[LocalNode]) {
-    let has_restarted = |node: &LocalNode| {
+pub(crate) fn allow_for_restarts(rows: &mut [LeaseRow], masters: &[Node]) {
+    let has_restarted = |node: &Node| {
         let programs = ["kube-apiserver", "etcd"].into_iter();
-        let processes = programs.flat_map(|program| node.processes(program));
+        // A host that does not answer shows no restart, so the lapse is reported.
+        let processes = programs.flat_map(|program| node.processes(program).unwrap_or_default());
         let mut in_pods = processes.filter(|process| process.container.is_some());
         in_pods.any(|process| process.age_seconds.is_some_and(|age| age <= RESTART_GRACE))
     };
@@ -124,7 +125,7 @@ pub(crate) fn held(lease: &Lease, now: Timestamp) -> HeldLease {
 
 #[cfg(test)]
 mod tests {
-    use etcdha_host::files;
+    use etcdha_host::{Host, files};
 
     use super::*;
     use crate::apiserver::status::problems;
@@ -143,9 +144,9 @@ mod tests {
         if is_in_pod {
             write("7/mountinfo", "9 8 254:0 /pods/aa/containers/c/0 /log rw");
         }
-        let master = LocalNode {
+        let master = Node {
             name: "m1".parse().unwrap(),
-            root: root.path().to_owned(),
+            host: Host::at(root.path()),
         };
         let now = Timestamp::from_second(1000).unwrap();
         let lease = Lease {

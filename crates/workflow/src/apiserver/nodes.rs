@@ -1,6 +1,7 @@
 //! Finds the kube-apiservers of a cluster file: their manifests, addresses and credentials, and
 //! which etcd they use.
 
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,16 +10,17 @@ use etcdha_clients::apiserver::{
     EtcdFlags, ProcessIdentity, RunningApiserver, accepts_credentials, ensure_ready,
 };
 use etcdha_host::files::FileError;
-use etcdha_host::node::LocalNode;
-use etcdha_host::stat;
+use etcdha_host::node::Node;
+use etcdha_host::{Hosts, stat};
 use etcdha_manifest::apiserver::{ServersOverride, etcd_of};
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod, VolumeSource};
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, Role};
 use etcdha_plan::{ApiserverTarget, CredentialFiles, EtcdUse, WaitApiserver};
 
+use crate::Cluster;
 use crate::node;
-use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, OPERATOR, local_node};
+use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, OPERATOR};
 
 /// Where kubeadm puts the administrator's kubeconfig.
 pub(crate) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
@@ -43,7 +45,7 @@ pub fn control_plane(spec: &ClusterSpec) -> impl Iterator<Item = &MemberSpec> {
 /// # Errors
 /// If a manifest can't be read.
 pub(crate) fn apiservers_using(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     urls: &[ClientUrl],
 ) -> Result<Vec<NodeName>, FileError> {
     let mut names = Vec::new();
@@ -69,11 +71,11 @@ pub(crate) fn apiservers_using(
 /// # Errors
 /// If a manifest can't be read.
 pub(crate) async fn dependent_apiserver(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     member: &MemberSpec,
     deadline_seconds: u64,
 ) -> Result<Option<WaitApiserver>, FileError> {
-    let nodes = [local_node(member)];
+    let nodes = [spec.node(member)];
     let FoundManifest::One(manifest) = find_manifest(&nodes[0], member, spec)? else {
         return Ok(None);
     };
@@ -82,13 +84,14 @@ pub(crate) async fn dependent_apiserver(
         *url == spec.client_url(member) || member.addresses().any(|ip| url.0.host == Host::Ip(ip))
     };
     if !settings.etcd.dial.iter().all(is_own)
-        || running_flags(&nodes[0], &settings.process).as_ref() != Some(&settings.etcd.flags)
+        || running_flags(&nodes[0], &settings.process)?.as_ref() != Some(&settings.etcd.flags)
     {
         return Ok(None);
     }
-    let candidates = credential_candidates(None, &nodes[0], &nodes, settings);
-    if let Some(target) = select_credentials(member, settings, candidates, &nodes).await
-        && let Ok(access) = target.access(&nodes, OBSERVE_TIMEOUT)
+    let candidates = credential_candidates(None, &nodes[0], &nodes, settings)?;
+    if let Some(target) =
+        select_credentials(&spec.hosts, member, settings, candidates, &nodes).await
+        && let Ok(access) = target.access(&spec.hosts, &nodes, OBSERVE_TIMEOUT)
         && ensure_ready(&access).await.is_ok()
     {
         return Ok(Some(WaitApiserver {
@@ -112,7 +115,7 @@ pub enum FoundManifest {
     Several(Vec<PathBuf>),
     /// A file named like an apiserver manifest can't be parsed as a pod.
     Unreadable(PathBuf, String),
-    /// The manifest advertises another node's address, so the root directory is not this node's.
+    /// The manifest advertises another node's address, so the host is not this node's.
     OtherNode(PathBuf, String),
 }
 
@@ -155,7 +158,7 @@ pub struct ApiserverSettings {
 /// # Errors
 /// If the directory or a file can't be read.
 pub(crate) fn find_manifest(
-    node: &LocalNode,
+    node: &Node,
     member: &MemberSpec,
     spec: &ClusterSpec,
 ) -> Result<FoundManifest, FileError> {
@@ -171,7 +174,7 @@ pub(crate) const NOT_UTF8: &str = "it is not UTF-8; save it so, and it can be ed
 /// As [`find_manifest`].
 pub(crate) fn find_manifest_in(
     directory: &Path,
-    node: &LocalNode,
+    node: &Node,
     member: &MemberSpec,
     spec: &ClusterSpec,
 ) -> Result<FoundManifest, FileError> {
@@ -188,7 +191,7 @@ pub(crate) fn find_manifest_in(
         };
         match read_manifest(&text, member) {
             Ok(Some(settings)) => found.push(ApiserverManifest {
-                mode: node.mode(&path).unwrap_or(MANIFEST_MODE),
+                mode: node.mode(&path)?.unwrap_or(MANIFEST_MODE),
                 path,
                 text,
                 settings,
@@ -207,8 +210,8 @@ pub(crate) fn find_manifest_in(
     })
 }
 
-/// Checks that the manifest belongs to this node: members without their own root directory share
-/// the host that etcdha runs on.
+/// Checks that the manifest belongs to this node: members without `ssh:` or `root:` share the host
+/// that etcdha runs on.
 fn check_owner(
     manifest: ApiserverManifest,
     member: &MemberSpec,
@@ -221,7 +224,7 @@ fn check_owner(
             .is_ok_and(|address| !member.addresses().any(|own_address| own_address == address)),
         None => {
             let mut others = control_plane(spec).filter(|other| other.name != member.name);
-            others.any(|other| other.root() == member.root())
+            others.any(|other| other.root() == member.root() && other.ssh == member.ssh)
         }
     };
     if is_foreign {
@@ -346,7 +349,7 @@ pub enum FileProblem {
 
 /// Checks that the manifest's etcd TLS files are readable inside the pod.
 pub(crate) fn file_problems(
-    node: &LocalNode,
+    node: &Node,
     text: &str,
     settings: &ApiserverSettings,
 ) -> Vec<(String, FileProblem)> {
@@ -371,7 +374,7 @@ pub(crate) fn file_problems(
     problems
 }
 
-fn file_problem(node: &LocalNode, pod: &StaticPod, file: &str) -> Option<FileProblem> {
+fn file_problem(node: &Node, pod: &StaticPod, file: &str) -> Option<FileProblem> {
     let container = Program::Apiserver.container(pod)?;
     let PathInPod::Host { path, volume, .. } = pod.locate(container, file) else {
         // Already reported as `Outside`.
@@ -390,59 +393,74 @@ fn file_problem(node: &LocalNode, pod: &StaticPod, file: &str) -> Option<FilePro
         return None;
     };
     // Inside the pod, a symlink resolves against the pod's mounts.
-    let mounted = node.follow(Path::new(&mounted.value)).ok();
-    let is_within_mount = mounted.is_some_and(|mounted| resolved.starts_with(mounted));
+    let is_within_mount = match node.follow(Path::new(&mounted.value)) {
+        Ok(mounted) => resolved.starts_with(mounted),
+        Err(error) => return Some(FileProblem::Unreadable(error.to_string())),
+    };
     let resolved_text = resolved.to_string_lossy();
     let elsewhere = pod.locate(container, &resolved_text);
     let is_mounted = matches!(elsewhere, PathInPod::Host { path, .. } if path == resolved_text);
     (!is_within_mount && !is_mounted).then_some(FileProblem::LinkOutsideMount(resolved))
 }
 
-/// Lists candidate credentials for an apiserver, best first.
+/// True if a file with credentials is there. A user who is not root may be unable to see one on
+/// this machine.
+pub(crate) fn has_file(node: &Node, path: &Path) -> Result<bool, FileError> {
+    let is_here = node.host.remote().is_none();
+    match stat::is_file(node.path(path)) {
+        Err(error) if is_here && error.source.kind() == ErrorKind::PermissionDenied => Ok(false),
+        found => found,
+    }
+}
+
+/// Lists candidate credentials for an apiserver, best first. Only its own node has to answer.
 pub(crate) fn credential_candidates(
     kubeconfig: Option<&Path>,
-    own_node: &LocalNode,
-    nodes: &[LocalNode],
+    own_node: &Node,
+    nodes: &[Node],
     settings: &ApiserverSettings,
-) -> Vec<CredentialFiles> {
+) -> Result<Vec<CredentialFiles>, FileError> {
     if let Some(path) = kubeconfig {
-        return vec![CredentialFiles::Kubeconfig {
+        return Ok(vec![CredentialFiles::Kubeconfig {
             on: OPERATOR.to_owned(),
             path: path.to_owned(),
-        }];
+        }]);
     }
-    let has = |node: &LocalNode, path: &Path| stat::is_file(&node.local(path));
     let admin = Path::new(ADMIN_CONF);
+    let own = has_file(own_node, admin)?.then_some(own_node);
     let others = nodes.iter().filter(|node| node.name != own_node.name);
-    let mut candidates: Vec<_> = std::iter::once(own_node)
-        .chain(others)
-        .filter(|node| has(node, admin))
+    let mut candidates: Vec<_> = own
+        .into_iter()
+        .chain(others.filter(|node| matches!(has_file(node, admin), Ok(true))))
         .map(|node| CredentialFiles::Kubeconfig {
             on: node.name.to_string(),
             path: admin.to_owned(),
         })
         .collect();
-    let Some(ca) = settings.client_ca.clone().filter(|ca| has(own_node, ca)) else {
-        return candidates;
+    let ca = match &settings.client_ca {
+        Some(ca) if has_file(own_node, ca)? => ca.clone(),
+        _ => return Ok(candidates),
     };
     let on = own_node.name.to_string();
-    let pair = settings.kubelet_pair.clone();
-    let pair = pair.filter(|(cert, key)| has(own_node, cert) && has(own_node, key));
-    if pair.is_some() {
-        let (on, ca) = (on.clone(), ca.clone());
+    if let Some((cert, key)) = &settings.kubelet_pair
+        && has_file(own_node, cert)?
+        && has_file(own_node, key)?
+    {
+        let (on, ca, pair) = (on.clone(), ca.clone(), settings.kubelet_pair.clone());
         candidates.push(CredentialFiles::Files { on, ca, pair });
     }
     candidates.push(CredentialFiles::Files { on, ca, pair: None });
-    candidates
+    Ok(candidates)
 }
 
 /// Returns the apiserver with the first credentials that it accepts or, if it accepts none, the
 /// first that are readable.
 pub(crate) async fn select_credentials(
+    hosts: &Hosts,
     member: &MemberSpec,
     settings: &ApiserverSettings,
     candidates: Vec<CredentialFiles>,
-    nodes: &[LocalNode],
+    nodes: &[Node],
 ) -> Option<ApiserverTarget> {
     let mut first = None;
     for credentials in candidates {
@@ -452,7 +470,7 @@ pub(crate) async fn select_credentials(
             process: settings.process.clone(),
             credentials,
         };
-        let Ok(access) = target.access(nodes, OBSERVE_TIMEOUT) else {
+        let Ok(access) = target.access(hosts, nodes, OBSERVE_TIMEOUT) else {
             continue;
         };
         if accepts_credentials(&access).await {
@@ -465,12 +483,15 @@ pub(crate) async fn select_credentials(
 
 /// Returns the etcd flags of the apiserver process, if one is visible. Picks the newest of several:
 /// a terminating one may serve its open watches for half a minute.
-pub(crate) fn running_flags(node: &LocalNode, process: &ProcessIdentity) -> Option<EtcdFlags> {
-    let processes = node.processes("kube-apiserver");
+pub(crate) fn running_flags(
+    node: &Node,
+    process: &ProcessIdentity,
+) -> Result<Option<EtcdFlags>, FileError> {
+    let processes = node.processes("kube-apiserver")?;
     let running = processes.iter().filter_map(|found| {
         let running = RunningApiserver::of(found.pid, &found.argv)?;
         (running.identity == *process).then_some((found.started, running))
     });
-    let (_, youngest) = running.max_by_key(|(started, _)| *started)?;
-    Some(youngest.etcd)
+    let youngest = running.max_by_key(|(started, _)| *started);
+    Ok(youngest.map(|(_, running)| running.etcd))
 }

@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use etcdha_clients::apiserver::{ApiAccess, ensure_ready, version};
 use etcdha_clients::etcd::{self, ClusterAccess, ClusterView};
-use etcdha_host::node::LocalNode;
+use etcdha_host::Hosts;
+use etcdha_host::node::Node;
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterId, ClusterSpec, Host, MemberSpec};
-use etcdha_plan::{ApiserverTarget, CredentialFiles};
+use etcdha_plan::CredentialFiles;
 use jiff::Timestamp;
 use tokio::task::JoinSet;
 
@@ -16,9 +17,10 @@ use super::nodes::{
     ApiserverManifest, FoundManifest, OBSERVE_TIMEOUT, control_plane, credential_candidates,
     find_manifest, running_flags, select_credentials,
 };
+use crate::Cluster;
 use crate::cluster::second_cluster::Stray;
 use crate::node;
-use crate::node::files::{local_node, operator_node};
+use crate::node::files::operator_node;
 
 /// The status of all apiservers.
 #[derive(Clone, Debug, PartialEq)]
@@ -69,7 +71,7 @@ pub struct EtcdServers {
 
 /// Queries every apiserver of the cluster file, and etcd.
 pub async fn observe(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     access: &ClusterAccess,
     kubeconfig: Option<&Path>,
     now: Timestamp,
@@ -139,12 +141,12 @@ pub async fn observe(
 }
 
 /// The manifest of a node, or why it can't be read here.
-fn manifest(spec: &ClusterSpec, member: &MemberSpec) -> Result<FoundManifest, String> {
+fn manifest(spec: &Cluster, member: &MemberSpec) -> Result<FoundManifest, String> {
     match node::identity::ensure(spec, [member]) {
-        Ok(()) => find_manifest(&local_node(member), member, spec)
+        Ok(()) => find_manifest(&spec.node(member), member, spec)
             .map_err(|error| format!("{error}: {}", error.source)),
         // Its files are not accessible from here, but its apiserver may respond.
-        Err(_) if member.root.is_none() => {
+        Err(_) if !member.is_elsewhere() => {
             Ok(FoundManifest::OtherNode(PathBuf::new(), String::new()))
         }
         Err(refusal) => Err(refusal.what.lines().next().unwrap_or_default().to_owned()),
@@ -159,13 +161,13 @@ fn single_manifest(found: &FoundManifest) -> Option<&ApiserverManifest> {
 }
 
 async fn row(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     member: &MemberSpec,
     found: Result<FoundManifest, String>,
-    nodes: &[LocalNode],
+    nodes: &[Node],
     kubeconfig: Option<&Path>,
 ) -> ApiserverRow {
-    let node = local_node(member);
+    let node = spec.node(member);
     let url = ApiserverUrl::https(Host::Ip(member.address), spec.apiserver.port);
     let mut row = ApiserverRow {
         node: member.name.to_string(),
@@ -180,29 +182,39 @@ async fn row(
         Ok(FoundManifest::One(manifest)) => manifest,
         Ok(other) => {
             row.manifest_problem = manifest_problem(&other);
-            return query(row, fallback_access(url, nodes, kubeconfig)).await;
+            return query(row, fallback_access(&spec.hosts, url, nodes, kubeconfig)).await;
         }
         Err(why) => {
             row.manifest_problem = Some(why);
-            return query(row, fallback_access(url, nodes, kubeconfig)).await;
+            return query(row, fallback_access(&spec.hosts, url, nodes, kubeconfig)).await;
         }
     };
     let settings = &manifest.settings;
     row.url = settings.url.to_string();
     row.on_disk = Some(servers(spec, member, &settings.etcd.flags.servers));
-    let running = running_flags(&node, &settings.process);
-    row.running = running.map(|flags| servers(spec, member, &flags.servers));
-    let places = credential_candidates(kubeconfig, &node, nodes, settings);
-    let target = select_credentials(member, settings, places, nodes).await;
-    let access =
-        target.and_then(|target: ApiserverTarget| target.access(nodes, OBSERVE_TIMEOUT).ok());
+    let on_host = running_flags(&node, &settings.process).and_then(|running| {
+        row.running = running.map(|flags| servers(spec, member, &flags.servers));
+        credential_candidates(kubeconfig, &node, nodes, settings)
+    });
+    let hosts = &spec.hosts;
+    let access = match on_host {
+        Ok(places) => {
+            let target = select_credentials(hosts, member, settings, places, nodes).await;
+            target.and_then(|target| target.access(hosts, nodes, OBSERVE_TIMEOUT).ok())
+        }
+        Err(error) => {
+            row.manifest_problem = Some(format!("{error}: {}", error.source));
+            fallback_access(hosts, settings.url.clone(), nodes, kubeconfig)
+        }
+    };
     query(row, access).await
 }
 
 /// Returns access to an apiserver whose manifest is not available, using any kubeconfig found.
 fn fallback_access(
+    hosts: &Hosts,
     url: ApiserverUrl,
-    nodes: &[LocalNode],
+    nodes: &[Node],
     kubeconfig: Option<&Path>,
 ) -> Option<ApiAccess> {
     let own = kubeconfig.map(|path| CredentialFiles::Kubeconfig {
@@ -221,6 +233,7 @@ fn fallback_access(
     Some(ApiAccess {
         url,
         credentials,
+        hosts: hosts.clone(),
         timeout: OBSERVE_TIMEOUT,
     })
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_host::pairs::SecretBytes;
 use etcdha_model::NodeName;
 use etcdha_pki::inspect;
@@ -15,7 +15,7 @@ use super::open::{OpenedBundle, public_paths};
 use super::{BundlingError, trusted};
 use crate::certs::names_in_use::NamesInUse;
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
-use crate::node::files::{ca_in, kinds_for, local_node, pair_in};
+use crate::node::files::{ca_in, kinds_for, pair_in};
 use crate::{Refusal, node};
 
 /// Plans the installation. Without `replace`, valid certificates are kept, and any other file that
@@ -44,7 +44,7 @@ pub fn plan(opened: &OpenedBundle, replace: bool) -> Result<Plan, BundlingError>
         .into());
     }
     node::identity::ensure(spec, [member])?;
-    let node = local_node(member);
+    let node = spec.node(member);
     let mut notes = Vec::new();
     let certificates = certificates(opened, &node, replace, &mut notes)?;
     let mut actions = Vec::new();
@@ -91,7 +91,7 @@ pub fn plan(opened: &OpenedBundle, replace: bool) -> Result<Plan, BundlingError>
 
 fn certificates(
     opened: &OpenedBundle,
-    node: &LocalNode,
+    node: &Node,
     replace: bool,
     notes: &mut Vec<String>,
 ) -> Result<Option<Action>, BundlingError> {

@@ -144,7 +144,7 @@ fn frontend(
     bundle: &mut Bundle,
 ) -> Result<(), BundlingError> {
     let files = rendered(&WriteRequest {
-        spec: &spec_for_node(spec),
+        spec: &spec_for_node(spec).into(),
         member: &MemberSpec {
             root: None,
             ssh: None,
@@ -253,6 +253,6 @@ pub fn store(
         || true,
     )?;
     files::ensure_dir(directory, 0o700)?;
-    files::write_atomic(&directory.join(file_name(bundle, packing)), &bytes, 0o600)?;
+    files::write_atomic(directory.join(file_name(bundle, packing)), &bytes, 0o600)?;
     Ok(hex(&packed.sha256))
 }

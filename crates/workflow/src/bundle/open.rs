@@ -14,7 +14,7 @@ use super::{BundlingError, ensure_valid};
 use crate::config::file::DEFAULT_PATHS;
 use crate::config::operator_file::read_secret;
 use crate::node::files::{ca_in, kinds_for, pair_in};
-use crate::{Refusal, frontend};
+use crate::{Cluster, Refusal, frontend};
 
 /// A validated bundle.
 #[derive(Clone, Debug)]
@@ -24,7 +24,7 @@ pub struct OpenedBundle {
     /// SHA-256 of its file.
     pub sha256: String,
     /// The cluster file in it.
-    pub spec: ClusterSpec,
+    pub spec: Cluster,
     /// The bundle's node in that cluster file.
     pub member: MemberSpec,
 }
@@ -94,7 +94,7 @@ pub fn open(
     Ok(OpenedBundle {
         bundle,
         sha256,
-        spec,
+        spec: spec.into(),
         member,
     })
 }
@@ -110,9 +110,6 @@ fn declared(bundle: &Bundle) -> Option<(ClusterSpec, MemberSpec)> {
         .ok()?
         .spec;
     let member = spec.member(&bundle.node)?.clone();
-    let is_local = spec
-        .members
-        .iter()
-        .all(|it| it.root.is_none() && it.ssh.is_none());
+    let is_local = spec.members.iter().all(|it| !it.is_elsewhere());
     is_local.then_some((spec, member))
 }

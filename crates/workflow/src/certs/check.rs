@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{link_resolver, resolve_user_path};
 use etcdha_host::walk::{WalkedFile, read_one, walk};
-use etcdha_host::{parallel_map, stat};
-use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, NodeName};
+use etcdha_host::{HostPath, parallel_map, stat};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
 use etcdha_pki::check::{
     self, CheckRequest, ExpectedPair, Finding, NodeTree, PairUse, Severity, TreeFile, guess_pairs,
     member_tree,
@@ -19,7 +19,8 @@ use jiff::Timestamp;
 
 use super::issuing::ca_files;
 use super::paths::{CertsLocation, locations, unreadable_by_etcd};
-use crate::Refusal;
+use crate::node::files::if_readable;
+use crate::{Cluster, Refusal};
 
 /// Options common to all checks.
 #[derive(Clone, Debug)]
@@ -99,12 +100,11 @@ impl CheckReport {
 /// # Errors
 /// [`CheckError`].
 pub fn check_directory(
-    dir: &Path,
+    dir: &HostPath,
     node: Option<&NodeName>,
     options: &CheckOptions,
 ) -> Result<CheckReport, CheckError> {
-    let resolved = resolve_user_path(dir, None);
-    let files = read(&resolved, &link_resolver(dir, None))?;
+    let files = read(dir, None)?;
     let tree = NodeTree {
         node: node.cloned(),
         expected: guess_pairs(files.iter().map(|file| file.path.as_path())),
@@ -113,8 +113,12 @@ pub fn check_directory(
         files,
         ..NodeTree::default()
     };
-    let trusted = trusted(options.trust.as_deref())?;
-    Ok(run_checks(vec![(resolved, tree)], trusted, options))
+    let trusted = trusted(options.trust.as_ref().map(HostPath::from))?;
+    Ok(run_checks(
+        vec![(resolve(dir, None).shown(), tree)],
+        trusted,
+        options,
+    ))
 }
 
 /// Checks one directory as that of a member.
@@ -122,16 +126,16 @@ pub fn check_directory(
 /// # Errors
 /// [`CheckError`].
 pub fn check_member(
-    cluster: &ClusterSpec,
+    cluster: &Cluster,
     member: &MemberSpec,
-    dir: &Path,
+    dir: &HostPath,
     options: &CheckOptions,
 ) -> Result<CheckReport, CheckError> {
-    let resolved = resolve_user_path(dir, member.root.as_deref());
+    let resolved = resolve(dir, member.root.as_deref());
     let mut tree = tree_of(cluster, member, &resolved)?;
-    tree.files = read(&resolved, &link_resolver(dir, member.root.as_deref()))?;
-    let trusted = trusted(options.trust.as_deref())?;
-    Ok(run_checks(vec![(resolved, tree)], trusted, options))
+    tree.files = read(dir, member.root.as_deref())?;
+    let trusted = trusted(options.trust.as_ref().map(HostPath::from))?;
+    Ok(run_checks(vec![(resolved.shown(), tree)], trusted, options))
 }
 
 /// Checks the CA, and every member's directory against the cluster file and each other. With
@@ -140,17 +144,13 @@ pub fn check_member(
 /// # Errors
 /// [`CheckError`].
 pub fn check_cluster(
-    cluster: &ClusterSpec,
+    cluster: &Cluster,
     only: Option<&MemberSpec>,
     options: &CheckOptions,
 ) -> Result<CheckReport, CheckError> {
-    let mut trees = Vec::new();
     let members: Vec<_> = match only {
         Some(member) => vec![member],
-        None => {
-            trees.extend(ca_tree(&ca_files(&cluster.pki)));
-            cluster.all_but_workers().collect()
-        }
+        None => cluster.all_but_workers().collect(),
     };
     let (mut not_checked, mut seen) = (Vec::new(), Vec::new());
     for (member, location) in members.iter().zip(locations(cluster, &members)?) {
@@ -159,16 +159,23 @@ pub fn check_cluster(
             CertsLocation::Unreachable => not_checked.push(member.name.clone()),
         }
     }
+    let mut trees = Vec::new();
+    if only.is_none() {
+        trees.extend(ca_tree(cluster)?);
+    }
     let found = parallel_map(seen, |(member, dir)| {
         let mut tree = tree_of(cluster, member, &dir)?;
-        if stat::is_dir(&dir) {
-            tree.files = read(&dir, &link_resolver(&dir, member.root.as_deref()))?;
+        if stat::is_dir(&dir)? {
+            tree.files = read(&dir, member.root.as_deref())?;
         }
-        Ok((dir, tree))
+        Ok((dir.shown(), tree))
     });
     trees.extend(found.into_iter().collect::<Result<Vec<_>, CheckError>>()?);
-    let ca = Some(ca_files(&cluster.pki).cert).filter(|path| stat::is_file(path));
-    let trusted = trusted(options.trust.as_deref().or(ca.as_deref()))?;
+    let ca = cluster.hosts.resolve(&ca_files(&cluster.pki).cert);
+    let trusted = trusted(match &options.trust {
+        Some(path) => Some(path.into()),
+        None => (if_readable(stat::is_file(&ca))? == Some(true)).then_some(ca),
+    })?;
     Ok(CheckReport {
         not_checked,
         ..run_checks(trees, trusted, options)
@@ -177,13 +184,11 @@ pub fn check_cluster(
 
 /// Reads the CA, if certificates are issued here. Only its two files are read, because the nodes'
 /// directories may be below the same directory.
-fn ca_tree(ca: &CaFiles) -> Option<(PathBuf, NodeTree)> {
-    let dir = ca.cert.parent()?.to_owned();
-    let files: Vec<TreeFile> = [&ca.cert, &ca.key]
-        .into_iter()
-        .filter_map(|path| read_one(path).ok())
-        .map(tree_file)
-        .collect();
+fn ca_tree(cluster: &Cluster) -> Result<Option<(PathBuf, NodeTree)>, FileError> {
+    let (ca, mut files) = (ca_files(&cluster.pki), Vec::new());
+    for path in [&ca.cert, &ca.key] {
+        files.extend(if_readable(read_one(cluster.hosts.resolve(path)))?.map(tree_file));
+    }
     let tree = NodeTree {
         expected: vec![ExpectedPair {
             used_as: PairUse::Ca,
@@ -196,16 +201,18 @@ fn ca_tree(ca: &CaFiles) -> Option<(PathBuf, NodeTree)> {
         ..NodeTree::default()
     };
     // With neither file here, certificates are made elsewhere.
-    (!tree.files.is_empty()).then_some((dir, tree))
+    let dir = ca.cert.parent().filter(|_| !tree.files.is_empty());
+    Ok(dir.map(|dir| (dir.to_owned(), tree)))
 }
 
 /// Describes what a member's directory should hold. The CA's key belongs there if certificates are
 /// issued in that directory, or if there is no other host.
-fn tree_of(cluster: &ClusterSpec, member: &MemberSpec, dir: &Path) -> Result<NodeTree, FileError> {
+fn tree_of(cluster: &Cluster, member: &MemberSpec, dir: &HostPath) -> Result<NodeTree, FileError> {
+    let ca_key = cluster.hosts.resolve(&ca_files(&cluster.pki).key);
     Ok(NodeTree {
-        keeps_ca_key: is_single_host(cluster) || ca_files(&cluster.pki).key.starts_with(dir),
+        keeps_ca_key: is_single_host(cluster) || ca_key.strip_prefix(dir).is_some(),
         inaccessible: unreadable_by_etcd(cluster, member, dir)?,
-        ..member_tree(cluster, member, dir)
+        ..member_tree(cluster, member, &dir.shown())
     })
 }
 
@@ -214,21 +221,34 @@ fn is_single_host(cluster: &ClusterSpec) -> bool {
     cluster.all_but_workers().count() == 1
 }
 
-/// Reads a directory that must exist; `follow` resolves the symlinks in it.
-fn read(dir: &Path, follow: &dyn Fn(&Path) -> PathBuf) -> Result<Vec<TreeFile>, CheckError> {
-    if stat::is_file(dir) {
-        let path = dir.to_owned();
-        return Err(CheckError::NotADirectory { path });
+/// Reads a directory that must exist. `root` is where its host is mounted, if that is known.
+fn read(typed: &HostPath, root: Option<&Path>) -> Result<Vec<TreeFile>, CheckError> {
+    let dir = resolve(typed, root);
+    // The walk reports why a path can't be inspected.
+    if matches!(stat::is_file(&dir), Ok(true)) {
+        return Err(CheckError::NotADirectory { path: dir.shown() });
     }
-    Ok(walk(dir, follow)?.into_iter().map(tree_file).collect())
+    let found = match typed.local() {
+        Ok(local) => walk(dir, &link_resolver(local, root)),
+        Err(_) => walk(dir, &Path::to_owned),
+    };
+    Ok(found?.into_iter().map(tree_file).collect())
 }
 
-fn trusted(path: Option<&Path>) -> Result<Vec<CertificateFacts>, CheckError> {
+/// Follows the links below a mounted `root` as its host would. Over ssh, the host does that itself.
+fn resolve(typed: &HostPath, root: Option<&Path>) -> HostPath {
+    match typed.local() {
+        Ok(local) => resolve_user_path(local, root).into(),
+        Err(_) => typed.clone(),
+    }
+}
+
+fn trusted(path: Option<HostPath>) -> Result<Vec<CertificateFacts>, CheckError> {
     let Some(path) = path else {
         return Ok(Vec::new());
     };
-    inspect::certificates(&files::read(path)?).map_err(|source| CheckError::Trust {
-        path: path.to_owned(),
+    inspect::certificates(&files::read(&path)?).map_err(|source| CheckError::Trust {
+        path: path.shown(),
         source: Box::new(source),
     })
 }

@@ -5,18 +5,17 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_host::files::{self, FileError};
-use etcdha_host::node::LocalNode;
-use etcdha_host::pairs;
-use etcdha_host::stat;
+use etcdha_host::client_key::KeyFile;
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_host::{HostPath, stat};
 use etcdha_model::{KeyAlgorithm, NodeName, counted};
 use etcdha_pki::{
-    CertificateKind, LeafRequest, PairPaths, PrivateKey, PublicKey, SigningRequest,
-    TemplateFinding, request_path,
+    CertificateKind, LeafRequest, PairPaths, PublicKey, SigningRequest, TemplateFinding,
+    request_path,
 };
-use etcdha_plan::{Action, MakeRequests, Plan, RequestIssue, Step, Transient};
+use etcdha_plan::{Action, MakeRequests, Plan, RequestIssue, Step, Transient, parse_key};
 use jiff::Timestamp;
-use zeroize::Zeroizing;
 
 use super::generate::{CertsRequest, EXPOSED_MODE_BITS, Existing, GenError, LeafState, NodeCerts};
 use super::issuing::leaf_request;
@@ -32,7 +31,7 @@ pub struct CsrObservation {
     /// Warnings about the templates.
     pub warnings: Vec<TemplateFinding>,
     /// The nodes for the plan's context.
-    pub context_nodes: Vec<LocalNode>,
+    pub context_nodes: Vec<Node>,
 }
 
 /// A pair, and what is to be requested for it.
@@ -135,14 +134,13 @@ fn observed_pair(
 
 fn state(
     request: &CertsRequest,
-    node: &LocalNode,
+    node: &Node,
     leaf: &LeafState,
     request_path: &Path,
     desired: &LeafRequest,
 ) -> Result<RequestState, FileError> {
-    let (cert, key) = (node.local(&leaf.paths.cert), node.local(&leaf.paths.key));
-    let is_half_done = pairs::is_interrupted(&key, &cert) && !stat::exists(&cert);
-    if stat::exists(&cert) && !is_half_done {
+    let (cert, key) = (node.path(&leaf.paths.cert), node.path(&leaf.paths.key));
+    if stat::exists(&cert)? {
         match &leaf.state {
             PairState::Valid => return Ok(RequestState::Certified),
             PairState::Invalid(wrong) if request.existing == Existing::Keep => {
@@ -175,11 +173,11 @@ fn state(
 }
 
 /// Returns the public key of a key file, or why the key can't be used. `None` if there is no file.
-fn public_key(path: &Path) -> Result<Option<Result<PublicKey, String>>, FileError> {
-    let Some(pem) = files::read_optional(path)?.map(Zeroizing::new) else {
+fn public_key(path: &HostPath) -> Result<Option<Result<PublicKey, String>>, FileError> {
+    let Some(file) = KeyFile::read_optional(path)? else {
         return Ok(None);
     };
-    let key = match PrivateKey::from_pem(&pem, None) {
+    let key = match parse_key(&file, None) {
         Ok(key) => key,
         Err(error) => return Ok(Some(Err(error.to_string()))),
     };

@@ -5,14 +5,16 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
+use etcdha_host::{HostPath, Hosts};
 use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, PkiSpec};
 use etcdha_pki::{
     CaRequest, CertificateAuthority, CertificateKind, IssueError, LeafRequest, NameError, Parsed,
-    PrivateKey, ProfileError, San, SanError, Strictness, Subject, TemplateDefaults,
-    TemplateFinding, TemplateSet, ca_paths, check_leaf, format_lifetime, parse_lifetime,
+    ProfileError, San, SanError, Strictness, Subject, TemplateDefaults, TemplateFinding,
+    TemplateSet, ca_paths, check_leaf, format_lifetime, parse_lifetime,
 };
-use etcdha_plan::{CaIssue, LeafIssue, LeafParams, Transient};
+use etcdha_plan::{CaIssue, LeafIssue, LeafParams, Transient, parse_key};
 
 use crate::node::files::pair_in;
 
@@ -68,7 +70,7 @@ pub(crate) fn load_templates(
         files::require_dir(directory)?;
         for name in files::list(directory)? {
             if name.ends_with(".json") {
-                own.insert(name.clone(), files::read(&directory.join(&name))?);
+                own.insert(name.clone(), files::read(directory.join(&name))?);
             }
         }
     }
@@ -105,19 +107,30 @@ pub(crate) fn ca_files(pki: &PkiSpec) -> CaFiles {
 /// If a file is missing or unreadable, the passphrase is missing or wrong, the key does not match
 /// the certificate, or the certificate is not a CA.
 pub(crate) fn load_authority(
+    cert: &HostPath,
+    key: &HostPath,
+    passphrase: Option<&str>,
+) -> Result<CertificateAuthority, String> {
+    // The certificate's file may hold the key, too.
+    let read = |path: &HostPath| match KeyFile::read_optional(path) {
+        Ok(Some(file)) => Ok(file),
+        Ok(None) => Err(format!("{path} does not exist")),
+        Err(error) => Err(format!("{error}: {}", error.source)),
+    };
+    let (cert_file, key_file) = (read(cert)?, read(key)?);
+    let parsed = parse_key(&key_file, passphrase).map_err(|error| format!("{key}: {error}"))?;
+    CertificateAuthority::from_pem(&cert_file.pem, parsed)
+        .map_err(|error| format!("{cert}: {error}"))
+}
+
+/// Like [`load_authority`], for paths as the cluster file has them.
+pub(crate) fn load_declared_authority(
+    hosts: &Hosts,
     files: &CaFiles,
     passphrase: Option<&str>,
 ) -> Result<CertificateAuthority, String> {
-    let read = |path: &Path| match files::read_optional(path) {
-        Ok(Some(bytes)) => Ok(zeroize::Zeroizing::new(bytes)),
-        Ok(None) => Err(format!("{} does not exist", path.display())),
-        Err(error) => Err(format!("{error}: {}", error.source)),
-    };
-    let (cert, key) = (read(&files.cert)?, read(&files.key)?);
-    let key = PrivateKey::from_pem(&key, passphrase)
-        .map_err(|error| format!("{}: {error}", files.key.display()))?;
-    CertificateAuthority::from_pem(&cert, key)
-        .map_err(|error| format!("{}: {error}", files.cert.display()))
+    let (cert, key) = (hosts.resolve(&files.cert), hosts.resolve(&files.key));
+    load_authority(&cert, &key, passphrase)
 }
 
 /// Describes the CA to create.

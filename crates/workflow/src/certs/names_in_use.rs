@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use etcdha_host::files::FileError;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec};
@@ -33,7 +33,7 @@ impl NamesInUse {
     ///
     /// # Errors
     /// One of these files exists and can't be read.
-    pub(crate) fn read(spec: &ClusterSpec, node: &LocalNode) -> Result<Self, FileError> {
+    pub(crate) fn read(spec: &ClusterSpec, node: &Node) -> Result<Self, FileError> {
         let mut found = Self::default();
         let directory = Path::new(MANIFEST_DIR);
         for name in node.manifests(directory)? {

@@ -4,8 +4,8 @@
 use std::path::Path;
 
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::LocalNode;
-use etcdha_host::{pairs, stat};
+use etcdha_host::node::Node;
+use etcdha_host::{HostPath, pairs, stat};
 use etcdha_model::{ClusterSpec, MemberSpec};
 use etcdha_pki::check::{
     CheckRequest, ExpectedPair, NodeTree, Rule, Severity, TreeFile, check, extra_names,
@@ -72,18 +72,18 @@ pub struct PairCriteria<'a> {
 /// If a file can't be read.
 pub(crate) fn check_pair(
     criteria: PairCriteria<'_>,
-    node: &LocalNode,
+    node: &Node,
     member: &MemberSpec,
     kind: CertificateKind,
     paths: &PairPaths,
 ) -> Result<PairState, FileError> {
-    let (cert, key) = (node.local(&paths.cert), node.local(&paths.key));
+    let (cert, key) = (node.path(&paths.cert), node.path(&paths.key));
     let cert_file = tree_file(&cert, &paths.cert)?;
     let key_file = tree_file(&key, &paths.key)?;
     match (&cert_file, &key_file) {
         (None, None) => return Ok(PairState::Missing),
         // A commit was killed halfway; the next one repairs it.
-        _ if pairs::is_interrupted(&key, &cert) && cert_file.is_none() => {
+        _ if cert_file.is_none() && pairs::is_interrupted(&key, &cert)? => {
             return Ok(PairState::Missing);
         }
         _ => {}
@@ -132,11 +132,11 @@ pub(crate) fn check_pair_files(
 }
 
 /// Reads a file for the checks; `None` if it does not exist.
-fn tree_file(local: &Path, shown: &Path) -> Result<Option<TreeFile>, FileError> {
-    let Some(bytes) = files::read_optional(local)? else {
+fn tree_file(file: &HostPath, shown: &Path) -> Result<Option<TreeFile>, FileError> {
+    let Some(bytes) = files::read_optional(file)? else {
         return Ok(None);
     };
-    let found = stat::require(local)?;
+    let found = stat::require(file)?;
     Ok(Some(TreeFile {
         path: shown.to_owned(),
         mode: found.mode,

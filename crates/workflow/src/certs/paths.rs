@@ -2,27 +2,26 @@
 //! can read them.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use etcdha_host::access::{Blocker, Reader};
 use etcdha_host::files::FileError;
-use etcdha_host::node::LocalNode;
-use etcdha_host::stat;
-use etcdha_model::{ClusterSpec, MemberSpec, Topology, shell_word};
+use etcdha_host::node::Node;
+use etcdha_host::{HostPath, stat};
+use etcdha_model::{MemberSpec, Topology, shell_word};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::check::InaccessibleFile;
 
-use crate::Refusal;
-use crate::node;
-use crate::node::files::{ca_in, local_node, pair_in};
+use crate::node::files::{ca_in, pair_in};
+use crate::{Cluster, Refusal, node};
 
 /// A member's certificate directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum CertsLocation {
     /// On the member's own host, where its etcd reads it.
-    Host(PathBuf),
+    Host(HostPath),
     /// The directory generated for it on this machine, to be copied to the host.
-    Generated(PathBuf),
+    Generated(HostPath),
     /// On its host, which can't be seen from here.
     Unreachable,
 }
@@ -32,23 +31,26 @@ pub(crate) enum CertsLocation {
 /// they would be generated.
 ///
 /// # Errors
-/// If a mounted root directory belongs to another host.
+/// If `ssh:` or `root:` leads to another host, or to none.
 pub(crate) fn locations<'m>(
-    cluster: &ClusterSpec,
+    cluster: &Cluster,
     members: &[&'m MemberSpec],
 ) -> Result<Vec<CertsLocation>, Refusal> {
-    let mounted = members.iter().copied().filter(|it| it.root.is_some());
-    node::identity::ensure(cluster, mounted)?;
-    let folders = cluster.pki.dir.join("nodes");
+    let elsewhere = members.iter().copied().filter(|it| it.is_elsewhere());
+    node::identity::ensure(cluster, elsewhere)?;
+    // Both candidates are on this machine, where a user may not see all directories.
+    let is_visible = |dir: &HostPath| matches!(stat::is_dir(dir), Ok(true));
+    let folders = HostPath::from(cluster.pki.dir.join("nodes"));
     let folder = |member: &MemberSpec| folders.join(member.name.as_str());
     let place = |member: &&'m MemberSpec| {
-        let host = local_node(member).local(&cluster.pki.host_dir);
-        let is_here = || stat::is_dir(&host) && node::identity::ensure(cluster, [*member]).is_ok();
-        match member.root {
-            Some(_) => CertsLocation::Host(host),
-            None if is_here() => CertsLocation::Host(host),
-            None if stat::is_dir(&folders) => CertsLocation::Generated(folder(member)),
-            None => CertsLocation::Unreachable,
+        let host = cluster.node(member).path(&cluster.pki.host_dir);
+        let is_here = || is_visible(&host) && node::identity::ensure(cluster, [*member]).is_ok();
+        if member.is_elsewhere() || is_here() {
+            CertsLocation::Host(host)
+        } else if is_visible(&folders) {
+            CertsLocation::Generated(folder(member))
+        } else {
+            CertsLocation::Unreachable
         }
     };
     let locations: Vec<CertsLocation> = members.iter().map(place).collect();
@@ -73,13 +75,13 @@ pub(crate) fn locations<'m>(
 /// # Errors
 /// The host's accounts can't be read.
 pub(crate) fn unreadable_by_etcd(
-    cluster: &ClusterSpec,
+    cluster: &Cluster,
     member: &MemberSpec,
-    directory: &Path,
+    directory: &HostPath,
 ) -> Result<Vec<InaccessibleFile>, FileError> {
-    let node = local_node(member);
+    let node = cluster.node(member);
     let is_on_host = || {
-        directory == node.local(&cluster.pki.host_dir)
+        *directory == node.path(&cluster.pki.host_dir)
             && node::identity::ensure(cluster, [member]).is_ok()
     };
     if cluster.topology_of(member) != Topology::External || !is_on_host() {
@@ -90,12 +92,13 @@ pub(crate) fn unreadable_by_etcd(
         return Ok(Vec::new());
     };
     let pairs = [CertificateKind::Server, CertificateKind::Peer].map(|kind| {
-        let pair = pair_in(directory, cluster, member, kind);
+        let pair = pair_in(&cluster.pki.host_dir, cluster, member, kind);
         [pair.cert, pair.key]
     });
     let files = pairs.into_iter().flatten();
-    let files = files.chain([ca_in(directory, cluster)]);
-    let barriers = files.filter_map(|file| reader.blocker(&file, &node.root));
+    let files = files.chain([ca_in(&cluster.pki.host_dir, cluster)]);
+    let barriers = files.filter_map(|file| reader.blocker(&node.host, &file).transpose());
+    let barriers = barriers.collect::<Result<Vec<_>, _>>()?.into_iter();
     // Report an inaccessible directory once, however many files are in it.
     let mut seen = BTreeSet::new();
     let barriers = barriers.filter(|barrier| seen.insert(barrier.path.clone()));
@@ -105,7 +108,7 @@ pub(crate) fn unreadable_by_etcd(
 }
 
 /// Returns the user with all its groups, or `None` if the host has no such user.
-fn reader(node: &LocalNode, user: &str) -> Result<Option<Reader>, FileError> {
+fn reader(node: &Node, user: &str) -> Result<Option<Reader>, FileError> {
     let Some(account) = node.account(user)? else {
         return Ok(None);
     };

@@ -5,8 +5,9 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_host::Hosts;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_model::{CaFiles, PkiSpec};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{
@@ -18,7 +19,7 @@ use jiff::{SignedDuration, Timestamp};
 use zeroize::Zeroizing;
 
 use super::generate::local_step;
-use super::issuing::{ca_files, load_authority};
+use super::issuing::{ca_files, load_declared_authority};
 use super::sign::{absolute, ca_unusable};
 use crate::Refusal;
 use crate::node::files::operator_node;
@@ -28,6 +29,8 @@ use crate::node::files::operator_node;
 pub struct RevokeOptions {
     /// Where the CA is.
     pub pki: PkiSpec,
+    /// The connections, for a CA on another host.
+    pub hosts: Hosts,
     /// Passphrase of the CA's key, if it is encrypted.
     pub passphrase: Option<Zeroizing<String>>,
     /// Certificates to revoke.
@@ -58,7 +61,7 @@ pub struct RevokeObservation {
     /// The CA that signs.
     pub authority: CertificateAuthority,
     /// The only node of the plan's context.
-    pub context_nodes: Vec<LocalNode>,
+    pub context_nodes: Vec<Node>,
     expect: FileExpectation,
     copy_is_current: bool,
     was_pem: bool,
@@ -114,9 +117,10 @@ pub(crate) fn crl_path(ca: &CaFiles) -> PathBuf {
 pub fn observe(options: &RevokeOptions) -> Result<RevokeObservation, RevokeError> {
     let files = ca_files(&options.pki);
     let passphrase = options.passphrase.as_deref().map(String::as_str);
-    let authority = load_authority(&files, passphrase).map_err(ca_unusable)?;
+    let authority =
+        load_declared_authority(&options.hosts, &files, passphrase).map_err(ca_unusable)?;
     let crl_path = options.crl.clone().unwrap_or_else(|| crl_path(&files));
-    let bytes = files::read_optional(&crl_path)?;
+    let bytes = files::read_optional(options.hosts.resolve(&crl_path))?;
     let before = bytes
         .as_deref()
         .map(|bytes| RevocationList::from_bytes(bytes, &authority))
@@ -130,7 +134,7 @@ pub fn observe(options: &RevokeOptions) -> Result<RevokeObservation, RevokeError
         None => FileExpectation::Absent,
     };
     let copy = match &options.copy {
-        Some(path) => files::read_optional(path)?,
+        Some(path) => files::read_optional(options.hosts.resolve(path))?,
         None => None,
     };
     let current = before.as_ref().map(RevocationList::pem);

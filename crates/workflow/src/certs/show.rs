@@ -5,13 +5,12 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use etcdha_host::client_key::{ClientIdentity, IdentityError};
+use etcdha_host::client_key::{ClientIdentity, IdentityError, KeyFile};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{link_resolver, resolve_user_path};
-use etcdha_host::stat;
-use etcdha_host::tls_probe;
 use etcdha_host::tls_probe::TlsProbeError;
 use etcdha_host::walk::{WalkedFile, read_one, walk};
+use etcdha_host::{Hosts, stat, tls_probe};
 use etcdha_model::Host;
 use etcdha_pki::inspect::{
     self, CertificateFacts, Contents, InspectError, Item, Material, NameFacts,
@@ -111,7 +110,8 @@ pub fn show_files(paths: &[PathBuf]) -> Result<ShowReport, FileError> {
             continue;
         }
         let resolved = resolve_user_path(path, None);
-        if stat::is_dir(&resolved) {
+        // Reading reports why a path can't be inspected.
+        if matches!(stat::is_dir(&resolved), Ok(true)) {
             for file in walk(&resolved, &link_resolver(path, None))? {
                 report.add_found(&file);
             }
@@ -181,14 +181,15 @@ impl ShowReport {
 pub async fn show_server(request: &ConnectRequest) -> Result<ServerReport, ConnectError> {
     let identity = match &request.identity {
         Some((certificate, key)) => {
-            let key = Zeroizing::new(files::read(key)?);
+            let key = KeyFile::read(key)?;
             Some(ClientIdentity::from_pem(&files::read(certificate)?, &key)?)
         }
         None => None,
     };
     let showed_certificate = identity.is_some();
     let (host, port) = (&request.host, request.port);
-    let facts = tls_probe::probe_as(host, port, identity, request.timeout).await?;
+    let direct = Hosts::default();
+    let facts = tls_probe::probe_as(&direct, host, port, identity, request.timeout).await?;
     let read = |der: &Vec<u8>| CertificateFacts::from_der(der).map_err(|error| error.to_string());
     let chain: Vec<_> = facts.chain.iter().map(read).collect();
     let own = chain.first().and_then(|first| first.as_ref().ok());

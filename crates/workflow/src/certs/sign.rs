@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::LocalNode;
-use etcdha_host::stat;
-use etcdha_model::{CaFiles, PkiSpec, counted};
+use etcdha_host::node::Node;
+use etcdha_host::{Hosts, stat};
+use etcdha_model::{CaFiles, PkiSpec, counted, node_path};
 use etcdha_pki::inspect::{self, CertificateFacts, RequestFacts, ValidityStatus};
 use etcdha_pki::{
     CertificateAuthority, CertificateKind, CsrError, IssueError, PairPaths, Profile, San,
@@ -23,7 +23,7 @@ use jiff::Timestamp;
 use zeroize::Zeroizing;
 
 use super::generate::local_step;
-use super::issuing::{IssuingError, ca_files, load_authority, load_templates};
+use super::issuing::{IssuingError, ca_files, load_declared_authority, load_templates};
 use super::on_host::ExpiryThreshold;
 use crate::Refusal;
 use crate::node::files::operator_node;
@@ -33,6 +33,8 @@ use crate::node::files::operator_node;
 pub struct SignOptions {
     /// Where the CA is, and the templates.
     pub pki: PkiSpec,
+    /// The connections, for a CA on another host.
+    pub hosts: Hosts,
     /// Passphrase of the CA's key, if it is encrypted.
     pub passphrase: Option<Zeroizing<String>>,
     /// The requests' files.
@@ -65,7 +67,7 @@ pub struct SignObservation {
     /// Warnings about the templates.
     pub warnings: Vec<TemplateFinding>,
     /// The only node of the plan's context.
-    pub context_nodes: Vec<LocalNode>,
+    pub context_nodes: Vec<Node>,
 }
 
 /// A request that can be signed.
@@ -150,7 +152,8 @@ pub fn observe(options: &SignOptions, now: Timestamp) -> Result<SignObservation,
     let templates = load_templates(&options.pki, options.strictness)?;
     let files = ca_files(&options.pki);
     let passphrase = options.passphrase.as_deref().map(String::as_str);
-    let authority = load_authority(&files, passphrase).map_err(ca_unusable)?;
+    let authority =
+        load_declared_authority(&options.hosts, &files, passphrase).map_err(ca_unusable)?;
     let signer = Signer {
         options,
         templates: &templates.value,
@@ -265,7 +268,12 @@ impl Signer<'_> {
     /// Returns the pair's paths: those whose key is beside the request, or else the layout's.
     fn pair_paths(&self, path: &Path) -> Result<(etcdha_model::PkiLayout, PairPaths), SignError> {
         let pairs = pairs_of_request(path);
-        let by_key = pairs.iter().find(|(_, pair)| stat::exists(&pair.key));
+        let mut by_key = None;
+        for candidate in &pairs {
+            if by_key.is_none() && stat::exists(&candidate.1.key)? {
+                by_key = Some(candidate);
+            }
+        }
         let by_layout = pairs
             .iter()
             .find(|(layout, _)| *layout == self.options.pki.layout);
@@ -472,8 +480,12 @@ fn grouped_notes(signed: &[&Candidate]) -> Vec<String> {
     by_note.into_iter().map(line).collect()
 }
 
-/// Makes a path absolute, as plans need it. Returns it unchanged if the current directory is gone.
-pub(crate) fn absolute(path: &Path) -> PathBuf {
+/// Makes a path absolute, as plans need it. Returns it unchanged if it is on another host, or if
+/// the current directory is gone.
+pub fn absolute(path: &Path) -> PathBuf {
+    if node_path(path).is_some() {
+        return path.to_owned();
+    }
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
 

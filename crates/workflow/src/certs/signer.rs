@@ -7,12 +7,12 @@
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_host::stat;
-use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, NodeName};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, node_path};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{CertificateAuthority, ca_paths};
 
-use super::issuing::{ca_files, load_authority};
-use crate::node;
+use super::issuing::{ca_files, load_authority, load_declared_authority};
+use crate::{Cluster, node};
 
 /// A CA that can sign.
 pub(crate) struct Signer {
@@ -31,6 +31,9 @@ pub(crate) fn trusted(access: &ClusterAccess) -> Vec<CertificateFacts> {
 /// The member whose host holds the CA's key, according to the cluster file.
 pub(crate) fn ca_key_holder(spec: &ClusterSpec) -> Option<&MemberSpec> {
     let key = ca_files(&spec.pki).key;
+    if let Some((name, _)) = node_path(&key) {
+        return spec.member(&name);
+    }
     let mut members = spec.members.iter();
     let by_root = members.find(|it| {
         it.root
@@ -50,7 +53,7 @@ pub(crate) fn ca_key_holder(spec: &ClusterSpec) -> Option<&MemberSpec> {
 /// # Errors
 /// Why the configured CA can't sign.
 pub(crate) fn signer(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     passphrase: Option<&str>,
     trusted: &[CertificateFacts],
 ) -> Result<Signer, String> {
@@ -59,7 +62,7 @@ pub(crate) fn signer(
         known.any(|facts| facts.der == authority.certificate_der())
     };
     let named = ca_files(&spec.pki);
-    let why = match load_authority(&named, passphrase) {
+    let why = match load_declared_authority(&spec.hosts, &named, passphrase) {
         Ok(authority) if trusted.is_empty() || is_trusted(&authority) => {
             let fallback_node = None;
             return Ok(Signer {
@@ -73,21 +76,21 @@ pub(crate) fn signer(
         ),
         Err(why) => why,
     };
-    // No fallback if the key is not on a member's host, or exists but is wrong.
-    let Some(ca_key_holder) = ca_key_holder(spec).filter(|_| !stat::is_file(&named.key)) else {
+    // No fallback if the key is not on a member's host, or exists but is wrong. An unreachable host
+    // is what the fallback is for.
+    let is_wrong = matches!(stat::is_file(spec.hosts.resolve(&named.key)), Ok(true));
+    let Some(ca_key_holder) = ca_key_holder(spec).filter(|_| !is_wrong) else {
         return Err(why);
     };
     let names = ca_paths(spec.pki.layout);
     let others = spec
-        .members
-        .iter()
+        .all_but_workers()
         .filter(|it| it.name != ca_key_holder.name);
     for node in node::identity::reachable(spec, others) {
-        let copy = CaFiles {
-            cert: node.local(&spec.pki.host_dir.join(&names.cert)),
-            key: node.local(&spec.pki.host_dir.join(&names.key)),
-        };
-        if let Some(authority) = load_authority(&copy, passphrase).ok().filter(is_trusted) {
+        let [cert, key] =
+            [&names.cert, &names.key].map(|name| node.path(spec.pki.host_dir.join(name)));
+        let copy = load_authority(&cert, &key, passphrase);
+        if let Some(authority) = copy.ok().filter(is_trusted) {
             let fallback_node = Some(node.name);
             return Ok(Signer {
                 authority,
@@ -150,7 +153,11 @@ mod tests {
             for n in 1..=3 {
                 text += &format!("- {{name: m{n}, address: 10.0.0.{n}, root: {at}/m{n}}}\n");
             }
-            let found = signer(&ClusterSpec::parse(&text).unwrap().spec, None, trusted);
+            let found = signer(
+                &ClusterSpec::parse(&text).unwrap().spec.into(),
+                None,
+                trusted,
+            );
             found.map(|signer| signer.fallback_node.map(|name| name.to_string()))
         };
         let on = |host: &str| format!("{host}/etc/kubernetes/pki/etcd");

@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Credentials, TlsMaterial};
+use etcdha_host::HostPath;
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::local_path;
-use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, PkiLayout, Scheme};
-use zeroize::Zeroizing;
+use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, Scheme};
 
+use crate::Cluster;
 use crate::node;
 
 /// Where kubeadm keeps certificates.
@@ -54,7 +55,7 @@ pub enum AccessError {
 /// [`AccessError`].
 pub fn cluster_access(
     request: AccessRequest,
-    spec: Option<&ClusterSpec>,
+    spec: Option<&Cluster>,
 ) -> Result<ClusterAccess, AccessError> {
     let endpoints = endpoints(request.endpoints, spec);
     let needs_tls = endpoints.iter().any(|url| url.0.scheme == Scheme::Https);
@@ -67,11 +68,12 @@ pub fn cluster_access(
         endpoints,
         tls,
         credentials: request.credentials,
+        hosts: spec.map(|spec| spec.hosts.clone()).unwrap_or_default(),
         timeout: request.timeout,
     })
 }
 
-fn endpoints(named: Vec<ClientUrl>, spec: Option<&ClusterSpec>) -> Vec<ClientUrl> {
+fn endpoints(named: Vec<ClientUrl>, spec: Option<&Cluster>) -> Vec<ClientUrl> {
     if !named.is_empty() {
         return named;
     }
@@ -90,7 +92,7 @@ fn endpoints(named: Vec<ClientUrl>, spec: Option<&ClusterSpec>) -> Vec<ClientUrl
 fn tls(
     cacert: Option<PathBuf>,
     identity: Option<(PathBuf, PathBuf)>,
-    spec: Option<&ClusterSpec>,
+    spec: Option<&Cluster>,
 ) -> Result<TlsMaterial, AccessError> {
     let search_paths = SearchPaths::of(spec);
     let ca = match cacert {
@@ -98,50 +100,49 @@ fn tls(
         None => search_paths.first_ca()?,
     };
     let identity = match identity {
-        Some((cert, key)) => Some((files::read(&cert)?, Zeroizing::new(files::read(&key)?))),
+        Some((cert, key)) => Some((files::read(&cert)?, KeyFile::read(&key)?)),
         None => search_paths.first_identity()?,
     };
     Ok(TlsMaterial { ca, identity })
 }
 
 /// A client certificate and its key, PEM.
-type Identity = (Vec<u8>, Zeroizing<Vec<u8>>);
+type Identity = (Vec<u8>, KeyFile);
 
 /// The search path for certificates, best first.
 struct SearchPaths {
-    cas: Vec<PathBuf>,
-    identities: Vec<(PathBuf, PathBuf)>,
+    cas: Vec<HostPath>,
+    identities: Vec<(HostPath, HostPath)>,
 }
 
 impl SearchPaths {
-    fn of(spec: Option<&ClusterSpec>) -> Self {
+    fn of(spec: Option<&Cluster>) -> Self {
         let mut cas = Vec::new();
         let mut directories = Vec::new();
         let mut layout = PkiLayout::Kubeadm;
         if let Some(spec) = spec {
             layout = spec.pki.layout;
-            cas.extend(spec.pki.ca.as_ref().map(|ca| ca.cert.clone()));
-            cas.push(ca_path(&spec.pki.dir, layout));
+            cas.extend(spec.pki.ca.as_ref().map(|ca| spec.hosts.resolve(&ca.cert)));
+            cas.push(ca_path(&spec.pki.dir, layout).into());
             for member in spec.etcd_members() {
-                directories.push(spec.pki.dir.join("nodes").join(member.name.as_str()));
+                directories.push(spec.pki.dir.join("nodes").join(member.name.as_str()).into());
             }
             // With another host's CA, every server would be rejected, or another cluster's trusted.
             let is_its_own = |member: &&MemberSpec| {
-                member.root.is_none() || node::identity::ensure(spec, [*member]).is_ok()
+                !member.is_elsewhere() || node::identity::ensure(spec, [*member]).is_ok()
             };
             for member in spec.etcd_members().filter(is_its_own) {
-                directories.push(local_path(member.root(), &spec.pki.host_dir));
+                directories.push(spec.host(member).path(&spec.pki.host_dir));
             }
         }
-        directories.push(PathBuf::from(KUBEADM_PKI));
-        cas.extend(
-            directories
-                .iter()
-                .map(|directory| ca_path(directory, layout)),
-        );
-        let identities = directories
-            .iter()
-            .flat_map(|directory| identities(directory, layout));
+        directories.push(HostPath::from(KUBEADM_PKI));
+        let relative = Path::new("");
+        let (ca, pairs) = (ca_path(relative, layout), identities(relative, layout));
+        cas.extend(directories.iter().map(|directory| directory.join(&ca)));
+        let identities = directories.iter().flat_map(|directory| {
+            let pairs = pairs.iter();
+            pairs.map(|(cert, key)| (directory.join(cert), directory.join(key)))
+        });
         Self {
             identities: identities.collect(),
             cas,
@@ -154,19 +155,15 @@ impl SearchPaths {
                 return Ok(bytes);
             }
         }
-        let mut looked: Vec<_> = self
-            .cas
-            .iter()
-            .map(|path| path.display().to_string())
-            .collect();
+        let mut looked: Vec<_> = self.cas.iter().map(ToString::to_string).collect();
         looked.dedup();
         Err(AccessError::NoCa { looked })
     }
 
     fn first_identity(&self) -> Result<Option<Identity>, AccessError> {
         for (cert, key) in &self.identities {
-            if let (Some(cert), Some(key)) = (read_if_available(cert)?, read_if_available(key)?) {
-                return Ok(Some((cert, Zeroizing::new(key))));
+            if let (Some(cert), Some(pem)) = (read_if_available(cert)?, read_if_available(key)?) {
+                return Ok(Some((cert, KeyFile::of(key, pem))));
             }
         }
         Ok(None)
@@ -174,7 +171,7 @@ impl SearchPaths {
 }
 
 /// Reads a file if it exists. An unreachable host is skipped: another may have the same files.
-fn read_if_available(path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+fn read_if_available(path: &HostPath) -> Result<Option<Vec<u8>>, FileError> {
     match files::read_optional(path) {
         Err(error) if error.source.kind() == ErrorKind::NotConnected => Ok(None),
         read => read,

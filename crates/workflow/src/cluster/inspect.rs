@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, observe_all};
 use etcdha_host::tls_probe;
-use etcdha_model::{ClientUrl, ClusterSpec, MemberId, Scheme};
+use etcdha_model::{ClientUrl, MemberId, Scheme};
 use etcdha_pki::inspect::CertificateFacts;
 use jiff::Timestamp;
 use tokio::task::JoinSet;
 
 use super::status::{ClusterStatus, cluster_status};
+use crate::Cluster;
 use crate::member;
 use crate::member::kubernetes_view::KubernetesView;
 use crate::member::pending_removals::PendingRemovals;
@@ -24,7 +24,7 @@ use crate::member::remarks::remark;
 /// If no endpoint returns a member list.
 pub async fn observe_status(
     access: &ClusterAccess,
-    spec: Option<&ClusterSpec>,
+    spec: Option<&Cluster>,
     kubeconfig: Option<&Path>,
     receipts: &Path,
     backup_dir: Option<&Path>,
@@ -40,18 +40,18 @@ pub async fn observe_status(
     let view = view?;
     let mut probing = JoinSet::new();
     for member in view.members.iter().filter(|member| member.status.is_ok()) {
-        let (id, timeout) = (member.info.id, access.timeout);
+        let (id, access) = (member.info.id, access.clone());
         let urls = match &member.seen_at {
             Some(url) => vec![url.clone()],
             None => member.info.client_urls.clone(),
         };
-        probing.spawn(async move { (id, certificate_days(&urls, timeout, now).await) });
+        probing.spawn(async move { (id, certificate_days(&access, &urls, now).await) });
     }
     let days = probing.join_all().await.into_iter();
     let days: BTreeMap<MemberId, i64> = days
         .filter_map(|(member, days)| Some((member, days?)))
         .collect();
-    let mut status = cluster_status(spec, &view, &days, &removals);
+    let mut status = cluster_status(spec.map(|it| &it.spec), &view, &days, &removals);
     if let Some((spec, kubernetes)) = spec.zip(kubernetes) {
         remark(&mut status, spec, &view, &kubernetes, &removals.leaving);
         if let Some(backup_dir) = backup_dir {
@@ -66,9 +66,13 @@ pub async fn observe_status(
 }
 
 /// Returns the days until the member's serving certificate expires; `None` without TLS.
-async fn certificate_days(urls: &[ClientUrl], timeout: Duration, now: Timestamp) -> Option<i64> {
+async fn certificate_days(
+    access: &ClusterAccess,
+    urls: &[ClientUrl],
+    now: Timestamp,
+) -> Option<i64> {
     let url = urls.iter().find(|url| url.0.scheme == Scheme::Https)?;
-    let facts = tls_probe::probe(&url.0.host, url.0.port, timeout)
+    let facts = tls_probe::probe(&access.hosts, &url.0.host, url.0.port, access.timeout)
         .await
         .ok()?;
     let certificate = CertificateFacts::from_der(facts.chain.first()?).ok()?;

@@ -4,20 +4,18 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self as fs, FileError};
-use etcdha_host::node::local_path;
-use etcdha_host::stat;
+use etcdha_host::{HostPath, stat};
 use etcdha_manifest::frontend::hosts::{BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend_job::{self, FrontendJobError};
-use etcdha_model::{ClusterSpec, MemberSpec};
+use etcdha_model::MemberSpec;
 use etcdha_plan::{Action, FileExpectation, Plan, Step, WriteFile};
 
 use super::files::{
     CONFIG_DIR, FrontendKind, HOSTS, NodeFile, NodeRequest, ProxyKind, ProxyRequest, files, hosts,
     name_conflict, names, port_differs, proxy_files, resolves_to_self,
 };
-use crate::Refusal;
-use crate::node;
 use crate::node::files::{MANIFEST_DIR, OPERATOR};
+use crate::{Cluster, Refusal, node};
 
 /// What is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,7 +32,7 @@ pub enum WriteKind {
 #[derive(Clone, Debug)]
 pub struct WriteRequest<'a> {
     /// The declared cluster.
-    pub spec: &'a ClusterSpec,
+    pub spec: &'a Cluster,
     /// The node.
     pub member: &'a MemberSpec,
     /// What is written.
@@ -88,7 +86,7 @@ pub fn rendered(request: &WriteRequest<'_>) -> Result<Vec<NodeFile>, WriteError>
                 image: request.image.unwrap_or(super::files::IMAGE),
                 binary: request.binary,
                 ca: &ca,
-                has_client: has(request, &Path::new(CONFIG_DIR).join("client.crt")),
+                has_client: has(request, &Path::new(CONFIG_DIR).join("client.crt"))?,
                 has_ip_vs: None,
             })?)
         }
@@ -128,12 +126,12 @@ fn block(request: &WriteRequest<'_>) -> Result<(Vec<u8>, Vec<HostName>), WriteEr
     let names = |serves| names(spec, member, resolves_to_self(spec, member, serves));
     match node::identity::ensure(spec, [member]) {
         Ok(()) => {
-            let found = fs::read_optional(&on_node(member, Path::new(HOSTS)))?;
+            let found = fs::read_optional(on_node(request, Path::new(HOSTS)))?;
             let apiserver = Path::new(MANIFEST_DIR).join("kube-apiserver.yaml");
-            Ok((found.unwrap_or_default(), names(has(request, &apiserver))))
+            Ok((found.unwrap_or_default(), names(has(request, &apiserver)?)))
         }
         Err(refusal) => {
-            let is_printed = request.directory.is_none() && member.root.is_none();
+            let is_printed = request.directory.is_none() && !member.is_elsewhere();
             if is_printed && names(true) == names(false) {
                 Ok((Vec::new(), names(false)))
             } else {
@@ -144,39 +142,44 @@ fn block(request: &WriteRequest<'_>) -> Result<(Vec<u8>, Vec<HostName>), WriteEr
 }
 
 /// True for a file that the node has, as far as that can be seen from here.
-fn has(request: &WriteRequest<'_>, path: &Path) -> bool {
-    node::identity::ensure(request.spec, [request.member]).is_ok()
-        && stat::is_file(&on_node(request.member, path))
+fn has(request: &WriteRequest<'_>, path: &Path) -> Result<bool, FileError> {
+    let is_known = node::identity::ensure(request.spec, [request.member]).is_ok();
+    Ok(is_known && stat::is_file(on_node(request, path))?)
 }
 
 /// Returns a warning if a proxy on the node would not work although its files are correct.
-pub fn obstacle(request: &WriteRequest<'_>) -> Option<String> {
+///
+/// # Errors
+/// The node's files can't be inspected.
+pub fn obstacle(request: &WriteRequest<'_>) -> Result<Option<String>, FileError> {
     // If the files go to another directory, nothing is known about the node.
     if request.directory.is_some() {
-        return None;
+        return Ok(None);
     }
-    match request.kind {
+    Ok(match request.kind {
         WriteKind::Proxy(ProxyKind::Haproxy) if request.ca.is_none() => {
-            let ca = on_node(request.member, &etcdha_model::ProbeTrust::default().ca);
-            (!stat::is_file(&ca)).then(|| {
+            let ca = on_node(request, &etcdha_model::ProbeTrust::default().ca);
+            (!stat::is_file(&ca)?).then(|| {
                 format!(
-                    "haproxy will not start: {} is missing; --ca FILE puts the apiservers' CA beside its configuration",
-                    ca.display()
+                    "haproxy will not start: {ca} is missing; --ca FILE puts the apiservers' \
+                     CA beside its configuration"
                 )
             })
         }
         WriteKind::Proxy(ProxyKind::Keepalived) => {
-            let program = on_node(request.member, request.binary);
-            let open = fs::replaceable_by_others(&program, request.member.root())?;
-            Some(format!(
-                "keepalived will not run its check, and will keep the address even if haproxy fails: {} {open}; \
-                 install -o root -g root -m 0755 etcdha {}",
-                program.display(),
-                request.binary.display()
-            ))
+            let host = request.spec.host(request.member);
+            let program = host.path(request.binary);
+            let open = fs::replaceable_by_others(&host, request.binary)?;
+            open.map(|open| {
+                format!(
+                    "keepalived will not run its check, and will keep the address even if haproxy \
+                     fails: {program} {open}; install -o root -g root -m 0755 etcdha {}",
+                    request.binary.display()
+                )
+            })
         }
         _ => None,
-    }
+    })
 }
 
 /// Plans what is still to be written.
@@ -200,7 +203,7 @@ pub fn plan(request: &WriteRequest<'_>, rendered: Vec<NodeFile>) -> Result<Plan,
             on: OPERATOR.to_owned(),
             action: Action::WriteFile(WriteFile {
                 what: file.what,
-                path,
+                path: path.shown(),
                 mode: file.mode,
                 contents: file.contents,
                 expect,
@@ -219,21 +222,23 @@ pub fn plan(request: &WriteRequest<'_>, rendered: Vec<NodeFile>) -> Result<Plan,
     })
 }
 
-/// Returns a file's destination as a path on this machine.
-fn destination(request: &WriteRequest<'_>, path: &Path) -> Result<PathBuf, FileError> {
+/// Returns a file's destination, with an absolute path.
+fn destination(request: &WriteRequest<'_>, path: &Path) -> Result<HostPath, FileError> {
     let target = match (request.directory, path.file_name()) {
-        (Some(directory), Some(name)) => directory.join(name),
-        _ => on_node(request.member, path),
+        (Some(directory), Some(name)) => directory.join(name).into(),
+        _ => on_node(request, path),
     };
-    std::path::absolute(&target).map_err(|source| FileError {
-        action: "find",
-        path: target,
-        source,
-    })
+    if target.remote().is_some() {
+        return Ok(target);
+    }
+    let absolute = std::path::absolute(target.local()?);
+    Ok(absolute
+        .map_err(|source| target.error("find", source))?
+        .into())
 }
 
-fn on_node(member: &MemberSpec, path: &Path) -> PathBuf {
-    local_path(member.root(), path)
+fn on_node(request: &WriteRequest<'_>, path: &Path) -> HostPath {
+    request.spec.host(request.member).path(path)
 }
 
 /// True for files that we wrote or that are in our own directory, and for the hosts file, in which
@@ -248,32 +253,38 @@ fn is_replaceable(path: &Path, found: &[u8]) -> bool {
 
 fn read_ca(request: &WriteRequest<'_>) -> Result<String, WriteError> {
     let path = match request.ca {
-        Some(path) => path.to_owned(),
+        Some(path) => path.into(),
         None => default_ca(request)?,
     };
     let bytes = fs::read(&path)?;
-    String::from_utf8(bytes).map_err(|_| WriteError::NotText(path))
+    String::from_utf8(bytes).map_err(|_| WriteError::NotText(path.shown()))
 }
 
 /// Returns the node's own CA file, or another node's, since they share one CA. A file on a machine
 /// that is not one of the nodes may belong to another cluster.
-fn default_ca(request: &WriteRequest<'_>) -> Result<PathBuf, WriteError> {
+fn default_ca(request: &WriteRequest<'_>) -> Result<HostPath, WriteError> {
     let default_path = etcdha_model::ProbeTrust::default().ca;
     let (spec, own) = (request.spec, request.member);
     if node::identity::ensure(spec, [own]).is_ok() {
-        return Ok(on_node(own, &default_path));
+        return Ok(on_node(request, &default_path));
     }
-    let others = node::identity::reachable(spec, &spec.members).into_iter();
-    let mut theirs = others.map(|node| node.local(&default_path));
-    theirs.find(|path| stat::is_file(path)).ok_or_else(|| {
-        let what = format!(
-            "{} is not here, nor is another node that has {}",
-            own.name,
-            default_path.display()
-        );
-        let fix = "name the certificate of the cluster's CA: --ca FILE; its key is not needed";
-        WriteError::Refused(Refusal::new("no-apiserver-ca", what, fix))
-    })
+    for other in node::identity::reachable(spec, &spec.members) {
+        let path = other.path(&default_path);
+        if stat::is_file(&path)? {
+            return Ok(path);
+        }
+    }
+    let what = format!(
+        "{} is not here, nor is another node that has {}",
+        own.name,
+        default_path.display()
+    );
+    let fix = "name the certificate of the cluster's CA: --ca FILE; its key is not needed";
+    Err(WriteError::Refused(Refusal::new(
+        "no-apiserver-ca",
+        what,
+        fix,
+    )))
 }
 
 fn no_vip_refusal() -> Refusal {
@@ -287,13 +298,10 @@ fn no_vip_refusal() -> Refusal {
     )
 }
 
-fn foreign(path: &Path) -> Refusal {
+fn foreign(path: &HostPath) -> Refusal {
     Refusal::new(
         "file-exists",
-        format!(
-            "{} already exists, and was not written by etcdha",
-            path.display()
-        ),
+        format!("{path} already exists, and was not written by etcdha"),
         "look at it with etcdha frontend lint and move it away, or name another directory: --dir DIR",
     )
 }

@@ -11,7 +11,7 @@ use etcdha_plan::{Action, Plan, Step, UpdateKubeadmConfig};
 use super::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
 use crate::member::kubernetes_view::KubernetesView;
 use crate::node::files::etcd_manifest;
-use crate::{Refusal, node};
+use crate::{Cluster, Refusal, node};
 
 /// The facts that the plan is based on.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ pub struct Observed {
 /// # Errors
 /// A host's manifest can't be read.
 pub async fn observe(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     kubeconfig: Option<&Path>,
     timeout: Duration,
 ) -> Result<Observed, FileError> {

@@ -13,11 +13,12 @@ use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, Topology, counted};
 use etcdha_plan::{FileExpectation, WriteFile};
 
+use crate::Cluster;
 use crate::cluster::declared_members::is_listed_as;
 use crate::cluster::restore::{
     EnvironmentFile, EtcdPod, EtcdUnit, FoundEtcd, find_etcd_pod, find_etcd_unit,
 };
-use crate::node::files::local_node;
+
 use crate::{Refusal, node};
 
 /// The lint rule about `--force-new-cluster`.
@@ -55,7 +56,7 @@ pub struct ConfigError {
 }
 
 /// Reads the configuration of every member that answers and is in the cluster file.
-pub fn observe(spec: &ClusterSpec, view: &ClusterView, backup_dir: &Path) -> Vec<MemberConfig> {
+pub fn observe(spec: &Cluster, view: &ClusterView, backup_dir: &Path) -> Vec<MemberConfig> {
     let running = view.members.iter().filter(|it| it.status.is_ok());
     let declared = running.filter_map(|listed| {
         let mut nodes = spec.etcd_members();
@@ -90,11 +91,11 @@ impl MemberConfig {
 
     fn read(
         &mut self,
-        spec: &ClusterSpec,
+        spec: &Cluster,
         member: &MemberSpec,
         backup_dir: &Path,
     ) -> Result<(), String> {
-        let node = local_node(member);
+        let node = spec.node(member);
         let unreadable = |error: FileError| format!("{error}: {}", error.source);
         if spec.topology_of(member) == Topology::External {
             let unit = find_etcd_unit(&node, &spec.etcd.service.unit).map_err(unreadable)?;

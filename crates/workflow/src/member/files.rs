@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_host::systemd;
-use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, Topology};
+use etcdha_model::{ClusterId, MemberId, MemberSpec, Topology};
 
+use crate::Cluster;
 use crate::cluster::restore::{EtcdPod, FoundEtcd, find_etcd_pod, find_etcd_unit};
-use crate::node::files::local_node;
 
 /// A member's files.
 #[derive(Clone, Debug)]
@@ -30,11 +30,11 @@ impl MemberFiles {
     /// # Errors
     /// A file exists but can't be read.
     pub(crate) fn locate(
-        spec: &ClusterSpec,
+        spec: &Cluster,
         member: &MemberSpec,
         backup_dir: &Path,
     ) -> Result<Result<Self, String>, FileError> {
-        let (node, service) = (local_node(member), &spec.etcd.service);
+        let (node, service) = (spec.node(member), &spec.etcd.service);
         let (mut pod, mut unit) = (None, None);
         let (mut data_dir, mut wal_dir) = (None, None);
         match spec.topology_of(member) {
@@ -53,7 +53,7 @@ impl MemberFiles {
             },
             Topology::External => {
                 let name = service.unit.file_stem().unwrap_or_default();
-                let is_managed = service.manage && systemd::is_controllable(&node.root);
+                let is_managed = service.manage && systemd::is_controllable(&node.host)?;
                 unit = Some((name.to_string_lossy().into_owned(), is_managed));
                 let mut arguments = spec.etcd.extra_args.iter();
                 let wal = arguments.find(|argument| argument.name == "wal-dir");

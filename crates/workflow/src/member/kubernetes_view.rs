@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, KubeadmConfigMap, NodeState};
 use etcdha_clients::etcd::{ClusterView, MemberView};
-use etcdha_host::stat;
+
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::member_lists::{external_endpoints, with_external_endpoints};
 use etcdha_model::{
@@ -18,7 +18,8 @@ use etcdha_model::{
 use etcdha_plan::{Action, CredentialFiles, Plan, SetKubeadmState, Step, UpdateKubeadmConfig};
 use futures_util::future::select_ok;
 
-use crate::apiserver::nodes::ADMIN_CONF;
+use crate::Cluster;
+use crate::apiserver::nodes::{ADMIN_CONF, has_file};
 use crate::cluster::declared_members::is_listed_as;
 use crate::node::files::{OPERATOR, operator_node};
 use crate::{Refusal, node};
@@ -40,7 +41,7 @@ pub struct KubernetesView {
 impl KubernetesView {
     /// Queries whichever apiserver responds first, with the operator's kubeconfig or else a control
     /// plane node's.
-    pub async fn observe(spec: &ClusterSpec, kubeconfig: Option<&Path>, timeout: Duration) -> Self {
+    pub async fn observe(spec: &Cluster, kubeconfig: Option<&Path>, timeout: Duration) -> Self {
         Box::pin(Self::query(spec, kubeconfig, timeout))
             .await
             .unwrap_or_else(|why| Self {
@@ -50,7 +51,7 @@ impl KubernetesView {
     }
 
     async fn query(
-        spec: &ClusterSpec,
+        spec: &Cluster,
         kubeconfig: Option<&Path>,
         timeout: Duration,
     ) -> Result<Self, String> {
@@ -61,11 +62,20 @@ impl KubernetesView {
                 ADMIN_CONF.into(),
             ),
         };
-        let mut holders = nodes.iter();
-        let holder = holders
-            .find(|node| node.name.as_str() == OPERATOR || stat::is_file(&node.local(&path)));
-        let (Some(holder), Some(_)) = (holder, spec.control_planes().next()) else {
+        if spec.control_planes().next().is_none() {
             return Ok(Self::default());
+        }
+        let mut unread = None;
+        let holder = nodes.iter().find(|node| {
+            node.name.as_str() == OPERATOR
+                || has_file(node, &path).unwrap_or_else(|error| {
+                    unread = Some(format!("{error}: {}", error.source));
+                    false
+                })
+        });
+        let Some(holder) = holder else {
+            // A host that did not answer may have the file.
+            return unread.map_or(Ok(Self::default()), Err);
         };
         let on = holder.name.to_string();
         let files = CredentialFiles::Kubeconfig { on, path };
@@ -75,6 +85,7 @@ impl KubernetesView {
             let access = ApiAccess {
                 url: ApiserverUrl::https(Host::Ip(address), spec.apiserver.port),
                 credentials: credentials.clone(),
+                hosts: spec.hosts.clone(),
                 timeout,
             };
             Box::pin(Self::read(spec, access, &files))

@@ -5,16 +5,15 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::check::{CheckedHost, Finding, Roles, Rule, evaluate, facts};
-use etcdha_host::node::local_path;
-use etcdha_host::parallel_map;
+
 use etcdha_host::probe::{self, ProbeRequest, SyncLatency};
-use etcdha_host::stat;
+use etcdha_host::{Host, parallel_map, stat};
 use etcdha_model::{
     ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Severity, Topology,
 };
 
-use super::files::local_node;
-use crate::{Refusal, node, ssh};
+use super::files::if_readable;
+use crate::{Cluster, Refusal, node};
 
 /// Port of every kubelet.
 const KUBELET_PORT: u16 = 10250;
@@ -67,7 +66,7 @@ pub struct HostObservations {
 ///
 /// # Errors
 /// As `observe_hosts`.
-pub fn check(spec: &ClusterSpec, only: &[NodeName]) -> Result<NodeCheckReport, NodeCheckError> {
+pub fn check(spec: &Cluster, only: &[NodeName]) -> Result<NodeCheckReport, NodeCheckError> {
     let observations = observe_hosts(spec, only, true)?;
     let mut findings = observations.unreachable_hosts;
     findings.extend(evaluate(&observations.checked));
@@ -89,25 +88,26 @@ pub fn check(spec: &ClusterSpec, only: &[NodeName]) -> Result<NodeCheckReport, N
 /// # Errors
 /// [`NodeCheckError`]. An unreachable host is a finding, not an error.
 pub(crate) fn observe_hosts(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     only: &[NodeName],
     measure_disk: bool,
 ) -> Result<HostObservations, NodeCheckError> {
     let is_selected = |member: &&MemberSpec| only.is_empty() || only.contains(&member.name);
     let (mut observations, mut to_probe) = (HostObservations::default(), Vec::new());
-    for member in spec.members.iter().filter(is_selected) {
-        if let Some(error) = ssh::connect_error(member) {
+    let selected = spec.members.iter().filter(is_selected);
+    for (member, host) in parallel_map(selected, |member| (member, spec.host(member))) {
+        if let Some(error) = host.login_error() {
             observations.unreachable_hosts.push(Finding {
                 rule: Rule::Unreached,
                 severity: Severity::Error,
                 location: member.name.clone(),
-                message: error.to_string(),
-                fix: error.fix(),
+                message: error.what.clone(),
+                fix: error.fix.clone(),
             });
             continue;
         }
         node::identity::ensure(spec, [member])?;
-        if probe::can_probe(member.root()) {
+        if host.can_run() {
             to_probe.push(member);
         } else {
             observations.not_checked.push(member.name.clone());
@@ -138,23 +138,24 @@ pub(crate) fn host_roles(spec: &ClusterSpec, member: &MemberSpec) -> Roles {
 }
 
 fn observe_host(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     member: &MemberSpec,
     measure_disk: bool,
 ) -> Result<CheckedHost, FileError> {
-    let (node, roles) = (local_node(member), host_roles(spec, member));
+    let (node, roles) = (spec.node(member), host_roles(spec, member));
     let names = names(spec);
     let servers = servers(spec, member);
     let probe_request = ProbeRequest {
         disk: (measure_disk && !roles.etcd_ports.is_empty())
-            .then(|| nearest_existing(&node.root, &spec.etcd.data_dir)),
+            .then(|| nearest_existing(&node.host, &spec.etcd.data_dir))
+            .transpose()?,
         names: names.iter().map(|(name, _)| name.clone()).collect(),
         servers: servers.iter().map(|(server, ..)| *server).collect(),
     };
     Ok(CheckedHost {
         facts: facts(&node, &roles, &spec.etcd.data_dir)?,
-        clock: probe::clock(&node.root)?,
-        probe: probe::run(&node.root, &probe_request)?,
+        clock: probe::clock(&node.host)?,
+        probe: probe::run(&node.host, &probe_request)?,
         name: member.name.clone(),
         addresses: member.addresses().collect(),
         roles,
@@ -167,10 +168,13 @@ fn observe_host(
 }
 
 /// `directory`, or its nearest ancestor that exists, as a path on the host.
-fn nearest_existing(root: &Path, directory: &Path) -> PathBuf {
-    let exists = |path: &&Path| stat::is_dir(&local_path(root, path));
-    let found = directory.ancestors().find(exists);
-    found.unwrap_or(Path::new("/")).to_owned()
+fn nearest_existing(host: &Host, directory: &Path) -> Result<PathBuf, FileError> {
+    for path in directory.ancestors() {
+        if if_readable(stat::is_dir(host.path(path)))? == Some(true) {
+            return Ok(path.to_owned());
+        }
+    }
+    Ok("/".into())
 }
 
 /// Lists the names of the nodes. `extraNames` are for certificates, and may be a load balancer's.

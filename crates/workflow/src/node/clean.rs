@@ -17,12 +17,12 @@ use etcdha_plan::{
 };
 
 use super::check::NodeCheckError;
-use super::files::{MANIFEST_DIR, local_node};
+use super::files::MANIFEST_DIR;
 use super::prepare::{DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave};
 use crate::frontend::files::HOSTS;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::read_all;
-use crate::{Refusal, node};
+use crate::{Cluster, Refusal, node};
 
 const COMMAND: &str = "node clean";
 
@@ -74,10 +74,7 @@ pub struct HostToClean {
 }
 
 /// Observes the prepared hosts of the cluster file in parallel.
-pub fn observe(
-    spec: &ClusterSpec,
-    prepared: &Prepared,
-) -> Vec<Result<HostToClean, NodeCheckError>> {
+pub fn observe(spec: &Cluster, prepared: &Prepared) -> Vec<Result<HostToClean, NodeCheckError>> {
     let members = spec.members.iter();
     let selected = members.filter_map(|member| Some((member, prepared.get(member.name.as_str())?)));
     parallel_map(selected, |(member, kernel)| {
@@ -86,13 +83,13 @@ pub fn observe(
 }
 
 fn observe_host(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     member: &MemberSpec,
     kernel: &[ChangeKernel],
 ) -> Result<HostToClean, NodeCheckError> {
     node::identity::ensure_running(spec, [member])?;
-    let node = local_node(member);
-    let has = |path: &str| stat::at(&node.local(Path::new(path))).map(|found| found.is_some());
+    let node = spec.node(member);
+    let has = |path: &str| stat::at(node.path(path)).map(|found| found.is_some());
     let mut host = HostToClean {
         name: member.name.clone(),
         is_in_use: has(KUBELET_CONF)?,
@@ -104,7 +101,7 @@ fn observe_host(
         Path::new(PODS),
         &spec.etcd.data_dir.join("member"),
     ] {
-        let names = files::list(&node.local(place))?;
+        let names = files::list(node.path(place))?;
         host.is_in_use |= names.iter().any(|name| !name.starts_with('.'));
     }
     for change in kernel {
@@ -118,7 +115,7 @@ fn observe_host(
     }
     for path in [HOSTS, FSTAB, SETTINGS_FILE, MODULES_FILE] {
         if let Some(found) = node.read(Path::new(path))? {
-            let mode = stat::require(&node.local(Path::new(path)))?.mode;
+            let mode = stat::require(node.path(path))?.mode;
             host.files.push((path, mode, found));
         }
     }

@@ -1,8 +1,10 @@
 //! Where a member's files are on its host, and what the cluster file says about its pod.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use etcdha_host::node::LocalNode;
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
 use etcdha_manifest::{
     ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, UnitConfig,
 };
@@ -32,26 +34,27 @@ pub(crate) fn etcd_manifest() -> PathBuf {
     Path::new(MANIFEST_DIR).join("etcd.yaml")
 }
 
-/// The member's host, as this run accesses it.
-pub fn local_node(member: &MemberSpec) -> LocalNode {
-    LocalNode {
-        name: member.name.clone(),
-        root: member.root().to_owned(),
-    }
-}
-
 /// The node name that stands for the operator's own machine in a plan.
 pub const OPERATOR: &str = "here";
 
 /// This machine, as the node that holds the operator's own files.
-pub fn operator_node() -> LocalNode {
+pub fn operator_node() -> Node {
     // The constant is a valid node name.
     let name = OPERATOR
         .parse()
         .unwrap_or_else(|_| unreachable!("{OPERATOR} is a node name"));
-    LocalNode {
+    Node {
         name,
-        root: PathBuf::from("/"),
+        host: etcdha_host::Host::Local,
+    }
+}
+
+/// For files that may be left out if they can't be read. A lost connection stays an error, because
+/// it says nothing about the file.
+pub(crate) fn if_readable<T>(result: Result<T, FileError>) -> Result<Option<T>, FileError> {
+    match result {
+        Err(error) if error.source.kind() == ErrorKind::NotConnected => Err(error),
+        result => Ok(result.ok()),
     }
 }
 

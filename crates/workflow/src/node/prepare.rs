@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::kernel::KernelChange;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_host::node::check::{
     CheckedHost, MODULES_FILE, Rule, SETTINGS_FILE, SwapPolicy, evaluate,
 };
@@ -16,9 +16,8 @@ use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
 use etcdha_plan::{Action, ChangeKernel, FileExpectation, Plan, Step, WriteFile};
 
 use super::check::{HostObservations, NodeCheckError, observe_hosts};
-use super::files::local_node;
-use crate::Refusal;
 use crate::frontend::files::{HOSTS, name_conflict};
+use crate::{Cluster, Refusal};
 
 /// The command name in plans and receipts.
 pub(crate) const COMMAND: &str = "node prepare";
@@ -49,10 +48,7 @@ pub struct HostToPrepare {
 ///
 /// # Errors
 /// As `observe_hosts`; refusal `host-files-only`.
-pub fn observe(
-    spec: &ClusterSpec,
-    only: &[NodeName],
-) -> Result<Vec<HostToPrepare>, NodeCheckError> {
+pub fn observe(spec: &Cluster, only: &[NodeName]) -> Result<Vec<HostToPrepare>, NodeCheckError> {
     let HostObservations {
         checked,
         not_checked,
@@ -67,13 +63,17 @@ pub fn observe(
     let findings = evaluate(&checked);
     let host = |checked: CheckedHost| {
         let member = spec.member(&checked.name);
-        let node = member.map_or_else(super::files::operator_node, local_node);
-        let read = |path: &str| LocalNode::read(&node, Path::new(path));
-        let mode = |path| Some((path, stat::require(&node.local(Path::new(path))).ok()?.mode));
-        let is_masked = |path: &&str| {
-            let found = stat::require(&node.local(Path::new(path)));
-            found.is_ok_and(|found| found.kind == stat::FileKind::Other)
-        };
+        let node = member.map_or_else(super::files::operator_node, |it| spec.node(it));
+        let read = |path: &str| Node::read(&node, Path::new(path));
+        let (mut modes, mut masked) = (BTreeMap::new(), Vec::new());
+        for path in [FSTAB, HOSTS] {
+            modes.extend(node.mode(Path::new(path))?.map(|mode| (path, mode)));
+        }
+        for path in [MODULES_FILE, SETTINGS_FILE, HOSTS] {
+            if stat::at(node.path(path))?.is_some_and(|it| it.kind == stat::FileKind::Other) {
+                masked.push(path);
+            }
+        }
         let mut names = findings.iter();
         Ok(HostToPrepare {
             has_name_problems: names
@@ -82,11 +82,8 @@ pub fn observe(
             settings: read(SETTINGS_FILE)?,
             fstab: read(FSTAB)?.unwrap_or_default(),
             hosts: read(HOSTS)?,
-            modes: [FSTAB, HOSTS].into_iter().filter_map(mode).collect(),
-            masked: [MODULES_FILE, SETTINGS_FILE, HOSTS]
-                .into_iter()
-                .filter(is_masked)
-                .collect(),
+            modes,
+            masked,
             checked,
         })
     };

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_host::stat::{self, FileKind};
 use etcdha_host::{program, systemd};
 use etcdha_plan::InstallProgram;
@@ -55,29 +55,35 @@ impl HostProgram {
 }
 
 /// Returns the path for a host's units: the package's program if it is installed.
-pub fn default_path(node: &LocalNode) -> PathBuf {
-    if stat::is_file(&node.local(Path::new(PACKAGED))) {
-        return PACKAGED.into();
+///
+/// # Errors
+/// The host can't be read.
+pub fn default_path(node: &Node) -> Result<PathBuf, FileError> {
+    let is_packaged = stat::is_file(node.path(PACKAGED))?;
+    Ok(if is_packaged {
+        PACKAGED
+    } else {
+        BINARY_ON_HOST
     }
-    BINARY_ON_HOST.into()
+    .into())
 }
 
 /// Compares the program at `path` with the running one.
 ///
 /// # Errors
 /// One of them can't be read.
-pub(crate) fn observe(node: &LocalNode, path: &Path) -> Result<HostProgram, FileError> {
-    let local = node.local(path);
-    let kind = stat::link_at(&local)?.map(|found| found.kind);
-    let running = if systemd::is_controllable(&node.root) {
-        program::digest(&node.local(Path::new(program::RUNNING)))?
+pub(crate) fn observe(node: &Node, path: &Path) -> Result<HostProgram, FileError> {
+    let file = node.path(path);
+    let kind = stat::link_at(&file)?.map(|found| found.kind);
+    let running = if systemd::is_controllable(&node.host)? {
+        program::digest(node.path(program::RUNNING))?
     } else {
         None
     };
     let Some(sha256) = running else {
         return Ok(kind.map_or(HostProgram::Missing, |_| HostProgram::Present));
     };
-    let replaces = program::digest(&local)?;
+    let replaces = program::digest(&file)?;
     let is_ours = path == Path::new(BINARY_ON_HOST) && kind == Some(FileKind::File);
     Ok(if replaces.as_ref() == Some(&sha256) {
         HostProgram::Present

@@ -27,6 +27,10 @@ const INTERVAL: Duration = Duration::from_millis(10);
 /// # Errors
 /// No pseudoterminal is available, or talking to the client fails.
 pub fn serve_as_root() -> io::Result<()> {
+    // Without sudo nobody would open the terminal, and reading it would block.
+    if find_in_path("sudo", std::env::var_os("PATH").as_deref()).is_none() {
+        return send_status("no-root sudo is not installed");
+    }
     let terminal = openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC)?;
     grantpt(&terminal)?;
     unlockpt(&terminal)?;

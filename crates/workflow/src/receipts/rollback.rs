@@ -7,7 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use etcdha_clients::etcd::{ClusterAccess, MemberInfo, Membership};
-use etcdha_host::node::{DataDirState, LocalNode};
+use etcdha_host::files::FileError;
+use etcdha_host::node::{DataDirState, Node};
 use etcdha_model::{ClusterSpec, Host, MemberSpec};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::{
@@ -16,7 +17,8 @@ use etcdha_plan::{
 };
 use jiff::Timestamp;
 
-use crate::node::files::{etcd_manifest, local_node, operator_node, supervisor_file};
+use crate::Cluster;
+use crate::node::files::{etcd_manifest, operator_node, supervisor_file};
 
 /// Whether the member of a node votes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -146,26 +148,44 @@ pub fn plan_rollback(
 
 /// The indices of steps that replaced a certificate which has since expired. Members read their
 /// certificates at every handshake, so restoring the old one would break their connections.
-pub fn expired(receipt: &Receipt, spec: Option<&ClusterSpec>, now: Timestamp) -> BTreeSet<usize> {
+/// The steps of `unreachable` hosts stay in effect, so their files are not read.
+///
+/// # Errors
+/// The backup of a file can't be read.
+pub fn expired(
+    receipt: &Receipt,
+    spec: Option<&Cluster>,
+    unreachable: &BTreeMap<String, String>,
+    now: Timestamp,
+) -> Result<BTreeSet<usize>, FileError> {
     let node = |on: &str| {
-        let mut members = spec.iter().flat_map(|spec| &spec.members);
-        let member = members.find(|member| member.name.as_str() == on);
-        member.map_or_else(operator_node, local_node)
+        let node = spec.and_then(|spec| {
+            let member = spec.members.iter().find(|it| it.name.as_str() == on)?;
+            Some(spec.node(member))
+        });
+        node.unwrap_or_else(operator_node)
     };
-    let has_expired = |file: &ReplacedFile| {
-        let copy = node(&file.on).read(&file.before.backup);
-        let copy = copy.ok().flatten().unwrap_or_default();
-        first_certificate(&copy).is_ok_and(|certificate| certificate.not_after < now)
-    };
-    let is_key = |file: &&ReplacedFile| file.path.extension().is_some_and(|it| it == "key");
-    let steps = receipt.steps.iter().enumerate();
-    let expired = steps.filter(|(_, record)| match &record.outcome {
-        Outcome::Files { replaced, .. } => {
-            record.state.has_begun() && replaced.iter().filter(|it| !is_key(it)).any(has_expired)
+    let is_key = |file: &ReplacedFile| file.path.extension().is_some_and(|it| it == "key");
+    let mut expired = BTreeSet::new();
+    for (index, record) in receipt.steps.iter().enumerate() {
+        let replaced = match &record.outcome {
+            Outcome::Files { replaced, .. } if record.state.has_begun() => replaced,
+            _ => continue,
+        };
+        for file in replaced
+            .iter()
+            .filter(|it| !is_key(it) && !unreachable.contains_key(&it.on))
+        {
+            let copy = node(&file.on)
+                .read(&file.before.backup)?
+                .unwrap_or_default();
+            if first_certificate(&copy).is_ok_and(|certificate| certificate.not_after < now) {
+                expired.insert(index);
+                break;
+            }
         }
-        _ => false,
-    });
-    expired.map(|(index, _)| index).collect()
+    }
+    Ok(expired)
 }
 
 /// Describes how far a step of this receipt can be undone. If no backups of replaced files were
@@ -224,7 +244,7 @@ fn nodes_losing_files(step: &Step, record: &StepRecord) -> BTreeSet<String> {
 
 /// Determines which of `nodes` vote. `access` is an error if there is no way to connect to etcd.
 pub async fn votes(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     access: Result<ClusterAccess, String>,
     nodes: &BTreeSet<String>,
 ) -> BTreeMap<String, Vote> {
@@ -263,12 +283,12 @@ fn is_on(listed: &MemberInfo, member: &MemberSpec) -> bool {
 
 /// Without a member list, only a host with neither data nor a manifest is known not to vote.
 fn votes_without_member_list(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     nodes: &BTreeSet<String>,
     why: &str,
 ) -> BTreeMap<String, Vote> {
     let vote = |node: &String| match spec.members.iter().find(|it| it.name.as_str() == node) {
-        Some(member) if has_no_member(&local_node(member), spec, member) => Vote::No,
+        Some(member) if has_no_member(&spec.node(member), spec, member) => Vote::No,
         _ => Vote::Unknown(why.to_owned()),
     };
     nodes
@@ -277,7 +297,7 @@ fn votes_without_member_list(
         .collect()
 }
 
-fn has_no_member(node: &LocalNode, spec: &ClusterSpec, member: &MemberSpec) -> bool {
+fn has_no_member(node: &Node, spec: &ClusterSpec, member: &MemberSpec) -> bool {
     let data = node.data_dir(&spec.etcd.data_dir);
     data.is_ok_and(|data| data == DataDirState::Empty)
         && node

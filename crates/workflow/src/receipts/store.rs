@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use etcdha_host::files::{self};
-use etcdha_host::machine;
 use etcdha_host::node::receipts_on;
-use etcdha_host::parallel_map;
+
 use etcdha_host::records::digests;
-use etcdha_host::trust;
+use etcdha_host::{Host, HostPath, Hosts, files, machine, parallel_map, trust};
 use etcdha_plan::{Receipt, ReceiptError, StepRecord};
 
 use crate::node::files::OPERATOR;
-use crate::ssh;
 
 /// How many of a host's newest receipts are fetched. Nobody undoes older ones.
 const MAX_FETCHED: usize = 30;
@@ -70,18 +67,18 @@ pub fn list(directory: &Path) -> Result<Vec<FoundReceipt>, ReceiptError> {
 }
 
 /// The receipts of a directory by name, each with the SHA-256 of its text.
-type Digests = BTreeMap<String, String>;
+pub type Digests = BTreeMap<String, String>;
 
 /// Lists the receipts on the hosts that are reached by ssh. Hosts where that fails are skipped.
-pub fn on_hosts() -> BTreeMap<PathBuf, Digests> {
-    let roots = ssh::roots();
-    let remote_dirs = roots.iter().map(|root| receipts_on(root));
-    let mut found = BTreeMap::new();
+pub fn on_hosts(hosts: &Hosts) -> Vec<(HostPath, Digests)> {
+    let connected = hosts.connected().into_iter();
+    let remote_dirs = connected.map(|host| receipts_on(&Host::Ssh(host)));
+    let mut found = Vec::new();
     for (digests, remote_dir) in
         parallel_map(remote_dirs, |remote_dir| (digests(&remote_dir), remote_dir))
     {
         match digests {
-            Ok(digests) => drop(found.insert(remote_dir, digests)),
+            Ok(digests) => found.push((remote_dir, digests)),
             Err(error) => tracing::warn!("{error}: {}", error.source),
         }
     }
@@ -93,8 +90,8 @@ pub fn on_hosts() -> BTreeMap<PathBuf, Digests> {
 ///
 /// # Errors
 /// The directory can't be read or written.
-pub fn fetch(directory: &Path) -> Result<Vec<PathBuf>, ReceiptError> {
-    let remote = on_hosts();
+pub fn fetch(hosts: &Hosts, directory: &Path) -> Result<Vec<PathBuf>, ReceiptError> {
+    let remote = on_hosts(hosts);
     if remote.is_empty() {
         return Ok(Vec::new());
     }

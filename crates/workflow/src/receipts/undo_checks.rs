@@ -5,17 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
+use etcdha_host::Hosts;
 use etcdha_host::files::FileError;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_host::probe;
 use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_model::{ClusterSpec, EtcdUrl, Host, counted};
+use etcdha_model::{EtcdUrl, Host, counted};
 use etcdha_plan::{Action, Receipt, Step, StepRecord};
 
 use super::rollback::Rollback;
 use crate::cluster::restore::flag_in_file;
-use crate::node::files::{OPERATOR, local_node};
-use crate::{Refusal, node};
+use crate::node::files::OPERATOR;
+use crate::{Cluster, Refusal, node};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -25,7 +26,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// # Errors
 /// A host is not the expected one, or is missing while the others depend on it or are done already.
 pub fn unreachable_hosts(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     receipt: &Receipt,
 ) -> Result<BTreeMap<String, String>, Refusal> {
     let changed = receipt.plan.nodes();
@@ -33,6 +34,8 @@ pub fn unreachable_hosts(
     let mut members: Vec<_> = members
         .filter(|member| changed.contains(member.name.as_str()))
         .collect();
+    // Log in to the workers in parallel.
+    spec.nodes(members.iter().copied());
     let mut unreachable = BTreeMap::new();
     if receipt.plan.rolls_back_per_host() {
         let numbers = receipt.in_effect();
@@ -65,11 +68,11 @@ pub fn unreachable_hosts(
     Ok(unreachable)
 }
 
-fn node_of(spec: &ClusterSpec, name: &str) -> Option<LocalNode> {
+fn node_of(spec: &Cluster, name: &str) -> Option<Node> {
     let mut members = spec.members.iter();
     members
         .find(|member| member.name.as_str() == name || member.etcd_name() == name)
-        .map(local_node)
+        .map(|member| spec.node(member))
 }
 
 /// Refuses to move a member back to an address that its host has given up: etcd could not bind
@@ -78,7 +81,7 @@ fn node_of(spec: &ClusterSpec, name: &str) -> Option<LocalNode> {
 /// # Errors
 /// A host or the backup of a file can't be read.
 pub async fn check_old_addresses(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     receipt: &Receipt,
     rollback: &Rollback,
 ) -> Result<Option<Refusal>, FileError> {
@@ -88,7 +91,7 @@ pub async fn check_old_addresses(
             continue;
         };
         for address in addresses {
-            if has_address(&node, address, spec.etcd.peer_port).await? {
+            if has_address(&spec.hosts, &node, address, spec.etcd.peer_port).await? {
                 continue;
             }
             let name = &node.name;
@@ -102,11 +105,11 @@ pub async fn check_old_addresses(
 
 /// The addresses that a member needs once this step is undone.
 fn old_addresses(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     receipt: &Receipt,
     step: &Step,
     record: &StepRecord,
-) -> Result<Option<(LocalNode, BTreeSet<IpAddr>)>, FileError> {
+) -> Result<Option<(Node, BTreeSet<IpAddr>)>, FileError> {
     let (name, mut urls) = match &step.action {
         Action::UpdateMember(update) => (&update.name, vec![update.before.0.clone()]),
         Action::RestartMember(_) => (&step.on, Vec::new()),
@@ -143,11 +146,16 @@ fn old_addresses(
 }
 
 /// Another machine may respond at the address by now, so the host itself is checked if possible.
-async fn has_address(node: &LocalNode, address: IpAddr, port: u16) -> Result<bool, FileError> {
-    if probe::can_probe(&node.root) && !probe::can_listen(&node.root, address)? {
+async fn has_address(
+    hosts: &Hosts,
+    node: &Node,
+    address: IpAddr,
+    port: u16,
+) -> Result<bool, FileError> {
+    if node.host.can_run() && !probe::can_listen(&node.host, address)? {
         return Ok(false);
     }
-    let response = tcp::probe(address, port, CONNECT_TIMEOUT).await;
+    let response = tcp::probe(hosts, address, port, CONNECT_TIMEOUT).await;
     Ok(!matches!(response, TcpProbeResult::NoResponse(_)))
 }
 
@@ -156,7 +164,7 @@ async fn has_address(node: &LocalNode, address: IpAddr, port: u16) -> Result<boo
 /// # Errors
 /// A host can't be read.
 pub fn writes_to_restored_data(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     receipt: &Receipt,
     rollback: &Rollback,
 ) -> Result<Vec<String>, FileError> {

@@ -291,7 +291,7 @@ fn identities(path: &Path) -> Result<Identities, SourceError> {
 
 /// Reads the record next to a snapshot. A missing or invalid one is ignored.
 fn read_record(path: &Path) -> Option<SnapshotRecord> {
-    let bytes = files::read_optional(&record_path(path)).ok()??;
+    let bytes = files::read_optional(record_path(path)).ok()??;
     SnapshotRecord::parse(&bytes).ok()
 }
 

@@ -12,7 +12,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use super::error::SshError;
 use super::glibc;
 use super::login::{Login, PROMPT_TIMEOUT, SshStdin};
-use super::password::password;
+
 use super::program;
 use super::scripts::{self, MARKER};
 
@@ -58,18 +58,25 @@ pub(super) fn start(login: &Login) -> Result<Agent, SshError> {
                 return Err(shell.not_started(why, build_advice(processor)));
             }
             ("password", _) => {
-                shell.send(password(&login.destination, refused)?.as_bytes());
+                shell.send(
+                    login
+                        .client
+                        .passwords
+                        .for_sudo(&login.destination, refused)?
+                        .as_bytes(),
+                );
                 refused += 1;
             }
-            ("no-root", _) => {
-                let destination = login.destination.clone();
-                return Err(SshError::NotRoot { destination });
+            ("no-root", why) => {
+                let (destination, why) = (login.destination.clone(), why.to_owned());
+                return Err(SshError::NotRoot { destination, why });
             }
             _ => {}
         }
     }
-    let link = Link::begin(shell.from, shell.to, login.options.timeout);
-    let link = link.map_err(|error| SshError::of_ssh(&login.destination, &error.to_string()))?;
+    let link = Link::begin(shell.from, shell.to, login.client.options.timeout);
+    let link =
+        link.map_err(|error| SshError::of_ssh(&login.destination, &error.to_string(), None))?;
     Ok(Agent { link, uploaded_to })
 }
 
@@ -78,7 +85,7 @@ pub(super) fn remove(login: &Login) -> Result<usize, SshError> {
     let message = Shell::start(login, &scripts::remove())?.next_message()?;
     message
         .parse()
-        .map_err(|_| SshError::of_ssh(&login.destination, &message))
+        .map_err(|_| SshError::of_ssh(&login.destination, &message, None))
 }
 
 fn build_advice(processor: &str) -> String {
@@ -117,14 +124,20 @@ impl<'a> Shell<'a> {
 
     /// Reads the script's next message, skipping all other output.
     fn next_message(&mut self) -> Result<String, SshError> {
+        let mut last = None;
         while let Some(line) = self.next_line() {
             match line.trim_end().strip_prefix(MARKER) {
                 Some(ours) => return Ok(ours.trim_start().to_owned()),
                 None => tracing::debug!("{}: {}", self.login.destination, line.trim_end()),
             }
+            last = Some(line).filter(|line| !line.trim().is_empty()).or(last);
         }
         let message = read_head(&mut self.output).unwrap_or_default();
-        Err(SshError::of_ssh(&self.login.destination, &message))
+        Err(SshError::of_ssh(
+            &self.login.destination,
+            &message,
+            last.as_deref(),
+        ))
     }
 
     /// Returns `None` at end of input or after a timeout. `ssh` detects a dead host, but not a
@@ -132,7 +145,7 @@ impl<'a> Shell<'a> {
     fn next_line(&mut self) -> Option<String> {
         const MAX_LEN: usize = 64 << 10;
         let timeout =
-            Timespec::try_from(PROMPT_TIMEOUT.min(self.login.options.timeout * 6)).ok()?;
+            Timespec::try_from(PROMPT_TIMEOUT.min(self.login.client.options.timeout * 6)).ok()?;
         let mut line = Vec::new();
         while line.last() != Some(&b'\n') && line.len() < MAX_LEN {
             let mut pipe = [PollFd::new(self.from.get_ref(), PollFlags::IN)];
@@ -149,7 +162,8 @@ impl<'a> Shell<'a> {
     }
 
     fn send_program(&mut self, processor: &str, libc: &str) -> Result<(), SshError> {
-        let compressed = program::compressed(&program::build_for(processor));
+        let compressed =
+            program::compressed(&self.login.client.builds, &program::build_for(processor));
         let compressed = compressed.map_err(|error| match error.kind() {
             ErrorKind::NotFound => {
                 let why = format!("it has another processor, {processor}");

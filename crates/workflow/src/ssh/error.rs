@@ -1,5 +1,7 @@
 //! Why a host can't be reached by ssh, and what to do about it.
 
+use etcdha_model::SshDestination;
+
 use super::password::SUDO_VARIABLE;
 
 /// Why a host can't be reached.
@@ -38,26 +40,52 @@ pub enum SshError {
         fix: String,
     },
     /// The login user is not root, and can't become root.
-    #[error("{destination}: this login is not root, and sudo does not make it root")]
+    #[error("{destination}: this login is not root, and sudo does not make it root: {why}")]
     NotRoot {
+        /// What sudo said, or why it was not asked.
+        why: String,
         /// The host.
         destination: String,
     },
 }
 
 impl SshError {
-    /// The error for an `ssh` that failed with this output.
-    pub(super) fn of_ssh(destination: &str, output: &str) -> Self {
-        let last = output.lines().map(str::trim).rfind(|line| !line.is_empty());
+    /// The error for an `ssh` that failed. A host that refuses a login, as cloud images do for root,
+    /// says why on stdout.
+    pub(super) fn of_ssh(destination: &str, stderr: &str, last_of_stdout: Option<&str>) -> Self {
+        let is_cause = |line: &&str| !line.is_empty() && !line.contains("Permanently added");
+        let last = stderr.lines().map(str::trim).rfind(is_cause);
+        let lines = Vec::from_iter(last.into_iter().chain(last_of_stdout.map(str::trim)));
         Self::Failed {
             destination: destination.to_owned(),
-            output: last.unwrap_or("no answer").to_owned(),
+            output: if lines.is_empty() {
+                "no answer".to_owned()
+            } else {
+                lines.join("; ")
+            },
         }
     }
 
-    /// An error on this machine.
-    pub(super) fn local(error: impl std::fmt::Display) -> Self {
-        Self::Local(error.to_string())
+    /// An error on this machine, with its cause.
+    pub(super) fn local(error: impl std::error::Error) -> Self {
+        Self::Local(match error.source() {
+            Some(cause) => format!("{error}: {cause}"),
+            None => error.to_string(),
+        })
+    }
+
+    /// Whether the server closed the connection before the login, as it does under load.
+    pub(super) fn is_dropped(&self) -> bool {
+        self.says("Connection closed by") || self.says("Connection reset by")
+    }
+
+    /// Whether the server rejected the credentials.
+    pub(super) fn is_denied(&self) -> bool {
+        self.says("Permission denied")
+    }
+
+    fn says(&self, text: &str) -> bool {
+        matches!(self, Self::Failed { output, .. } if output.contains(text))
     }
 
     /// Whether `ssh` might succeed if it could prompt the user. Proxies and other clients word that
@@ -69,7 +97,7 @@ impl SshError {
             "timed out",
             "no answer",
         ];
-        matches!(self, Self::Failed { output, .. } if !network_errors.iter().any(|it| output.contains(it)))
+        matches!(self, Self::Failed { .. }) && !network_errors.iter().any(|it| self.says(it))
     }
 
     /// What to do about it.
@@ -77,13 +105,30 @@ impl SshError {
         match self {
             Self::Missing { package, .. } => format!("install the package {package}"),
             Self::NoClient(_) => "name another one: ssh.command in the cluster file".to_owned(),
-            Self::Local(_) => "remove it, or make room".to_owned(),
+            Self::Local(what) if what.contains("Too many open files") => {
+                "raise the hard limit of open files (ulimit -Hn), or name fewer hosts".to_owned()
+            }
+            Self::Local(_) => "correct that on this machine".to_owned(),
             Self::Failed { destination, .. } => format!("try it by hand: ssh {destination}"),
             Self::NotStarted { fix, .. } => fix.clone(),
-            Self::NotRoot { destination } => format!(
-                "log in as root (ssh: root@{}), or name the file with the user's password: {SUDO_VARIABLE}=FILE",
-                destination.rsplit('@').next().unwrap_or_default()
-            ),
+            Self::NotRoot { destination, why } => {
+                let as_root = SshDestination::parse(destination).map(|it| {
+                    SshDestination {
+                        user: Some("root"),
+                        ..it
+                    }
+                    .to_string()
+                });
+                let other_way = if why.contains("password") {
+                    format!("name the file with the user's password: {SUDO_VARIABLE}=FILE")
+                } else {
+                    "let this user run programs with sudo".to_owned()
+                };
+                format!(
+                    "log in as root (ssh: {}), or {other_way}",
+                    as_root.unwrap_or_default()
+                )
+            }
         }
     }
 }
@@ -94,7 +139,7 @@ mod tests {
 
     #[test]
     fn only_failures_that_a_prompt_could_fix_are_retried() {
-        let asks = |output| SshError::of_ssh("m1", output).may_need_prompt();
+        let asks = |output| SshError::of_ssh("m1", output, None).may_need_prompt();
         assert!(asks("root@m1: Permission denied (publickey,password).\r\n"));
         // All that is visible of a jump host's failed prompt.
         assert!(asks("Connection closed by UNKNOWN port 65535\n"));

@@ -10,16 +10,19 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, ChildStdout};
-use std::sync::{Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use etcdha_host::process::{SupervisedChild, find_in_path, run_interactive};
-use etcdha_host::{files, parallel_map, stat};
+use etcdha_host::process::{
+    SupervisedChild, find_in_path, raise_open_files_limit, run_interactive,
+};
+use etcdha_host::{files, locked, stat};
 use tempfile::TempDir;
 
 use super::error::SshError;
-use super::password::askpass_environment;
+use super::password::Passwords;
+use super::program::Builds;
 use super::scripts::MARKER;
 use crate::node::identity::is_local_address;
 
@@ -32,6 +35,22 @@ const CONTROL_DIR_PREFIX: &str = "etcdha-ssh-";
 /// An empty control directory of this age is abandoned, since a prompt lasts five minutes at most.
 const ABANDONED: Duration = Duration::from_secs(3600);
 
+/// Most logins at a time. By default sshd, also on a jump host, begins to drop connections when ten
+/// are not yet authenticated (`MaxStartups`).
+const MAX_LOGINS: usize = 8;
+
+/// The pause before a dropped connection is tried again.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Turns off what the operator has configured for interactive logins, as scp does. Before OpenSSH
+/// 7.6, `RemoteCommand` is unknown; the pattern replaces the operator's own, so it covers all.
+const PLAIN_SESSION: [&str; 4] = [
+    "IgnoreUnknown=*",
+    "RemoteCommand=none",
+    "ClearAllForwardings=yes",
+    "PermitLocalCommand=no",
+];
+
 /// The operator's options for `ssh`.
 #[derive(Clone, Debug)]
 pub struct SshOptions {
@@ -43,10 +62,47 @@ pub struct SshOptions {
     pub timeout: Duration,
 }
 
+/// What the logins of one command share.
+pub(super) struct Client {
+    pub(super) options: SshOptions,
+    pub(super) passwords: Passwords,
+    pub(super) builds: Builds,
+    /// How many logins are under way.
+    active: Mutex<usize>,
+    login_ended: Condvar,
+    /// Held while `ssh` prompts on the terminal.
+    terminal: Mutex<()>,
+}
+
+impl Client {
+    pub(super) fn new(options: SshOptions) -> Self {
+        Self {
+            options,
+            passwords: Passwords::default(),
+            builds: Builds::default(),
+            active: Mutex::new(0),
+            login_ended: Condvar::new(),
+            terminal: Mutex::new(()),
+        }
+    }
+
+    /// Runs `login` once fewer than [`MAX_LOGINS`] others are under way.
+    fn in_turn<R>(&self, login: impl FnOnce() -> R) -> R {
+        let is_full = |active: &mut usize| *active >= MAX_LOGINS;
+        if let Ok(mut active) = self.login_ended.wait_while(locked(&self.active), is_full) {
+            *active += 1;
+        }
+        let result = login();
+        *locked(&self.active) -= 1;
+        self.login_ended.notify_one();
+        result
+    }
+}
+
 /// The ssh login to one host.
 pub(super) struct Login {
     pub(super) destination: String,
-    pub(super) options: SshOptions,
+    pub(super) client: Arc<Client>,
     /// The directory with the control socket, if the login needed a prompt.
     shared: Mutex<Option<TempDir>>,
 }
@@ -67,30 +123,41 @@ impl Write for SshStdin {
     }
 }
 
-/// Runs `work` on all hosts in parallel. Those that need a prompt are then retried one at a time.
-pub(super) fn on_all<R: Send>(
-    logins: &[Login],
-    work: impl Fn(&Login) -> Result<R, SshError> + Sync,
-) -> Vec<Result<R, SshError>> {
-    let retry = |(login, done): (&Login, Result<R, SshError>)| match done {
-        Err(error) if error.may_need_prompt() && File::open("/dev/tty").is_ok() => {
-            login.connect_interactively().and_then(|()| work(login))
-        }
-        done => done,
-    };
-    logins
-        .iter()
-        .zip(parallel_map(logins, &work))
-        .map(retry)
-        .collect()
-}
-
 impl Login {
-    pub(super) fn new(destination: &str, options: &SshOptions) -> Self {
+    pub(super) fn new(destination: &str, client: &Arc<Client>) -> Self {
         Self {
             destination: destination.to_owned(),
-            options: options.clone(),
+            client: Arc::clone(client),
             shared: Mutex::default(),
+        }
+    }
+
+    /// Runs `work`, which logs in. It is repeated if the server dropped the connection, and after a
+    /// login with prompts if that may help.
+    pub(super) fn attempt<R>(
+        &self,
+        work: impl Fn(&Self) -> Result<R, SshError>,
+    ) -> Result<R, SshError> {
+        raise_open_files_limit();
+        let result = self.client.in_turn(|| match work(self) {
+            Err(error) if error.is_dropped() => {
+                thread::sleep(RETRY_PAUSE);
+                work(self)
+            }
+            result => result,
+        });
+        // Each further attempt with a wrong password counts towards locking the account.
+        let is_rejected = |error: &SshError| error.is_denied() && Passwords::has_ssh_file();
+        match result {
+            Err(error)
+                if error.may_need_prompt()
+                    && !is_rejected(&error)
+                    && File::open("/dev/tty").is_ok() =>
+            {
+                let _terminal = locked(&self.client.terminal);
+                self.connect_interactively().and_then(|()| work(self))
+            }
+            result => result,
         }
     }
 
@@ -100,7 +167,10 @@ impl Login {
         line: &str,
         output: &File,
     ) -> Result<(SshStdin, ChildStdout), SshError> {
-        let (program, variables) = (self.program()?, askpass_environment()?);
+        let (program, variables) = (
+            self.program()?,
+            self.client.passwords.askpass_environment()?,
+        );
         let connect = format!("ConnectTimeout={}", self.half_timeout());
         let no_prompt = if variables.is_empty() {
             "BatchMode=yes"
@@ -135,7 +205,7 @@ impl Login {
             return false;
         };
         let args = ["-G", "--", self.destination.as_str()].map(OsString::from);
-        let Ok(output) = run_interactive(&program, &args, &[], self.options.timeout) else {
+        let Ok(output) = run_interactive(&program, &args, &[], self.client.options.timeout) else {
             return true;
         };
         output
@@ -160,14 +230,19 @@ impl Login {
         let output = run_interactive(
             &self.program()?,
             &args,
-            &askpass_environment()?,
+            &self.client.passwords.askpass_environment()?,
             PROMPT_TIMEOUT,
         );
         let output = output.map_err(SshError::local)?;
         if output.stdout.lines().any(|line| line.trim_end() == MARKER) {
             Ok(())
         } else {
-            Err(SshError::of_ssh(&self.destination, &output.stderr))
+            let last_line = output.stdout.lines().rfind(|line| !line.trim().is_empty());
+            Err(SshError::of_ssh(
+                &self.destination,
+                &output.stderr,
+                last_line,
+            ))
         }
     }
 
@@ -182,10 +257,11 @@ impl Login {
 
     /// The arguments of `ssh`, up to and including the host.
     fn args(&self, options: &[&str]) -> Vec<OsString> {
-        let mut options: Vec<_> = options.iter().map(ToString::to_string).collect();
+        let options = options.iter().chain(&PLAIN_SESSION);
+        let mut options: Vec<_> = options.map(ToString::to_string).collect();
         // Ends a write that an unresponsive host would block.
         options.push(format!("ServerAliveInterval={}", self.half_timeout()));
-        if self.options.accept_new {
+        if self.client.options.accept_new {
             options.push("StrictHostKeyChecking=accept-new".to_owned());
         }
         if let Some(control_dir) = &*self.shared() {
@@ -199,15 +275,15 @@ impl Login {
 
     /// Half the timeout, in seconds.
     fn half_timeout(&self) -> u64 {
-        (self.options.timeout.as_secs() / 2).max(2)
+        (self.client.options.timeout.as_secs() / 2).max(2)
     }
 
     fn program(&self) -> Result<PathBuf, SshError> {
-        find_program(self.options.command.as_deref())
+        find_program(self.client.options.command.as_deref())
     }
 
     fn shared(&self) -> MutexGuard<'_, Option<TempDir>> {
-        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+        locked(&self.shared)
     }
 }
 

@@ -6,8 +6,9 @@ use std::env;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex};
 
+use etcdha_host::locked;
 use etcdha_host::remote::PROTOCOL;
 use etcdha_model::{Sha256, hex};
 use flate2::Compression;
@@ -46,10 +47,13 @@ pub(super) fn build_for(processor: &str) -> PathBuf {
     own.with_file_name(format!("etcdha-{processor}"))
 }
 
+/// The builds that were compressed for upload, by path.
+#[derive(Default)]
+pub(super) struct Builds(Mutex<BTreeMap<PathBuf, Arc<CompressedBinary>>>);
+
 /// Compresses a build. The result is cached for further hosts.
-pub(super) fn compressed(build: &Path) -> io::Result<Arc<CompressedBinary>> {
-    static CACHE: Mutex<BTreeMap<PathBuf, Arc<CompressedBinary>>> = Mutex::new(BTreeMap::new());
-    let mut known = CACHE.lock().unwrap_or_else(PoisonError::into_inner);
+pub(super) fn compressed(cache: &Builds, build: &Path) -> io::Result<Arc<CompressedBinary>> {
+    let mut known = locked(&cache.0);
     if let Some(compressed) = known.get(build) {
         return Ok(Arc::clone(compressed));
     }

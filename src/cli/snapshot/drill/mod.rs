@@ -25,7 +25,7 @@ use super::store_args::{self, StoreArgs};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, Progress, sanitize};
-use crate::cli::runtime::{block_on, was_signalled};
+use crate::cli::runtime::block_on;
 
 /// Verify that a snapshot works: restore it, boot a real etcd from it, compare, throw it away
 ///
@@ -199,7 +199,7 @@ fn make_plan(
     let watch = |done: u64, total: u64| {
         progress.length(total);
         progress.position(done.min(total));
-        !was_signalled()
+        !etcdha_host::interrupt::is_requested()
     };
     let observed = block_on(async { observe(request, &source, &program, &watch) })?;
     let observed = match observed {

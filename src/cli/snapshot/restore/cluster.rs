@@ -8,23 +8,24 @@ use etcdha_plan::{Action, Context};
 use etcdha_workflow::cluster::restore::{
     ClusterRestoreRequest, DEFAULT_BUMP, Observed, PlannedRestore, observe, observe_snapshot, plan,
 };
-use etcdha_workflow::node::files::{local_node, operator_node};
-use etcdha_workflow::{Refusal, node};
+use etcdha_workflow::node::files::operator_node;
+use etcdha_workflow::{Cluster, Refusal, node};
 
 use super::super::source;
 use super::cluster_report::ClusterRestoreReport;
 use super::request::{absolute, absolute_location};
 use super::{RestoreArgs, read_with_progress, refused};
-use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs};
+use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
 
-pub(super) fn run(args: &RestoreArgs, global: &GlobalArgs, output: &Output) -> Outcome {
-    let spec = cluster_source::load_optional(global)?.ok_or_else(cluster_source::no_file)?;
+pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Outcome {
+    let spec = cluster_source::load_optional(session)?.ok_or_else(cluster_source::no_file)?;
     let mut request = request(args, spec)?;
     let source = match source::open(&args.source, output) {
         Ok(source) => source,
@@ -82,10 +83,13 @@ impl ClusterRestore {
     /// Asks for confirmation, restores and reports.
     pub(in crate::cli) fn apply(self, args: ChangeArgs, state: &Path, output: &Output) -> Outcome {
         let (request, planned) = (&self.request, self.planned);
-        let members = request.spec.members.iter();
+        let members = request.spec.all_but_workers();
         let members = members.filter(|member| !request.is_left_out(&member.name));
+        let mut nodes = request.spec.nodes(members);
+        nodes.push(operator_node());
         let context = Context {
-            nodes: members.map(local_node).chain([operator_node()]).collect(),
+            nodes,
+            hosts: request.spec.hosts.clone(),
             access: Some(self.access),
             snapshot: request.opened.clone(),
             ..Context::default()
@@ -156,7 +160,7 @@ pub(in crate::cli) fn ensure_members_remain(
     Ok(())
 }
 
-fn request(args: &RestoreArgs, spec: ClusterSpec) -> Result<ClusterRestoreRequest, CliError> {
+fn request(args: &RestoreArgs, spec: Cluster) -> Result<ClusterRestoreRequest, CliError> {
     ensure_members_remain(&spec, &args.without)?;
     let kubeconfig = args.kubeconfig.as_deref().map(absolute).transpose()?;
     Ok(ClusterRestoreRequest {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use etcdha_host::node::{is_there, local_path};
-use etcdha_model::{MemberSpec, counted, shell_word};
+use etcdha_host::stat;
+use etcdha_model::{counted, shell_word};
 use etcdha_plan::{Action, Applied, Receipt, Step, StepRecord};
 use etcdha_workflow::cluster::restore::{ClusterRestoreRequest, PlannedRestore};
 use jiff::Timestamp;
@@ -72,10 +72,15 @@ impl<'a> ClusterRestoreReport<'a> {
             .map(|step| step.on.clone())
             .collect();
         for member in planned.cluster.members.iter().filter(|_| restores) {
-            let root = request.spec.member(&member.on).map(MemberSpec::root);
-            let is_there = root.is_some_and(|root| is_there(&local_path(root, &member.before)));
+            let host = request
+                .spec
+                .member(&member.on)
+                .map(|it| request.spec.host(it));
+            // The restore is done. If the host is unreachable now, its old data may still be there.
+            let may_exist =
+                host.is_some_and(|host| stat::exists(host.path(&member.before)).unwrap_or(true));
             let found = (member.on.to_string(), member.before.display().to_string());
-            if is_there && !report.old.contains(&found) {
+            if may_exist && !report.old.contains(&found) {
                 report.old.push(found);
             }
         }

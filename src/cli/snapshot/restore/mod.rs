@@ -22,12 +22,13 @@ use super::refused;
 use super::save::file_error;
 use super::source::{self, SourceArgs};
 use crate::cli::apiserver::parse_wait;
-use crate::cli::args::{ChangeArgs, EtcdArgs, GlobalArgs};
+use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
-use crate::cli::runtime::{block_on, was_signalled};
+use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Make the data directory of one member from a snapshot, or restore a whole cluster
 ///
@@ -195,11 +196,11 @@ pub(super) struct RestoreArgs {
     etcd: EtcdArgs,
 }
 
-pub(super) fn run(args: &RestoreArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Outcome {
     if args.cluster {
-        return cluster::run(args, global, output);
+        return cluster::run(args, session, output);
     }
-    let mut request = args.request(global, output)?;
+    let mut request = args.request(session, output)?;
     let source = match source::open(&args.source, output) {
         Ok(source) => source,
         Err(open_error) => return open_error.end(output),
@@ -211,6 +212,7 @@ pub(super) fn run(args: &RestoreArgs, global: &GlobalArgs, output: &Output) -> O
     let node = request.node.name.to_string();
     let context = Context {
         nodes: vec![request.node.clone()],
+        hosts: session.hosts(),
         snapshot: request.opened.clone(),
         ..Context::default()
     };
@@ -227,7 +229,7 @@ pub(super) fn run(args: &RestoreArgs, global: &GlobalArgs, output: &Output) -> O
         plan,
         args: args.change,
         state: &args.state.dir(),
-        scope: Scope::initial_cluster(&params).and(report.lock_name()),
+        scope: Scope::initial_cluster(&context.hosts, &params).and(report.lock_name()),
     };
     match block_on(change.run(context, output))?? {
         Changed::DryRun => {}
@@ -252,7 +254,7 @@ fn read_with_progress<T>(
     let watch = |done: u64, total: u64| {
         progress.length(total);
         progress.position(done.min(total));
-        !was_signalled()
+        !etcdha_host::interrupt::is_requested()
     };
     // Run inside the runtime, which handles signals.
     let observed = block_on(async { read(&watch) })?;

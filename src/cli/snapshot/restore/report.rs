@@ -11,7 +11,7 @@ use crate::cli::output::{Page, Report, Table, bytes, sanitize};
 /// A restored member.
 pub(super) struct RestoreReport {
     document: v1::SnapshotRestore,
-    local_dir: String,
+    shown_dir: String,
     is_alone: bool,
 }
 
@@ -25,7 +25,7 @@ impl RestoreReport {
         let snapshot = observed.snapshot.as_ref().ok();
         let summary = snapshot.map(|snapshot| &snapshot.summary);
         let alarms = summary.iter().flat_map(|summary| &summary.alarms);
-        let local_dir = request.node.local(&params.data_dir.path);
+        let shown_dir = request.node.path(&params.data_dir.path);
         let document = v1::SnapshotRestore {
             result: "restored",
             snapshot: params.snapshot.display().to_string(),
@@ -55,7 +55,7 @@ impl RestoreReport {
         };
         Ok(Self {
             document,
-            local_dir: local_dir.display().to_string(),
+            shown_dir: shown_dir.to_string(),
             is_alone: params.members.len() == 1,
         })
     }
@@ -76,7 +76,7 @@ impl RestoreReport {
 
     /// Returns the name of the lock that serializes restores of the same directory.
     pub(super) fn lock_name(&self) -> String {
-        format!("restore-{:08x}", crc32c::crc32c(self.local_dir.as_bytes()))
+        format!("restore-{:08x}", crc32c::crc32c(self.shown_dir.as_bytes()))
     }
 }
 

@@ -2,20 +2,19 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_host::node::LocalNode;
 use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, SnapshotLocation, Topology};
 use etcdha_plan::InitialPeer;
 use etcdha_workflow::cluster::restore::{MemberSupervisor, supervisor_of};
 use etcdha_workflow::node;
-use etcdha_workflow::node::files::{local_node, operator_node};
+use etcdha_workflow::node::files::operator_node;
 use etcdha_workflow::snapshot::restore::{RequestedOwner, RestoreRequest};
 
 use super::RestoreArgs;
-use crate::cli::args::GlobalArgs;
 use crate::cli::change::backups;
 use crate::cli::cluster_source;
 use crate::cli::error::CliError;
 use crate::cli::output::Output;
+use crate::cli::session::Session;
 
 /// etcd's default member name and peer URL.
 const DEFAULT_NAME: &str = "default";
@@ -60,14 +59,14 @@ impl RestoreArgs {
     /// Conflicting flags or unknown names. Exit 2.
     pub(super) fn request(
         &self,
-        global: &GlobalArgs,
+        session: &Session,
         output: &Output,
     ) -> Result<RestoreRequest, CliError> {
-        let spec = cluster_source::load_optional(global)?;
-        let member = self.declared(spec.as_ref())?;
-        // An explicit `--data-dir` is a local directory unless the member's root is mounted.
+        let spec = cluster_source::load_optional(session)?;
+        let member = self.declared(spec.as_deref())?;
+        // An explicit `--data-dir` is a local directory unless the member is on another host.
         if let (Some(spec), Some(member)) = (&spec, member)
-            && (self.data_dir.is_none() || member.root.is_some())
+            && (self.data_dir.is_none() || member.is_elsewhere())
         {
             node::identity::ensure(spec, [member])?;
         }
@@ -78,7 +77,7 @@ impl RestoreArgs {
             (Some(name), None) => name.clone(),
             (None, None) => DEFAULT_NAME.to_owned(),
         };
-        let members = self.members(&name, spec.as_ref())?;
+        let members = self.members(&name, spec.as_deref())?;
         let data_dir = match (&self.data_dir, &spec) {
             (Some(dir), _) => dir.clone(),
             (None, Some(spec)) if member.is_some() => spec.etcd.data_dir.clone(),
@@ -95,7 +94,7 @@ impl RestoreArgs {
         // The cluster file is stale after every `kubeadm upgrade`.
         let on_host = supervisor.and_then(|supervisor| supervisor.release());
         let version = on_host.or_else(|| spec.as_ref().map(|spec| spec.etcd.version.clone()));
-        let declared_wal = member.and(spec.as_ref()).and_then(declared_wal_dir);
+        let declared_wal = member.and(spec.as_deref()).and_then(declared_wal_dir);
         let wal_dir = self.wal_dir.clone().or(declared_wal);
         let data_dir = absolute(&data_dir)?;
         let wal_dir = wal_dir.as_deref().map(absolute).transpose()?;
@@ -106,10 +105,11 @@ impl RestoreArgs {
                     .fix("leave --wal-dir out, or name a directory elsewhere"),
             );
         }
+        let node = spec.as_ref().zip(member).map(|(spec, it)| spec.node(it));
         Ok(RestoreRequest {
             snapshot: self.snapshot()?,
             opened: None,
-            node: node(member),
+            node: node.unwrap_or_else(operator_node),
             member: name,
             members,
             token: self.initial_cluster_token.clone(),
@@ -119,7 +119,7 @@ impl RestoreArgs {
             skip_hash_check: self.skip_hash_check,
             version: self.etcd_version.clone().or(version),
             allow_newer: self.allow_newer,
-            owner: self.owner(member.and(spec.as_ref()))?,
+            owner: self.owner(member.and(spec.as_deref()))?,
         })
     }
 
@@ -217,10 +217,6 @@ impl RestoreArgs {
             _ => RequestedOwner::AsFound,
         })
     }
-}
-
-fn node(member: Option<&MemberSpec>) -> LocalNode {
-    member.map_or_else(operator_node, local_node)
 }
 
 fn declared_wal_dir(spec: &ClusterSpec) -> Option<PathBuf> {

@@ -6,17 +6,17 @@
 use std::path::PathBuf;
 
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Scheme};
-use etcdha_workflow::node;
 use etcdha_workflow::snapshot::schedule::{HostFiles, HostFilesError};
+use etcdha_workflow::{Cluster, node};
 
 use super::job::JobArgs;
-use crate::cli::args::GlobalArgs;
 use crate::cli::cluster_source;
 use crate::cli::error::CliError;
+use crate::cli::session::Session;
 
 /// The cluster, and those of its hosts that get the schedule.
 pub(super) struct Members {
-    pub(super) spec: ClusterSpec,
+    pub(super) spec: Cluster,
     pub(super) chosen: Vec<MemberSpec>,
 }
 
@@ -25,10 +25,10 @@ pub(super) struct Members {
 ///
 /// # Errors
 /// An unknown name, or a host that is unreachable or is not the declared one.
-pub(super) fn choose(nodes: &[NodeName], global: &GlobalArgs) -> Result<Option<Members>, CliError> {
-    let declared = cluster_source::load_optional_offline(global)?;
+pub(super) fn choose(nodes: &[NodeName], session: &Session) -> Result<Option<Members>, CliError> {
+    let declared = cluster_source::load_optional_offline(session)?;
     let by_ssh = declared.is_some_and(|spec| spec.etcd_members().any(|it| it.ssh.is_some()));
-    let Some(spec) = cluster_source::load_optional(global)? else {
+    let Some(spec) = cluster_source::load_optional(session)? else {
         return nodes
             .is_empty()
             .then_some(None)
@@ -42,7 +42,7 @@ pub(super) fn choose(nodes: &[NodeName], global: &GlobalArgs) -> Result<Option<M
         spec.etcd_members().collect()
     } else {
         let is_here =
-            |it: &&MemberSpec| it.root.is_none() && node::identity::ensure(&spec, [*it]).is_ok();
+            |it: &&MemberSpec| !it.is_elsewhere() && node::identity::ensure(&spec, [*it]).is_ok();
         spec.etcd_members().find(is_here).into_iter().collect()
     };
     node::identity::ensure_running(&spec, chosen.iter().copied()).map_err(|refusal| {

@@ -6,25 +6,26 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use etcdha_formats::snapshot::schedule::Share;
-use etcdha_host::node::{HOST_STATE, LocalNode};
+use etcdha_host::node::{HOST_STATE, Node};
 use etcdha_manifest::snapshot_job::{SnapshotJob, status_file};
 use etcdha_model::{ClusterSpec, NodeName, ResourceList, Sha256, parse_duration};
 use etcdha_plan::Context;
 use etcdha_workflow::node;
-use etcdha_workflow::node::files::{local_node, operator_node};
+use etcdha_workflow::node::files::operator_node;
 use etcdha_workflow::snapshot::schedule::{
     HostFiles, InstallRequest, JobFile, next_commands, observe, plan, rendered,
 };
 
 use super::hosts::{self, Members};
 use super::job::JobArgs;
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 const ENVIRONMENT_FILE: &str = "/etc/etcdha/snapshot.env";
 const METRICS_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9379);
@@ -167,29 +168,29 @@ impl InstallArgs {
     fn requests(
         &self,
         members: Option<&Members>,
-        global: &GlobalArgs,
+        session: &Session,
     ) -> Result<Vec<InstallRequest>, CliError> {
         let Some(Members { spec, chosen }) = members else {
-            return Ok(vec![self.request(operator_node(), None, global)?]);
+            return Ok(vec![self.request(operator_node(), None, session)?]);
         };
         let is_shared = chosen.len() > 1 && self.job.uses_store();
         let requests = chosen.iter().enumerate().map(|(index, member)| {
             let share = Share::new(index + 1, chosen.len()).filter(|_| is_shared);
-            self.request(local_node(member), Some(Member { spec, share }), global)
+            self.request(spec.node(member), Some(Member { spec, share }), session)
         });
         requests.collect()
     }
 
     fn request(
         &self,
-        node: LocalNode,
+        node: Node,
         member: Option<Member<'_>>,
-        global: &GlobalArgs,
+        session: &Session,
     ) -> Result<InstallRequest, CliError> {
         let (mut job, is_unit) = (self.job.clone(), self.kind == Kind::Systemd);
         let mut environment_file = absolute(&self.environment_file)?;
         let mut files = HostFiles::new(&node);
-        let cluster_file = cluster_source::read(global)?;
+        let cluster_file = cluster_source::read(session)?;
         let config = match member {
             Some(Member { spec, .. }) => {
                 let environment = is_unit.then_some(&mut environment_file);
@@ -198,10 +199,10 @@ impl InstallArgs {
             }
             // A service does not start in the current directory, so pass the path explicitly.
             None if is_unit => cluster_file.as_ref().map(|file| file.path.as_path()),
-            None => global.config.as_deref(),
+            None => session.config.as_deref(),
         };
         let HostFiles { copies, digest, .. } = files;
-        let mut command = self.command(&node, job.args(config)?, member);
+        let mut command = self.command(&node, job.args(config)?, member)?;
         let status_file = self.status_file(&command, digest);
         if let Some(path) = &status_file {
             command.extend(["--status-file".to_owned(), path.display().to_string()]);
@@ -256,14 +257,14 @@ impl InstallArgs {
 
     fn command(
         &self,
-        node: &LocalNode,
+        node: &Node,
         flags: Vec<String>,
         member: Option<Member<'_>>,
-    ) -> Vec<String> {
+    ) -> Result<Vec<String>, CliError> {
         let program = match &self.binary {
             Some(binary) => binary.clone(),
             None if self.kind == Kind::Systemd => {
-                node::program::default_path(node).display().to_string()
+                node::program::default_path(node)?.display().to_string()
             }
             None => "etcdha".to_owned(),
         };
@@ -284,7 +285,7 @@ impl InstallArgs {
         } else {
             command.push("--once".to_owned());
         }
-        command
+        Ok(command)
     }
 
     /// Returns the path of the status file. `copied` is the digest of the files copied to the host.
@@ -305,14 +306,14 @@ fn absolute(path: &Path) -> Result<PathBuf, CliError> {
         .map_err(|error| CliError::failed(format!("find {}", path.display())).cause(&error))
 }
 
-pub(super) fn run(args: &InstallArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Outcome {
     args.check(output)?;
     let members = if args.kind == Kind::Cronjob || args.dir.is_some() {
         None
     } else {
-        hosts::choose(&args.nodes, global)?
+        hosts::choose(&args.nodes, session)?
     };
-    let requests = args.requests(members.as_ref(), global)?;
+    let requests = args.requests(members.as_ref(), session)?;
     let texts = requests.iter().map(rendered).collect::<Result<Vec<_>, _>>();
     let texts = texts.map_err(|error| CliError::usage(error.to_string()))?;
     if args.print {
@@ -322,6 +323,7 @@ pub(super) fn run(args: &InstallArgs, global: &GlobalArgs, output: &Output) -> O
     }
     let context = Context {
         nodes: requests.iter().map(|it| it.node.clone()).collect(),
+        hosts: session.hosts(),
         ..Context::default()
     };
     let mut hosts = Vec::new();

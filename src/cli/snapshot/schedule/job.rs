@@ -10,11 +10,12 @@ use etcdha_model::{SnapshotLocation, parse_duration};
 use etcdha_workflow::snapshot::save::SaveRequest;
 use jiff::Timestamp;
 
-use crate::cli::args::{EtcdArgs, GlobalArgs};
+use crate::cli::args::EtcdArgs;
 use crate::cli::change::StateArgs;
 use crate::cli::cluster_source;
 use crate::cli::error::CliError;
 use crate::cli::etcd;
+use crate::cli::session::Session;
 use crate::cli::snapshot::pack_args::PackArgs;
 use crate::cli::snapshot::prune::KeepArgs;
 use crate::cli::snapshot::store_args::{AddressingStyle, StoreArgs, location_parser};
@@ -101,12 +102,12 @@ impl JobArgs {
     /// As `snapshot save`.
     pub(super) fn resolve(
         &self,
-        global: &GlobalArgs,
+        session: &Session,
         cluster_name: Option<&str>,
     ) -> Result<(ClusterAccess, SaveRequest), CliError> {
         let spec = match cluster_name {
             Some(_) => None,
-            None => cluster_source::load_optional(global)?,
+            None => cluster_source::load_optional(session)?,
         };
         let access = etcd::access(&self.etcd, spec.as_ref())?;
         let request = SaveRequest {
@@ -117,7 +118,9 @@ impl JobArgs {
             scratch: self.pack.scratch.clone(),
             store: self.store.access(self.places())?,
             endpoint: None,
-            cluster_name: spec.map(|it| it.name).or(cluster_name.map(str::to_owned)),
+            cluster_name: spec
+                .map(|it| it.spec.name)
+                .or(cluster_name.map(str::to_owned)),
             now: Timestamp::now(),
         };
         Ok((access, request))

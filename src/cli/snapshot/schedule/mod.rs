@@ -7,9 +7,9 @@ mod run;
 
 use clap::{Args, Subcommand};
 
-use crate::cli::args::GlobalArgs;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
+use crate::cli::session::Session;
 
 /// Take and prune snapshots on a schedule
 #[derive(Args, Debug)]
@@ -24,9 +24,9 @@ enum ScheduleCommand {
     Run(Box<run::RunArgs>),
 }
 
-pub(super) fn run(args: &ScheduleArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &ScheduleArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
-        ScheduleCommand::Install(args) => install::run(args, global, output),
-        ScheduleCommand::Run(args) => run::run(args, global, output),
+        ScheduleCommand::Install(args) => install::run(args, session, output),
+        ScheduleCommand::Run(args) => run::run(args, session, output),
     }
 }

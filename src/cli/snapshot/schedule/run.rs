@@ -15,12 +15,13 @@ use etcdha_workflow::snapshot::store::{PruneRequest, SnapshotListing, State, lis
 use jiff::{SignedDuration, Timestamp};
 
 use super::job::JobArgs;
-use crate::cli::args::{ChangeArgs, GlobalArgs};
+use crate::cli::args::ChangeArgs;
 use crate::cli::change::Scope;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 use crate::cli::snapshot::{prune, save};
 
 /// The backoff after a failed run; doubled after each further failure.
@@ -113,9 +114,9 @@ impl RunArgs {
     }
 }
 
-pub(super) fn run(args: &RunArgs, global: &GlobalArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &RunArgs, session: &Session, output: &Output) -> Outcome {
     let prepare = || {
-        let (access, request) = args.job.resolve(global, args.cluster_name.as_deref())?;
+        let (access, request) = args.job.resolve(session, args.cluster_name.as_deref())?;
         let times = (args.job.cadence()?, args.job.jitter()?);
         let scope = Scope::local(lock_name(&args.job.place));
         let lock = scope.lock(&args.job.state.dir(), "snapshot schedule run")?;

@@ -11,7 +11,7 @@ use super::settings::{
 };
 use crate::files::{self, FileError};
 use crate::kernel::swaps;
-use crate::node::{DataDirState, LocalNode};
+use crate::node::{DataDirState, Node};
 use crate::{stat, sysctl};
 
 /// What a host is meant to run.
@@ -94,9 +94,9 @@ const RUNTIMES: [&str; 4] = ["containerd", "crio", "dockerd", "cri-dockerd"];
 ///
 /// # Errors
 /// A file can't be read.
-pub fn facts(node: &LocalNode, roles: &Roles, data_dir: &Path) -> Result<NodeFacts, FileError> {
+pub fn facts(node: &Node, roles: &Roles, data_dir: &Path) -> Result<NodeFacts, FileError> {
     let text = |path: &str| text(node, path);
-    let has_etcd = !node.processes("etcd").is_empty();
+    let has_etcd = node.runs("etcd")?;
     let listeners = [text("/proc/net/tcp")?, text("/proc/net/tcp6")?].concat();
     let listeners = listening(&listeners);
     let taken_ports = roles.etcd_ports.iter().copied();
@@ -106,7 +106,10 @@ pub fn facts(node: &LocalNode, roles: &Roles, data_dir: &Path) -> Result<NodeFac
         DataDirState::Member { member_id, .. } if !has_etcd => Some(member_id.to_string()),
         _ => None,
     };
-    let runs = |program: &&str| !node.processes(program).is_empty();
+    let mut has_runtime = false;
+    for program in RUNTIMES {
+        has_runtime = has_runtime || node.runs(program)?;
+    }
     Ok(NodeFacts {
         swaps: swaps(&text("/proc/swaps")?),
         fstab_swaps: fstab
@@ -120,22 +123,22 @@ pub fn facts(node: &LocalNode, roles: &Roles, data_dir: &Path) -> Result<NodeFac
         taken_ports: taken_ports
             .filter(|port| !has_etcd && listeners.contains(port))
             .collect(),
-        has_kubelet: runs(&"kubelet"),
+        has_kubelet: node.runs("kubelet")?,
         has_joined: !kubelet.is_empty(),
-        has_runtime: RUNTIMES.iter().any(runs),
+        has_runtime,
         leftovers,
         machine_id: Some(text("/etc/machine-id")?.trim().to_owned()).filter(|id| !id.is_empty()),
     })
 }
 
 /// Reads a text file; empty if it does not exist.
-pub(super) fn text(node: &LocalNode, path: &str) -> Result<String, FileError> {
+pub(super) fn text(node: &Node, path: &str) -> Result<String, FileError> {
     let found = node.read(Path::new(path))?.unwrap_or_default();
     Ok(String::from_utf8_lossy(&found).into_owned())
 }
 
 /// Returns the state of the required modules; empty for a kernel without loadable modules.
-fn modules(node: &LocalNode, roles: &Roles) -> Result<Vec<Module>, FileError> {
+fn modules(node: &Node, roles: &Roles) -> Result<Vec<Module>, FileError> {
     let mut required = Vec::new();
     if roles.pods {
         required.extend(["overlay", "br_netfilter"]);
@@ -143,7 +146,7 @@ fn modules(node: &LocalNode, roles: &Roles) -> Result<Vec<Module>, FileError> {
     if roles.ipvs {
         required.extend(["ip_vs", "ip_vs_rr", "nf_conntrack"]);
     }
-    if required.is_empty() || !stat::is_dir(&node.local(Path::new("/lib/modules"))) {
+    if required.is_empty() || !stat::is_dir(node.path("/lib/modules"))? {
         return Ok(Vec::new());
     }
     let release = text(node, "/proc/sys/kernel/osrelease")?;
@@ -162,16 +165,16 @@ fn modules(node: &LocalNode, roles: &Roles) -> Result<Vec<Module>, FileError> {
                 .is_some_and(|it| it.starts_with(&format!("{name}.ko")))
         });
         let loaded = Path::new("/sys/module").join(name);
-        Module {
+        Ok(Module {
             name,
-            is_loaded: is_built_in || stat::is_dir(&node.local(&loaded)),
+            is_loaded: is_built_in || stat::is_dir(node.path(&loaded))?,
             is_persistent: is_built_in || persistent.iter().any(|it| it == name),
-        }
+        })
     };
-    Ok(required.into_iter().map(module).collect())
+    required.into_iter().map(module).collect()
 }
 
-fn settings(node: &LocalNode, roles: &Roles) -> Result<Vec<Setting>, FileError> {
+fn settings(node: &Node, roles: &Roles) -> Result<Vec<Setting>, FileError> {
     if !roles.pods {
         return Ok(Vec::new());
     }
@@ -203,7 +206,7 @@ fn settings(node: &LocalNode, roles: &Roles) -> Result<Vec<Setting>, FileError> 
     files.insert(own.to_owned(), all.collect());
     let with_ours = persistent_settings(&files, (LAST_SETTINGS, &last));
     let setting = |(name, required): (String, &'static str)| {
-        let found = files::read_optional(&node.local(&sysctl::path(&name)))?;
+        let found = files::read_optional(node.path(sysctl::path(&name)))?;
         let key = name.replace('/', ".");
         Ok(Setting {
             name,
@@ -229,11 +232,11 @@ fn settings(node: &LocalNode, roles: &Roles) -> Result<Vec<Setting>, FileError> 
 
 /// Reads the `.conf` files of a drop-in directory, by name. A file hides those of the same name in
 /// lower-priority locations.
-fn read_all(node: &LocalNode, directory: &str) -> Result<BTreeMap<String, String>, FileError> {
+fn read_all(node: &Node, directory: &str) -> Result<BTreeMap<String, String>, FileError> {
     let mut found = BTreeMap::new();
     for place in CONFIG_ROOTS {
         let place = Path::new(place).join(directory);
-        for name in files::list(&node.local(&place))? {
+        for name in files::list(node.path(&place))? {
             if name.ends_with(".conf") && !found.contains_key(&name) {
                 let contents = text(node, &place.join(&name).to_string_lossy())?;
                 found.insert(name, contents);
@@ -290,9 +293,9 @@ mod tests {
         ] {
             write(root.path(), path, text);
         }
-        let node = LocalNode {
+        let node = Node {
             name: "m1".parse().unwrap(),
-            root: root.path().to_owned(),
+            host: crate::Host::at(root.path()),
         };
         let roles = Roles {
             etcd_ports: vec![2379, 2380],

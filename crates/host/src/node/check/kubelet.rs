@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use super::facts::text;
 use crate::files::{self, FileError};
-use crate::node::LocalNode;
+use crate::node::Node;
 
 /// The kubelet's configuration, as kubeadm writes it.
 pub(super) const CONFIG: &str = "/var/lib/kubelet/config.yaml";
@@ -39,7 +39,7 @@ struct Config {
 }
 
 /// Reads the policy from the running kubelet's flags and from the files of its next start.
-pub(super) fn swap_policy(node: &LocalNode) -> Result<SwapPolicy, FileError> {
+pub(super) fn swap_policy(node: &Node) -> Result<SwapPolicy, FileError> {
     let mut sources = conf_files(node, DROP_INS)?;
     sources.insert(0, "/etc/systemd/system/kubelet.service".to_owned());
     sources.extend(FLAG_FILES.map(str::to_owned));
@@ -47,7 +47,7 @@ pub(super) fn swap_policy(node: &LocalNode) -> Result<SwapPolicy, FileError> {
     for path in sources {
         stored.extend(words(&text(node, &path)?));
     }
-    let running = node.processes("kubelet").into_iter();
+    let running = node.processes("kubelet")?.into_iter();
     let running: Vec<_> = running.flat_map(|process| process.argv).collect();
     // Pods of a kubelet that runs with swap may need it, whatever its next start will be like.
     match (fail_swap_on(&running), fail_swap_on(&stored)) {
@@ -73,8 +73,8 @@ pub(super) fn swap_policy(node: &LocalNode) -> Result<SwapPolicy, FileError> {
     Ok(policy)
 }
 
-fn conf_files(node: &LocalNode, directory: &str) -> Result<Vec<String>, FileError> {
-    let names = files::list(&node.local(Path::new(directory)))?.into_iter();
+fn conf_files(node: &Node, directory: &str) -> Result<Vec<String>, FileError> {
+    let names = files::list(node.path(Path::new(directory)))?.into_iter();
     let names = names.filter(|name| name.ends_with(".conf"));
     Ok(names.map(|name| format!("{directory}/{name}")).collect())
 }
@@ -122,12 +122,12 @@ mod tests {
 
     fn policy(contents: &[(&str, &str)]) -> SwapPolicy {
         let root = tempfile::tempdir().unwrap();
-        let node = LocalNode {
+        let node = Node {
             name: "m1".parse().unwrap(),
-            root: root.path().to_owned(),
+            host: crate::Host::at(root.path()),
         };
         for (path, text) in [("/proc/1/cmdline", "init\0")].iter().chain(contents) {
-            let path = node.local(Path::new(path));
+            let path = node.path(Path::new(path));
             files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
             files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();
         }

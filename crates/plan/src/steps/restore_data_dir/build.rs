@@ -265,9 +265,6 @@ impl Built {
             }
         }
         // From the inside out.
-        self.dirs
-            .iter()
-            .rev()
-            .try_for_each(|dir| files::sync_dir(dir))
+        self.dirs.iter().rev().try_for_each(files::sync_dir)
     }
 }

@@ -8,7 +8,7 @@ mod target;
 
 use std::fmt;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
@@ -191,9 +191,10 @@ pub(super) fn local_paths(
     params: &RestoreDataDir,
 ) -> Result<LocalPaths, StepError> {
     let node = context.node(on)?;
+    let local = |dir: &TargetDir| node.path(&dir.path).local().map(Path::to_owned);
     Ok(LocalPaths {
-        data: node.local(&params.data_dir.path),
-        wal: params.wal_dir.as_ref().map(|wal| node.local(&wal.path)),
+        data: local(&params.data_dir)?,
+        wal: params.wal_dir.as_ref().map(local).transpose()?,
         snapshot: context.snapshot.clone(),
     })
 }

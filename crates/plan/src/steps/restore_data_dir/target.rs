@@ -169,7 +169,7 @@ fn remove_segment(wal: &Path, segment: &[u8]) -> Result<(), FileError> {
     if !is_untouched(wal, segment)? {
         return Ok(());
     }
-    files::remove(&wal.join(SEGMENT_NAME))?;
+    files::remove(wal.join(SEGMENT_NAME))?;
     files::remove_empty_dir(wal)
 }
 
@@ -246,10 +246,10 @@ pub(crate) fn undo(context: &Context, on: &str, params: &RestoreDataDir) -> Resu
     }
     // Remove the WAL last: data without its WAL would start as a new member.
     if let Some(wal) = &paths.wal {
-        files::remove_tree(&paths.data.join("member"))?;
-        files::remove(&wal.join(SEGMENT_NAME))?;
+        files::remove_tree(paths.data.join("member"))?;
+        files::remove(wal.join(SEGMENT_NAME))?;
     } else {
-        files::remove_tree(&paths.data.join("member"))?;
+        files::remove_tree(paths.data.join("member"))?;
     }
     restore_dirs(params, &paths)
 }

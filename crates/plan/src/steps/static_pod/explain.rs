@@ -4,7 +4,7 @@
 
 use std::path::Path;
 
-use etcdha_host::node::{LocalNode, pod_log};
+use etcdha_host::node::{Node, pod_log};
 use etcdha_host::{files, stat, systemd};
 
 use super::pod::{ETCD, MANIFESTS, Pod};
@@ -27,12 +27,12 @@ pub(in crate::steps) fn explain<'a>(
 }
 
 /// Returns the fatal message with which a host's etcd pod exited, if any.
-pub(crate) fn etcd_failure(node: &LocalNode) -> Option<String> {
+pub(crate) fn etcd_failure(node: &Node) -> Option<String> {
     let reason = logged(&find(node, ETCD)?)?;
     reason.is_fatal.then_some(reason.text)
 }
 
-fn find<'a>(node: &'a LocalNode, name: &str) -> Option<Pod<'a>> {
+fn find<'a>(node: &'a Node, name: &str) -> Option<Pod<'a>> {
     let files = node.manifests(Path::new(MANIFESTS)).ok()?;
     let read = |file| Pod::read(node, &Path::new(MANIFESTS).join(file)).ok()?;
     let pods = files.iter().filter_map(read);
@@ -48,9 +48,9 @@ pub(in crate::steps) fn explain_running<'a>(
     error: StepError,
 ) -> StepError {
     with_findings(context, hosts, error, |node| {
-        let found = node.processes(program);
+        let found = node.processes(program).ok()?;
         let in_pod = found.iter().any(|process| process.container.is_some());
-        (in_pod && !may_signal(node)).then(|| not_stopped(node, program))
+        (in_pod && !may_signal(node).ok()?).then(|| not_stopped(node, program))
     })
 }
 
@@ -63,7 +63,7 @@ fn with_findings<'a>(
     context: &Context,
     hosts: impl IntoIterator<Item = &'a str>,
     error: StepError,
-    find: impl Fn(&LocalNode) -> Option<Diagnosis>,
+    find: impl Fn(&Node) -> Option<Diagnosis>,
 ) -> StepError {
     let (StepError::Timeout { .. } | StepError::NotStarted { .. }) = error else {
         return error;
@@ -84,7 +84,7 @@ fn with_findings<'a>(
 fn diagnose(pod: &Pod<'_>) -> Option<Diagnosis> {
     let (node, name) = (pod.node, &pod.name);
     let on = &node.name;
-    if !pod.outdated().is_empty() {
+    if !pod.outdated().ok()?.is_empty() {
         return Some(not_stopped(node, &pod.container));
     }
     if let Some(reason) = logged(pod) {
@@ -93,8 +93,8 @@ fn diagnose(pod: &Pod<'_>) -> Option<Diagnosis> {
             fix: format!("on {on}, correct what {name} reports"),
         });
     }
-    if systemd::is_controllable(&node.root) {
-        let journal = systemd::journal(&node.root, "kubelet", pod.written()?);
+    if systemd::is_controllable(&node.host).ok()? {
+        let journal = systemd::journal(&node.host, "kubelet", pod.written().ok()??);
         let file = pod.path.to_string_lossy();
         let logged_reason = pod_log::kubelet_reason(&journal.unwrap_or_default(), name, &file);
         if let Some(logged_reason) = logged_reason {
@@ -107,7 +107,7 @@ fn diagnose(pod: &Pod<'_>) -> Option<Diagnosis> {
     if let Some(finding) = no_kubelet(node) {
         return Some(finding);
     }
-    (!pod.instances().is_empty() && !pod.has_appeared()).then(|| Diagnosis {
+    (!pod.instances().ok()?.is_empty() && !pod.has_appeared().ok()?).then(|| Diagnosis {
         reason: format!(
             "the kubelet on {on} has not started the new {name} pod; one that has reached no \
              apiserver since it started replaces no pod"
@@ -118,21 +118,21 @@ fn diagnose(pod: &Pod<'_>) -> Option<Diagnosis> {
 
 fn logged(pod: &Pod<'_>) -> Option<pod_log::Reason> {
     // A container that has only just restarted has not logged the error again yet.
-    let logs = pod.logs();
+    let logs = pod.logs().ok()?;
     let reasons = logs.iter().take(2);
     let reasons = reasons.filter_map(|log| pod_log::reason(&tail(pod.node, log)?));
     reasons.min_by_key(|reason| !reason.is_fatal)
 }
 
-fn no_kubelet(node: &LocalNode) -> Option<Diagnosis> {
+fn no_kubelet(node: &Node) -> Option<Diagnosis> {
     let on = &node.name;
-    kubelet_is_down(node).then(|| Diagnosis {
+    kubelet_is_down(node).ok()?.then(|| Diagnosis {
         reason: format!("the kubelet on {on} is not running"),
         fix: format!("on {on}, start the kubelet; if it exits, see why: journalctl -u kubelet"),
     })
 }
 
-fn not_stopped(node: &LocalNode, container: &str) -> Diagnosis {
+fn not_stopped(node: &Node, container: &str) -> Diagnosis {
     let on = &node.name;
     no_kubelet(node).unwrap_or_else(|| Diagnosis {
         reason: format!(
@@ -146,8 +146,8 @@ fn not_stopped(node: &LocalNode, container: &str) -> Diagnosis {
     })
 }
 
-fn tail(node: &LocalNode, log: &Path) -> Option<String> {
-    let path = node.local(log);
+fn tail(node: &Node, log: &Path) -> Option<String> {
+    let path = node.path(log);
     let offset = stat::at(&path).ok()??.size;
     let offset = offset.saturating_sub(TAIL_BYTES as u64);
     let bytes = files::read_part(&path, offset, TAIL_BYTES).ok()?;

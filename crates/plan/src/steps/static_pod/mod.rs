@@ -28,7 +28,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use etcdha_clients::apiserver::RunningApiserver;
-use etcdha_host::node::{LocalNode, Process};
+use etcdha_host::Hosts;
+use etcdha_host::files::FileError;
+use etcdha_host::node::{Node, Process};
 use etcdha_host::processes::{self, Stop};
 use etcdha_host::tcp::{TcpProbeResult, probe};
 use etcdha_host::{files, systemd};
@@ -64,78 +66,85 @@ const RETRY: Duration = Duration::from_secs(20);
 /// Runs `edit`, which may write or remove the file at `path`. If that is a manifest, its old pod is
 /// ended and its new one started.
 pub(super) async fn change<T>(
-    node: &LocalNode,
+    hosts: &Hosts,
+    node: &Node,
     path: &Path,
     progress: &dyn Fn(Progress),
     edit: impl FnOnce() -> Result<T, StepError>,
 ) -> Result<T, StepError> {
     let before = manifest_at(node, path)?;
-    let old = before.as_ref().and_then(|text| Pod::of(node, path, text));
-    let running = old.as_ref().map(Pod::processes).unwrap_or_default();
+    let old = before.as_ref().map(|text| Pod::of(node, path, text));
+    let old = old.transpose()?.flatten();
+    let running = old.as_ref().map_or(Ok(Vec::new()), Pod::processes)?;
     let done = edit()?;
     if let Some(old) = old
         && manifest_at(node, path)? != before
     {
-        end(&old, &running, progress).await;
+        end(hosts, &old, &running, progress).await?;
     }
-    start(node, path, progress).await?;
+    start(hosts, node, path, progress).await?;
     Ok(done)
 }
 
 /// Removes the manifest with this text, if it is still there, and ends the pod's process.
 pub(super) async fn stop(
-    node: &LocalNode,
+    hosts: &Hosts,
+    node: &Node,
     path: &Path,
     text: &[u8],
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
-    files::remove(&node.local(path))?;
-    if let Some(pod) = Pod::of(node, path, text) {
-        end(&pod, &pod.processes(), progress).await;
+    files::remove(node.path(path))?;
+    if let Some(pod) = Pod::of(node, path, text)? {
+        end(hosts, &pod, &pod.processes()?, progress).await?;
     }
     Ok(())
 }
 
 /// Makes the kubelet start the manifest that is at `path`. Does nothing for other files.
 pub(super) async fn start(
-    node: &LocalNode,
+    hosts: &Hosts,
+    node: &Node,
     path: &Path,
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
     let Some(pod) = Pod::read(node, path)? else {
         return Ok(());
     };
-    end(&pod, &pod.outdated(), progress).await;
+    end(hosts, &pod, &pod.outdated()?, progress).await?;
     // Only an earlier pod of the same name can be in the way. While its process runs, a restart
     // of the kubelet does not help.
-    if pod.instances().is_empty() || !pod.outdated().is_empty() || kubelet_is_down(node) {
+    if pod.instances()?.is_empty() || !pod.outdated()?.is_empty() || kubelet_is_down(node)? {
         return Ok(());
     }
     progress(Progress::note("waiting for the kubelet to start the pod"));
     let begin = Instant::now();
-    while !pod.has_appeared() {
+    loop {
         let waited = begin.elapsed();
-        if waited >= RETRY || (waited >= CLEANUP && pod.lingers()) {
-            restart_kubelet(&pod);
-            break;
+        let is_stuck =
+            || waited >= RETRY || (waited >= CLEANUP && matches!(pod.lingers(), Ok(true)));
+        match pod.has_appeared() {
+            Ok(true) => return Ok(()),
+            Ok(false) if is_stuck() => return Ok(restart_kubelet(&pod)?),
+            Err(error) if waited >= RETRY => return Err(error.into()),
+            _ => sleep(INTERVAL).await,
         }
-        sleep(INTERVAL).await;
     }
-    Ok(())
 }
 
 /// Replaces the manifest at `path` and its pod, without the kubelet's pause between the two pods.
 ///
 /// A run that is killed in between leaves the current manifest, numbered as another attempt.
 pub(super) async fn replace(
-    node: &LocalNode,
+    hosts: &Hosts,
+    node: &Node,
     path: &Path,
     text: &[u8],
     mode: u32,
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
-    let present = files::read(&node.local(path))?;
-    replace_through(node, path, &present, text, mode, progress).await
+    let present = files::read(node.path(path))?;
+    replace_through(hosts, node, path, &present, text, mode, progress).await
 }
 
 /// As [`replace`], but a run that is killed leaves `fallback` as another attempt.
@@ -144,81 +153,94 @@ pub(super) async fn replace(
 /// name is free, and starts at once. Removing the manifest would be as quick, but a run that is
 /// killed then would leave the host without the pod.
 pub(super) async fn replace_through(
-    node: &LocalNode,
+    hosts: &Hosts,
+    node: &Node,
     path: &Path,
     fallback: &[u8],
     text: &[u8],
     mode: u32,
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {
-    if let Some(pod) = retire(node, path, fallback, mode, progress).await? {
-        until(CLEANUP, async || !pod.lingers()).await;
+    if let Some(pod) = retire(hosts, node, path, fallback, mode, progress).await? {
+        until(CLEANUP, async || matches!(pod.lingers(), Ok(false))).await;
     }
-    let write = || Ok(files::write_atomic(&node.local(path), text, mode)?);
-    change(node, path, progress, write).await
+    let write = || Ok(files::write_atomic(node.path(path), text, mode)?);
+    change(hosts, node, path, progress, write).await
 }
 
 /// Runs `work` while the pod of the manifest at `path` is stopped, and then starts that pod again.
 ///
 /// The kubelet keeps it stopped for 10 to 15 s at most, also if this run is killed.
 pub(super) async fn while_stopped<T>(
-    node: &LocalNode,
+    hosts: &Hosts,
+    node: &Node,
     path: Option<&Path>,
     progress: &dyn Fn(Progress),
     work: impl Future<Output = Result<T, StepError>>,
 ) -> Result<T, StepError> {
     let Some(path) = path else { return work.await };
-    let (Some(text), Some(mode)) = (manifest_at(node, path)?, node.mode(path)) else {
+    let (Some(text), Some(mode)) = (manifest_at(node, path)?, node.mode(path)?) else {
         return work.await;
     };
-    if retire(node, path, &text, mode, progress).await?.is_none() {
+    if retire(hosts, node, path, &text, mode, progress)
+        .await?
+        .is_none()
+    {
         return work.await;
     }
     let done = work.await;
-    let write = || Ok(files::write_atomic(&node.local(path), &text, mode)?);
-    let started = change(node, path, progress, write).await;
+    let write = || Ok(files::write_atomic(node.path(path), &text, mode)?);
+    let started = change(hosts, node, path, progress, write).await;
     done.and_then(|done| started.map(|()| done))
 }
 
 /// Ends the running pod of a manifest by writing `text` as another attempt, which the kubelet puts
 /// on hold. Returns that pod, or `None` if nothing was changed.
 async fn retire<'a>(
-    node: &'a LocalNode,
+    hosts: &Hosts,
+    node: &'a Node,
     path: &Path,
     text: &[u8],
     mode: u32,
     progress: &dyn Fn(Progress),
 ) -> Result<Option<Pod<'a>>, StepError> {
     if let Some(pod) = Pod::read(node, path)?
-        && let running @ [_, ..] = &pod.processes()[..]
-        && may_signal(node)
+        && let running @ [_, ..] = &pod.processes()?[..]
+        && may_signal(node)?
         && let Ok(Ok(interim)) = str::from_utf8(text).map(another_attempt)
     {
-        files::write_atomic(&node.local(path), interim.as_bytes(), mode)?;
-        end(&pod, running, progress).await;
+        files::write_atomic(node.path(path), interim.as_bytes(), mode)?;
+        end(hosts, &pod, running, progress).await?;
         return Ok(Some(pod));
     }
     Ok(None)
 }
 
 /// Ends the processes of a pod that is no longer wanted, if they can be signalled.
-async fn end(pod: &Pod<'_>, old: &[Process], progress: &dyn Fn(Progress)) {
-    let root = &pod.node.root;
-    if old.is_empty() || !may_signal(pod.node) {
-        return;
+async fn end(
+    hosts: &Hosts,
+    pod: &Pod<'_>,
+    old: &[Process],
+    progress: &dyn Fn(Progress),
+) -> Result<(), FileError> {
+    if old.is_empty() || !may_signal(pod.node)? {
+        return Ok(());
     }
     for process in old {
         progress(Progress::note(format!("stopping process {}", process.pid)));
-        let is_gone = || !pod.processes().iter().any(|it| it.is_same(process));
+        let is_gone = || {
+            pod.processes()
+                .is_ok_and(|now| !now.iter().any(|it| it.is_same(process)))
+        };
         let address = listen_address(process);
         let is_closed = async || match address {
             Some((ip, port)) => {
-                probe(ip, port, DRAIN).await == TcpProbeResult::Refused || is_gone()
+                probe(hosts, ip, port, DRAIN).await == TcpProbeResult::Refused || is_gone()
             }
             None => is_gone(),
         };
         let send = |stop| {
-            if let Err(error) = processes::stop(root, process, stop) {
+            if let Err(error) = processes::stop(&pod.node.host, process, stop) {
                 tracing::warn!("{}: {error}: {}", pod.node.name, error.source);
             }
         };
@@ -232,6 +254,7 @@ async fn end(pod: &Pod<'_>, old: &[Process], progress: &dyn Fn(Progress)) {
             until(CLEANUP, async || is_gone()).await;
         }
     }
+    Ok(())
 }
 
 /// How long a process may go on serving before SIGTERM, and after it.
@@ -254,30 +277,30 @@ fn listen_address(process: &Process) -> Option<(IpAddr, u16)> {
 }
 
 /// Without a kubelet, nothing would start the pod again, not even after a rollback.
-fn may_signal(node: &LocalNode) -> bool {
-    processes::can_stop(&node.root) && !kubelet_is_down(node)
+fn may_signal(node: &Node) -> Result<bool, FileError> {
+    Ok(processes::can_stop(&node.host) && !kubelet_is_down(node)?)
 }
 
-fn kubelet_is_down(node: &LocalNode) -> bool {
-    let is_active = ["is-active", "--quiet", "kubelet"];
-    systemd::is_controllable(&node.root) && systemd::systemctl(&node.root, &is_active).is_err()
+fn kubelet_is_down(node: &Node) -> Result<bool, FileError> {
+    Ok(systemd::is_controllable(&node.host)? && !systemd::is_active(&node.host, "kubelet")?)
 }
 
 /// Containers keep running while the kubelet restarts.
-fn restart_kubelet(pod: &Pod<'_>) {
+fn restart_kubelet(pod: &Pod<'_>) -> Result<(), FileError> {
     let name = &pod.node.name;
     let what = format!(
         "the kubelet of {name} has not started the new {} pod",
         pod.name
     );
-    if systemd::is_controllable(&pod.node.root) {
+    if systemd::is_controllable(&pod.node.host)? {
         tracing::warn!("{what}: restarting the kubelet");
-        match systemd::systemctl(&pod.node.root, &["try-restart", "kubelet"]) {
-            Ok(()) => return,
+        match systemd::systemctl(&pod.node.host, &["try-restart", "kubelet"]) {
+            Ok(()) => return Ok(()),
             Err(error) => tracing::warn!("{name}: {error}: {}", error.source),
         }
     }
     tracing::warn!("{what}. Now run on {name} as root: systemctl restart kubelet");
+    Ok(())
 }
 
 /// Waits for a condition; false after the timeout.

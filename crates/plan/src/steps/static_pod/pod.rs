@@ -2,13 +2,15 @@
 //!
 //! The kubelet names a static pod `NAME-NODE`, gives each version of its manifest a UID without
 //! dashes, and logs to `/var/log/pods/NAMESPACE_NAME-NODE_UID/CONTAINER/N.log`. If that directory
-//! is elsewhere or can't be read, nothing is found and the pod is left to the kubelet.
+//! is elsewhere or can't be read, nothing is found and the pod is left to the kubelet. A host that
+//! can't be reached is an error.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{LocalNode, Process, pod_log};
+use etcdha_host::node::{Node, Process, pod_log};
 use etcdha_host::stat;
 use etcdha_manifest::pod::{Container, StaticPod};
 
@@ -24,7 +26,7 @@ const HEAD_BYTES: usize = 64;
 
 /// The static pod of one manifest.
 pub(super) struct Pod<'a> {
-    pub(super) node: &'a LocalNode,
+    pub(super) node: &'a Node,
     pub(super) path: PathBuf,
     /// The file name of what its main container runs.
     pub(super) program: String,
@@ -47,12 +49,29 @@ pub(super) struct Instance {
 
 impl<'a> Pod<'a> {
     /// The pod of the manifest at `path`, if there is one.
-    pub(super) fn read(node: &'a LocalNode, path: &Path) -> Result<Option<Self>, FileError> {
-        Ok(manifest_at(node, path)?.and_then(|text| Self::of(node, path, &text)))
+    pub(super) fn read(node: &'a Node, path: &Path) -> Result<Option<Self>, FileError> {
+        manifest_at(node, path)?.map_or(Ok(None), |text| Self::of(node, path, &text))
     }
 
     /// The pod of a manifest that is or was at `path`.
-    pub(super) fn of(node: &'a LocalNode, path: &Path, text: &[u8]) -> Option<Self> {
+    pub(super) fn of(node: &'a Node, path: &Path, text: &[u8]) -> Result<Option<Self>, FileError> {
+        let (Some(mut pod), Some(directory)) = (Self::parse(node, path, text), path.parent())
+        else {
+            return Ok(None);
+        };
+        let Some(names) = readable(node.manifests(directory).map(Some))? else {
+            return Ok(None);
+        };
+        for name in names {
+            let text = readable(node.read(&directory.join(name)))?;
+            let other = text.and_then(|text| Some(log_prefix(&StaticPod::parse(&text).ok()?)));
+            let is_longer = |it: &String| *it != pod.prefix && it.starts_with(&pod.prefix);
+            pod.longer.extend(other.filter(is_longer));
+        }
+        Ok(Some(pod))
+    }
+
+    fn parse(node: &'a Node, path: &Path, text: &[u8]) -> Option<Self> {
         let parsed = StaticPod::parse(text).ok()?;
         let known = parsed.containers.iter().find_map(|container| {
             let mut known = [ETCD, APISERVER].into_iter();
@@ -69,14 +88,6 @@ impl<'a> Pod<'a> {
         let is_literal = known.is_some()
             && command(container) == Some(program)
             && !words.iter().any(|word| word.contains('$'));
-        let prefix = log_prefix(&parsed);
-        let directory = path.parent()?;
-        let names = node.manifests(directory).ok()?;
-        let longer = names.iter().filter_map(|name| {
-            let text = node.read(&directory.join(name)).ok()??;
-            let other = log_prefix(&StaticPod::parse(&text).ok()?);
-            (other != prefix && other.starts_with(&prefix)).then_some(other)
-        });
         Some(Self {
             node,
             path: path.to_owned(),
@@ -84,13 +95,13 @@ impl<'a> Pod<'a> {
             name: parsed.name().to_owned(),
             container: container.name.value.clone(),
             arguments: is_literal.then_some(words),
-            longer: longer.collect(),
-            prefix,
+            longer: Vec::new(),
+            prefix: log_prefix(&parsed),
         })
     }
 
-    pub(super) fn instances(&self) -> Vec<Instance> {
-        let names = files::list(&self.node.local(Path::new(LOGS))).unwrap_or_default();
+    pub(super) fn instances(&self) -> Result<Vec<Instance>, FileError> {
+        let names = readable(files::list(self.node.path(LOGS)))?;
         let instance = |name: &String| {
             let (_, uid) = name.strip_prefix(&self.prefix)?.rsplit_once('_')?;
             let is_other = self.longer.iter().any(|other| name.starts_with(other));
@@ -99,30 +110,30 @@ impl<'a> Pod<'a> {
                 logs: Path::new(LOGS).join(name),
             })
         };
-        names.iter().filter_map(instance).collect()
+        Ok(names.iter().filter_map(instance).collect())
     }
 
     /// The processes of its container, whichever version of the manifest started them.
-    pub(super) fn processes(&self) -> Vec<Process> {
-        let instances = self.instances();
+    pub(super) fn processes(&self) -> Result<Vec<Process>, FileError> {
+        let instances = self.instances()?;
         if instances.is_empty() {
-            return Vec::new();
+            return Ok(Vec::new());
         }
-        let mut found = self.node.processes(&self.program);
+        let mut found = self.node.processes(&self.program)?;
         found.retain(|process| {
             process.container.as_ref().is_some_and(|container| {
                 container.name == self.container
                     && instances.iter().any(|it| it.uid == container.pod_uid)
             })
         });
-        found
+        Ok(found)
     }
 
     /// Its processes whose arguments differ from the manifest's.
-    pub(super) fn outdated(&self) -> Vec<Process> {
-        let mut found = self.processes();
+    pub(super) fn outdated(&self) -> Result<Vec<Process>, FileError> {
+        let mut found = self.processes()?;
         found.retain(|process| self.is_outdated(process));
-        found
+        Ok(found)
     }
 
     fn is_outdated(&self, process: &Process) -> bool {
@@ -131,56 +142,68 @@ impl<'a> Pod<'a> {
     }
 
     /// When the manifest was written, by the host's clock.
-    pub(super) fn written(&self) -> Option<SystemTime> {
-        self.node.modified(&self.path)
+    pub(super) fn written(&self) -> Result<Option<SystemTime>, FileError> {
+        readable(self.node.modified(&self.path))
     }
 
     /// True once the kubelet has acted on the manifest. The pod may be pulling its image, or
     /// crashing.
-    pub(super) fn has_appeared(&self) -> bool {
-        let written = self.written();
-        let is_new = |instance: &Instance| self.node.modified(&instance.logs) >= written;
-        self.instances().iter().any(is_new)
-            || self.processes().iter().any(|it| !self.is_outdated(it))
-            || !self.logs().is_empty()
+    pub(super) fn has_appeared(&self) -> Result<bool, FileError> {
+        let written = self.written()?;
+        for instance in self.instances()? {
+            if readable(self.node.modified(&instance.logs))? >= written {
+                return Ok(true);
+            }
+        }
+        Ok(self.processes()?.iter().any(|it| !self.is_outdated(it)) || !self.logs()?.is_empty())
     }
 
     /// True while the kubelet keeps the directory of a pod of this name. A working kubelet removes
     /// it within seconds of the pod's end.
-    pub(super) fn lingers(&self) -> bool {
-        let directory = |it: &Instance| self.node.local(&Path::new(KUBELET_PODS).join(&it.uid));
-        self.instances()
-            .iter()
-            .any(|instance| stat::exists(&directory(instance)))
+    pub(super) fn lingers(&self) -> Result<bool, FileError> {
+        for instance in self.instances()? {
+            let directory = self.node.path(Path::new(KUBELET_PODS).join(instance.uid));
+            if readable(stat::exists(directory))? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The logs of containers that started since the manifest was written, newest first.
-    pub(super) fn logs(&self) -> Vec<PathBuf> {
-        let (written, mut found) = (self.written(), Vec::new());
-        for instance in self.instances() {
+    pub(super) fn logs(&self) -> Result<Vec<PathBuf>, FileError> {
+        let (written, mut found) = (self.written()?, Vec::new());
+        for instance in self.instances()? {
             let directory = instance.logs.join(&self.container);
-            let names = files::list(&self.node.local(&directory)).unwrap_or_default();
+            let names = readable(files::list(self.node.path(&directory)))?;
             for name in names.iter().filter(|name| name.ends_with(".log")) {
                 let path = directory.join(name);
-                let head = files::read_part(&self.node.local(&path), 0, HEAD_BYTES);
-                let began =
-                    pod_log::start_time(&String::from_utf8_lossy(&head.unwrap_or_default()));
+                let head = files::read_part(self.node.path(&path), 0, HEAD_BYTES);
+                let began = pod_log::start_time(&String::from_utf8_lossy(&readable(head)?));
                 if began.is_some() && began >= written {
                     found.push((began, path));
                 }
             }
         }
         found.sort();
-        found.into_iter().rev().map(|(_, path)| path).collect()
+        Ok(found.into_iter().rev().map(|(_, path)| path).collect())
+    }
+}
+
+/// Takes a file that can't be read for an empty one, unless its host can't be reached.
+fn readable<T: Default>(result: Result<T, FileError>) -> Result<T, FileError> {
+    match result {
+        Err(error) if error.source.kind() != ErrorKind::NotConnected => Ok(T::default()),
+        result => result,
     }
 }
 
 /// Reads a file if the kubelet takes it for a manifest. A copy elsewhere starts no pod.
-pub(super) fn manifest_at(node: &LocalNode, path: &Path) -> Result<Option<Vec<u8>>, FileError> {
+pub(super) fn manifest_at(node: &Node, path: &Path) -> Result<Option<Vec<u8>>, FileError> {
     if path.parent() != Some(Path::new(MANIFESTS)) {
         return Ok(None);
     }
-    files::read_optional(&node.local(path))
+    files::read_optional(node.path(path))
 }
 
 fn command(container: &Container) -> Option<&str> {

@@ -10,7 +10,7 @@ use crate::context::Context;
 
 const PATH: &str = "/etc/kubernetes/manifests/etcd.yaml";
 
-struct Host(tempfile::TempDir, LocalNode);
+struct Host(tempfile::TempDir, Node);
 
 fn manifest(name: &str, flag: &str) -> String {
     format!(
@@ -22,9 +22,9 @@ fn manifest(name: &str, flag: &str) -> String {
 impl Host {
     fn new(flag: &str) -> Self {
         let root = tempfile::tempdir().unwrap();
-        let node = LocalNode {
+        let node = Node {
             name: "m1".parse().unwrap(),
-            root: root.path().to_owned(),
+            host: etcdha_host::Host::at(root.path()),
         };
         let host = Self(root, node);
         host.write("/proc/1/cmdline", "init\0");
@@ -92,11 +92,15 @@ fn only_the_container_of_this_static_pod_counts_as_its_process() {
     }
     // A service of the host, which sees no mount of a container.
     host.write("/proc/14/cmdline", "etcd\0--old\0");
-    assert_eq!(pids(&host.pod().processes()), [10, 11]);
-    assert_eq!(pids(&host.pod().outdated()), [10]);
+    assert_eq!(pids(&host.pod().processes().unwrap()), [10, 11]);
+    assert_eq!(pids(&host.pod().outdated().unwrap()), [10]);
 
     host.write(PATH, &manifest("etcd", "--name=$(NODE)"));
-    assert_eq!(pids(&host.pod().outdated()), [0; 0], "it can't be told");
+    assert_eq!(
+        pids(&host.pod().outdated().unwrap()),
+        [0; 0],
+        "it can't be told"
+    );
 }
 
 #[test]
@@ -105,7 +109,7 @@ fn an_earlier_pod_that_only_crashed_is_not_the_new_one() {
     assert!(matches!(host.explained(), StepError::NotStarted { .. }));
 
     host.log("etcd-m1", "aa", -3600, "panic: of the old data");
-    assert!(!host.pod().has_appeared());
+    assert!(!host.pod().has_appeared().unwrap());
     let StepError::Pod { reasons, fixes, .. } = host.explained() else {
         panic!("no reason was found");
     };
@@ -113,7 +117,7 @@ fn an_earlier_pod_that_only_crashed_is_not_the_new_one() {
     assert!(fixes[0].ends_with("run on m1 as root: systemctl restart kubelet"));
 
     host.log("etcd-m1", "bb", 60, "panic: of the new data");
-    assert!(host.pod().has_appeared());
+    assert!(host.pod().has_appeared().unwrap());
     let failure = etcd_failure(&host.1);
     assert_eq!(failure.as_deref(), Some("panic: of the new data"));
     insta::assert_snapshot!(host.explained(), @r"

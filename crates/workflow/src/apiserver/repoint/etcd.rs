@@ -1,7 +1,8 @@
 //! Probes each etcd server as an apiserver would, with the TLS files on its node.
 
 use etcdha_clients::etcd::{self, Changes, ClusterAccess, ClusterError, Connection};
-use etcdha_host::node::LocalNode;
+use etcdha_host::Hosts;
+use etcdha_host::node::Node;
 use etcdha_model::ClientUrl;
 use etcdha_plan::EtcdUse;
 
@@ -14,12 +15,13 @@ const EPHEMERAL_PREFIXES: [&str; 3] = ["leases/", "masterleases/", "events/"];
 /// Probes every server with the apiserver's TLS files. `stand_in` returns the server to probe in
 /// place of one that is not a member yet.
 pub(super) async fn probe_servers(
-    node: &LocalNode,
+    hosts: &Hosts,
+    node: &Node,
     etcd: &EtcdUse,
     urls: &[ClientUrl],
     stand_in: impl Fn(&ClientUrl) -> Option<ClientUrl>,
 ) -> Vec<(ClientUrl, Result<EtcdProbe, String>)> {
-    let access = etcd.access(node, OBSERVE_TIMEOUT);
+    let access = etcd.access(hosts, node, OBSERVE_TIMEOUT);
     let mut found = Vec::new();
     for url in urls {
         let other = stand_in(url);
@@ -54,8 +56,8 @@ async fn probe(url: &ClientUrl, access: &ClusterAccess) -> Result<EtcdProbe, Clu
 }
 
 /// Client URLs of every member of an etcd.
-pub(super) async fn listed_urls(node: &LocalNode, etcd: &EtcdUse) -> Vec<ClientUrl> {
-    let Ok(access) = etcd.access(node, OBSERVE_TIMEOUT) else {
+pub(super) async fn listed_urls(hosts: &Hosts, node: &Node, etcd: &EtcdUse) -> Vec<ClientUrl> {
+    let Ok(access) = etcd.access(hosts, node, OBSERVE_TIMEOUT) else {
         return Vec::new();
     };
     let view = etcd::observe(&access).await;
@@ -68,12 +70,13 @@ pub(super) async fn listed_urls(node: &LocalNode, etcd: &EtcdUse) -> Vec<ClientU
 
 /// Compares the data of two clusters at the new cluster's revision.
 pub(super) async fn compare_clusters(
-    node: &LocalNode,
+    hosts: &Hosts,
+    node: &Node,
     now: &EtcdUse,
     desired: &EtcdUse,
 ) -> Option<Result<Migration, String>> {
-    let old = first_connection(node, now).await;
-    let new = first_connection(node, desired).await;
+    let old = first_connection(hosts, node, now).await;
+    let new = first_connection(hosts, node, desired).await;
     let (old, new) = match (old, new) {
         (Ok(old), Ok(new)) => (old, new),
         (Err(why), _) | (_, Err(why)) => return Some(Err(why)),
@@ -85,9 +88,13 @@ pub(super) async fn compare_clusters(
     )
 }
 
-async fn first_connection(node: &LocalNode, etcd: &EtcdUse) -> Result<Connection, String> {
+async fn first_connection(
+    hosts: &Hosts,
+    node: &Node,
+    etcd: &EtcdUse,
+) -> Result<Connection, String> {
     let access = etcd
-        .access(node, OBSERVE_TIMEOUT)
+        .access(hosts, node, OBSERVE_TIMEOUT)
         .map_err(|error| error.to_string())?;
     let mut last = "it has no etcd server".to_owned();
     for url in &access.endpoints {

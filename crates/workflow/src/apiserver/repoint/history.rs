@@ -2,10 +2,11 @@
 
 use std::path::Path;
 
-use etcdha_model::{ClusterSpec, NodeName, is_recorded_as};
+use etcdha_model::{NodeName, is_recorded_as};
 use etcdha_plan::{Action, ClusterRecord, FileExpectation, Receipt, StepState};
 
 use super::ServerSelection;
+use crate::Cluster;
 use crate::node;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::{FoundReceipt, list};
@@ -24,7 +25,7 @@ pub struct LastRepoint {
 /// Returns `names`, preceded by the node at which the latest run of `command` was interrupted: its
 /// apiserver may still be restarting.
 pub(crate) fn unverified_first(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     receipts: &Path,
     command: &str,
     mut names: Vec<NodeName>,

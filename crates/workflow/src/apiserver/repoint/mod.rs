@@ -17,7 +17,9 @@ mod tests;
 use std::path::PathBuf;
 
 pub(crate) use desired::label;
-use etcdha_model::{ClientUrl, ClusterSpec, NodeName, Topology};
+use etcdha_model::{ClientUrl, NodeName, Topology};
+
+use crate::Cluster;
 #[cfg(test)]
 pub(crate) use history::LastRepoint;
 pub(crate) use history::unverified_first;
@@ -34,7 +36,7 @@ pub(crate) use preflight::REFUSALS;
 #[derive(Clone, Debug)]
 pub struct RepointRequest {
     /// The cluster file.
-    pub spec: ClusterSpec,
+    pub spec: Cluster,
     /// The nodes whose apiservers to repoint, in order.
     pub names: Vec<NodeName>,
     /// Which etcd servers they should use.

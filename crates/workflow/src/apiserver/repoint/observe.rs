@@ -6,8 +6,9 @@ use std::path::Path;
 
 use etcdha_clients::apiserver::ensure_ready;
 use etcdha_clients::etcd::{self, ClusterAccess, ClusterView};
+use etcdha_host::Hosts;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{LocalNode, backup_name};
+use etcdha_host::node::{Node, backup_name};
 use etcdha_model::{ClientUrl, ClusterId, Host, MemberSpec};
 use etcdha_plan::{ApiserverTarget, ClusterRecord};
 use futures_util::future::join_all;
@@ -23,15 +24,16 @@ use crate::apiserver::nodes::{
     credential_candidates, file_problems, find_manifest, read_manifest, running_flags,
     select_credentials,
 };
-use crate::node::files::{local_node, operator_node};
+use crate::node::files::operator_node;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::{FoundReceipt, list};
 use crate::{member, node};
 
 struct Observer<'a> {
     request: &'a RepointRequest,
+    hosts: &'a Hosts,
     view: Option<&'a ClusterView>,
-    nodes: &'a [LocalNode],
+    nodes: &'a [Node],
     receipts: &'a [FoundReceipt],
 }
 
@@ -76,6 +78,7 @@ pub async fn observe(
     receipts.retain(|found| !is_for_other_cluster(&found.receipt, Some(&cluster)));
     let observer = Observer {
         request,
+        hosts: &request.spec.hosts,
         view: view.as_ref(),
         nodes: &nodes,
         receipts: &receipts,
@@ -130,7 +133,7 @@ fn no_stand_in(_: &ClientUrl) -> Option<ClientUrl> {
 
 impl Observer<'_> {
     async fn node(&self, member: &MemberSpec) -> Result<ObservedNode, ObserveError> {
-        let node = local_node(member);
+        let node = self.request.spec.node(member);
         let mut observed_node = ObservedNode {
             name: member.name.clone(),
             manifest: find_manifest(&node, member, &self.request.spec)?,
@@ -160,8 +163,8 @@ impl Observer<'_> {
         let FoundManifest::One(current) = observed_node.manifest.clone() else {
             return Ok(observed_node);
         };
-        observed_node.running = running_flags(&node, &current.settings.process);
-        observed_node.target = self.target(member, &node, &current.settings).await;
+        observed_node.running = running_flags(&node, &current.settings.process)?;
+        observed_node.target = self.target(member, &node, &current.settings).await?;
         observed_node.ready = match &observed_node.target {
             Some(target) => self.ready(target).await,
             None => Err("there is no CA to verify it with".to_owned()),
@@ -172,8 +175,8 @@ impl Observer<'_> {
                 .serving(member, &node, &current.settings, desired)
                 .await;
             if self.request.migrate {
-                observed_node.migration =
-                    compare_clusters(&node, &current.settings.etcd, &desired.settings.etcd).await;
+                let (now, desired) = (&current.settings.etcd, &desired.settings.etcd);
+                observed_node.migration = compare_clusters(self.hosts, &node, now, desired).await;
             }
         }
         Ok(observed_node)
@@ -182,17 +185,17 @@ impl Observer<'_> {
     async fn target(
         &self,
         member: &MemberSpec,
-        node: &LocalNode,
+        node: &Node,
         says: &ApiserverSettings,
-    ) -> Option<ApiserverTarget> {
+    ) -> Result<Option<ApiserverTarget>, FileError> {
         let kubeconfig = self.request.kubeconfig.as_deref();
-        let places = credential_candidates(kubeconfig, node, self.nodes, says);
-        select_credentials(member, says, places, self.nodes).await
+        let places = credential_candidates(kubeconfig, node, self.nodes, says)?;
+        Ok(select_credentials(self.hosts, member, says, places, self.nodes).await)
     }
 
     async fn ready(&self, target: &ApiserverTarget) -> Result<(), String> {
         let access = target
-            .access(self.nodes, OBSERVE_TIMEOUT)
+            .access(self.hosts, self.nodes, OBSERVE_TIMEOUT)
             .map_err(|error| error.to_string())?;
         ensure_ready(&access).await
     }
@@ -209,7 +212,7 @@ impl Observer<'_> {
         let FoundManifest::One(manifest) = find_manifest(node, member, &self.request.spec)? else {
             return Ok(None);
         };
-        let Some(target) = self.target(member, node, &manifest.settings).await else {
+        let Some(target) = self.target(member, node, &manifest.settings).await? else {
             return Ok(None);
         };
         let is_ready = self.ready(&target).await.is_ok();
@@ -219,7 +222,7 @@ impl Observer<'_> {
     async fn desired(
         &self,
         member: &MemberSpec,
-        node: &LocalNode,
+        node: &Node,
         current: &ApiserverManifest,
     ) -> Result<Option<Result<DesiredManifest, Refusal>>, ObserveError> {
         let texts = match &self.request.selection {
@@ -228,7 +231,7 @@ impl Observer<'_> {
                 None => return Ok(None),
             },
             _ => {
-                let has = |path: &Path| node.read_followed(path).is_ok_and(|file| file.is_some());
+                let has = |path: &Path| node.read(path).is_ok_and(|file| file.is_some());
                 let sets = desired::candidates(self.request, member, current, &has);
                 sets.into_iter()
                     .map(|files| desired::text(self.request, member, current, self.view, files))
@@ -260,7 +263,7 @@ impl Observer<'_> {
     fn previous(
         &self,
         member: &MemberSpec,
-        node: &LocalNode,
+        node: &Node,
         current: &ApiserverManifest,
     ) -> Result<Option<Result<String, Refusal>>, ObserveError> {
         let Some(last) = last_repoint(self.receipts, &member.name) else {
@@ -298,7 +301,7 @@ impl Observer<'_> {
     async fn examine(
         &self,
         member: &MemberSpec,
-        node: &LocalNode,
+        node: &Node,
         text: String,
     ) -> Result<DesiredManifest, Refusal> {
         let says = match read_manifest(&text, member) {
@@ -306,10 +309,10 @@ impl Observer<'_> {
             Ok(None) => return Err(unreadable(member, "it holds no kube-apiserver")),
             Err(why) => return Err(unreadable(member, &why)),
         };
-        let spec = &self.request.spec;
+        let (spec, hosts) = (&self.request.spec, self.hosts);
         let mut silent_overrides = Vec::new();
         for (part, urls) in &says.overrides {
-            for (url, answer) in probe_servers(node, &says.etcd, urls, no_stand_in).await {
+            for (url, answer) in probe_servers(hosts, node, &says.etcd, urls, no_stand_in).await {
                 if let Err(why) = answer {
                     silent_overrides.push((part.resource.clone(), format!("{url}: {why}")));
                 }
@@ -318,8 +321,10 @@ impl Observer<'_> {
         Ok(DesiredManifest {
             label: desired::label(spec, &says.etcd.dial),
             file_problems: file_problems(node, &text, &says),
-            probes: probe_servers(node, &says.etcd, &says.etcd.dial, |url| self.stand_in(url))
-                .await,
+            probes: probe_servers(hosts, node, &says.etcd, &says.etcd.dial, |url| {
+                self.stand_in(url)
+            })
+            .await,
             failed_overrides: silent_overrides,
             text,
             settings: says,
@@ -353,14 +358,15 @@ impl Observer<'_> {
     async fn serving(
         &self,
         member: &MemberSpec,
-        node: &LocalNode,
+        node: &Node,
         current: &ApiserverSettings,
         desired: &DesiredManifest,
     ) -> Serving {
         // kubeadm's 127.0.0.1 is dialled as the node's address.
         let own = self.request.spec.client_url(member);
         let stand_in = |url: &ClientUrl| self.before_move(member).filter(|_| *url == own);
-        let found = probe_servers(node, &current.etcd, &current.etcd.dial, stand_in).await;
+        let dial = &current.etcd.dial;
+        let found = probe_servers(self.hosts, node, &current.etcd, dial, stand_in).await;
         let ids: BTreeSet<ClusterId> = found
             .iter()
             .filter_map(|(_, answer)| Some(answer.as_ref().ok()?.cluster_id))
@@ -373,8 +379,7 @@ impl Observer<'_> {
         let Some(id) = desired.cluster_id() else {
             return Serving::Unknown(why);
         };
-        let listed = listed_urls(node, &desired.settings.etcd).await;
-        let dial = &current.etcd.dial;
+        let listed = listed_urls(self.hosts, node, &desired.settings.etcd).await;
         if !dial.is_empty() && dial.iter().all(|url| listed.contains(url)) {
             Serving::MemberOf(id)
         } else {
@@ -390,8 +395,8 @@ fn unreadable(member: &MemberSpec, why: &str) -> Refusal {
 }
 
 /// Returns the hashes of manifests that failed to start on the node.
-fn crashed(node: &LocalNode, backups: &Path) -> Result<BTreeSet<String>, FileError> {
-    let names = files::list(&node.local(backups))?;
+fn crashed(node: &Node, backups: &Path) -> Result<BTreeSet<String>, FileError> {
+    let names = files::list(node.path(backups))?;
     let hashes = names.iter().filter_map(|name| {
         let (head, hash) = name.rsplit_once('.')?;
         head.ends_with(".crashed").then(|| hash.to_owned())

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use etcdha_clients::apiserver::EtcdFlags;
 use etcdha_clients::etcd::Changes;
 use etcdha_manifest::ATTEMPT_ANNOTATION;
-use etcdha_model::{ClientUrl, ClusterId, MemberSpec, Revision};
+use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, MemberSpec, Revision};
 use etcdha_plan::{
     Action, ApiserverTarget, CredentialFiles, FileExpectation, Plan, Repoint, Reversibility,
     VerifyWriteThrough,
@@ -32,7 +32,7 @@ const OTHER: ClusterId = ClusterId(0xc2);
 
 fn request(options: ServerSelection) -> RepointRequest {
     RepointRequest {
-        spec: ClusterSpec::parse(FILE).unwrap().spec,
+        spec: ClusterSpec::parse(FILE).unwrap().spec.into(),
         names: vec!["m1".parse().unwrap(), "m2".parse().unwrap()],
         selection: options,
         files: EtcdTlsFiles::default(),

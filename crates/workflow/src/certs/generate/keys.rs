@@ -2,12 +2,13 @@
 //!
 //! Reusing the key makes renewal a single rename, so a running member never sees a mismatched pair.
 
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::FileError;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_model::KeyAlgorithm;
-use etcdha_pki::{KeyKind, PairPaths, PrivateKey};
-use zeroize::Zeroizing;
+use etcdha_pki::{KeyKind, PairPaths};
+use etcdha_plan::parse_key;
 
 /// Mode bits that expose a key: any access except by the owner, or reading by the group. A service
 /// user may need group read access.
@@ -33,13 +34,13 @@ pub enum KeyState {
 ///
 /// # Errors
 /// A file that can't be read.
-pub(super) fn inspect_key(node: &LocalNode, paths: &PairPaths) -> Result<KeyState, FileError> {
-    let Some(pem) = node.read(&paths.key)?.map(Zeroizing::new) else {
+pub(super) fn inspect_key(node: &Node, paths: &PairPaths) -> Result<KeyState, FileError> {
+    let Some(file) = KeyFile::read_optional(node.path(&paths.key))? else {
         return Ok(KeyState::Missing);
     };
-    let mode = stat::require(&node.local(&paths.key))?.mode;
+    let mode = stat::require(node.path(&paths.key))?.mode;
     // etcd can't prompt for a passphrase, so an encrypted key is unusable.
-    Ok(match PrivateKey::from_pem(&pem, None) {
+    Ok(match parse_key(&file, None) {
         Ok(_) if mode & EXPOSED_MODE_BITS != 0 => {
             KeyState::Unusable(format!("it has mode {mode:04o}: others may have read it"))
         }
@@ -124,23 +125,25 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
     use std::path::Path;
 
+    use etcdha_pki::PrivateKey;
+
     use super::*;
 
     /// Inspects a key file with these contents and this mode.
     fn found(contents: Option<&str>, mode: u32) -> KeyState {
         let root = tempfile::tempdir().unwrap();
-        let node = LocalNode {
+        let node = Node {
             name: "m1".parse().unwrap(),
-            root: root.path().to_owned(),
+            host: etcdha_host::Host::at(&root),
         };
         let paths = PairPaths {
             cert: "/server.crt".into(),
             key: "/server.key".into(),
         };
         if let Some(contents) = contents {
-            let file = node.local(Path::new("/server.key"));
+            let file = node.path(Path::new("/server.key"));
             etcdha_host::files::write_atomic(&file, contents.as_bytes(), mode).unwrap();
-            std::fs::set_permissions(file, Permissions::from_mode(mode)).unwrap();
+            std::fs::set_permissions(file.local().unwrap(), Permissions::from_mode(mode)).unwrap();
         }
         inspect_key(&node, &paths).unwrap()
     }

@@ -10,7 +10,7 @@ mod plan;
 
 use std::path::PathBuf;
 
-use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_model::NodeName;
 use etcdha_pki::{CertificateKind, Strictness};
 pub(crate) use keys::EXPOSED_MODE_BITS;
 pub(crate) use observe::LeafState;
@@ -20,12 +20,13 @@ pub use plan::plan;
 use zeroize::Zeroizing;
 
 use super::on_host::ExpiryThreshold;
+use crate::Cluster;
 
 /// The operator's options.
 #[derive(Clone, Debug)]
 pub struct CertsRequest {
     /// The cluster file.
-    pub spec: ClusterSpec,
+    pub spec: Cluster,
     /// Where the nodes' files are.
     pub destination: CertsDestination,
     /// Only these nodes; all if empty.

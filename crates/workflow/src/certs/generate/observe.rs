@@ -4,9 +4,8 @@ use std::path::PathBuf;
 use std::thread;
 
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::LocalNode;
-use etcdha_host::pairs;
-use etcdha_host::stat;
+use etcdha_host::node::Node;
+use etcdha_host::{HostPath, pairs, stat};
 use etcdha_model::{CaFiles, MemberSpec, NodeName};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{
@@ -18,7 +17,7 @@ use jiff::Timestamp;
 use super::keys::{self, KeyState};
 use super::{CertsDestination, CertsRequest, Existing};
 use crate::Refusal;
-use crate::certs::issuing::{IssuingError, ca_files, load_authority, load_templates};
+use crate::certs::issuing::{IssuingError, ca_files, load_declared_authority, load_templates};
 use crate::certs::names_in_use::NamesInUse;
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
 use crate::node;
@@ -47,7 +46,7 @@ pub struct CertsObservation {
     /// The signing CA, if there is one.
     pub authority: Option<CertificateAuthority>,
     /// The nodes for the plan's context.
-    pub context_nodes: Vec<LocalNode>,
+    pub context_nodes: Vec<Node>,
 }
 
 /// The state of the CA.
@@ -119,8 +118,8 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
     let spec = &request.spec;
     let templates = load_templates(&spec.pki, request.strictness)?;
     let files = ca_files(&spec.pki);
-    let (ca, authority) = ca_state(&files, request, now);
-    let trusted = trusted(&files, authority.as_ref())?;
+    let (ca, authority) = ca_state(&files, request, now)?;
+    let trusted = trusted(&spec.hosts.resolve(&files.cert), authority.as_ref())?;
     let criteria = PairCriteria {
         spec,
         trusted: &trusted,
@@ -154,10 +153,10 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
     })
 }
 
-fn node_of(request: &CertsRequest, member: &MemberSpec) -> LocalNode {
+fn node_of(request: &CertsRequest, member: &MemberSpec) -> Node {
     match request.destination {
         CertsDestination::Operator { .. } => operator_node(),
-        CertsDestination::Hosts => node::files::local_node(member),
+        CertsDestination::Hosts => request.spec.node(member),
     }
 }
 
@@ -165,34 +164,37 @@ fn ca_state(
     files: &CaFiles,
     request: &CertsRequest,
     now: Timestamp,
-) -> (CaState, Option<CertificateAuthority>) {
+) -> Result<(CaState, Option<CertificateAuthority>), FileError> {
     // A CA named in the cluster file must be adopted: a typo must not create a second one.
     let may_be_made = request.spec.pki.ca.is_none();
-    let half_made = pairs::is_interrupted(&files.key, &files.cert);
-    if may_be_made && !stat::exists(&files.cert) && (half_made || !stat::exists(&files.key)) {
-        return (CaState::Absent, None);
+    if may_be_made
+        && !stat::exists(&files.cert)?
+        && (!stat::exists(&files.key)? || pairs::is_interrupted(&files.key, &files.cert)?)
+    {
+        return Ok((CaState::Absent, None));
     }
     let passphrase = request.passphrase.as_deref().map(String::as_str);
-    let authority = load_authority(files, passphrase).and_then(|authority| {
+    let authority = load_declared_authority(&request.spec.hosts, files, passphrase);
+    let authority = authority.and_then(|authority| {
         let validity = check_issuer(&authority, now);
         validity.map_err(|error| format!("{}: {error}", files.cert.display()))?;
         Ok(authority)
     });
-    match authority {
+    Ok(match authority {
         Ok(authority) => (CaState::Ready, Some(authority)),
         Err(why) => (CaState::Unusable(why), None),
-    }
+    })
 }
 
 /// Returns the CAs that leaves must be signed by: the signing CA, or else whatever certificate is
 /// at its path.
 fn trusted(
-    files: &CaFiles,
+    cert: &HostPath,
     authority: Option<&CertificateAuthority>,
 ) -> Result<Vec<CertificateFacts>, FileError> {
     let bytes = match authority {
         Some(authority) => Some(authority.certificate_pem().into_bytes()),
-        None => files::read_optional(&files.cert)?,
+        None => files::read_optional(cert)?,
     };
     Ok(bytes
         .and_then(|bytes| inspect::certificates(&bytes).ok())
@@ -203,14 +205,13 @@ fn trusted(
 fn inspect_nodes(
     request: &CertsRequest,
     criteria: PairCriteria<'_>,
-    selected: &[(LocalNode, &MemberSpec)],
+    selected: &[(Node, &MemberSpec)],
 ) -> Result<Vec<NodeCerts>, FileError> {
     let threads = thread::available_parallelism().map_or(1, usize::from);
     let chunk = selected.len().div_ceil(threads).max(1);
     thread::scope(|scope| {
-        let inspect_one = |(node, member): &(LocalNode, &MemberSpec)| {
-            inspect_node(request, criteria, node, member)
-        };
+        let inspect_one =
+            |(node, member): &(Node, &MemberSpec)| inspect_node(request, criteria, node, member);
         let handles: Vec<_> = selected
             .chunks(chunk)
             .map(|chunk| {
@@ -231,7 +232,7 @@ fn inspect_nodes(
 fn inspect_node(
     request: &CertsRequest,
     criteria: PairCriteria<'_>,
-    node: &LocalNode,
+    node: &Node,
     member: &MemberSpec,
 ) -> Result<NodeCerts, FileError> {
     let spec = &request.spec;
@@ -290,10 +291,7 @@ fn inspect_node(
             let mut missing = all.filter(|ca| !held.iter().any(|facts| facts.der == ca.der));
             match (missing.next(), criteria.trusted.is_empty()) {
                 (None, false) => Ok(true),
-                _ => Err(format!(
-                    "{} holds another CA",
-                    node.local(&ca_path).display()
-                )),
+                _ => Err(format!("{} holds another CA", node.path(&ca_path))),
             }
         }
     };

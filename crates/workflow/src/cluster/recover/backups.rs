@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use etcdha_formats::snapshot::SnapshotRecord;
 use etcdha_host::files;
-use etcdha_host::node::LocalNode;
-use etcdha_model::{ClusterSpec, NodeName, shell_word};
+use etcdha_host::node::Node;
+use etcdha_model::{NodeName, shell_word};
 use jiff::Timestamp;
 
 use super::observe::RecoveryObservation;
-use crate::node::files::local_node;
+use crate::Cluster;
 
 /// A snapshot of the cluster.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ impl Backup {
 
 /// Searches `directory` on this machine and on every reachable host.
 pub fn newest_backup(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     observation: &RecoveryObservation,
     directory: &Path,
 ) -> Option<Backup> {
@@ -52,16 +52,16 @@ pub fn newest_backup(
         .hosts
         .iter()
         .filter_map(|(name, _)| spec.member(name));
-    let hosts = hosts.map(local_node).filter(|_| directory.is_absolute());
+    let hosts = spec.nodes(hosts.filter(|_| directory.is_absolute()));
     // On a tie the last one wins, which is the one on this machine.
-    let locations = hosts.map(Some).chain([None]);
+    let locations = hosts.into_iter().map(Some).chain([None]);
     let found = locations.flat_map(|node| backups_in(spec, node.as_ref(), directory));
     found.max_by_key(|backup| backup.revision)
 }
 
-fn backups_in(spec: &ClusterSpec, node: Option<&LocalNode>, directory: &Path) -> Vec<Backup> {
-    let local = node.map_or_else(|| directory.to_owned(), |node| node.local(directory));
-    let names = files::list(&local).unwrap_or_else(|error| {
+fn backups_in(spec: &Cluster, node: Option<&Node>, directory: &Path) -> Vec<Backup> {
+    let place = node.map_or_else(|| directory.into(), |node| node.path(directory));
+    let names = files::list(&place).unwrap_or_else(|error| {
         tracing::warn!("{error}: {}", error.source);
         Vec::new()
     });
@@ -78,7 +78,7 @@ fn backups_in(spec: &ClusterSpec, node: Option<&LocalNode>, directory: &Path) ->
     let backup = |name: &String| {
         let snapshot = name.strip_suffix(".json")?;
         names.iter().find(|name| *name == snapshot)?;
-        let text = files::read_part(&local.join(name), 0, SnapshotRecord::MAX_BYTES).ok()?;
+        let text = files::read_part(place.join(name), 0, SnapshotRecord::MAX_BYTES).ok()?;
         let record = SnapshotRecord::parse(&text).ok().filter(is_ours)?;
         Some(Backup {
             on: node.map(|node| node.name.clone()),

@@ -11,7 +11,7 @@ use etcdha_formats::datadir::wal::{Log, LogEnd, SEGMENT_BYTES, Salvage, used_byt
 use etcdha_host::files::{self, FileError};
 use etcdha_host::scratch_dir::{ScratchDir, leftovers};
 use etcdha_host::staged_dir::{create_file, make_dir};
-use etcdha_host::{parallel_map, space, stat};
+use etcdha_host::{HostPath, parallel_map, space, stat};
 use etcdha_model::{NodeName, bytes};
 use jiff::Timestamp;
 
@@ -191,7 +191,7 @@ fn check_space(survivors: &[Survivor], scratch: &Path) -> Result<(), CollectErro
         let mut size = 0;
         for (directory, suffix) in [(&survivor.snap_dir, "db"), (&survivor.log_dir, ".wal")] {
             for name in names(directory, suffix)? {
-                size += stat::at(&directory.join(name))?.map_or(0, |metadata| metadata.size);
+                size += stat::at(directory.join(name))?.map_or(0, |metadata| metadata.size);
             }
         }
         (total, largest) = (total + size, largest.max(size));
@@ -214,7 +214,7 @@ fn check_space(survivors: &[Survivor], scratch: &Path) -> Result<(), CollectErro
     Err(Refusal::new("disk-space", what, fix).into())
 }
 
-fn names(directory: &Path, suffix: &str) -> Result<Vec<String>, FileError> {
+fn names(directory: &HostPath, suffix: &str) -> Result<Vec<String>, FileError> {
     let mut names = files::list(directory)?;
     names.retain(|name| name.ends_with(suffix));
     Ok(names)
@@ -248,7 +248,7 @@ fn copy_disk(survivor: &Survivor, to: &Path) -> Result<Disk, CollectError> {
     Ok(disk)
 }
 
-fn copy_log(from: &Path, to: &Path, disk: &mut Disk) -> Result<(), FileError> {
+fn copy_log(from: &HostPath, to: &Path, disk: &mut Disk) -> Result<(), FileError> {
     let (segments, repaired) = (names(from, ".wal")?, names(from, ".wal.broken")?);
     let mut fetch = |name: &str| -> Result<(Vec<u8>, usize), FileError> {
         let (contents, copy) = (read(&from.join(name))?, to.join(name));
@@ -297,7 +297,7 @@ fn copy_log(from: &Path, to: &Path, disk: &mut Disk) -> Result<(), FileError> {
 /// The inner error says why the database is unusable.
 fn copy_database(
     survivor: &Survivor,
-    from: &Path,
+    from: &HostPath,
     to: &Path,
 ) -> Result<Result<Database, String>, CollectError> {
     for _ in 0..ATTEMPTS {
@@ -323,7 +323,7 @@ fn copy_database(
 }
 
 /// Copies a host's file to a new file on this machine.
-pub(super) fn copy(from: &Path, to: &Path) -> Result<(), FileError> {
+pub(super) fn copy(from: &HostPath, to: &Path) -> Result<(), FileError> {
     let (mut file, mut offset) = (create_file(to)?, 0);
     loop {
         let chunk = files::read_part(from, offset, CHUNK)?;
@@ -337,7 +337,7 @@ pub(super) fn copy(from: &Path, to: &Path) -> Result<(), FileError> {
 
 /// Reads a checksummed file from a host. Unreadable ranges are filled with bytes that count as
 /// damage.
-fn read(path: &Path) -> Result<Vec<u8>, FileError> {
+fn read(path: &HostPath) -> Result<Vec<u8>, FileError> {
     let size = stat::require(path)?.size;
     let mut contents = Vec::new();
     for offset in (0..size).step_by(CHUNK) {
@@ -357,7 +357,7 @@ fn write(file: &mut impl Write, contents: &[u8], path: &Path) -> Result<(), File
     })
 }
 
-fn modified(path: &Path) -> Result<Option<Timestamp>, FileError> {
+fn modified(path: &HostPath) -> Result<Option<Timestamp>, FileError> {
     let time = stat::require(path)?.modified;
     Ok(time.and_then(|time| Timestamp::try_from(time).ok()))
 }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use etcdha_host::files::FileError;
 use etcdha_host::stat;
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, NodeName};
 use etcdha_plan::{Action, ClusterRecord, Receipt, ReceiptError, RestoredCluster};
@@ -195,7 +196,10 @@ fn receipts_of(spec: &ClusterSpec, receipts: &Path) -> Result<Vec<Receipt>, Rece
 }
 
 /// Returns `rescued.db`, or `rescued-2.db` if that file already exists.
-pub fn unused_name(preferred: &Path) -> PathBuf {
+///
+/// # Errors
+/// The directory can't be searched.
+pub fn unused_name(preferred: &Path) -> Result<PathBuf, FileError> {
     let numbered = |number: usize| {
         let mut name = preferred.file_stem().unwrap_or_default().to_owned();
         name.push(format!("-{number}"));
@@ -203,6 +207,10 @@ pub fn unused_name(preferred: &Path) -> PathBuf {
             .with_file_name(name)
             .with_added_extension(preferred.extension().unwrap_or_default())
     };
-    let mut names = std::iter::once(preferred.to_owned()).chain((2..).map(numbered));
-    names.find(|name| !stat::is_file(name)).unwrap_or_default()
+    let (mut name, mut number) = (preferred.to_owned(), 1);
+    while stat::is_file(&name)? {
+        number += 1;
+        name = numbered(number);
+    }
+    Ok(name)
 }

@@ -10,7 +10,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_formats::datadir::bolt::Image;
-use etcdha_host::node::{HostFile, LocalNode};
+use etcdha_host::node::{HostFile, Node};
 use etcdha_host::stat::{self, FileKind};
 use etcdha_model::{Sha256, hex};
 use serde_json::Value;
@@ -19,7 +19,7 @@ use serde_json::Value;
 const ATTEMPTS: usize = 3;
 
 /// Returns the host path of the first of `paths` that is a regular file in the image.
-pub(super) fn find(node: &LocalNode, image: &str, paths: &[String]) -> Option<PathBuf> {
+pub(super) fn find(node: &Node, image: &str, paths: &[String]) -> Option<PathBuf> {
     let names = names(image);
     let mut attempts = 0..ATTEMPTS;
     let layers = attempts.find_map(|_| containerd(node, &names).or_else(|| cri_o(node, &names)))?;
@@ -28,7 +28,7 @@ pub(super) fn find(node: &LocalNode, image: &str, paths: &[String]) -> Option<Pa
         layers.map(|layer| layer.join(path.trim_start_matches('/')))
     });
     candidates.find(|candidate| {
-        let metadata = stat::link_at(&node.local(candidate));
+        let metadata = stat::link_at(node.path(candidate));
         matches!(metadata, Ok(Some(metadata)) if metadata.kind == FileKind::File)
     })
 }
@@ -46,12 +46,12 @@ fn names(image: &str) -> Vec<String> {
     prefixes.map(|it| format!("{it}{name}")).to_vec()
 }
 
-fn json(node: &LocalNode, path: &Path) -> Option<Value> {
-    serde_json::from_slice(&node.read_followed(path).ok()??).ok()
+fn json(node: &Node, path: &Path) -> Option<Value> {
+    serde_json::from_slice(&node.read(path).ok()??).ok()
 }
 
-fn bolt(node: &LocalNode, path: &Path) -> Option<Image<HostFile>> {
-    Image::open(HostFile::open(&node.local(&node.follow(path).ok()?)).ok()?).ok()
+fn bolt(node: &Node, path: &Path) -> Option<Image<HostFile>> {
+    Image::open(HostFile::open(&node.path(node.follow(path).ok()?)).ok()?).ok()
 }
 
 fn value(image: &Image<HostFile>, bucket: &[&[u8]], key: &str) -> Option<Vec<u8>> {
@@ -60,8 +60,8 @@ fn value(image: &Image<HostFile>, bucket: &[&[u8]], key: &str) -> Option<Vec<u8>
 }
 
 /// The directory that a runtime's TOML file names first under this key, or the default.
-fn root(node: &LocalNode, config: &str, key: &str, default: &str) -> Option<PathBuf> {
-    let text = node.read_followed(Path::new(config)).ok().flatten();
+fn root(node: &Node, config: &str, key: &str, default: &str) -> Option<PathBuf> {
+    let text = node.read(Path::new(config)).ok().flatten();
     let text = String::from_utf8(text.unwrap_or_default()).unwrap_or_default();
     let named = text.lines().find_map(|line| {
         let (name, value) = line.split_once('=')?;
@@ -72,7 +72,7 @@ fn root(node: &LocalNode, config: &str, key: &str, default: &str) -> Option<Path
 }
 
 /// The directories of the image's layers, the top one first.
-fn containerd(node: &LocalNode, names: &[String]) -> Option<Vec<PathBuf>> {
+fn containerd(node: &Node, names: &[String]) -> Option<Vec<PathBuf>> {
     let config = "/etc/containerd/config.toml";
     let root = root(node, config, "root", "/var/lib/containerd")?;
     let meta = bolt(node, &root.join("io.containerd.metadata.v1.bolt/meta.db"))?;
@@ -114,7 +114,7 @@ fn chain_ids(diff_ids: &[Value]) -> Option<Vec<String>> {
 }
 
 fn snapshots(
-    node: &LocalNode,
+    node: &Node,
     root: &Path,
     snapshotter: &str,
     chain: &[String],
@@ -136,7 +136,7 @@ fn snapshots(
 }
 
 /// The directories of the image's layers, the top one first.
-fn cri_o(node: &LocalNode, names: &[String]) -> Option<Vec<PathBuf>> {
+fn cri_o(node: &Node, names: &[String]) -> Option<Vec<PathBuf>> {
     let config = "/etc/containers/storage.conf";
     let root = root(node, config, "graphroot", "/var/lib/containers/storage")?;
     let images = json(node, &root.join("overlay-images/images.json"))?;
@@ -163,9 +163,9 @@ mod tests {
     #[test]
     fn only_the_layers_of_the_named_image_are_searched() {
         let root = tempfile::tempdir().unwrap();
-        let node = LocalNode {
+        let node = Node {
             name: "m1".parse().unwrap(),
-            root: root.path().to_owned(),
+            host: etcdha_host::Host::at(root.path()),
         };
         let images = r#"[{"names":["other:1"],"layer":"c"},{"names":["r.io:5000/etcd@sha256:1"],"layer":"b"}]"#;
         let layers = r#"[{"id":"a"},{"id":"b","parent":"a"},{"id":"c"}]"#;

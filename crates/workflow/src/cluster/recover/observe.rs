@@ -2,22 +2,22 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use etcdha_clients::etcd::{self, ClusterAccess, Connection};
 use etcdha_formats::datadir::bolt::ReadAt;
 use etcdha_formats::datadir::wal::{LogEnd, log_end};
+use etcdha_host::HostPath;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::HostFile;
-use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName};
+use etcdha_host::node::{HostFile, Node};
+use etcdha_model::{ClusterId, ClusterSpec, MemberId, NodeName};
 use rustix::io::Errno;
 use tokio::time::sleep;
 
 use crate::cluster::restore::{find_etcd_unit, members_in};
 use crate::member::files::MemberFiles;
-use crate::node;
-use crate::node::files::local_node;
+use crate::{Cluster, node};
 
 /// How long a log is watched for growth. Kubernetes renews its leases more often than this.
 const GROWTH_WINDOW: Duration = Duration::from_secs(10);
@@ -35,10 +35,10 @@ pub struct Survivor {
     pub(super) members: BTreeSet<u64>,
     /// True if an etcd is using the data now.
     pub(super) is_running: bool,
-    /// The directory of its database, as a path on this machine.
-    pub(super) snap_dir: PathBuf,
-    /// The directory of its log, as a path on this machine.
-    pub(super) log_dir: PathBuf,
+    /// The directory of its database.
+    pub(super) snap_dir: HostPath,
+    /// The directory of its log.
+    pub(super) log_dir: HostPath,
 }
 
 impl Survivor {
@@ -75,7 +75,7 @@ pub struct RecoveryObservation {
 /// # Errors
 /// If an existing file can't be read.
 pub async fn observe(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     started_empty: &[NodeName],
     backup_dir: &Path,
     access: &ClusterAccess,
@@ -98,10 +98,10 @@ pub async fn observe(
         let can_start = match &found.pod {
             Some(pod) => pod.missing.is_empty(),
             None if found.unit.is_none() => false,
-            None => find_etcd_unit(&local_node(member), &spec.etcd.service.unit)?
+            None => find_etcd_unit(&spec.node(member), &spec.etcd.service.unit)?
                 .is_some_and(|unit| unit.missing.is_empty()),
         };
-        let survivor = survivor(member, &found)?;
+        let survivor = survivor(&spec.node(member), &found)?;
         observation.hosts.push((name.clone(), found));
         match survivor {
             Ok(survivor) if survivor.members.len() <= 1 && started_empty.contains(&name) => {
@@ -162,20 +162,16 @@ async fn check_for_leader(
     Ok(())
 }
 
-fn survivor(
-    member: &MemberSpec,
-    found: &MemberFiles,
-) -> Result<Result<Survivor, String>, FileError> {
-    let node = local_node(member);
-    let snap_dir = node.local(&found.data_dir.join("member/snap"));
-    let (database, log_dir) = (snap_dir.join("db"), node.local(&found.log_dir()));
+fn survivor(node: &Node, found: &MemberFiles) -> Result<Result<Survivor, String>, FileError> {
+    let snap_dir = node.path(found.data_dir.join("member/snap"));
+    let (database, log_dir) = (snap_dir.join("db"), node.path(found.log_dir()));
     let members = members_in(&database).unwrap_or_default();
     let has_log = files::list(&log_dir)?.iter().any(|it| it.ends_with(".wal"));
     if members.is_empty() && !has_log {
         return Ok(Err(format!("{} holds no member", found.data_dir.display())));
     }
     Ok(Ok(Survivor {
-        node: member.name.clone(),
+        node: node.name.clone(),
         identity: found.data_identity,
         end: read_log_end(&log_dir)?.unwrap_or_default(),
         members: members.iter().map(|member| member.id).collect(),
@@ -186,18 +182,14 @@ fn survivor(
 }
 
 /// Returns the last entry of the whole log. A newly created segment has no entries yet.
-pub(super) fn read_log_end(log: &Path) -> Result<Option<LogEnd>, FileError> {
+pub(super) fn read_log_end(log: &HostPath) -> Result<Option<LogEnd>, FileError> {
     let mut names = files::list(log)?;
     names.retain(|name| name.ends_with(".wal"));
     for name in names.iter().rev() {
         let path = log.join(name);
         let file = HostFile::open(&path)?;
         let found = log_end(io::BufReader::new(HostFileReader { file, at: 0 }));
-        let found = found.map_err(|source| FileError {
-            action: "read",
-            path,
-            source,
-        });
+        let found = found.map_err(|source| path.error("read", source));
         match found {
             Ok(None) => {}
             Err(error) if is_media_error(&error) => {}

@@ -7,17 +7,16 @@ use std::path::Path;
 use etcdha_host::files;
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::StaticPod;
-use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, NodeName};
+use etcdha_model::{EtcdVersion, MemberSpec, NodeName};
 
 use super::disk::{DiskCopies, copy};
 use super::history::databases;
 use super::image_store;
 use super::observe::RecoveryObservation;
-use crate::Refusal;
 use crate::cluster::restore::unit_program;
 use crate::member::files::MemberFiles;
-use crate::node::files::local_node;
 use crate::snapshot::drill::{EtcdProgram, find_program};
+use crate::{Cluster, Refusal};
 
 /// Where a container runtime looks for a command without a slash.
 const IMAGE_PATH: [&str; 4] = ["/usr/local/bin", "/usr/local/sbin", "/usr/bin", "/bin"];
@@ -65,7 +64,7 @@ impl Releases {
 pub fn choose_program(
     named: Option<&EtcdProgram>,
     search: Option<&OsStr>,
-    spec: &ClusterSpec,
+    spec: &Cluster,
     observation: &RecoveryObservation,
     evidence: &DiskCopies,
 ) -> Result<(EtcdProgram, Option<NodeName>), Refusal> {
@@ -136,12 +135,12 @@ fn image(files: &MemberFiles) -> Option<(String, Vec<String>)> {
 }
 
 fn fetch(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     member: &MemberSpec,
     found: &MemberFiles,
     scratch: &Path,
 ) -> Result<EtcdProgram, String> {
-    let node = local_node(member);
+    let node = spec.node(member);
     let path = if found.unit.is_some() {
         let service = &spec.etcd.service;
         let started = unit_program(&node, &service.unit).filter(|path| path.ends_with("etcd"));
@@ -153,7 +152,7 @@ fn fetch(
     };
     let to = scratch.join(format!("etcd-of-{}", member.name));
     let copied = node.follow(&path).and_then(|path| {
-        copy(&node.local(&path), &to)?;
+        copy(&node.path(&path), &to)?;
         files::change_mode(&to, 0o700)?;
         files::read_part(&to, 0, ELF_MAGIC.len())
     });

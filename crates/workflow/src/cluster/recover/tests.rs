@@ -21,8 +21,8 @@ fn survivor(id: u64, term: u64, index: u64) -> Survivor {
         end: LogEnd { term, index },
         members: [1, 2, 3].into(),
         is_running: true,
-        snap_dir: "/var/lib/etcd/member/snap".into(),
-        log_dir: "/var/lib/etcd/member/wal".into(),
+        snap_dir: etcdha_host::Host::Local.path("/var/lib/etcd/member/snap"),
+        log_dir: etcdha_host::Host::Local.path("/var/lib/etcd/member/wal"),
     }
 }
 

@@ -4,7 +4,8 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
+use etcdha_host::stat;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod};
 use etcdha_model::EtcdVersion;
@@ -25,7 +26,7 @@ pub(super) const REQUIRED_FILE_FLAGS: [&str; 6] = [
 ];
 
 /// Searches the kubelet's manifest directory first.
-pub(crate) fn find(node: &LocalNode, backup_dir: &Path) -> Result<FoundEtcd, FileError> {
+pub(crate) fn find(node: &Node, backup_dir: &Path) -> Result<FoundEtcd, FileError> {
     match find_in(node, Path::new(MANIFEST_DIR))? {
         FoundEtcd::None => {}
         found => return Ok(found),
@@ -43,16 +44,15 @@ pub(crate) fn find(node: &LocalNode, backup_dir: &Path) -> Result<FoundEtcd, Fil
     )
 }
 
-fn find_in(node: &LocalNode, directory: &Path) -> Result<FoundEtcd, FileError> {
+fn find_in(node: &Node, directory: &Path) -> Result<FoundEtcd, FileError> {
     let mut found: Vec<EtcdPod> = Vec::new();
     for name in node.manifests(directory)? {
         let path = directory.join(&name);
         let bytes = node.read(&path)?.unwrap_or_default();
         let is_named_etcd = name.contains("etcd");
         let read = String::from_utf8(bytes).map_err(|_| NOT_UTF8.to_owned());
-        match read.and_then(|text| read_pod(node, &path, text)) {
-            Ok(Some(pod)) => found.push(pod),
-            Ok(None) => {}
+        match read.and_then(|text| Ok((parse(&text)?, text))) {
+            Ok((pod, text)) => found.extend(read_pod(node, &path, &pod, text)?),
             Err(why) if is_named_etcd => return Ok(FoundEtcd::Unreadable(path, why)),
             Err(_) => {}
         }
@@ -64,32 +64,35 @@ fn find_in(node: &LocalNode, directory: &Path) -> Result<FoundEtcd, FileError> {
     })
 }
 
-fn read_pod(node: &LocalNode, path: &Path, text: String) -> Result<Option<EtcdPod>, String> {
-    let pod = StaticPod::parse(text.as_bytes()).map_err(|error| error.to_string())?;
-    let Some(container) = Program::Etcd.container(&pod) else {
+fn read_pod(
+    node: &Node,
+    path: &Path,
+    pod: &StaticPod,
+    text: String,
+) -> Result<Option<EtcdPod>, FileError> {
+    let Some(container) = Program::Etcd.container(pod) else {
         return Ok(None);
     };
     let flags = Flags::of(container, Program::Etcd.dialect());
-    if flags.in_shell() {
-        return Err("a shell starts etcd, so its flags can't be seen".to_owned());
-    }
+
     let on_host = |flag: &str| match pod.locate(container, flags.value(flag)?) {
         PathInPod::Host { path, .. } => Some(PathBuf::from(path)),
         _ => None,
     };
-    let is_missing = |flag: &&str| {
-        let exists = |path: PathBuf| node.read_followed(&path).is_ok_and(|file| file.is_some());
-        flags.value(flag).is_some() && !on_host(flag).is_some_and(exists)
-    };
-    let missing = REQUIRED_FILE_FLAGS.into_iter().filter(is_missing);
-    let missing = missing.map(|flag| format!("--{flag}={}", flags.value(flag).unwrap_or_default()));
-    let missing = missing.collect();
+    let mut missing = Vec::new();
+    for flag in REQUIRED_FILE_FLAGS {
+        if let Some(value) = flags.value(flag)
+            && !on_host(flag).map_or(Ok(false), |path| stat::is_file(node.path(path)))?
+        {
+            missing.push(format!("--{flag}={value}"));
+        }
+    }
     let urls = flags.list("initial-advertise-peer-urls").into_iter();
     let client_urls = flags.list("advertise-client-urls").into_iter();
     let image = container.image.as_ref();
     Ok(Some(EtcdPod {
         path: path.to_owned(),
-        mode: node.mode(path).unwrap_or(MANIFEST_MODE),
+        mode: node.mode(path)?.unwrap_or(MANIFEST_MODE),
         is_set_aside: false,
         name: flags.value("name").map(str::to_owned),
         peer_urls: urls.map(str::to_owned).collect(),
@@ -101,4 +104,14 @@ fn read_pod(node: &LocalNode, path: &Path, text: String) -> Result<Option<EtcdPo
         missing,
         text,
     }))
+}
+
+/// Parses a manifest; an error says why its flags can't be read.
+fn parse(text: &str) -> Result<StaticPod, String> {
+    let pod = StaticPod::parse(text.as_bytes()).map_err(|error| error.to_string())?;
+    let container = Program::Etcd.container(&pod);
+    if container.is_some_and(|it| Flags::of(it, Program::Etcd.dialect()).in_shell()) {
+        return Err("a shell starts etcd, so its flags can't be seen".to_owned());
+    }
+    Ok(pod)
 }

@@ -4,11 +4,12 @@
 //! unknown, and the cluster file's is used for it.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::LocalNode;
-use etcdha_host::{probe, program, stat};
+use etcdha_host::node::Node;
+use etcdha_host::{program, stat};
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::EtcdVersion;
@@ -27,7 +28,7 @@ const UNIT_DIRS: [&str; 5] = [
 ];
 
 /// Reads the unit with the name of `declared`; none if the host does not have it, or it is masked.
-pub(crate) fn find(node: &LocalNode, declared: &Path) -> Result<Option<EtcdUnit>, FileError> {
+pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<EtcdUnit>, FileError> {
     let Some((path, mut text)) = unit_text(node, declared)? else {
         return Ok(None);
     };
@@ -43,7 +44,7 @@ pub(crate) fn find(node: &LocalNode, declared: &Path) -> Result<Option<EtcdUnit>
             Some(variables) => {
                 text = format!("{text}\n{variables}");
                 environment.push(EnvironmentFile {
-                    mode: node.mode(&path).unwrap_or(0o600),
+                    mode: node.mode(&path)?.unwrap_or(0o600),
                     path,
                     text: variables,
                 });
@@ -52,12 +53,19 @@ pub(crate) fn find(node: &LocalNode, declared: &Path) -> Result<Option<EtcdUnit>
             None => missing.push(format!("EnvironmentFile={file}")),
         }
     }
-    let is_missing = |path: &Path| matches!(stat::at(&node.local(path)), Ok(None));
+    let is_missing = |path: &Path| match stat::exists(node.path(path)) {
+        // An ordinary user may not look into the directory of the keys.
+        Err(error) if error.source.kind() == ErrorKind::PermissionDenied => Ok(false),
+        found => found.map(|exists| !exists),
+    };
     // A mount may show only a part of the host.
-    let program = program_in(&text).filter(|_| probe::can_probe(&node.root));
+    let program = program_in(&text).filter(|_| node.host.can_run());
     let release = program.as_ref().and_then(|it| release(node, Path::new(it)));
-    let program = program.filter(|path| is_missing(Path::new(path)));
-    missing.extend(program.map(|path| format!("ExecStart={path}")));
+    if let Some(path) = program
+        && is_missing(Path::new(&path))?
+    {
+        missing.push(format!("ExecStart={path}"));
+    }
     // With a configuration file etcd ignores all flags and variables.
     let has_config_file = service_flag(&text, "config-file").is_some();
     let value = |flag: &str| literal(&service_flag(&text, flag)?).filter(|_| !has_config_file);
@@ -67,8 +75,11 @@ pub(crate) fn find(node: &LocalNode, declared: &Path) -> Result<Option<EtcdUnit>
         None => Vec::new(),
     };
     for flag in REQUIRED_FILE_FLAGS {
-        let absent = file(flag).filter(|path| is_missing(path));
-        missing.extend(absent.map(|path| format!("--{flag}={}", path.display())));
+        if let Some(path) = file(flag)
+            && is_missing(&path)?
+        {
+            missing.push(format!("--{flag}={}", path.display()));
+        }
     }
     Ok(Some(EtcdUnit {
         path,
@@ -86,18 +97,18 @@ pub(crate) fn find(node: &LocalNode, declared: &Path) -> Result<Option<EtcdUnit>
 }
 
 /// The release of the unit's program; none if that is not etcd itself, as with a container.
-fn release(node: &LocalNode, program: &Path) -> Option<EtcdVersion> {
+fn release(node: &Node, program: &Path) -> Option<EtcdVersion> {
     if program.file_name()? != "etcd" {
         return None;
     }
-    let text = program::version(&node.local(program)).ok()??;
+    let text = program::version(node.path(program)).ok()??;
     let mut lines = text.lines();
     let version = lines.find_map(|line| line.strip_prefix("etcd Version:"))?;
     version.trim().parse().ok()
 }
 
 /// The program that the unit starts, if it names it by its path.
-pub(crate) fn program(node: &LocalNode, declared: &Path) -> Option<PathBuf> {
+pub(crate) fn program(node: &Node, declared: &Path) -> Option<PathBuf> {
     let (_, text) = unit_text(node, declared).ok()??;
     program_in(&text).map(PathBuf::from)
 }
@@ -108,13 +119,13 @@ fn program_in(text: &str) -> Option<String> {
 }
 
 /// The unit file, and its text followed by that of its drop-ins.
-fn unit_text(node: &LocalNode, declared: &Path) -> Result<Option<(PathBuf, String)>, FileError> {
+fn unit_text(node: &Node, declared: &Path) -> Result<Option<(PathBuf, String)>, FileError> {
     let name = declared.file_name().unwrap_or_default();
     let paths = UNIT_DIRS.map(|directory| Path::new(directory).join(name));
     let (mut unit, mut drop_ins) = (None, BTreeMap::new());
     for path in std::iter::once(declared.to_owned()).chain(paths) {
         let directory = path.with_added_extension("d");
-        for name in files::list(&node.local(&directory))? {
+        for name in files::list(node.path(&directory))? {
             let path = directory.join(&name);
             if path.extension().is_some_and(|ending| ending == "conf") {
                 drop_ins.entry(name).or_insert(path);
@@ -133,7 +144,7 @@ fn unit_text(node: &LocalNode, declared: &Path) -> Result<Option<(PathBuf, Strin
     Ok(Some((path, text)))
 }
 
-fn read(node: &LocalNode, path: &Path) -> Result<Option<String>, FileError> {
+fn read(node: &Node, path: &Path) -> Result<Option<String>, FileError> {
     // systemd masks a unit or a drop-in with a link to /dev/null.
     if node.follow(path)? == Path::new("/dev/null") {
         return Ok(Some(String::new()));
@@ -181,9 +192,9 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();
         }
-        let node = LocalNode {
+        let node = Node {
             name: "m1".parse().unwrap(),
-            root: root.path().to_owned(),
+            host: etcdha_host::Host::at(root.path()),
         };
         find(&node, Path::new("/etc/systemd/system/etcd.service")).unwrap()
     }

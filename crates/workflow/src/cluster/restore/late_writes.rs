@@ -8,20 +8,20 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use etcdha_host::parallel_map;
-use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_model::NodeName;
 use etcdha_plan::{StageData, VerifyNoWrites, client_writes};
 
 use super::ClusterRestoreRequest;
 use super::observe::locate;
 use super::observed::Observed;
-use crate::node;
+use crate::{Cluster, node};
 
 /// Term and index of the last client write of every member whose log can be read.
 pub type LastWrites = BTreeMap<NodeName, Option<(u64, u64)>>;
 
 /// Reads the last writes, for a caller that is about to build the snapshot from these members'
 /// disks.
-pub fn last_writes(spec: &ClusterSpec, backup_dir: &Path) -> LastWrites {
+pub fn last_writes(spec: &Cluster, backup_dir: &Path) -> LastWrites {
     let nodes = node::identity::reachable(spec, spec.etcd_members());
     let found = parallel_map(&nodes, |node| {
         let located = locate(spec, spec.member(&node.name)?, backup_dir).ok()?;

@@ -29,7 +29,7 @@ use std::sync::Arc;
 
 pub(crate) use etcd_pod::find as find_etcd_pod;
 pub(crate) use etcd_unit::{find as find_etcd_unit, flag_in_file, program as unit_program};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
+use etcdha_model::{MemberSpec, NodeName};
 pub use late_writes::{LastWrites, last_writes};
 pub use observe::{ObserveError, observe, observe_snapshot, supervisor_of};
 pub(crate) use observed::{EnvironmentFile, EtcdPod, EtcdUnit, FoundEtcd};
@@ -45,6 +45,8 @@ pub(crate) use preflight::REFUSALS;
 pub(crate) use undeclared::UndeclaredMember;
 pub(crate) use undeclared::read as members_in;
 
+use crate::Cluster;
+
 /// The default revision bump. It is what etcd recommends, exceeds what any cluster writes between
 /// two snapshots, and allows for nine billion such restores.
 pub const DEFAULT_BUMP: u64 = 1_000_000_000;
@@ -53,7 +55,7 @@ pub const DEFAULT_BUMP: u64 = 1_000_000_000;
 #[derive(Clone, Debug)]
 pub struct ClusterRestoreRequest {
     /// The cluster file.
-    pub spec: ClusterSpec,
+    pub spec: Cluster,
     /// The snapshot file, on this machine.
     pub snapshot: PathBuf,
     /// The plain snapshot, if it differs from the named file because it was fetched or decoded.

@@ -9,8 +9,9 @@ use etcdha_clients::apiserver::ensure_ready;
 use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::restore::predict_hash_kv;
+use etcdha_host::Hosts;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_host::staged_dir::is_same_mount;
 use etcdha_host::stat;
 use etcdha_host::systemd;
@@ -30,11 +31,11 @@ use crate::apiserver::nodes::{
     FoundManifest, OBSERVE_TIMEOUT, control_plane, credential_candidates, find_manifest,
     find_manifest_in, select_credentials,
 };
-use crate::node;
-use crate::node::files::{MANIFEST_DIR, local_node, operator_node};
+use crate::node::files::{MANIFEST_DIR, operator_node};
 use crate::snapshot;
 pub use crate::snapshot::restore::ObserveError;
 use crate::snapshot::restore::RequestedOwner;
+use crate::{Cluster, node};
 
 /// The infix in the names of directories beside a data directory.
 pub(super) const SIBLING_INFIX: &str = ".etcdha-";
@@ -93,11 +94,11 @@ pub async fn observe(
     // After a disaster most of them time out, so query them concurrently.
     let (apiservers, stray_apiservers) = tokio::join!(
         join_all(masters.into_iter().map(|it| apiserver(request, it))),
-        join_all(
-            left_out
-                .into_iter()
-                .map(|it| stray_apiserver(it, request.spec.apiserver.port))
-        ),
+        join_all(left_out.into_iter().map(|it| stray_apiserver(
+            &access.hosts,
+            it,
+            request.spec.apiserver.port
+        ))),
     );
     let apiservers: Result<Vec<_>, _> = apiservers.into_iter().collect();
     let apiservers = apiservers?;
@@ -106,7 +107,7 @@ pub async fn observe(
     for member in &mut members {
         if let Some(data) = &mut member.data {
             data.data_dir
-                .reserve_space_for(&member.root, &snapshot.contents);
+                .reserve_space_for(&member.host, &snapshot.contents);
         }
     }
     let undeclared = undeclared::find(request, &members, access);
@@ -129,18 +130,18 @@ fn observed_member(
     request: &ClusterRestoreRequest,
     member: &MemberSpec,
 ) -> Result<ObservedMember, FileError> {
-    let node = local_node(member);
     let spec = &request.spec;
+    let node = spec.node(member);
     let mut seen = ObservedMember {
         name: member.name.clone(),
-        root: node.root.clone(),
+        host: node.host.clone(),
         supervisor: None,
         client_url: spec.client_url(member),
         data: None,
         owner: Err("such host".to_owned()),
         mark: None,
     };
-    if !stat::is_dir(&node.root) {
+    if !stat::is_dir(node.host.root())? {
         return Ok(seen);
     }
     let mark = node.read(&node.backups(&request.backup_dir).join(MARK))?;
@@ -167,11 +168,11 @@ pub(super) struct Located {
 }
 
 pub(super) fn locate(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     member: &MemberSpec,
     backup_dir: &Path,
 ) -> Result<Located, FileError> {
-    let node = local_node(member);
+    let node = spec.node(member);
     if spec.topology_of(member) == Topology::Stacked {
         let found = etcd_pod::find(&node, backup_dir)?;
         let (data_dir, wal_dir) = match &found {
@@ -196,7 +197,7 @@ pub(super) fn locate(
     Ok(Located {
         supervisor: MemberSupervisor::Service {
             unit: unit.to_string_lossy().into_owned(),
-            is_managed: service.manage && systemd::is_controllable(&node.root),
+            is_managed: service.manage && systemd::is_controllable(&node.host)?,
             found: found.map(Box::new),
         },
         data_dir: stated.data_dir.or_else(|| Some(spec.etcd.data_dir.clone())),
@@ -212,18 +213,14 @@ pub(super) fn locate(
 
 /// Returns what will start a member, or `None` if its host can't be read.
 pub fn supervisor_of(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     member: &MemberSpec,
     backup_dir: &Path,
 ) -> Option<MemberSupervisor> {
     Some(locate(spec, member, backup_dir).ok()?.supervisor)
 }
 
-fn data(
-    node: &LocalNode,
-    data_dir: &Path,
-    wal_dir: Option<&Path>,
-) -> Result<ObservedData, FileError> {
+fn data(node: &Node, data_dir: &Path, wal_dir: Option<&Path>) -> Result<ObservedData, FileError> {
     let data_dir = snapshot::restore::observe_dir(node, data_dir)?;
     let wal_dir = wal_dir
         .map(|path| snapshot::restore::observe_dir(node, path))
@@ -244,7 +241,7 @@ fn data(
         is_log_readable: writes.is_some(),
         is_mount: is_mount(node, &data_dir.path)?,
         is_wal_mount,
-        has_member: stat::exists(&node.local(&data_dir.path.join("member"))),
+        has_member: stat::exists(node.path(data_dir.path.join("member")))?,
         identity,
         is_log_blank: identity.is_some() && node.is_log_blank(&log)?,
         old_dirs: sibling_dirs(node, &data_dir.path, "before-")?,
@@ -255,26 +252,26 @@ fn data(
 }
 
 /// True if the directory exists on another mount than its parent, so renames between them fail.
-fn is_mount(node: &LocalNode, path: &Path) -> Result<bool, FileError> {
-    let local = node.local(path);
-    match local.parent() {
-        Some(parent) if stat::is_dir(&local) => Ok(!is_same_mount(&local, parent)?),
+fn is_mount(node: &Node, path: &Path) -> Result<bool, FileError> {
+    let path = node.path(path);
+    match path.parent() {
+        Some(parent) if stat::is_dir(&path)? => Ok(!is_same_mount(&path, parent)?),
         _ => Ok(false),
     }
 }
 
 /// Lists the directories that earlier restores created beside or inside this one. Empty ones are
 /// skipped: their run was killed before it moved anything there.
-fn sibling_dirs(node: &LocalNode, path: &Path, what: &str) -> Result<Vec<PathBuf>, FileError> {
+fn sibling_dirs(node: &Node, path: &Path, what: &str) -> Result<Vec<PathBuf>, FileError> {
     let kept = format!("{SIBLING_INFIX}{what}");
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let parent = path.parent().unwrap_or(Path::new("/"));
     let mut found = Vec::new();
     for (directory, prefix) in [(parent, format!("{name}{kept}")), (path, kept.clone())] {
-        let names = files::list(&node.local(directory))?;
+        let names = files::list(node.path(directory))?;
         for name in names.iter().filter(|name| name.starts_with(&prefix)) {
             let path = directory.join(name);
-            if !files::list(&node.local(&path))?.is_empty() {
+            if !files::list(node.path(&path))?.is_empty() {
                 found.push(path);
             }
         }
@@ -283,8 +280,8 @@ fn sibling_dirs(node: &LocalNode, path: &Path, what: &str) -> Result<Vec<PathBuf
 }
 
 /// Returns the name of a left-out host if an apiserver still listens there.
-async fn stray_apiserver(member: &MemberSpec, port: u16) -> Option<NodeName> {
-    let answer = probe(member.address, port, Duration::from_secs(1)).await;
+async fn stray_apiserver(hosts: &Hosts, member: &MemberSpec, port: u16) -> Option<NodeName> {
+    let answer = probe(hosts, member.address, port, Duration::from_secs(1)).await;
     (answer == TcpProbeResult::Open).then(|| member.name.clone())
 }
 
@@ -292,10 +289,10 @@ async fn apiserver(
     request: &ClusterRestoreRequest,
     member: &MemberSpec,
 ) -> Result<ObservedApiserver, FileError> {
-    let (node, spec) = (local_node(member), &request.spec);
+    let (node, spec) = (request.spec.node(member), &request.spec);
     let mut seen = ObservedApiserver {
         name: member.name.clone(),
-        root: node.root.clone(),
+        host: node.host.clone(),
         manifest: find_manifest(&node, member, spec)?,
         is_set_aside: false,
         target: None,
@@ -321,11 +318,12 @@ async fn apiserver(
         &node,
         &nodes,
         &manifest.settings,
-    );
-    seen.target = select_credentials(member, &manifest.settings, candidates, &nodes).await;
+    )?;
+    seen.target =
+        select_credentials(&spec.hosts, member, &manifest.settings, candidates, &nodes).await;
     seen.ready = match &seen.target {
         None => Err("there is no CA to verify it with".to_owned()),
-        Some(target) => match target.access(&nodes, OBSERVE_TIMEOUT) {
+        Some(target) => match target.access(&spec.hosts, &nodes, OBSERVE_TIMEOUT) {
             Ok(access) => ensure_ready(&access).await,
             Err(error) => Err(error.to_string()),
         },
@@ -383,7 +381,7 @@ async fn query_member(
     access: &ClusterAccess,
 ) -> Option<RunningMember> {
     if let Host::Ip(ip) = url.0.host
-        && probe(ip, url.0.port, access.timeout).await != TcpProbeResult::Open
+        && probe(&access.hosts, ip, url.0.port, access.timeout).await != TcpProbeResult::Open
     {
         return None;
     }
@@ -405,9 +403,9 @@ mod tests {
     #[test]
     fn empty_sibling_directories_are_ignored() {
         let root = tempfile::tempdir().unwrap();
-        let node = LocalNode {
+        let node = Node {
             name: "m1".parse().unwrap(),
-            root: root.path().to_owned(),
+            host: etcdha_host::Host::at(root.path()),
         };
         let data_dir = Path::new("/var/lib/etcd");
         let make = |path: &str| std::fs::create_dir_all(root.path().join(path)).unwrap();

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use etcdha_formats::snapshot::HashKv;
+use etcdha_host::Host;
 use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, NodeName, Revision};
 use etcdha_plan::{ApiserverTarget, OwnerIds, RestoreMark};
 
@@ -59,8 +60,8 @@ pub struct InspectedSnapshot {
 pub struct ObservedMember {
     /// Its name.
     pub name: NodeName,
-    /// Its root directory on this machine.
-    pub root: PathBuf,
+    /// Its host.
+    pub host: Host,
     /// What runs etcd there; `None` if the host's root directory is missing.
     pub supervisor: Option<MemberSupervisor>,
     /// The URL at which it will serve clients.
@@ -221,8 +222,8 @@ pub struct ObservedData {
 pub struct ObservedApiserver {
     /// The node.
     pub name: NodeName,
-    /// Its root directory on this machine.
-    pub root: PathBuf,
+    /// Its host.
+    pub host: Host,
     /// Its manifest.
     pub manifest: FoundManifest,
     /// True if the manifest was set aside.

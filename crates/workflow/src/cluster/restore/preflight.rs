@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use etcdha_host::Host;
 use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, Topology, bytes};
 
 use super::observed::{
@@ -56,24 +57,21 @@ pub(super) fn check_hosts(
     Ok(())
 }
 
-/// Members without a root of their own would all be the host that etcdha runs on.
+/// Members without `ssh:` or `root:` would all be the host that etcdha runs on.
 fn ensure_distinct_roots(observed: &Observed) -> Result<(), Refusal> {
-    let members = observed.members.iter().map(|m| (&m.name, &m.root));
-    let apiservers = observed.apiservers.iter().map(|a| (&a.name, &a.root));
-    let mut seen: Vec<(&NodeName, &std::path::PathBuf)> = Vec::new();
-    for (name, root) in members.chain(apiservers) {
+    let members = observed.members.iter().map(|m| (&m.name, &m.host));
+    let apiservers = observed.apiservers.iter().map(|a| (&a.name, &a.host));
+    let mut seen: Vec<(&NodeName, &Host)> = Vec::new();
+    for (name, host) in members.chain(apiservers) {
         if let Some((other, _)) = seen
             .iter()
-            .find(|(other, known)| *other != name && *known == root)
+            .find(|(other, known)| *other != name && *known == host)
         {
-            let what = format!(
-                "{other} and {name} have one root directory: {}",
-                root.display()
-            );
+            let what = format!("{other} and {name} have one root directory: {host}");
             let fix = "say how to reach each host: ssh: HOST or root: DIR at each member";
             return Err(Refusal::new("hosts-share-root", what, fix));
         }
-        seen.push((name, root));
+        seen.push((name, host));
     }
     Ok(())
 }
@@ -100,7 +98,7 @@ fn ensure_left_out_are_down(
 fn member(request: &ClusterRestoreRequest, member: &ObservedMember) -> Result<(), Refusal> {
     let name = &member.name;
     let Some(supervisor) = &member.supervisor else {
-        let what = format!("{name}: its root {} is not there", member.root.display());
+        let what = format!("{name}: its root {} is not there", member.host);
         let fix = format!("mount it; or, if {name} is lost for good: --without {name}");
         return Err(Refusal::new("host-root-missing", what, fix));
     };

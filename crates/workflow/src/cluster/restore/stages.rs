@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_model::{EtcdVersion, Host, MemberSpec, PeerUrl};
 use etcdha_plan::{DataSwap, InitialPeer, RestoreDataDir, RestoredMember, StageData, SwapPaths};
 
@@ -48,7 +48,7 @@ pub(super) fn validated_snapshot<'a>(
 /// Builds a single-member restore request, without the host-specific settings.
 fn single_member_request(
     request: &ClusterRestoreRequest,
-    node: LocalNode,
+    node: Node,
     member: &str,
     data_dir: PathBuf,
     wal_dir: Option<PathBuf>,
@@ -123,9 +123,9 @@ fn member_restore(
             "correct its manifest",
         ));
     };
-    let node = LocalNode {
+    let node = Node {
         name: member.name.clone(),
-        root: member.root.clone(),
+        host: member.host.clone(),
     };
     let sibling = |dir: &ObservedDir, is_mount| ObservedDir {
         path: sibling_path(&dir.path, is_mount, "new", tag),

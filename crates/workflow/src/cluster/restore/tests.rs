@@ -5,7 +5,8 @@ mod hosts;
 
 use etcdha_formats::snapshot::HashKv;
 use etcdha_formats::snapshot::restore::SnapshotSummary;
-use etcdha_model::{ClusterId, EtcdVersion, MemberId, Revision};
+use etcdha_host::Host;
+use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, MemberId, Revision};
 use etcdha_plan::{
     Action, ApiserverTarget, CredentialFiles, OwnerIds, RestoreMark, Reversibility, SET_ASIDE,
     StartPod,
@@ -37,7 +38,7 @@ const OLD: ClusterId = ClusterId(0xc1);
 fn request() -> ClusterRestoreRequest {
     ClusterRestoreRequest {
         opened: None,
-        spec: ClusterSpec::parse(FILE).unwrap().spec,
+        spec: ClusterSpec::parse(FILE).unwrap().spec.into(),
         snapshot: "/backup/etcd.db".into(),
         without: Vec::new(),
         bump: DEFAULT_BUMP,
@@ -63,7 +64,7 @@ fn member(spec: &MemberSpec) -> ObservedMember {
     };
     ObservedMember {
         name: spec.name.clone(),
-        root: spec.root().to_owned(),
+        host: Host::at(spec.root()),
         supervisor: Some(MemberSupervisor::Pod(FoundEtcd::One(Box::new(pod)))),
         client_url: format!("https://{}:2379", spec.address).parse().unwrap(),
         data: Some(ObservedData {
@@ -112,7 +113,7 @@ fn apiserver(spec: &MemberSpec) -> ObservedApiserver {
     };
     ObservedApiserver {
         name: spec.name.clone(),
-        root: spec.root().to_owned(),
+        host: Host::at(spec.root()),
         manifest: FoundManifest::One(Box::new(ApiserverManifest {
             path: "/etc/kubernetes/manifests/kube-apiserver.yaml".into(),
             mode: 0o600,
@@ -566,7 +567,7 @@ fn hosts_that_are_not_ready_are_refused() {
         ),
         (
             "hosts-share-root",
-            Box::new(|o| o.members[1].root = "/m1".into()),
+            Box::new(|o| o.members[1].host = Host::at("/m1")),
         ),
         (
             "apiserver-unverifiable",

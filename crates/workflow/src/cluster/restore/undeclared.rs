@@ -6,16 +6,16 @@
 //! and the running members.
 
 use std::fs::File;
-use std::path::Path;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_formats::datadir::bolt::{BoltError, Image, ReadAt};
 use etcdha_formats::datadir::schema::{BucketName, MemberJson};
-use etcdha_host::files;
-use etcdha_host::node::{HostFile, LocalNode};
+use etcdha_host::node::HostFile;
 use etcdha_host::tcp::{TcpProbeResult, probe};
+use etcdha_host::{HostPath, files};
 use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, EtcdUrl, Host};
 use tokio::task::JoinSet;
 
@@ -145,12 +145,8 @@ async fn running_member_lists(
 /// Returns the member list in a host's database. An unreadable database is ignored: it is about to
 /// be replaced.
 fn host_member_list(member: &ObservedMember) -> Option<MemberList> {
-    let node = LocalNode {
-        name: member.name.clone(),
-        root: member.root.clone(),
-    };
     let data = member.data.as_ref().filter(|data| data.has_member)?;
-    let path = node.local(&data.data_dir.path.join("member/snap/db"));
+    let path = member.host.path(data.data_dir.path.join("member/snap/db"));
     Some(MemberList {
         known_by: format!("the data on {}", member.name),
         members: read(&path)?,
@@ -158,7 +154,7 @@ fn host_member_list(member: &ObservedMember) -> Option<MemberList> {
 }
 
 /// Returns the members that a database lists, or `None` if it can't be read.
-pub(crate) fn read(path: &Path) -> Option<Vec<MemberJson>> {
+pub(crate) fn read(path: &HostPath) -> Option<Vec<MemberJson>> {
     let image = Image::open(HostFile::open(path).ok()?).ok()?;
     listed(&image).ok()
 }
@@ -219,7 +215,7 @@ async fn answers_at(
             continue;
         };
         let Host::Ip(ip) = parsed.host else { continue };
-        if probe(ip, parsed.port, CONNECT_TIMEOUT).await != TcpProbeResult::Open {
+        if probe(&access.hosts, ip, parsed.port, CONNECT_TIMEOUT).await != TcpProbeResult::Open {
             continue;
         }
         let is_client = member.client_urls.contains(url);

@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_model::{ClientUrl, EtcdUrl, Host, MemberSpec, PeerUrl, Scheme};
 use etcdha_pki::inspect::first_certificate;
 
@@ -57,7 +57,7 @@ pub(super) fn advertised(member: &ObservedMember) -> Vec<EtcdUrl> {
 
 /// Returns the URL at which the member will serve clients, or `None` if its files don't say.
 pub(super) fn client_url(
-    node: &LocalNode,
+    node: &Node,
     member: &MemberSpec,
     supervisor: &MemberSupervisor,
 ) -> Option<ClientUrl> {

@@ -3,10 +3,9 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use etcdha_host::files;
-use etcdha_host::node::local_path;
+use etcdha_host::{Host, HostPath, files};
 use etcdha_manifest::pod::StaticPod;
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
+use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, NodeName};
 use etcdha_pki::inspect;
 use etcdha_plan::REMOVED;
 
@@ -18,6 +17,7 @@ use super::identity::HostHints;
 use super::merge::{format_args_sorted, merge, roles, shared_etcd_settings};
 use super::overrides::Overrides;
 use super::translate::{self, Translation};
+use crate::node::files::if_readable;
 
 /// Where the kubelet of a kubeadm host looks for static pods.
 const MANIFESTS: &str = "/etc/kubernetes/manifests";
@@ -41,7 +41,7 @@ pub struct HostReading {
     /// The node that was read; `label` identifies it in messages.
     pub(super) own: NodeName,
     pub(super) label: String,
-    pub(super) root: PathBuf,
+    pub(super) host: Host,
     pub(super) has_etcd: bool,
     pub(super) has_control_plane: bool,
     /// The other members that `--initial-cluster` names.
@@ -54,18 +54,18 @@ pub struct HostReading {
     pub(super) ca_notes: Vec<String>,
 }
 
-/// Reads the manifests and certificates below `root`, the host's root directory as seen from here.
+/// Reads the manifests and certificates of a host.
 /// `overrides` supplies what they leave open.
 ///
 /// # Errors
 /// [`InitError`]; nothing is guessed that decides how a member runs.
-pub fn read_host(root: &Path, overrides: &Overrides) -> Result<HostReading, InitError> {
-    let etcd = local_path(root, &Path::new(MANIFESTS).join("etcd.yaml"));
+pub fn read_host(host: &Host, overrides: &Overrides) -> Result<HostReading, InitError> {
+    let etcd = host.path(Path::new(MANIFESTS).join("etcd.yaml"));
     if files::read_optional(&etcd)?.is_none() {
-        ensure_not_removed(root, Path::new("/var/lib/etcd"))?;
-        return Err(InitError::NoManifest { path: etcd });
+        ensure_not_removed(host, Path::new("/var/lib/etcd"))?;
+        return Err(InitError::NoManifest { path: etcd.shown() });
     }
-    let mut reading = read_any(root, overrides)?;
+    let mut reading = read_any(host, overrides)?;
     let topology_note =
         "no kube-apiserver runs on this host: read as external where --topology is not given";
     let topology_note = (!reading.has_control_plane).then_some(topology_note);
@@ -77,18 +77,18 @@ pub fn read_host(root: &Path, overrides: &Overrides) -> Result<HostReading, Init
 ///
 /// # Errors
 /// [`InitError`], for example if two hosts contradict each other.
-pub fn read_hosts(roots: &[PathBuf], overrides: &Overrides) -> Result<HostReading, InitError> {
-    let readings = roots.iter().map(|root| read_any(root, overrides));
+pub fn read_hosts(hosts: &[Host], overrides: &Overrides) -> Result<HostReading, InitError> {
+    let readings = hosts.iter().map(|host| read_any(host, overrides));
     let readings = readings.collect::<Result<Vec<_>, _>>()?;
     if !readings.iter().any(|reading| reading.has_etcd) {
         return Err(InitError::NoEtcd);
     }
     let several = readings.len() > 1;
     let labelled = readings.into_iter().map(|mut reading| {
-        let (label, root) = (&reading.label, reading.root.display().to_string());
+        let (label, root) = (&reading.label, reading.host.to_string());
         for note in &mut reading.notes {
-            // A note needs no label if there is one host, or if it starts with a path below its
-            // root.
+            // A note needs no label if there is one host, or if it starts with a path that
+            // names its host.
             if several && !note.starts_with(&root) {
                 *note = format!("{label}: {note}");
             }
@@ -119,39 +119,39 @@ fn add_general_notes(mut reading: HostReading, topology: Option<&str>) -> HostRe
 }
 
 /// Reads a host with etcd, with a control plane, or with both.
-fn read_any(root: &Path, overrides: &Overrides) -> Result<HostReading, InitError> {
+fn read_any(host: &Host, overrides: &Overrides) -> Result<HostReading, InitError> {
     let mut manifests = Vec::new();
-    let etcd = read_manifest(root, "etcd.yaml", &mut manifests)?;
-    let apiserver = read_manifest(root, "kube-apiserver.yaml", &mut manifests)?;
+    let etcd = read_manifest(host, "etcd.yaml", &mut manifests)?;
+    let apiserver = read_manifest(host, "kube-apiserver.yaml", &mut manifests)?;
     let control_plane = match &apiserver {
-        Some(apiserver) => Some(control_plane(root, apiserver, &mut manifests)?),
+        Some(apiserver) => Some(control_plane(host, apiserver, &mut manifests)?),
         None => None,
     };
-    let hints = collect_hints(root, overrides, control_plane.as_ref())?;
+    let hints = collect_hints(host, overrides, control_plane.as_ref())?;
     let mut reading = match (etcd, &control_plane) {
-        (Some(etcd), _) => with_etcd(root, &etcd, &hints, control_plane.is_some())?,
-        (None, Some(facts)) => without_etcd(root, facts, &hints)?,
+        (Some(etcd), _) => with_etcd(host, &etcd, &hints, control_plane.is_some())?,
+        (None, Some(facts)) => without_etcd(host, facts, &hints)?,
         (None, None) => {
-            let path = local_path(root, Path::new(MANIFESTS));
+            let path = host.path(MANIFESTS).shown();
             return Err(InitError::NoPods { path });
         }
     };
     if reading.has_etcd {
-        ensure_not_removed(root, &reading.spec.etcd.data_dir)?;
+        ensure_not_removed(host, &reading.spec.etcd.data_dir)?;
     }
     if let Some(facts) = &control_plane {
         add_control_plane(&mut reading, facts);
     }
-    reading.certificates = count_certificates(root, &reading.spec.pki.host_dir)?;
+    reading.certificates = count_certificates(host, &reading.spec.pki.host_dir)?;
     reading.manifests = manifests;
     Ok(reading)
 }
 
 /// Fails on the host of a removed member, even if its manifest has come back. A member that has
 /// joined again has data.
-fn ensure_not_removed(root: &Path, data_dir: &Path) -> Result<(), InitError> {
+fn ensure_not_removed(host: &Host, data_dir: &Path) -> Result<(), InitError> {
     // Only etcd's user may read that directory, and the manifests can be read without it.
-    let names = files::list(&local_path(root, data_dir)).unwrap_or_default();
+    let names = if_readable(files::list(host.path(data_dir)))?.unwrap_or_default();
     match names.iter().find(|name| name.starts_with(REMOVED)) {
         Some(mark) if !names.iter().any(|name| name == "member") => Err(InitError::Removed {
             mark: data_dir.join(mark),
@@ -162,11 +162,11 @@ fn ensure_not_removed(root: &Path, data_dir: &Path) -> Result<(), InitError> {
 
 /// Collects what is known about the host apart from its etcd manifest.
 fn collect_hints<'a>(
-    root: &Path,
+    host: &Host,
     overrides: &'a Overrides,
     control_plane: Option<&ControlPlaneFacts>,
 ) -> Result<HostHints<'a>, InitError> {
-    let hostname = files::read_optional(&local_path(root, Path::new("/etc/hostname")))?;
+    let hostname = files::read_optional(host.path("/etc/hostname"))?;
     let hostname = hostname.and_then(|bytes| String::from_utf8(bytes).ok());
     // The kubelet normalizes it the same way.
     let hostname = hostname.map(|name| name.trim().to_lowercase());
@@ -182,40 +182,40 @@ fn collect_hints<'a>(
 
 /// A manifest that was read.
 struct Manifest {
-    local_path: PathBuf,
+    shown: PathBuf,
     bytes: Vec<u8>,
     pod: StaticPod,
 }
 
 fn read_manifest(
-    root: &Path,
+    host: &Host,
     name: &str,
     manifests: &mut Vec<PathBuf>,
 ) -> Result<Option<Manifest>, InitError> {
     let path = Path::new(MANIFESTS).join(name);
-    let seen = local_path(root, &path);
+    let seen = host.path(&path);
     let Some(bytes) = files::read_optional(&seen)? else {
         return Ok(None);
     };
     let pod = StaticPod::parse(&bytes).map_err(|error| InitError::Manifest {
-        path: seen.clone(),
+        path: seen.shown(),
         error,
     })?;
     manifests.push(path);
     Ok(Some(Manifest {
-        local_path: seen,
+        shown: seen.shown(),
         bytes,
         pod,
     }))
 }
 
 fn control_plane(
-    root: &Path,
+    host: &Host,
     apiserver: &Manifest,
     manifests: &mut Vec<PathBuf>,
 ) -> Result<ControlPlaneFacts, InitError> {
-    let manager = read_manifest(root, "kube-controller-manager.yaml", manifests)?;
-    let admin_conf = files::read_optional(&local_path(root, Path::new(ADMIN_CONF)))?;
+    let manager = read_manifest(host, "kube-controller-manager.yaml", manifests)?;
+    let admin_conf = files::read_optional(host.path(ADMIN_CONF))?;
     // It holds the administrator's key.
     let admin_conf = admin_conf.map(zeroize::Zeroizing::new);
     let mut facts = control_plane::read(&ControlPlaneFiles {
@@ -224,14 +224,12 @@ fn control_plane(
         admin_conf: admin_conf.as_ref().map(|bytes| bytes.as_slice()),
     });
     if let Some(path) = facts.certificate.clone() {
-        let seen = local_path(root, &path);
+        let seen = host.path(&path);
         match files::read_optional(&seen)? {
-            None => facts
-                .notes
-                .push(format!("{} does not exist", seen.display())),
+            None => facts.notes.push(format!("{seen} does not exist")),
             Some(pem) => {
                 if let Err(why) = facts.adopt_certificate(&pem) {
-                    facts.notes.push(format!("{}: {why}", seen.display()));
+                    facts.notes.push(format!("{seen}: {why}"));
                 }
             }
         }
@@ -240,7 +238,7 @@ fn control_plane(
 }
 
 fn with_etcd(
-    root: &Path,
+    host: &Host,
     manifest: &Manifest,
     hints: &HostHints<'_>,
     with_control_plane: bool,
@@ -252,12 +250,12 @@ fn with_etcd(
     } = translate::of_etcd(&facts, with_control_plane);
     spec.etcd.resources = translate::resources(&manifest.bytes).unwrap_or_default();
     let mut shared_settings = shared_etcd_settings(&spec);
-    let ca = adopt_ca(root, &facts, &mut spec)?;
+    let ca = adopt_ca(host, &facts, &mut spec)?;
     shared_settings.extend(ca.fingerprint.map(|fingerprint| ("pki.ca", fingerprint)));
     for member in &mut spec.members {
         if member.name == facts.name {
-            member.root = (root != Path::new("/")).then(|| root.to_owned());
-            adopt_leaves(root, &facts, member, &mut notes)?;
+            locate(member, host);
+            adopt_leaves(host, &facts, member, &mut notes)?;
         }
     }
     let neighbours = facts.before.iter().chain(&facts.after);
@@ -266,7 +264,7 @@ fn with_etcd(
         hosts: vec![facts.name.to_string()],
         label: facts.name.to_string(),
         own: facts.name.clone(),
-        root: root.to_owned(),
+        host: host.clone(),
         has_etcd: true,
         has_control_plane: false,
         etcd_servers: Vec::new(),
@@ -281,7 +279,7 @@ fn with_etcd(
 }
 
 fn without_etcd(
-    root: &Path,
+    host: &Host,
     facts: &ControlPlaneFacts,
     hints: &HostHints<'_>,
 ) -> Result<HostReading, InitError> {
@@ -290,13 +288,17 @@ fn without_etcd(
     let node = hints.node.clone().filter(|_| hints.is_certified);
     let name = node.or_else(|| overrides.name(facts.address.as_slice()).cloned());
     let name = name.ok_or_else(|| InitError::NoName {
-        path: local_path(root, facts.certificate.as_deref().unwrap_or(Path::new("/"))),
+        path: host
+            .path(facts.certificate.as_deref().unwrap_or(Path::new("/")))
+            .shown(),
         address: facts.address,
     })?;
     let address = facts.address;
     let address = address.or_else(|| overrides.addresses(Some(&name)).first().copied());
     let address = address.ok_or_else(|| InitError::Unsupported {
-        path: local_path(root, &Path::new(MANIFESTS).join("kube-apiserver.yaml")),
+        path: host
+            .path(Path::new(MANIFESTS).join("kube-apiserver.yaml"))
+            .shown(),
         what: "--advertise-address is missing".to_owned(),
         fixes: vec![format!(
             "add --member {name}=10.0.0.11 to this command, with this host's address"
@@ -304,13 +306,13 @@ fn without_etcd(
     })?;
     let mut spec = translate::of_control_plane(&name, address);
     for member in &mut spec.members {
-        member.root = (root != Path::new("/")).then(|| root.to_owned());
+        locate(member, host);
     }
     Ok(HostReading {
         hosts: vec![name.to_string()],
         label: name.to_string(),
         own: name,
-        root: root.to_owned(),
+        host: host.clone(),
         has_etcd: false,
         has_control_plane: false,
         neighbours: Vec::new(),
@@ -375,7 +377,7 @@ fn add_control_plane(reading: &mut HostReading, facts: &ControlPlaneFacts) {
 
 fn etcd_facts(manifest: &Manifest, hints: &HostHints<'_>) -> Result<EtcdPodFacts, InitError> {
     etcd_pod::read(&manifest.pod, hints).map_err(|error| InitError::Unsupported {
-        path: manifest.local_path.clone(),
+        path: manifest.shown.clone(),
         what: error.what,
         fixes: error.fixes,
     })
@@ -392,7 +394,7 @@ struct AdoptedCa {
 
 /// Adopts the CA that the host's etcd trusts.
 fn adopt_ca(
-    root: &Path,
+    host: &Host,
     facts: &EtcdPodFacts,
     spec: &mut ClusterSpec,
 ) -> Result<AdoptedCa, InitError> {
@@ -402,31 +404,43 @@ fn adopt_ca(
         adopted.notes.push(note.to_owned());
         return Ok(adopted);
     };
-    let ca = translate::ca_files(&local_path(root, trusted), spec.pki.layout);
-    match files::read_optional(&ca.cert)? {
-        None => adopted
-            .notes
-            .push(format!("{} does not exist", ca.cert.display())),
+    let cert = host.path(trusted);
+    let key = translate::ca_key(&cert, spec.pki.layout);
+    match files::read_optional(&cert)? {
+        None => adopted.notes.push(format!("{cert} does not exist")),
         Some(pem) => {
             let certificate = inspect::first_certificate(&pem).ok();
             let shown = |fingerprint| format!("the certificate {fingerprint}");
             adopted.fingerprint = certificate.map(|facts| shown(facts.fingerprint.to_string()));
         }
     }
-    if files::read_optional(&ca.key)?.is_none() {
+    if files::read_optional(&key)?.is_none() {
         adopted.key_is_missing = true;
         adopted.notes.push(format!(
-            "{} does not exist: bring the CA's key there, or correct pki.ca.key",
-            ca.key.display()
+            "{key} does not exist: bring the CA's key there, or correct pki.ca.key"
         ));
     }
-    spec.pki.ca = Some(ca);
+    // The cluster file names a host by its member, not by its ssh destination.
+    let [cert, key] = [cert, key].map(|path: HostPath| match path.remote() {
+        Some((_, on_host)) => format!("{}:{}", facts.name, on_host.display()).into(),
+        None => path.shown(),
+    });
+    spec.pki.ca = Some(CaFiles { cert, key });
     Ok(adopted)
+}
+
+/// Records in the cluster file how the member's host is reached.
+fn locate(member: &mut MemberSpec, host: &Host) {
+    match host {
+        Host::Local => {}
+        Host::Mounted(root) => member.root = Some(root.clone()),
+        Host::Ssh(remote) => member.ssh = Some(remote.target().destination.clone()),
+    }
 }
 
 /// Adopts the SANs of the host's server and peer certificates.
 fn adopt_leaves(
-    root: &Path,
+    host: &Host,
     facts: &EtcdPodFacts,
     member: &mut MemberSpec,
     notes: &mut Vec<String>,
@@ -435,12 +449,12 @@ fn adopt_leaves(
         .into_iter()
         .flatten()
     {
-        let seen = local_path(root, path);
+        let seen = host.path(path);
         match files::read_optional(&seen)? {
-            None => notes.push(format!("{} does not exist", seen.display())),
+            None => notes.push(format!("{seen} does not exist")),
             Some(pem) => {
                 if let Err(why) = adopt_names(member, &pem) {
-                    notes.push(format!("{}: {why}", seen.display()));
+                    notes.push(format!("{seen}: {why}"));
                 }
             }
         }
@@ -449,14 +463,14 @@ fn adopt_leaves(
 }
 
 /// Counts the files with a certificate in the certificate directory and its `etcd` folder.
-fn count_certificates(root: &Path, dir: &Path) -> Result<usize, InitError> {
+fn count_certificates(host: &Host, dir: &Path) -> Result<usize, InitError> {
     let mut count = 0;
     for dir in [dir.to_owned(), dir.join("etcd")] {
-        for name in files::list(&local_path(root, &dir))? {
+        for name in files::list(host.path(&dir))? {
             let is_certificate = name.ends_with(".crt") || name.ends_with(".pem");
             if is_certificate && !name.ends_with("-key.pem") {
                 // A dangling symlink does not count.
-                let bytes = files::read_optional(&local_path(root, &dir.join(name)))?;
+                let bytes = files::read_optional(host.path(dir.join(name)))?;
                 let bytes = bytes.unwrap_or_default();
                 count += usize::from(inspect::first_certificate(&bytes).is_ok());
             }

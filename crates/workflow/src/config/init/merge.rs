@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
-use std::path::PathBuf;
 
+use etcdha_host::Host;
 use etcdha_model::{ClusterSpec, EtcdSpec, ExtraArg, NodeName, Role, Topology};
 
 use super::control_plane::drop_default_sans;
@@ -23,12 +23,12 @@ pub enum Contradiction {
         /// Another host and its value.
         second: (String, String),
     },
-    /// Two root directories belong to the same host.
+    /// The same host was read twice.
     SameHost {
         /// The host.
         name: NodeName,
         /// The directories.
-        roots: [PathBuf; 2],
+        hosts: [Host; 2],
     },
 }
 
@@ -42,9 +42,8 @@ impl fmt::Display for Contradiction {
             } => write!(f, "{field}: {one} says {value}, {other} says {other_value}"),
             Self::SameHost {
                 name,
-                roots: [one, other],
+                hosts: [one, other],
             } => {
-                let (one, other) = (one.display(), other.display());
                 write!(f, "{one} and {other} are the same host: {name}")
             }
         }
@@ -63,7 +62,7 @@ pub(super) fn merge(readings: Vec<HostReading>) -> Result<HostReading, Vec<Contr
     let topology = topology(&readings);
     let names: Vec<_> = readings.iter().map(|reading| reading.own.clone()).collect();
     let mut readings = readings.into_iter();
-    // There is always one: the caller names at least one root.
+    // There is always one: the caller names at least one host.
     let Some(mut merged) = readings.next() else {
         return Err(Vec::new());
     };
@@ -189,7 +188,7 @@ fn contradictions(readings: &[HostReading]) -> Vec<Contradiction> {
         if let Some(twin) = before.find(|other| other.own == reading.own) {
             found.push(Contradiction::SameHost {
                 name: reading.own.clone(),
-                roots: [twin.root.clone(), reading.root.clone()],
+                hosts: [twin.host.clone(), reading.host.clone()],
             });
         }
     }

@@ -1,11 +1,12 @@
 //! Translates the settings in manifests into a cluster file. Pure.
 
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use etcdha_host::HostPath;
 use etcdha_model::{
-    CaFiles, ClusterSpec, EtcdSpec, MemberSpec, NodeName, PkiLayout, PkiSpec, ResourceList,
-    Resources, Topology,
+    ClusterSpec, EtcdSpec, MemberSpec, NodeName, PkiLayout, PkiSpec, ResourceList, Resources,
+    Topology,
 };
 use serde::Deserialize;
 
@@ -123,17 +124,15 @@ fn pki(facts: &EtcdPodFacts, notes: &mut Vec<String>) -> PkiSpec {
     pki
 }
 
-/// Returns the files of a CA from its certificate's path: the key is beside it.
-pub(super) fn ca_files(cert: &Path, layout: PkiLayout) -> CaFiles {
-    let stem = cert.file_stem().unwrap_or_default().to_string_lossy();
+/// Returns the path of a CA's key, which is beside its certificate.
+pub(super) fn ca_key(cert: &HostPath, layout: PkiLayout) -> HostPath {
+    let name = Path::new(cert.file_name().unwrap_or_default());
+    let stem = name.file_stem().unwrap_or_default().to_string_lossy();
     let key = match layout {
         PkiLayout::Kubeadm => format!("{stem}.key"),
         PkiLayout::Cfssl => format!("{stem}-key.pem"),
     };
-    CaFiles {
-        key: cert.with_file_name(key),
-        cert: PathBuf::from(cert),
-    }
+    cert.with_file_name(key)
 }
 
 #[derive(Deserialize)]

@@ -1,10 +1,10 @@
 //! `frontend install`: installs the front end on a set of nodes, or removes it.
 //!
 //! Invariant: a name never resolves to an address that nothing balances yet. The order is files,
-//! kernel, name, controller; removal reverses it. Nodes are root directories, and another host's
-//! kernel can't be changed through its files, so the plan says what is left to do there. On another
-//! host that has joined, the name is set only after the front end runs. When a unit replaces a pod,
-//! or a pod a unit, the old one is removed only after the new one runs.
+//! kernel, name, controller; removal reverses it. Another host's kernel can't be changed through
+//! its files, so the plan says what is left to do there. On another host that has joined, the name
+//! is set only after the front end runs. When a unit replaces a pod, or a pod a unit, the old one
+//! is removed only after the new one runs.
 
 mod deployment;
 mod observe;
@@ -15,7 +15,7 @@ mod tests;
 
 use std::path::PathBuf;
 
-use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_model::NodeName;
 pub(crate) use observe::FoundFile;
 #[cfg(test)]
 pub(crate) use observe::{KernelFacts, UnitFacts};
@@ -27,12 +27,13 @@ pub use plan::plan;
 pub use remove::{clean, plan as plan_removal};
 
 use super::files::FrontendKind;
+use crate::Cluster;
 
 /// The operator's options.
 #[derive(Clone, Debug)]
 pub struct InstallRequest {
     /// The declared cluster; paths are absolute.
-    pub spec: ClusterSpec,
+    pub spec: Cluster,
     /// The nodes; all if empty.
     pub nodes: Vec<NodeName>,
     /// How the controller runs; by default as it already does on each node.

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use etcdha_balancer::dataplane::plan::Operation;
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_host::{probe, stat, systemd};
+use etcdha_host::{Host, HostPath, Hosts, parallel_map, stat, systemd};
 use etcdha_manifest::frontend_job;
 use etcdha_model::{
     ClusterSpec, Drains, Frontend, MemberSpec, NodeName, RealServer, VirtualService,
@@ -24,7 +24,7 @@ use crate::frontend::local::{
     without_refusing,
 };
 use crate::node;
-use crate::node::files::{MANIFEST_DIR, local_node, operator_node};
+use crate::node::files::{MANIFEST_DIR, operator_node};
 use crate::node::program::HostProgram;
 
 /// Where kubeadm puts the CA of the apiservers.
@@ -41,8 +41,8 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 pub struct ObservedNode {
     /// Its name.
     pub name: NodeName,
-    /// Its root directory as seen from here; `None` if nothing is mounted there.
-    pub root: Option<PathBuf>,
+    /// Its host; `None` if nothing is mounted at its root directory.
+    pub host: Option<Host>,
     /// Files of any kind of front end, and `/etc/hosts`.
     pub files: BTreeMap<PathBuf, FoundFile>,
     /// The apiservers' CA as this node has it.
@@ -107,15 +107,11 @@ pub struct KernelFacts {
 pub fn observe(request: &InstallRequest) -> Result<Vec<ObservedNode>, FileError> {
     let spec = &request.spec;
     let is_selected = |name: &NodeName| request.nodes.is_empty() || request.nodes.contains(name);
-    let is_known = |member: &&MemberSpec| {
-        is_selected(&member.name) || node::identity::ensure(spec, [*member]).is_ok()
-    };
-    let hosts: Vec<_> = spec
-        .members
-        .iter()
-        .filter(is_known)
-        .map(local_node)
-        .collect();
+    let hosts = parallel_map(&spec.members, |member| {
+        let is_known = is_selected(&member.name) || node::identity::ensure(spec, [member]).is_ok();
+        is_known.then(|| spec.node(member))
+    });
+    let hosts: Vec<_> = hosts.into_iter().flatten().collect();
     let mut nodes = hosts
         .iter()
         .map(observe_node)
@@ -130,7 +126,7 @@ pub fn observe(request: &InstallRequest) -> Result<Vec<ObservedNode>, FileError>
             let unit = node.files.get(&unit_path());
             let installed = unit.and_then(|unit| frontend_job::program_in(&unit.bytes));
             let path = request.binary.clone().or(installed);
-            let path = path.unwrap_or_else(|| node::program::default_path(host));
+            let path = path.map_or_else(|| node::program::default_path(host), Ok)?;
             let program = node::program::observe(host, &path)?;
             node.program = Some((path, program));
         }
@@ -149,7 +145,7 @@ pub async fn observe_kernel(
     let reached = probe_servers(frontend, TIMEOUT).await;
     let expected = ServerOverrides::drained(drains);
     let change = plan_change(&without_refusing(frontend, &reached), &expected)?;
-    let controller = tcp::probe(HEALTH.ip(), HEALTH.port(), TIMEOUT).await;
+    let controller = tcp::probe(&Hosts::default(), HEALTH.ip(), HEALTH.port(), TIMEOUT).await;
     Ok(KernelFacts {
         missing: change.operations.len(),
         has_controller: controller == TcpProbeResult::Open,
@@ -254,49 +250,47 @@ pub fn drains_elsewhere(list: &Path) -> Result<Vec<(PathBuf, FoundFile)>, FileEr
     Ok(found)
 }
 
-fn observe_node(node: &LocalNode) -> Result<ObservedNode, FileError> {
-    let root = stat::is_dir(&node.root).then(|| node.root.clone());
+fn observe_node(node: &Node) -> Result<ObservedNode, FileError> {
+    let host = stat::is_dir(node.host.root())?.then(|| node.host.clone());
     let mut found = BTreeMap::new();
     for path in all_paths().into_iter().chain([PathBuf::from(HOSTS)]) {
-        let local = node.local(&path);
-        if let Some(bytes) = files::read_optional(&local)? {
-            let mode = stat::require(&local).map_or(0o644, |it| it.mode);
+        let file = node.path(&path);
+        if let Some(bytes) = files::read_optional(&file)? {
+            let mode = stat::require(&file)?.mode;
             found.insert(path, FoundFile { bytes, mode });
         }
     }
-    let local_path = |path: &str| node.local(Path::new(path));
-    let pair =
-        ["client.crt", "client.key"].map(|name| stat::is_file(&local_path(CONFIG_DIR).join(name)));
+    let has = |directory: &str, name: &str| stat::is_file(node.path(directory).join(name));
     Ok(ObservedNode {
         name: node.name.clone(),
-        root,
+        host,
         ca: ca(node, &found)?,
         files: found,
-        has_client: pair == [true; 2],
-        has_ip_vs: has_ip_vs(&local_path("/lib/modules"))?,
-        serves: stat::is_file(&local_path(MANIFEST_DIR).join("kube-apiserver.yaml")),
-        has_joined: stat::is_file(&local_path(KUBELET)),
-        has_empty_dir: files::has_only_leftovers(&local_path(CONFIG_DIR)),
-        has_state: stat::is_dir(&local_path(STATE_DIR)),
-        unit: unit(&node.root)?,
+        has_client: has(CONFIG_DIR, "client.crt")? && has(CONFIG_DIR, "client.key")?,
+        has_ip_vs: has_ip_vs(&node.path("/lib/modules"))?,
+        serves: has(MANIFEST_DIR, "kube-apiserver.yaml")?,
+        has_joined: stat::is_file(node.path(KUBELET))?,
+        has_empty_dir: files::has_only_leftovers(node.path(CONFIG_DIR))?,
+        has_state: stat::is_dir(node.path(STATE_DIR))?,
+        unit: unit(&node.host)?,
         program: None,
-        shows_processes: probe::can_probe(&node.root),
+        shows_processes: node.host.can_run(),
         kernel: None,
     })
 }
 
-fn unit(root: &Path) -> Result<Option<UnitFacts>, FileError> {
-    if !systemd::is_controllable(root) {
+fn unit(host: &Host) -> Result<Option<UnitFacts>, FileError> {
+    if !systemd::is_controllable(host)? {
         return Ok(None);
     }
     let service = format!("{UNIT}.service");
     Ok(Some(UnitFacts {
-        is_on: systemd::is_enabled_and_active(root, "multi-user.target", &service)?,
+        is_on: systemd::is_enabled_and_active(host, "multi-user.target", &service)?,
     }))
 }
 
 /// Reads kubeadm's CA file or, before a node joins, the copy installed for the front end.
-fn ca(node: &LocalNode, found: &BTreeMap<PathBuf, FoundFile>) -> Result<Option<String>, FileError> {
+fn ca(node: &Node, found: &BTreeMap<PathBuf, FoundFile>) -> Result<Option<String>, FileError> {
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
     if let Some(bytes) = node.read(Path::new(KUBERNETES_CA))? {
         return Ok(Some(text(bytes)));
@@ -306,11 +300,11 @@ fn ca(node: &LocalNode, found: &BTreeMap<PathBuf, FoundFile>) -> Result<Option<S
 }
 
 /// Whether any kernel that is installed has the module, or has it built in.
-fn has_ip_vs(modules: &Path) -> Result<Option<bool>, FileError> {
+fn has_ip_vs(modules: &HostPath) -> Result<Option<bool>, FileError> {
     let mut known = None;
     for release in files::list(modules)? {
         for list in ["modules.dep", "modules.builtin"] {
-            let Some(bytes) = files::read_optional(&modules.join(&release).join(list))? else {
+            let Some(bytes) = files::read_optional(modules.join(&release).join(list))? else {
                 continue;
             };
             let has = String::from_utf8_lossy(&bytes).contains("/ip_vs.ko");

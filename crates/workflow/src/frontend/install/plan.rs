@@ -513,12 +513,12 @@ pub(super) fn hosts_unusable(node: &ObservedNode, error: &hosts::HostsError) -> 
     Refusal::new("hosts-block-torn", what, "repair that line")
 }
 
-/// Ensures that every node has its own root directory, and that it exists.
+/// Ensures that every node has its own host, and that its root directory exists.
 pub(super) fn ensure_distinct_roots(
     selected: &[(&ObservedNode, MemberSpec)],
 ) -> Result<(), Refusal> {
     for (index, (node, member)) in selected.iter().enumerate() {
-        if node.root.is_none() {
+        if node.host.is_none() {
             let root = member.root().display();
             let what = format!("{}: there is no directory {root}", node.name);
             return Err(Refusal::new(
@@ -529,7 +529,7 @@ pub(super) fn ensure_distinct_roots(
         }
         let earlier = selected[..index]
             .iter()
-            .find(|(other, _)| other.root == node.root);
+            .find(|(other, _)| other.host == node.host);
         if let Some((other, _)) = earlier {
             let what = format!("{} and {} have one root directory", other.name, node.name);
             let fix = format!(

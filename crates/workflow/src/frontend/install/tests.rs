@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use etcdha_model::{Drains, Frontend};
+use etcdha_model::{ClusterSpec, Drains, Frontend};
 use etcdha_plan::{Action, InstallProgram, Plan};
 
 use super::*;
@@ -20,7 +20,7 @@ const CA: &str = include_str!("../../../../../tests/data/pki/cfssl-ca.pem");
 
 fn request() -> InstallRequest {
     InstallRequest {
-        spec: ClusterSpec::parse(CLUSTER).unwrap().spec,
+        spec: ClusterSpec::parse(CLUSTER).unwrap().spec.into(),
         nodes: Vec::new(),
         kind: None,
         image: None,
@@ -33,7 +33,7 @@ fn nodes(request: &InstallRequest) -> Vec<ObservedNode> {
     let members = request.spec.members.iter();
     let node = |member: &etcdha_model::MemberSpec| ObservedNode {
         name: member.name.clone(),
-        root: Some(member.root().to_owned()),
+        host: Some(request.spec.host(member)),
         files: BTreeMap::from([(PathBuf::from(HOSTS), found("127.0.0.1 localhost\n"))]),
         ca: (member.name.as_str() == "m1").then(|| CA.to_owned()),
         has_client: false,
@@ -348,9 +348,9 @@ fn what_stands_in_the_way_is_refused() {
         ("endpoint-port-differs", |request, _| {
             request.spec.frontend.port = Some(8443);
         }),
-        ("host-root-missing", |_, nodes| nodes[3].root = None),
+        ("host-root-missing", |_, nodes| nodes[3].host = None),
         ("hosts-share-root", |_, nodes| {
-            nodes[1].root = nodes[0].root.clone();
+            nodes[1].host = nodes[0].host.clone();
         }),
         ("no-apiserver-ca", |_, nodes| nodes[0].ca = None),
         ("apiserver-ca-differs", |_, nodes| {

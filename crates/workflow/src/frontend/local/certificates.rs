@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use etcdha_host::{files, tls_probe};
+use etcdha_host::{Hosts, files, tls_probe};
 use etcdha_model::{Frontend, Host, ServiceKey, Severity};
 use etcdha_pki::inspect::{AlternativeNames, CertificateFacts};
 use tokio::task::JoinSet;
@@ -30,14 +30,14 @@ pub(super) async fn check_certificates(
     for address in servers.iter().copied() {
         probes.spawn(async move {
             let host = Host::Ip(address.ip());
-            let facts = tls_probe::probe(&host, address.port(), timeout).await;
+            let facts = tls_probe::probe(&Hosts::default(), &host, address.port(), timeout).await;
             let certificate = CertificateFacts::from_der(facts.ok()?.chain.first()?).ok()?;
             Some((address, certificate.extensions.names))
         });
     }
     let seen: BTreeMap<_, _> = probes.join_all().await.into_iter().flatten().collect();
     // A name that only DNS resolves to the address is known only if the front end's file has it.
-    let hosts = files::read_optional(HOSTS.as_ref()).ok().flatten();
+    let hosts = files::read_optional(HOSTS).ok().flatten();
     let hosts = String::from_utf8_lossy(&hosts.unwrap_or_default()).into_owned();
     let services = frontend.services.values();
     let findings = services.flat_map(|service| {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use etcdha_host::http;
 use etcdha_host::http::request::HttpError;
+use etcdha_host::{Hosts, http};
 use etcdha_model::EtcdUrl;
 
 /// Returns the HTTP status code of a GET of `path`.
@@ -11,6 +11,6 @@ use etcdha_model::EtcdUrl;
 /// # Errors
 /// If there is no response within `timeout`.
 pub async fn get_status(url: &EtcdUrl, path: &str, timeout: Duration) -> Result<u16, HttpError> {
-    let response = http::request::get(url, path, None, timeout).await?;
+    let response = http::request::get(&Hosts::default(), url, path, None, timeout).await?;
     Ok(response.status)
 }

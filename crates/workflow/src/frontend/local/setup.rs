@@ -7,6 +7,7 @@ use std::time::Duration;
 use etcdha_balancer::dataplane::nft::NftError;
 use etcdha_balancer::dataplane::plan::{self, DesiredState, Operation};
 use etcdha_balancer::dataplane::{DataPlane, DataPlaneError, KernelState, desired_state};
+use etcdha_host::Hosts;
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_model::{Drains, Frontend, PlaneChoice, ServiceKey, VirtualService};
 use tokio::task::JoinSet;
@@ -313,9 +314,10 @@ async fn connect(addresses: BTreeSet<SocketAddr>, timeout: Duration) -> Reachabi
     let mut attempts = JoinSet::new();
     for address in addresses {
         attempts.spawn(async move {
+            // This host's kernel forwards to them, so they are dialled from here.
             (
                 address,
-                tcp::probe(address.ip(), address.port(), timeout).await,
+                tcp::probe(&Hosts::default(), address.ip(), address.port(), timeout).await,
             )
         });
     }

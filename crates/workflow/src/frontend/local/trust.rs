@@ -2,12 +2,12 @@
 
 use std::path::PathBuf;
 
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::http::keep_alive::{TlsTrust, TrustError};
 use etcdha_host::http::request::HttpTls;
 use etcdha_model::Sha256;
 use etcdha_model::{Frontend, hex};
-use zeroize::Zeroizing;
 
 /// Why the probes' TLS configuration could not be loaded.
 #[derive(Debug, thiserror::Error)]
@@ -41,7 +41,7 @@ pub fn trust(frontend: &Frontend) -> Result<TlsTrust, TrustFileError> {
     }
     let ca = files::read(&options.ca)?;
     let identity = match &options.identity {
-        Some((cert, key)) => Some((files::read(cert)?, Zeroizing::new(files::read(key)?))),
+        Some((cert, key)) => Some((files::read(cert)?, KeyFile::read(key)?)),
         None => None,
     };
     let identity = identity.as_ref().map(|(cert, key)| (cert.as_slice(), key));

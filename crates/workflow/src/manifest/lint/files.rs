@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files;
-use etcdha_host::node::{HostPath, resolve_user_path};
+use etcdha_host::node::{TypedPath, resolve_user_path};
 use etcdha_host::stat;
 use etcdha_manifest::ManifestError;
 use etcdha_manifest::flags::Program;
@@ -23,7 +23,7 @@ pub(super) struct InputManifest {
     /// The absolute path of its directory, with links resolved.
     directory: PathBuf,
     /// Its host and its path there, if the name reveals them.
-    host: Option<HostPath>,
+    host: Option<TypedPath>,
     /// The pod, until it is handed over to be linted.
     pub(super) pod: Result<Option<StaticPod>, ManifestError>,
 }
@@ -39,7 +39,7 @@ impl InputManifest {
         Ok(Self {
             display_name: typed.display().to_string(),
             directory: parent.canonicalize().unwrap_or(parent),
-            host: HostPath::of(typed, root),
+            host: TypedPath::of(typed, root),
             pod: StaticPod::parse(&bytes).map(Some),
             path,
         })
@@ -108,7 +108,8 @@ pub(super) fn collect(
 ) -> Result<Vec<InputManifest>, LintError> {
     let mut all = Vec::new();
     for path in paths {
-        if !stat::is_dir(&resolve_user_path(path, root)) {
+        // Reading reports why a path can't be inspected.
+        if !matches!(stat::is_dir(resolve_user_path(path, root)), Ok(true)) {
             all.push(InputManifest::read(path, root)?);
             continue;
         }
@@ -132,9 +133,10 @@ fn below_root(path: &str) -> &str {
 
 /// The regular files of a directory that do not start with a dot, as the kubelet reads them.
 fn visible_files(directory: &Path, root: Option<&Path>) -> Result<Vec<String>, LintError> {
-    let mut names = files::list(&resolve_user_path(directory, root))?;
-    let is_file = |name: &str| stat::is_file(&resolve_user_path(&directory.join(name), root));
-    names.retain(|name| !name.starts_with('.') && is_file(name));
+    let mut names = files::list(resolve_user_path(directory, root))?;
+    // The kubelet skips broken links, too.
+    let is_file = |name: &str| stat::is_file(resolve_user_path(&directory.join(name), root));
+    names.retain(|name| !name.starts_with('.') && matches!(is_file(name), Ok(true)));
     Ok(names)
 }
 
@@ -153,7 +155,7 @@ impl SiblingCache {
 fn pods_in(directory: &Path) -> HashMap<String, Vec<String>> {
     let mut pods: HashMap<String, Vec<String>> = HashMap::new();
     for name in visible_files(directory, None).unwrap_or_default() {
-        let bytes = files::read(&resolve_user_path(&directory.join(&name), None)).ok();
+        let bytes = files::read(resolve_user_path(&directory.join(&name), None)).ok();
         let pod = bytes.and_then(|bytes| StaticPod::parse(&bytes).ok());
         if let Some(pod) = pod {
             pods.entry(pod.name().to_owned()).or_default().push(name);

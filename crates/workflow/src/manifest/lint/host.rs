@@ -1,10 +1,10 @@
 //! Collects the facts about a host's files that the lint rules need.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use etcdha_host::files;
-use etcdha_host::node::{DataDirState, LocalNode, local_path};
+use etcdha_host::node::{DataDirState, Node};
 use etcdha_host::stat::{self, FileKind};
+use etcdha_host::{Host, HostPath, files};
 use etcdha_manifest::lint::{
     CertificateFact, DataDirFact, Evidence, MemberIdentity, PathFact, RequiredEvidence,
 };
@@ -12,17 +12,17 @@ use etcdha_model::NodeName;
 use etcdha_pki::inspect::{self, CLIENT_AUTH, CertificateFacts, IssuerMismatch, SERVER_AUTH};
 use zeroize::Zeroizing;
 
-/// The local path of a host's root directory.
+/// The host whose files a manifest names.
 pub(super) struct HostRoot {
-    path: PathBuf,
+    host: Host,
     /// Whether the manifests are known to belong to this host. If not, missing files mean nothing.
     is_known: bool,
 }
 
 impl HostRoot {
-    pub(super) fn known(path: PathBuf) -> Self {
+    pub(super) fn known(root: &Path) -> Self {
         Self {
-            path,
+            host: Host::at(root),
             is_known: true,
         }
     }
@@ -30,60 +30,60 @@ impl HostRoot {
     /// For a draft that may be meant for this machine.
     pub(super) fn assume_local() -> Self {
         Self {
-            path: "/".into(),
+            host: Host::Local,
             is_known: false,
         }
     }
 
-    fn local(&self, host_path: &str) -> PathBuf {
-        local_path(&self.path, Path::new(host_path))
+    fn path(&self, host_path: &str) -> HostPath {
+        self.host.path(host_path)
     }
 }
 
 /// Adds the facts that the rules have requested to `evidence`.
 pub(super) fn gather(root: &HostRoot, wanted: &RequiredEvidence, evidence: &mut Evidence) {
     for path in &wanted.paths {
-        match path_fact(&root.local(path)) {
+        match path_fact(&root.path(path)) {
             Some(PathFact::Missing) if !root.is_known => {}
             fact => evidence.paths.extend(fact.map(|fact| (path.clone(), fact))),
         }
     }
     for path in &wanted.certificates {
-        let found = read(&root.local(path)).map(|bytes| certificate_fact(&bytes));
+        let found = read(&root.path(path)).map(|bytes| certificate_fact(&bytes));
         evidence
             .certificates
             .extend(found.map(|fact| (path.clone(), fact)));
     }
     for (cert, ca) in &wanted.signatures {
-        let signed = is_signed(&root.local(cert), &root.local(ca));
+        let signed = is_signed(&root.path(cert), &root.path(ca));
         evidence
             .signatures
             .extend(signed.map(|signed| ((cert.clone(), ca.clone()), signed)));
     }
     for path in &wanted.keys {
-        let found = read(&root.local(path)).map(|bytes| key_fact(&bytes));
+        let found = read(&root.path(path)).map(|bytes| key_fact(&bytes));
         evidence.keys.extend(found.map(|fact| (path.clone(), fact)));
     }
     for (cert, key) in &wanted.key_pairs {
-        let matches = is_pair(&root.local(cert), &root.local(key));
+        let matches = is_pair(&root.path(cert), &root.path(key));
         evidence
             .key_pairs
             .extend(matches.map(|matches| ((cert.clone(), key.clone()), matches)));
     }
     // This machine's data directory says nothing about another host's.
     for path in wanted.data_dirs.iter().filter(|_| root.is_known) {
-        let fact = data_dir_fact(&root.path, path);
+        let fact = data_dir_fact(&root.host, path);
         evidence
             .data_dirs
             .extend(fact.map(|fact| (path.clone(), fact)));
     }
 }
 
-fn read(path: &Path) -> Option<Zeroizing<Vec<u8>>> {
+fn read(path: &HostPath) -> Option<Zeroizing<Vec<u8>>> {
     files::read(path).ok().map(Zeroizing::new)
 }
 
-fn path_fact(path: &Path) -> Option<PathFact> {
+fn path_fact(path: &HostPath) -> Option<PathFact> {
     Some(match stat::at(path).ok()? {
         None => PathFact::Missing,
         Some(found) => match found.kind {
@@ -142,7 +142,7 @@ fn key_fact(bytes: &[u8]) -> Result<(), String> {
 }
 
 /// Whether a certificate in `ca` signed the first certificate in `cert`.
-fn is_signed(cert: &Path, ca: &Path) -> Option<bool> {
+fn is_signed(cert: &HostPath, ca: &HostPath) -> Option<bool> {
     let presented: Vec<CertificateFacts> = inspect::read(&read(cert)?)
         .certificates()
         .cloned()
@@ -166,18 +166,18 @@ fn is_signed(cert: &Path, ca: &Path) -> Option<bool> {
     }
 }
 
-fn is_pair(cert: &Path, key: &Path) -> Option<bool> {
+fn is_pair(cert: &HostPath, key: &HostPath) -> Option<bool> {
     let certificate = inspect::first_certificate(&read(cert)?).ok()?;
     let contents = inspect::read(&read(key)?);
     let key = contents.private_keys().next()?;
     inspect::key_matches(&certificate, key)
 }
 
-fn data_dir_fact(root: &Path, path: &str) -> Option<DataDirFact> {
+fn data_dir_fact(host: &Host, path: &str) -> Option<DataDirFact> {
     let name: NodeName = "localhost".parse().ok()?;
-    let node = LocalNode {
+    let node = Node {
         name,
-        root: root.to_owned(),
+        host: host.clone(),
     };
     Some(match node.data_dir(Path::new(path)).ok()? {
         DataDirState::Empty => DataDirFact::Fresh,

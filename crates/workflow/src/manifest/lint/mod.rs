@@ -107,8 +107,8 @@ fn roots(
     readable
         .map(|inputs| match (options, inputs.root()) {
             (HostFiles::Ignore, _) => None,
-            (HostFiles::Root(root), _) => Some(HostRoot::known(root.clone())),
-            (HostFiles::Guess, Some(root)) => Some(HostRoot::known(root)),
+            (HostFiles::Root(root), _) => Some(HostRoot::known(root)),
+            (HostFiles::Guess, Some(root)) => Some(HostRoot::known(&root)),
             (HostFiles::Guess, None) => is_one_node.then(HostRoot::assume_local),
         })
         .collect()

@@ -8,9 +8,9 @@ use std::path::Path;
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterView};
 use etcdha_host::files::FileError;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_manifest::bootstrap::{Bootstrap, EXISTING, STATE_FLAG};
-use etcdha_model::{ClientUrl, ClusterSpec};
+use etcdha_model::ClientUrl;
 use etcdha_plan::{
     Action, ClusterRecord, MoveLeader, Receipt, RestartMember, VerifyMembers, VotersAfter,
     WaitApiserver, WaitPublished,
@@ -19,10 +19,11 @@ use etcdha_plan::{
 use super::MemberAddRequest;
 use super::plan::Builder;
 use super::preflight::voters_at_end;
+use crate::Cluster;
 use crate::apiserver::nodes::dependent_apiserver;
 use crate::member;
 use crate::member::config::MemberConfig;
-use crate::node::files::local_node;
+
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::read_all;
 
@@ -178,7 +179,7 @@ impl<'a> Builder<'a> {
 
 /// Finds the apiservers that would restart along with the members that could bootstrap a cluster.
 pub(super) async fn dependent_apiservers(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     configs: &[MemberConfig],
 ) -> Result<Vec<WaitApiserver>, FileError> {
     let mut found = Vec::new();
@@ -195,7 +196,7 @@ pub(super) async fn dependent_apiservers(
 
 /// Whether a `member add` whose members have all joined still has to restart one.
 pub fn is_restart_due(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     view: &ClusterView,
     receipts: &Path,
     backup_dir: &Path,
@@ -218,7 +219,7 @@ pub(super) async fn await_interrupted_restart(request: &MemberAddRequest, access
 }
 
 /// If the latest run was interrupted during a restart, returns the node and the pending wait.
-fn interrupted_restart(spec: &ClusterSpec, receipts: &Path) -> Option<(LocalNode, WaitPublished)> {
+fn interrupted_restart(spec: &Cluster, receipts: &Path) -> Option<(Node, WaitPublished)> {
     let cluster = ClusterRecord::of(spec);
     let known = read_all(receipts).ok()?.receipts.into_iter();
     let mut known = known.map(|it| it.receipt);
@@ -233,7 +234,7 @@ fn interrupted_restart(spec: &ClusterSpec, receipts: &Path) -> Option<(LocalNode
             return None;
         };
         let mut wait = Some(wait.clone()).filter(|it| it.flag.is_some())?;
-        let node = local_node(spec.member(&pair[0].on.parse().ok()?)?);
+        let node = spec.node(spec.member(&pair[0].on.parse().ok()?)?);
         let found = node.read(&restart.file.path).ok()??;
         // The manifest is still the old one, so the stopped pod comes back with its old flags.
         if Bootstrap::of_pod(&String::from_utf8_lossy(&found)) != Bootstrap::NeedsOthers {

@@ -19,7 +19,7 @@ pub(crate) mod tests;
 use std::path::PathBuf;
 
 pub use bootstrap_state::is_restart_due;
-use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_model::NodeName;
 pub use kubeadm::update_kubeadm_config;
 pub use observe::{AddObservation, observe};
 pub(crate) use observed::Observed;
@@ -33,11 +33,13 @@ pub(crate) use preflight::REFUSALS;
 pub(crate) use releases::check_can_join;
 use zeroize::Zeroizing;
 
+use crate::Cluster;
+
 /// The parameters of `member add`.
 #[derive(Clone, Debug)]
 pub struct MemberAddRequest {
     /// The cluster file.
-    pub spec: ClusterSpec,
+    pub spec: Cluster,
     /// The members to add, in order.
     pub names: Vec<NodeName>,
     /// The maximum number of raft entries that a learner may be behind when it is promoted.

@@ -10,10 +10,10 @@ use etcdha_clients::etcd::{
 use etcdha_host::files::{self, FileError};
 use etcdha_host::http;
 use etcdha_host::http::request::HttpTls;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_host::systemd;
 use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_host::{parallel_map, stat};
+use etcdha_host::{Hosts, parallel_map, stat};
 use etcdha_manifest::{attempt_of, holds_etcd_pod};
 use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, Topology};
 use etcdha_pki::inspect::{self, CertificateFacts};
@@ -28,15 +28,14 @@ use super::foreign_members::foreign_members;
 use super::observed::{
     CaFileState, ConsistencyError, Observed, ObservedService, ObservedTarget, PortState,
 };
+use crate::Cluster;
 use crate::ObserveError;
 use crate::certs::issuing::load_templates;
 use crate::certs::on_host::{PairCriteria, check_pair};
 use crate::certs::signer::{signer, trusted};
 use crate::member;
 use crate::node;
-use crate::node::files::{
-    MANIFEST_DIR, ca_in, etcd_manifest, kinds_for, local_node, pair_in, supervisor_file,
-};
+use crate::node::files::{MANIFEST_DIR, ca_in, etcd_manifest, kinds_for, pair_in, supervisor_file};
 
 /// How long a host may take to answer or refuse a connection.
 const PORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -160,9 +159,15 @@ async fn clock(member: &MemberView, access: &ClusterAccess) -> Option<(String, i
             .as_ref()
             .map(|(certificate, key)| (certificate.as_slice(), key)),
     });
-    let response = http::request::get(&url.0, "/version", tls.as_ref(), access.timeout)
-        .await
-        .ok()?;
+    let response = http::request::get(
+        &access.hosts,
+        &url.0,
+        "/version",
+        tls.as_ref(),
+        access.timeout,
+    )
+    .await
+    .ok()?;
     let ours = SystemTime::now().duration_since(UNIX_EPOCH).ok()?.as_secs();
     Some((
         member.info.display_name(),
@@ -170,8 +175,8 @@ async fn clock(member: &MemberView, access: &ClusterAccess) -> Option<(String, i
     ))
 }
 
-async fn ports(spec: &ClusterSpec, member: &MemberSpec) -> Vec<(u16, PortState)> {
-    let state = async |port| (port, port_state(member.address, port).await);
+async fn ports(spec: &Cluster, member: &MemberSpec) -> Vec<(u16, PortState)> {
+    let state = async |port| (port, port_state(&spec.hosts, member.address, port).await);
     let (peer, client) = tokio::join!(state(spec.etcd.peer_port), state(spec.etcd.client_port));
     vec![peer, client]
 }
@@ -183,7 +188,7 @@ fn target(
     ports: Vec<(u16, PortState)>,
 ) -> Result<ObservedTarget, ObserveError> {
     let spec = &request.spec;
-    let node = local_node(member);
+    let node = spec.node(member);
     let manifest = node.read(&supervisor_file(spec, member))?;
     let mut certificates = Vec::new();
     for kind in kinds_for(member) {
@@ -207,7 +212,7 @@ fn target(
 fn service(
     spec: &ClusterSpec,
     member: &MemberSpec,
-    node: &LocalNode,
+    node: &Node,
 ) -> Result<Option<ObservedService>, FileError> {
     if spec.topology_of(member) == Topology::Stacked {
         return Ok(None);
@@ -216,18 +221,18 @@ fn service(
     let environment = node.read(&service.environment_file)?;
     Ok(Some(ObservedService {
         environment: environment.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
-        binary_exists: stat::is_file(&node.local(&service.binary)),
-        is_managed: service.manage && systemd::is_controllable(&node.root),
+        binary_exists: stat::is_file(node.path(&service.binary))?,
+        is_managed: service.manage && systemd::is_controllable(&node.host)?,
         account: node.account(&service.user)?,
     }))
 }
 
 /// The highest attempt number in the backups of manifests that earlier runs removed or replaced.
-fn earlier_attempts(node: &LocalNode, backup_dir: &Path) -> Result<u32, FileError> {
+fn earlier_attempts(node: &Node, backup_dir: &Path) -> Result<u32, FileError> {
     let file = etcd_manifest();
     let prefix = format!("{}.", file.file_name().unwrap_or_default().display());
     let mut highest = 0;
-    for name in files::list(&node.local(backup_dir))? {
+    for name in files::list(node.path(backup_dir))? {
         if name.starts_with(&prefix)
             && let Some(text) = node.read(&backup_dir.join(&name))?
         {
@@ -238,15 +243,15 @@ fn earlier_attempts(node: &LocalNode, backup_dir: &Path) -> Result<u32, FileErro
     Ok(highest)
 }
 
-async fn port_state(ip: IpAddr, port: u16) -> PortState {
-    match tcp::probe(ip, port, PORT_TIMEOUT).await {
+async fn port_state(hosts: &Hosts, ip: IpAddr, port: u16) -> PortState {
+    match tcp::probe(hosts, ip, port, PORT_TIMEOUT).await {
         TcpProbeResult::Open => PortState::InUse,
         TcpProbeResult::Refused => PortState::Free,
         TcpProbeResult::NoResponse(why) => PortState::Unreachable(why),
     }
 }
 
-fn other_etcd_manifests(node: &LocalNode) -> Result<Vec<String>, FileError> {
+fn other_etcd_manifests(node: &Node) -> Result<Vec<String>, FileError> {
     let directory = Path::new(MANIFEST_DIR);
     let ours = etcd_manifest();
     let mut found = Vec::new();
@@ -264,7 +269,7 @@ fn other_etcd_manifests(node: &LocalNode) -> Result<Vec<String>, FileError> {
 }
 
 fn ca_file(
-    node: &LocalNode,
+    node: &Node,
     request: &MemberAddRequest,
     trusted: &[CertificateFacts],
 ) -> Result<CaFileState, FileError> {

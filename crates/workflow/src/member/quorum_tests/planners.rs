@@ -30,7 +30,7 @@ impl Planners {
         let mut update = member::update::tests::request("10.0.0.12");
         let mut moving = member::update::tests::observed(&update, &[], &["10.0.0.12"]);
         moving.certificates.clear();
-        (add.spec, remove.spec, update.spec) = (spec.clone(), spec.clone(), spec.clone());
+        [add.spec, remove.spec, update.spec] = [(); 3].map(|()| spec.clone().into());
         let joining = facts::observed(&add);
         Self {
             spec,

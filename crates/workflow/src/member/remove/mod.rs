@@ -15,7 +15,8 @@ pub(crate) mod tests;
 
 use std::path::PathBuf;
 
-use etcdha_model::ClusterSpec;
+use crate::Cluster;
+
 pub use observe::{Host, RemoveObservation, observe};
 #[cfg(test)]
 pub(crate) use observe::{Observed, ObservedHost};
@@ -28,7 +29,7 @@ pub use preflight::name_of;
 #[derive(Clone, Debug)]
 pub struct MemberRemoveRequest {
     /// The cluster file.
-    pub spec: ClusterSpec,
+    pub spec: Cluster,
     /// The member: its node's name, its etcd name, or its ID in hex.
     pub who: String,
     /// Whether its host is about to rejoin, and so stays in the cluster file.

@@ -10,6 +10,7 @@ use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, MemberId, MemberSpec, Role
 use etcdha_plan::{FileExpectation, Supervisor};
 
 use super::MemberRemoveRequest;
+use crate::Cluster;
 use crate::ObserveError;
 use crate::Refusal;
 use crate::apiserver;
@@ -24,7 +25,6 @@ use crate::member::files::MemberFiles;
 use crate::member::kubernetes_view::KubernetesView;
 use crate::member::pending_removals::PendingRemovals;
 use crate::node;
-use crate::node::files::local_node;
 
 /// The facts, with the cluster access needed to apply the plan.
 #[derive(Debug)]
@@ -176,7 +176,7 @@ fn host(request: &MemberRemoveRequest, member: &MemberSpec) -> Result<Host, File
     Ok(Host::Found(ObservedHost {
         supervisor,
         unmanaged_unit,
-        has_data: stat::exists(&local_node(member).local(&files.data_dir.join("member"))),
+        has_data: stat::exists(spec.host(member).path(files.data_dir.join("member")))?,
         data_dir: files.data_dir,
         wal_dir: files.wal_dir,
         data_identity: files.data_identity,
@@ -184,7 +184,7 @@ fn host(request: &MemberRemoveRequest, member: &MemberSpec) -> Result<Host, File
 }
 
 /// The cluster file as it will be: the member's node stays, without the etcd role.
-fn without(spec: &ClusterSpec, leaving: Option<&MemberSpec>) -> ClusterSpec {
+fn without(spec: &Cluster, leaving: Option<&MemberSpec>) -> Cluster {
     let mut spec = spec.clone();
     let members = spec.members.iter_mut();
     for member in members.filter(|member| leaving.is_some_and(|it| it.name == member.name)) {

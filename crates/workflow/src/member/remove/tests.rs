@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use etcdha_clients::apiserver::NodeState;
 use etcdha_clients::etcd::{ClusterView, MemberInfo, MemberStatus, MemberView};
-use etcdha_model::{ClusterId, MemberId, Revision};
+use etcdha_model::{ClusterId, ClusterSpec, MemberId, Revision};
 use etcdha_plan::{FileExpectation, Supervisor};
 
 use super::*;
@@ -32,7 +32,7 @@ pub(crate) fn spec_of(hosts: u64) -> ClusterSpec {
 
 pub(crate) fn request(who: &str) -> MemberRemoveRequest {
     MemberRemoveRequest {
-        spec: ClusterSpec::parse(FILE).unwrap().spec,
+        spec: ClusterSpec::parse(FILE).unwrap().spec.into(),
         who: who.into(),
         rejoins: false,
         keep_apiservers: false,

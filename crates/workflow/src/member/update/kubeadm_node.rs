@@ -5,21 +5,20 @@
 //! apiserver's certificate must include it by then.
 
 use std::net::IpAddr;
-use std::path::Path;
 
 use etcdha_clients::etcd::MemberView;
 use etcdha_manifest::node_address::node_address;
-use etcdha_model::{CaFiles, Host, KeyAlgorithm, MemberSpec};
+use etcdha_model::{Host, KeyAlgorithm, MemberSpec};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_pki::{ExtendedUsage, KeyUsage, LeafRequest, Profile, San, Subject, Usages};
 use etcdha_plan::{FileExpectation, LeafIssue, LeafParams, Transient};
 
 use super::MemberUpdateRequest;
+use crate::Cluster;
 use crate::ObserveError;
 use crate::Refusal;
 use crate::apiserver::nodes::{FoundManifest, find_manifest};
 use crate::certs::issuing::load_authority;
-use crate::node::files::local_node;
 
 /// Whether kubeadm knows the node by the member's old address. It may not, if etcd has a network of
 /// its own.
@@ -28,8 +27,8 @@ pub(super) fn kubeadm_address_moves(
     member: &MemberSpec,
     listed: Option<&MemberView>,
 ) -> Result<bool, ObserveError> {
-    let FoundManifest::One(manifest) = find_manifest(&local_node(member), member, &request.spec)?
-    else {
+    let spec = &request.spec;
+    let FoundManifest::One(manifest) = find_manifest(&spec.node(member), member, spec)? else {
         return Ok(false);
     };
     let is_former_address = |address: IpAddr| {
@@ -46,10 +45,10 @@ pub(super) fn kubeadm_address_moves(
 /// Reissues the apiserver's certificate with the new address added, keeping its key and expiry.
 /// Returns `None` if it has the address already.
 pub(super) fn certificate(
-    directory: &Path,
+    spec: &Cluster,
     member: &MemberSpec,
 ) -> Result<Option<LeafIssue>, Refusal> {
-    issue(directory, member).map_err(|why| {
+    issue(spec, member).map_err(|why| {
         let what = format!(
             "the apiserver of {} needs a certificate for {}: {why}",
             member.name, member.address
@@ -63,10 +62,11 @@ pub(super) fn certificate(
 }
 
 fn issue(
-    directory: &Path,
+    spec: &Cluster,
     member: &MemberSpec,
 ) -> Result<Option<LeafIssue>, Box<dyn std::error::Error>> {
-    let (node, cert_path) = (local_node(member), directory.join("apiserver.crt"));
+    let directory = &spec.pki.host_dir;
+    let (node, cert_path) = (spec.node(member), directory.join("apiserver.crt"));
     let found = node
         .read(&cert_path)?
         .ok_or_else(|| format!("{} does not exist", cert_path.display()))?;
@@ -75,8 +75,8 @@ fn issue(
     if names.ip.contains(&member.address) {
         return Ok(None);
     }
-    let [cert, key] = ["ca.crt", "ca.key"].map(|name| node.local(&directory.join(name)));
-    let authority = load_authority(&CaFiles { cert, key }, None)?;
+    let [cert, key] = ["ca.crt", "ca.key"].map(|name| node.path(directory.join(name)));
+    let authority = load_authority(&cert, &key, None)?;
     let is_chain = memchr::memmem::find_iter(&found, b"-----BEGIN").count() > 1;
     if is_chain || first_certificate(authority.certificate_pem().as_bytes())?.subject != old.issuer
     {

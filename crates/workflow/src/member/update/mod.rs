@@ -15,7 +15,7 @@ pub(crate) mod tests;
 use std::path::PathBuf;
 
 pub use declare::{declare, moved};
-use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_model::NodeName;
 use etcdha_plan::WriteFile;
 pub(crate) use observe::Observed;
 #[cfg(test)]
@@ -24,11 +24,13 @@ pub use observe::observe;
 pub use plan::plan;
 use zeroize::Zeroizing;
 
+use crate::Cluster;
+
 /// The parameters of `member update`.
 #[derive(Clone, Debug)]
 pub struct MemberUpdateRequest {
     /// The cluster file as it will be.
-    pub spec: ClusterSpec,
+    pub spec: Cluster,
     /// The member's node.
     pub name: NodeName,
     /// Timeout for the member to serve again, in seconds.

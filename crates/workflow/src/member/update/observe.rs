@@ -28,7 +28,7 @@ use crate::certs::signer::{signer, trusted};
 use crate::member::files::MemberFiles;
 use crate::member::kubernetes_view::KubernetesView;
 use crate::node;
-use crate::node::files::{kinds_for, local_node, pair_in};
+use crate::node::files::{kinds_for, pair_in};
 
 /// The facts, with the CA and the cluster access needed to apply the plan.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ pub async fn observe(
     let known = [access.endpoints.clone(), former_urls(spec, member)].concat();
     let view = etcd::observe_settled(&access.with_endpoints(known)).await?;
     node::identity::ensure_running(spec, [member])?;
-    let node = local_node(member);
+    let node = spec.node(member);
     let trusted = trusted(access);
     let standard = PairCriteria {
         spec,
@@ -125,16 +125,16 @@ pub async fn observe(
         }
         _ => Vec::new(),
     };
-    let address_error =
-        match tcp::probe(member.address, spec.etcd.client_port, access.timeout).await {
-            TcpProbeResult::NoResponse(why) => Some(why),
-            TcpProbeResult::Open | TcpProbeResult::Refused => None,
-        };
+    let port = spec.etcd.client_port;
+    let address_error = match tcp::probe(&spec.hosts, member.address, port, access.timeout).await {
+        TcpProbeResult::NoResponse(why) => Some(why),
+        TcpProbeResult::Open | TcpProbeResult::Refused => None,
+    };
     let listed = listed(request, member, &view);
     let kubeadm_address_moves =
         kubeadm_node::kubeadm_address_moves(request, member, listed.as_ref())?;
     let apiserver_certificate = if kubeadm_address_moves {
-        kubeadm_node::certificate(&spec.pki.host_dir, member)?
+        kubeadm_node::certificate(spec, member)?
     } else {
         None
     };
@@ -235,7 +235,7 @@ fn restart(
         Err(why) => return Ok(Err(why)),
     };
     let (node, path) = (
-        local_node(member),
+        request.spec.node(member),
         &request.spec.etcd.service.environment_file,
     );
     let restart = match (files.pod.filter(|pod| !pod.is_set_aside), files.unit) {
@@ -248,7 +248,7 @@ fn restart(
                     path.display()
                 )));
             };
-            let mode = stat::require(&node.local(path))?.mode;
+            let mode = stat::require(node.path(path))?.mode;
             Restart::of(request, member, (path, mode, &text), unit)
         }
     };

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcdha_clients::apiserver::NodeState;
 use etcdha_manifest::{EtcdAddresses, readdress};
-use etcdha_model::PkiSpec;
+use etcdha_model::{ClusterSpec, PkiSpec};
 use etcdha_pki::{CertificateKind, Strictness};
 use etcdha_plan::Step;
 
@@ -25,7 +25,7 @@ pub(crate) fn request(extra: &str) -> MemberUpdateRequest {
          - {{name: m3, address: 10.0.0.13, root: /m3}}\n"
     );
     MemberUpdateRequest {
-        spec: ClusterSpec::parse(&file).unwrap().spec,
+        spec: ClusterSpec::parse(&file).unwrap().spec.into(),
         name: "m2".parse().unwrap(),
         wait_seconds: 180,
         passphrase: None,

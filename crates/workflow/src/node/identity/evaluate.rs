@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
-use std::path::PathBuf;
 
+use etcdha_host::Host;
 use etcdha_model::{ClusterSpec, MemberSpec};
 
 use super::claims::{Claim, ClaimMatch, Source, is_distinct, same_name};
@@ -12,8 +12,8 @@ use crate::Refusal;
 /// The identifying facts of a machine.
 #[derive(Clone, Debug, Default)]
 pub(super) struct HostFacts {
-    /// Its root directory as seen from here.
-    pub(super) root: PathBuf,
+    /// How it is reached.
+    pub(super) host: Host,
     /// True for the machine that etcdha runs on.
     pub(super) is_here: bool,
     /// Its host name.
@@ -59,7 +59,7 @@ pub(super) fn evaluate(
             ClaimMatch::Different => {
                 return Err(check.other_host_refusal(&claim.to_string(), Some(claim)));
             }
-            ClaimMatch::Moved if !is_on_link && member.root.is_none() => {
+            ClaimMatch::Moved if !is_on_link && !member.is_elsewhere() => {
                 return Err(check.moved_refusal(claim));
             }
             ClaimMatch::Moved | ClaimMatch::Inconclusive => {}
@@ -76,7 +76,7 @@ pub(super) fn evaluate(
             (true, None) => is_verified = true,
             // If the cluster file locates the host, a copied certificate is just a wrong
             // certificate.
-            (false, Some(_)) if !is_verified && member.root.is_none() => {
+            (false, Some(_)) if !is_verified && !member.is_elsewhere() => {
                 return Err(check.other_host_refusal(&claim.to_string(), Some(claim)));
             }
             _ => {}
@@ -90,7 +90,7 @@ pub(super) fn evaluate(
             return Err(check.other_host_refusal(&format!("its host name is {name}"), None));
         }
     }
-    if is_verified || member.root.is_some() {
+    if is_verified || member.is_elsewhere() {
         Ok(())
     } else {
         Err(check.unverified_refusal())
@@ -133,7 +133,7 @@ impl IdentityCheck<'_> {
         if self.facts.is_here {
             "this machine".to_owned()
         } else {
-            format!("the host below {}", self.facts.root.display())
+            format!("the host below {}", self.facts.host)
         }
     }
 
@@ -150,9 +150,10 @@ impl IdentityCheck<'_> {
         let stale = claim.map_or(String::new(), |claim| {
             format!("; if it is {name}, move {} away first", claim.stale_path())
         });
-        let fix = match self.member.root {
-            None => format!("{}{stale}", self.connect_advice()),
-            Some(_) => format!("correct ssh: or root: at {name} in the cluster file{stale}"),
+        let fix = if self.member.is_elsewhere() {
+            format!("correct ssh: or root: at {name} in the cluster file{stale}")
+        } else {
+            format!("{}{stale}", self.connect_advice())
         };
         Refusal::new("host-is-another", what, fix)
     }

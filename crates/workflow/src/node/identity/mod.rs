@@ -1,9 +1,9 @@
 //! Checks that a host is the one that the cluster file describes, before anything is read from or
 //! written to it.
 //!
-//! A member without `root:` is the machine that etcdha runs on, but only if something proves it:
-//! otherwise one host's certificates, data and manifests would be mistaken for another's. `observe`
-//! collects the facts about a machine, and `evaluate` is pure.
+//! A member without `ssh:` or `root:` is the machine that etcdha runs on, but only if something
+//! proves it: otherwise one host's certificates, data and manifests would be mistaken for
+//! another's. `observe` collects the facts about a machine, and `evaluate` is pure.
 
 mod claims;
 mod evaluate;
@@ -12,16 +12,15 @@ mod observe;
 mod tests;
 
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use etcdha_host::node::LocalNode;
-use etcdha_host::{files, machine, parallel_map, remote, stat};
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_host::{Host, files, machine, parallel_map, stat};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
 pub(crate) use observe::flag_value as service_flag;
 
-use super::files::local_node;
-use crate::Refusal;
-use crate::ssh;
+use crate::{Cluster, Refusal};
 
 /// Ids of the refusals.
 #[cfg(test)]
@@ -32,21 +31,24 @@ pub(crate) const REFUSALS: [&str; 4] = [
     "hosts-share-root",
 ];
 
-/// Ensures that each member's root directory leads to that member, and that no two are the same
-/// machine.
+/// Ensures that each member's host is that member, and that no two are the same machine.
 ///
 /// # Errors
 /// A [`Refusal`] with one of `REFUSALS`.
 pub fn ensure<'m>(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     members: impl IntoIterator<Item = &'m MemberSpec>,
 ) -> Result<(), Refusal> {
-    let members: Vec<_> = members.into_iter().collect();
-    ensure_distinct(&members)?;
-    let mounted = parallel_map(&members, |member| ensure_mounted(member));
+    let hosts = parallel_map(members, |member| (member, spec.host(member)));
+    ensure_distinct(&hosts)?;
+    let mounted = parallel_map(&hosts, |(member, host)| ensure_accessible(member, host));
     mounted.into_iter().collect::<Result<(), _>>()?;
-    let check = |member| evaluate::evaluate(spec, member, &observe::observe(spec, member));
-    parallel_map(members, check).into_iter().collect()
+    let checked = parallel_map(hosts, |(member, host)| {
+        let facts = observe::observe(spec, member, host);
+        let facts = facts.map_err(|error| unreadable_refusal(member, &error))?;
+        evaluate::evaluate(spec, member, &facts)
+    });
+    checked.into_iter().collect()
 }
 
 /// Like [`ensure`], for members given by name. Names that are not in the cluster file are skipped.
@@ -54,7 +56,7 @@ pub fn ensure<'m>(
 /// # Errors
 /// As [`ensure`].
 pub(crate) fn ensure_named<'n>(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     names: impl IntoIterator<Item = &'n NodeName>,
 ) -> Result<(), Refusal> {
     ensure(spec, names.into_iter().filter_map(|name| spec.member(name)))
@@ -62,10 +64,10 @@ pub(crate) fn ensure_named<'n>(
 
 /// Returns the members that pass the identity check, for callers that only read.
 pub(crate) fn reachable<'m>(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     members: impl IntoIterator<Item = &'m MemberSpec>,
-) -> Vec<LocalNode> {
-    let known = |member| ensure(spec, [member]).is_ok().then(|| local_node(member));
+) -> Vec<Node> {
+    let known = |member| ensure(spec, [member]).is_ok().then(|| spec.node(member));
     parallel_map(members, known).into_iter().flatten().collect()
 }
 
@@ -81,7 +83,11 @@ pub(crate) fn on_this_machine(spec: &ClusterSpec) -> Vec<NodeName> {
 /// has their host name, or runs their etcd.
 pub(crate) fn resembling_this_machine(spec: &ClusterSpec) -> Vec<NodeName> {
     let resembles = |member: &&MemberSpec| {
-        member.ssh.is_some() && evaluate::has_name_of(spec, member, &observe::observe(spec, member))
+        // The question is whether this machine would pass for the member without its `ssh:`.
+        let mut here = (*member).clone();
+        here.ssh.take().is_some()
+            && observe::observe(spec, &here, Host::Local)
+                .is_ok_and(|facts| evaluate::has_name_of(spec, &here, &facts))
     };
     let members = with_local_address(spec).into_iter().filter(resembles);
     members.map(|member| member.name.clone()).collect()
@@ -107,24 +113,21 @@ struct RootId {
     machine: Option<String>,
     /// Device and inode, as this machine numbers them.
     directory: Option<(u64, u64)>,
-    path: PathBuf,
+    host: Host,
 }
 
 impl RootId {
-    fn of(root: &Path) -> Self {
-        let path = root.to_owned();
-        if let Some((host, _)) = remote::host_of(root) {
-            return Self {
-                machine: host.machine(),
-                directory: None,
-                path,
-            };
-        }
-        let found = stat::at(root).ok().flatten();
+    fn of(host: &Host) -> Self {
+        let machine = match host {
+            Host::Local => machine::id(),
+            Host::Mounted(_) => None,
+            Host::Ssh(remote) => remote.machine(),
+        };
+        let found = host.remote().is_none().then(|| stat::at(host.root()).ok()?);
         Self {
-            machine: (root == Path::new("/")).then(machine::id).flatten(),
-            directory: found.map(|found| (found.device, found.inode)),
-            path,
+            machine,
+            directory: found.flatten().map(|found| (found.device, found.inode)),
+            host: host.clone(),
         }
     }
 }
@@ -136,23 +139,23 @@ impl PartialEq for RootId {
             _ if self.directory.is_some() && other.directory.is_some() => {
                 self.directory == other.directory
             }
-            _ => self.path == other.path,
+            _ => self.host == other.host,
         }
     }
 }
 
-/// Refuses an empty root directory, which suggests a failed mount. A missing one is accepted and
-/// created later, so that files for a host can be collected there.
-fn ensure_mounted(member: &MemberSpec) -> Result<(), Refusal> {
-    let Some(root) = &member.root else {
+/// Refuses a host whose login failed, and an empty root directory, which suggests a failed mount. A
+/// missing one is accepted and created later, so that files for a host can be collected there.
+fn ensure_accessible(member: &MemberSpec, host: &Host) -> Result<(), Refusal> {
+    if let Some(error) = host.login_error() {
+        let what = format!("{}: {}", member.name, error.what);
+        return Err(Refusal::new("host-root-missing", what, &error.fix));
+    }
+    let Host::Mounted(root) = host else {
         return Ok(());
     };
-    if let Some(error) = ssh::connect_error(member) {
-        let what = format!("{}: {error}", member.name);
-        return Err(Refusal::new("host-root-missing", what, error.fix()));
-    }
-    match files::list(root) {
-        Ok(names) if stat::exists(root) && names.iter().all(|name| name == "lost+found") => {
+    match (files::list(root), stat::exists(root)) {
+        (Ok(names), Ok(true)) if names.iter().all(|name| name == "lost+found") => {
             Err(missing_root_refusal(member, root, "is empty"))
         }
         // Read errors are reported by whoever reads the directory later.
@@ -166,17 +169,26 @@ fn ensure_mounted(member: &MemberSpec) -> Result<(), Refusal> {
 /// # Errors
 /// As [`ensure`].
 pub fn ensure_running<'m>(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     members: impl IntoIterator<Item = &'m MemberSpec>,
 ) -> Result<(), Refusal> {
-    let members: Vec<_> = members.into_iter().collect();
-    for member in &members {
-        ensure_mounted(member)?;
-        if let Some(root) = member.root.as_deref().filter(|root| !stat::is_dir(root)) {
+    let hosts = parallel_map(members, |member| (member, spec.host(member)));
+    for (member, host) in &hosts {
+        ensure_accessible(member, host)?;
+        if let Host::Mounted(root) = host
+            && !stat::is_dir(root).map_err(|error| unreadable_refusal(member, &error))?
+        {
             return Err(missing_root_refusal(member, root, "does not exist"));
         }
     }
-    ensure(spec, members)
+    ensure(spec, hosts.into_iter().map(|(member, _)| member))
+}
+
+fn unreadable_refusal(member: &MemberSpec, error: &FileError) -> Refusal {
+    let name = &member.name;
+    let what = format!("{name}: {error}: {}", error.source);
+    let fix = format!("restore the access to {name}, then run this again");
+    Refusal::new("host-root-missing", what, fix)
 }
 
 fn missing_root_refusal(member: &MemberSpec, root: &Path, why: &str) -> Refusal {
@@ -186,31 +198,28 @@ fn missing_root_refusal(member: &MemberSpec, root: &Path, why: &str) -> Refusal 
     Refusal::new("host-root-missing", what, fix)
 }
 
-fn ensure_distinct(members: &[&MemberSpec]) -> Result<(), Refusal> {
+fn ensure_distinct(hosts: &[(&MemberSpec, Host)]) -> Result<(), Refusal> {
     let mut seen: Vec<(&MemberSpec, RootId)> = Vec::new();
-    for member in members {
-        let id = RootId::of(member.root());
+    for (member, host) in hosts {
+        let id = RootId::of(host);
         let earlier = seen.iter().find(|(_, known)| *known == id);
-        if let Some((other, _)) = earlier.filter(|(other, _)| other.name != member.name) {
-            return Err(shared_root_refusal(other, member));
+        if let Some((other, known)) = earlier.filter(|(other, _)| other.name != member.name) {
+            return Err(shared_root_refusal([other, member], [&known.host, host]));
         }
         seen.push((member, id));
     }
     Ok(())
 }
 
-fn shared_root_refusal(first: &MemberSpec, second: &MemberSpec) -> Refusal {
-    let what = match (&first.root, &second.root) {
-        (None, None) => format!(
+fn shared_root_refusal([first, second]: [&MemberSpec; 2], hosts: [&Host; 2]) -> Refusal {
+    let what = match (first.is_elsewhere(), second.is_elsewhere()) {
+        (false, false) => format!(
             "{} and {} have no root: in the cluster file, so this machine would be taken for both",
             first.name, second.name
         ),
         _ => format!(
             "{} and {} have one root directory: {} and {}",
-            first.name,
-            second.name,
-            first.root().display(),
-            second.root().display()
+            first.name, second.name, hosts[0], hosts[1]
         ),
     };
     let fix = "say how to reach each host: ssh: HOST or root: DIR at each member; or name \

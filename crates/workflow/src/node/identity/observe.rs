@@ -1,4 +1,5 @@
-//! Collects the identifying facts of a machine. Unreadable files are ignored; nothing is changed.
+//! Collects the identifying facts of a machine. Unreadable files are ignored, but a lost connection
+//! is an error. Nothing is changed.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -6,8 +7,9 @@ use std::path::{Path, PathBuf};
 
 use etcdha_balancer::dataplane::RouteOwner;
 use etcdha_balancer::dataplane::route::Routes;
-use etcdha_host::machine;
-use etcdha_host::node::LocalNode;
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_host::{Host, machine};
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, MemberSpec, PkiLayout};
@@ -16,33 +18,44 @@ use etcdha_pki::{CertificateKind, inspect};
 use super::RootId;
 use super::claims::{Claim, Source};
 use super::evaluate::HostFacts;
-use crate::node::files::{MANIFEST_DIR, local_node, pair_in};
+use crate::node::files::{MANIFEST_DIR, if_readable, pair_in};
 
 /// Inspects the machine that would be treated as the member.
-pub(super) fn observe(spec: &ClusterSpec, member: &MemberSpec) -> HostFacts {
-    let node = local_node(member);
-    let is_here = RootId::of(&node.root) == RootId::of(Path::new("/"));
-    let mut claims = pods(&node);
-    claims.extend(service(&node, spec));
+pub(super) fn observe(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    host: Host,
+) -> Result<HostFacts, FileError> {
+    let is_here = RootId::of(&host) == RootId::of(&Host::Local);
+    let node = Node {
+        name: member.name.clone(),
+        host,
+    };
+    let mut claims = pods(&node)?;
+    claims.extend(service(&node, spec)?);
     claims.extend(data(&node, spec));
-    claims.extend(certificates(&node, spec, member));
-    HostFacts {
+    claims.extend(certificates(&node, spec, member)?);
+    Ok(HostFacts {
         is_here,
         host_name: if is_here {
             Some(machine::name()).filter(|name| !name.is_empty())
         } else {
-            host_name(&node)
+            host_name(&read(&node, Path::new("/etc/hostname"))?)
         },
         addresses: if is_here { on_links(spec) } else { Vec::new() },
         claims,
-        root: node.root,
-    }
+        host: node.host,
+    })
+}
+
+/// The contents of a file; empty if it is missing or unreadable.
+fn read(node: &Node, path: &Path) -> Result<Vec<u8>, FileError> {
+    Ok(if_readable(node.read(path))?.flatten().unwrap_or_default())
 }
 
 /// Returns the first line of hostname(5) that is not a comment.
-fn host_name(node: &LocalNode) -> Option<String> {
-    let bytes = node.read(Path::new("/etc/hostname")).ok()??;
-    let text = String::from_utf8_lossy(&bytes);
+fn host_name(bytes: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(bytes);
     let mut lines = text.lines().map(str::trim);
     let name = lines.find(|line| !line.is_empty() && !line.starts_with('#'))?;
     Some(name.to_owned())
@@ -71,17 +84,15 @@ pub(super) fn local_among(all: &BTreeSet<IpAddr>) -> Vec<IpAddr> {
 }
 
 /// The static pods of etcd and of the apiserver, whatever their files are called.
-fn pods(node: &LocalNode) -> Vec<Claim> {
-    let directory = Path::new(MANIFEST_DIR);
-    let names = node.manifests(directory).unwrap_or_default();
-    names
-        .iter()
-        .filter_map(|name| {
-            let path = directory.join(name);
-            let pod = StaticPod::parse(&node.read(&path).ok()??).ok()?;
-            pod_claim(&pod, path)
-        })
-        .collect()
+fn pods(node: &Node) -> Result<Vec<Claim>, FileError> {
+    let (directory, mut claims) = (Path::new(MANIFEST_DIR), Vec::new());
+    for name in if_readable(node.manifests(directory))?.unwrap_or_default() {
+        let path = directory.join(name);
+        if let Ok(pod) = StaticPod::parse(&read(node, &path)?) {
+            claims.extend(pod_claim(&pod, path));
+        }
+    }
+    Ok(claims)
 }
 
 fn pod_claim(pod: &StaticPod, path: PathBuf) -> Option<Claim> {
@@ -99,15 +110,13 @@ fn pod_claim(pod: &StaticPod, path: PathBuf) -> Option<Claim> {
 }
 
 /// Returns the claims in etcd's systemd unit and environment file.
-fn service(node: &LocalNode, spec: &ClusterSpec) -> Vec<Claim> {
-    let service = &spec.etcd.service;
-    let paths = [&service.environment_file, &service.unit].into_iter();
-    paths
-        .filter_map(|path| {
-            let bytes = node.read(path).ok()??;
-            service_claim(&String::from_utf8_lossy(&bytes), path)
-        })
-        .collect()
+fn service(node: &Node, spec: &ClusterSpec) -> Result<Vec<Claim>, FileError> {
+    let (service, mut claims) = (&spec.etcd.service, Vec::new());
+    for path in [&service.environment_file, &service.unit] {
+        let bytes = read(node, path)?;
+        claims.extend(service_claim(&String::from_utf8_lossy(&bytes), path));
+    }
+    Ok(claims)
 }
 
 pub(super) fn service_claim(text: &str, path: &Path) -> Option<Claim> {
@@ -153,7 +162,7 @@ pub(crate) fn flag_value(text: &str, flag: &str) -> Option<String> {
     found.map(|value| value.trim_matches(is_quote).to_owned())
 }
 
-fn data(node: &LocalNode, spec: &ClusterSpec) -> Option<Claim> {
+fn data(node: &Node, spec: &ClusterSpec) -> Option<Claim> {
     let path = &spec.etcd.data_dir;
     let owner = node.data_owner(path)?;
     let urls = owner.peer_urls.iter().chain(&owner.client_urls);
@@ -166,7 +175,11 @@ fn data(node: &LocalNode, spec: &ClusterSpec) -> Option<Claim> {
 }
 
 /// Returns the claims in the host's serving certificates.
-fn certificates(node: &LocalNode, spec: &ClusterSpec, member: &MemberSpec) -> Vec<Claim> {
+fn certificates(
+    node: &Node,
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+) -> Result<Vec<Claim>, FileError> {
     let directory = &spec.pki.host_dir;
     let kinds = [CertificateKind::Server, CertificateKind::Peer].into_iter();
     let mut paths: Vec<_> = kinds
@@ -175,12 +188,12 @@ fn certificates(node: &LocalNode, spec: &ClusterSpec, member: &MemberSpec) -> Ve
     if spec.pki.layout == PkiLayout::Kubeadm {
         paths.push(directory.join("apiserver.crt"));
     }
-    paths
-        .into_iter()
-        .filter_map(|path| {
-            let bytes = node.read(&path).ok()??;
-            let names = inspect::first_certificate(&bytes).ok()?.extensions.names;
-            Some(Claim::new(Source::Certificate, path, names.dns, names.ip))
-        })
-        .collect()
+    let mut claims = Vec::new();
+    for path in paths {
+        if let Ok(certificate) = inspect::first_certificate(&read(node, &path)?) {
+            let names = certificate.extensions.names;
+            claims.push(Claim::new(Source::Certificate, path, names.dns, names.ip));
+        }
+    }
+    Ok(claims)
 }

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use etcdha_host::Host;
 use etcdha_model::{ClusterSpec, MemberSpec};
 
 use super::claims::{Claim, Source};
@@ -48,7 +49,7 @@ fn certificate(names: &[&str], addresses: &[&str]) -> Claim {
 /// This machine, as it would be taken for m2.
 fn here(host_name: &str, addresses: &[&str], claims: Vec<Claim>) -> HostFacts {
     HostFacts {
-        root: "/".into(),
+        host: Host::Local,
         is_here: true,
         host_name: Some(host_name.to_owned()),
         addresses: addresses
@@ -61,7 +62,7 @@ fn here(host_name: &str, addresses: &[&str], claims: Vec<Claim>) -> HostFacts {
 
 fn mounted(host_name: Option<&str>, claims: Vec<Claim>) -> HostFacts {
     HostFacts {
-        root: "/mnt/m2".into(),
+        host: Host::at("/mnt/m2"),
         host_name: host_name.map(str::to_owned),
         claims,
         ..HostFacts::default()
@@ -256,8 +257,18 @@ fn a_mounted_root_is_known_by_what_its_kubelet_and_its_services_run() {
         etcdha_host::files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();
         let spec = spec(&format!(", root: {}", root.path().display()));
         let member = spec.member(&"m2".parse().unwrap()).unwrap();
-        assert_eq!(verdict(&spec, &observe(&spec, member)), expected, "{file}");
+        let facts = observe(&spec, member, Host::at(&root)).unwrap();
+        assert_eq!(verdict(&spec, &facts), expected, "{file}");
     }
+}
+
+#[test]
+fn a_host_without_a_connection_is_not_taken_for_blank() {
+    let spec = crate::Cluster::from(spec(", ssh: m2"));
+    let member = spec.member(&"m2".parse().unwrap()).unwrap();
+    assert!(observe(&spec, member, spec.host(member)).is_err());
+    let refusal = super::ensure(&spec, [member]).unwrap_err();
+    assert_eq!(refusal.id, "host-root-missing");
 }
 
 #[test]
@@ -318,7 +329,8 @@ fn two_names_are_never_one_machine() {
     };
     let id = |first: Option<&Path>, second: Option<&Path>| {
         let (first, second) = (member("m1", first), member("m2", second));
-        super::ensure_distinct(&[&first, &second]).map_err(|refusal| refusal.id)
+        let hosts = [&first, &second].map(|member| (member, Host::at(member.root())));
+        super::ensure_distinct(&hosts).map_err(|refusal| refusal.id)
     };
     let missing = dir.path().join("m9");
     assert_eq!(id(Some(&root), Some(&missing)), Ok(()));

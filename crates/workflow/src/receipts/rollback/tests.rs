@@ -222,7 +222,7 @@ fn without_a_member_list_only_an_empty_host_has_no_vote() {
         spec.members.push(member);
     }
     let nodes = ["m1", "m2", "m3"].map(String::from).into();
-    let found = votes_without_member_list(&spec, &nodes, "no answer");
+    let found = votes_without_member_list(&spec.into(), &nodes, "no answer");
     for name in ["m1", "m3"] {
         assert_eq!(found[name], Vote::Unknown("no answer".into()), "{name}");
     }
@@ -259,9 +259,12 @@ fn a_certificate_that_has_expired_since_is_not_put_back() {
         notes: vec![],
     };
     let now = Timestamp::now();
-    assert_eq!(expired(&receipt, None, now), BTreeSet::new());
+    assert_eq!(
+        expired(&receipt, None, &BTreeMap::new(), now).unwrap(),
+        BTreeSet::new()
+    );
     let later = now + jiff::SignedDuration::from_hours(24 * 365 * 50);
-    let found = expired(&receipt, None, later);
+    let found = expired(&receipt, None, &BTreeMap::new(), later).unwrap();
     assert_eq!(found, BTreeSet::from([1]));
     let rollback = plan_rollback(&receipt, &votes_of(Vote::No, Vote::No), &found);
     assert_eq!((rollback.steps, rollback.end), (vec![2], 2));

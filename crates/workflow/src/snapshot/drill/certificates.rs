@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 use etcdha_clients::etcd::TlsMaterial;
+use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
 use etcdha_model::KeyAlgorithm;
 use etcdha_pki::{
@@ -46,12 +47,13 @@ pub(super) fn make(directory: &Path, now: Timestamp) -> Result<TlsMaterial, Cert
     let (authority, ca) = authority(now)?;
     let ca = ca.into_bytes();
     let (cert, key) = leaf(&authority, "drill", now)?;
-    files::write_new(&directory.join(CA_FILE), &ca, 0o600)?;
-    files::write_new(&directory.join(CERT_FILE), &cert, 0o600)?;
-    files::write_new(&directory.join(KEY_FILE), &key, 0o600)?;
+    files::write_new(directory.join(CA_FILE), &ca, 0o600)?;
+    files::write_new(directory.join(CERT_FILE), &cert, 0o600)?;
+    files::write_new(directory.join(KEY_FILE), &key, 0o600)?;
+    let (cert, pem) = leaf(&authority, CLIENT, now)?;
     Ok(TlsMaterial {
         ca,
-        identity: Some(leaf(&authority, CLIENT, now)?),
+        identity: Some((cert, KeyFile { pem, holder: None })),
     })
 }
 
@@ -105,8 +107,8 @@ mod tests {
             let meta = std::fs::metadata(dir.path().join(&name)).unwrap();
             assert_eq!(meta.permissions().mode() & 0o7777, 0o600, "{name}");
         }
-        let written = files::read(&dir.path().join(KEY_FILE)).unwrap();
+        let written = files::read(dir.path().join(KEY_FILE)).unwrap();
         let (_, key) = tls.identity.unwrap();
-        assert!(*key != written);
+        assert!(*key.pem != written);
     }
 }

@@ -11,6 +11,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Connection, TlsMaterial};
+use etcdha_host::Hosts;
 use etcdha_host::files::FileError;
 use etcdha_host::process::SupervisedChild;
 use etcdha_host::staged_dir::{create_file, make_dir};
@@ -133,6 +134,7 @@ impl Server {
             endpoints: vec![endpoint(client)],
             tls: Some(tls.clone()),
             credentials: None,
+            hosts: Hosts::default(),
             timeout: CALL_TIMEOUT,
         };
         loop {

@@ -14,7 +14,7 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_model::EtcdVersion;
 use etcdha_plan::InitialPeer;
 pub(crate) use observe::{Digest, ObservedDir, ObservedSnapshot, Occupancy};
@@ -32,7 +32,7 @@ pub struct RestoreRequest {
     /// The decoded file, if it had to be downloaded or decoded and so is not the one at that path.
     pub opened: Option<Arc<File>>,
     /// The node that the member runs on.
-    pub node: LocalNode,
+    pub node: Node,
     /// Name of the member.
     pub member: String,
     /// All members of the new cluster, this one included.

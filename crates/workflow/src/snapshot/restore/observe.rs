@@ -2,6 +2,7 @@
 //! Read-only.
 
 use std::fs::File;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,9 +12,10 @@ use etcdha_formats::datadir::bolt::{Image, Trailer};
 use etcdha_formats::snapshot::digest_while;
 use etcdha_formats::snapshot::restore::{RestoreError, SnapshotSummary, summarize};
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{DataDirState, LocalNode};
-use etcdha_host::staged_dir::{DirFacts, dir_facts, is_staging_name};
-use etcdha_host::{remote, stat};
+use etcdha_host::node::{DataDirState, Node};
+use etcdha_host::staged_dir::is_staging_name;
+use etcdha_host::stat::{self, FileKind, FileStat};
+use etcdha_host::{Host, HostPath};
 use etcdha_model::MemberId;
 use etcdha_model::hex;
 use etcdha_plan::{Context, EmptyDir, OwnerIds};
@@ -85,11 +87,11 @@ impl ObservedDir {
     /// file system.
     pub(crate) fn reserve_space_for(
         &mut self,
-        root: &Path,
+        host: &Host,
         snapshot: &Result<ObservedSnapshot, String>,
     ) {
         if let Ok(snapshot) = snapshot
-            && remote::host_of(root).is_some()
+            && host.remote().is_some()
         {
             self.free_bytes = self.free_bytes.saturating_sub(snapshot.summary.image_bytes);
         }
@@ -129,7 +131,7 @@ pub fn observe(
     }
     let owner = owner(&request.node, &request.owner, &data_dir)?;
     let snapshot = snapshot(&request.snapshot, request.opened.as_ref(), watch)?;
-    data_dir.reserve_space_for(&request.node.root, &snapshot);
+    data_dir.reserve_space_for(&request.node.host, &snapshot);
     Ok(Observed {
         snapshot,
         data_dir,
@@ -150,11 +152,11 @@ pub(crate) fn self_ids() -> OwnerIds {
 /// Whether a killed run filled the WAL directory but not the data directory. Such a log may be
 /// replaced.
 fn is_unfinished(
-    node: &LocalNode,
+    node: &Node,
     data_dir: &ObservedDir,
     wal_dir: &ObservedDir,
 ) -> Result<bool, FileError> {
-    let [data_dir, wal_dir] = [data_dir, wal_dir].map(|dir| node.local(&dir.path));
+    let [data_dir, wal_dir] = [data_dir, wal_dir].map(|dir| node.path(&dir.path));
     Context::is_unfinished_log(&data_dir, &wal_dir)
 }
 
@@ -238,11 +240,14 @@ fn classify_error<T>(error: RestoreError) -> Result<Result<T, String>, ObserveEr
 ///
 /// # Errors
 /// It can't be read.
-pub(crate) fn observe_dir(node: &LocalNode, host_path: &Path) -> Result<ObservedDir, FileError> {
+pub(crate) fn observe_dir(node: &Node, host_path: &Path) -> Result<ObservedDir, FileError> {
     let path = node.follow(host_path)?;
-    let local = node.local(&path);
-    let found = dir_facts(&local)?;
-    let mut names = files::list(&local)?;
+    let place = node.path(&path);
+    let found = stat::at(&place)?;
+    if found.is_some_and(|it| it.kind != FileKind::Dir) {
+        return Err(place.error("inspect", ErrorKind::NotADirectory.into()));
+    }
+    let mut names = files::list(&place)?;
     names.retain(|name| name != "lost+found" && !is_staging_name(name));
     let occupancy = match (names.is_empty(), node.data_dir(&path)?) {
         (true, _) => Occupancy::Empty,
@@ -251,23 +256,25 @@ pub(crate) fn observe_dir(node: &LocalNode, host_path: &Path) -> Result<Observed
     };
     Ok(ObservedDir {
         free_bytes: node.free_bytes(&path)?,
-        device: device(&local)?,
+        device: device(&place)?,
         occupancy,
-        found: found.map(|DirFacts { mode, uid, gid }| EmptyDir { mode, uid, gid }),
+        found: found.map(|FileStat { mode, uid, gid, .. }| EmptyDir { mode, uid, gid }),
         path,
     })
 }
 
 /// The file system of a path or of its nearest existing parent.
-fn device(path: &Path) -> Result<u64, FileError> {
-    Ok(stat::require(nearest_existing(path))?.device)
+fn device(path: &HostPath) -> Result<u64, FileError> {
+    Ok(stat::require(nearest_existing(path)?)?.device)
 }
 
-fn nearest_existing(path: &Path) -> &Path {
-    let mut candidates = path.ancestors().filter(|path| !path.as_os_str().is_empty());
-    candidates
-        .find(|path| stat::exists(path))
-        .unwrap_or(Path::new("."))
+fn nearest_existing(path: &HostPath) -> Result<HostPath, FileError> {
+    for candidate in path.ancestors() {
+        if stat::exists(&candidate)? {
+            return Ok(candidate);
+        }
+    }
+    Ok(Path::new(".").into())
 }
 
 /// Resolves the owner of the restored files. The inner error names an unknown user or group.
@@ -275,14 +282,14 @@ fn nearest_existing(path: &Path) -> &Path {
 /// # Errors
 /// The accounts or the directory can't be read.
 pub(crate) fn owner(
-    node: &LocalNode,
+    node: &Node,
     options: &RequestedOwner,
     data_dir: &ObservedDir,
 ) -> Result<Result<OwnerIds, String>, FileError> {
     let RequestedOwner::Named { user, group } = options else {
         let ids = match data_dir.found {
             Some(EmptyDir { uid, gid, .. }) => OwnerIds { uid, gid },
-            None => owner_of(nearest_existing(&node.local(&data_dir.path)))?,
+            None => owner_of(&nearest_existing(&node.path(&data_dir.path))?)?,
         };
         return Ok(Ok(ids));
     };
@@ -302,14 +309,8 @@ pub(crate) fn owner(
     }))
 }
 
-fn owner_of(path: &Path) -> Result<OwnerIds, FileError> {
-    let facts = dir_facts(path)?;
-    // The path is the nearest existing ancestor, so the fallback is not expected.
-    let facts = facts.unwrap_or(DirFacts {
-        mode: 0,
-        uid: 0,
-        gid: 0,
-    });
+fn owner_of(path: &HostPath) -> Result<OwnerIds, FileError> {
+    let facts = stat::require(path)?;
     Ok(OwnerIds {
         uid: facts.uid,
         gid: facts.gid,

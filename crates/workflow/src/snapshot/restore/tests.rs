@@ -12,9 +12,9 @@ fn request() -> RestoreRequest {
     RestoreRequest {
         snapshot: "/backup/etcd.db".into(),
         opened: None,
-        node: LocalNode {
+        node: Node {
             name: "m1".parse().unwrap(),
-            root: "/".into(),
+            host: etcdha_host::Host::Local,
         },
         member: "m1".into(),
         members: ["m1", "m2"]

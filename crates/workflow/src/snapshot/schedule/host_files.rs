@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_model::{ClusterSpec, Sha256};
 use etcdha_plan::CopySecret;
@@ -30,7 +30,7 @@ pub enum HostFilesError {
 
 /// Finds the files of one host's job, and collects what has to be copied.
 pub struct HostFiles<'a> {
-    node: &'a LocalNode,
+    node: &'a Node,
     /// The copies that are missing or outdated.
     pub copies: Vec<CopySecret>,
     /// Digest of the contents of all files that come from the operator.
@@ -39,7 +39,7 @@ pub struct HostFiles<'a> {
 
 impl<'a> HostFiles<'a> {
     /// Starts with nothing to copy.
-    pub fn new(node: &'a LocalNode) -> Self {
+    pub fn new(node: &'a Node) -> Self {
         Self {
             node,
             copies: Vec::new(),
@@ -91,7 +91,7 @@ impl<'a> HostFiles<'a> {
         fix: &str,
     ) -> Result<PathBuf, HostFilesError> {
         let from = std::path::absolute(named).unwrap_or_else(|_| named.to_owned());
-        if stat::at(&self.node.local(&from))?.is_some() {
+        if stat::at(self.node.path(&from))?.is_some() {
             return Ok(from);
         }
         let Some(contents) = files::read_optional(&from)?.map(Zeroizing::new) else {
@@ -110,7 +110,7 @@ impl<'a> HostFiles<'a> {
 
     fn first_missing(&self, paths: &[PathBuf]) -> Result<Option<PathBuf>, FileError> {
         for path in paths {
-            if stat::at(&self.node.local(path))?.is_none() {
+            if stat::at(self.node.path(path))?.is_none() {
                 return Ok(Some(path.clone()));
             }
         }

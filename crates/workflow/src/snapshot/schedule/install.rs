@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdha_formats::snapshot::schedule::LastRun;
-use etcdha_host::node::LocalNode;
+use etcdha_host::HostPath;
+use etcdha_host::node::Node;
 use etcdha_manifest::snapshot_job::{
     SnapshotJob, SnapshotJobError, is_ours, render_cron_job, render_static_pod, render_units,
 };
@@ -66,7 +67,7 @@ impl JobFile {
 #[derive(Clone, Debug)]
 pub struct InstallRequest {
     /// The host.
-    pub node: LocalNode,
+    pub node: Node,
     /// Which files.
     pub file: JobFile,
     /// The job.
@@ -214,7 +215,7 @@ fn writes((request, texts, observed): &ScheduleHost) -> Result<Vec<Action>, Refu
         let expect = match observed.files.get(&path) {
             Some(bytes) if bytes == contents.as_bytes() => continue,
             Some(bytes) if is_ours(&String::from_utf8_lossy(bytes)) => FileExpectation::of(bytes),
-            Some(_) => return Err(foreign(&request.node.local(&path))),
+            Some(_) => return Err(foreign(&request.node.path(&path))),
             None => FileExpectation::Absent,
         };
         writes.push(Action::WriteFile(WriteFile {
@@ -246,13 +247,10 @@ fn set_timer(runs: bool) -> Action {
     })
 }
 
-fn foreign(path: &Path) -> Refusal {
+fn foreign(path: &HostPath) -> Refusal {
     Refusal::new(
         "file-exists",
-        format!(
-            "{} already exists, and was not written by etcdha",
-            path.display()
-        ),
+        format!("{path} already exists, and was not written by etcdha"),
         "move it away, or name another directory: --dir DIR",
     )
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
-use etcdha_host::{probe, systemd, unit_state};
+use etcdha_host::systemd;
 
 use super::install::{InstallRequest, JobFile, SERVICE, TIMER};
 use crate::node;
@@ -32,20 +32,20 @@ pub struct Observed {
 /// The directory for the files is missing, or a file or systemd's state can't be read.
 pub fn observe(request: &InstallRequest) -> Result<Observed, FileError> {
     let (node, directory) = (&request.node, &request.directory);
-    files::require_dir(&node.local(directory))?;
+    files::require_dir(node.path(directory))?;
     let is_in_place = directory == Path::new(request.file.default_directory());
     let mut observed = Observed::default();
     match request.file {
         JobFile::Systemd if is_in_place => {
             observed.program = Some(node::program::observe(node, request.program())?);
-            observed.can_run = systemd::is_controllable(&node.root);
+            observed.can_run = systemd::is_controllable(&node.host)?;
             if observed.can_run {
                 observed.timer_is_on =
-                    systemd::is_enabled_and_active(&node.root, "timers.target", TIMER)?;
-                observed.service_failed = unit_state::of(&node.root, SERVICE)?.has_failed();
+                    systemd::is_enabled_and_active(&node.host, "timers.target", TIMER)?;
+                observed.service_failed = systemd::unit_state(&node.host, SERVICE)?.has_failed();
             }
         }
-        JobFile::StaticPod => observed.can_run = is_in_place && probe::can_probe(&node.root),
+        JobFile::StaticPod => observed.can_run = is_in_place && node.host.can_run(),
         JobFile::Systemd | JobFile::CronJob => {}
     }
     let paths = request.file.names().iter().map(|name| directory.join(name));

@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_host::files::FileError;
 use etcdha_host::machine;
-use etcdha_host::node::LocalNode;
-use etcdha_host::{parallel_map, stat, systemd, unit_state};
+use etcdha_host::node::Node;
+use etcdha_host::{parallel_map, stat, systemd};
 use etcdha_manifest::snapshot_job::status_file_in;
-use etcdha_model::ClusterSpec;
+
 use jiff::Timestamp;
 
 use super::install::{JobFile, POD, SERVICE, TIMER};
-use crate::node::files::{MANIFEST_DIR, local_node, operator_node};
-use crate::{node, ssh};
+use crate::node::files::{MANIFEST_DIR, operator_node};
+use crate::{Cluster, node};
 
 /// Where the Debian package has its units.
 const PACKAGED_UNITS: &str = "/lib/systemd/system";
@@ -43,12 +43,15 @@ pub(super) struct Schedule {
 }
 
 /// Checks the schedules on this machine and on the members' hosts that can be reached.
-pub fn check(spec: Option<&ClusterSpec>, now: Timestamp) -> Findings {
-    let members = spec.into_iter().flat_map(ClusterSpec::all_but_workers);
-    let remote = members
-        .filter(|member| member.root() != Path::new("/") && ssh::connect_error(member).is_none());
+pub fn check(spec: Option<&Cluster>, now: Timestamp) -> Findings {
+    let nodes = spec.into_iter().flat_map(|spec| {
+        let members = spec.all_but_workers();
+        members.map(|member| (member, spec.node(member)))
+    });
+    let remote =
+        nodes.filter(|(_, node)| !node.host.is_local() && node.host.login_error().is_none());
     let mut findings = Findings::default();
-    for (member, schedules) in parallel_map(remote, |it| (it, observe(&local_node(it)))) {
+    for (member, schedules) in parallel_map(remote, |(it, node)| (it, observe(&node))) {
         let name = member.name.as_str();
         match schedules {
             Ok(schedules) => {
@@ -84,22 +87,22 @@ fn unchecked(host: &str, error: &FileError) -> String {
     format!("{host}: snapshot schedules could not be checked: {error}: {cause}")
 }
 
-fn has_timer(node: &LocalNode) -> Result<bool, FileError> {
+fn has_timer(node: &Node) -> Result<bool, FileError> {
     let units = Path::new(JobFile::Systemd.default_directory());
-    let link = node.local(&units.join("timers.target.wants")).join(TIMER);
+    let link = node.path(units.join("timers.target.wants")).join(TIMER);
     Ok(stat::link_at(&link)?.is_some())
 }
 
-fn observe(node: &LocalNode) -> Result<Vec<Schedule>, FileError> {
+fn observe(node: &Node) -> Result<Vec<Schedule>, FileError> {
     let mut schedules = Vec::new();
     if has_timer(node)? {
         let directories = [JobFile::Systemd.default_directory(), PACKAGED_UNITS];
         let services = directories.map(|directory| Path::new(directory).join(SERVICE));
         // Without its service the link is a leftover of a schedule that was deleted.
         if let Some(mut schedule) = installed(node, &services)? {
-            if systemd::is_controllable(&node.root) {
-                schedule.service_failed = unit_state::of(&node.root, SERVICE)?.has_failed();
-                schedule.timer_stopped = unit_state::of(&node.root, TIMER)?.is_idle();
+            if systemd::is_controllable(&node.host)? {
+                schedule.service_failed = systemd::unit_state(&node.host, SERVICE)?.has_failed();
+                schedule.timer_stopped = systemd::unit_state(&node.host, TIMER)?.is_idle();
             }
             schedules.push(schedule);
         }
@@ -113,7 +116,7 @@ fn observe(node: &LocalNode) -> Result<Vec<Schedule>, FileError> {
 }
 
 /// Reads the first of these files that exists, and the record that it names.
-fn installed(node: &LocalNode, paths: &[PathBuf]) -> Result<Option<Schedule>, FileError> {
+fn installed(node: &Node, paths: &[PathBuf]) -> Result<Option<Schedule>, FileError> {
     for path in paths {
         let Some(bytes) = node.read(path)? else {
             continue;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_host::files;
-use etcdha_host::node::LocalNode;
+use etcdha_host::node::Node;
 use etcdha_manifest::snapshot_job::{SnapshotJob, status_file};
 use etcdha_model::ResourceList;
 use etcdha_plan::InstallProgram;
@@ -15,10 +15,10 @@ use super::status::{Schedule, problems};
 use super::*;
 use crate::node::program::HostProgram;
 
-fn node(name: &str, root: &Path) -> LocalNode {
-    LocalNode {
+fn node(name: &str, root: &Path) -> Node {
+    Node {
         name: name.parse().unwrap(),
-        root: root.to_owned(),
+        host: etcdha_host::Host::at(root),
     }
 }
 
@@ -211,8 +211,8 @@ fn a_file_is_copied_only_to_a_host_that_lacks_it_and_stays_out_of_the_plan() {
     assert_eq!(copy, Path::new("/etc/etcdha/snapshot/s3-credentials"));
     assert_eq!(steps.len(), 1);
     assert!(!serde_json::to_string(&steps).unwrap().contains("hush"));
-    put(&node.local(&copy));
+    put(node.path(&copy).local().unwrap());
     assert_eq!(provide().unwrap(), (copy, Vec::new()));
-    put(&node.local(&named));
+    put(node.path(&named).local().unwrap());
     assert_eq!(provide().unwrap(), (named.clone(), Vec::new()));
 }

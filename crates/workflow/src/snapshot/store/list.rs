@@ -146,7 +146,7 @@ pub(crate) fn list_directory(
 /// It or its record can't be read.
 pub(super) fn examine_file(path: PathBuf) -> Result<StoredSnapshot, FileError> {
     let failed = |source| FileError {
-        action: "look at",
+        action: "inspect",
         path: path.clone(),
         source,
     };

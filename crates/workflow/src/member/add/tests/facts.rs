@@ -32,7 +32,7 @@ pub(super) const CLUSTER: ClusterId = ClusterId(0xc1);
 /// A request to add m2 and m3.
 pub(crate) fn request() -> MemberAddRequest {
     MemberAddRequest {
-        spec: ClusterSpec::parse(FILE).unwrap().spec,
+        spec: ClusterSpec::parse(FILE).unwrap().spec.into(),
         names: vec!["m2".parse().unwrap(), "m3".parse().unwrap()],
         max_lag: 1000,
         wait_seconds: 600,

@@ -1,79 +1,125 @@
-//! Maps a host's paths to local paths below its root, never outside it.
-//!
-//! An absolute symbolic link is relative to the host's own root, as its pods and a chroot see it.
-//! If that root is mounted below ours, the kernel would follow such a link into this machine's
-//! files. So every path is resolved first, component by component, and the result contains no link.
-//! The tests use openat2(2) with `RESOLVE_IN_ROOT` as the reference. It can't do the work itself,
-//! because callers need paths, also of files that don't exist yet.
+//! A machine that etcdha works on.
 
-use std::ffi::OsString;
-use std::path::{Component, Path, PathBuf};
-use std::time::SystemTime;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use super::LocalNode;
-use crate::files::{self, FileError};
+use serde::de::DeserializeOwned;
+
+use crate::files::FileError;
 use crate::links::{follow_below, strip_root};
-use crate::{remote, stat};
+use crate::path::HostPath;
+use crate::remote::{LoginError, RemoteHost, Request};
 
-/// Returns the local path of `host_path` on the host whose root directory is `root`.
-///
-/// Links are followed as the host would, including the last component, so a write goes to the
-/// link's target on that host. Missing components are appended to the nearest existing parent.
-/// Nothing is resolved for this machine's own root or for a remote host, whose kernels follow links
-/// correctly.
-///
-/// If the links form a loop, the result is a path that can't be read or written.
-pub fn local_path(root: &Path, host_path: &Path) -> PathBuf {
-    if root == Path::new("/") || remote::host_of(root).is_some() {
-        return root.join(strip_root(host_path));
-    }
-    match follow_below(root, host_path) {
-        Ok(resolved) => root.join(strip_root(&resolved)),
-        Err(_) => invalid_path(root, host_path),
-    }
+/// A machine, and how it is reached. Clones share the connection.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Host {
+    /// This machine.
+    #[default]
+    Local,
+    /// Another machine whose root directory is mounted here. Only its files are accessible.
+    Mounted(PathBuf),
+    /// A machine on which an agent works for this run.
+    Ssh(Arc<RemoteHost>),
 }
 
-/// Returns a path that every system call rejects. Unchanged, its links would resolve against this
-/// machine's root.
-fn invalid_path(root: &Path, host_path: &Path) -> PathBuf {
-    let named = host_path.components();
-    let named = named.filter(|part| matches!(part, Component::Normal(_)));
-    let mut path = OsString::from(root.join(named.collect::<PathBuf>()));
-    path.push("\0");
-    path.into()
-}
+impl Host {
+    /// The host whose root directory is `root` on this machine.
+    pub fn at(root: impl AsRef<Path>) -> Self {
+        match root.as_ref() {
+            root if root == Path::new("/") => Self::Local,
+            root => Self::Mounted(root.to_owned()),
+        }
+    }
 
-impl LocalNode {
-    /// Resolves all links in `host_path`, and returns a path on the host. Components that don't
-    /// exist are taken as written.
+    /// True for this machine.
+    pub fn is_local(&self) -> bool {
+        *self == Self::Local
+    }
+
+    /// True if programs can be run there, and its processes, clock and network observed.
+    pub fn can_run(&self) -> bool {
+        !matches!(self, Self::Mounted(_))
+    }
+
+    /// The connection, for a host that is reached by ssh.
+    pub fn remote(&self) -> Option<&Arc<RemoteHost>> {
+        match self {
+            Self::Ssh(remote) => Some(remote),
+            Self::Local | Self::Mounted(_) => None,
+        }
+    }
+
+    /// Why the login failed, for a host that can't be reached by ssh.
+    pub fn login_error(&self) -> Option<&LoginError> {
+        self.remote()?.login_error()
+    }
+
+    /// Its root directory.
+    pub fn root(&self) -> HostPath {
+        match self {
+            Self::Local => HostPath::on(None, "/"),
+            Self::Mounted(root) => HostPath::on(None, root),
+            Self::Ssh(remote) => HostPath::on(Some(remote), "/"),
+        }
+    }
+
+    /// A file of this host, given its absolute path there.
+    ///
+    /// An absolute symbolic link is relative to the host's own root, as its pods see it. Below a
+    /// mount, the kernel would follow it into this machine's files. So there, links are resolved
+    /// first, including the last component. If they form a loop, the result can't be read or
+    /// written. The tests use openat2(2) with `RESOLVE_IN_ROOT` as the reference; it can't do the
+    /// work itself, because files that don't exist yet need paths, too.
+    pub fn path(&self, path: impl AsRef<Path>) -> HostPath {
+        let path = path.as_ref();
+        if self.is_local() && etcdha_model::node_path(path).is_some() {
+            return path.into();
+        }
+        let Self::Mounted(root) = self else {
+            return self.root().join(strip_root(path));
+        };
+        match follow_below(root, path) {
+            Ok(resolved) => self.root().join(strip_root(&resolved)),
+            Err(_) => {
+                // Every system call rejects a NUL.
+                let mut invalid = root.join(strip_root(path)).into_os_string();
+                invalid.push("\0");
+                HostPath::on(None, invalid)
+            }
+        }
+    }
+
+    /// Resolves all links in a path as the host would. Components that don't exist are taken as
+    /// written.
     ///
     /// # Errors
     /// The links form a loop, or one can't be read.
-    pub fn follow(&self, host_path: &Path) -> Result<PathBuf, FileError> {
-        follow_below(&self.root, host_path).map_err(|source| FileError {
-            action: "follow links to",
-            path: self.root.join(strip_root(host_path)),
-            source,
+    pub fn follow(&self, path: &Path) -> Result<PathBuf, FileError> {
+        let request = Request::Follow(Path::new("/").join(path));
+        self.dispatch(request, |root| {
+            follow_below(root, path).map_err(|source| FileError {
+                action: "follow links to",
+                path: root.join(strip_root(path)),
+                source,
+            })
         })
     }
 
-    /// Reads a file, following links as the node would; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// As [`LocalNode::follow`], or the file can't be read.
-    pub fn read_followed(&self, host_path: &Path) -> Result<Option<Vec<u8>>, FileError> {
-        let path = self.follow(host_path)?;
-        files::read_optional(&self.local(&path))
+    /// Sends `request` to the agent, or calls `local` with the root directory.
+    pub(crate) fn dispatch<T: DeserializeOwned>(
+        &self,
+        request: Request,
+        local: impl FnOnce(&Path) -> Result<T, FileError>,
+    ) -> Result<T, FileError> {
+        self.root().dispatch(|_| request, local)
     }
+}
 
-    /// The permission bits of a file; `None` if it does not exist.
-    pub fn mode(&self, host_path: &Path) -> Option<u32> {
-        Some(stat::at(&self.local(host_path)).ok()??.mode)
-    }
-
-    /// The modification time of a file; `None` if it does not exist or the time is unknown.
-    pub fn modified(&self, host_path: &Path) -> Option<SystemTime> {
-        stat::at(&self.local(host_path)).ok()??.modified
+/// Shows its root directory.
+impl fmt::Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.root().fmt(f)
     }
 }
 
@@ -81,24 +127,31 @@ impl LocalNode {
 mod tests {
     use std::fs;
     use std::os::unix::fs::{MetadataExt, symlink};
+    use std::path::Component;
 
     use proptest::prelude::*;
     use rustix::fs::{Mode, OFlags, ResolveFlags, fstat, open, openat2};
     use rustix::io::Errno;
 
     use super::*;
+    use crate::files;
+    use crate::node::Node;
+
+    fn local_path(root: &Path, path: &Path) -> PathBuf {
+        Host::at(root).path(path).local().unwrap().to_owned()
+    }
 
     #[test]
     fn links_are_followed_below_the_nodes_own_root() {
         let root = tempfile::tempdir().unwrap();
-        let node = LocalNode {
+        let node = Node {
             name: "m1".parse().unwrap(),
-            root: root.path().to_owned(),
+            host: Host::at(root.path()),
         };
-        let local = |path: &str| node.local(Path::new(path));
-        files::ensure_dir(&local("/srv/pki/etcd"), 0o755).unwrap();
-        files::ensure_dir(&local("/etc/kubernetes"), 0o755).unwrap();
-        files::write_atomic(&local("/srv/pki/etcd/ca.crt"), b"ca", 0o644).unwrap();
+        let local = |path: &str| local_path(root.path(), Path::new(path));
+        files::ensure_dir(local("/srv/pki/etcd"), 0o755).unwrap();
+        files::ensure_dir(local("/etc/kubernetes"), 0o755).unwrap();
+        files::write_atomic(local("/srv/pki/etcd/ca.crt"), b"ca", 0o644).unwrap();
         symlink("/srv/pki", local("/etc/kubernetes/pki")).unwrap();
         symlink("../pki/etcd/ca.crt", local("/srv/pki/relative.crt")).unwrap();
         symlink("/circle", root.path().join("circle")).unwrap();
@@ -111,7 +164,7 @@ mod tests {
         assert_eq!(follow("/etc/kubernetes/pki/relative.crt"), end);
         assert_eq!(follow("/none/x"), Ok(PathBuf::from("/none/x")));
         assert!(follow("/circle").is_err());
-        let read = node.read_followed(Path::new("/etc/kubernetes/pki/relative.crt"));
+        let read = node.read(Path::new("/etc/kubernetes/pki/relative.crt"));
         assert_eq!(read.unwrap().as_deref(), Some(&b"ca"[..]));
     }
 
@@ -144,7 +197,7 @@ mod tests {
         let elsewhere = tempfile::NamedTempFile::new().unwrap();
         let same = elsewhere.path();
         // Followed by the kernel, this link would end in this machine's file.
-        files::ensure_dir(&local_path(root.path(), same.parent().unwrap()), 0o755).unwrap();
+        files::ensure_dir(local_path(root.path(), same.parent().unwrap()), 0o755).unwrap();
         symlink(same, root.path().join(strip_root(same))).unwrap();
         let local = local_path(root.path(), same);
         assert!(files::read_optional(&local).is_err() && !local.exists());

@@ -1,17 +1,17 @@
-//! A host seen through a local path: `/` for this host, or where another host's root is mounted.
+//! A node, and its manifests, data and processes.
 
-use std::io::{BufReader, ErrorKind};
+use std::io::BufReader;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use etcdha_formats::datadir::WalIdentity;
 pub use etcdha_formats::datadir::wal::ClientWrites;
 use etcdha_formats::datadir::wal::{SEGMENT_NAME, client_writes, log_end};
 use etcdha_model::{ClusterId, MemberId, NodeName};
 
-use super::links::local_path;
 use crate::files::{self, FileError};
 use crate::processes::{self, Process};
-use crate::{remote, space, stat};
+use crate::{Host, HostPath, space, stat};
 
 /// The backup directory within a host's state directory.
 const HOST_BACKUPS: &str = "/var/lib/etcdha/backups";
@@ -20,13 +20,13 @@ const HOST_BACKUPS: &str = "/var/lib/etcdha/backups";
 /// copies there.
 pub const HOST_STATE: &str = "/var/lib/etcdha";
 
-/// A node whose files are reachable below `root`.
+/// A host with its name in the cluster file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LocalNode {
+pub struct Node {
     /// The node's name.
     pub name: NodeName,
-    /// Where its root directory is mounted here.
-    pub root: PathBuf,
+    /// Its host.
+    pub host: Host,
 }
 
 /// What a data directory holds.
@@ -59,22 +59,46 @@ pub fn backup_name(path: &Path, hash: &str) -> String {
     format!("{name}.{}", hash.get(..16).unwrap_or(hash))
 }
 
-/// Returns the receipts directory of the host with this root directory.
-pub fn receipts_on(root: &Path) -> PathBuf {
-    root.join(&HOST_STATE[1..]).join("receipts")
+/// Returns the receipts directory of a host.
+pub fn receipts_on(host: &Host) -> HostPath {
+    host.path(HOST_STATE).join("receipts")
 }
 
-impl LocalNode {
-    /// Returns the local path of `host_path`: see [`local_path`].
-    pub fn local(&self, host_path: &Path) -> PathBuf {
-        local_path(&self.root, host_path)
+impl Node {
+    /// A file of the node: see [`Host::path`].
+    pub fn path(&self, host_path: impl AsRef<Path>) -> HostPath {
+        self.host.path(host_path)
+    }
+
+    /// Resolves all links in a path: see [`Host::follow`].
+    ///
+    /// # Errors
+    /// As there.
+    pub fn follow(&self, host_path: &Path) -> Result<PathBuf, FileError> {
+        self.host.follow(host_path)
+    }
+
+    /// The permission bits of a file; `None` if it does not exist.
+    ///
+    /// # Errors
+    /// It can't be inspected.
+    pub fn mode(&self, host_path: &Path) -> Result<Option<u32>, FileError> {
+        Ok(stat::at(self.path(host_path))?.map(|found| found.mode))
+    }
+
+    /// The modification time of a file; `None` if it does not exist or the time is unknown.
+    ///
+    /// # Errors
+    /// It can't be inspected.
+    pub fn modified(&self, host_path: &Path) -> Result<Option<SystemTime>, FileError> {
+        Ok(stat::at(self.path(host_path))?.and_then(|found| found.modified))
     }
 
     /// Returns the directory for backups of replaced files, as a path on the node. `own` is the
     /// current operator's directory. A remote host uses a fixed one, so that other operators find
     /// the backups too.
     pub fn backups<'a>(&self, own: &'a Path) -> &'a Path {
-        match remote::host_of(&self.root) {
+        match self.host.remote() {
             Some(_) => Path::new(HOST_BACKUPS),
             None => own,
         }
@@ -85,10 +109,11 @@ impl LocalNode {
     /// # Errors
     /// Links form a loop, or the file can't be read.
     pub fn read(&self, host_path: &Path) -> Result<Option<Vec<u8>>, FileError> {
-        if self.root == Path::new("/") || remote::host_of(&self.root).is_some() {
-            return files::read_optional(&self.local(host_path));
+        if let Host::Mounted(_) = self.host {
+            // Reports a loop of links as such.
+            self.follow(host_path)?;
         }
-        self.read_followed(host_path)
+        files::read_optional(self.path(host_path))
     }
 
     /// Lists the files in a directory that a kubelet treats as static pod manifests: all whose name
@@ -97,10 +122,12 @@ impl LocalNode {
     /// # Errors
     /// The directory can't be listed.
     pub fn manifests(&self, directory: &Path) -> Result<Vec<String>, FileError> {
-        let mut names = files::list(&self.local(directory))?;
-        names.retain(|name| {
-            !name.starts_with('.') && !stat::is_dir(&self.local(&directory.join(name)))
-        });
+        let mut names = Vec::new();
+        for name in files::list(self.path(directory))? {
+            if !name.starts_with('.') && !stat::is_dir(self.path(directory.join(&name)))? {
+                names.push(name);
+            }
+        }
         Ok(names)
     }
 
@@ -109,7 +136,7 @@ impl LocalNode {
     /// # Errors
     /// The directory can't be listed, or a WAL segment can't be read.
     pub fn data_dir(&self, host_path: &Path) -> Result<DataDirState, FileError> {
-        let directory = self.local(host_path);
+        let directory = self.path(host_path);
         let mut names = files::list(&directory)?;
         // Data of earlier members that etcdha has set aside does not count.
         names.retain(|name| name != "lost+found" && !name.starts_with(".etcdha-"));
@@ -133,7 +160,7 @@ impl LocalNode {
         &self,
         host_path: &Path,
     ) -> Result<Option<(MemberId, ClusterId)>, FileError> {
-        let found = identity(&self.local(host_path))?;
+        let found = identity(&self.path(host_path))?;
         Ok(found.map(|found| (MemberId(found.member_id), ClusterId(found.cluster_id))))
     }
 
@@ -146,17 +173,28 @@ impl LocalNode {
     pub fn is_log_blank(&self, host_path: &Path) -> Result<bool, FileError> {
         /// Enough for the first entry: etcd accepts requests of 1.5 MiB by default.
         const HEAD_BYTES: usize = 2 << 20;
-        let log = self.local(host_path);
+        let log = self.path(host_path);
         let mut names = files::list(&log)?;
         names.retain(|name| name.ends_with(".wal"));
         let [only] = &names[..] else { return Ok(false) };
-        let head = files::read_part(&log.join(only), 0, HEAD_BYTES)?;
+        let head = files::read_part(log.join(only), 0, HEAD_BYTES)?;
         Ok(matches!(log_end(&head[..]), Ok(None)))
     }
 
     /// Its processes of that name: see `processes::of`.
-    pub fn processes(&self, program: &str) -> Vec<Process> {
-        processes::of(&self.root, program)
+    ///
+    /// # Errors
+    /// The host can't be reached.
+    pub fn processes(&self, program: &str) -> Result<Vec<Process>, FileError> {
+        processes::of(&self.host, program)
+    }
+
+    /// True if a process of that name runs.
+    ///
+    /// # Errors
+    /// The host can't be reached.
+    pub fn runs(&self, program: &str) -> Result<bool, FileError> {
+        Ok(!self.processes(program)?.is_empty())
     }
 
     /// Free bytes for an ordinary user on the file system that holds `host_path` or its nearest
@@ -165,10 +203,10 @@ impl LocalNode {
     /// # Errors
     /// The file system can't be queried.
     pub fn free_bytes(&self, host_path: &Path) -> Result<u64, FileError> {
-        let mut path = self.local(host_path);
-        while !stat::exists(&path) {
+        let mut path = self.path(host_path);
+        while !stat::exists(&path)? {
             let Some(parent) = path.parent() else { break };
-            path = parent.to_owned();
+            path = parent;
         }
         space::free_bytes(&path)
     }
@@ -201,18 +239,15 @@ pub fn read_client_writes(log: &Path) -> Result<ClientWrites, FileError> {
 }
 
 /// The ids in the oldest readable WAL segment below `wal`.
-fn identity(wal: &Path) -> Result<Option<WalIdentity>, FileError> {
-    match stat::at(wal) {
-        Ok(Some(found)) if found.kind == stat::FileKind::Dir => {}
-        // A host that can't be reached may well have a log.
-        Err(error) if error.source.kind() == ErrorKind::NotConnected => return Err(error),
-        _ => return Ok(None),
+fn identity(wal: &HostPath) -> Result<Option<WalIdentity>, FileError> {
+    if !stat::is_dir(wal)? {
+        return Ok(None);
     }
     for name in files::list(wal)?
         .iter()
         .filter(|name| name.ends_with(".wal"))
     {
-        let head = files::read_part(&wal.join(name), 0, WalIdentity::HEAD_BYTES)?;
+        let head = files::read_part(wal.join(name), 0, WalIdentity::HEAD_BYTES)?;
         if let Ok(identity) = WalIdentity::read(&head) {
             return Ok(Some(identity));
         }
@@ -222,14 +257,13 @@ fn identity(wal: &Path) -> Result<Option<WalIdentity>, FileError> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
 
     use super::*;
 
-    fn node(root: &Path) -> LocalNode {
-        LocalNode {
+    fn node(root: &Path) -> Node {
+        Node {
             name: "m1".parse().unwrap(),
-            root: root.to_owned(),
+            host: Host::at(root),
         }
     }
 
@@ -240,11 +274,11 @@ mod tests {
         let host_path = Path::new("/var/lib/etcd");
         assert_eq!(node.data_dir(host_path).unwrap(), DataDirState::Empty);
 
-        fs::create_dir_all(node.local(Path::new("/var/lib/etcd/lost+found"))).unwrap();
+        files::ensure_dir(node.path("/var/lib/etcd/lost+found"), 0o700).unwrap();
         assert_eq!(node.data_dir(host_path).unwrap(), DataDirState::Empty);
 
-        let wal = node.local(Path::new("/var/lib/etcd/member/wal"));
-        fs::create_dir_all(&wal).unwrap();
+        let wal = node.path(Path::new("/var/lib/etcd/member/wal"));
+        files::ensure_dir(&wal, 0o700).unwrap();
         let occupied = DataDirState::Occupied(vec!["member".into()]);
         assert_eq!(node.data_dir(host_path).unwrap(), occupied);
 

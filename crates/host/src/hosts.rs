@@ -1,0 +1,194 @@
+//! The hosts that one command reaches by ssh.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Component, Path};
+use std::sync::{Arc, Mutex, OnceLock};
+
+use crate::host::Host;
+use crate::locked;
+use crate::path::HostPath;
+use crate::remote::{RemoteHost, Target};
+
+/// Logs in to hosts.
+pub trait Connector: Send + Sync {
+    /// Returns the host even if the login fails; then every operation on it fails.
+    fn connect(&self, target: &Target) -> Host;
+
+    /// Closes what the logins have left open.
+    fn close(&self);
+}
+
+/// The ssh connections of one command. Each is made when it is first needed. Clones share them.
+/// The default has none and makes none.
+#[derive(Clone, Default)]
+pub struct Hosts(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    connector: Option<Arc<dyn Connector>>,
+    by_destination: Mutex<BTreeMap<String, Arc<OnceLock<Host>>>>,
+    /// Servers that are dialled directly, even if others are dialled through agents.
+    direct: Mutex<Vec<etcdha_model::Host>>,
+}
+
+impl Hosts {
+    /// Hosts that `connector` logs in to.
+    pub fn new(connector: Arc<dyn Connector>) -> Self {
+        Self(Arc::new(Shared {
+            connector: Some(connector),
+            ..Shared::default()
+        }))
+    }
+
+    /// Returns the host at a destination. The first call logs in.
+    pub fn connect(&self, target: &Target) -> Host {
+        let slot = {
+            let mut hosts = locked(&self.0.by_destination);
+            Arc::clone(hosts.entry(target.destination.clone()).or_default())
+        };
+        let connect = || match &self.0.connector {
+            Some(connector) => connector.connect(target),
+            None => Host::Ssh(RemoteHost::not_connected(&target.name)),
+        };
+        slot.get_or_init(connect).clone()
+    }
+
+    /// The hosts to which a login has succeeded.
+    pub fn connected(&self) -> Vec<Arc<RemoteHost>> {
+        let mut hosts = self.tried();
+        hosts.retain(|host| host.login_error().is_none());
+        hosts
+    }
+
+    fn tried(&self) -> Vec<Arc<RemoteHost>> {
+        let hosts = locked(&self.0.by_destination);
+        let tried = hosts.values().filter_map(|slot| slot.get()?.remote());
+        tried.cloned().collect()
+    }
+
+    /// Finds the file that a path in a cluster file or a receipt means: `m1:/etc/hosts` is on a
+    /// host of this command, and a plain path on this machine.
+    pub fn resolve(&self, path: &Path) -> HostPath {
+        let on_host = self.tried().into_iter().find_map(|host| {
+            let rest = path.strip_prefix(host.shown(Path::new("/"))).ok();
+            let rest = rest.or_else(|| below_old_root(path, &host.target().destination))?;
+            Some(Host::Ssh(host).path(rest))
+        });
+        on_host.unwrap_or_else(|| path.into())
+    }
+
+    /// Dials servers at these names directly from now on.
+    pub fn dial_directly(&self, names: impl IntoIterator<Item = etcdha_model::Host>) {
+        locked(&self.0.direct).extend(names);
+    }
+
+    /// Returns the hosts through which a server can be dialled, best first: its own host, and
+    /// another one in case it has none or that host is unreachable. Empty if it is dialled
+    /// directly.
+    pub(crate) fn proxies_for(&self, server: &etcdha_model::Host) -> Vec<Arc<RemoteHost>> {
+        if server.is_loopback() || locked(&self.0.direct).contains(server) {
+            return Vec::new();
+        }
+        let mut proxies = self.tried();
+        proxies.sort_by_cached_key(|host| {
+            (
+                host.is_disconnected(),
+                !host.target().servers.contains(server),
+            )
+        });
+        proxies.truncate(2);
+        proxies
+    }
+
+    /// Ends all connections. Operations on their hosts fail from then on.
+    pub fn close(&self) {
+        for host in self.tried() {
+            host.disconnect();
+        }
+        if let Some(connector) = &self.0.connector {
+            connector.close();
+        }
+    }
+}
+
+/// Receipts of 0.1.0 name a remote file as `…/etcdha[-UID]/hosts/DESTINATION/etc/hosts`.
+fn below_old_root<'p>(path: &'p Path, destination: &str) -> Option<&'p Path> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || ".-_@".contains(c);
+    let root = Path::new("hosts").join(destination.replace(|c| !is_plain(c), "_"));
+    let is_ours = |part: Component<'_>| part.as_os_str().as_encoded_bytes().starts_with(b"etcdha");
+    let mut parts = path.components();
+    while parts.any(is_ours) {
+        if let Ok(rest) = parts.as_path().strip_prefix(&root) {
+            return Some(rest);
+        }
+    }
+    None
+}
+
+impl fmt::Debug for Hosts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.tried()).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+    use crate::{files, parallel_map};
+
+    struct Counting(Arc<AtomicUsize>);
+
+    impl Connector for Counting {
+        fn connect(&self, target: &Target) -> Host {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            let error = crate::remote::LoginError::default();
+            Host::Ssh(RemoteHost::new(target.clone(), Err(error), None))
+        }
+
+        fn close(&self) {}
+    }
+
+    fn target(name: &str) -> Target {
+        Target {
+            name: name.to_owned(),
+            destination: format!("root@{name}"),
+            servers: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn each_host_is_logged_in_to_once() {
+        let logins = Arc::default();
+        let hosts = Hosts::new(Arc::new(Counting(Arc::clone(&logins))));
+        assert_eq!(logins.load(Ordering::Relaxed), 0);
+        parallel_map(["m1", "m2", "m1", "m1"], |name| {
+            hosts.connect(&target(name))
+        });
+        assert_eq!(logins.load(Ordering::Relaxed), 2);
+    }
+
+    #[test]
+    fn recorded_paths_lead_back_to_their_hosts() {
+        let hosts = Hosts::new(Arc::new(Counting(Arc::default())));
+        let [m1, m10] = ["m1", "m10"].map(|name| hosts.connect(&target(name)));
+        for (recorded, host) in [
+            ("m1:/etc/hosts", &m1),
+            ("m10:/etc/hosts", &m10),
+            ("/run/etcdha/hosts/root@m1/etc/hosts", &m1),
+            ("/tmp/etcdha-1000/hosts/root@m10/etc/hosts", &m10),
+            ("/etc/hosts", &Host::Local),
+        ] {
+            assert_eq!(hosts.resolve(recorded.as_ref()), host.path("/etc/hosts"));
+        }
+        assert_eq!(m10.path("/etc/hosts").to_string(), "m10:/etc/hosts");
+    }
+
+    #[test]
+    fn a_file_of_an_unknown_host_is_not_taken_for_missing() {
+        let error = files::read_optional(Hosts::default().resolve("m7:/etc/x".as_ref()));
+        assert_eq!(error.unwrap_err().to_string(), "reach m7:/");
+    }
+}

@@ -1,0 +1,85 @@
+//! What one invocation of etcdha owns: its global flags and its ssh connections.
+
+use std::ops::Deref;
+use std::sync::{Arc, OnceLock};
+
+use etcdha_host::Hosts;
+use etcdha_workflow::ssh::{Ssh, SshOptions};
+
+use super::args::GlobalArgs;
+use super::cluster_source::load_optional_offline;
+use super::output::{Output, sanitize};
+
+/// One invocation. It dereferences to the global flags. Dropping it ends the connections.
+pub(super) struct Session {
+    flags: GlobalArgs,
+    connections: OnceLock<(Arc<Ssh>, Hosts)>,
+}
+
+impl Session {
+    pub(super) fn new(flags: GlobalArgs) -> Self {
+        Self {
+            flags,
+            connections: OnceLock::new(),
+        }
+    }
+
+    /// The output that the flags ask for.
+    pub(super) fn output(&self) -> Output {
+        Output::new(self.flags.output, self.flags.quiet, self.flags.color)
+    }
+
+    /// The ssh client and its connections. The first call decides which program is the client.
+    pub(super) fn ssh_with(&self, command: Option<String>) -> &(Arc<Ssh>, Hosts) {
+        self.connections.get_or_init(|| {
+            let ssh = Arc::new(Ssh::new(SshOptions {
+                command,
+                timeout: self.flags.ssh_timeout,
+                accept_new: self.flags.accept_new,
+            }));
+            (Arc::clone(&ssh), Hosts::new(ssh))
+        })
+    }
+
+    /// As [`Session::ssh_with`], with the client that the cluster file names, if there is a file.
+    pub(super) fn ssh(&self) -> &(Arc<Ssh>, Hosts) {
+        self.connections.get().unwrap_or_else(|| {
+            let spec = load_optional_offline(self).ok().flatten();
+            self.ssh_with(spec.and_then(|spec| spec.ssh.command))
+        })
+    }
+
+    /// The connections made so far.
+    pub(super) fn hosts(&self) -> Hosts {
+        let connections = self.connections.get();
+        connections
+            .map(|(_, hosts)| hosts.clone())
+            .unwrap_or_default()
+    }
+
+    /// Names the hosts that have got a copy of etcdha since the last call.
+    pub(super) fn report_uploads(&self) {
+        let uploads = self.connections.get().map(|(ssh, _)| ssh.take_uploads());
+        for (host, dir) in uploads.unwrap_or_default() {
+            self.output().note(format!(
+                "{host}: copied etcdha to {}; `etcdha node clean` removes it",
+                sanitize(&dir)
+            ));
+        }
+    }
+}
+
+impl Deref for Session {
+    type Target = GlobalArgs;
+
+    fn deref(&self) -> &GlobalArgs {
+        &self.flags
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.report_uploads();
+        self.hosts().close();
+    }
+}
