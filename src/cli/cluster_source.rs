@@ -13,7 +13,6 @@ use etcdha_workflow::config::file::{
 };
 use etcdha_workflow::ssh::{SshError, named_target};
 
-use super::change::record_remote_baseline;
 use super::cluster_args::{CaArgs, ClusterArgs};
 use super::error::CliError;
 use super::output::sanitize;
@@ -40,7 +39,7 @@ fn connect(spec: ClusterSpec, session: &Session) -> Cluster {
                 .warn(format!("{}: {}", member.name, sanitize(&error.what)));
         }
     }
-    record_remote_baseline(hosts);
+    session.run.attach(&cluster);
     cluster
 }
 

@@ -7,7 +7,9 @@ use clap::builder::BoolishValueParser;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
 use etcdha_model::{without_password, without_private_keys};
+use etcdha_plan::Receipt;
 
+use super::abandon::{self, AbandonArgs};
 use super::apiserver::{self, ApiserverArgs};
 use super::args::GlobalArgs;
 use super::bundle::{self, BundleArgs};
@@ -49,13 +51,14 @@ pub struct CommandLine {
     #[command(subcommand)]
     command: Option<Command>,
 
-    /// The command line as a receipt records it.
+    /// What all commands have in common.
     #[arg(skip)]
-    recorded: Vec<String>,
+    parsed: invocation::Parsed,
 }
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    Abandon(Box<AbandonArgs>),
     Apiserver(ApiserverArgs),
     Bundle(BundleArgs),
     Certs(CertsArgs),
@@ -84,14 +87,52 @@ enum Command {
 /// # Errors
 /// Any error of the command; `CliError::exit_code` gives the exit status.
 pub fn run(line: CommandLine, output: &Output) -> Outcome {
-    let Some(command) = line.command else {
+    let session = Session::new(line.global, line.parsed.invocation, line.parsed.state);
+    run_in(line.command, line.parsed.is_change, &session, output)
+}
+
+/// Runs the command of a receipt, with the connections of `resume`.
+pub(super) fn run_resumed(
+    line: CommandLine,
+    receipt: Receipt,
+    outer: &Session,
+    output: &Output,
+) -> Outcome {
+    let mut invocation = line.parsed.invocation;
+    invocation.resumed = Some(receipt);
+    let session = outer.resume(line.global, invocation, line.parsed.state);
+    run_in(line.command, line.parsed.is_change, &session, output)
+}
+
+fn run_in(
+    command: Option<Command>,
+    is_change: bool,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    let Some(command) = command else {
         output.raw(&tree().render_help().to_string())?;
         return Ok(ExitCode::Done);
     };
-    invocation::begin(line.recorded);
-    super::change::record_baseline(&super::change::dir_of_this_run());
-    let session = &Session::new(line.global);
+    let is_change = is_change
+        && !matches!(
+            command,
+            Command::Abandon(_) | Command::Resume(_) | Command::Undo(_)
+        );
+    match dispatch(command, session, output) {
+        // Its cause may be a cancelled call.
+        Err(_) if etcdha_host::interrupt::is_requested() => Err(CliError::interrupted()),
+        Ok(ExitCode::Done) if is_change => {
+            session.run.succeeded();
+            Ok(ExitCode::Done)
+        }
+        outcome => outcome,
+    }
+}
+
+fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
     match command {
+        Command::Abandon(args) => abandon::run(&args, session, output),
         Command::Apiserver(args) => apiserver::run(&args, session, output),
         Command::Bundle(args) => bundle::run(&args, session, output),
         Command::Certs(args) => certs::run(&args, session, output),
@@ -153,7 +194,7 @@ fn parse_with(
     let mut tree = tree.color(colour_choice(&argv));
     let parsed = tree.try_get_matches_from_mut(&argv).and_then(|matches| {
         Ok(CommandLine {
-            recorded: invocation::to_record(&argv, &tree, &matches),
+            parsed: invocation::parse(&argv, &tree, &matches),
             ..CommandLine::from_arg_matches(&matches)?
         })
     });

@@ -134,6 +134,13 @@ impl CliError {
         Self::new(Kind::Interrupted, "interrupted")
     }
 
+    /// Drops the advice, where the caller knows better.
+    #[must_use]
+    pub(super) fn without_fixes(mut self) -> Self {
+        self.text.fixes.clear();
+        self
+    }
+
     /// The reader of stdout closed the pipe, which is not an error. Exit 0.
     pub fn closed_pipe() -> Self {
         Self::new(Kind::ClosedPipe, "")

@@ -72,6 +72,7 @@ pub(super) fn cluster_error(error: &ClusterError) -> CliError {
 pub(super) fn observe_error(error: ObserveError) -> CliError {
     match error {
         ObserveError::Cluster(error) => cluster_error(&error),
+        ObserveError::Refused(refusal) => CliError::refusal(refusal),
         error => CliError::from(error),
     }
 }

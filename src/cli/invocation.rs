@@ -1,18 +1,16 @@
-//! The command line that a receipt records, and that `resume` repeats.
-//!
-//! Invariant: a resumed command changes the cluster of its receipt, or nothing.
+//! What a receipt records of a command line, and `resume` repeats.
 
 use std::ffi::OsString;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::path::PathBuf;
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
-use etcdha_host::machine;
-use etcdha_model::without_private_keys;
-use etcdha_plan::{ClusterRecord, Receipt};
-use etcdha_workflow::receipts::owner::{Owner, owner};
 
-use super::error::CliError;
+use etcdha_model::without_private_keys;
+use etcdha_plan::Request;
+use etcdha_workflow::run::Invocation;
+
+use super::change::StateArgs;
 
 /// Flags that set credentials or presentation, not what a command changes. Their variables are not
 /// recorded: a resumed command takes them from the environment of `resume`.
@@ -36,18 +34,14 @@ const PER_INVOCATION: [&str; 17] = [
     "yes",
 ];
 
-struct Invocation {
-    arguments: Vec<String>,
-    /// The receipt that is being resumed, until a plan has been checked against its cluster.
-    resumed: Option<Receipt>,
-}
-
-fn current() -> MutexGuard<'static, Invocation> {
-    static CURRENT: Mutex<Invocation> = Mutex::new(Invocation {
-        arguments: Vec::new(),
-        resumed: None,
-    });
-    CURRENT.lock().unwrap_or_else(PoisonError::into_inner)
+/// What is known of any command line, whatever its command.
+#[derive(Debug, Default)]
+pub(super) struct Parsed {
+    pub(super) invocation: Invocation,
+    /// The state directory.
+    pub(super) state: PathBuf,
+    /// True for a command that changes something, unless it is a dry run.
+    pub(super) is_change: bool,
 }
 
 /// Returns whether a flag's variable is left out of receipts.
@@ -55,19 +49,37 @@ pub(super) fn is_per_invocation(long: &str) -> bool {
     PER_INVOCATION.contains(&long)
 }
 
-/// Returns the arguments to record: including flags that came from variables, and without secrets.
-pub(super) fn to_record(args: &[OsString], tree: &Command, matches: &ArgMatches) -> Vec<String> {
-    let mut args = redacted(args);
-    let (mut command, mut matches) = (tree, matches);
+/// The recorded arguments include flags that came from variables, and no secrets.
+pub(super) fn parse(args: &[OsString], tree: &Command, matches: &ArgMatches) -> Parsed {
+    let (mut command, mut matches, mut names) = (tree, matches, Vec::new());
     while let Some((name, inner)) = matches.subcommand()
         && let Some(child) = command.find_subcommand(name)
     {
         (command, matches) = (child, inner);
+        names.push(name);
     }
-    let end = args.iter().position(|arg| arg == "--");
-    let end = end.unwrap_or(args.len());
-    args.splice(end..end, from_variables(command, matches));
-    args
+    let mut arguments = redacted(args);
+    let end = arguments.iter().position(|arg| arg == "--");
+    let end = end.unwrap_or(arguments.len());
+    arguments.splice(end..end, from_variables(command, matches));
+    let positionals = command.get_positionals();
+    let values = positionals.filter_map(|arg| matches.get_raw(arg.get_id().as_str()));
+    let request = Request {
+        command: names.join(" "),
+        targets: values
+            .flatten()
+            .map(|it| it.to_string_lossy().into_owned())
+            .collect(),
+    };
+    Parsed {
+        invocation: Invocation {
+            request,
+            arguments,
+            resumed: None,
+        },
+        state: StateArgs::of(matches).dir(),
+        is_change: matches!(matches.try_get_one::<bool>("dry_run"), Ok(Some(false))),
+    }
 }
 
 /// Returns the flags set by variables. The innermost subcommand also has the global flags.
@@ -108,51 +120,6 @@ pub(super) fn redacted(args: &[OsString]) -> Vec<String> {
         }
     };
     args.iter().skip(1).map(redact).collect()
-}
-
-/// Sets the command line that this run's receipts record.
-pub(super) fn begin(arguments: Vec<String>) {
-    current().arguments = arguments;
-}
-
-/// Returns the command line that this run's receipts record.
-pub(super) fn arguments() -> Vec<String> {
-    current().arguments.clone()
-}
-
-/// Notes that this run continues a receipt.
-pub(super) fn resume(receipt: Receipt) {
-    current().resumed = Some(receipt);
-}
-
-/// Refuses a resumed command whose plan is for a different cluster than its receipt: the cluster
-/// file may have been replaced since.
-///
-/// # Errors
-/// Refusal `other-cluster`.
-pub(super) fn ensure_same_cluster(cluster: Option<&ClusterRecord>) -> Result<(), CliError> {
-    let Some(cluster) = cluster else {
-        return Ok(());
-    };
-    let Some(receipt) = current().resumed.take() else {
-        return Ok(());
-    };
-    // Two clusters may have the same private addresses. A colleague's file may use another name.
-    let recorded = receipt.cluster.as_ref().map(|it| it.name.clone());
-    let renamed =
-        recorded.filter(|name| *name != cluster.name && receipt.is_from(&machine::name()));
-    let ((Owner::Other(other), _) | (_, Some(other))) = (owner(&receipt, cluster), renamed) else {
-        return Ok(());
-    };
-    let what = format!(
-        "the interrupted command was about cluster {other}, and would now change another one, {}",
-        cluster.name
-    );
-    let fix = format!(
-        "run `etcdha {}` again yourself, with the cluster file of {other}",
-        receipt.plan.command
-    );
-    Err(CliError::refused("other-cluster", what).fix(fix))
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! Invariant: only this crate uses the terminal. A command resolves its arguments, has a workflow
 //! observe and plan, applies the plan through `change`, and hands the report to [`output`].
 
+mod abandon;
 mod apiserver;
 mod args;
 mod bundle;

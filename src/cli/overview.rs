@@ -21,6 +21,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "topology",
             "resume",
             "undo",
+            "abandon",
         ],
     ),
     ("Look", &["status"]),

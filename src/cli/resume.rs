@@ -10,11 +10,11 @@ use etcdha_workflow::receipts::owner::is_for_other_cluster;
 use etcdha_workflow::receipts::store::FoundReceipt;
 
 use super::args::ChangeArgs;
-use super::change::{Scope, StateArgs, nothing_to_do};
+use super::change::{Scope, StateArgs, nothing_to_do, run_error};
 use super::cluster_source;
 use super::command::{self, parse, parse_recorded};
 use super::error::{CliError, Outcome};
-use super::invocation;
+
 use super::output::{Output, sanitize};
 use super::session::Session;
 use super::undo::{list_receipts, load};
@@ -22,7 +22,7 @@ use super::undo::{list_receipts, load};
 const CONFIG: [&str; 3] = ["--config", "-c", "-f"];
 const STATE_DIR: [&str; 1] = ["--state-dir"];
 
-/// Continue the last command if it was interrupted
+/// Finish the last change, if it was interrupted or is partly applied
 ///
 /// Example:
 ///   $ etcdha resume --dry-run
@@ -96,13 +96,9 @@ pub(super) fn run(args: &ResumeArgs, session: &Session, output: &Output) -> Outc
     let line = line.ok().filter(|line| !line.is_resume()).ok_or_else(|| {
         CliError::usage("the receipt holds no command that this version can repeat")
             .detail(format!("receipt: {}", path.display()))
-            .fix(format!(
-                "run `etcdha {}` again yourself",
-                receipt.plan.command
-            ))
+            .fix(format!("run `etcdha {}` again yourself", receipt.command()))
     })?;
-    invocation::resume(receipt);
-    command::run(line, output)
+    command::run_resumed(line, receipt, session, output)
 }
 
 /// Finds the latest receipt of this cluster, if it is unfinished and its run is no longer active.
@@ -113,23 +109,38 @@ fn find(
 ) -> Result<Option<FoundReceipt>, CliError> {
     let spec = cluster_source::load_optional(session)?;
     let cluster = spec.as_deref().map(ClusterRecord::of);
-    let mut newest = list_receipts(&session.hosts(), &args.state, output)?
+    let mut newest = list_receipts(&session.run, output)?
         .receipts
         .into_iter()
         .rev();
-    let latest = newest.find(|found| !is_for_other_cluster(&found.receipt, cluster.as_ref()));
-    let Some(found) = latest.filter(|found| found.receipt.is_unfinished()) else {
-        return Ok(None);
+    let latest = match session.run.unfinished() {
+        Some(unfinished) => {
+            newest.find(|found| found.path.ends_with(unfinished.receipt.file_name()))
+        }
+        None => newest.find(|found| !is_for_other_cluster(&found.receipt, cluster.as_ref())),
+    };
+    let Some(found) = latest.filter(|found| found.receipt.can_resume()) else {
+        return match session.run.unfinished() {
+            Some(unfinished) => Err(CliError::failed(format!("fetch {}", unfinished.path))
+                .detail(unfinished.to_string())
+                .fix(
+                    "resume it where it was started, run that command yourself, or: etcdha abandon",
+                )),
+            None => Ok(None),
+        };
     };
     // An active run has an unfinished receipt too. The resumed command takes the lock again.
-    let scope = Scope::of_receipt(&found.receipt, spec.as_ref());
+    let scope = Scope::of_receipt(&found.receipt, spec.as_deref());
     let _lock = if args.change.dry_run {
         Vec::new()
     } else {
-        scope.lock(&args.state.dir(), "resume")?
+        session
+            .run
+            .lock(&scope, "resume")
+            .map_err(|error| run_error(error, &session.run))?
     };
     let receipt = load(&found.path)?;
-    Ok(receipt.is_unfinished().then_some(FoundReceipt {
+    Ok(receipt.can_resume().then_some(FoundReceipt {
         path: found.path,
         receipt,
     }))

@@ -80,6 +80,7 @@ fn listen() -> io::Result<watch::Receiver<bool>> {
         let output = Output::new(Format::Table, false, clap::ColorChoice::Never);
         thread::spawn(move || output.error(&CliError::interrupted()));
         thread::sleep(Duration::from_millis(50));
+        #[expect(clippy::exit, reason = "the main thread is stuck")]
         std::process::exit(ExitCode::Interrupted.number().into());
     })?;
     Ok(receiver)

@@ -1,9 +1,11 @@
-//! What one invocation of etcdha owns: its global flags and its ssh connections.
+//! What one invocation of etcdha owns: its global flags, its run and its ssh connections.
 
 use std::ops::Deref;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 use etcdha_host::Hosts;
+use etcdha_workflow::run::{Invocation, Run};
 use etcdha_workflow::ssh::{Ssh, SshOptions};
 
 use super::args::GlobalArgs;
@@ -13,14 +15,25 @@ use super::output::{Output, sanitize};
 /// One invocation. It dereferences to the global flags. Dropping it ends the connections.
 pub(super) struct Session {
     flags: GlobalArgs,
+    pub(super) run: Run,
     connections: OnceLock<(Arc<Ssh>, Hosts)>,
 }
 
 impl Session {
-    pub(super) fn new(flags: GlobalArgs) -> Self {
+    pub(super) fn new(flags: GlobalArgs, invocation: Invocation, state: PathBuf) -> Self {
         Self {
             flags,
+            run: Run::new(invocation, state),
             connections: OnceLock::new(),
+        }
+    }
+
+    /// The session of the command that `resume` repeats. Nobody has to log in again.
+    pub(super) fn resume(&self, flags: GlobalArgs, invocation: Invocation, state: PathBuf) -> Self {
+        Self {
+            flags,
+            run: self.run.resume(invocation, state),
+            connections: self.connections.clone(),
         }
     }
 

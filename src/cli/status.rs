@@ -2,19 +2,21 @@
 
 use clap::Args;
 use etcdha_model::counted;
+use etcdha_workflow::Cluster;
 use etcdha_workflow::apiserver;
 use etcdha_workflow::apiserver::leases::LeaseRow;
 use etcdha_workflow::apiserver::status::{ApiserverRow, ApiserverStatus};
 use etcdha_workflow::cluster::declared_members::OtherMembers;
 use etcdha_workflow::cluster::inspect::observe_status;
 use etcdha_workflow::cluster::status::{ClusterStatus, LiveMember, MemberRow, WARN_DAYS};
+use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot;
 use jiff::Timestamp;
 use serde::Serialize;
 
 use super::apiserver::{apiserver_tables, json_apiserver, json_lease};
 use super::args::{EtcdArgs, KubeconfigArgs};
-use super::change::{backups, dir_of_this_run, receipts};
+use super::change::{ways_out, with_ways_out};
 use super::cluster_source;
 use super::error::Outcome;
 use super::etcd;
@@ -174,31 +176,55 @@ fn cells(row: &MemberRow) -> [String; 13] {
 
 pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load_optional(session)?;
-    let access = etcd::access(&args.etcd, spec.as_ref())?;
+    // An unfinished restore is a likely reason why no member answers.
+    report(args, spec.as_ref(), session, output).map_err(|error| match session.run.unfinished() {
+        Some(running) if running.is_running => error.detail(running.to_string()),
+        Some(unfinished) => with_ways_out(
+            error.without_fixes().detail(unfinished.to_string()),
+            &session.run,
+        ),
+        None => error,
+    })
+}
+
+/// The note about an unfinished run, if there is one.
+fn unfinished_note(run: &Run) -> Option<String> {
+    let unfinished = run.unfinished()?;
+    Some(if unfinished.is_running {
+        unfinished.to_string()
+    } else {
+        format!(
+            "{unfinished}. Other changes are refused; {}",
+            ways_out(run).join(", ")
+        )
+    })
+}
+
+fn report(
+    args: &StatusArgs,
+    spec: Option<&Cluster>,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    let access = etcd::access(&args.etcd, spec)?;
     let now = Timestamp::now();
     let kubeconfig = args.kubernetes.kubeconfig.as_deref();
-    let receipts = receipts(&dir_of_this_run());
-    let backups = backups(&dir_of_this_run());
+    let receipts = session.run.receipts();
+    let backups = session.run.backups();
     let apiservers = async {
-        let spec = spec.as_ref()?;
+        let spec = spec?;
         Some(apiserver::status::observe(spec, &access, kubeconfig, now).await)
     };
     // Run both concurrently, so that an unreachable host costs only one timeout. The apiservers
     // come first: reading their hosts blocks this task, which must not count as etcd's latency.
     let (apiservers, cluster) = block_on(async {
-        let observing = observe_status(
-            &access,
-            spec.as_ref(),
-            kubeconfig,
-            &receipts,
-            Some(&backups),
-            now,
-        );
+        let observing = observe_status(&access, spec, kubeconfig, &receipts, Some(&backups), now);
         tokio::join!(apiservers, observing)
     })?;
-    let cluster = cluster.map_err(|error| etcd::cluster_error(&error))?;
+    let mut cluster = cluster.map_err(|error| etcd::cluster_error(&error))?;
+    cluster.notes.splice(0..0, unfinished_note(&session.run));
     let mut report = with_apiservers(cluster, apiservers);
-    let schedules = snapshot::schedule::status::check(spec.as_ref(), now);
+    let schedules = snapshot::schedule::status::check(spec, now);
     report.cluster.problems.extend(schedules.problems);
     report.cluster.notes.extend(schedules.notes);
     let is_healthy = report.cluster.problems.is_empty();

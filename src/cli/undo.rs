@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use etcdha_host::{Hosts, machine};
+use etcdha_host::machine;
 use etcdha_model::shell_word;
+use etcdha_plan::Journal;
 use etcdha_plan::{Action, ClusterRecord, Context, Receipt, ReceiptError, RolledBack, roll_back};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::node::files::{OPERATOR, operator_node};
@@ -14,10 +15,12 @@ use etcdha_workflow::receipts::rollback::{
     Rollback, UndoStatus, affected_nodes, expired, plan_rollback, undo_statuses, undo_text,
     vote_here, votes,
 };
+use etcdha_workflow::receipts::store;
 use etcdha_workflow::receipts::store::{FoundReceipt, Listing, read_all};
 use etcdha_workflow::receipts::undo_checks::{
     check_old_addresses, unreachable_hosts, writes_to_restored_data,
 };
+use etcdha_workflow::run::{Run, RunError};
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -197,15 +200,16 @@ fn step_list(numbers: &[usize]) -> String {
 }
 
 pub(super) fn run(args: &UndoArgs, session: &Session, output: &Output) -> Outcome {
-    let state = args.state.dir();
+    let run = &session.run;
+    let refused = |error| change::run_error(error, run);
     let Some(target) = find(args, session, output)? else {
         return change::nothing_to_do("no plan is in effect", output);
     };
     let found = &target.found;
-    let scope = Scope::of_receipt(&found.receipt, target.spec.as_ref());
+    let scope = Scope::of_receipt(&found.receipt, target.spec.as_deref());
     if !args.change.dry_run {
         // Fail before the prompt if another run holds the lock.
-        drop(scope.lock(&state, "undo")?);
+        drop(run.lock(&scope, "undo").map_err(refused)?);
     }
     let rollback = observe(args, &target, &found.receipt)?;
     if rollback.steps.is_empty() {
@@ -223,13 +227,12 @@ pub(super) fn run(args: &UndoArgs, session: &Session, output: &Output) -> Outcom
     if output.propose(&plan, args.change, "Undo this?")? == Consent::DryRun {
         return Ok(ExitCode::Done);
     }
-    let _lock = scope.lock(&state, "undo")?;
-    change::ensure_no_concurrent_change(&session.hosts(), &state, &scope)?;
+    let _lock = run.lock_unchanged(&scope, "undo").map_err(refused)?;
     let receipt = load(&found.path)?;
     let is_same =
         |now: Rollback| (&now.steps, now.end) == (&plan.rollback.steps, plan.rollback.end);
     if receipt != found.receipt || !is_same(observe(args, &target, &receipt)?) {
-        return Err(change::stale_plan_error(&found.path));
+        return Err(refused(RunError::Stale(found.path.clone())));
     }
     let result = run_rollback(args, &target, &plan.rollback, output)?;
     output.note(match result.undone.len() {
@@ -240,6 +243,16 @@ pub(super) fn run(args: &UndoArgs, session: &Session, output: &Output) -> Outcom
         output.warn(format!(
             "the receipt does not say so, since it can't be written: {error}"
         ));
+    }
+    let is_others = |number: &usize| {
+        found.receipt.plan.steps[number - 1].host() == Some(OPERATOR)
+            && plan.rollback.unreachable.contains_key(OPERATOR)
+    };
+    if !result.remaining.is_empty() && result.remaining.iter().all(is_others) {
+        return Err(
+            CliError::partial("everything on the hosts was undone", &found.path)
+                .fix(sanitize(&plan.rollback.unreachable[OPERATOR])),
+        );
     }
     if !result.remaining.is_empty() {
         return Err(partial_error(&found.path, &result, plan.rollback.why));
@@ -267,7 +280,11 @@ fn nothing_undoable(found: &FoundReceipt, rollback: Rollback) -> CliError {
                 .unwrap_or_default(),
         )
         .detail(format!("receipt: {}", found.path.display()))
-        .fix("the receipt says what was done; undo it by hand")
+        .fix(if found.receipt.can_resume() {
+            "finish it: etcdha resume; or leave things as they are: etcdha abandon"
+        } else {
+            "the receipt says what was done; undo it by hand"
+        })
 }
 
 fn partial_error(path: &Path, result: &RolledBack, why: Option<String>) -> CliError {
@@ -304,7 +321,9 @@ fn run_rollback(
         next: "Go on: etcdha undo".to_owned(),
     };
     block_on(async {
-        let result = roll_back(receipt, path, rollback.end, stuck, &mut context, &events).await;
+        let copies = store::copies(&context.hosts, &receipt.plan);
+        let journal = Journal::reopen(receipt, path, copies);
+        let result = roll_back(journal, rollback.end, stuck, &mut context, &events).await;
         guard.disarm();
         result
     })
@@ -327,7 +346,7 @@ fn find(args: &UndoArgs, session: &Session, output: &Output) -> Result<Option<Ta
             })
         }
         None => {
-            let mut newest = list_receipts(&session.hosts(), &args.state, output)?
+            let mut newest = list_receipts(&session.run, output)?
                 .receipts
                 .into_iter()
                 .rev();
@@ -399,15 +418,11 @@ fn other_cluster_error(path: &Path, other: &str) -> CliError {
 }
 
 /// Lists the receipts in the state directory, and warns about unreadable ones.
-pub(super) fn list_receipts(
-    hosts: &Hosts,
-    state: &StateArgs,
-    output: &Output,
-) -> Result<Listing, CliError> {
-    let state = state.dir();
-    change::check_state_permissions(&state)?;
-    change::fetch_remote_receipts(hosts, &state).map_err(receipt_error)?;
-    let listing = read_all(&change::receipts(&state)).map_err(receipt_error)?;
+pub(super) fn list_receipts(run: &Run, output: &Output) -> Result<Listing, CliError> {
+    run.ensure_trusted_state()
+        .map_err(|error| change::insecure_state_error(&error))?;
+    run.fetch_receipts().map_err(receipt_error)?;
+    let listing = read_all(&run.receipts()).map_err(receipt_error)?;
     for error in &listing.damaged {
         output.warn(format!("skipped: {error}"));
     }
@@ -459,10 +474,11 @@ fn declared(args: &UndoArgs, session: &Session) -> Result<Declared, CliError> {
 
 /// Observes the current state and determines which steps can be undone.
 fn observe(args: &UndoArgs, target: &Target, receipt: &Receipt) -> Result<Rollback, CliError> {
-    let unreachable = match &target.spec {
+    let mut unreachable = match &target.spec {
         Some(spec) => unreachable_hosts(spec, receipt)?,
         None => BTreeMap::new(),
     };
+    unreachable.extend(files_of_another_operator(receipt).map(|why| (OPERATOR.to_owned(), why)));
     let mut nodes = affected_nodes(receipt);
     let includes_operator = nodes.remove(OPERATOR);
     let mut found = BTreeMap::new();
@@ -488,16 +504,48 @@ fn observe(args: &UndoArgs, target: &Target, receipt: &Receipt) -> Result<Rollba
     Ok(rollback)
 }
 
+/// Describes the steps in effect that changed files on another operator's machine, if any.
+fn files_of_another_operator(receipt: &Receipt) -> Option<String> {
+    let machine = receipt
+        .machine
+        .as_ref()
+        .filter(|_| !receipt.is_from(&machine::name()))?;
+    let steps = receipt
+        .in_effect()
+        .into_iter()
+        .map(|number| &receipt.plan.steps[number - 1]);
+    let own = steps.filter(|step| step.host() == Some(OPERATOR));
+    let done: Vec<_> = own.map(|step| step.action.to_string()).collect();
+    (!done.is_empty()).then(|| {
+        format!(
+            "On {machine}, this stays as it is: {}. Correct it there, and in every copy of that file.",
+            done.join("; ")
+        )
+    })
+}
+
 /// Builds the context: nodes from the cluster file or flags, and etcd if the plan changed it.
 fn build_context(
     args: &UndoArgs,
     spec: Option<&Cluster>,
     receipt: &Receipt,
 ) -> Result<Context, CliError> {
-    let changed = receipt.plan.nodes();
+    let mut changed: Vec<_> = receipt
+        .plan
+        .nodes()
+        .into_iter()
+        .map(str::to_owned)
+        .collect();
+    // A step of the operator may have written `w1:/etc/hosts`.
+    let written = receipt
+        .plan
+        .steps
+        .iter()
+        .flat_map(|step| step.action.written());
+    changed.extend(written.filter_map(|path| Some(etcdha_model::node_path(path)?.0.to_string())));
     let members = spec.iter().flat_map(|spec| {
         let members = spec.members.iter();
-        spec.nodes(members.filter(|it| !it.is_worker() || changed.contains(it.name.as_str())))
+        spec.nodes(members.filter(|it| !it.is_worker() || changed.contains(&it.name.to_string())))
     });
     // Changes to another machine's local files can't be undone from here.
     let own = receipt.is_from(&machine::name()).then(operator_node);

@@ -219,7 +219,7 @@ fn repointed(address: &str) -> Receipt {
 fn receipts_of_a_same_named_node_in_another_cluster_are_ignored() {
     let sandbox = sandbox();
     let receipts = sandbox.path().join("state/receipts");
-    let store = |receipt: &Receipt| receipt.store(&receipts.join(receipt.file_name())).unwrap();
+    let store = |receipt: &Receipt| receipt.store(receipts.join(receipt.file_name())).unwrap();
     store(&repointed("198.51.100.211"));
     let run = expect(0, sandbox.run("apiserver rollback --dry-run"));
     assert!(

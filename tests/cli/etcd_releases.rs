@@ -37,7 +37,7 @@ fn snapshot(recorded: &str, relabel: Option<&str>) -> (Sandbox, Value) {
         bytes.extend(digest);
     }
     let sandbox = Sandbox::with_state();
-    write_atomic(&sandbox.path().join("s.db"), &bytes, 0o600).unwrap();
+    write_atomic(sandbox.path().join("s.db"), &bytes, 0o600).unwrap();
     (sandbox, facts)
 }
 
@@ -62,7 +62,7 @@ fn pose_as(sandbox: &Sandbox, version: &str) {
          exec '{}' \"$@\"\n",
         Binaries::find().new_etcd().unwrap().display()
     );
-    write_atomic(&sandbox.path().join("etcd"), script.as_bytes(), 0o755).unwrap();
+    write_atomic(sandbox.path().join("etcd"), script.as_bytes(), 0o755).unwrap();
 }
 
 fn drill(sandbox: &Sandbox, version: &str) -> Run {

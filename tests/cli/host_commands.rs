@@ -33,6 +33,7 @@ use HostCheck::{Local, Passes, Refuses};
 
 /// `URL` stands for an etcd that never answers.
 const COMMANDS: &[(&str, HostCheck)] = &[
+    ("abandon", Passes("abandon --yes")),
     (
         "apiserver repoint",
         Refuses(&["apiserver repoint m2 --yes --servers URL"]),

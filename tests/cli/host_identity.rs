@@ -191,7 +191,7 @@ fn a_member_with_ssh_is_not_this_machine_by_its_address_alone() {
         "ssh",
         "#!/bin/sh\n[ \"$1\" = -G ] && exec cat ssh-config\nexit 255\n",
     );
-    etcdha_host::files::change_mode(&sandbox.path().join("ssh"), 0o755).unwrap();
+    etcdha_host::files::change_mode(sandbox.path().join("ssh"), 0o755).unwrap();
     for (host_name, config, code) in [
         ("laptop", "hostname 203.0.113.2\n", 3),
         ("m2", "hostname 203.0.113.2\nproxyjump gate\n", 3),

@@ -39,6 +39,7 @@ mod snapshot_prune;
 mod snapshot_read;
 mod snapshot_restore;
 mod snapshot_schedule;
+mod ssh_logins;
 mod suggestions;
 mod systemd;
 mod undo;

@@ -49,7 +49,7 @@ fn drill(sandbox: &Sandbox, more: &str) -> Run {
 }
 
 fn leftovers(sandbox: &Sandbox) -> Vec<String> {
-    etcdha_host::files::list(&sandbox.path().join("scratch")).unwrap()
+    etcdha_host::files::list(sandbox.path().join("scratch")).unwrap()
 }
 
 #[test]

@@ -38,7 +38,7 @@ fn packed() -> Sandbox {
 }
 
 fn put(sandbox: &Sandbox, name: &str, bytes: &[u8]) {
-    etcdha_host::files::write_atomic(&sandbox.path().join(name), bytes, 0o600).unwrap();
+    etcdha_host::files::write_atomic(sandbox.path().join(name), bytes, 0o600).unwrap();
 }
 
 fn mode(path: &Path, mode: u32) {

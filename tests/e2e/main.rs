@@ -35,6 +35,7 @@ mod member_update;
 mod mistakes;
 mod node_check;
 mod odd_hosts;
+mod one_run;
 mod operator;
 mod over_ssh;
 mod snapshot;

@@ -153,12 +153,18 @@ fn a_lost_disk_is_replaced(cluster: &Cluster) {
     assert_eq!(cluster.roles().len(), 3, "a mistake removes no member");
     let foreign = m3.path("/var/lib/etcd/somebody's");
     fs::write(&foreign, "").unwrap();
-    let half = cluster.run_expecting(4, &["member", "replace", "m3", "--yes"]);
-    assert!(!half.stdout.contains("out of the cluster file"), "{half:?}");
-    for words in ["[data-dir-occupied]", "done already: remove m3"] {
-        assert!(half.stderr.contains(words), "{half:?}");
+    for how in ["--dry-run", "--yes"] {
+        let refused = cluster.run_expecting(3, &["member", "replace", "m3", how]);
+        assert!(
+            refused.stderr.contains("[data-dir-occupied]"),
+            "{refused:?}"
+        );
     }
-    assert!(!half.stderr.contains("nothing was changed"), "{half:?}");
+    assert_eq!(
+        cluster.roles().len(),
+        3,
+        "the addition is checked before the removal"
+    );
     fs::remove_file(foreign).unwrap();
     cluster.run_expecting(0, &["member", "replace", "m3", "--yes"]);
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
@@ -249,14 +255,17 @@ fn the_master_with_the_ca_is_replaced(cluster: &Cluster) {
     cluster.run_expecting(0, &["member", "remove", "m3", "--yes"]);
     fs::remove_dir_all(m3.path("/etc/kubernetes/pki")).unwrap();
     let replace = ["member", "replace", "m1", "--with=m3", "--yes"];
-    let half = cluster.run_expecting(4, &replace);
-    assert!(half.stdout.contains("The CA's key is on m1"), "{half:?}");
-    assert!(half.stderr.contains("no other node has a copy"), "{half:?}");
-
+    let refused = cluster.run_expecting(3, &replace);
+    assert!(
+        refused.stderr.contains("no other node has a copy"),
+        "{refused:?}"
+    );
     let key = "/etc/kubernetes/pki/etcd/ca.key";
     fs::copy(m1.path(key), m2.path(key)).unwrap();
     let replaced = cluster.run_expecting(0, &replace);
-    assert!(replaced.stdout.contains("the copy on m2"), "{replaced:?}");
+    for words in ["The CA's key is on m1", "the copy on m2"] {
+        assert!(replaced.stdout.contains(words), "{replaced:?}");
+    }
     assert!(!m3.path(key).exists());
     assert_eq!(cluster.roles(), ["m2:voter", "m3:voter", "m4:voter"]);
 }

@@ -327,13 +327,9 @@ fn a_lost_host_is_not_replaced_by_this_machine(fixture: &Fixture) {
     cut(fixture, "m2");
     let (status, printed) = growth.end();
     fs::rename(&gone, &client).unwrap();
-    for word in [
-        "its mount or connection has ended",
-        "still in effect: step 1",
-    ] {
+    for word in ["reach m2:/", "still in effect: step 1"] {
         assert!(printed.contains(word), "{status}: {printed}");
     }
-    assert!(!std::path::Path::new("/run/etcdha/hosts").exists());
 }
 
 /// This could be a man in the middle, so `--accept-new` does not apply.

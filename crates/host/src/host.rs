@@ -1,7 +1,7 @@
 //! A machine that etcdha works on.
 
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
@@ -83,7 +83,10 @@ impl Host {
             Ok(resolved) => self.root().join(strip_root(&resolved)),
             Err(_) => {
                 // Every system call rejects a NUL.
-                let mut invalid = root.join(strip_root(path)).into_os_string();
+                let names = path
+                    .components()
+                    .filter(|it| matches!(it, Component::Normal(_)));
+                let mut invalid = root.join(names.collect::<PathBuf>()).into_os_string();
                 invalid.push("\0");
                 HostPath::on(None, invalid)
             }

@@ -27,18 +27,18 @@ const INTERVAL: Duration = Duration::from_millis(20);
 /// A held lock; dropping it releases it.
 #[derive(Debug)]
 pub struct RunLock {
-    _held: Held,
+    held: Held,
 }
 
 #[derive(Debug)]
 enum Held {
     Local {
         _file: File,
+        /// What the previous holder has written about itself.
+        previous: String,
     },
     /// Held by the agent on a remote host.
-    Remote {
-        _hold: remote::ResourceGuard,
-    },
+    Remote { _hold: remote::ResourceGuard },
 }
 
 /// Why the lock could not be taken.
@@ -87,14 +87,16 @@ impl RunLock {
             .open(path)
             .map_err(fail)?;
         trust::ensure_trusted_metadata(path, &file.metadata().map_err(fail)?)?;
-        match file.try_lock() {
+        let locked = file.try_lock();
+        let mut previous = Vec::new();
+        file.read_to_end(&mut previous).map_err(fail)?;
+        let previous = String::from_utf8_lossy(&previous).into_owned();
+        match locked {
             Ok(()) => {}
             Err(std::fs::TryLockError::WouldBlock) => {
-                let mut holder = String::new();
-                file.read_to_string(&mut holder).map_err(fail)?;
                 return Err(LockError::Held {
                     path: path.to_owned(),
-                    holder,
+                    holder: previous,
                 });
             }
             Err(std::fs::TryLockError::Error(error)) => return Err(fail(error).into()),
@@ -104,8 +106,11 @@ impl RunLock {
             Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
             written => written.map_err(fail)?,
         }
-        let _held = Held::Local { _file: file };
-        Ok(Self { _held })
+        let held = Held::Local {
+            _file: file,
+            previous,
+        };
+        Ok(Self { held })
     }
 }
 
@@ -162,8 +167,8 @@ fn take_once(host: &Arc<RemoteHost>, path: &Path, holder: &str) -> Result<RunLoc
     let at = |path: PathBuf| host.shown(&path);
     let refused = match Arc::clone(host).hold(JOB, encode(&(path, holder))) {
         Ok(guard) => {
-            let _held = Held::Remote { _hold: guard };
-            return Ok(RunLock { _held });
+            let held = Held::Remote { _hold: guard };
+            return Ok(RunLock { held });
         }
         Err(RpcError::Lost(why)) => return Err(host.lost(&why).into()),
         Err(RpcError::Failed(why)) => decode(&why),
@@ -186,7 +191,7 @@ fn take_once(host: &Arc<RemoteHost>, path: &Path, holder: &str) -> Result<RunLoc
 pub(super) fn serve_job(job: &Job<'_>) -> JobResult {
     let request = decode::<(PathBuf, String)>(&job.request);
     let (path, holder) = request.map_err(|error| encode(&error.to_string()))?;
-    let _lock = RunLock::take(&path, &holder).map_err(|error| {
+    let lock = RunLock::take(&path, &holder).map_err(|error| {
         encode(&match error {
             LockError::Held { path, holder } => RemoteLockError::Held(path, holder),
             LockError::InsecurePermissions(it) => {
@@ -195,7 +200,8 @@ pub(super) fn serve_job(job: &Job<'_>) -> JobResult {
             LockError::File(error) => RemoteLockError::File(RemoteFileError::of(&error)),
         })
     })?;
-    (job.report_progress)(encode(&()));
+    let had_other_holder = matches!(&lock.held, Held::Local { previous, .. } if !previous.is_empty() && *previous != holder);
+    (job.report_progress)(encode(&had_other_holder));
     while !job.is_cancelled.load(Ordering::Relaxed) {
         thread::sleep(INTERVAL);
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::s3::S3Access;
 use etcdha_host::files::FileError;
-use etcdha_host::node::{Node, receipts_on};
+use etcdha_host::node::Node;
 use etcdha_host::{Host, HostPath, Hosts, parallel_map, stat};
 use etcdha_pki::CertificateAuthority;
 
@@ -95,6 +95,19 @@ impl Context {
         }
     }
 
+    /// A run that has lost its lock has lost its plan: it neither goes on nor rolls back.
+    fn ensure_locked(&self) -> Result<(), StepError> {
+        let mut hosts = self.hosts.connected().into_iter();
+        match hosts.find(|host| host.has_lost_lock()) {
+            Some(host) => Err(StepError::PreconditionFailed {
+                what: format!("the lock on {}", host.name()),
+                expected: "this run's".into(),
+                found: "that another run took it while the connection was lost".into(),
+            }),
+            None => Ok(()),
+        }
+    }
+
     pub(super) fn access(&self) -> Result<&ClusterAccess, StepError> {
         let missing = || StepError::Missing("this run has no access to etcd".into());
         self.access.as_ref().ok_or_else(missing)
@@ -142,20 +155,12 @@ impl Context {
 }
 
 impl Executor for Context {
-    fn receipts_of_hosts(&self) -> Vec<HostPath> {
-        let hosts = self.nodes.iter().map(|node| &node.host);
-        let remote = hosts.filter(|host| host.remote().is_some());
-        let mut places: Vec<_> = remote.map(receipts_on).collect();
-        places.sort();
-        places.dedup();
-        places
-    }
-
     async fn execute(
         &mut self,
         step: &Step,
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
+        self.ensure_locked()?;
         if let Some(host) = self.agent_for_step(step)? {
             let done = self.execute_remote(host, step, progress).await;
             self.restore_failed = done.is_err();
@@ -179,6 +184,7 @@ impl Executor for Context {
     }
 
     async fn undo(&mut self, step: &Step, outcome: &Outcome) -> Result<(), StepError> {
+        self.ensure_locked()?;
         if let Some(host) = self.agent_for_step(step)?
             && !(self.restore_failed && matches!(step.action, Action::RestoreDataDir(_)))
         {

@@ -10,13 +10,13 @@
 
 use std::collections::BTreeSet;
 use std::future::Future;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use etcdha_host::{HostPath, interrupt};
+use etcdha_host::interrupt;
 
 use super::journal::Journal;
-use super::receipt::{Receipt, ReceiptError, StepRecord, StepState};
-use super::step::{Outcome, Reversibility, Step, StepError};
+use super::receipt::{Receipt, ReceiptError, RunResult, StepRecord, StepState};
+use super::step::{OPERATOR, Outcome, Reversibility, Step, StepError};
 use super::verify_rollback::NotServing;
 
 /// Executes single steps; [`super::Context`] is the implementation that accesses files and etcd.
@@ -41,11 +41,6 @@ pub trait Executor {
             }
             results
         }
-    }
-
-    /// Returns the directories on hosts that get a copy of this run's receipt, for other operators.
-    fn receipts_of_hosts(&self) -> Vec<HostPath> {
-        Vec::new()
     }
 
     /// Undoes a step. Must be harmless if there is nothing to undo. For an irreversible step that
@@ -166,44 +161,38 @@ pub struct RolledBack {
     pub receipt_error: Option<ReceiptError>,
 }
 
-/// Applies the receipt's plan.
+/// Applies the steps of a run's next phase, and returns their outcomes. Until their turn comes, the
+/// receipt shows `later` as the steps of the remaining phases.
 ///
 /// # Errors
-/// [`Failure`], which tells what was undone and what remains.
-pub async fn apply(
-    receipt: Receipt,
-    receipts: &Path,
+/// [`Failure`], which tells what was undone and what remains. Earlier phases always remain, and
+/// the run has ended.
+pub async fn apply_phase(
+    journal: &mut Journal,
+    steps: Vec<Step>,
+    later: Vec<Step>,
     executor: &mut impl Executor,
     events: &dyn Events,
-) -> Result<Applied, Failure> {
-    let mut journal = Journal::begin(receipt, receipts, executor.receipts_of_hosts())?;
-    let (plan, mut first) = (journal.receipt.plan.clone(), 0);
-    while first < plan.steps.len() {
-        stop_if_interrupted(true).await;
+) -> Result<Vec<Outcome>, Failure> {
+    let phase = journal.begin_phase(steps, later);
+    let (mut plan, mut first) = (journal.receipt.plan.clone(), phase.start);
+    plan.steps.truncate(phase.end);
+    while first < phase.end {
+        stop_if_interrupted().await;
         let steps = plan.batch(first);
-        if let Err((index, error)) =
-            execute_batch(&mut journal, first, steps, executor, events).await
-        {
+        if let Err((index, error)) = execute_batch(journal, first, steps, executor, events).await {
             return Err(fail_and_roll_back(journal, index, error, executor, events).await);
         }
         first += steps.len();
     }
-    journal.end("done");
-    if let Some(error) = &journal.write_error {
-        events.receipt_failed(error);
-    }
-    let records = journal.receipt.steps.iter();
-    let outcomes = records.map(|record| record.outcome.clone()).collect();
-    Ok(Applied {
-        receipt_path: journal.path,
-        outcomes,
-    })
+    let records = journal.receipt.steps[phase].iter();
+    Ok(records.map(|record| record.outcome.clone()).collect())
 }
 
 /// After a signal, waits to be dropped. A cancelled call looks like a failure, but must not be
 /// recorded as one, nor start a rollback.
-async fn stop_if_interrupted(condition: bool) {
-    if condition && interrupt::is_requested() {
+pub async fn stop_if_interrupted() {
+    if interrupt::is_requested() {
         std::future::pending::<()>().await;
     }
 }
@@ -231,7 +220,9 @@ async fn execute_batch(
         [step] => vec![executor.execute(step, &report).await],
         _ => executor.execute_all(steps).await,
     };
-    stop_if_interrupted(results.iter().any(Result::is_err)).await;
+    if results.iter().any(Result::is_err) {
+        stop_if_interrupted().await;
+    }
     let mut first_failure = Ok(());
     for ((index, step), result) in indices.zip(steps).zip(results) {
         match record(journal, index, result, events) {
@@ -285,7 +276,7 @@ fn continue_without_receipt(
 
 /// Rolls back after a failed step, and builds the failure report.
 async fn fail_and_roll_back(
-    mut journal: Journal,
+    journal: &mut Journal,
     failed: usize,
     error: StepError,
     executor: &mut impl Executor,
@@ -293,12 +284,13 @@ async fn fail_and_roll_back(
 ) -> Failure {
     let step = journal.receipt.plan.steps[failed].clone();
     let mut stuck = BTreeSet::new();
-    let undone = undo_steps(&mut journal, 0, &mut stuck, executor, events).await;
+    let start = journal.receipt.phase_of(failed).start;
+    let undone = undo_steps(journal, start, &mut stuck, executor, events).await;
     let remaining = journal.receipt.in_effect();
     journal.end(if remaining.is_empty() {
-        "failed, undone"
+        RunResult::FailedUndone
     } else {
-        "failed, partly applied"
+        RunResult::FailedPartlyApplied
     });
     let not_serving = executor
         .verify_rollback(&journal.receipt, &undone, events)
@@ -312,27 +304,25 @@ async fn fail_and_roll_back(
         remaining,
         stuck,
         not_serving,
-        receipt_path: journal.path,
+        receipt_path: journal.path.clone(),
     }
 }
 
 /// Rolls back the steps in an earlier run's receipt, but none before the step `end`: the current
 /// state depends on those. Steps on the hosts in `stuck` are skipped, too.
 pub async fn roll_back(
-    receipt: Receipt,
-    path: PathBuf,
+    mut journal: Journal,
     end: usize,
     mut stuck: BTreeSet<String>,
     executor: &mut impl Executor,
     events: &dyn Events,
 ) -> RolledBack {
-    let mut journal = Journal::reopen(receipt, path, executor.receipts_of_hosts());
     let undone = undo_steps(&mut journal, end, &mut stuck, executor, events).await;
     let remaining = journal.receipt.in_effect();
     journal.end(if remaining.is_empty() {
-        "undone"
+        RunResult::Undone
     } else {
-        "partly undone"
+        RunResult::PartlyUndone
     });
     let not_serving = executor
         .verify_rollback(&journal.receipt, &undone, events)
@@ -362,6 +352,7 @@ async fn undo_steps(
         if !record.state.has_begun() {
             continue;
         }
+        stop_if_interrupted().await;
         let step = journal.receipt.plan.steps[index].clone();
         // An irreversible step may have taken effect although it failed, because a response can be
         // lost. The executor finds out.
@@ -369,18 +360,21 @@ async fn undo_steps(
             Reversibility::NotNeeded => continue,
             Reversibility::Irreversible(_) if record.state == StepState::Done => break,
             Reversibility::Irreversible(_) => false,
-            Reversibility::Exact | Reversibility::BestEffort(_) => true,
+            Reversibility::Exact | Reversibility::BestEffort(_) | Reversibility::Leaves(_) => true,
         };
         match step.host() {
             Some(host) if stuck.contains(host) && is_reversible => continue,
-            None if !stuck.is_empty() && is_reversible => break,
+            // Nothing on the hosts depends on the operator's own files.
+            None if stuck.iter().any(|host| host != OPERATOR) && is_reversible => break,
             _ => {}
         }
         if is_reversible {
             events.undoing(index, &step);
         }
         let result = executor.undo(&step, &record.outcome).await;
-        stop_if_interrupted(result.is_err()).await;
+        if result.is_err() {
+            stop_if_interrupted().await;
+        }
         match result {
             Ok(()) if is_reversible => {
                 journal.mark_best_effort(index, StepState::Undone);
@@ -408,9 +402,7 @@ async fn undo_steps(
 /// Returns what the undone steps have left in place.
 fn kept(receipt: &Receipt, undone: &[usize]) -> Vec<&'static str> {
     let of_step = |number: &usize| match receipt.plan.steps[number - 1].action.reversibility() {
-        Reversibility::BestEffort(what) if what.ends_with("kept") || what.contains(" stays ") => {
-            Some(what)
-        }
+        Reversibility::Leaves(what) => Some(what),
         _ => None,
     };
     let mut kept: Vec<_> = undone.iter().rev().filter_map(of_step).collect();

@@ -13,7 +13,7 @@ use etcdha_host::{HostPath, files, parallel_map};
 use etcdha_model::without_private_keys;
 use jiff::Timestamp;
 
-use super::receipt::{RECEIPT_MODE, Receipt, ReceiptError, StepState};
+use super::receipt::{RECEIPT_MODE, Receipt, ReceiptError, RunResult, StepRecord, StepState};
 use super::step::Step;
 
 /// Most bytes by which a step's record grows: two timestamps, an outcome, and an error of
@@ -27,7 +27,9 @@ const FILE_BYTES: usize = 512;
 const LONGEST_ERROR: usize = 1000;
 
 /// A receipt and its file.
-pub(super) struct Journal {
+pub struct Journal {
+    /// The index of the first step of the next phase.
+    next_phase: usize,
     pub(super) receipt: Receipt,
     pub(super) path: PathBuf,
     reserved: Option<ReservedFile>,
@@ -39,7 +41,10 @@ pub(super) struct Journal {
 
 impl Journal {
     /// Writes the first version, and reserves space for all later ones.
-    pub(super) fn begin(
+    ///
+    /// # Errors
+    /// The receipt can't be written.
+    pub fn begin(
         receipt: Receipt,
         receipts: &Path,
         copies: Vec<HostPath>,
@@ -55,18 +60,46 @@ impl Journal {
             reserved: Some(reserved),
             copies,
             write_error: None,
+            next_phase: 0,
         })
     }
 
     /// Continues the receipt of an earlier run.
-    pub(super) fn reopen(receipt: Receipt, path: PathBuf, copies: Vec<HostPath>) -> Self {
+    pub fn reopen(receipt: Receipt, path: PathBuf, copies: Vec<HostPath>) -> Self {
         Self {
             receipt,
             path,
             reserved: None,
             copies,
             write_error: None,
+            next_phase: 0,
         }
+    }
+
+    /// Where the receipt is.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Replaces the steps that have not been reached with those of the next phase and of later
+    /// ones. Returns the indices of the next phase's.
+    pub(super) fn begin_phase(&mut self, steps: Vec<Step>, later: Vec<Step>) -> Range<usize> {
+        let phase = self.next_phase..self.next_phase + steps.len();
+        let receipt = &mut self.receipt;
+        receipt
+            .plan
+            .steps
+            .splice(phase.start.., steps.into_iter().chain(later));
+        receipt
+            .steps
+            .resize(receipt.plan.steps.len(), StepRecord::default());
+        receipt.phases.extend([phase.start, phase.end]);
+        receipt
+            .phases
+            .retain(|start| (1..receipt.steps.len()).contains(start));
+        receipt.phases.dedup();
+        self.next_phase = phase.end;
+        phase
     }
 
     /// Records a step's state.
@@ -121,19 +154,19 @@ impl Journal {
         self.receipt.steps[index].error = Some(text);
     }
 
-    /// Records the run's result.
-    pub(super) fn end(&mut self, result: &str) {
-        self.receipt.result = Some(result.to_owned());
+    /// Records the run's result. Returns why the file does not say so, if it doesn't.
+    pub fn end(&mut self, result: RunResult) -> Option<&ReceiptError> {
+        self.receipt.result = Some(result);
         self.copy_to_hosts();
         self.write_error = self.store().err();
-        let Some(reserved) = self.reserved.take() else {
-            return;
-        };
-        reserved.release();
-        if self.write_error.is_none() {
-            // Rewrite it without the padding. If that fails, the padded file says the same.
-            let _ = self.receipt.store(&self.path);
+        if let Some(reserved) = self.reserved.take() {
+            reserved.release();
+            if self.write_error.is_none() {
+                // Rewrite it without the padding. If that fails, the padded file says the same.
+                let _ = self.receipt.store(&self.path);
+            }
         }
+        self.write_error.as_ref()
     }
 
     /// Copies the version that is about to be written here to the hosts. A host that fails is
@@ -285,7 +318,7 @@ mod tests {
         let found = Receipt::load(&journal.path).unwrap();
         assert_eq!(found, journal.receipt);
         assert!(found.steps[0].error.as_ref().unwrap().ends_with("é…"));
-        journal.end("failed, undone");
+        journal.end(RunResult::FailedUndone);
         assert!(reserved().len() < size && journal.write_error.is_none());
     }
 

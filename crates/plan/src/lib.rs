@@ -19,12 +19,18 @@ mod verify_rollback;
 
 pub use apiserver::{ApiserverTarget, CredentialFiles, EtcdUse};
 pub use context::Context;
-pub use engine::{Applied, Events, Executor, Failure, Progress, RolledBack, apply, roll_back};
-pub use receipt::{ClusterRecord, MemberRecord, Receipt, ReceiptError, StepRecord, StepState};
+pub use engine::{
+    Applied, Events, Executor, Failure, Progress, RolledBack, apply_phase, roll_back,
+    stop_if_interrupted,
+};
+pub use journal::Journal;
+pub use receipt::{
+    ClusterRecord, MemberRecord, Receipt, ReceiptError, Request, RunResult, StepRecord, StepState,
+};
 pub use remote_keys::parse_key;
 pub use remote_steps::{AgentState, client_writes};
 pub use step::{
-    CreatedFile, FileBackup, Outcome, Plan, ReplacedFile, Reversibility, Step, StepError,
+    CreatedFile, FileBackup, OPERATOR, Outcome, Plan, ReplacedFile, Reversibility, Step, StepError,
     VotersAfter,
 };
 pub use steps::VerifyNoWrites;

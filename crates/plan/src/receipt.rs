@@ -4,6 +4,7 @@
 //! than what happened. It holds no secret: plans contain none.
 
 use std::net::IpAddr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::HostPath;
@@ -31,6 +32,9 @@ pub struct Receipt {
     pub etcdha: String,
     /// When the plan was started.
     pub started_at: Timestamp,
+    /// What was asked for; absent in receipts of 0.1.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub request: Option<Request>,
     /// The command line, without the program's name and without secrets.
     pub arguments: Vec<String>,
     /// True if `arguments` also holds the flags that came from environment variables.
@@ -53,11 +57,46 @@ pub struct Receipt {
     pub locks: Vec<String>,
     /// How it ended; absent while it runs or after a kill.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub result: Option<String>,
+    pub result: Option<RunResult>,
+    /// The indices of the steps with which a new phase begins.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub phases: Vec<usize>,
     /// The plan.
     pub plan: Plan,
     /// One record per step.
     pub steps: Vec<StepRecord>,
+}
+
+/// A command and the members that it is about.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Request {
+    /// Its name, such as `member replace`.
+    pub command: String,
+    /// The members that it named or chose.
+    pub targets: Vec<String>,
+}
+
+/// How a run has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum RunResult {
+    /// All steps are done.
+    Done,
+    /// A step failed, and nothing is in effect.
+    #[serde(rename = "failed, undone")]
+    FailedUndone,
+    /// A step failed or a phase was refused, and earlier steps are in effect.
+    #[serde(rename = "failed, partly applied")]
+    FailedPartlyApplied,
+    /// `undo` has reverted all steps.
+    Undone,
+    /// `undo` has reverted some.
+    #[serde(rename = "partly undone")]
+    PartlyUndone,
+    /// A later run has done the rest.
+    Continued,
+    /// The operator has given it up.
+    Abandoned,
 }
 
 /// Which cluster a plan was made for.
@@ -178,6 +217,8 @@ impl Receipt {
             cluster: None,
             locks: Vec::new(),
             result: None,
+            request: None,
+            phases: Vec::new(),
             steps: vec![StepRecord::default(); plan.steps.len()],
             plan,
         }
@@ -200,10 +241,11 @@ impl Receipt {
     }
 
     /// Writes the receipt atomically, with mode 0600.
-    pub fn store(&self, path: &Path) -> Result<(), ReceiptError> {
+    pub fn store(&self, path: impl Into<HostPath>) -> Result<(), ReceiptError> {
+        let path = path.into();
         Ok(files::write_atomic(
-            path,
-            &self.encode(path)?,
+            &path,
+            &self.encode(&path.shown())?,
             RECEIPT_MODE,
         )?)
     }
@@ -251,7 +293,7 @@ impl Receipt {
                 StepState::Started | StepState::Done => true,
                 StepState::Failed => matches!(
                     reversibility,
-                    Reversibility::Exact | Reversibility::BestEffort(_)
+                    Reversibility::Exact | Reversibility::BestEffort(_) | Reversibility::Leaves(_)
                 ),
                 StepState::Pending | StepState::Undone => false,
             };
@@ -260,6 +302,25 @@ impl Receipt {
                 && reversibility != Reversibility::NotNeeded
         });
         in_effect.map(|(index, _)| index + 1).collect()
+    }
+
+    /// The command that was run.
+    pub fn command(&self) -> &str {
+        self.request
+            .as_ref()
+            .map_or(&self.plan.command, |request| &request.command)
+    }
+
+    /// The indices of the steps in the same phase as this one.
+    pub fn phase_of(&self, index: usize) -> Range<usize> {
+        let starts = || self.phases.iter().copied();
+        let end = starts().filter(|start| *start > index).min();
+        starts().filter(|start| *start <= index).max().unwrap_or(0)..end.unwrap_or(self.steps.len())
+    }
+
+    /// True if the run was interrupted or has stopped half way, and nothing has ended it since.
+    pub fn can_resume(&self) -> bool {
+        matches!(self.result, None | Some(RunResult::FailedPartlyApplied))
     }
 
     /// True if the run has recorded no result.

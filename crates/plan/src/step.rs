@@ -9,8 +9,11 @@ use serde::{Deserialize, Serialize};
 
 use super::steps::Action;
 
+/// The node name that stands for the operator's own machine in a plan.
+pub const OPERATOR: &str = "here";
+
 /// An ordered list of steps, with the results of the preflight checks.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Plan {
     /// The command that made it, such as `member add`.
@@ -106,8 +109,10 @@ pub enum Reversibility {
     NotNeeded,
     /// The previous state is restored.
     Exact,
-    /// Something may remain; the text says what.
+    /// It is reverted, but not exactly; the text says how.
     BestEffort(&'static str),
+    /// It is reverted, except for something that is left in place; the text says what.
+    Leaves(&'static str),
     /// It can't be undone; the text says what to do instead.
     Irreversible(&'static str),
 }
@@ -117,7 +122,7 @@ impl fmt::Display for Reversibility {
         match self {
             Self::NotNeeded => write!(f, "-"),
             Self::Exact => write!(f, "exact"),
-            Self::BestEffort(what) => write!(f, "{what}"),
+            Self::BestEffort(what) | Self::Leaves(what) => write!(f, "{what}"),
             Self::Irreversible(instead) => write!(f, "none: {instead}"),
         }
     }

@@ -16,6 +16,7 @@ pub mod node;
 mod observe_error;
 pub mod receipts;
 mod refusal;
+pub mod run;
 pub mod snapshot;
 pub mod ssh;
 

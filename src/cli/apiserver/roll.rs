@@ -16,9 +16,7 @@ use etcdha_workflow::node::files::operator_node;
 use serde::Serialize;
 
 use crate::cli::args::{ChangeArgs, EtcdArgs};
-use crate::cli::change::{
-    Change, Changed, Scope, StateArgs, backups, fetch_remote_receipts, receipts,
-};
+use crate::cli::change::{Change, Changed, Scope, StateArgs, backups, receipts};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -149,7 +147,7 @@ pub(super) fn roll(
     output: &Output,
 ) -> Outcome {
     let spec = cluster_source::load(session, &args.cluster)?;
-    fetch_remote_receipts(&spec.hosts, &args.state.dir()).map_err(receipt_error)?;
+    session.run.fetch_receipts().map_err(receipt_error)?;
     let target = target(&spec);
     let access = access(args, &spec, &target)?;
     let kubeconfig = args.kubeconfig.as_ref();
@@ -178,7 +176,7 @@ pub(super) fn roll(
             plan.notes
                 .extend(bootstrap_warnings(&request, &access).await);
         }
-        apply(args, &request, &observed, plan, output).await
+        apply(args, &request, &observed, plan, session, output).await
     })?
 }
 
@@ -233,6 +231,7 @@ async fn apply(
     request: &RepointRequest,
     observed: &Observed,
     plan: Plan,
+    session: &Session,
     output: &Output,
 ) -> Outcome {
     let mut nodes = request.spec.nodes(control_plane(&request.spec));
@@ -245,7 +244,7 @@ async fn apply(
     let change = Change {
         plan: plan.clone(),
         args: args.change,
-        state: &args.state.dir(),
+        run: &session.run,
         scope: Scope::cluster(&request.spec),
     };
     let report = match change.run(context, output).await? {

@@ -14,6 +14,7 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// Install a bundle on the node that it was made for
 ///
@@ -58,14 +59,14 @@ impl Report for Installed {
     }
 }
 
-pub(super) fn run(args: &ApplyArgs, output: &Output) -> Outcome {
+pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outcome {
     let opened = args.source.open()?;
     let plan = plan(&opened, args.replace)?;
     let kept = plan.notes.clone();
     let change = Change {
         plan,
         args: args.change,
-        state: &args.state.dir(),
+        run: &session.run,
         scope: Scope::cluster(&opened.spec),
     };
     let context = Context {

@@ -28,6 +28,6 @@ pub(super) fn run(args: &BundleArgs, session: &Session, output: &Output) -> Outc
     match &args.command {
         BundleCommand::Create(args) => create::run(args, session, output),
         BundleCommand::Inspect(args) => inspect::run(args, output),
-        BundleCommand::Apply(args) => apply::run(args, output),
+        BundleCommand::Apply(args) => apply::run(args, session, output),
     }
 }

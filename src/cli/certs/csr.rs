@@ -198,7 +198,7 @@ pub(super) fn run(args: &CsrArgs, session: &Session, output: &Output) -> Outcome
     let change = Change {
         plan,
         args: args.change,
-        state: &args.state.dir(),
+        run: &session.run,
         scope: Scope::local("certs"),
     };
     // Signing requests are harmless, so there is no confirmation prompt.

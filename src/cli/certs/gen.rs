@@ -95,8 +95,8 @@ pub(super) fn run(args: &GenArgs, session: &Session, output: &Output) -> Outcome
         &Issue {
             request,
             change: args.change,
-            state: &args.state,
         },
+        session,
         output,
     )
 }

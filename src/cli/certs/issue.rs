@@ -17,18 +17,18 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::cli::args::ChangeArgs;
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Changed, Scope};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, Table};
 use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
 
 /// A request and how it is to be applied.
-pub(super) struct Issue<'a> {
+pub(super) struct Issue {
     pub(super) request: CertsRequest,
     pub(super) change: ChangeArgs,
-    pub(super) state: &'a StateArgs,
 }
 
 /// One line of the report.
@@ -238,7 +238,7 @@ pub(super) fn absolute(mut spec: Cluster) -> Cluster {
 }
 
 /// Observes, plans, applies, and reports the resulting certificates.
-pub(super) fn run(issue: &Issue<'_>, output: &Output) -> Outcome {
+pub(super) fn run(issue: &Issue, session: &Session, output: &Output) -> Outcome {
     let now = Timestamp::now();
     let observation = observe(&issue.request, now).map_err(observe_error)?;
     let plan = plan(&issue.request, &observation.observed).map_err(CliError::refusal)?;
@@ -250,13 +250,22 @@ pub(super) fn run(issue: &Issue<'_>, output: &Output) -> Outcome {
         .steps
         .iter()
         .any(|step| matches!(step.action, Action::MakeCa(_)));
-    let changed = block_on(apply(issue, observation, plan, output))??;
+    let changed = block_on(apply(issue, observation, plan, session, output))??;
     let notes = match &changed {
         Changed::DryRun => return Ok(ExitCode::Done),
         Changed::Nothing => Vec::new(),
         Changed::Applied(applied) => notes(applied),
     };
-    let report = report(&issue.request, &results, made_ca, notes, now)?;
+    let report =
+        report(&issue.request, &results, made_ca, notes, now).map_err(|error| match &changed {
+            Changed::Applied(applied) => CliError::partial(
+                "the certificates are written, but can't be verified",
+                &applied.receipt_path,
+            )
+            .detail(error.one_line())
+            .fix("when the host is back: etcdha certs check"),
+            Changed::DryRun | Changed::Nothing => error,
+        })?;
     output.emit(&report)?;
     Ok(if report.is_valid() {
         ExitCode::Done
@@ -266,9 +275,10 @@ pub(super) fn run(issue: &Issue<'_>, output: &Output) -> Outcome {
 }
 
 async fn apply(
-    issue: &Issue<'_>,
+    issue: &Issue,
     observation: CertsObservation,
     plan: Plan,
+    session: &Session,
     output: &Output,
 ) -> Result<Changed, CliError> {
     let context = Context {
@@ -284,7 +294,7 @@ async fn apply(
     let change = Change {
         plan,
         args: issue.change,
-        state: &issue.state.dir(),
+        run: &session.run,
         scope: Scope::cluster(&issue.request.spec).and("certs"),
     };
     if replaces || issue.change.dry_run {

@@ -108,8 +108,8 @@ pub(super) fn run(args: &RenewArgs, session: &Session, output: &Output) -> Outco
         &Issue {
             request,
             change: args.change,
-            state: &args.state,
         },
+        session,
         output,
     )
 }

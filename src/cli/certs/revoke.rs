@@ -191,7 +191,7 @@ pub(super) fn run(args: &RevokeArgs, session: &Session, output: &Output) -> Outc
     let change = Change {
         plan,
         args: args.change,
-        state: &args.state.dir(),
+        run: &session.run,
         scope: Scope::local("certs"),
     };
     if matches!(block_on(change.run(context, output))??, Changed::DryRun) || args.change.dry_run {

@@ -204,7 +204,7 @@ pub(super) fn run(args: &SignArgs, session: &Session, output: &Output) -> Outcom
     let change = Change {
         plan,
         args: args.change,
-        state: &args.state.dir(),
+        run: &session.run,
         scope: Scope::local("certs"),
     };
     if matches!(block_on(change.run(context, output))??, Changed::DryRun) || args.change.dry_run {

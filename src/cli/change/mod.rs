@@ -1,32 +1,25 @@
 //! The common flow of commands that change something: show the plan, confirm, lock, apply, report.
 
+mod error;
 mod events;
-mod multi_plan;
 mod plan;
 mod result;
-mod scope;
-mod stale_plan;
 mod state;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use etcdha_plan::{Applied, Context, Failure, Plan, Receipt, StepError, apply};
+pub(super) use error::{insecure_state_error, run_error, ways_out, with_ways_out};
+use etcdha_plan::{Applied, Context, Plan};
 use etcdha_workflow::receipts::store::remove_temp_files;
+pub(super) use etcdha_workflow::run::Scope;
+use etcdha_workflow::run::{ActiveRun, Run};
 pub(super) use events::StepEvents;
-use jiff::Timestamp;
-pub(super) use multi_plan::with_applied_plans;
 pub(super) use plan::PlanReport;
 pub(super) use result::{ChangeResult, nothing_to_do};
-pub(super) use scope::{Scope, check_state_permissions, insecure_state_error};
-pub(super) use stale_plan::{
-    ensure_no_concurrent_change, fetch_remote_receipts, record_baseline, record_remote_baseline,
-    reset_baseline, stale_plan_error,
-};
-pub(super) use state::{StateArgs, backups, dir_of_this_run, receipts};
+pub(super) use state::{StateArgs, backups, receipts};
 
 use super::args::ChangeArgs;
 use super::error::CliError;
-use super::invocation::{arguments, ensure_same_cluster};
 use super::output::{Consent, Output};
 
 /// The outcome of running a plan.
@@ -45,38 +38,58 @@ pub(super) struct Change<'a> {
     pub(super) plan: Plan,
     /// `--yes` and `--dry-run`.
     pub(super) args: ChangeArgs,
-    /// The state directory, with receipts, backups and locks.
-    pub(super) state: &'a Path,
+    /// The command that it belongs to.
+    pub(super) run: &'a Run,
     /// What is changed. Two runs with the same scope never interleave on this host.
     pub(super) scope: Scope,
 }
 
-impl Change<'_> {
+impl<'a> Change<'a> {
     /// Shows the plan, asks for confirmation, and applies it.
     ///
     /// # Errors
     /// As [`Output::propose`]; a lock that another run holds; a step that failed.
     pub(super) async fn run(self, context: Context, output: &Output) -> Result<Changed, CliError> {
-        ensure_same_cluster(self.scope.record())?;
+        match self.confirm(output)? {
+            Some(ended) => Ok(ended),
+            None => self.apply(context, output).await,
+        }
+    }
+
+    /// Shows the plan and asks for confirmation. Returns `None` if it is to be applied.
+    ///
+    /// # Errors
+    /// As [`Output::propose`]; another run is unfinished.
+    pub(super) fn confirm(&self, output: &Output) -> Result<Option<Changed>, CliError> {
+        self.check()?;
         let report = PlanReport(&self.plan);
         if self.plan.is_empty() {
             if self.args.dry_run {
                 output.emit(&report)?;
             } else {
-                remove_temp_files(&receipts(self.state));
+                remove_temp_files(&self.run.receipts());
             }
-            return Ok(Changed::Nothing);
+            return Ok(Some(Changed::Nothing));
         }
         let question = match self.plan.steps.len() {
             1 => "Apply this step?".to_owned(),
             steps => format!("Apply these {steps} steps?"),
         };
         if output.propose(&report, self.args, &question)? == Consent::DryRun {
-            return Ok(Changed::DryRun);
+            return Ok(Some(Changed::DryRun));
         }
         // A blank line separates the plan from the progress output.
         output.note("");
-        self.run_without_prompt(context, output).await
+        Ok(None)
+    }
+
+    /// Checks that the plan may be applied.
+    ///
+    /// # Errors
+    /// As [`Run::check`].
+    pub(super) fn check(&self) -> Result<(), CliError> {
+        let checked = self.run.check(&self.scope, &self.plan);
+        checked.map_err(|error| run_error(error, self.run))
     }
 
     /// Like [`Change::run`], for a command that has no report of its own.
@@ -106,33 +119,45 @@ impl Change<'_> {
     /// A lock that another run holds; a step that failed.
     pub(super) async fn run_without_prompt(
         self,
-        mut context: Context,
+        context: Context,
         output: &Output,
     ) -> Result<Changed, CliError> {
-        ensure_same_cluster(self.scope.record())?;
+        self.check()?;
         if self.plan.is_empty() {
             return Ok(Changed::Nothing);
         }
-        let _lock = self.scope.lock(self.state, &self.plan.command)?;
-        ensure_no_concurrent_change(&context.hosts, self.state, &self.scope)?;
-        context.backup_dir = backups(self.state);
-        let directory = std::env::current_dir().unwrap_or_default();
-        let mut receipt = Receipt::new(self.plan, arguments(), directory, Timestamp::now());
-        self.scope.record_in(&mut receipt);
-        let events = StepEvents::new(output, &receipt.plan);
-        let directory = receipts(self.state);
-        let flag = state::flag_for(self.state);
+        self.apply(context, output).await
+    }
+
+    async fn apply(self, context: Context, output: &Output) -> Result<Changed, CliError> {
+        let (mut active, guard) = self.begin(None, output)?;
+        let events = StepEvents::new(output, &self.plan);
+        let outcomes = active.apply(self.plan, Vec::new(), context, &events).await;
+        guard.disarm();
+        Ok(Changed::Applied(Applied {
+            outcomes: outcomes.map_err(|error| run_error(error, self.run))?,
+            receipt_path: active.finish(&events),
+        }))
+    }
+
+    /// Takes the locks and writes the receipt: see [`Run::begin`].
+    ///
+    /// # Errors
+    /// As there.
+    pub(super) fn begin<'o>(
+        &self,
+        targets: Option<Vec<String>>,
+        output: &'o Output,
+    ) -> Result<(ActiveRun<'a>, InterruptGuard<'o>), CliError> {
+        let active = self.run.begin(&self.scope, self.plan.clone(), targets);
+        let active = active.map_err(|error| run_error(error, self.run))?;
+        let flag = state::flag_for(self.run.state());
         let guard = InterruptGuard {
             output,
-            receipt: Some(directory.join(receipt.file_name())),
+            receipt: Some(active.receipt().to_owned()),
             next: format!("Finish it: etcdha resume{flag}\nUndo it: etcdha undo{flag}"),
         };
-        let headline = receipt.plan.headline.clone();
-        let applied = apply(receipt, &directory, &mut context, &events).await;
-        guard.disarm();
-        let applied = applied.map_err(failure)?;
-        multi_plan::record_applied(headline, &applied.receipt_path);
-        Ok(Changed::Applied(applied))
+        Ok((active, guard))
     }
 }
 
@@ -155,79 +180,6 @@ impl Drop for InterruptGuard<'_> {
             let (receipt, next) = (receipt.display(), &self.next);
             self.output
                 .note(format!("What was done so far: {receipt}\n{next}"));
-        }
-    }
-}
-
-fn failure(failure: Failure) -> CliError {
-    match failure {
-        Failure::Receipt(error) => CliError::failed("write the receipt, so nothing was started")
-            .cause(&error)
-            .fix("free up space or name another directory (--state-dir DIR), then run it again"),
-        Failure::Step {
-            number,
-            what,
-            error,
-            undone,
-            kept,
-            remaining,
-            stuck,
-            not_serving,
-            receipt_path,
-        } => {
-            let headline = format!("step {number} ({what}) failed");
-            let shown = if remaining.is_empty() {
-                CliError::failed(headline)
-            } else {
-                CliError::partial(headline, &receipt_path)
-            };
-            let shown = shown.cause(&error);
-            let shown = match &error {
-                StepError::NotStarted { member, .. } => shown.fix(format!(
-                    "look on {member}: systemctl status kubelet; crictl ps -a --name etcd; \
-                     crictl logs ID"
-                )),
-                StepError::Pod { fixes, .. } => fixes.iter().fold(shown, CliError::fix),
-                _ => shown,
-            };
-            let again = match &error {
-                StepError::Pod { .. } => "run the command again",
-                _ => "correct the cause and run it again",
-            };
-            let shown = if undone.is_empty() {
-                shown
-            } else {
-                shown.detail(format!("undone: step {}", list(&undone)))
-            };
-            let down = not_serving.iter().map(ToString::to_string);
-            let shown = down.fold(shown, CliError::detail);
-            let is_down = not_serving.iter().any(|member| member.served_before);
-            if remaining.is_empty() {
-                shown
-                    .detail(if kept.is_empty() {
-                        if is_down {
-                            "apart from that, everything is as before".to_owned()
-                        } else if multi_plan::has_applied() {
-                            "this plan has left nothing".to_owned()
-                        } else {
-                            "everything is as before".to_owned()
-                        }
-                    } else {
-                        format!("the rest is as before; {}", kept.join(", "))
-                    })
-                    .fix(again)
-            } else if !stuck.is_empty() {
-                shown
-                    .detail(format!("still in effect: step {}", list(&remaining)))
-                    .fix(format!(
-                        "when {} can be changed again: etcdha undo, or run this command again",
-                        Vec::from_iter(stuck).join(", ")
-                    ))
-            } else {
-                shown
-                    .detail(format!("still in effect: step {}", list(&remaining)))
-                    .fix(format!("{again}: it continues from here"))
-            }
         }
     }
 }

@@ -17,6 +17,8 @@ pub(in crate::cli) enum ChangeResult<'a> {
     Applied(&'a Path),
     /// A plan was undone.
     Undone(&'a Path),
+    /// An unfinished plan was given up.
+    Abandoned(&'a Path),
 }
 
 impl Report for ChangeResult<'_> {
@@ -27,6 +29,7 @@ impl Report for ChangeResult<'_> {
             Self::Unchanged => ("unchanged", None),
             Self::Applied(receipt) => ("applied", Some(receipt)),
             Self::Undone(receipt) => ("undone", Some(receipt)),
+            Self::Abandoned(receipt) => ("abandoned", Some(receipt)),
         };
         v1::ChangeResult {
             result,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use clap::Args;
+use clap::{ArgMatches, Args};
 use etcdha_host::node::HOST_STATE;
 use etcdha_model::shell_word;
 
@@ -20,6 +20,15 @@ pub(in crate::cli) struct StateArgs {
 }
 
 impl StateArgs {
+    /// The flag of any command. One that lacks it still reads receipts, so the variable counts.
+    pub(in crate::cli) fn of(matches: &ArgMatches) -> Self {
+        let named = matches.try_get_one::<PathBuf>("state_dir").ok().flatten();
+        Self {
+            state_dir: named
+                .cloned()
+                .or_else(|| std::env::var_os(VARIABLE).map(PathBuf::from)),
+        }
+    }
     /// Returns the directory given with `--state-dir`, if any.
     pub(in crate::cli) fn named(&self) -> Option<&Path> {
         self.state_dir.as_deref()
@@ -34,25 +43,6 @@ impl StateArgs {
             })
         })
     }
-}
-
-/// Returns the state directory of this process from its raw arguments, whatever the command is.
-pub(in crate::cli) fn dir_of_this_run() -> PathBuf {
-    let named = named_dir(std::env::args_os().map(|arg| arg.to_string_lossy().into_owned()));
-    let named = named.or_else(|| std::env::var_os(VARIABLE).map(PathBuf::from));
-    StateArgs { state_dir: named }.dir()
-}
-
-fn named_dir(mut args: impl Iterator<Item = String>) -> Option<PathBuf> {
-    while let Some(arg) = args.next() {
-        if arg == "--state-dir" {
-            return args.next().map(PathBuf::from);
-        }
-        if let Some(dir) = arg.strip_prefix("--state-dir=") {
-            return Some(dir.into());
-        }
-    }
-    None
 }
 
 /// Returns the flag that another command needs to use the same state directory; empty if none.
@@ -113,12 +103,9 @@ mod tests {
     }
 
     #[test]
-    fn the_directory_is_known_before_the_command_is() {
-        let named = |line: &str| named_dir(line.split(' ').map(str::to_owned));
-        let dir = Some(PathBuf::from("/s"));
-        assert_eq!(named("etcdha undo --state-dir /s -y"), dir);
-        assert_eq!(named("etcdha undo --state-dir=/s"), dir);
-        assert_eq!(named("etcdha undo --state-dir"), None);
-        assert_eq!(named("etcdha undo /s"), None);
+    fn the_directory_is_known_whatever_the_command_is() {
+        let command = StateArgs::augment_args(clap::Command::new("undo"));
+        let matches = command.get_matches_from(["undo", "--state-dir", "/a"]);
+        assert_eq!(StateArgs::of(&matches).dir(), Path::new("/a"));
     }
 }

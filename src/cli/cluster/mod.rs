@@ -4,7 +4,6 @@ mod recover;
 
 use clap::{Args, Subcommand};
 
-use super::change::with_applied_plans;
 use super::error::Outcome;
 use super::member::{self, GrowArgs, ShrinkArgs};
 use super::output::Output;
@@ -28,6 +27,6 @@ pub(super) fn run(args: &ClusterCommandArgs, session: &Session, output: &Output)
     match &args.command {
         ClusterCommand::Grow(args) => member::grow(args, session, output),
         ClusterCommand::Recover(args) => recover::run(args, session, output),
-        ClusterCommand::Shrink(args) => with_applied_plans(member::shrink(args, session, output)),
+        ClusterCommand::Shrink(args) => member::shrink(args, session, output),
     }
 }

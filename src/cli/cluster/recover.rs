@@ -22,9 +22,7 @@ use jiff::Timestamp;
 
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
-use crate::cli::change::{
-    PlanReport, StateArgs, backups, fetch_remote_receipts, nothing_to_do, receipts,
-};
+use crate::cli::change::{PlanReport, StateArgs, backups, nothing_to_do, receipts};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -126,7 +124,7 @@ pub(super) fn run(args: &RecoverArgs, session: &Session, output: &Output) -> Out
     cluster_source::ensure_known_nodes(&args.started_empty, &spec)?;
     let access = etcd::access(&args.etcd, Some(&spec))?;
     let state = args.state.dir();
-    fetch_remote_receipts(&spec.hosts, &state).map_err(receipt_error)?;
+    session.run.fetch_receipts().map_err(receipt_error)?;
     let earlier = EarlierRecovery::read(&spec, &receipts(&state)).map_err(receipt_error)?;
     let earlier = earlier.filter(|_| !args.save_only);
     let observing = output.progress("looking at the members' disks");
@@ -144,6 +142,7 @@ pub(super) fn run(args: &RecoverArgs, session: &Session, output: &Output) -> Out
         spec,
         program,
         last_writes,
+        session,
         output,
     };
     match earlier {
@@ -159,6 +158,7 @@ struct Recovery<'a> {
     /// The etcd given with `--etcd`.
     program: Option<EtcdProgram>,
     last_writes: LastWrites,
+    session: &'a Session,
     output: &'a Output,
 }
 
@@ -263,7 +263,7 @@ impl Recovery<'_> {
                 .extend(observation.survivors.iter().map(Survivor::log_position));
             plan.notes.splice(0..0, rescued.notes);
             restore.is_complete = Some(rescued.is_complete);
-            restore.apply(args.change, &args.state.dir(), self.output)
+            restore.apply(args.change, self.session, self.output)
         });
         restored.map_err(|error| match error.exit_code() {
             ExitCode::Refused if !args.change.dry_run => error.detail(format!(
@@ -290,7 +290,7 @@ impl Recovery<'_> {
         ensure_members_remain(&self.spec, &without)?;
         let mut restore = self.plan_restore(file.clone(), without, Some(earlier))?;
         restore.is_complete = Some(earlier.is_complete);
-        restore.apply(args.change, &args.state.dir(), self.output)
+        restore.apply(args.change, self.session, self.output)
     }
 
     /// Copies the data of the disks, and prints what each one holds.

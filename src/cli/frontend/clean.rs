@@ -131,7 +131,7 @@ pub(super) fn run(args: &CleanArgs, session: &Session, output: &Output) -> Outco
     let change = Change {
         plan,
         args: args.change,
-        state: &state,
+        run: &session.run,
         scope: Scope::local("frontend"),
     };
     let context = Context {

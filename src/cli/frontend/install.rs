@@ -113,7 +113,7 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     let change = Change {
         plan,
         args: args.change,
-        state: &args.state.dir(),
+        run: &session.run,
         scope: Scope::cluster(&request.spec).and("frontend"),
     };
     let members = request.spec.members.iter();

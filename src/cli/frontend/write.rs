@@ -145,7 +145,7 @@ pub(super) fn run(args: &WriteArgs, session: &Session, output: &Output) -> Outco
     let change = Change {
         plan: plan(&request, files).map_err(write_error)?,
         args: args.change,
-        state: &args.state.dir(),
+        run: &session.run,
         scope: Scope::local("frontend-write"),
     };
     let context = Context {

@@ -46,7 +46,7 @@ pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outc
     let change = Change {
         plan: plan(&spec, &observed).map_err(CliError::refusal)?,
         args: args.change,
-        state: &args.state.dir(),
+        run: &session.run,
         scope: Scope::cluster(&spec),
     };
     let notes = change.plan.notes.clone();

@@ -3,28 +3,23 @@
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_clients::etcd::{
-    AvailabilityProbe, AvailabilityReport, ClusterAccess, Quorum, verify_consistency,
-};
-use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName, Topology, counted};
-use etcdha_plan::{Action, Applied, Context, Outcome as StepOutcome, Plan};
-use etcdha_workflow::member::add::{
-    AddObservation, ExistingMembers, MemberAddRequest, observe, plan, update_kubeadm_config,
-};
-use etcdha_workflow::node::files::operator_node;
-use jiff::Timestamp;
+use etcdha_clients::etcd::{AvailabilityReport, ClusterAccess, Quorum, verify_consistency};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Topology, counted};
+use etcdha_plan::Outcome as StepOutcome;
+use etcdha_workflow::member::add::{AddSummary, MemberAddRequest};
+use etcdha_workflow::member::phases::{MemberChange, PhaseResult};
 use serde::Serialize;
 
 use super::common::{CommonArgs, ExistingArgs};
+use super::phases;
 use crate::cli::apiserver::parse_wait;
-use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, elapsed};
-use crate::cli::runtime::block_on;
+
 use crate::cli::session::Session;
-use crate::cli::{cluster_source, etcd, secrets};
+use crate::cli::{cluster_source, etcd};
 
 /// The default for how many entries a learner may be behind.
 pub(super) const MAX_LAG: u64 = 1000;
@@ -74,10 +69,6 @@ pub(super) struct AddArgs {
     #[arg(long, help_heading = "Behaviour")]
     pub(super) replace_certificates: bool,
 
-    /// The member that `member replace` removes next.
-    #[arg(skip)]
-    pub(super) replaced: Option<NodeName>,
-
     #[command(flatten)]
     pub(super) existing: ExistingArgs,
     #[command(flatten)]
@@ -85,7 +76,7 @@ pub(super) struct AddArgs {
 }
 
 /// The result of adding members.
-struct GrowthReport {
+pub(super) struct GrowthReport {
     name: String,
     quorum: Quorum,
     verification: Option<String>,
@@ -148,46 +139,28 @@ impl Report for GrowthReport {
 
 pub(super) fn run(args: &AddArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.common.cluster)?;
-    let access = etcd::access(&args.common.etcd, Some(&spec))?;
     let request = MemberAddRequest {
-        names: names(args, &spec)?,
+        names: names(args, &spec, session.run.resumed_targets())?,
         max_lag: args.max_lag,
-        wait_seconds: args.wait.as_secs(),
         allow_two: args.allow_two,
         replace_certificates: args.replace_certificates,
-        passphrase: secrets::ca_passphrase(),
-        backup_dir: backups(&args.common.state.dir()),
-        existing: ExistingMembers {
-            replaced: args.replaced.clone(),
-            ..args.existing.options(&args.common.state.dir())
-        },
-        spec,
+        ..args.common.addition(&spec, &args.existing, args.wait)
     };
-    block_on(async {
-        let checking = output.progress("checking the cluster and the new hosts");
-        let observation = observe(&request, &access, Timestamp::now())
-            .await
-            .map_err(etcd::observe_error)?;
-        checking.done();
-        let mut plan = plan(&request, &observation.observed).map_err(CliError::refusal)?;
-        let kubeconfig = args.common.kubernetes.kubeconfig.as_deref();
-        update_kubeadm_config(
-            &request,
-            &observation.observed,
-            kubeconfig,
-            access.timeout,
-            &mut plan,
-        )
-        .await;
-        grow(args, &request, observation, plan, output).await
-    })?
+    let plan = async |access: &_| MemberChange::add(request, access).await;
+    phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)
 }
 
 /// Returns the requested members; by default all in the cluster file that are not leaving.
-fn names(args: &AddArgs, spec: &ClusterSpec) -> Result<Vec<NodeName>, CliError> {
+/// A resumed run adds none that the file has got since.
+fn names(
+    args: &AddArgs,
+    spec: &ClusterSpec,
+    resumed: Option<&[String]>,
+) -> Result<Vec<NodeName>, CliError> {
     if args.names.is_empty() {
-        let staying = spec.staying_members();
-        return Ok(staying.map(|member| member.name.clone()).collect());
+        let is_wanted = |name: &NodeName| resumed.is_none_or(|it| it.contains(&name.to_string()));
+        let staying = spec.staying_members().map(|member| member.name.clone());
+        return Ok(staying.filter(is_wanted).collect());
     }
     for name in &args.names {
         etcd_member(spec, name)?;
@@ -213,79 +186,38 @@ pub(super) fn etcd_member<'s>(
         })
 }
 
-async fn grow(
-    args: &AddArgs,
-    request: &MemberAddRequest,
-    observation: AddObservation,
-    plan: Plan,
-    output: &Output,
-) -> Outcome {
-    let named = plan.nodes();
-    let is_needed = |name: &NodeName| request.names.contains(name) || named.contains(name.as_str());
-    let spec = &request.spec;
-    let mut nodes = spec.nodes(spec.members.iter().filter(|it| is_needed(&it.name)));
-    nodes.push(operator_node());
-    let context = Context {
-        nodes,
-        hosts: spec.hosts.clone(),
-        access: Some(observation.access.clone()),
-        authority: observation.authority,
-        ..Context::default()
+/// Builds the report of a phase. Without steps, it verifies that the members hold the same data,
+/// because an earlier run may have been killed before its last step.
+pub(super) async fn report(
+    spec: &ClusterSpec,
+    access: &ClusterAccess,
+    summary: &AddSummary,
+    result: &PhaseResult,
+    receipt: Option<String>,
+) -> Result<GrowthReport, CliError> {
+    let verification = match result.outcomes.last() {
+        Some(StepOutcome::Noted { text }) => Some(text.clone()),
+        Some(_) => None,
+
+        None => {
+            let verified = verify_consistency(access, &summary.endpoints).await;
+            Some(
+                verified
+                    .map_err(|error| etcd::cluster_error(&error))?
+                    .to_string(),
+            )
+        }
     };
-    let before = observation.observed.view.quorum();
-    let quorum = plan.steps.iter().rev().find_map(|step| step.voters);
-    let quorum = quorum.map_or(before, |after| Quorum {
-        voters: after.voters,
-    });
-    let added = observation
-        .observed
-        .targets
-        .iter()
-        .map(|target| target.name.to_string())
-        .collect();
-    let restarts = plan.steps.iter();
-    let restarts = restarts.filter(|step| matches!(step.action, Action::RestartMember(_)));
-    let restarted = restarts.map(|step| step.on.clone()).collect();
-    let next = next(spec);
-    let access = observation.access.clone();
-    let members = observation.observed.view.members.iter();
-    let endpoints = members.filter_map(|member| member.info.client_urls.first().cloned());
-    let endpoints: Vec<_> = endpoints.collect();
-    let availability = AvailabilityProbe::start(observation.access);
-    let change = Change {
-        plan,
-        args: args.common.change,
-        state: &args.common.state.dir(),
-        scope: Scope::cluster(spec),
-    };
-    let changed = change.run(context, output).await?;
-    let availability = availability.finish().await;
-    let name = spec.name.clone();
-    let report = match changed {
-        Changed::DryRun => return Ok(ExitCode::Done),
-        Changed::Nothing => GrowthReport {
-            name,
-            quorum: before,
-            verification: Some(verify(&access, &endpoints).await?),
-            availability,
-            added: Vec::new(),
-            restarted,
-            next,
-            receipt: None,
-        },
-        Changed::Applied(applied) => GrowthReport {
-            name,
-            quorum,
-            verification: verification(&applied),
-            availability,
-            added,
-            restarted,
-            next,
-            receipt: Some(applied.receipt_path.display().to_string()),
-        },
-    };
-    output.emit(&report)?;
-    Ok(ExitCode::Done)
+    Ok(GrowthReport {
+        name: spec.name.clone(),
+        quorum: summary.quorum,
+        verification,
+        availability: result.availability,
+        added: summary.added.clone(),
+        restarted: summary.restarted.clone(),
+        next: next(spec),
+        receipt,
+    })
 }
 
 /// Returns the next step. Behind a control plane endpoint, a stacked apiserver should use only its
@@ -295,22 +227,5 @@ fn next(spec: &ClusterSpec) -> &'static str {
         "Next: etcdha status; if an apiserver uses other members: etcdha apiserver repoint --servers local"
     } else {
         "Next: etcdha apiserver repoint, then etcdha status"
-    }
-}
-
-/// Verifies consistency even if the plan is empty, because an earlier run may have been killed
-/// before its last step.
-async fn verify(access: &ClusterAccess, endpoints: &[ClientUrl]) -> Result<String, CliError> {
-    let verification = verify_consistency(access, endpoints).await;
-    verification
-        .map(|verification| verification.to_string())
-        .map_err(|error| etcd::cluster_error(&error))
-}
-
-/// Returns the verification result of the last step.
-fn verification(applied: &Applied) -> Option<String> {
-    match applied.outcomes.last()? {
-        StepOutcome::Noted { text } => Some(text.clone()),
-        _ => None,
     }
 }

@@ -1,19 +1,20 @@
-//! Flags and the initial cluster observation, shared by the commands that change members.
+//! Flags that the commands which change members share, and the requests made from them.
 
 use std::path::Path;
+use std::time::Duration;
 
 use clap::Args;
-use etcdha_clients::etcd::{ClusterView, observe_settled};
+
 use etcdha_manifest::lint::all_rules;
 use etcdha_workflow::Cluster;
-use etcdha_workflow::member::add::ExistingMembers;
+use etcdha_workflow::member::add::{ExistingMembers, MemberAddRequest};
+use etcdha_workflow::member::remove::MemberRemoveRequest;
 
+use super::remove::RemovalFlags;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
-use crate::cli::change::{StateArgs, receipts};
+use crate::cli::change::{StateArgs, backups, receipts};
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::error::CliError;
-use crate::cli::etcd;
-use crate::cli::runtime::block_on;
+use crate::cli::secrets;
 
 /// Flags for confirmation, the state directory and the target cluster.
 #[derive(Args, Clone, Debug)]
@@ -31,10 +32,44 @@ pub(in crate::cli) struct CommonArgs {
 }
 
 impl CommonArgs {
-    /// Observes the current members.
-    pub(super) fn observe(&self, spec: &Cluster) -> Result<ClusterView, CliError> {
-        let access = etcd::access(&self.etcd, Some(spec))?;
-        block_on(observe_settled(&access))?.map_err(|error| etcd::cluster_error(&error))
+    /// The request for an addition with the default options, and without members so far.
+    pub(super) fn addition(
+        &self,
+        spec: &Cluster,
+        existing: &ExistingArgs,
+        wait: Duration,
+    ) -> MemberAddRequest {
+        MemberAddRequest {
+            spec: spec.clone(),
+            names: Vec::new(),
+            max_lag: super::add::MAX_LAG,
+            wait_seconds: wait.as_secs(),
+            allow_two: false,
+            replace_certificates: false,
+            passphrase: secrets::ca_passphrase(),
+            kubeconfig: self.kubernetes.kubeconfig.clone(),
+            backup_dir: backups(&self.state.dir()),
+            existing: existing.options(&self.state.dir()),
+        }
+    }
+
+    /// The request for a removal, without a member so far.
+    pub(in crate::cli) fn removal(
+        &self,
+        spec: &Cluster,
+        how: &RemovalFlags,
+    ) -> MemberRemoveRequest {
+        MemberRemoveRequest {
+            spec: spec.clone(),
+            who: String::new(),
+            rejoins: false,
+            keep_apiservers: how.keep_apiservers,
+            allow_quorum_risk: how.allow_quorum_risk,
+            wait_seconds: how.stop_wait.as_secs(),
+            kubeconfig: self.kubernetes.kubeconfig.clone(),
+            receipts: receipts(&self.state.dir()),
+            backup_dir: backups(&self.state.dir()),
+        }
     }
 }
 

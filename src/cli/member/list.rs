@@ -10,7 +10,6 @@ use serde::Serialize;
 
 use super::{address, json_member};
 use crate::cli::args::{EtcdArgs, KubeconfigArgs};
-use crate::cli::change::{dir_of_this_run, receipts};
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -78,7 +77,7 @@ pub(super) fn run(args: &ListArgs, session: &Session, output: &Output) -> Outcom
     let access = etcd::access(&args.etcd, spec.as_ref())?;
     let (kubeconfig, receipts) = (
         args.kubernetes.kubeconfig.as_deref(),
-        receipts(&dir_of_this_run()),
+        session.run.receipts(),
     );
     let observing = observe_status(
         &access,

@@ -3,6 +3,7 @@
 mod add;
 mod common;
 mod list;
+mod phases;
 mod remove;
 mod replace;
 mod resize;
@@ -12,11 +13,11 @@ mod update;
 
 use clap::{Args, Subcommand};
 pub(super) use common::{CommonArgs, ExistingArgs};
+pub(super) use phases::AppliedRun;
 pub(super) use remove::clean_hosts;
 pub(super) use resize::{GrowArgs, ShrinkArgs, grow, shrink};
 pub(super) use row::{address, json_member};
 
-use super::change::with_applied_plans;
 use super::error::Outcome;
 use super::output::Output;
 use super::session::Session;
@@ -46,7 +47,7 @@ pub(super) fn run(args: &MemberArgs, session: &Session, output: &Output) -> Outc
         MemberCommand::MoveLeader(args) => roles::move_leader(args, session, output),
         MemberCommand::Promote(args) => roles::promote(args, session, output),
         MemberCommand::Remove(args) => remove::run(args, session, output),
-        MemberCommand::Replace(args) => with_applied_plans(replace::run(args, session, output)),
+        MemberCommand::Replace(args) => replace::run(args, session, output),
         MemberCommand::Update(args) => update::run(args, session, output),
     }
 }

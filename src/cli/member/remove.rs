@@ -3,29 +3,24 @@
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport};
+use etcdha_clients::etcd::AvailabilityReport;
 use etcdha_model::{NodeName, counted};
-use etcdha_plan::{Context, VotersAfter};
 use etcdha_workflow::Cluster;
-use etcdha_workflow::member::remove::{
-    Host, MemberRemoveRequest, RemoveObservation, name_of, observe, plan,
-};
-
+use etcdha_workflow::member::phases::{MemberChange, Phase};
+use etcdha_workflow::member::remove::{COMMAND, RemoveSummary};
 use serde::Serialize;
 
 use super::common::CommonArgs;
+use super::phases;
 use crate::cli::apiserver::parse_wait;
-use crate::cli::change::{
-    Change, Changed, Scope, backups, fetch_remote_receipts, receipts, reset_baseline,
-};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, elapsed};
-use crate::cli::runtime::block_on;
+
 use crate::cli::session::Session;
-use crate::cli::undo::receipt_error;
-use crate::cli::{cluster_source, etcd};
+
+use crate::cli::cluster_source;
 
 /// Remove a member from the cluster, whether or not its host is up
 ///
@@ -45,9 +40,6 @@ pub(super) struct RemoveArgs {
     /// The member: its node in the cluster file, its own name, or its id as member list shows it
     #[arg(value_name = "MEMBER")]
     pub(super) who: String,
-    /// True if `member replace` adds its host again.
-    #[arg(skip)]
-    pub(super) rejoins: bool,
 
     #[command(flatten)]
     pub(super) how: RemovalFlags,
@@ -57,46 +49,41 @@ pub(super) struct RemoveArgs {
 
 /// How a member is removed.
 #[derive(Args, Clone, Debug)]
-pub(super) struct RemovalFlags {
+pub(in crate::cli) struct RemovalFlags {
     /// Remove it although the next failure would then stop all writes
     #[arg(long, help_heading = "Behaviour")]
     pub(super) allow_quorum_risk: bool,
 
     /// Don't repoint the kube-apiservers that use the member
     #[arg(long, help_heading = "Behaviour")]
-    keep_apiservers: bool,
+    pub(super) keep_apiservers: bool,
 
     /// How long to wait for the member's etcd to stop, and for each apiserver to be ready
     #[arg(long, value_name = "DURATION", default_value = "3m", value_parser = parse_wait,
         help_heading = "Behaviour")]
-    stop_wait: Duration,
+    pub(super) stop_wait: Duration,
 }
 
 /// The result of removing a member.
-struct RemovalReport {
-    cluster: String,
-    name: String,
-    is_removed: bool,
-    /// True if its node should now be removed from the cluster file.
-    is_surplus: bool,
-    after: VotersAfter,
-    /// Why its host was left unchanged.
-    host_skipped: Option<String>,
-    availability: AvailabilityReport,
-    receipt: Option<String>,
+pub(super) struct RemovalReport<'a> {
+    pub(super) cluster: &'a str,
+    pub(super) summary: &'a RemoveSummary,
+    pub(super) availability: AvailabilityReport,
+    /// `None` if there was nothing to do.
+    pub(super) receipt: Option<String>,
 }
 
-impl Report for RemovalReport {
+impl Report for RemovalReport<'_> {
     const KIND: &'static str = "MemberRemoveResult";
 
     fn document(&self) -> impl Serialize {
         v1::MemberRemoveResult {
-            cluster: &self.cluster,
-            member: &self.name,
-            removed: self.is_removed,
-            voters: self.after.voters,
-            tolerates_failures: self.after.tolerates,
-            host_left_as_it_is: self.host_skipped.as_deref(),
+            cluster: self.cluster,
+            member: &self.summary.name,
+            removed: self.receipt.is_some(),
+            voters: self.summary.after.voters,
+            tolerates_failures: self.summary.after.tolerates,
+            host_left_as_it_is: self.summary.host_skipped.as_deref(),
             longest_pause_millis: self.availability.longest_gap.as_secs_f64() * 1e3,
             receipt: self.receipt.as_deref(),
         }
@@ -106,17 +93,17 @@ impl Report for RemovalReport {
         page.line(format!(
             "Cluster {}: {}, tolerates {}.",
             self.cluster,
-            counted(self.after.voters, "voting member"),
-            counted(self.after.tolerates, "failure"),
+            counted(self.summary.after.voters, "voting member"),
+            counted(self.summary.after.tolerates, "failure"),
         ));
-        if !self.is_removed {
-            let host = match self.host_skipped {
+        if self.receipt.is_none() {
+            let host = match self.summary.host_skipped {
                 Some(_) => "its host is out of reach",
                 None => "nothing of it is on its host",
             };
             page.line(format!(
                 "Nothing to do: {} is not a member, and {host}.",
-                self.name
+                self.summary.name
             ));
             return;
         }
@@ -124,13 +111,13 @@ impl Report for RemovalReport {
             "Longest pause for writers: {}.",
             elapsed(self.availability.longest_gap)
         ));
-        if self.host_skipped.is_some() {
+        if self.summary.host_skipped.is_some() {
             page.hint(format!(
                 "Once {0} is back: etcdha node clean {0}",
-                self.name
+                self.summary.name
             ));
         }
-        if self.is_surplus {
+        if self.summary.is_surplus {
             page.hint("Next: take it out of the cluster file; then etcdha status");
         }
         if let Some(receipt) = &self.receipt {
@@ -141,114 +128,34 @@ impl Report for RemovalReport {
 
 pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.common.cluster)?;
-    let (request, observation) = observe_removal(args, spec, output)?;
-    if let Some(report) = block_on(apply(args, &request, observation, output))?? {
-        output.emit(&report)?;
-    }
-    Ok(ExitCode::Done)
+    let phases = vec![Phase::Remove(
+        args.common.removal(&spec, &args.how).for_member(&args.who),
+    )];
+    let targets = vec![args.who.clone()];
+    let plan = async |access: &_| MemberChange::plan(COMMAND, phases, targets, access).await;
+    phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)
 }
 
 /// Stops etcd and sets aside the files that removed members left on these hosts. Skips hosts that
-/// are members or still down.
+/// are members or still down. Returns what [`phases::run`] does.
 pub(in crate::cli) fn clean_hosts(
+    spec: &Cluster,
     names: &[NodeName],
-    rejoins: bool,
     common: &CommonArgs,
     session: &Session,
     output: &Output,
-) -> Result<(), CliError> {
-    for name in names {
-        let args = RemoveArgs {
-            who: name.to_string(),
-            rejoins,
-            how: RemovalFlags {
-                allow_quorum_risk: false,
-                keep_apiservers: false,
-                stop_wait: Duration::from_secs(180),
-            },
-            common: common.clone(),
-        };
-        let spec = cluster_source::load(session, &common.cluster)?;
-        let (request, observation) = observe_removal(&args, spec, output)?;
-        if observation.observed.listed.is_none() {
-            block_on(apply(&args, &request, observation, output))??;
-            reset_baseline(&request.spec.hosts, &common.state.dir());
-        }
-    }
-    Ok(())
-}
-
-fn observe_removal(
-    args: &RemoveArgs,
-    spec: Cluster,
-    output: &Output,
-) -> Result<(MemberRemoveRequest, RemoveObservation), CliError> {
-    fetch_remote_receipts(&spec.hosts, &args.common.state.dir()).map_err(receipt_error)?;
-    let access = etcd::access(&args.common.etcd, Some(&spec))?;
-    let request = MemberRemoveRequest {
-        who: args.who.clone(),
-        rejoins: args.rejoins,
-        keep_apiservers: args.how.keep_apiservers,
-        allow_quorum_risk: args.how.allow_quorum_risk,
-        wait_seconds: args.how.stop_wait.as_secs(),
-        kubeconfig: args.common.kubernetes.kubeconfig.clone(),
-        receipts: receipts(&args.common.state.dir()),
-        backup_dir: backups(&args.common.state.dir()),
-        spec,
+) -> Result<Option<phases::AppliedRun>, CliError> {
+    let how = RemovalFlags {
+        allow_quorum_risk: false,
+        keep_apiservers: false,
+        stop_wait: Duration::from_secs(180),
     };
-    let checking = output.progress("checking the cluster, the host and the apiservers");
-    let observation = block_on(observe(&request, &access))?.map_err(etcd::observe_error)?;
-    checking.done();
-    Ok((request, observation))
-}
-
-/// Plans and applies the removal. Returns `None` for a dry run.
-async fn apply(
-    args: &RemoveArgs,
-    request: &MemberRemoveRequest,
-    observation: RemoveObservation,
-    output: &Output,
-) -> Result<Option<RemovalReport>, CliError> {
-    let plan = plan(request, &observation.observed).map_err(CliError::refusal)?;
-    let (spec, observed) = (&request.spec, &observation.observed);
-    let name = name_of(request, observed);
-    let quorum = observed.view.quorum_status();
-    let after = plan.steps.last().and_then(|step| step.voters);
-    let after = after.unwrap_or(VotersAfter {
-        voters: quorum.voters,
-        tolerates: quorum.fault_tolerance().unwrap_or(0),
-    });
-    let host_skipped = match &observed.host {
-        Host::Unreachable(why) => Some(why.clone()),
-        Host::Unknown | Host::Found(_) => None,
-    };
-    let context = Context {
-        access: Some(observation.access.clone()),
-        ..spec.context_for(&plan)
-    };
-    let availability = AvailabilityProbe::start(observation.access);
-    let change = Change {
-        plan,
-        args: args.common.change,
-        state: &args.common.state.dir(),
-        scope: Scope::cluster(spec),
-    };
-    let changed = change.run(context, output).await?;
-    let availability = availability.finish().await;
-    let receipt = match changed {
-        Changed::DryRun => return Ok(None),
-        Changed::Nothing if args.common.change.dry_run => return Ok(None),
-        Changed::Nothing => None,
-        Changed::Applied(applied) => Some(applied.receipt_path.display().to_string()),
-    };
-    Ok(Some(RemovalReport {
-        cluster: spec.name.clone(),
-        name,
-        is_removed: receipt.is_some(),
-        is_surplus: observed.node.is_some() && !request.rejoins,
-        after,
-        host_skipped,
-        availability,
-        receipt,
-    }))
+    let request = common.removal(spec, &how);
+    let phases = names
+        .iter()
+        .map(|name| Phase::Clean(request.for_member(name)))
+        .collect();
+    let targets = names.iter().map(ToString::to_string).collect();
+    let plan = async |access: &_| MemberChange::plan(COMMAND, phases, targets, access).await;
+    phases::run(spec, common, session, output, plan)
 }

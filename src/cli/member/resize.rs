@@ -1,22 +1,16 @@
-//! `etcdha cluster grow` and `etcdha cluster shrink`: run `member add` or `member remove` until the
-//! cluster has the requested size.
+//! `etcdha cluster grow` and `etcdha cluster shrink`.
 
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_clients::etcd::ClusterView;
-use etcdha_model::{MemberSpec, counted};
-use etcdha_workflow::cluster::size::{joining, leaving};
-use etcdha_workflow::member::add::is_restart_due;
-use etcdha_workflow::member::pending_removals::PendingRemovals;
+use etcdha_workflow::cluster::size;
 
-use super::add::{self, AddArgs};
 use super::common::{CommonArgs, ExistingArgs};
-use super::remove::{self, RemovalFlags, RemoveArgs};
+use super::phases;
+use super::remove::RemovalFlags;
 use crate::cli::apiserver::parse_wait;
-use crate::cli::change::{self, backups, receipts, reset_baseline};
 use crate::cli::cluster_source;
-use crate::cli::error::{CliError, Outcome};
+use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -82,81 +76,16 @@ fn odd(text: &str) -> Result<usize, String> {
     }
 }
 
-fn nothing_to_do(view: &ClusterView, output: &Output) -> Outcome {
-    let voters = counted(view.voters().count(), "voting member");
-    change::nothing_to_do(&format!("there are {voters}"), output)
-}
-
 pub(in crate::cli) fn grow(args: &GrowArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.common.cluster)?;
-    let view = args.common.observe(&spec)?;
-    let mut names = joining(&spec, &view, args.to).map_err(CliError::refusal)?;
-    let state = args.common.state.dir();
-    if names.is_empty() && is_restart_due(&spec, &view, &receipts(&state), &backups(&state)) {
-        // Adding a member that already votes only performs the pending restarts.
-        let votes = |node: &&MemberSpec| {
-            let url = spec.peer_url(node);
-            view.voters().any(|it| it.info.peer_urls.contains(&url))
-        };
-        names.extend(spec.staying_members().find(votes).map(|it| it.name.clone()));
-    }
-    if names.is_empty() {
-        return nothing_to_do(&view, output);
-    }
-    let add = AddArgs {
-        names,
-        max_lag: add::MAX_LAG,
-        wait: args.wait,
-        allow_two: false,
-        replace_certificates: false,
-        replaced: None,
-        existing: args.existing.clone(),
-        common: args.common.clone(),
-    };
-    add::run(&add, session, output)
+    let add = args.common.addition(&spec, &args.existing, args.wait);
+    let plan = async |access: &_| size::grow(args.to, add, access).await;
+    phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)
 }
 
 pub(in crate::cli) fn shrink(args: &ShrinkArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.common.cluster)?;
-    // An earlier run may have ended after removing a member but before cleaning its host.
-    let begun = PendingRemovals::read(&spec, &receipts(&args.common.state.dir()));
-    remove::clean_hosts(&begun.uncleaned, false, &args.common, session, output)?;
-    let view = args.common.observe(&spec)?;
-    let first = leaving(&spec, &view, args.to);
-    if first.is_empty() {
-        return nothing_to_do(&view, output);
-    }
-    // Each removal is checked separately, so shrinking from five would only be refused at three.
-    if args.to == 1 && first.len() > 1 && !args.how.allow_quorum_risk {
-        let why = "one member tolerates no failure, and neither do the two before it";
-        return Err(CliError::refused("quorum-at-risk", why)
-            .fix("save a snapshot, then add --allow-quorum-risk"));
-    }
-    let mut next = first.first().cloned();
-    for index in 0..first.len() {
-        let Some(who) = next else { break };
-        let code = remove(args, who, session, output)?;
-        if code != ExitCode::Done {
-            return Ok(code);
-        }
-        next = if args.common.change.dry_run {
-            first.get(index + 1).cloned()
-        } else {
-            // The leader may have changed by now, or a member may have failed.
-            reset_baseline(&spec.hosts, &args.common.state.dir());
-            let view = args.common.observe(&spec)?;
-            leaving(&spec, &view, args.to).into_iter().next()
-        };
-    }
-    Ok(ExitCode::Done)
-}
-
-fn remove(args: &ShrinkArgs, who: String, session: &Session, output: &Output) -> Outcome {
-    let remove = RemoveArgs {
-        who,
-        rejoins: false,
-        how: args.how.clone(),
-        common: args.common.clone(),
-    };
-    remove::run(&remove, session, output)
+    let remove = args.common.removal(&spec, &args.how);
+    let plan = async |access: &_| size::shrink(args.to, remove, access).await;
+    phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)
 }

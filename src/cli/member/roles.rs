@@ -177,7 +177,7 @@ fn run(
         let change = Change {
             plan,
             args: args.change,
-            state: &args.state.dir(),
+            run: &session.run,
             scope: Scope::cluster(&spec),
         };
         let receipt = match change.run(context, output).await? {

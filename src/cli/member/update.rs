@@ -12,7 +12,7 @@ use etcdha_workflow::member::update::{MemberUpdateRequest, declare, moved, obser
 use super::add::etcd_member;
 use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
-use crate::cli::change::{Change, Changed, Scope, backups, fetch_remote_receipts, receipts};
+use crate::cli::change::{Change, Changed, Scope, backups, receipts};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -62,7 +62,7 @@ pub(super) struct UpdateArgs {
 pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outcome {
     let mut spec = cluster_source::load(session, &args.common.cluster)?;
     etcd_member(&spec, &args.node)?;
-    fetch_remote_receipts(&spec.hosts, &args.common.state.dir()).map_err(receipt_error)?;
+    session.run.fetch_receipts().map_err(receipt_error)?;
     let mut declaration = None;
     if let Some(address) = args.address {
         let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
@@ -107,7 +107,7 @@ pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outc
         let change = Change {
             plan,
             args: args.common.change,
-            state: &args.common.state.dir(),
+            run: &session.run,
             scope: Scope::cluster(&request.spec),
         };
         match change.run_and_report(context, output).await? {

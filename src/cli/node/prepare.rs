@@ -59,7 +59,7 @@ pub(super) fn run(args: &PrepareArgs, session: &Session, output: &Output) -> Out
     let change = Change {
         plan: plan(&spec, &hosts).map_err(CliError::refusal)?,
         args: args.change,
-        state: &args.state.dir(),
+        run: &session.run,
         scope: Scope::cluster(&spec).and("nodes"),
     };
     let notes = change.plan.notes.clone();

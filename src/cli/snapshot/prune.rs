@@ -1,6 +1,5 @@
 //! `etcdha snapshot prune`.
 
-use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
@@ -9,6 +8,7 @@ use etcdha_formats::snapshot::Retention;
 use etcdha_model::{SnapshotLocation, parse_duration};
 use etcdha_plan::Context;
 use etcdha_workflow::node::files::operator_node;
+use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot::store::{
     PruneDecision, PruneRequest, StoredSnapshot, is_intact, list_snapshots, plan,
 };
@@ -149,7 +149,7 @@ impl Report for PruneReport {
     }
 }
 
-pub(super) fn run(args: &PruneArgs, _session: &Session, output: &Output) -> Outcome {
+pub(super) fn run(args: &PruneArgs, session: &Session, output: &Output) -> Outcome {
     let store = args.store.access([&args.place])?;
     let request = PruneRequest {
         directory: args.place.clone(),
@@ -162,13 +162,7 @@ pub(super) fn run(args: &PruneArgs, _session: &Session, output: &Output) -> Outc
         now: Timestamp::now(),
     };
     let store = store.as_ref();
-    block_on(prune(
-        &request,
-        store,
-        args.change,
-        &args.state.dir(),
-        output,
-    ))?
+    block_on(prune(&request, store, args.change, &session.run, output))?
 }
 
 /// Lists, plans and removes snapshots. Also used by scheduled jobs.
@@ -176,7 +170,7 @@ pub(super) async fn prune(
     request: &PruneRequest,
     store: Option<&S3Access>,
     args: ChangeArgs,
-    state: &Path,
+    run: &Run,
     output: &Output,
 ) -> Outcome {
     let found = list_snapshots(&request.directory, store, request.now).await;
@@ -193,7 +187,7 @@ pub(super) async fn prune(
     let change = Change {
         plan: pruning.plan,
         args,
-        state,
+        run,
         scope: Scope::local("snapshots"),
     };
     let changed = change.run(context, output).await?;

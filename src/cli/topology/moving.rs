@@ -20,9 +20,7 @@ use serde::Serialize;
 
 use crate::cli::apiserver::{EtcdFileArgs, Row, parse_wait, rows};
 use crate::cli::args::{ChangeArgs, EtcdArgs};
-use crate::cli::change::{
-    Change, Changed, Scope, StateArgs, backups, fetch_remote_receipts, receipts,
-};
+use crate::cli::change::{Change, Changed, Scope, StateArgs, backups, receipts};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -155,7 +153,7 @@ pub(super) fn run(args: &MoveArgs, session: &Session, output: &Output) -> Outcom
         return Err(nothing_moves(&spec));
     }
     let access = etcd::access(&args.etcd, Some(&spec))?;
-    let request = request(args, spec)?;
+    let request = request(args, spec, session)?;
     block_on(async {
         let checking = output.progress("checking the cluster, the hosts and the apiservers");
         let observation = observe(&request, &access, Timestamp::now()).await;
@@ -171,6 +169,7 @@ pub(super) fn run(args: &MoveArgs, session: &Session, output: &Output) -> Outcom
             &request,
             observation,
             plan.map_err(CliError::refusal)?,
+            session,
             output,
         )
         .await
@@ -192,7 +191,11 @@ fn nothing_moves(spec: &ClusterSpec) -> CliError {
         ))
 }
 
-fn request(args: &MoveArgs, spec: Cluster) -> Result<TopologyMoveRequest, CliError> {
+fn request(
+    args: &MoveArgs,
+    spec: Cluster,
+    session: &Session,
+) -> Result<TopologyMoveRequest, CliError> {
     let staying: Vec<NodeName> = spec
         .staying_members()
         .map(|member| member.name.clone())
@@ -207,7 +210,7 @@ fn request(args: &MoveArgs, spec: Cluster) -> Result<TopologyMoveRequest, CliErr
         );
     }
     let state = args.state.dir();
-    fetch_remote_receipts(&spec.hosts, &state).map_err(receipt_error)?;
+    session.run.fetch_receipts().map_err(receipt_error)?;
     let kubeconfig = args.kubeconfig.as_ref();
     Ok(TopologyMoveRequest {
         repoint: RepointRequest {
@@ -224,6 +227,7 @@ fn request(args: &MoveArgs, spec: Cluster) -> Result<TopologyMoveRequest, CliErr
             spec: spec.clone(),
         },
         add: MemberAddRequest {
+            kubeconfig: args.kubeconfig.clone(),
             names: staying,
             max_lag: args.max_lag,
             wait_seconds: args.wait.as_secs(),
@@ -242,6 +246,7 @@ async fn apply(
     request: &TopologyMoveRequest,
     observation: MoveObservation,
     plan: Plan,
+    session: &Session,
     output: &Output,
 ) -> Outcome {
     let spec = &request.add.spec;
@@ -261,7 +266,7 @@ async fn apply(
     let change = Change {
         plan: plan.clone(),
         args: args.change,
-        state: &args.state.dir(),
+        run: &session.run,
         scope: Scope::cluster(spec),
     };
     let changed = change.run(context, output).await?;

@@ -30,7 +30,7 @@ fn sandbox(snapshot: &str) -> Sandbox {
 }
 
 fn write_file(sandbox: &Sandbox, name: &str, bytes: &[u8]) {
-    etcdha_host::files::write_atomic(&sandbox.path().join(name), bytes, 0o600).unwrap();
+    etcdha_host::files::write_atomic(sandbox.path().join(name), bytes, 0o600).unwrap();
 }
 
 /// Names in the sandbox apart from its state directory and the snapshot.

@@ -55,6 +55,7 @@ async fn members_join_move_and_are_replaced_whatever_fails() {
     assert_eq!(forwards.unwrap().stdout.trim(), "0");
 
     kill_at(&fixture, "member add m4 --yes", "wait until started");
+    fixture.cluster.run_expecting(0, &["abandon", "--yes"]);
     fixture.run_with_faults("member promote m4", "m4", &["promote"]);
     let steps = ["add learner", "promote", "state: existing"];
     fixture.run_with_faults("cluster grow --to=5", "m5", &steps);

@@ -4,8 +4,10 @@ use std::path::Path;
 
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::datadir::schema::{BucketName, MemberJson};
+use etcdha_model::MemberId;
 
 use super::{HostFile, Node};
+use crate::files::FileError;
 
 /// A member as recorded in its own database.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,10 +23,20 @@ pub struct DataOwner {
 impl Node {
     /// Returns the member whose data is in `data_dir`. `None` if there is no data or it can't be
     /// read: a running etcd may write to it concurrently.
-    pub fn data_owner(&self, data_dir: &Path) -> Option<DataOwner> {
-        let (member_id, _) = self.log_identity(&data_dir.join("member/wal")).ok()??;
-        let path = self.path(data_dir.join("member/snap/db"));
-        let image = Image::open(HostFile::open(&path).ok()?).ok()?;
+    ///
+    /// # Errors
+    /// The connection was lost.
+    pub fn data_owner(&self, data_dir: &Path) -> Result<Option<DataOwner>, FileError> {
+        HostFile::parse(&self.path(data_dir.join("member/snap/db")), |database| {
+            let (member_id, _) = self.log_identity(&data_dir.join("member/wal")).ok()??;
+            DataOwner::find(database, member_id)
+        })
+    }
+}
+
+impl DataOwner {
+    fn find(database: HostFile, member_id: MemberId) -> Option<Self> {
+        let image = Image::open(database).ok()?;
         let buckets = image.buckets().ok()?;
         let members = buckets
             .iter()

@@ -50,6 +50,26 @@ impl HostFile {
     }
 }
 
+impl HostFile {
+    /// Parses a file that may be missing or damaged; then the result is `None`.
+    ///
+    /// # Errors
+    /// The connection was lost, so nothing is known about the file.
+    pub fn parse<T>(
+        path: &HostPath,
+        parse: impl FnOnce(Self) -> Option<T>,
+    ) -> Result<Option<T>, FileError> {
+        let parsed = Self::open(path).ok().and_then(parse);
+        if parsed.is_none()
+            && let Err(error) = stat::at(path)
+            && error.source.kind() == io::ErrorKind::NotConnected
+        {
+            return Err(error);
+        }
+        Ok(parsed)
+    }
+}
+
 impl ReadAt for HostFile {
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         let (path, blocks) = match self {

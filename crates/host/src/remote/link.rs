@@ -243,6 +243,8 @@ pub(crate) struct JobGuard {
     link: Arc<Link>,
     id: u64,
     events: JobEvents,
+    /// True if someone else was the last to hold the resource.
+    pub(super) had_other_holder: bool,
 }
 
 impl std::fmt::Debug for JobGuard {
@@ -258,16 +260,21 @@ impl Link {
     /// [`RpcError`].
     pub(crate) fn hold(self: Arc<Self>, job: &str, request: Payload) -> Result<JobGuard, RpcError> {
         let (id, events) = self.begin_job(job, request, &[])?;
-        loop {
+        let had_other_holder = loop {
             match events.next() {
-                Ok(Event::Progress(_)) => break,
+                Ok(Event::Progress(report)) => break super::decode(&report).unwrap_or(true),
                 Ok(Event::Heartbeat | Event::Bytes(_)) => {}
                 Ok(Event::Ended(Err(why))) => return Err(RpcError::Failed(why)),
                 Ok(Event::Ended(Ok(_))) | Err(_) => return Err(self.lost()),
             }
-        }
+        };
         let link = self;
-        Ok(JobGuard { link, id, events })
+        Ok(JobGuard {
+            link,
+            id,
+            events,
+            had_other_holder,
+        })
     }
 }
 

@@ -65,6 +65,8 @@ pub struct RemoteHost {
     /// True while there is no connection. Readable without the mutex, which is held while
     /// reconnecting.
     is_disconnected: AtomicBool,
+    /// True once another run has held a resource of this one.
+    has_lost_lock: AtomicBool,
     reconnect: Option<Reconnect>,
 }
 
@@ -139,6 +141,7 @@ impl RemoteHost {
             target,
             login_error: link.as_ref().err().cloned(),
             is_disconnected: AtomicBool::new(link.is_err()),
+            has_lost_lock: AtomicBool::new(false),
             connection: Mutex::new(Connection {
                 link: link.map(Arc::new).map_err(|error| error.what),
                 held: BTreeMap::new(),
@@ -276,7 +279,13 @@ impl RemoteHost {
                 .held
                 .values_mut()
                 .try_for_each(|(job, request, hold)| {
-                    *hold = reacquire(&link, job, request)?;
+                    let Some(again) = reacquire(&link, job, request)? else {
+                        self.has_lost_lock.store(true, Ordering::Relaxed);
+                        return Err(format!(
+                            "the connection was lost, and another run has had the {job} since"
+                        ));
+                    };
+                    *hold = again;
                     Ok(())
                 });
             self.is_disconnected
@@ -322,6 +331,11 @@ impl RemoteHost {
         self.login_error.as_ref()
     }
 
+    /// True if another run has taken this run's lock while the connection was lost.
+    pub fn has_lost_lock(&self) -> bool {
+        self.has_lost_lock.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn is_disconnected(&self) -> bool {
         self.is_disconnected.load(Ordering::Relaxed)
     }
@@ -351,20 +365,17 @@ impl RemoteHost {
     }
 }
 
-fn reacquire(link: &Arc<Link>, job: &str, request: &Payload) -> Result<JobGuard, String> {
+/// Returns `None` if someone else holds the resource, or has held it in the meantime.
+fn reacquire(link: &Arc<Link>, job: &str, request: &Payload) -> Result<Option<JobGuard>, String> {
     let begin = Instant::now();
     loop {
         match Arc::clone(link).hold(job, request.clone()) {
-            Ok(hold) => return Ok(hold),
+            Ok(hold) => return Ok(Some(hold).filter(|hold| !hold.had_other_holder)),
             Err(RpcError::Lost(why)) => return Err(why),
             Err(RpcError::Failed(_)) if begin.elapsed() < link.release_timeout() => {
                 thread::sleep(WATCH_INTERVAL / 5);
             }
-            Err(RpcError::Failed(_)) => {
-                return Err(format!(
-                    "the connection was lost, and another run has the {job} by now"
-                ));
-            }
+            Err(RpcError::Failed(_)) => return Ok(None),
         }
     }
 }

@@ -296,3 +296,31 @@ fn a_job_reports_progress_and_can_be_cancelled() {
     assert!(matches!(ended, Err(RpcError::Failed(why)) if why == encode(&"taken back")));
     assert!(received >= 3);
 }
+
+#[test]
+fn a_lock_that_another_run_has_held_meanwhile_is_lost() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("run.lock");
+    let (local, remote) = UnixStream::pair().unwrap();
+    let (from, to) = (remote.try_clone().unwrap(), remote.try_clone().unwrap());
+    thread::spawn(move || serve(from, to, "0.0.0", &no_handler));
+    let first = Link::begin(local.try_clone().unwrap(), local, IDLE_TIMEOUT).unwrap();
+    let lock_file = path.clone();
+    let reconnect: Reconnect = Box::new(move || {
+        while RunLock::take(&lock_file, "second").is_err() {
+            thread::yield_now();
+        }
+        Ok(link(no_handler))
+    });
+    let connection = RemoteHost::new(Target::default(), Ok(first), Some(reconnect));
+    let host = Host::Ssh(Arc::clone(&connection));
+    let _held = RunLock::take(host.path(&path), "first").unwrap();
+    remote.shutdown(std::net::Shutdown::Both).unwrap();
+    let error = stat::exists(host.root()).unwrap_err();
+    assert!(
+        error.source.to_string().contains("another run"),
+        "{}",
+        error.source
+    );
+    assert!(connection.has_lost_lock());
+}

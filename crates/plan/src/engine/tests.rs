@@ -3,6 +3,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use jiff::Timestamp;
 
@@ -164,7 +165,7 @@ fn a_plan_that_succeeds_leaves_a_finished_receipt() {
     let (result, log, receipt) = run(&mut effects);
     assert_eq!(result.unwrap().outcomes.len(), 6);
     assert_eq!(log.len(), 12);
-    assert_eq!(receipt.result.as_deref(), Some("done"));
+    assert_eq!(receipt.result, Some(RunResult::Done));
     assert!(
         receipt
             .steps
@@ -344,7 +345,7 @@ fn nothing_is_undone_before_a_promotion_that_may_have_happened() {
     assert_eq!(effects.present.len(), 4);
     assert!(log.contains(&"undo failed 4".to_owned()), "{log:?}");
     assert_eq!(receipt.steps[3].state, StepState::Started);
-    assert_eq!(receipt.result.as_deref(), Some("failed, partly applied"));
+    assert_eq!(receipt.result, Some(RunResult::FailedPartlyApplied));
 }
 
 #[test]
@@ -365,7 +366,7 @@ fn a_rollback_stops_at_a_step_that_fails_to_undo() {
     assert_eq!(effects.present.len(), 2);
     assert_eq!(receipt.steps[1].state, StepState::Done);
     assert!(receipt.steps[1].error.as_ref().unwrap().contains("in use"));
-    assert_eq!(receipt.result.as_deref(), Some("failed, partly applied"));
+    assert_eq!(receipt.result, Some(RunResult::FailedPartlyApplied));
 }
 
 /// Applies the plan, and deletes its receipt during step `at`.
@@ -408,6 +409,53 @@ fn after_an_irreversible_step_the_plan_continues_without_a_receipt() {
     assert!(log.contains(&"unrecorded".to_owned()), "{log:?}");
 }
 
+/// Applies a plan of one phase.
+async fn apply(
+    receipt: Receipt,
+    receipts: &Path,
+    executor: &mut impl Executor,
+    events: &dyn Events,
+) -> Result<Applied, Failure> {
+    let steps = receipt.plan.steps.clone();
+    let mut journal = Journal::begin(receipt, receipts, Vec::new())?;
+    let outcomes = apply_phase(&mut journal, steps, Vec::new(), executor, events).await?;
+    if let Some(error) = journal.end(RunResult::Done) {
+        events.receipt_failed(error);
+    }
+    let receipt_path = journal.path;
+    Ok(Applied {
+        receipt_path,
+        outcomes,
+    })
+}
+
+#[test]
+fn a_later_phase_replaces_its_preview_and_rolls_back_alone() {
+    let (dir, log) = (tempfile::tempdir().unwrap(), Log::default());
+    let steps = plan().steps;
+    let (first, second) = (steps[..1].to_vec(), steps[1..3].to_vec());
+    let mut effects = Effects {
+        fail_at: Some(2),
+        ..Effects::default()
+    };
+    let receipt = Receipt::new(plan(), Vec::new(), "/".into(), Timestamp::now());
+    let mut journal = Journal::begin(receipt, dir.path(), Vec::new()).unwrap();
+    let failure = runtime().block_on(async {
+        apply_phase(&mut journal, first, steps[1..].to_vec(), &mut effects, &log)
+            .await
+            .unwrap();
+        apply_phase(&mut journal, second, Vec::new(), &mut effects, &log).await
+    });
+    assert!(matches!(failure, Err(Failure::Step { number: 3, .. })));
+    let receipt = Receipt::load(journal.path()).unwrap();
+    assert_eq!(
+        (&receipt.plan.steps[..], &receipt.phases[..]),
+        (&steps[..3], &[1][..])
+    );
+    assert_eq!(receipt.in_effect(), [1]);
+    assert!(receipt.can_resume());
+}
+
 fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -429,8 +477,7 @@ fn an_unfinished_receipt_can_be_rolled_back_as_far_as_it_may() {
             .extend(receipt.plan.steps[..2].iter().map(key));
         let log = Log::default();
         let rolled_back = roll_back(
-            receipt,
-            path.clone(),
+            Journal::reopen(receipt, path.clone(), Vec::new()),
             end,
             BTreeSet::new(),
             &mut effects,
@@ -445,7 +492,7 @@ fn an_unfinished_receipt_can_be_rolled_back_as_far_as_it_may() {
         };
         assert_eq!((rolled_back.undone, rolled_back.remaining), expected);
         let receipt = Receipt::load(&path).unwrap();
-        assert_eq!(receipt.result.as_deref(), Some(result));
+        assert_eq!(serde_json::json!(receipt.result), result);
     }
 }
 
@@ -461,8 +508,7 @@ fn after_a_promotion_that_took_no_effect_nothing_is_left() {
     let path = dir.path().join(receipt.file_name());
     let (mut effects, log) = (Effects::default(), Log::default());
     let rolled_back = runtime().block_on(roll_back(
-        receipt,
-        path.clone(),
+        Journal::reopen(receipt, path.clone(), Vec::new()),
         0,
         BTreeSet::new(),
         &mut effects,

@@ -36,7 +36,7 @@ impl fmt::Display for ChownFiles {
 impl Operation for ChownFiles {
     fn reversibility(&self) -> Reversibility {
         // Leftover permissions are harmless once the files are gone.
-        Reversibility::BestEffort("owners are kept")
+        Reversibility::Leaves("owners are kept")
     }
 
     async fn run(

@@ -44,7 +44,7 @@ impl fmt::Display for FirstSnapshot {
 
 impl Operation for FirstSnapshot {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::BestEffort("directories and snapshots are kept")
+        Reversibility::Leaves("directories and snapshots are kept")
     }
 
     async fn run(

@@ -39,7 +39,7 @@ impl Operation for InstallProgram {
         match self.replaces {
             Some(_) => Reversibility::Exact,
             // The front end and the schedule share it, so the other may depend on it by now.
-            None => Reversibility::BestEffort("the program is kept"),
+            None => Reversibility::Leaves("the program is kept"),
         }
     }
 

@@ -48,7 +48,7 @@ impl fmt::Display for CaIssue {
 impl Operation for CaIssue {
     fn reversibility(&self) -> Reversibility {
         // A CA that has signed must not be lost, whatever comes after.
-        Reversibility::BestEffort("the new CA is kept")
+        Reversibility::Leaves("the new CA is kept")
     }
 
     async fn run(

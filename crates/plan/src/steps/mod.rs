@@ -202,7 +202,8 @@ macro_rules! actions {
                 }
             }
 
-            pub(super) fn written(&self) -> Vec<&Path> {
+            /// The files that it writes, for steps that record each in their outcome.
+            pub fn written(&self) -> Vec<&Path> {
                 match self {
                     $(Self::$name(step) => step.written(),)*
                 }

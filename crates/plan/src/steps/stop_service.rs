@@ -24,7 +24,7 @@ impl fmt::Display for StopService {
 
 impl Operation for StopService {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::BestEffort("its service stays stopped")
+        Reversibility::Leaves("its service stays stopped")
     }
 
     async fn run(

@@ -127,13 +127,8 @@ mod tests {
         let cert = ca.self_signed(key).unwrap().pem();
         let ca_dir = root.join("etc/kubernetes/pki/etcd");
         fs::create_dir_all(&ca_dir).unwrap();
-        write_atomic(&ca_dir.join("ca.crt"), cert.as_bytes(), 0o644).unwrap();
-        write_atomic(
-            &ca_dir.join("ca.key"),
-            key.serialize_pem().as_bytes(),
-            0o600,
-        )
-        .unwrap();
+        write_atomic(ca_dir.join("ca.crt"), cert.as_bytes(), 0o644).unwrap();
+        write_atomic(ca_dir.join("ca.key"), key.serialize_pem().as_bytes(), 0o600).unwrap();
         cert
     }
 

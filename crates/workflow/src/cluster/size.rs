@@ -1,18 +1,81 @@
-//! Chooses which members join or leave to bring a cluster to a given size. Pure.
+//! `cluster grow` and `cluster shrink`: which members join or leave to reach a given size.
 
 use std::cmp::Reverse;
 
+use etcdha_clients::etcd::{ClusterAccess, observe_settled};
 use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
 
+use crate::ObserveError;
 use crate::Refusal;
+use crate::member::add::{MemberAddRequest, is_restart_due};
+use crate::member::pending_removals::PendingRemovals;
+use crate::member::phases::{MemberChange, Phase};
+use crate::member::remove::MemberRemoveRequest;
+
+/// The name of `cluster shrink` in plans.
+pub(crate) const SHRINK: &str = "cluster shrink";
+
+/// Plans the additions after which `size` members vote. `add` supplies the options.
+///
+/// # Errors
+/// As for `member add`, or the cluster file names too few hosts.
+pub async fn grow(
+    size: usize,
+    mut add: MemberAddRequest,
+    access: &ClusterAccess,
+) -> Result<MemberChange, ObserveError> {
+    let (spec, view) = (&add.spec, observe_settled(access).await?);
+    let mut names = joining(spec, &view, size)?;
+    if names.is_empty() && is_restart_due(spec, &view, &add.existing.receipts, &add.backup_dir) {
+        // Adding a member that already votes only performs the pending restarts.
+        let votes = |node: &&MemberSpec| {
+            let url = spec.peer_url(node);
+            view.voters().any(|it| it.info.peer_urls.contains(&url))
+        };
+        names.extend(spec.staying_members().find(votes).map(|it| it.name.clone()));
+    }
+    if names.is_empty() {
+        return Ok(MemberChange::none("cluster grow", &view, access));
+    }
+    add.names = names;
+    MemberChange::add(add, access).await
+}
+
+/// Plans the removals after which `size` members vote. `remove` supplies the options.
+///
+/// # Errors
+/// As for `member remove`, for any of the members.
+pub async fn shrink(
+    size: usize,
+    remove: MemberRemoveRequest,
+    access: &ClusterAccess,
+) -> Result<MemberChange, ObserveError> {
+    // An earlier run may have ended after removing a member but before cleaning its host.
+    let uncleaned = PendingRemovals::read(&remove.spec, &remove.receipts).uncleaned;
+    let view = observe_settled(access).await?;
+    let leaving = leaving(&remove.spec, &view, size);
+    let clean = uncleaned
+        .iter()
+        .map(|name| Phase::Clean(remove.for_member(name)));
+    let removals = leaving
+        .iter()
+        .map(|who| Phase::Remove(remove.for_member(who)));
+    let phases = clean.chain(removals).collect();
+    let change = MemberChange::plan(SHRINK, phases, leaving, access).await?;
+    Ok(if change.plan.is_empty() {
+        MemberChange::none(SHRINK, &view, access)
+    } else {
+        change
+    })
+}
 
 /// Returns the hosts of the cluster file that should join, in file order; empty if there are enough
 /// voting members.
 ///
 /// # Errors
 /// A [`Refusal`] if the file names too few hosts.
-pub fn joining(
+pub(crate) fn joining(
     spec: &ClusterSpec,
     view: &ClusterView,
     size: usize,
@@ -44,7 +107,7 @@ pub fn joining(
 /// Returns the members that should leave, as arguments for `member remove`: first the unhealthy
 /// ones, then those not wanted by the cluster file, then the last ones in it. The leader stays as
 /// long as possible.
-pub fn leaving(spec: &ClusterSpec, view: &ClusterView, size: usize) -> Vec<String> {
+pub(crate) fn leaving(spec: &ClusterSpec, view: &ClusterView, size: usize) -> Vec<String> {
     let leader = view.leader().map(|member| member.info.id);
     let is_at = |node: &MemberSpec, member: &MemberView| {
         let url = spec.peer_url(node);

@@ -2,10 +2,12 @@
 
 pub mod add;
 pub mod config;
+pub(crate) mod expected;
 pub(crate) mod files;
 pub(crate) mod health;
 pub mod kubernetes_view;
 pub mod pending_removals;
+pub mod phases;
 #[cfg(test)]
 mod quorum_tests;
 pub mod remarks;

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName};
+use etcdha_plan::MemberRecord;
 use etcdha_plan::{Action, ClusterRecord, Receipt, RestoredCluster};
 
 use crate::receipts::owner::is_for_other_cluster;
@@ -16,6 +17,8 @@ pub struct PendingRemovals {
     pub leaving: Vec<MemberId>,
     /// Hosts that may still have the files of a removed or left-out member.
     pub uncleaned: Vec<NodeName>,
+    /// Such hosts that are no longer in the cluster file, as a receipt knows them.
+    pub undeclared: Vec<MemberRecord>,
     /// The host whose member the latest run has promoted as a replacement.
     pub replaced: Option<NodeName>,
     /// Nodes that `member replace --with` has replaced with another one.
@@ -31,9 +34,20 @@ impl PendingRemovals {
         for known in read_all(receipts).unwrap_or_default().receipts {
             if !is_for_other_cluster(&known.receipt, Some(&cluster)) {
                 found.add_receipt(spec, &known.receipt);
+                found
+                    .undeclared
+                    .extend(known.receipt.cluster.into_iter().flat_map(|it| it.members));
             }
         }
-        found.uncleaned.retain(|name| spec.member(name).is_some());
+        let known = std::mem::take(&mut found.undeclared);
+        for name in found
+            .uncleaned
+            .extract_if(.., |name| spec.member(name).is_none())
+        {
+            found
+                .undeclared
+                .extend(known.iter().rfind(|it| it.name == name).cloned());
+        }
         found
     }
 
@@ -41,7 +55,9 @@ impl PendingRemovals {
         self.replaced = None;
         // A host that runs a second cluster is stopped before its member is removed.
         let mut retired = None;
-        for (step, record) in receipt.plan.steps.iter().zip(&receipt.steps) {
+        let last = receipt.steps.iter().rposition(|it| it.state.has_begun());
+        let begun = receipt.phase_of(last.unwrap_or(0)).end;
+        for (step, record) in receipt.plan.steps.iter().zip(&receipt.steps).take(begun) {
             match &step.action {
                 Action::RemoveMember(remove) => {
                     self.leaving.retain(|id| *id != remove.id);
@@ -61,22 +77,27 @@ impl PendingRemovals {
                 }
                 Action::Promote(promote) if record.state.has_begun() => {
                     self.mark_clean(&step.on);
-                    self.record_promotion(spec, &promote.member.name, &receipt.arguments);
+                    self.record_promotion(spec, &promote.member.name, receipt);
                 }
                 _ => {}
             }
         }
     }
 
-    /// The plan is that of `member add`: only the command line shows that it was part of a
-    /// replacement, and of which node.
-    fn record_promotion(&mut self, spec: &ClusterSpec, joined: &NodeName, arguments: &[String]) {
-        let has_argument = |word: &str| arguments.iter().any(|it| it == word);
-        self.replaced = has_argument("replace").then(|| joined.clone());
-        if self.replaced.is_some() {
-            let names = spec.members.iter().map(|member| member.name.clone());
+    fn record_promotion(&mut self, spec: &ClusterSpec, joined: &NodeName, receipt: &Receipt) {
+        // In 0.1.0, only the command line shows that an addition was part of a replacement.
+        let (is_replacement, names) = match &receipt.request {
+            Some(request) => (request.command == super::replace::COMMAND, &request.targets),
+            None => (
+                receipt.arguments.iter().any(|it| it == "replace"),
+                &receipt.arguments,
+            ),
+        };
+        self.replaced = is_replacement.then(|| joined.clone());
+        if is_replacement {
+            let nodes = spec.members.iter().map(|member| member.name.clone());
             self.superseded
-                .extend(names.filter(|name| has_argument(name.as_str())));
+                .extend(nodes.filter(|node| names.contains(&node.to_string())));
         }
         self.superseded.retain(|name| name != joined);
     }

@@ -1,23 +1,62 @@
-//! `member replace`: whether the old member leaves before or after the new one joins. Pure.
+//! `member replace`: whether the old member leaves before or after the new one joins.
 //!
 //! Invariant: the cluster never tolerates fewer failures than when the command began.
 
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::etcd::{ClusterView, MemberView, Quorum};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
 
+use super::add::MemberAddRequest;
 use super::add::check_can_join;
 use super::health::{ensure_can_add_member, require_quorum};
 use super::pending_removals::PendingRemovals;
+use super::phases::{MemberChange, Phase};
+use super::remove::MemberRemoveRequest;
+use crate::ObserveError;
 use crate::Refusal;
+use crate::cluster::second_cluster;
 
 /// The refusals that neither `member add` nor `member remove` has; `docs/refusals.md` explains
 /// each.
 #[cfg(test)]
 pub(crate) const REFUSALS: [&str; 2] = ["member-lives", "already-member"];
 
-/// The sequence of plans for a replacement. The string names the old member for `member remove`.
+/// The command's name in plans and receipts.
+pub const COMMAND: &str = "member replace";
+
+/// Plans that `new` takes the place of `old`, which may be the same node. `remove` and `add` supply
+/// the options.
+///
+/// # Errors
+/// The removal or the addition would be refused, or the facts can't be collected.
+pub async fn replace(
+    (old, new): (&MemberSpec, &MemberSpec),
+    mut remove: MemberRemoveRequest,
+    mut add: MemberAddRequest,
+    access: &ClusterAccess,
+) -> Result<MemberChange, ObserveError> {
+    let earlier = PendingRemovals::read(&remove.spec, &remove.receipts);
+    let view = second_cluster::observe(&remove.spec, access, &earlier).await?;
+    let strategy = choose_strategy(&remove.spec, &view, (old, new), &earlier)?;
+    remove.rejoins = old.name == new.name;
+    add.names = vec![new.name.clone()];
+    add.existing.replaced = Some(old.name.clone());
+    // The cluster had as many members before.
+    add.allow_two = true;
+    let add = Phase::Add(add);
+    let phases = match strategy {
+        ReplaceStrategy::Join => vec![add],
+        ReplaceStrategy::CleanThenJoin => vec![Phase::Clean(remove.for_member(&old.name)), add],
+        ReplaceStrategy::JoinThenRemove(who) => vec![add, Phase::Remove(remove.for_member(&who))],
+        ReplaceStrategy::RemoveThenJoin(who) => vec![Phase::Remove(remove.for_member(&who)), add],
+    };
+    let targets = vec![old.name.to_string(), new.name.to_string()];
+    MemberChange::plan(COMMAND, phases, targets, access).await
+}
+
+/// The order of phases in a replacement. The string names the old member for `member remove`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReplaceStrategy {
+pub(crate) enum ReplaceStrategy {
     /// The old member has left already.
     Join,
     /// The old member has left, but its host still has its files.
@@ -32,7 +71,7 @@ pub enum ReplaceStrategy {
 ///
 /// # Errors
 /// One of `REFUSALS`, or a refusal that the addition would get once the old member is gone.
-pub fn choose_strategy(
+pub(crate) fn choose_strategy(
     spec: &ClusterSpec,
     view: &ClusterView,
     (old, new): (&MemberSpec, &MemberSpec),
@@ -64,7 +103,12 @@ pub fn choose_strategy(
     if leaving.info.is_learner && is_joining(leaving) {
         return Ok(ReplaceStrategy::Join);
     }
+    let votes = joining.is_some_and(|member| !member.info.is_learner);
+    let was_added_for_it = earlier.superseded.contains(&old.name);
     if leaving.info.is_learner || !leaving.is_healthy() {
+        if votes && !is_joining(leaving) && !was_added_for_it {
+            return Err(already_member(&old.name, &new.name));
+        }
         ensure_can_add_member(view, |it| it.info.id == leaving.info.id || is_joining(it))?;
         return Ok(ReplaceStrategy::RemoveThenJoin(who));
     }
@@ -75,12 +119,12 @@ pub fn choose_strategy(
             Err(still_healthy(&old.name))
         };
     }
-    let votes = joining.is_some_and(|member| !member.info.is_learner);
+
     let left = Quorum {
         voters: quorum_status.voters - 1,
     };
     let is_weaker = left.tolerates() < quorum_status.quorum().tolerates();
-    if votes && is_weaker && !earlier.superseded.contains(&old.name) {
+    if votes && is_weaker && !was_added_for_it {
         Err(already_member(&old.name, &new.name))
     } else {
         Ok(ReplaceStrategy::JoinThenRemove(who))
@@ -135,6 +179,7 @@ mod tests {
             ("uuudd", "m4", "m4", "member-unhealthy"),
             // A typo in one digit, and the same request after `member add m6`.
             ("uuuuu", "m2", "m5", "already-member"),
+            ("udu", "m2", "m3", "already-member"),
             ("uuuuuu", "m2", "m6", "JoinThenRemove(m2)"),
         ] {
             let found = strategy_for(voters, old, new, &PendingRemovals::default());

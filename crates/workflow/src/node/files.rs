@@ -11,6 +11,7 @@ use etcdha_manifest::{
 use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, Topology};
 pub use etcdha_pki::kinds_for;
 use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths_of};
+pub use etcdha_plan::OPERATOR;
 
 /// Where the kubelet looks for static pods.
 pub(crate) const MANIFEST_DIR: &str = "/etc/kubernetes/manifests";
@@ -33,9 +34,6 @@ pub(crate) fn supervisor_file(spec: &ClusterSpec, member: &MemberSpec) -> PathBu
 pub(crate) fn etcd_manifest() -> PathBuf {
     Path::new(MANIFEST_DIR).join("etcd.yaml")
 }
-
-/// The node name that stands for the operator's own machine in a plan.
-pub const OPERATOR: &str = "here";
 
 /// This machine, as the node that holds the operator's own files.
 pub fn operator_node() -> Node {

@@ -102,9 +102,12 @@ pub fn plan_rollback(
     expired: &BTreeSet<usize>,
 ) -> Rollback {
     let mut steps = Vec::new();
+    let phase = receipt.phase_of(receipt.in_effect().last().map_or(0, |number| number - 1));
     for (index, record) in receipt.steps.iter().enumerate().rev() {
         let step = &receipt.plan.steps[index];
-        if !record.state.has_begun() {
+        if !record.state.has_begun()
+            || (index < phase.start && step.action.reversibility() == Reversibility::NotNeeded)
+        {
             continue;
         }
         let end = |why: String| Rollback {
@@ -113,12 +116,15 @@ pub fn plan_rollback(
             why: Some(format!("step {} ({}): {why}", index + 1, step.action)),
             unreachable: BTreeMap::new(),
         };
+        if index < phase.start {
+            return end("it belongs to an earlier phase, which is complete".to_owned());
+        }
         match step.action.reversibility() {
             Reversibility::Irreversible(instead) if record.state.is_done() => {
                 return end(instead.to_owned());
             }
             Reversibility::NotNeeded | Reversibility::Irreversible(_) => continue,
-            Reversibility::Exact | Reversibility::BestEffort(_) => {}
+            Reversibility::Exact | Reversibility::BestEffort(_) | Reversibility::Leaves(_) => {}
         }
         if expired.contains(&index) {
             return end("a previous certificate has expired; the new ones are kept".to_owned());

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::node::receipts_on;
+use etcdha_plan::Plan;
+use etcdha_plan::RunResult;
 
 use etcdha_host::records::digests;
 use etcdha_host::{Host, HostPath, Hosts, files, machine, parallel_map, trust};
@@ -129,10 +131,25 @@ pub fn fetch(hosts: &Hosts, directory: &Path) -> Result<Vec<PathBuf>, ReceiptErr
 
 /// Returns the receipt to store, given a host's copy. Root on that host could have forged it and
 /// must gain nothing on this machine. So for runs from this machine our own record prevails, and
-/// receipts of others may not claim to be from here or to concern only this machine's files.
+/// receipts of others never count as from here, and may not concern only this machine's files.
 fn merge_untrusted(own: Option<Receipt>, theirs: Receipt, here: &str) -> Option<Receipt> {
     match own {
-        Some(own) if own.revision >= theirs.revision || own.plan != theirs.plan => None,
+        // Only the result is news: they may have missed the last steps.
+        Some(own)
+            if own.can_resume()
+                && matches!(
+                    theirs.result,
+                    Some(RunResult::Abandoned | RunResult::Continued)
+                ) =>
+        {
+            Some(Receipt {
+                result: theirs.result,
+                revision: own.revision.max(theirs.revision),
+                ..own
+            })
+        }
+        Some(own) if own.revision >= theirs.revision => None,
+        Some(own) if own.is_from(here) && own.plan != theirs.plan => None,
         Some(mut own) if own.is_from(here) => {
             // Someone else has undone it.
             for (own, theirs) in own.steps.iter_mut().zip(theirs.steps) {
@@ -143,10 +160,28 @@ fn merge_untrusted(own: Option<Receipt>, theirs: Receipt, here: &str) -> Option<
             Some(own)
         }
         _ => {
-            let concerns_hosts = theirs.plan.nodes().iter().any(|node| *node != OPERATOR);
-            (concerns_hosts && !theirs.is_from(here)).then_some(theirs)
+            let mut theirs = Some(theirs).filter(|theirs| concerns_hosts(&theirs.plan))?;
+            if theirs.is_from(here) {
+                // Such as a colleague's on a shared jump host, with another state directory.
+                theirs.machine = Some(format!("{here}, by another operator"));
+            }
+            Some(theirs)
         }
     }
+}
+
+/// True if a plan changes more than the operator's own files.
+pub(crate) fn concerns_hosts(plan: &Plan) -> bool {
+    plan.nodes().iter().any(|node| *node != OPERATOR)
+}
+
+/// The directories on hosts that get a copy of a plan's receipt, for other operators.
+pub fn copies(hosts: &Hosts, plan: &Plan) -> Vec<HostPath> {
+    let hosts = hosts
+        .connected()
+        .into_iter()
+        .filter(|_| concerns_hosts(plan));
+    hosts.map(|host| receipts_on(&Host::Ssh(host))).collect()
 }
 
 /// Removes the temporary files of runs that were killed while writing their receipt.
@@ -173,7 +208,7 @@ mod tests {
         };
         let now = Timestamp::from_second(second).unwrap();
         let mut receipt = Receipt::new(plan, vec![], "/".into(), now);
-        receipt.result = result.map(str::to_owned);
+        receipt.result = result.map(|text| serde_json::from_value(text.into()).unwrap());
         receipt
     }
 
@@ -183,9 +218,7 @@ mod tests {
         assert!(list(&dir.path().join("none")).unwrap().is_empty());
         for (second, result) in [(20, None), (10, Some("done"))] {
             let receipt = receipt(second, result);
-            receipt
-                .store(&dir.path().join(receipt.file_name()))
-                .unwrap();
+            receipt.store(dir.path().join(receipt.file_name())).unwrap();
         }
         let found = list(dir.path()).unwrap();
         let times: Vec<_> = found
@@ -214,8 +247,10 @@ mod tests {
         let taken = |own, theirs| merge_untrusted(own, theirs, "desk").is_some();
         assert!(taken(None, of(Some("laptop"), "m1", 1)));
         // Forged: it names no machine, or this one, or only the reader's own files.
-        assert!(!taken(None, of(None, "m1", 1)));
-        assert!(!taken(None, of(Some("desk"), "m1", 1)));
+        for machine in [None, Some("desk")] {
+            let stored = merge_untrusted(None, of(machine, "m1", 1), "desk").unwrap();
+            assert!(!stored.is_from("desk"));
+        }
         assert!(!taken(None, of(Some("laptop"), OPERATOR, 1)));
         // Our own outcomes are kept, but the undo is adopted.
         let own = of(Some("desk"), "m1", 1);
@@ -234,8 +269,8 @@ mod tests {
     fn a_damaged_receipt_is_reported_and_skipped() {
         let dir = tempfile::tempdir().unwrap();
         let valid = receipt(10, None);
-        valid.store(&dir.path().join(valid.file_name())).unwrap();
-        files::write_atomic(&dir.path().join("x.json"), b"{}", 0o600).unwrap();
+        valid.store(dir.path().join(valid.file_name())).unwrap();
+        files::write_atomic(dir.path().join("x.json"), b"{}", 0o600).unwrap();
         let listing = read_all(dir.path()).unwrap();
         assert_eq!(listing.receipts.len(), 1);
         let error = listing.damaged[0].to_string();

@@ -328,7 +328,7 @@ mod tests {
             let control_dir = dir.path().join(name);
             files::ensure_dir(&control_dir, 0o700).unwrap();
             if let Some(socket) = socket {
-                files::write_new(&control_dir.join(socket), b"", 0o600).unwrap();
+                files::write_new(control_dir.join(socket), b"", 0o600).unwrap();
             }
             if is_old {
                 let control_dir = File::open(control_dir).unwrap();

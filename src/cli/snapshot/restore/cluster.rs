@@ -1,7 +1,5 @@
 //! `etcdha snapshot restore --cluster`.
 
-use std::path::Path;
-
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_plan::{Action, Context};
@@ -33,7 +31,7 @@ pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Out
     };
     request.snapshot = absolute_location(&source.location)?;
     request.opened = Some(source.file);
-    ClusterRestore::plan(request, &args.etcd, output)?.apply(args.change, &args.state.dir(), output)
+    ClusterRestore::plan(request, &args.etcd, output)?.apply(args.change, session, output)
 }
 
 /// A planned cluster restore.
@@ -81,7 +79,12 @@ impl ClusterRestore {
     }
 
     /// Asks for confirmation, restores and reports.
-    pub(in crate::cli) fn apply(self, args: ChangeArgs, state: &Path, output: &Output) -> Outcome {
+    pub(in crate::cli) fn apply(
+        self,
+        args: ChangeArgs,
+        session: &Session,
+        output: &Output,
+    ) -> Outcome {
         let (request, planned) = (&self.request, self.planned);
         let members = request.spec.all_but_workers();
         let members = members.filter(|member| !request.is_left_out(&member.name));
@@ -97,7 +100,7 @@ impl ClusterRestore {
         let change = Change {
             plan: planned.plan.clone(),
             args,
-            state,
+            run: &session.run,
             scope: Scope::cluster(&request.spec),
         };
         let restores = planned

@@ -228,8 +228,8 @@ pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Out
     let change = Change {
         plan,
         args: args.change,
-        state: &args.state.dir(),
-        scope: Scope::initial_cluster(&context.hosts, &params).and(report.lock_name()),
+        run: &session.run,
+        scope: Scope::initial_cluster(&params).and(report.lock_name()),
     };
     match block_on(change.run(context, output))?? {
         Changed::DryRun => {}

@@ -335,7 +335,7 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     let change = Change {
         plan: plan(&hosts, args.wait).map_err(CliError::refusal)?,
         args: args.change,
-        state: &args.job.state.dir(),
+        run: &session.run,
         scope: scope.unwrap_or_default().and("snapshot-schedule"),
     };
     match block_on(change.run_and_report(context, output))?? {

@@ -9,6 +9,7 @@ use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::snapshot::schedule::{Cadence, LastRun, Metrics, Share};
 use etcdha_model::SnapshotLocation;
+use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
 use etcdha_workflow::snapshot::schedule::{Telemetry, last_saved, record_run};
 use etcdha_workflow::snapshot::store::{PruneRequest, SnapshotListing, State, list_snapshots};
@@ -17,6 +18,7 @@ use jiff::{SignedDuration, Timestamp};
 use super::job::JobArgs;
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::Scope;
+use crate::cli::change::run_error;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -119,12 +121,16 @@ pub(super) fn run(args: &RunArgs, session: &Session, output: &Output) -> Outcome
         let (access, request) = args.job.resolve(session, args.cluster_name.as_deref())?;
         let times = (args.job.cadence()?, args.job.jitter()?);
         let scope = Scope::local(lock_name(&args.job.place));
-        let lock = scope.lock(&args.job.state.dir(), "snapshot schedule run")?;
+        let lock = session
+            .run
+            .lock(&scope, "snapshot schedule run")
+            .map_err(|error| run_error(error, &session.run))?;
         let job = Job {
             args,
             access,
             request,
             telemetry: Telemetry::begin(args.job.metrics_file.clone())?,
+            run: &session.run,
             output,
         };
         Ok((job, times, lock))
@@ -156,6 +162,7 @@ struct Job<'a> {
     access: ClusterAccess,
     request: SaveRequest,
     telemetry: Telemetry,
+    run: &'a Run,
     output: &'a Output,
 }
 
@@ -239,8 +246,8 @@ impl Job<'_> {
             };
             let store = self.request.store.as_ref();
             // Separate from the operator's receipts, or `undo` would find only the latest pruning.
-            let state = self.args.job.state.dir().join("schedule");
-            prune::prune(&request, store, args, &state, self.output).await?;
+            let run = self.run.with_state(self.run.state().join("schedule"));
+            prune::prune(&request, store, args, &run, self.output).await?;
         }
         Ok(())
     }

@@ -27,13 +27,15 @@ pub struct LastRepoint {
 pub(crate) fn unverified_first(
     spec: &Cluster,
     receipts: &Path,
-    command: &str,
+    commands: &[&str],
     mut names: Vec<NodeName>,
 ) -> Vec<NodeName> {
     let cluster = ClusterRecord::of(spec);
     let mut newest = list(receipts).unwrap_or_default().into_iter().rev();
     let latest = newest.find(|found| !is_for_other_cluster(&found.receipt, Some(&cluster)));
-    if let Some(found) = latest.filter(|found| found.receipt.plan.command == command) {
+    if let Some(found) =
+        latest.filter(|found| commands.contains(&found.receipt.plan.command.as_str()))
+    {
         let masters = spec.control_planes();
         let interrupted = masters
             .filter(|it| change_in(&found.receipt, &it.name).is_some_and(|last| !last.is_verified));

@@ -68,7 +68,11 @@ impl Database {
         }
         // Some releases leave a promoted member in the list as a learner.
         let raft_voters = meta.conf_state.unwrap_or_default().voters;
-        let members = members_in(&path.into()).unwrap_or_default().into_iter();
+        let members = members_in(&path.into())
+            .ok()
+            .flatten()
+            .unwrap_or_default()
+            .into_iter();
         let voters = members.filter(|it| !it.is_learner || raft_voters.contains(&it.id));
         // etcd records 3.0.0 until it knows the versions of all members.
         let decided = contents.cluster_version.filter(|it| it != "3.0.0");

@@ -165,7 +165,7 @@ async fn check_for_leader(
 fn survivor(node: &Node, found: &MemberFiles) -> Result<Result<Survivor, String>, FileError> {
     let snap_dir = node.path(found.data_dir.join("member/snap"));
     let (database, log_dir) = (snap_dir.join("db"), node.path(found.log_dir()));
-    let members = members_in(&database).unwrap_or_default();
+    let members = members_in(&database)?.unwrap_or_default();
     let has_log = files::list(&log_dir)?.iter().any(|it| it.ends_with(".wal"));
     if members.is_empty() && !has_log {
         return Ok(Err(format!("{} holds no member", found.data_dir.display())));

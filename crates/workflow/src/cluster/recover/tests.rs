@@ -282,9 +282,7 @@ fn a_removal_is_read_from_its_receipt_once_it_is_done() {
     let dir = tempfile::tempdir().unwrap();
     for (state, counts) in [(StepState::default(), (0, 2)), (StepState::Done, (1, 1))] {
         receipt.steps[0].state = state;
-        receipt
-            .store(&dir.path().join(receipt.file_name()))
-            .unwrap();
+        receipt.store(dir.path().join(receipt.file_name())).unwrap();
         let past = PastEvents::read(&spec, dir.path(), &spare).unwrap();
         assert_eq!((past.removed.len(), past.members.len()), counts);
     }

@@ -116,7 +116,7 @@ pub async fn observe(
     Ok(Observed {
         kubeadm_lacks_state: bootstrap_guard::kubeadm_lacks_state(request, &apiservers, access)
             .await,
-        undeclared,
+        undeclared: undeclared?,
         snapshot,
         self_ids: snapshot::restore::self_ids(),
         members,

@@ -310,10 +310,11 @@ pub(super) fn check_running_cluster(
     };
     ensure_single_cluster(others())?;
     if first < newest.saturating_add(MARGIN) {
+        // Twice the margin, because clients go on writing until the command is run again.
         let needed = newest
             .saturating_sub(snapshot)
             .max(0)
-            .saturating_add(MARGIN);
+            .saturating_add(2 * MARGIN);
         let what = format!(
             "the restored cluster would begin with revision {first}, and revision {newest} has been \
              handed out: clients would silently miss changes"

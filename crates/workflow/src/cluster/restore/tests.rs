@@ -421,7 +421,7 @@ fn revisions_that_were_handed_out_are_never_handed_out_again() {
     let refusal = plan(&request, &observed).unwrap_err();
     assert_eq!(refusal.id, "bump-too-small");
     assert!(
-        refusal.fix.contains("--bump-revision 1001000000"),
+        refusal.fix.contains("--bump-revision 1002000000"),
         "{}",
         refusal.fix
     );

@@ -13,6 +13,7 @@ use std::time::Duration;
 use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_formats::datadir::bolt::{BoltError, Image, ReadAt};
 use etcdha_formats::datadir::schema::{BucketName, MemberJson};
+use etcdha_host::files::FileError;
 use etcdha_host::node::HostFile;
 use etcdha_host::tcp::{TcpProbeResult, probe};
 use etcdha_host::{HostPath, files};
@@ -48,9 +49,11 @@ pub(super) async fn find(
     request: &ClusterRestoreRequest,
     members: &[ObservedMember],
     access: &ClusterAccess,
-) -> Vec<UndeclaredMember> {
+) -> Result<Vec<UndeclaredMember>, FileError> {
     let (mut lists, mut clusters) = running_member_lists(&request.spec, members, access).await;
-    lists.extend(members.iter().filter_map(host_member_list));
+    for member in members {
+        lists.extend(host_member_list(member)?);
+    }
     lists.extend(snapshot_member_list(request, members));
     let identities = members.iter().filter_map(|m| m.data.as_ref()?.identity);
     clusters.extend(identities.clone().map(|(_, cluster)| cluster));
@@ -79,10 +82,7 @@ pub(super) async fn find(
     }
     let mut undeclared = tasks.join_all().await;
     undeclared.sort_by_key(|(index, _)| *index);
-    undeclared
-        .into_iter()
-        .map(|(_, undeclared_member)| undeclared_member)
-        .collect()
+    Ok(undeclared.into_iter().map(|(_, member)| member).collect())
 }
 
 fn name(member: &MemberJson) -> String {
@@ -144,19 +144,18 @@ async fn running_member_lists(
 
 /// Returns the member list in a host's database. An unreadable database is ignored: it is about to
 /// be replaced.
-fn host_member_list(member: &ObservedMember) -> Option<MemberList> {
-    let data = member.data.as_ref().filter(|data| data.has_member)?;
+fn host_member_list(member: &ObservedMember) -> Result<Option<MemberList>, FileError> {
+    let Some(data) = member.data.as_ref().filter(|data| data.has_member) else {
+        return Ok(None);
+    };
     let path = member.host.path(data.data_dir.path.join("member/snap/db"));
-    Some(MemberList {
-        known_by: format!("the data on {}", member.name),
-        members: read(&path)?,
-    })
+    let known_by = format!("the data on {}", member.name);
+    Ok(read(&path)?.map(|members| MemberList { known_by, members }))
 }
 
-/// Returns the members that a database lists, or `None` if it can't be read.
-pub(crate) fn read(path: &HostPath) -> Option<Vec<MemberJson>> {
-    let image = Image::open(HostFile::open(path).ok()?).ok()?;
-    listed(&image).ok()
+/// Returns the members that a database lists, or `None` if it is missing or damaged.
+pub(crate) fn read(path: &HostPath) -> Result<Option<Vec<MemberJson>>, FileError> {
+    HostFile::parse(path, |file| listed(&Image::open(file).ok()?).ok())
 }
 
 /// Returns the snapshot's member list, unless none of its members is at one of our addresses:

@@ -45,7 +45,13 @@ pub async fn observe(
     access: &ClusterAccess,
     now: Timestamp,
 ) -> Result<MoveObservation, ObserveError> {
-    let members = member::add::observe(&request.add, access, now).await?;
+    let members = member::add::observe(
+        &request.add,
+        access,
+        &member::expected::Expected::default(),
+        now,
+    )
+    .await?;
     let apiservers = apiserver::repoint::observe(&request.repoint, access).await?;
     Ok(MoveObservation {
         members,

@@ -195,7 +195,7 @@ pub(super) async fn dependent_apiservers(
 }
 
 /// Whether a `member add` whose members have all joined still has to restart one.
-pub fn is_restart_due(
+pub(crate) fn is_restart_due(
     spec: &Cluster,
     view: &ClusterView,
     receipts: &Path,

@@ -1,7 +1,6 @@
 //! Updates kubeadm's ConfigMap after members were added: the endpoints of an external etcd, or the
 //! cluster state `existing` for a stacked one. kubeadm finds stacked members by their pods.
 
-use std::path::Path;
 use std::time::Duration;
 
 use etcdha_model::Topology;
@@ -12,10 +11,10 @@ use super::{MemberAddRequest, Observed};
 use crate::member::kubernetes_view::KubernetesView;
 
 /// Adds steps to the plan that update kubeadm's ConfigMap once the new members vote.
-pub async fn update_kubeadm_config(
+pub(crate) async fn update_kubeadm_config(
     request: &MemberAddRequest,
     observed: &Observed,
-    kubeconfig: Option<&Path>,
+
     timeout: Duration,
     plan: &mut Plan,
 ) {
@@ -28,7 +27,7 @@ pub async fn update_kubeadm_config(
     let mut steps = plan.steps.iter();
     let verify_step = steps.position(|step| matches!(step.action, Action::VerifyMembers(_)));
     let insert_at = verify_step.unwrap_or(0);
-    let kubernetes = KubernetesView::observe(spec, kubeconfig, timeout).await;
+    let kubernetes = KubernetesView::observe(spec, request.kubeconfig.as_deref(), timeout).await;
     kubernetes.update_endpoints(spec, &[], &urls, plan, insert_at);
     if spec.topology == Topology::Stacked && voters_at_end(request, observed) > 1 {
         kubernetes.set_state(plan, insert_at);

@@ -18,10 +18,14 @@ pub(crate) mod tests;
 
 use std::path::PathBuf;
 
-pub use bootstrap_state::is_restart_due;
+pub(crate) use bootstrap_state::is_restart_due;
+use etcdha_clients::etcd::Quorum;
+use etcdha_model::ClientUrl;
 use etcdha_model::NodeName;
-pub use kubeadm::update_kubeadm_config;
-pub use observe::{AddObservation, observe};
+use etcdha_plan::{Action, Plan};
+pub(crate) use kubeadm::update_kubeadm_config;
+pub use observe::AddObservation;
+pub(crate) use observe::observe;
 pub(crate) use observed::Observed;
 #[cfg(test)]
 pub(crate) use observed::{
@@ -54,8 +58,41 @@ pub struct MemberAddRequest {
     pub replace_certificates: bool,
     /// The backup directory on each host, with the manifests that earlier runs replaced.
     pub backup_dir: PathBuf,
+    /// The operator's kubeconfig.
+    pub kubeconfig: Option<PathBuf>,
     /// How to treat the members that are already running.
     pub existing: ExistingMembers,
+}
+
+/// What an addition does, for its report.
+#[derive(Clone, Debug)]
+pub struct AddSummary {
+    /// The voting members afterwards.
+    pub quorum: Quorum,
+    /// The members that join.
+    pub added: Vec<String>,
+    /// The members that are restarted.
+    pub restarted: Vec<String>,
+    /// One endpoint of each member from before.
+    pub endpoints: Vec<ClientUrl>,
+}
+
+impl AddSummary {
+    pub(crate) fn of(observed: &Observed, plan: &Plan) -> Self {
+        let after = plan.steps.iter().rev().find_map(|step| step.voters);
+        let steps = plan.steps.iter();
+        let restarts = steps.filter(|step| matches!(step.action, Action::RestartMember(_)));
+        let joining = observed.targets.iter().filter(|_| !plan.is_empty());
+        let members = observed.view.members.iter();
+        Self {
+            quorum: after.map_or(observed.view.quorum(), |it| Quorum { voters: it.voters }),
+            added: joining.map(|target| target.name.to_string()).collect(),
+            restarted: restarts.map(|step| step.on.clone()).collect(),
+            endpoints: members
+                .filter_map(|it| it.info.client_urls.first().cloned())
+                .collect(),
+        }
+    }
 }
 
 /// Options for the members that are already running.

@@ -34,6 +34,7 @@ use crate::certs::issuing::load_templates;
 use crate::certs::on_host::{PairCriteria, check_pair};
 use crate::certs::signer::{signer, trusted};
 use crate::member;
+use crate::member::expected::Expected;
 use crate::node;
 use crate::node::files::{MANIFEST_DIR, ca_in, etcd_manifest, kinds_for, pair_in, supervisor_file};
 
@@ -51,18 +52,25 @@ pub struct AddObservation {
     pub access: ClusterAccess,
 }
 
-/// Collects all facts that `member add` needs.
+/// Collects all facts that `member add` needs, as they will be after the `expected` changes.
 ///
 /// # Errors
 /// No member responds, a host is not the intended one, or its files can't be read.
-pub async fn observe(
+pub(crate) async fn observe(
     request: &MemberAddRequest,
     access: &ClusterAccess,
+    expected: &Expected,
     now: Timestamp,
 ) -> Result<AddObservation, ObserveError> {
     let spec = &request.spec;
     await_interrupted_restart(request, access).await;
-    let view = etcd::observe(access).await?;
+    let view = match &expected.view {
+        Some(view) if view.foreign().next().is_some() => {
+            return Err(view.several_clusters(access).into());
+        }
+        Some(view) => view.clone(),
+        None => etcd::observe(access).await?,
+    };
     let mut access = access.with_endpoints(view.live_endpoints());
     let consistency = if view.has_quorum {
         verify_consistency(&access, &access.endpoints).await
@@ -90,7 +98,11 @@ pub async fn observe(
     };
     let ports = join_all(new_members.iter().map(|member| ports(spec, member))).await;
     let targets = parallel_map(new_members.into_iter().zip(ports), |(member, ports)| {
-        target(request, member, standard, ports)
+        let mut target = target(request, member, standard, ports)?;
+        if let Some(retire) = expected.retired.get(member.name.as_str()) {
+            target.expect_retired(retire, &spec.etcd.data_dir);
+        }
+        Ok::<_, ObserveError>(target)
     });
     let targets = targets.into_iter().collect::<Result<_, _>>()?;
     let joining = request.names.iter().filter_map(|name| spec.member(name));
@@ -102,10 +114,12 @@ pub async fn observe(
         Err(why) => Err(why.clone()),
     };
     let configs = member::config::observe(spec, &view, &request.backup_dir);
+    let mut foreign_members = foreign_members(request, &view)?;
+    foreign_members.retain(|(name, _)| !expected.retired.contains_key(name.as_str()));
     let observed = Observed {
         version: lowest_version(&view),
         consistency: consistency.map_err(ConsistencyError::from),
-        foreign_members: foreign_members(request, &view)?,
+        foreign_members,
         dependent_apiservers: dependent_apiservers(spec, &configs).await?,
         configs,
         view,
@@ -200,6 +214,9 @@ fn target(
         data_dir: node.data_dir(&spec.etcd.data_dir)?,
         manifest: manifest.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
         service: service(spec, member, &node)?,
+        is_kubelet_down: spec.topology_of(member) == Topology::Stacked
+            && systemd::is_controllable(&node.host)?
+            && !systemd::is_active(&node.host, "kubelet")?,
         earlier_attempts: earlier_attempts(&node, node.backups(&request.backup_dir))?,
         other_etcd_manifests: other_etcd_manifests(&node)?,
         ports,

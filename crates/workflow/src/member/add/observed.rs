@@ -1,10 +1,13 @@
 //! The facts that `member add` decides on.
 
+use std::path::Path;
+
 use etcdha_clients::etcd::{ClusterError, ClusterView, Consistency};
 use etcdha_host::node::{Account, DataDirState};
 use etcdha_model::{ClusterId, EtcdVersion, NodeName};
 use etcdha_pki::{CertificateKind, TemplateSet};
 use etcdha_plan::WaitApiserver;
+use etcdha_plan::{RetireMember, Supervisor};
 
 use crate::certs::on_host::PairState;
 use crate::member::config::MemberConfig;
@@ -67,6 +70,8 @@ pub struct ObservedTarget {
     pub manifest: Option<String>,
     /// Facts for a member under systemd; `None` for a static pod.
     pub service: Option<ObservedService>,
+    /// True if it is to run a static pod, and systemd says that no kubelet runs.
+    pub is_kubelet_down: bool,
     /// The highest attempt number among this member's manifests that earlier runs removed, or 0 if
     /// there are none.
     pub earlier_attempts: u32,
@@ -80,6 +85,38 @@ pub struct ObservedTarget {
     pub certificates: Vec<(CertificateKind, PairState)>,
     /// The CA's certificate on the host.
     pub ca_file: CaFileState,
+}
+
+impl ObservedTarget {
+    /// Changes the facts to those after a step that stops its etcd and sets its files aside.
+    pub(super) fn expect_retired(&mut self, retire: &RetireMember, data_dir: &Path) {
+        if retire.data_dir == data_dir {
+            let mut left = match &self.data_dir {
+                DataDirState::Occupied(names) => names.clone(),
+                DataDirState::Empty | DataDirState::Member { .. } => Vec::new(),
+            };
+            left.retain(|name| name != "member");
+            self.data_dir = if left.is_empty() {
+                DataDirState::Empty
+            } else {
+                DataDirState::Occupied(left)
+            };
+        }
+        if let Supervisor::Manifest { path, .. } = &retire.starter {
+            self.manifest.take_if(|_| {
+                self.service.is_none() && *path == crate::node::files::etcd_manifest()
+            });
+            self.other_etcd_manifests
+                .retain(|other| Path::new(other) != path);
+        }
+        for (_, state) in self
+            .ports
+            .iter_mut()
+            .filter(|(_, it)| *it == PortState::InUse)
+        {
+            *state = PortState::Free;
+        }
+    }
 }
 
 /// Facts about the host of a member under systemd.

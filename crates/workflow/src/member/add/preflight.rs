@@ -15,7 +15,7 @@ use crate::member::health::{ensure_can_add_member, ensure_no_alarm, no_quorum};
 
 /// Every refusal of this command; `docs/refusals.md` explains each.
 #[cfg(test)]
-pub(crate) const REFUSALS: [&str; 26] = [
+pub(crate) const REFUSALS: [&str; 27] = [
     "no-quorum",
     "member-unhealthy",
     "alarm-raised",
@@ -42,6 +42,7 @@ pub(crate) const REFUSALS: [&str; 26] = [
     "user-unknown",
     "program-missing",
     "lint-error",
+    "kubelet-down",
 ];
 
 /// The maximum clock skew, in seconds. The measurement is accurate to one second. With more skew,
@@ -234,6 +235,7 @@ fn check_host(
     }
     check_manifest(request, target, resuming)?;
     check_service(request, target)?;
+    check_kubelet(target)?;
     check_certificates(request, target, observed)?;
     check_disk_space(request, target, observed)
 }
@@ -344,6 +346,19 @@ fn is_staged(target: &ObservedTarget) -> bool {
         .as_deref()
         .filter(|_| target.service.is_some());
     unit.is_some_and(|unit| is_unit_of(unit, &target.name))
+}
+
+fn check_kubelet(target: &ObservedTarget) -> Result<(), Refusal> {
+    if !target.is_kubelet_down {
+        return Ok(());
+    }
+    let name = &target.name;
+    let what = format!("no kubelet runs on {name}, so its etcd would never start");
+    let fix = format!(
+        "on {name}: systemctl start kubelet; if it keeps restarting because the host is new, join \
+         it to the cluster first (kubeadm join)"
+    );
+    Err(Refusal::new("kubelet-down", what, fix))
 }
 
 /// Checks that the etcd binary and the service's user exist.

@@ -17,13 +17,60 @@ use std::path::PathBuf;
 
 use crate::Cluster;
 
-pub use observe::{Host, RemoveObservation, observe};
+use etcdha_plan::{Plan, VotersAfter};
 #[cfg(test)]
-pub(crate) use observe::{Observed, ObservedHost};
-pub use plan::plan;
+pub(crate) use observe::ObservedHost;
+pub(crate) use observe::{Host, Observed, observe};
+pub(crate) use plan::plan;
 #[cfg(test)]
 pub(crate) use preflight::REFUSALS;
-pub use preflight::name_of;
+use preflight::name_of;
+
+/// The command's name in plans.
+pub const COMMAND: &str = "member remove";
+
+/// What a removal does, for its report.
+#[derive(Clone, Debug)]
+pub struct RemoveSummary {
+    /// The member.
+    pub name: String,
+    /// True if its node should then be removed from the cluster file.
+    pub is_surplus: bool,
+    /// The voting members afterwards.
+    pub after: VotersAfter,
+    /// Why its host is left unchanged.
+    pub host_skipped: Option<String>,
+}
+
+impl RemoveSummary {
+    pub(crate) fn of(request: &MemberRemoveRequest, observed: &Observed, plan: &Plan) -> Self {
+        let quorum = observed.view.quorum_status();
+        let after = plan.steps.last().and_then(|step| step.voters);
+        Self {
+            name: name_of(request, observed),
+            is_surplus: observed.node.is_some() && !request.rejoins,
+            after: after.unwrap_or(VotersAfter {
+                voters: quorum.voters,
+                tolerates: quorum.fault_tolerance().unwrap_or(0),
+            }),
+            host_skipped: match &observed.host {
+                Host::Unreachable(why) => Some(why.clone()),
+                Host::Unknown | Host::Found(_) => None,
+            },
+        }
+    }
+}
+
+impl MemberRemoveRequest {
+    /// The same options for another member.
+    #[must_use]
+    pub fn for_member(&self, who: &impl ToString) -> Self {
+        Self {
+            who: who.to_string(),
+            ..self.clone()
+        }
+    }
+}
 
 /// The parameters of `member remove`.
 #[derive(Clone, Debug)]

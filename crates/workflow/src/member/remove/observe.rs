@@ -21,6 +21,7 @@ use crate::apiserver::repoint::{
 use crate::certs::signer::ca_key_holder;
 use crate::cluster::second_cluster;
 use crate::member;
+use crate::member::expected::Expected;
 use crate::member::files::MemberFiles;
 use crate::member::kubernetes_view::KubernetesView;
 use crate::member::pending_removals::PendingRemovals;
@@ -28,37 +29,37 @@ use crate::node;
 
 /// The facts, with the cluster access needed to apply the plan.
 #[derive(Debug)]
-pub struct RemoveObservation {
+pub(crate) struct RemoveObservation {
     /// The facts.
-    pub observed: Observed,
+    pub(crate) observed: Observed,
     /// Access for the rest of the run: the members that respond and stay.
-    pub access: ClusterAccess,
+    pub(crate) access: ClusterAccess,
 }
 
 /// The input of the `member remove` planner.
 #[derive(Clone, Debug)]
-pub struct Observed {
+pub(crate) struct Observed {
     /// The cluster.
-    pub view: ClusterView,
+    pub(crate) view: ClusterView,
     /// Its entry in the member list; `None` if it is not, or no longer, a member.
-    pub listed: Option<MemberView>,
+    pub(crate) listed: Option<MemberView>,
     /// Its node in the cluster file.
-    pub node: Option<MemberSpec>,
+    pub(crate) node: Option<MemberSpec>,
     /// Its host.
-    pub host: Host,
+    pub(crate) host: Host,
     /// What receipts say about earlier removals and restores.
-    pub earlier: PendingRemovals,
+    pub(crate) earlier: PendingRemovals,
     /// Whether that host holds the CA's key, according to the cluster file.
-    pub holds_ca_key: bool,
+    pub(crate) holds_ca_key: bool,
     /// What Kubernetes knows.
-    pub kubernetes: KubernetesView,
+    pub(crate) kubernetes: KubernetesView,
     /// The apiservers that use the member, and the request to repoint them.
-    pub apiservers: Option<(RepointRequest, apiserver::repoint::Observed)>,
+    pub(crate) apiservers: Option<(RepointRequest, apiserver::repoint::Observed)>,
 }
 
 /// The host of a member.
 #[derive(Clone, Debug)]
-pub enum Host {
+pub(crate) enum Host {
     /// The cluster file does not name it.
     Unknown,
     /// It can't be reached, for this reason.
@@ -69,41 +70,51 @@ pub enum Host {
 
 /// The member's files on its host.
 #[derive(Clone, Debug)]
-pub struct ObservedHost {
+pub(crate) struct ObservedHost {
     /// The static pod or unit that runs it.
-    pub supervisor: Supervisor,
+    pub(crate) supervisor: Supervisor,
     /// The unit that the operator has to stop.
-    pub unmanaged_unit: Option<String>,
+    pub(crate) unmanaged_unit: Option<String>,
     /// Its data directory, with links resolved.
-    pub data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// Its separate WAL directory, if it has one.
-    pub wal_dir: Option<PathBuf>,
+    pub(crate) wal_dir: Option<PathBuf>,
     /// The member and the cluster that the data belongs to.
-    pub data_identity: Option<(MemberId, ClusterId)>,
+    pub(crate) data_identity: Option<(MemberId, ClusterId)>,
     /// Whether there is data, even if it is too damaged to identify.
-    pub has_data: bool,
+    pub(crate) has_data: bool,
 }
 
 /// Collects all facts that `member remove` needs.
 ///
 /// # Errors
 /// No member responds, or files can't be read.
-pub async fn observe(
+pub(crate) async fn observe(
     request: &MemberRemoveRequest,
     access: &ClusterAccess,
+    expected: &Expected,
 ) -> Result<RemoveObservation, ObserveError> {
     let earlier = PendingRemovals::read(&request.spec, &request.receipts);
-    let view = second_cluster::observe(&request.spec, access, &earlier).await?;
+    let view = match &expected.view {
+        Some(view) => view.clone(),
+        None => second_cluster::observe(&request.spec, access, &earlier).await?,
+    };
     let (node, listed) = find(request, &view);
-    let host = match &node {
-        None => Host::Unknown,
-        Some(member) => host(request, member)?,
+    let (node, host) = match node {
+        None => find_moved(request, &view, listed.as_ref())?,
+        Some(node) => {
+            let host = host(request, &node)?;
+            (Some(node), host)
+        }
     };
     let listed = listed.or_else(|| find_by_data(&view, &host));
-    let staying = view.live_endpoints().into_iter().filter(|url| {
-        let mut leaving = listed.iter().flat_map(|member| &member.info.client_urls);
-        !leaving.any(|own| own == url)
-    });
+    let staying = expected
+        .live_endpoints(&request.spec, &view)
+        .into_iter()
+        .filter(|url| {
+            let mut leaving = listed.iter().flat_map(|member| &member.info.client_urls);
+            !leaving.any(|own| own == url)
+        });
     let access = access.with_endpoints(staying.collect());
     let mut observed = Observed {
         kubernetes: KubernetesView::observe(
@@ -121,7 +132,7 @@ pub async fn observe(
         view,
     };
     if !request.keep_apiservers && !access.endpoints.is_empty() {
-        observed.apiservers = apiservers(request, &observed, &access).await?;
+        observed.apiservers = apiservers(request, &observed, &access, expected).await?;
     }
     Ok(RemoveObservation { observed, access })
 }
@@ -152,6 +163,24 @@ pub(super) fn find_by_data(view: &ClusterView, host: &Host) -> Option<MemberView
         .filter(|(_, cluster)| *cluster == view.cluster_id)?;
     let mut members = view.members.iter();
     members.find(|member| member.info.id == id).cloned()
+}
+
+/// Finds the host of a member whose address in the cluster file is outdated. The node of the same
+/// name may be another host by now, so only the member's data on it is proof.
+fn find_moved(
+    request: &MemberRemoveRequest,
+    view: &ClusterView,
+    listed: Option<&MemberView>,
+) -> Result<(Option<MemberSpec>, Host), FileError> {
+    let mut nodes = request.spec.members.iter();
+    if let Some(listed) = listed
+        && let Some(node) = nodes.find(|node| node.etcd_name() == listed.info.name)
+        && let host = host(request, node)?
+        && find_by_data(view, &host).is_some_and(|it| it.info.id == listed.info.id)
+    {
+        return Ok((Some(node.clone()), host));
+    }
+    Ok((None, Host::Unknown))
 }
 
 fn host(request: &MemberRemoveRequest, member: &MemberSpec) -> Result<Host, FileError> {
@@ -198,9 +227,15 @@ async fn apiservers(
     request: &MemberRemoveRequest,
     observed: &Observed,
     access: &ClusterAccess,
+    expected: &Expected,
 ) -> Result<Option<(RepointRequest, apiserver::repoint::Observed)>, ObserveError> {
     let names = apiservers_using(&request.spec, &observed.client_urls(&request.spec))?;
-    let names = unverified_first(&request.spec, &request.receipts, "member remove", names);
+    let commands = [
+        super::COMMAND,
+        member::replace::COMMAND,
+        crate::cluster::size::SHRINK,
+    ];
+    let names = unverified_first(&request.spec, &request.receipts, &commands, names);
     if names.is_empty() {
         return Ok(None);
     }
@@ -209,7 +244,7 @@ async fn apiservers(
         names,
         selection: ServerSelection::of(request.spec.topology),
         files: EtcdTlsFiles::default(),
-        joining: Vec::new(),
+        joining: expected.joining.clone(),
         moved: None,
         migrate: false,
         wait_seconds: request.wait_seconds,

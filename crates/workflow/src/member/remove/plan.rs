@@ -19,7 +19,7 @@ const ALL: &str = "all";
 ///
 /// # Errors
 /// A [`Refusal`] where the cluster could lose its quorum, or an apiserver would have no etcd.
-pub fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result<Plan, Refusal> {
+pub(crate) fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result<Plan, Refusal> {
     preflight::check(request, observed)?;
     let repoint = observed.plan_repoint()?;
     let (before, after) = (observed.view.quorum_status(), quorum_status_after(observed));
@@ -77,7 +77,7 @@ pub fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result<Plan, 
     }
     let cluster = &request.spec.name;
     let mut plan = Plan {
-        command: "member remove".into(),
+        command: super::COMMAND.into(),
         hosts_at_once: false,
         headline: match observed.listed {
             Some(_) => format!("remove {name} from cluster {cluster}"),
@@ -146,8 +146,17 @@ fn peer_url(request: &MemberRemoveRequest, observed: &Observed) -> PeerUrl {
     let declared = observed.node.as_ref();
     let declared = declared.map(|node| request.spec.peer_url(node));
     let mut listed = observed.listed.iter().flat_map(|it| &it.info.peer_urls);
+    let is_listed = |url: &PeerUrl| {
+        observed
+            .listed
+            .as_ref()
+            .is_none_or(|it| it.info.peer_urls.contains(url))
+    };
     declared
+        .clone()
+        .filter(is_listed)
         .or_else(|| listed.next().cloned())
+        .or(declared)
         .unwrap_or_else(|| unreachable!("a host is known by its node"))
 }
 
@@ -158,6 +167,12 @@ fn follow_up_notes(request: &MemberRemoveRequest, observed: &Observed, name: &st
         notes.push(format!("Its host is left as it is ({why})."));
         notes.push(format!(
             "Once {name} is back, etcdha node clean {name} stops its etcd and sets manifest and data aside."
+        ));
+    }
+    if let (Host::Unknown, false) = (&observed.host, request.rejoins) {
+        notes.push(format!(
+            "No node of the cluster file has the address of {name}, so its host is left as it is: \
+             stop its etcd there, and move its manifest and data away."
         ));
     }
     if observed.holds_ca_key && !request.rejoins {

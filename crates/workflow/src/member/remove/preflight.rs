@@ -22,7 +22,7 @@ pub(crate) const REFUSALS: [&str; 8] = [
 ];
 
 /// The member's name for messages.
-pub fn name_of(request: &MemberRemoveRequest, observed: &Observed) -> String {
+pub(crate) fn name_of(request: &MemberRemoveRequest, observed: &Observed) -> String {
     match (&observed.node, &observed.listed) {
         (Some(node), _) => node.name.to_string(),
         (None, Some(listed)) => listed.info.display_name(),

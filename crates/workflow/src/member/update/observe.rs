@@ -205,7 +205,7 @@ async fn apiservers(
     let mut names = apiservers_using(spec, &former_urls(spec, member))?;
     let moved = kubeadm_address_moves.then(|| member.name.clone());
     names.extend(moved.clone().filter(|name| !names.contains(name)));
-    let names = unverified_first(spec, &request.receipts, "member update", names);
+    let names = unverified_first(spec, &request.receipts, &["member update"], names);
     if names.is_empty() {
         return Ok(None);
     }

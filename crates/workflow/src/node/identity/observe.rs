@@ -33,7 +33,7 @@ pub(super) fn observe(
     };
     let mut claims = pods(&node)?;
     claims.extend(service(&node, spec)?);
-    claims.extend(data(&node, spec));
+    claims.extend(data(&node, spec)?);
     claims.extend(certificates(&node, spec, member)?);
     Ok(HostFacts {
         is_here,
@@ -162,16 +162,17 @@ pub(crate) fn flag_value(text: &str, flag: &str) -> Option<String> {
     found.map(|value| value.trim_matches(is_quote).to_owned())
 }
 
-fn data(node: &Node, spec: &ClusterSpec) -> Option<Claim> {
+fn data(node: &Node, spec: &ClusterSpec) -> Result<Option<Claim>, FileError> {
     let path = &spec.etcd.data_dir;
-    let owner = node.data_owner(path)?;
-    let urls = owner.peer_urls.iter().chain(&owner.client_urls);
-    Some(Claim::of_member(
-        Source::Data,
-        path.clone(),
-        Some(&owner.name),
-        urls.map(String::as_str),
-    ))
+    Ok(node.data_owner(path)?.map(|owner| {
+        let urls = owner.peer_urls.iter().chain(&owner.client_urls);
+        Claim::of_member(
+            Source::Data,
+            path.clone(),
+            Some(&owner.name),
+            urls.map(String::as_str),
+        )
+    }))
 }
 
 /// Returns the claims in the host's serving certificates.

@@ -74,7 +74,7 @@ mod tests {
         let second = free_path(&path);
         assert!(second.ends_with("my.db-20260203T040506Z-2.db.zst"));
         // A record left by a killed prune must not be mistaken for that of the new snapshot.
-        write_new(&record_path(&second), b"", 0o600).unwrap();
+        write_new(record_path(&second), b"", 0o600).unwrap();
         assert!(free_path(&path).ends_with("my.db-20260203T040506Z-3.db.zst"));
     }
 }

@@ -225,7 +225,7 @@ mod tests {
     fn a_missing_directory_resolves_to_its_nearest_ancestor() {
         let dir = tempfile::tempdir().unwrap();
         assert_eq!(nearest_existing(&dir.path().join("a/b/")), dir.path());
-        files::write_new(&dir.path().join("file"), b"", 0o600).unwrap();
+        files::write_new(dir.path().join("file"), b"", 0o600).unwrap();
         let below = dir.path().join("file/");
         assert!(files::require_dir(nearest_existing(&below)).is_err());
         assert!(files::require_dir(nearest_existing(&below.join("b"))).is_err());

@@ -34,13 +34,14 @@ fn under_systemd<'a>(
 /// The expected refusal ID, and the change to the fixtures that causes it.
 type Case = (&'static str, fn(&mut MemberAddRequest, &mut Observed));
 
-const CASES: [Case; 45] = [
+const CASES: [Case; 46] = [
     ("lint-error", |_, o| {
         o.configs = vec![crate::member::config::tests::first_member(
             11,
             "force-new-cluster",
         )];
     }),
+    ("kubelet-down", |_, o| o.targets[0].is_kubelet_down = true),
     ("program-missing", |r, o| {
         under_systemd(r, o).binary_exists = false;
     }),

@@ -1,18 +1,13 @@
 //! The scope of a run: the locks that it takes, and the cluster that its receipt names.
 
-use std::collections::BTreeSet;
-use std::path::Path;
-
-use etcdha_host::lock::{LockError, RunLock, holder};
 use etcdha_host::node::HOST_STATE;
-use etcdha_host::trust::{InsecurePermissions, ensure_trusted};
-use etcdha_host::{HostPath, Hosts};
-use etcdha_model::Host;
+use etcdha_host::{HostPath, files};
+use etcdha_model::{ClusterSpec, Host};
 use etcdha_plan::{ClusterRecord, MemberRecord, Receipt, RestoreDataDir};
-use etcdha_workflow::Cluster;
-use etcdha_workflow::receipts::owner::{Owner, owner};
+use std::collections::BTreeSet;
 
-use super::super::error::CliError;
+use super::Run;
+use crate::receipts::owner::{Owner, owner};
 
 /// A cluster, or a resource that is local to the operator.
 ///
@@ -20,33 +15,30 @@ use super::super::error::CliError;
 /// its name is the operator's choice. A cluster file from before the cluster grew lists fewer
 /// members, but always one that the other files list too.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct Scope {
+pub struct Scope {
     cluster: Option<ClusterRecord>,
     // Sorted, so that all runs take their locks in the same order and can't deadlock.
     locks: BTreeSet<String>,
-    /// The connections through which the members' hosts are locked too.
-    hosts: Hosts,
 }
 
 impl Scope {
     /// The cluster that `spec` declares.
-    pub(in crate::cli) fn cluster(spec: &Cluster) -> Self {
-        Self::of(&spec.hosts, ClusterRecord::of(spec))
+    pub fn cluster(spec: &ClusterSpec) -> Self {
+        Self::of(ClusterRecord::of(spec))
     }
 
     /// The cluster that a receipt names.
-    fn of(hosts: &Hosts, cluster: ClusterRecord) -> Self {
+    fn of(cluster: ClusterRecord) -> Self {
         let members = cluster.members.iter();
         Self {
             locks: members.map(lock_of).collect(),
             cluster: Some(cluster),
-            hosts: hosts.clone(),
         }
     }
 
     /// The initial cluster of a restored member. Members that are known only by host name are not
     /// locked.
-    pub(in crate::cli) fn initial_cluster(hosts: &Hosts, params: &RestoreDataDir) -> Self {
+    pub fn initial_cluster(params: &RestoreDataDir) -> Self {
         let members = params.members.iter().flat_map(|peer| {
             let addresses = peer.peer_urls.iter().filter_map(|url| match url.0.host {
                 Host::Ip(address) if !address.is_loopback() => Some(address),
@@ -63,14 +55,14 @@ impl Scope {
             Self::default()
         } else {
             let name = params.token.clone();
-            Self::of(hosts, ClusterRecord { name, members })
+            Self::of(ClusterRecord { name, members })
         }
     }
 
     /// The locks that a receipt's run held, plus those of the cluster as it is declared now.
-    pub(in crate::cli) fn of_receipt(receipt: &Receipt, spec: Option<&Cluster>) -> Self {
+    pub fn of_receipt(receipt: &Receipt, spec: Option<&ClusterSpec>) -> Self {
         let today = spec.map(Self::cluster).unwrap_or_default();
-        let then = receipt.cluster.clone().map(|it| Self::of(&today.hosts, it));
+        let then = receipt.cluster.clone().map(Self::of);
         let then = then.unwrap_or_default();
         let is_name = |lock: &&String| !lock.contains('/') && !lock.starts_with('.');
         let mut locks: BTreeSet<_> = receipt.locks.iter().filter(is_name).cloned().collect();
@@ -81,12 +73,11 @@ impl Scope {
         Self {
             cluster: then.cluster.or(today.cluster),
             locks,
-            hosts: today.hosts,
         }
     }
 
     /// A named local resource that belongs to no cluster.
-    pub(in crate::cli) fn local(name: impl Into<String>) -> Self {
+    pub fn local(name: impl Into<String>) -> Self {
         Self {
             locks: BTreeSet::from([name.into()]),
             ..Self::default()
@@ -94,13 +85,13 @@ impl Scope {
     }
 
     /// Adds the lock of a named local resource.
-    pub(in crate::cli) fn and(mut self, name: impl Into<String>) -> Self {
+    pub fn and(mut self, name: impl Into<String>) -> Self {
         self.locks.insert(name.into());
         self
     }
 
     /// Returns the cluster, if the scope has one.
-    pub(super) fn record(&self) -> Option<&ClusterRecord> {
+    pub(super) fn cluster_record(&self) -> Option<&ClusterRecord> {
         self.cluster.as_ref()
     }
 
@@ -116,81 +107,34 @@ impl Scope {
         cluster.is_some_and(|cluster| owner(receipt, cluster) == Owner::This)
     }
 
-    /// Takes every lock, or none.
-    ///
-    /// # Errors
-    /// Exit 3 if another run holds one of them.
-    pub(in crate::cli) fn lock(
-        &self,
-        state: &Path,
-        command: &str,
-    ) -> Result<Vec<RunLock>, CliError> {
-        check_state_permissions(state)?;
-        let local = self
-            .locks
-            .iter()
-            .map(|name| (HostPath::from(state), name.clone()));
-        // Also lock on the hosts, to exclude runs on other machines and on the hosts themselves.
+    /// The lock files, in the order in which they are taken. Those on the hosts exclude runs on
+    /// other machines and on the hosts themselves.
+    pub(super) fn lock_files(&self, run: &Run) -> Vec<HostPath> {
+        let file = |state: HostPath, name: &str| state.join(format!("locks/{name}.lock"));
+        let local = self.locks.iter().map(|name| file(run.state().into(), name));
+        let connected = run.hosts().connected();
         let members = self.cluster.iter().flat_map(|cluster| &cluster.members);
-        let connected = self.hosts.connected();
         let remote = members.filter_map(|member| {
             let host = connected
                 .iter()
                 .find(|host| host.name() == member.name.as_str())?;
-            let host = etcdha_host::Host::Ssh(host.clone());
-            Some((host.path(HOST_STATE), lock_of(member)))
+            Some(file(
+                etcdha_host::Host::Ssh(host.clone()).path(HOST_STATE),
+                &lock_of(member),
+            ))
         });
-        local
-            .chain(remote)
-            .map(|(state, name)| take_lock(&state, &name, command))
-            .collect()
+        local.chain(remote).collect()
+    }
+
+    /// True if some run is known to hold one of the locks.
+    pub(super) fn is_locked(&self, run: &Run) -> bool {
+        let mut paths = self.lock_files(run).into_iter();
+        paths.any(|path| matches!(files::is_locked(path), Ok(true)))
     }
 }
 
 fn lock_of(member: &MemberRecord) -> String {
     format!("member-{}", member.address)
-}
-
-/// Fails if anyone other than root and this user could have written to the state directory.
-///
-/// # Errors
-/// Exit 3.
-pub(in crate::cli) fn check_state_permissions(state: &Path) -> Result<(), CliError> {
-    for path in [
-        state.to_owned(),
-        state.join("locks"),
-        state.join("receipts"),
-        state.join("backups"),
-    ] {
-        ensure_trusted(&path).map_err(|error| insecure_state_error(&error))?;
-    }
-    Ok(())
-}
-
-/// Returns the refusal for state files with insecure ownership or permissions.
-pub(in crate::cli) fn insecure_state_error(error: &InsecurePermissions) -> CliError {
-    CliError::refused("state-not-trusted", error.to_string())
-        .detail("whoever writes there can have this run change files and members")
-        .fix(format!(
-            "look at what is in it; if that is all right: {}",
-            error.fix
-        ))
-}
-
-fn take_lock(state: &HostPath, name: &str, command: &str) -> Result<RunLock, CliError> {
-    let path = state.join("locks").join(format!("{name}.lock"));
-    RunLock::take(&path, &holder(command)).map_err(|error| match error {
-        LockError::Held { holder, .. } => {
-            CliError::refused("locked", format!("another run holds the lock: {holder}"))
-                .fix("wait for it to end; a run that was killed holds no lock")
-        }
-        LockError::InsecurePermissions(error) => insecure_state_error(&error),
-        LockError::File(error) => CliError::from(error).fix(if state.remote().is_some() {
-            "look at the host: its disk may be full or read-only"
-        } else {
-            "run it as root, or name a directory of yours: --state-dir DIR"
-        }),
-    })
 }
 
 #[cfg(test)]
@@ -201,14 +145,14 @@ mod tests {
 
     use super::*;
 
-    fn spec(name: &str, addresses: &[&str]) -> Cluster {
+    fn spec(name: &str, addresses: &[&str]) -> ClusterSpec {
         let mut spec = ClusterSpec::new(name, Topology::Stacked, EtcdSpec::default());
         let members = addresses.iter().enumerate().map(|(index, address)| {
             let name = format!("m{index}").parse().unwrap();
             MemberSpec::new(name, address.parse().unwrap(), Topology::Stacked)
         });
         spec.members = members.collect();
-        spec.into()
+        spec
     }
 
     fn cluster(name: &str, addresses: &[&str]) -> Scope {
@@ -221,18 +165,17 @@ mod tests {
         let addresses = ["10.0.0.1", "10.0.0.2", "10.0.0.3"];
         let grown = cluster("prod", &addresses);
         let other = cluster("prod", &["10.1.0.1"]);
-        let held = grown.lock(dir.path(), "member add").unwrap();
+        let run = Run::new(crate::run::Invocation::default(), dir.path().to_owned());
+        let held = run.lock(&grown, "member add").unwrap();
         // A file from before the cluster grew, whichever member it started with.
         for address in addresses {
             let before = cluster("old", &[address]);
-            let refused = before.lock(dir.path(), "undo").unwrap_err().render();
+            let refused = run.lock(&before, "undo").unwrap_err().to_string();
             assert!(refused.contains("etcdha member add, pid "), "{refused}");
         }
-        other.lock(dir.path(), "undo").unwrap();
+        run.lock(&other, "undo").unwrap();
         drop(held);
-        cluster("old", &addresses[..1])
-            .lock(dir.path(), "undo")
-            .unwrap();
+        run.lock(&cluster("old", &addresses[..1]), "undo").unwrap();
     }
 
     #[test]
@@ -251,7 +194,7 @@ mod tests {
             .record_in(&mut receipt);
         // Lock names must not escape their directory.
         receipt.locks.extend(["../x".into(), ".x".into()]);
-        let locks = |receipt: &Receipt, spec: Option<&Cluster>| {
+        let locks = |receipt: &Receipt, spec: Option<&ClusterSpec>| {
             let scope = Scope::of_receipt(receipt, spec);
             assert!(scope.is_about(receipt), "a change meanwhile is noticed");
             Vec::from_iter(scope.locks)
@@ -284,7 +227,7 @@ mod tests {
                 wal_dir: None,
                 owner: None,
             };
-            Vec::from_iter(Scope::initial_cluster(&Hosts::default(), &params).locks)
+            Vec::from_iter(Scope::initial_cluster(&params).locks)
         };
         assert_eq!(
             initial_cluster("https://10.0.0.1:2380"),

@@ -1,0 +1,259 @@
+//! Plans and applies a sequence of additions and removals as one run.
+//!
+//! All phases are planned before the first change, each on the state that those before it are
+//! expected to leave, so that a refusal of any of them changes nothing. When its turn comes, a later
+//! phase is observed and planned again, under the same lock and in the same receipt.
+
+use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, ClusterAccess, ClusterView};
+use etcdha_model::counted;
+use etcdha_plan::{Context, Events, Outcome, Plan};
+use jiff::Timestamp;
+
+use super::add::{self, AddSummary, MemberAddRequest};
+use super::expected::Expected;
+use super::remove::{self, MemberRemoveRequest, RemoveSummary};
+
+use crate::ObserveError;
+use crate::run::{ActiveRun, RunError};
+
+/// A part of a command.
+#[derive(Clone, Debug)]
+pub enum Phase {
+    /// Adds members.
+    Add(MemberAddRequest),
+    /// Removes a member, or cleans the host of one that has left.
+    Remove(MemberRemoveRequest),
+    /// As `Remove`, but leaves a host alone that is a member.
+    Clean(MemberRemoveRequest),
+}
+
+/// What a phase does, for its report.
+#[derive(Clone, Debug)]
+pub enum Summary {
+    /// Of [`Phase::Add`].
+    Add(AddSummary),
+    /// Of [`Phase::Remove`].
+    Remove(RemoveSummary),
+    /// Of [`Phase::Clean`].
+    Clean,
+}
+
+/// A phase that is done.
+#[derive(Debug)]
+pub struct PhaseResult {
+    /// What it did.
+    pub summary: Summary,
+    /// The outcome of each step; empty if there was nothing to do.
+    pub outcomes: Vec<Outcome>,
+    /// What writers have noticed.
+    pub availability: AvailabilityReport,
+}
+
+/// The phases of a command, planned.
+pub struct MemberChange {
+    /// The steps of all phases.
+    pub plan: Plan,
+    /// The members that the request was resolved to.
+    pub targets: Vec<String>,
+    phases: Vec<(Phase, Planned)>,
+    access: ClusterAccess,
+}
+
+struct Planned {
+    plan: Plan,
+    context: Context,
+    summary: Summary,
+    /// The members that serve during the phase.
+    access: ClusterAccess,
+}
+
+impl Phase {
+    /// Observes and plans. `expected` is what earlier phases will change, and gets this one's share.
+    async fn plan(
+        &self,
+        access: &ClusterAccess,
+        expected: &mut Expected,
+    ) -> Result<Planned, ObserveError> {
+        let (spec, plan, summary, access, authority) = match self {
+            Self::Add(request) => {
+                let found = add::observe(request, access, expected, Timestamp::now()).await?;
+                let mut plan = add::plan(request, &found.observed)?;
+                add::update_kubeadm_config(request, &found.observed, access.timeout, &mut plan)
+                    .await;
+                expected.record(&request.spec, &found.observed.view, &plan);
+                let summary = Summary::Add(AddSummary::of(&found.observed, &plan));
+                (&request.spec, plan, summary, found.access, found.authority)
+            }
+            Self::Remove(request) | Self::Clean(request) => {
+                let found = remove::observe(request, access, expected).await?;
+                let is_clean = matches!(self, Self::Clean(_));
+                let plan = if is_clean && found.observed.listed.is_some() {
+                    Plan::default()
+                } else {
+                    remove::plan(request, &found.observed)?
+                };
+                expected.record(&request.spec, &found.observed.view, &plan);
+                let summary = if is_clean {
+                    Summary::Clean
+                } else {
+                    Summary::Remove(RemoveSummary::of(request, &found.observed, &plan))
+                };
+                (&request.spec, plan, summary, found.access, None)
+            }
+        };
+        let context = Context {
+            access: Some(access.clone()),
+            authority,
+            ..spec.context_for(&plan)
+        };
+        Ok(Planned {
+            plan,
+            context,
+            summary,
+            access,
+        })
+    }
+}
+
+impl MemberChange {
+    /// Plans the phases of `command`, and changes nothing.
+    ///
+    /// # Errors
+    /// Facts can't be collected, or any phase is refused.
+    pub async fn plan(
+        command: &str,
+        phases: Vec<Phase>,
+        targets: Vec<String>,
+        access: &ClusterAccess,
+    ) -> Result<Self, ObserveError> {
+        let (mut expected, mut planned) = (Expected::default(), Vec::new());
+        for phase in phases {
+            let plan = Box::pin(phase.plan(access, &mut expected)).await?;
+            planned.push((phase, plan));
+        }
+        Ok(Self {
+            plan: join(command, planned.iter().map(|(_, it)| &it.plan).collect()),
+            targets,
+            phases: planned,
+            access: access.clone(),
+        })
+    }
+
+    /// Plans `member add`.
+    ///
+    /// # Errors
+    /// As [`MemberChange::plan`].
+    pub async fn add(
+        request: MemberAddRequest,
+        access: &ClusterAccess,
+    ) -> Result<Self, ObserveError> {
+        let targets = request.names.iter().map(ToString::to_string).collect();
+        Self::plan("member add", vec![Phase::Add(request)], targets, access).await
+    }
+
+    /// The change for a cluster that already has the size that `command` asks for.
+    pub(crate) fn none(command: &str, view: &ClusterView, access: &ClusterAccess) -> Self {
+        Self {
+            plan: Plan {
+                command: command.to_owned(),
+                headline: format!(
+                    "there are {}",
+                    counted(view.voters().count(), "voting member")
+                ),
+                ..Plan::default()
+            },
+            targets: Vec::new(),
+            phases: Vec::new(),
+            access: access.clone(),
+        }
+    }
+
+    /// True for a command that needs no phase. The plan's headline says why.
+    pub fn is_unneeded(&self) -> bool {
+        self.phases.is_empty()
+    }
+
+    /// The results of a plan without steps.
+    pub fn unchanged(self) -> Vec<PhaseResult> {
+        let result = |(_, planned): (Phase, Planned)| PhaseResult {
+            summary: planned.summary,
+            outcomes: Vec::new(),
+            availability: AvailabilityReport::default(),
+        };
+        self.phases.into_iter().map(result).collect()
+    }
+
+    /// Applies the phases and ends the run.
+    ///
+    /// # Errors
+    /// A step failed, or the cluster has changed so that a later phase is refused after all.
+    pub async fn apply(
+        self,
+        mut run: ActiveRun<'_>,
+        events: &dyn Events,
+    ) -> Result<Vec<PhaseResult>, RunError> {
+        let mut results: Vec<PhaseResult> = Vec::new();
+        let mut phases = self.phases.into_iter();
+        while let Some((phase, mut planned)) = phases.next() {
+            if results.iter().any(|result| !result.outcomes.is_empty()) {
+                planned = match Box::pin(phase.plan(&self.access, &mut Expected::default())).await {
+                    Ok(planned) => planned,
+                    Err(error) => {
+                        etcdha_plan::stop_if_interrupted().await;
+                        return Err(run.stop(error));
+                    }
+                };
+            }
+            let later = phases
+                .as_slice()
+                .iter()
+                .flat_map(|(_, it)| it.plan.steps.clone());
+            let probe = AvailabilityProbe::start(planned.access);
+            let outcomes = run
+                .apply(planned.plan, later.collect(), planned.context, events)
+                .await?;
+            results.push(PhaseResult {
+                summary: planned.summary,
+                outcomes,
+                availability: probe.finish().await,
+            });
+        }
+        run.finish(events);
+        Ok(results)
+    }
+}
+
+/// Joins the plans of phases into the one that is shown.
+fn join(command: &str, mut plans: Vec<&Plan>) -> Plan {
+    let last = plans.last().copied();
+    plans.retain(|plan| !plan.is_empty());
+    if plans.is_empty() {
+        plans.extend(last);
+    }
+    let headlines: Vec<_> = plans.iter().map(|plan| plan.headline.as_str()).collect();
+    let mut joined = Plan {
+        command: command.to_owned(),
+        headline: headlines.join("; then "),
+        ..Plan::default()
+    };
+    let append = |all: &mut Vec<String>, more: &[String]| {
+        let new: Vec<_> = more
+            .iter()
+            .filter(|it| !all.contains(it))
+            .cloned()
+            .collect();
+        all.extend(new);
+    };
+    for plan in &plans {
+        joined.steps.extend(plan.steps.iter().cloned());
+        append(&mut joined.notes, &plan.notes);
+        append(&mut joined.checked, &plan.checked);
+    }
+    if let [first, _, ..] = plans[..] {
+        joined.notes.push(format!(
+            "The steps from {} on are planned again when their turn comes, from the state at that time.",
+            first.steps.len() + 1
+        ));
+    }
+    joined
+}

@@ -1,0 +1,315 @@
+//! One command as one unit: it owns the hosts, the lock and one receipt for all its phases.
+//!
+//! A command observes and plans without a lock, so that an unanswered prompt blocks nobody. Once it
+//! has the lock, its plan is refused if another run has written a receipt in the meantime.
+
+mod active;
+mod baseline;
+mod scope;
+mod unfinished;
+
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, OnceLock};
+
+pub use active::ActiveRun;
+use baseline::Baseline;
+use etcdha_host::files::FileError;
+use etcdha_host::lock::{LockError, RunLock, holder};
+use etcdha_host::trust::{InsecurePermissions, ensure_trusted};
+use etcdha_host::{Hosts, locked, machine};
+use etcdha_plan::{ClusterRecord, Failure, Plan, Receipt, ReceiptError, Request, RunResult};
+pub use scope::Scope;
+pub use unfinished::Unfinished;
+
+use crate::receipts::owner::{Owner, owner};
+use crate::receipts::store;
+use crate::{Cluster, ObserveError, Refusal};
+
+/// What the operator asked for.
+#[derive(Clone, Debug, Default)]
+pub struct Invocation {
+    /// The command, and its positional arguments as targets.
+    pub request: Request,
+    /// Its flags and arguments, including those from variables, without secrets.
+    pub arguments: Vec<String>,
+    /// The receipt that `resume` continues.
+    pub resumed: Option<Receipt>,
+}
+
+/// The state of one command.
+#[derive(Debug)]
+pub struct Run {
+    invocation: Invocation,
+    /// The directory with receipts, backups and locks.
+    state: PathBuf,
+    cluster: OnceLock<(ClusterRecord, Hosts)>,
+    baseline: Mutex<Baseline>,
+    unfinished: OnceLock<Option<Unfinished>>,
+    /// The `command` of the plan that was checked last.
+    planned: Mutex<Option<String>>,
+}
+
+/// Why a run did not begin or did not finish.
+#[derive(Debug, thiserror::Error)]
+pub enum RunError {
+    /// Facts could not be collected, or a plan was refused.
+    #[error(transparent)]
+    Observe(#[from] ObserveError),
+    /// A lock is held by another run, or can't be taken.
+    #[error(transparent)]
+    Lock(#[from] LockError),
+    /// Others could have written to the state directory.
+    #[error(transparent)]
+    InsecureState(#[from] InsecurePermissions),
+    /// Another run has written this receipt since the plan was made.
+    #[error("another run has changed this cluster since the plan was made")]
+    Stale(PathBuf),
+    /// An earlier run must be dealt with first.
+    #[error("{0}")]
+    Unfinished(Box<Unfinished>),
+    /// A step failed.
+    #[error(transparent)]
+    Step(#[from] Box<Failure>),
+    /// Earlier phases are in effect, and the next one could not be planned.
+    #[error("the run stopped between two phases")]
+    Stopped {
+        /// The headlines of the phases that are done.
+        done: Vec<String>,
+        /// The run's receipt.
+        receipt: PathBuf,
+        /// The reason.
+        #[source]
+        cause: ObserveError,
+    },
+}
+
+impl From<Refusal> for RunError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Observe(refusal.into())
+    }
+}
+
+impl Run {
+    /// Begins a command. Call it before anything is observed.
+    pub fn new(invocation: Invocation, state: PathBuf) -> Self {
+        Self {
+            invocation,
+            baseline: Mutex::new(Baseline::new(&state.join("receipts"))),
+            state,
+            cluster: OnceLock::new(),
+            unfinished: OnceLock::new(),
+            planned: Mutex::default(),
+        }
+    }
+
+    /// Begins the command that `resume` repeats. It relies on the receipts that this run has read.
+    pub fn resume(&self, invocation: Invocation, state: PathBuf) -> Self {
+        let run = Self::new(invocation, state);
+        locked(&run.baseline).inherit(&locked(&self.baseline));
+        run
+    }
+
+    /// Begins a run of the same command that keeps its receipts apart.
+    pub fn with_state(&self, state: PathBuf) -> Self {
+        Self::new(self.invocation.clone(), state)
+    }
+
+    /// Names the cluster that the command works on, once its hosts are connected.
+    pub fn attach(&self, cluster: &Cluster) {
+        self.cluster.get_or_init(|| {
+            locked(&self.baseline).add_hosts(&cluster.hosts);
+            (ClusterRecord::of(cluster), cluster.hosts.clone())
+        });
+    }
+
+    /// The ssh connections.
+    pub fn hosts(&self) -> Hosts {
+        let cluster = self.cluster.get();
+        cluster.map(|(_, hosts)| hosts.clone()).unwrap_or_default()
+    }
+
+    /// The directory with receipts, backups and locks.
+    pub fn state(&self) -> &Path {
+        &self.state
+    }
+
+    /// The directory with this machine's receipts.
+    pub fn receipts(&self) -> PathBuf {
+        self.state.join("receipts")
+    }
+
+    /// The directory for backups of replaced or removed files, on the host they came from.
+    pub fn backups(&self) -> PathBuf {
+        self.state.join("backups")
+    }
+
+    /// The members that the resumed run had resolved its request to.
+    pub fn resumed_targets(&self) -> Option<&[String]> {
+        Some(&self.invocation.resumed.as_ref()?.request.as_ref()?.targets)
+    }
+
+    /// Fetches the receipts of other operators from the hosts.
+    ///
+    /// # Errors
+    /// The state directory can't be read or written.
+    pub fn fetch_receipts(&self) -> Result<(), ReceiptError> {
+        let written = store::fetch(&self.hosts(), &self.receipts())?;
+        locked(&self.baseline).accept(&written);
+        Ok(())
+    }
+
+    /// The cluster's run that was interrupted, has failed half way, or is still under way.
+    pub fn unfinished(&self) -> Option<&Unfinished> {
+        let (cluster, _) = self.cluster.get()?;
+        let find = || {
+            let on_hosts = locked(&self.baseline).on_hosts().to_vec();
+            let (path, receipt) = unfinished::find(&self.receipts(), &on_hosts, cluster)?;
+            let is_running = Scope::of_receipt(&receipt, None).is_locked(self);
+            Some(Unfinished {
+                receipt,
+                path,
+                is_running,
+            })
+        };
+        self.unfinished.get_or_init(find).as_ref()
+    }
+
+    /// Checks that a plan may be applied, before it is shown.
+    ///
+    /// # Errors
+    /// A resumed command would change another cluster, or another run is unfinished.
+    pub fn check(&self, scope: &Scope, plan: &Plan) -> Result<(), RunError> {
+        *locked(&self.planned) = Some(plan.command.clone());
+        self.ensure_same_cluster(scope)?;
+        // A run that is under way shows as a held lock.
+        match self.blocker(scope, plan).filter(|it| !it.is_running) {
+            Some(unfinished) => Err(RunError::Unfinished(Box::new(unfinished.clone()))),
+            None => Ok(()),
+        }
+    }
+
+    fn blocker(&self, scope: &Scope, plan: &Plan) -> Option<&Unfinished> {
+        scope
+            .cluster_record()
+            .filter(|_| store::concerns_hosts(plan))?;
+        self.unfinished().filter(|it| !self.continues(&it.receipt))
+    }
+
+    /// True if this command does what the run of a receipt set out to do.
+    fn continues(&self, receipt: &Receipt) -> bool {
+        let Invocation {
+            request, resumed, ..
+        } = &self.invocation;
+        let is_resumed = resumed
+            .as_ref()
+            .is_some_and(|it| it.started_at == receipt.started_at);
+        let request = Request {
+            targets: self.named_members(),
+            ..request.clone()
+        };
+        is_resumed || unfinished::continues(&request, locked(&self.planned).as_deref(), receipt)
+    }
+
+    /// The positional arguments that are nodes of the cluster.
+    fn named_members(&self) -> Vec<String> {
+        let members = self
+            .cluster
+            .get()
+            .into_iter()
+            .flat_map(|(it, _)| &it.members);
+        let names = members.map(|member| member.name.to_string());
+        names
+            .filter(|name| self.invocation.request.targets.contains(name))
+            .collect()
+    }
+
+    /// The cluster file may have been replaced since the run that is resumed.
+    fn ensure_same_cluster(&self, scope: &Scope) -> Result<(), Refusal> {
+        let (Some(cluster), Some(receipt)) = (scope.cluster_record(), &self.invocation.resumed)
+        else {
+            return Ok(());
+        };
+        // Two clusters may have the same private addresses. A colleague's file may use another name.
+        let recorded = receipt.cluster.as_ref().map(|it| it.name.clone());
+        let renamed =
+            recorded.filter(|name| *name != cluster.name && receipt.is_from(&machine::name()));
+        let ((Owner::Other(other), _) | (_, Some(other))) = (owner(receipt, cluster), renamed)
+        else {
+            return Ok(());
+        };
+        let what = format!(
+            "the interrupted command was about cluster {other}, and would now change another one, {}",
+            cluster.name
+        );
+        let fix = format!(
+            "run `etcdha {}` again yourself, with the cluster file of {other}",
+            receipt.command()
+        );
+        Err(Refusal::new("other-cluster", what, fix))
+    }
+
+    /// Fails if anyone other than root and this user could have written to the state directory.
+    ///
+    /// # Errors
+    /// [`InsecurePermissions`].
+    pub fn ensure_trusted_state(&self) -> Result<(), InsecurePermissions> {
+        ensure_trusted(&self.state)?;
+        let parts = ["locks", "receipts", "backups"];
+        parts
+            .into_iter()
+            .try_for_each(|part| ensure_trusted(&self.state.join(part)))
+    }
+
+    /// Takes every lock of a scope, here and on the hosts, or none.
+    ///
+    /// # Errors
+    /// Another run holds one of them.
+    pub fn lock(&self, scope: &Scope, command: &str) -> Result<Vec<RunLock>, RunError> {
+        self.ensure_trusted_state()?;
+        let (paths, holder) = (scope.lock_files(self), holder(command));
+        paths
+            .iter()
+            .map(|path| Ok(RunLock::take(path, &holder)?))
+            .collect()
+    }
+
+    /// As [`Run::lock`], and checks that no other run has changed the cluster since this one began.
+    ///
+    /// # Errors
+    /// As there, or [`RunError::Stale`].
+    pub fn lock_unchanged(&self, scope: &Scope, command: &str) -> Result<Vec<RunLock>, RunError> {
+        let locks = self.lock(scope, command)?;
+        match locked(&self.baseline).newer(&self.hosts(), scope) {
+            Some(receipt) => Err(RunError::Stale(receipt)),
+            None => Ok(locks),
+        }
+    }
+
+    /// Records how an unfinished run has ended, here and on the hosts.
+    ///
+    /// # Errors
+    /// The run has gone on in the meantime, or no copy of its receipt can be written.
+    pub fn close(&self, unfinished: &Unfinished, result: RunResult) -> Result<(), RunError> {
+        let scope = Scope::of_receipt(&unfinished.receipt, None);
+        let _locks = self.lock_unchanged(&scope, &self.invocation.request.command)?;
+        let closed = unfinished.close(result, &self.receipts(), &self.hosts());
+        closed.map_err(|error: ReceiptError| ObserveError::from(error).into())
+    }
+
+    /// Call it when a command that changes something has succeeded, also with nothing to do. That
+    /// ends the unfinished run which it has continued.
+    pub fn succeeded(&self) {
+        let continued = self.unfinished().filter(|it| self.continues(&it.receipt));
+        if let Some(unfinished) = continued
+            && let Err(error) = self.close(unfinished, RunResult::Continued)
+        {
+            tracing::info!("{} stays unfinished: {error}", unfinished.path);
+        }
+    }
+}
+
+impl From<FileError> for RunError {
+    fn from(error: FileError) -> Self {
+        Self::Observe(error.into())
+    }
+}

@@ -1,0 +1,55 @@
+//! `etcdha abandon`.
+
+use clap::Args;
+use etcdha_plan::RunResult;
+
+use super::args::ChangeArgs;
+use super::change::{ChangeResult, StateArgs, list, nothing_to_do, run_error};
+use super::cluster_args::ClusterArgs;
+use super::cluster_source;
+use super::error::Outcome;
+use super::exit_code::ExitCode;
+use super::output::{Consent, Output, sanitize};
+use super::session::Session;
+
+/// Give up an unfinished change, so that others are allowed again
+///
+/// Example:
+///   $ etcdha abandon
+///
+/// While a change is unfinished, etcdha refuses others. Prefer `etcdha resume` or `etcdha undo`:
+/// this command only marks the receipt, and everything that was done stays in effect. `etcdha
+/// status` shows what state the cluster is in.
+///
+/// Exit codes: 0 done, 3 refused
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(super) struct AbandonArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+    #[command(flatten)]
+    state: StateArgs,
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+pub(super) fn run(args: &AbandonArgs, session: &Session, output: &Output) -> Outcome {
+    cluster_source::load(session, &args.cluster)?;
+    let Some(unfinished) = session.run.unfinished() else {
+        return nothing_to_do("no change is unfinished", output);
+    };
+    output.warn(format!(
+        "{}. These steps stay in effect: {}.",
+        sanitize(&unfinished.to_string()),
+        list(&unfinished.receipt.in_effect())
+    ));
+    if output.consent(args.change, "Abandon it?")? == Consent::DryRun {
+        output.emit(&ChangeResult::Unchanged)?;
+        return Ok(ExitCode::Done);
+    }
+    let closed = session.run.close(unfinished, RunResult::Abandoned);
+    closed.map_err(|error| run_error(error, &session.run))?;
+    output.note("It is abandoned. Next: etcdha status");
+    output.emit(&ChangeResult::Abandoned(&unfinished.path.shown()))?;
+    Ok(ExitCode::Done)
+}

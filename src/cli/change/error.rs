@@ -1,0 +1,142 @@
+//! The messages for a run that did not begin or did not finish.
+
+use etcdha_host::lock::LockError;
+use etcdha_host::trust::InsecurePermissions;
+use etcdha_model::node_path;
+use etcdha_plan::{Failure, StepError};
+use etcdha_workflow::run::{Run, RunError, Unfinished};
+
+use super::{list, state};
+use crate::cli::error::CliError;
+use crate::cli::etcd::observe_error;
+
+/// Converts the error of a run, and adds what to do.
+pub(in crate::cli) fn run_error(error: RunError, run: &Run) -> CliError {
+    match error {
+        RunError::Observe(error) => observe_error(error),
+        RunError::Lock(LockError::Held { holder, .. }) => {
+            CliError::refused("locked", format!("another run holds the lock: {holder}"))
+                .fix("wait for it to end; a run that was killed holds no lock")
+        }
+        RunError::Lock(LockError::InsecurePermissions(error)) | RunError::InsecureState(error) => {
+            insecure_state_error(&error)
+        }
+        RunError::Lock(LockError::File(error)) => {
+            let fix = match node_path(&error.path) {
+                Some(_) => "check the host: its disk may be full or read-only",
+                None => "run it as root, or name a directory of yours: --state-dir DIR",
+            };
+            CliError::from(error).fix(fix)
+        }
+        RunError::Stale(ref receipt) => CliError::refused("changed-meanwhile", error.to_string())
+            .detail(format!("its receipt: {}", receipt.display()))
+            .fix("run it again to get a new plan"),
+        RunError::Unfinished(unfinished) => {
+            let refused = CliError::refused("unfinished-run", unfinished.to_string());
+            with_ways_out(
+                refused.detail(format!("its receipt: {}", unfinished.path)),
+                run,
+            )
+        }
+        RunError::Step(error) => failure(*error),
+        RunError::Stopped {
+            done,
+            receipt,
+            cause,
+        } => observe_error(cause)
+            .after(&done.join("; "), &receipt)
+            .fix(format!("or: etcdha resume{}", state::flag_for(run.state()))),
+    }
+}
+
+/// Adds the commands that end an unfinished run.
+pub(in crate::cli) fn with_ways_out(error: CliError, run: &Run) -> CliError {
+    ways_out(run).into_iter().fold(error, CliError::fix)
+}
+
+/// The commands that end an unfinished run.
+pub(in crate::cli) fn ways_out(run: &Run) -> [String; 3] {
+    let flag = state::flag_for(run.state());
+    Unfinished::ADVICE.map(|advice| format!("{advice}{flag}"))
+}
+
+/// Returns the refusal for state files with insecure ownership or permissions.
+pub(in crate::cli) fn insecure_state_error(error: &InsecurePermissions) -> CliError {
+    CliError::refused("state-not-trusted", error.to_string())
+        .detail("whoever writes there can have this run change files and members")
+        .fix(format!(
+            "look at what is in it; if that is all right: {}",
+            error.fix
+        ))
+}
+
+fn failure(failure: Failure) -> CliError {
+    match failure {
+        Failure::Receipt(error) => CliError::failed("write the receipt, so nothing was started")
+            .cause(&error)
+            .fix("free up space or name another directory (--state-dir DIR), then run it again"),
+        Failure::Step {
+            number,
+            what,
+            error,
+            undone,
+            kept,
+            remaining,
+            stuck,
+            not_serving,
+            receipt_path,
+        } => {
+            let headline = format!("step {number} ({what}) failed");
+            let shown = if remaining.is_empty() {
+                CliError::failed(headline)
+            } else {
+                CliError::partial(headline, &receipt_path)
+            };
+            let shown = shown.cause(&error);
+            let shown = match &error {
+                StepError::NotStarted { member, .. } => shown.fix(format!(
+                    "look on {member}: systemctl status kubelet; crictl ps -a --name etcd; \
+                     crictl logs ID"
+                )),
+                StepError::Pod { fixes, .. } => fixes.iter().fold(shown, CliError::fix),
+                _ => shown,
+            };
+            let again = match &error {
+                StepError::Pod { .. } => "run the command again",
+                _ => "correct the cause and run it again",
+            };
+            let shown = if undone.is_empty() {
+                shown
+            } else {
+                shown.detail(format!("undone: step {}", list(&undone)))
+            };
+            let down = not_serving.iter().map(ToString::to_string);
+            let shown = down.fold(shown, CliError::detail);
+            let is_down = not_serving.iter().any(|member| member.served_before);
+            if remaining.is_empty() {
+                shown
+                    .detail(if kept.is_empty() {
+                        if is_down {
+                            "apart from that, everything is as before".to_owned()
+                        } else {
+                            "everything is as before".to_owned()
+                        }
+                    } else {
+                        format!("the rest is as before; {}", kept.join(", "))
+                    })
+                    .fix(again)
+            } else if !stuck.is_empty() {
+                shown
+                    .detail(format!("still in effect: step {}", list(&remaining)))
+                    .fix(format!(
+                        "when {} can be changed again: etcdha undo, or run this command again",
+                        Vec::from_iter(stuck).join(", ")
+                    ))
+            } else {
+                shown
+                    .detail(format!("still in effect: step {}", list(&remaining)))
+                    .fix(format!("{again}, or etcdha resume: it continues from here"))
+            }
+        }
+    }
+}
