@@ -44,4 +44,5 @@ mod support;
 mod three_masters;
 mod tunnel;
 mod undo;
+mod walk;
 mod which_cluster;
