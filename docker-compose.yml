@@ -1,18 +1,19 @@
-# A TLS etcd cluster as containers on a private network: m1 runs, m2 to m5 wait to join, and etcdha runs in
-# "ops". Everything the hosts hold is below ./compose-data, certificates from `etcdha certs gen`, and each member
-# is started with the very arguments of the static pod that etcdha wrote for it.
+# A TLS etcd cluster in containers on a private network: m1 runs, m2 to m5 wait to join, and etcdha
+# runs in "ops". All of the hosts' files are under ./compose-data, with certificates from `etcdha
+# certs gen`. Each member starts with exactly the arguments of the static pod that etcdha wrote for
+# it.
 #
-#   scripts/images                 makes the images from Debian's packages, where no registry is reachable
+#   scripts/images                 builds the images from Debian packages, without a registry
 #   docker-compose up -d           one member runs, four hosts wait
 #   docker-compose exec ops etcdha member add m2 m3 --yes
 #   docker-compose exec ops etcdha cluster grow --to 5 --yes
 #   docker-compose exec ops etcdha status
-#   docker-compose down -v         and compose-data is yours to remove
+#   docker-compose down -v         then remove compose-data yourself
 #
-# ETCD_IMAGE, ETCDHA_IMAGE   other images
-# COMPOSE_DATA               another place than ./compose-data
-# COMPOSE_NET                the first three numbers of another network than 172.30.254.0/24; the cluster file
-#                            (COMPOSE_CLUSTER_FILE) names addresses in it
+# ETCD_IMAGE, ETCDHA_IMAGE   override the images
+# COMPOSE_DATA               overrides ./compose-data
+# COMPOSE_NET                the first three octets of a network to use instead of 172.30.254.0/24;
+#                            the cluster file (COMPOSE_CLUSTER_FILE) must use addresses in it
 
 x-ops: &ops
   image: ${ETCDHA_IMAGE:-etcdha/etcdha:dev}
@@ -24,7 +25,7 @@ x-ops: &ops
     - ${COMPOSE_CLUSTER_FILE:-./tests/compose/etcdha.yaml}:/etc/etcdha/etcdha.yaml:ro
     - bed:/opt/testbed
 
-# A host without anything but etcd, and a stand-in for the kubelet that starts it as its static pod says.
+# A host with only etcd and a kubelet stand-in, which starts etcd from its static pod manifest.
 x-host: &host
   image: ${ETCD_IMAGE:-quay.io/coreos/etcd:v3.5.16}
   entrypoint: [/opt/testbed/testbed, pods, /etc/kubernetes/manifests]
@@ -32,7 +33,7 @@ x-host: &host
     manifest: {condition: service_completed_successfully}
 
 services:
-  # What kubeadm would have left on the first host: a CA, certificates and the static pod of one member.
+  # Creates what kubeadm leaves on the first host: a CA, certificates and one member's static pod.
   certs:
     <<: *ops
     networks: {etcd: {}}
@@ -108,5 +109,5 @@ networks:
         - subnet: ${COMPOSE_NET:-172.30.254}.0/24
 
 volumes:
-  # The stand-in's program, which comes with etcdha's image: an empty volume takes over what the image has there.
+  # The kubelet stand-in's binary. Docker populates the empty volume from etcdha's image.
   bed: {}

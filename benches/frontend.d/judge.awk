@@ -1,9 +1,10 @@
-# Draws the table of benches/frontend from its lines RESULT FAULT SYSTEM OUT FAILED BACK, and judges it.
+# Prints the table of benches/frontend from its "RESULT FAULT SYSTEM OUT FAILED BACK" lines, and
+# checks it against the thresholds.
 
 BEGIN {
     count = split("killed cut-off hung not-ready", faults, " ")
     width = split("etcdha etcdha-nft haproxy haproxy-howto lvs lvs-howto", systems, " ")
-    # Milliseconds and requests of 540.
+    # In milliseconds, and in requests out of 540.
     split("300 3200 3200 1200", out_bar, " ")
     split("2 18 18 0", failed_bar, " ")
 }
@@ -38,7 +39,7 @@ END {
         if (back[fault, "etcdha"] > 1200) miss(fault ": back after " back[fault, "etcdha"] " ms, the bar is 1200")
         for (column = 3; column <= width; column++) {
             who = systems[column]
-            # The next of three in turn is at most 200 ms away: nearer than that nobody can tell.
+            # Round robin reaches each of three servers every 200 ms, which limits the resolution.
             if (ours > out[fault, who] + 200) miss(fault ": out after " ours " ms, " who " after " out[fault, who])
             if (failed[fault, "etcdha"] > failed[fault, who] && !(fault == "killed" && who ~ /^haproxy/))
                 miss(fault ": " failed[fault, "etcdha"] " failed, with " who " " failed[fault, who])

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034
-# Where is the repository, and how does a script speak, fail and become root?
+# Common paths and helpers for printing messages, failing and running as root.
 # Sourced by every script; moves to the root of the repository.
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -8,10 +8,10 @@ cd "$ROOT" || exit 1
 # Where scripts/fetch unpacks servers, and where the tests look for them.
 DEBS=$(realpath -m "${ETCDHA_DEBS:-target/debs}")
 
-# Where scripts/kubernetes shows what it built (bin/) and made (images/), and where the tests look for it.
+# Where scripts/kubernetes links its programs (bin/) and images (images/) for the tests.
 KUBERNETES=$(realpath -ms "${ETCDHA_KUBERNETES:-target/kubernetes}")
 
-# How a part of scripts/test ends that was told to test nothing.
+# The exit code of a scripts/test part that was skipped on request.
 SKIPPED=77
 
 note() { printf '%s: %s\n' "${0##*/}" "$*" >&2; }
@@ -34,22 +34,22 @@ as_root() {
     fi
 }
 
-# end_group PID: ends a job that was started with "set -m", and all that it started; nothing where it has ended.
+# end_group PID: kills a job started with "set -m" and its children; a no-op if it has exited.
 end_group() { [ -z "$1" ] || kill -- "-$1" 2>/dev/null || true; }
 
 # Cargo's output directory.
 TARGET=$(realpath -m "${CARGO_TARGET_DIR:-target}")
 
-# Who builds once has no use for what makes the next build quicker, and waits half as long again for it. Where somebody
-# works, there are such files.
+# Incremental compilation makes a one-off build take 50% longer for no benefit. Keep it only if
+# incremental files already exist, as they do in a developer's checkout.
 if ! compgen -G "$TARGET/debug/incremental/*" >/dev/null; then
     export CARGO_INCREMENTAL=0
 fi
 
-# runs_with PART: whether this run of scripts/test has that part.
+# runs_with PART: whether this run of scripts/test includes that part.
 runs_with() { [[ " ${ETCDHA_PARTS:-} " == *" $1 "* ]]; }
 
-# Named together each time, so that their dependencies get the same features and are built once.
+# Always selected together, so that their dependencies get the same features and are built once.
 PACKAGES=(--workspace --exclude tonic-prost-build --exclude etcdha-fuzz)
 
 need_cargo() {

@@ -1,10 +1,12 @@
 # shellcheck shell=bash
-# How do programs that Debian lacks, or has only in old releases, get onto this machine? conda-forge builds them from source;
-# micromamba, mamba or conda gets them and proves them by their digests. Nothing is installed into the system.
+# Fetches programs that Debian lacks or has only in old versions. conda-forge builds them from
+# source; micromamba, mamba or conda downloads them and verifies their digests. Nothing is installed
+# system-wide.
 
 # conda_install DIRECTORY CHECK SPEC...
-# Puts packages into DIRECTORY, with their programs in DIRECTORY/bin. CHECK is a function that gets it and runs them. It appears by
-# a rename after that, so a directory that exists is whole.
+# Installs packages into DIRECTORY, with their programs in DIRECTORY/bin. CHECK is a function that
+# receives the directory and runs the programs. The directory is renamed into place afterwards, so
+# it is complete if it exists.
 conda_install() {
     local directory=$1 check=$2 conda='' name
     shift 2

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
-# How do programs and sources from Debian get onto this machine without being installed?
-# apt downloads them with a configuration of its own (its lists, cache and status lie in $APT),
-# dpkg unpacks them beside, and nothing of the system's apt or dpkg changes.
+# Fetches programs and sources from Debian without installing them. apt downloads them with a
+# private configuration (its lists, cache and status are in $APT) and dpkg unpacks them next to it.
+# The system's apt and dpkg state is not changed.
 
 APT=$DEBS/apt
 
@@ -10,7 +10,7 @@ debian_mirror() {
     local id='' codename='' candidates
     # shellcheck disable=SC1091
     id=$(. /etc/os-release && echo "${ID:-}") && codename=$(. /etc/os-release && echo "${VERSION_CODENAME:-}")
-    # Origin is known once the lists were read; before that a path ending in /debian/ has to do.
+    # Origin is known only after the lists were read; until then, accept a path ending in /debian/.
     # shellcheck disable=SC2016 # apt expands these itself
     candidates=$(apt-get indextargets --format '$(RELEASE) $(REPO_URI) $(ORIGIN)' \
         'Created-By: Packages' 'Component: main' 2>/dev/null |
@@ -27,8 +27,8 @@ debian_mirror() {
 }
 
 # apt_prepare LIST...
-# Writes the private apt configuration and reads the given lists of packages, each as SUITE or, for its
-# sources, as SUITE/source.
+# Writes the private apt configuration and reads the given lists of packages, each as
+# SUITE or, for its sources, as SUITE/source.
 apt_prepare() {
     local apt=$APT keyring=/usr/share/keyrings/debian-archive-keyring.gpg mirror list kind
     mirror=$(debian_mirror)
@@ -39,7 +39,7 @@ apt_prepare() {
         echo "$kind [signed-by=$keyring] $mirror ${list%/source} main"
     done >"$apt/sources.list"
     {
-        # How to reach mirrors (proxies, certificates, dates) stays as the machine has it.
+        # Keep the machine's settings for reaching mirrors (proxies, certificates, dates).
         apt-config dump | grep '^Acquire::' | grep -v '^Acquire::\(IndexTargets\|Languages\|GzipIndexes\)' || true
         cat <<-CONF
 			Dir::State::lists "$apt/lists";
@@ -63,7 +63,7 @@ apt_prepare() {
 }
 
 # debs_download DOWNLOADS TREE SUITE PACKAGE...
-# Unpacks packages of a suite to TREE, which apt has proved by the suite's signature.
+# Unpacks packages of a suite to TREE, after apt has verified them against the suite's signature.
 debs_download() {
     local downloads=$1 tree=$2 suite=$3 packages=("${@:4}") deb
     mkdir -p "$downloads" "$tree"
@@ -72,7 +72,7 @@ debs_download() {
     for deb in "$downloads"/*.deb; do
         dpkg -x "$deb" "$tree"
     done
-    # Some packages of bookworm still bring their libraries in /lib, which is a link to /usr/lib on every machine.
+    # Some bookworm packages still put libraries in /lib, a link to /usr/lib on every machine.
     if [ -d "$tree/lib" ]; then
         mkdir -p "$tree/usr/lib"
         cp -a "$tree/lib/." "$tree/usr/lib/"
@@ -82,8 +82,8 @@ debs_download() {
 }
 
 # debs_unpack NAME SUITE CHECK PACKAGE...
-# Unpacks packages of a suite to $DEBS/NAME. CHECK is a function that gets the tree and runs what is in it.
-# The directory appears by a rename after its programs ran, so one that exists is whole.
+# Unpacks packages of a suite to $DEBS/NAME. CHECK is a function that receives the tree and runs its
+# programs. The directory is renamed into place afterwards, so it is complete if it exists.
 debs_unpack() {
     local name=$1 suite=$2 check=$3 packages=("${@:4}")
     local recipe="$suite ${packages[*]}" work=$DEBS/.unpack
@@ -99,7 +99,7 @@ debs_unpack() {
     rm -rf "$work"
 }
 
-# The lists are read when the first package is needed, and once a run.
+# Reads the package lists once per run, when the first package is needed.
 apt_prepare_once() {
     [ -z "${APT_PREPARED:-}" ] || return 0
     apt_prepare bookworm trixie sid

@@ -1,6 +1,6 @@
 # shellcheck shell=bash disable=SC2034
-# How does a kernel with modules that this machine's lacks get to run a test? As a guest of QEMU, without KVM: Debian's cloud
-# kernel and a root folder in memory. Nothing of it is installed or booted on the machine.
+# Runs tests that need kernel modules which this machine lacks, in a QEMU guest without KVM:
+# Debian's cloud kernel with an initramfs. Nothing is installed or booted on the machine itself.
 
 GUEST_TOOLS='
 qemu-system-x86_64 qemu-system-x86
@@ -20,7 +20,7 @@ setpriv util-linux
 GUEST_KERNEL=$DEBS/guest-kernel
 GUEST_SUITE=bookworm
 
-# What kube-proxy calls, with the libraries that a small machine lacks.
+# The programs that kube-proxy calls, with the libraries that a minimal machine lacks.
 GUEST_NET='ipset iptables conntrack libipset13 libxtables12 libip4tc2 libip6tc2 libnetfilter-conntrack3 libnfnetlink0 libmnl0 libnftnl11 netbase'
 GUEST_NET_MODULES='ip_set ip_set_hash_ip ip_set_hash_ipport ip_set_hash_ipportip ip_set_hash_ipportnet ip_set_hash_net ip_set_bitmap_port
 ip_tables iptable_nat iptable_filter iptable_mangle ip6_tables ip6table_nat ip6table_filter ip6table_mangle xt_set xt_comment xt_MASQUERADE
@@ -30,7 +30,7 @@ check_guest_net() { ls "$1"/usr/sbin/ipset "$1"/usr/sbin/xtables-legacy-multi "$
 
 check_guest_kernel() { ls "$1"/boot/vmlinuz-* "$1"/lib/modules/*/kernel/net/netfilter/ipvs/ip_vs.ko; }
 
-# Unpacks the kernel that Debian's package for clouds depends on.
+# Unpacks the kernel that Debian's cloud kernel metapackage depends on.
 guest_kernel() {
     local package
     [ ! -e "$GUEST_KERNEL/recipe" ] || return 0
@@ -41,7 +41,7 @@ guest_kernel() {
     debs_unpack guest-kernel "$GUEST_SUITE" check_guest_kernel "$package"
 }
 
-# guest_program ROOT PROGRAM [PATH]: copies a program, to another path where one is named, and every library it names.
+# guest_program ROOT PROGRAM [PATH]: copies a program (to PATH, if given) and its shared libraries.
 guest_program() {
     local root=$1 program file to
     program=$(PATH=$PATH:/usr/sbin:/sbin command -v "$2") || die "$2 is missing: scripts/fetch guest"
@@ -54,7 +54,8 @@ guest_program() {
     done < <(ldd "$program" 2>/dev/null | grep -o '/[^ ]*' || true)
 }
 
-# guest_unpacked ROOT TREE PATH: a program of packages that are unpacked in a folder, with its libraries, which are there or here.
+# guest_unpacked ROOT TREE PATH: copies a program from unpacked packages, with its libraries from
+# TREE or from this machine.
 guest_unpacked() {
     local root=$1 tree=$2 program=$3 file libraries
     libraries=$tree/usr/lib/$(uname -m)-linux-gnu
@@ -66,7 +67,8 @@ guest_unpacked() {
     done < <(LD_LIBRARY_PATH=$libraries ldd "$tree$program" | grep -o '/[^ ]*')
 }
 
-# guest_kube_proxy ROOT KUBE_PROXY: kube-proxy and what it calls. Its iptables are the old ones, which need no nft.
+# guest_kube_proxy ROOT KUBE_PROXY: copies kube-proxy and the programs it calls. Uses legacy
+# iptables, which does not need nft.
 guest_kube_proxy() {
     local root=$1 tree=$DEBS/guest-net name
     guest_program "$root" "$2" /bin/kube-proxy
@@ -76,13 +78,14 @@ guest_kube_proxy() {
     for name in iptables iptables-save iptables-restore ip6tables ip6tables-save ip6tables-restore; do
         ln -s xtables-legacy-multi "$root/usr/sbin/$name"
     done
-    # The extensions are libraries that are found by name.
+    # The extensions are libraries that are loaded by name at run time.
     cp -a "$tree/usr/lib/$(uname -m)-linux-gnu/xtables" "$root/usr/lib/$(uname -m)-linux-gnu/"
     cp -L "$tree/etc/protocols" "$tree/etc/services" "$root/etc/"
 }
 
-# guest_root ROOT PROGRAM...: a root folder with busybox, dash, kmod and iproute2, and those programs. The real ones take the
-# place of busybox's: its ip knows no namespaces, its shell prefers its own commands.
+# guest_root ROOT PROGRAM...: creates a root directory with busybox, dash, kmod, iproute2 and the
+# given programs. The full programs replace busybox's applets, because its ip does not support
+# namespaces and its shell prefers its own applets.
 guest_root() {
     local root=$1 program applet
     mkdir -p "$root"/{bin,sbin,proc,sys,dev,run,tmp,suite,etc}
@@ -96,12 +99,12 @@ guest_root() {
     ln -s "$(command -v kmod || echo /bin/kmod)" "$root/sbin/modprobe"
 }
 
-# guest_modules ROOT NAME...: those modules and what they need.
+# guest_modules ROOT NAME...: copies those modules and their dependencies.
 guest_modules() {
     local root=$1 version file
     version=$(basename "$GUEST_KERNEL"/lib/modules/*)
     mkdir -p "$root/lib/modules/$version"
-    # What a module needs is in the index that depmod makes of the unpacked kernel.
+    # Module dependencies come from the index that depmod builds for the unpacked kernel.
     [ -s "$GUEST_KERNEL/lib/modules/$version/modules.dep.bin" ] || depmod -b "$GUEST_KERNEL" "$version"
     modprobe -d "$GUEST_KERNEL" -S "$version" --show-depends -a "${@:2}" | awk '$1 == "insmod" { print $2 }' | sort -u |
         while read -r file; do cp "$file" "$root/lib/modules/$version/"; done
@@ -109,7 +112,8 @@ guest_modules() {
     depmod -b "$root" "$version"
 }
 
-# guest_pki DIR SAN...: ca.crt, and server.crt and server.key with those names. P-256, because handshakes are dear in a guest.
+# guest_pki DIR SAN...: creates ca.crt, and server.crt and server.key for those names. Uses P-256,
+# because handshakes are expensive in a guest.
 guest_pki() {
     local dir=$1 names
     mkdir -p "$dir"
@@ -126,21 +130,22 @@ guest_pki() {
     rm "$dir/ext"
 }
 
-# guest_boot ROOT SECONDS [WORDS]: runs /init of the root folder, with words on the kernel's command line, shows the console, and ends as the line RC= says.
+# guest_boot ROOT SECONDS [WORDS]: boots ROOT's /init with WORDS on the kernel command line, prints
+# the console output, and returns the status from its RC= line.
 guest_boot() {
     local root=$1 seconds=$2 words=${3:-} work status
     work=$(mktemp -d)
     # Not compressed: an emulated processor would have to unpack it.
     (cd "$root" && find . | cpio -o -H newc 2>/dev/null) >"$work/initramfs"
-    # At other addresses each time, a program would be translated anew whenever it starts.
-    # Linux divides the processors between sessions first, so the guest gets its own.
+    # With address randomization, QEMU would retranslate a program every time it starts.
+    # Linux divides CPU time between sessions first, so the guest gets its own session.
     timeout -k 2 "$seconds" setsid qemu-system-x86_64 -M microvm,acpi=off -accel tcg -cpu max -m 1024 -smp 2 \
         -kernel "$GUEST_KERNEL"/boot/vmlinuz-* -initrd "$work/initramfs" \
         -append "console=ttyS0 quiet mitigations=off norandmaps panic=-1 reboot=t $words" \
         -nographic -no-reboot -nodefaults -serial stdio </dev/null | stdbuf -oL tr -d '\r' | tee "$work/console"
     status=$(sed -n 's/^RC=\([0-9]*\)$/\1/p' "$work/console" | tail -n 1)
     rm -rf "$work"
-    # QEMU itself always ends with 0.
+    # QEMU itself always exits with 0.
     [ -n "$status" ] || die "the guest did not come to its end within $seconds s"
     return "$status"
 }

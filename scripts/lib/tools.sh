@@ -1,8 +1,8 @@
 # shellcheck shell=bash disable=SC2034
-# Which programs of the machine do the build and the tests call, and from which Debian packages
-# do they come? What is missing is installed. Servers never come this way: see debs.sh.
+# The system programs that the build and the tests call, and the Debian packages that provide them.
+# Missing ones are installed. Servers are never installed this way: see debs.sh.
 
-# Each line: how to see that it is there, and the package that brings it.
+# Each line has a presence check and the package to install. The checks are:
 #   word      a command on PATH
 #   /path     a file
 #   lib:name  a shared library
@@ -37,13 +37,13 @@ lib:libsqlite3.so.0 libsqlite3-0
 /usr/share/keyrings/debian-archive-keyring.gpg debian-archive-keyring
 '
 
-# What scripts/kubernetes calls besides.
+# Additional tools that scripts/kubernetes calls.
 KUBERNETES_TOOLS='
 flock util-linux
 ldd libc-bin
 '
 
-# Succeeds when the thing is there.
+# Succeeds if the tool is present.
 tool_is_here() {
     case $1 in
     /*) [ -e "$1" ] ;;
@@ -54,7 +54,7 @@ tool_is_here() {
     esac
 }
 
-# Prints the packages of a list that are not here.
+# Prints the missing packages of a list.
 missing_packages() {
     local what package
     while read -r what package; do
@@ -62,7 +62,7 @@ missing_packages() {
     done <<<"$1"
 }
 
-# Installs what a list lacks, and looks again afterwards.
+# Installs the missing packages of a list, then checks again.
 ensure_tools() {
     local missing
     mapfile -t missing < <(missing_packages "$1")
@@ -76,7 +76,7 @@ ensure_tools() {
     [ "${#missing[@]}" -eq 0 ] || die "installed, but its program is still missing: ${missing[*]}"
 }
 
-# Old package lists name versions that the mirror has dropped, so a failure is tried once more.
+# Stale package lists name versions that the mirror has dropped, so a failure is retried once.
 install_packages() {
     local install=(env DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -qy --no-install-recommends "$@")
     as_root "${install[@]}" >&2 && return

@@ -1,10 +1,10 @@
 # shellcheck shell=bash
-# How does a program that PyPI has as a wheel get here? Into target/, held to the hashes in scripts/lib/NAME.txt.
+# Installs programs from PyPI wheels into target/, pinned to the hashes in scripts/lib/NAME.txt.
 
-# wheel_program NAME: prints the program's path, and installs it where it is missing or another one is pinned.
+# wheel_program NAME: prints the program's path, installing it if it is missing or the pin changed.
 wheel_program() {
     local venv=$ROOT/target/$1 pins=scripts/lib/$1.txt
-    # The copy of the pins is written last: where it is equal, the installation is whole.
+    # The copy of the pins is written last, so a matching copy means a complete installation.
     if ! cmp -s "$pins" "$venv/pins"; then
         rm -rf "$venv"
         python3 -m venv "$venv"

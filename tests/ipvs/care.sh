@@ -1,6 +1,7 @@
 # shellcheck shell=sh disable=SC1091,SC2086,SC2154,SC2034,SC2016
-# (variables of lib.sh hold no spaces, and words in single quotes are evaluated later)
-# Does care keep the table right on the real ip_vs? Sourced by suite.sh; from here on the masters speak TLS.
+# (lib.sh's variables contain no spaces, and single-quoted strings are evaluated later)
+# Tests that the controller keeps the real ip_vs table in sync. Sourced by suite.sh; from here on
+# the masters serve TLS.
 
 tls_masters
 SIX='fd00::11 fd00::12 fd00::13'
@@ -10,7 +11,7 @@ CARED="-A -t $VIP:6443 -s rr
     -a -t $VIP:6443 -r 10.0.0.13:6443 -m -w 1
     ${FOREIGN:-}"
 
-# The file of both virtual addresses.
+# Writes the configuration file with both virtual addresses.
 both_families() {
     front_file both $VIP "$FOUR"
     {
@@ -20,13 +21,13 @@ both_families() {
 }
 
 both_families
-# What nftables balanced before comes first in a packet's way, so it has to go.
+# Leftover nftables rules see a packet before IPVS does, so the controller must remove them.
 front once --vip $VIP --server $ALL --plane nft --yes >/dev/null
 care_on n1 /tmp/both.yaml
 from_nothing() { within 20000 told 'managing 6 servers, plane ipvs' && within 20000 tls_spread n1 $VIP:6443; }
 check 'care sets all up from nothing' from_nothing
 by_ipvs() { tls_spread n1 $VIP:6443 && on n1 ipvsadm -Ln --stats | awk '/^TCP +169/ { print; found = $3 >= 9 } END { exit !found }'; }
-# The kernel sums them up every two seconds.
+# The kernel updates its statistics every two seconds.
 check 'care: the plane of before is left, and IPVS gets the connections' within 8000 by_ipvs
 check 'care: IPv6 goes to all masters in turn' within 15000 tls_spread n1 "[$VIP6]:6443"
 six_out() {
@@ -36,13 +37,14 @@ six_out() {
     within 2000 has "-a -t [$VIP6]:6443 -r [fd00::12]:6443 -m -w 1" || { cat $CARE_LOG && false; }
 }
 check 'care: IPv6, a killed server goes and comes back' six_out
-# Without the pages of the program's file, of which the kernel maps more than are used. benches/frontend-cost counts those, too.
+# Excludes the binary's file-backed pages, of which the kernel maps more than are used.
+# benches/frontend-cost includes them.
 slim() { awk '/^(VmRSS|RssAnon)/ { print } /^RssAnon/ { found = $2 <= 8192 } END { exit !found }' "/proc/$care/status"; }
 measure 'care: with six servers it allocates at most 8 MB of memory' slim
 end_care
 front clean --vip $VIP6 --yes >/dev/null
 
-# What others do to the table while care runs.
+# External changes to the table while the controller runs.
 front_file four $VIP "$FOUR"
 : >$CARE_LOG
 care_on n1 /tmp/four.yaml
@@ -94,7 +96,7 @@ serve_tls m1
 serve_tls m3
 check 'care: all return' within 12000 holds "$CARED"
 
-# New declarations.
+# Configuration changes.
 smaller() {
     clients=''
     for number in 1 2 3; do
@@ -136,7 +138,8 @@ closed() {
 }
 check 'care: closed on purpose, it refuses at once' closed
 
-# Rules that are left balance the second time, too. The masters have only just started, and on a busy machine one may reset its first client.
+# The remaining rules still balance on a second attempt, which is allowed because the masters have
+# just started, and on a busy machine one may reset its first client.
 ended() { fails_with 0 end_care && holds "$CARED" && { tls_spread n1 $VIP:6443 || tls_spread n1 $VIP:6443; }; }
 check 'care: told to end, it leaves the rules' ended
 moved() {
@@ -151,7 +154,7 @@ moved() {
 }
 check 'care: an address that was changed while nobody looked after it is gone' moved
 
-# Restarts under load: another path is what an upgrade is.
+# Restarts under load. A different binary path simulates an upgrade.
 ln "$(command -v etcdha)" /tmp/../bin/etcdha-next
 restarts() {
     care_on n1 /tmp/four.yaml
@@ -167,13 +170,13 @@ restarts() {
     care_on n1 /tmp/four.yaml
     wait $loading
     cat /tmp/restarts
-    # Care's own questions through the virtual address take a turn now and then.
+    # The controller's own probes of the virtual address occasionally take a round-robin slot.
     grep '^105 requests, 0 failed; m1 3[3-7], m2 3[3-7], m3 3[3-7];' /tmp/restarts && kill -0 $care && holds "$CARED"
 }
 check 'care: restarted, upgraded and killed under load, no connection fails and none goes out of turn' restarts
 end_care
 
-# Others, and masters.
+# Remote clients, and the controller on a master.
 front_file remote_care $VIP "$FOUR" 'serveRemote: true'
 care_on n1 /tmp/remote_care.yaml
 ip netns list | grep -q '^c1' || host c1 31

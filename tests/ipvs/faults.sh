@@ -1,7 +1,8 @@
 # shellcheck shell=sh disable=SC1091,SC2086,SC2154,SC2034,SC2016
-# (variables of lib.sh hold no spaces, and words in single quotes are evaluated later)
-# How long are clients sent to a server that fails, and how many of them fail? Sourced by suite.sh, after care.sh.
-# Care begins afresh for each fault, so that none of them makes a server one that flaps.
+# (lib.sh's variables contain no spaces, and single-quoted strings are evaluated later)
+# Measures how long clients are sent to a failing server, and how many of them fail. Sourced by
+# suite.sh, after care.sh. The controller is restarted for each fault, so that no server is treated
+# as flapping.
 
 tls_masters
 FRONT=$VIP:6443
@@ -12,9 +13,10 @@ begin_front() {
 }
 end_front() { end_care; }
 
-# at_most OUT FAILED BACK: a server that is back gets every third connection, so the first one may come 200 ms later. A machine that
-# is busy makes everybody wait, so it is allowed what healthy servers took, up to a second, and the connections of that time: one in
-# 200 ms is the faulty server's.
+# at_most OUT FAILED BACK: checks the limits. A recovered server gets every third connection, so its
+# first may come 200 ms later. A busy machine delays everything, so the limits are raised by the
+# healthy servers' response time (up to a second), and by the connections that the faulty server
+# gets in that time: one per 200 ms.
 at_most() {
     [ "$slow" -le 1000 ] || slow=1000
     if [ "$out" -gt $(($1 + slow)) ] || [ "$bad" -gt $(($2 + ($2 > 0) * slow / 200)) ] || [ "$back" -gt $(($3 + slow)) ]; then
@@ -35,9 +37,10 @@ measure 'cut off: out within 3.2 s, at most 18 failed, back within 1.2 s' at_bes
 measure 'hung: out within 3.2 s, at most 18 failed, back within 1.2 s' at_best hung
 measure 'not ready: out within 1.2 s, none failed, back within 1.2 s' at_best not_ready
 
-# Clients of this node that send all the time, and those that say nothing for long: the kernel is told to end their connections, since
-# TCP itself would only notice at its next try, which comes later each time (1.4, 3 and 6 s).
-# held SERVER EVERY BEGIN END: opens connections until one is the server's; sets $reset, the time from the removal to its end.
+# Long-lived connections from this node, both busy and idle. The controller has the kernel abort
+# them, because TCP would only notice at its next retransmission, which backs off (1.4, 3 and 6 s).
+# held SERVER EVERY BEGIN END: opens connections until one goes to SERVER. Sets $reset, the time
+# from the server's removal until that connection ends.
 held() {
     begin_front || return
     let_go
@@ -61,8 +64,8 @@ held() {
     echo "reset $reset ms after the removal: $(tail -n 1 "$held")"
 }
 address() { case $1 in m1) echo 10.0.0.11 ;; m2) echo 10.0.0.12 ;; m3) echo 10.0.0.13 ;; esac; }
-# ends HOW SERVER...: "aborted" is what the kernel was told to do. A packet that is sent just between the removal and that finds no server
-# behind the address any more, and is answered with a reset.
+# ends HOW SERVER...: "aborted" means that the kernel aborted the connection on request. A packet
+# sent between the removal and the abort finds no server behind the address and gets a reset.
 ends() {
     how=$1
     shift

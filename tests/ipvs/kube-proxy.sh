@@ -1,7 +1,7 @@
 # shellcheck shell=sh disable=SC1091,SC2086,SC2154,SC2034,SC2016
-# (variables of lib.sh hold no spaces, and words in single quotes are evaluated later)
-# Does care live beside the real kube-proxy in ipvs mode? It deletes virtual services that it does not know, unless excludeCIDRs
-# tells it not to. Sourced by suite.sh, after care.sh.
+# (lib.sh's variables contain no spaces, and single-quoted strings are evaluated later)
+# Tests that the controller coexists with a real kube-proxy in ipvs mode, which deletes unknown
+# virtual services unless they are in excludeCIDRs. Sourced by suite.sh, after care.sh.
 
 tls_masters
 KUBE=/tmp/kube
@@ -31,7 +31,7 @@ contexts: [{name: bed, context: {cluster: bed, user: ''}}]
 current-context: bed
 YAML
 
-# kube_proxy EXCLUDED: starts it; $proxy is its process.
+# kube_proxy EXCLUDED: starts kube-proxy; $proxy is its PID.
 kube_proxy() {
     cat >$KUBE/proxy.yaml <<YAML
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
@@ -46,7 +46,7 @@ YAML
     on n1 ipvsadm -D -t 10.96.0.1:443 2>/dev/null
     ip netns exec n1 kube-proxy --config $KUBE/proxy.yaml --v 2 >$KUBE/log 2>&1 &
     proxy=$!
-    # Its own service is there once it has put its table right for the first time.
+    # kube-proxy's own service appears after its first sync.
     within 60000 has '-a -t 10.96.0.1:443 -r 10.0.0.11:6443 -m -w 1' || { grep -v FLAG $KUBE/log | tail -n 30 && false; }
 }
 end_kube_proxy() { kill $proxy && wait $proxy; }
@@ -61,7 +61,7 @@ care_on n1 /tmp/four.yaml
 within 15000 tls_spread n1 $VIP:6443 >/dev/null
 repairs() { grep -c 'repaired what somebody changed' $CARE_LOG || true; }
 
-# kube-proxy deletes what it does not know at the end of its first round.
+# kube-proxy deletes unknown services at the end of its first sync.
 unwarned() {
     load n1 $VIP:6443 5 90 >/tmp/summary &
     loading=$!
@@ -71,7 +71,7 @@ unwarned() {
     kill $loading
     wait $loading
     grep 'repaired' $CARE_LOG | grep kube-proxy | grep excludeCIDRs || { cat $CARE_LOG && return 1; }
-    # From the first connection that found nothing to the last one of the same pause.
+    # Measures from the first failed connection to the last one of the same outage.
     tr -d '{}"' </tmp/load | sort | awk -F '[:,]' '
         $6 == "true" { first = 0; next }
         { lost++; if (!first) first = $2; if ($2 - first > worst) worst = $2 - first }

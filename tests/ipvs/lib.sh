@@ -1,6 +1,6 @@
 # shellcheck shell=sh disable=SC2086,SC2034
-# What the suites of the guest share: a stage of three masters and a node, network namespaces on a bridge; checks that are counted;
-# and the kernel's table as ipvsadm sees it. Sourced.
+# Sourced by the guest's suites. Provides a fixture of three masters and a node (network namespaces
+# on a bridge), counted checks, and the kernel's table as ipvsadm shows it.
 
 VIP=169.254.247.1
 VIP6=fd65:7463:6468:6100::1
@@ -11,7 +11,7 @@ FOUR='10.0.0.11 10.0.0.12 10.0.0.13'
 CARE_LOG=/tmp/care.log
 passed=0 failed=0
 
-# check WHAT COMMAND...: counts whether a command succeeds, and shows its output where it does not.
+# check WHAT COMMAND...: counts a command as passed or failed, and prints its output on failure.
 check() {
     what=$1
     shift
@@ -27,17 +27,17 @@ check() {
 
 on() { ip netns exec "$@"; }
 front() { on n1 etcdha frontend "$@"; }
-# A pipe has the exit code of its last command: who asks for nothing must not get it from a program that failed.
+# No pipe, which would hide ipvsadm's exit code: a failure must not look like an empty table.
 table() { on n1 ipvsadm -Sn >/tmp/table && sort /tmp/table; }
 
-# holds LINES: the table is exactly this.
+# holds LINES: succeeds if the table is exactly LINES.
 holds() {
     table >/tmp/found || return
     printf '%s\n' "$1" | sed 's/^ *//; /^$/d' | sort >/tmp/expected
     diff -u /tmp/expected /tmp/found
 }
 
-# measure WHAT COMMAND: a check that shows its figures, which the command tells last.
+# measure WHAT COMMAND: a check that also shows the measurements, which the command prints last.
 measure() {
     check "$@"
     tail -n 1 /tmp/out | sed 's/^/     /'
@@ -56,7 +56,7 @@ fails_with() {
 # ask NAMESPACE URL: the name of the master that answers.
 ask() { on "$1" curl -sS -m 3 "http://$2/name"; }
 
-# spread NAMESPACE URL: how often each of three masters answers six times.
+# spread NAMESPACE URL: sends six requests and prints how many each of the three masters answered.
 spread() {
     for _ in 1 2 3 4 5 6; do ask "$1" "$2" || return; done | sort | uniq -c | sed 's/^ *//' | tr '\n' ' '
 }
@@ -76,16 +76,16 @@ host() {
     mkdir -p "/tmp/$1" && echo "$1" >"/tmp/$1/name"
 }
 
-# serve NAME: plain HTTP, the answer is the name.
+# serve NAME: starts a plain HTTP server that responds with NAME.
 serve() {
-    # Not through a function: $! would be a shell.
+    # Not called through a function, because $! would then be a subshell.
     ip netns exec "$1" busybox httpd -f -p '[::]:6443' -h "/tmp/$1" &
     echo $! >"/tmp/$1.pid"
 }
 
 all_serve() { for master in m1 m2 m3; do within 15000 ask "$master" 127.0.0.1:6443 >/dev/null; done; }
 
-# serve_tls NAME: an apiserver as far as a front end sees one; /tmp/NAME/state says how it is.
+# serve_tls NAME: starts a mock apiserver for the front end; /tmp/NAME/state controls its health.
 serve_tls() {
     start_tls "$1" "/tmp/$1/log" "/tmp/$1.pid"
     within 15000 grep -q listens "/tmp/$1/log"
@@ -97,8 +97,10 @@ start_tls() {
     echo $! >"$3"
 }
 
-# To start a program takes seconds in a busy guest, and a front end is not to blame for it. So
-# stand_in NAME: one waits beside the living one; take_over NAME: that one is killed; revive NAME: the other one listens.
+# Starting a program takes seconds in a busy guest, which must not count against the front end. So:
+#   stand_in NAME    starts a standby server next to the running one
+#   take_over NAME   kills the running server
+#   revive NAME      makes the standby listen
 stand_in() {
     echo down >"/tmp/$1/state"
     start_tls "$1" "/tmp/$1/next" "/tmp/$1.next"
@@ -110,7 +112,7 @@ take_over() {
 }
 revive() { rm "/tmp/$1/state" && within 15000 grep -q listens "/tmp/$1/next"; }
 
-# The masters speak TLS from now on.
+# Switches the masters to TLS.
 tls_masters() {
     for master in m1 m2 m3; do
         [ ! -s "/tmp/$master/log" ] || continue
@@ -129,12 +131,13 @@ stop() {
 
 now() { date +%s%3N; }
 
-# within MILLISECONDS COMMAND...: succeeds as soon as the command does, and fails when that takes longer.
+# within MILLISECONDS COMMAND...: retries the command until it succeeds; fails on timeout.
 within() {
     deadline=$(($(now) + $1))
     shift
     while :; do
-        # The last look begins when the time is over: whoever stood still meanwhile must not miss what came about.
+        # The last attempt starts after the deadline, so that a stalled shell does not miss a change
+        # that happened in time.
         looked=$(now)
         "$@" >/tmp/within 2>&1 && return
         [ "$looked" -lt $deadline ] || break
@@ -144,18 +147,20 @@ within() {
     return 1
 }
 
-# load NAMESPACE URL RATE SECONDS: new TLS connections, each with three seconds; their books are /tmp/load.
+# load NAMESPACE URL RATE SECONDS: opens new TLS connections, each with a timeout of three seconds,
+# and records the results in /tmp/load.
 load() {
     ip netns exec "$1" testbed load --url "https://$2/" --ca $PKI/ca.crt --rate "$3" --seconds "$4" --limit 3s --out /tmp/load
 }
 
-# tls_spread NAMESPACE URL: nine connections go to three masters in turn.
-# Care may ask through the virtual address in between, which takes a turn.
+# tls_spread NAMESPACE URL: checks that nine connections go round-robin to three masters.
+# The controller may probe the virtual address in between, which takes a round-robin slot.
 tls_spread() { load "$1" "$2" 9 1 | tee /tmp/summary | grep '^9 requests, 0 failed; m1 [234], m2 [234], m3 [234];' || { cat /tmp/summary && false; }; }
 # shared_by NAMESPACE URL NAME NAME: the same for six connections and these two masters.
 shared_by() { load "$1" "$2" 6 1 | tee /tmp/summary | grep " 0 failed; $3 [234], $4 [234];" || { cat /tmp/summary && false; }; }
 
-# hold NUMBER [FLAG...]: a client of $VIP with one connection that it keeps; it tells /tmp/heldNUMBER. $! is its process.
+# hold NUMBER [FLAG...]: starts a client that keeps one connection to $VIP open and logs to
+# /tmp/heldNUMBER. $! is its PID.
 hold() {
     number=$1
     shift
@@ -163,20 +168,20 @@ hold() {
     holding="$holding $!"
 }
 holding=
-# Those whose connections live on would write into the files of the next ones.
+# Kills those clients; any that are still connected would write to the next clients' files.
 let_go() {
     [ -z "$holding" ] || { kill $holding; wait $holding; } 2>/dev/null
     holding=
 }
 answered() { [ "$(cat /tmp/held[123] | grep -c after)" -eq 3 ] || { cat /tmp/held[123] && false; }; }
 
-# care_on NAMESPACE FILE [PROGRAM]: looks after a front end in the background; $care is its process.
+# care_on NAMESPACE FILE [PROGRAM]: runs the controller in the background; $care is its PID.
 care_on() {
     ip netns exec "$1" "${3:-etcdha}" frontend run --config "$2" >>$CARE_LOG 2>&1 &
     care=$!
 }
 
-# end_care [SIGNAL]: the exit code is care's.
+# end_care [SIGNAL]: stops the controller and returns its exit code.
 end_care() {
     kill "-${1:-TERM}" "$care"
     wait "$care"
@@ -184,7 +189,7 @@ end_care() {
 
 told() { grep -F -e "$1" $CARE_LOG || { cat $CARE_LOG && false; }; }
 
-# front_file NAME VIP SERVERS [MORE]: a front end's file /tmp/NAME.yaml, replaced as a whole.
+# front_file NAME VIP SERVERS [MORE]: atomically writes the front end configuration /tmp/NAME.yaml.
 front_file() {
     {
         printf 'apiVersion: etcdha.dev/v1alpha1\nkind: Frontend\nprobe: {ca: %s/ca.crt}\n%s\nservices:\n' $PKI "${4:-}"
@@ -194,12 +199,13 @@ front_file() {
     mv "/tmp/.$1.yaml" "/tmp/$1.yaml"
 }
 
-# cut NAME / join NAME: its cable.
+# cut NAME / join NAME: takes the host's network link down or up.
 cut() { ip -n sw link set "$1-e" down; }
 join() { ip -n sw link set "$1-e" up; }
 
-# fault SERVER LEAD HOLD SECONDS BEGIN END: SECONDS of 15 new connections a second to $FRONT, a fault of SERVER after LEAD that lasts
-# HOLD. Sets $out, $back and $slow (milliseconds) and $bad (failed requests), and says so. begin_front and end_front are the caller's.
+# fault SERVER LEAD HOLD SECONDS BEGIN END: opens 15 new connections per second to $FRONT for
+# SECONDS. After LEAD, injects a fault into SERVER that lasts for HOLD. Sets and prints $out, $back
+# and $slow (milliseconds) and $bad (failed requests). The caller defines begin_front and end_front.
 fault() {
     begin_front && sleep 2 || return
     load n1 "$FRONT" 15 "$4" >/tmp/summary &
@@ -216,12 +222,13 @@ fault() {
     judge "$1" "$began" "$until" "$over"
 }
 
-# at_best COMMAND...: a figure holds when one measurement of three shows it. The machine can only make it worse.
+# at_best COMMAND...: passes if one of three attempts does; machine load can only worsen a result.
 at_best() { "$@" || "$@" || "$@"; }
 
-# judge SERVER BEGAN UNTIL OVER: OUT is the time from the fault to the last connection that was sent there, BACK that from the end of
-# the fault, which came about between UNTIL and OVER, to the first one that is answered there again. SLOW is the longest time that
-# a server without a fault took to answer: so long this machine lets anyone wait, and care no less.
+# judge SERVER BEGAN UNTIL OVER: computes the results. OUT is the time from the fault to the last
+# connection sent to SERVER. BACK is the time from the end of the fault (between UNTIL and OVER) to
+# the first connection that SERVER answers again. SLOW is the longest response time of a healthy
+# server: this machine can delay any process that long, including the controller.
 judge() {
     measured=$(tr -d '{}"' </tmp/load | awk -F '[:,]' -v server="$1" -v began="$2" -v until="$3" -v over="$4" '
         { start = $2; ok = $6 == "true"; there = $8 == server }

@@ -1,5 +1,6 @@
 # shellcheck shell=sh disable=SC1091,SC2086,SC2154
-# Do connections leave with a source that answers come back to, wherever server and client are? Sourced by suite.sh.
+# Tests that connections use a source address that replies can reach, whichever networks the server
+# and client are in. Sourced by suite.sh.
 
 for master in m1 m2; do
     [ ! -e "/tmp/$master.pid" ] || stop "$master"
@@ -7,7 +8,7 @@ for master in m1 m2; do
     serve "$master"
 done
 
-# The second master is in a network of its own, and does not know the node's other address.
+# The second master is in a separate network and has no route to the node's other address.
 ip -n n1 addr add 10.1.0.21/24 dev eth0
 ip -n m2 addr add 10.1.0.12/24 dev eth0
 ip -n m2 route add blackhole 10.0.0.21/32

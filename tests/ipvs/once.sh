@@ -1,6 +1,7 @@
 # shellcheck shell=sh disable=SC1091,SC2086,SC2154,SC2034,SC2016
-# (variables of lib.sh hold no spaces, and words in single quotes are evaluated later)
-# Do once, status and clean agree with ipvsadm? Sourced by suite.sh; here the masters answer over plain HTTP.
+# (lib.sh's variables contain no spaces, and single-quoted strings are evaluated later)
+# Tests that "frontend once", "status" and "clean" agree with ipvsadm. Sourced by suite.sh; here the
+# masters serve plain HTTP.
 
 for master in m1 m2 m3; do serve "$master"; done
 all_serve
@@ -22,7 +23,8 @@ the_route() {
 }
 check 'the address is a local route with the node as its source, and deleted servers reset' the_route
 check 'connections go to all masters in turn' spreads_evenly n1 $VIP:6443
-# Those of once, and six; the kernel sums up every two seconds.
+# Expects the connections made by "once", plus six. The kernel updates its statistics every two
+# seconds.
 counted() {
     sleep 2.5
     front status --vip $VIP --server $ALL -o json >/tmp/status.json
@@ -46,7 +48,7 @@ for scheduler in rr wrr lc wlc lblc lblcr dh sh mh sed nq fo ovf; do
     }
     check "scheduler $scheduler" scheduled
 done
-# Debian's kernel is built without this one.
+# Debian's kernel is built without this scheduler.
 unloadable() {
     fails_with 1 front once --vip $VIP --server $ALL --scheduler twos --yes 2>/tmp/err
     grep -q 'this kernel has no scheduler twos (module ip_vs_twos)' /tmp/err || { cat /tmp/err && false; }
@@ -139,7 +141,7 @@ reset_soon() {
 }
 check 'a connection to a deleted server is reset at its next packet' reset_soon
 on n1 ipvsadm -d -t $VIP:6443 -r 10.0.0.11:6443
-# curl's code for it; one that hangs would end with another, after its three seconds.
+# 7 is curl's exit code for a refused connection; a hang would give another after three seconds.
 refused_at_once() { fails_with 7 ask n1 $VIP:6443; }
 check 'without a server, connections are refused at once' refused_at_once
 front once --vip $VIP --server $ALL --yes >/dev/null

@@ -1,5 +1,6 @@
 # shellcheck shell=sh
-# Do node prepare and node clean change modules and swap? Test hosts share the machine's kernel, and can't tell. Sourced by reboot.sh.
+# Tests that "node prepare" and "node clean" change kernel modules and swap. The ordinary test hosts
+# share the machine's kernel and can't test this. Sourced by reboot.sh.
 
 host_state() {
     cat /etc/fstab /etc/hosts /proc/sys/net/ipv4/ip_forward

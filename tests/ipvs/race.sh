@@ -1,6 +1,7 @@
 # shellcheck shell=sh disable=SC1091,SC2086,SC2154,SC2034,SC2016
-# (variables of lib.sh hold no spaces, and words in single quotes are evaluated later)
-# Who takes a failing apiserver out sooner, and whose clients notice less? benches/frontend boots this, and judges its lines
+# (lib.sh's variables contain no spaces, and single-quoted strings are evaluated later)
+# Compares how soon each system removes a failing apiserver and how many requests fail.
+# benches/frontend boots this suite and evaluates its output lines:
 # RESULT FAULT SYSTEM OUT FAILED BACK (milliseconds, requests).
 
 . /suite/lib.sh
@@ -8,7 +9,8 @@ RACE=/suite/race
 for master in m1 m2 m3; do serve_tls "$master"; done
 ip -n n1 route add local $VIP dev lo table local src 10.0.0.21 proto static
 
-# stamped COMMAND...: a program in the background whose lines get their time; $stamped is its process.
+# stamped COMMAND...: runs a program in the background and timestamps its output lines; $stamped is
+# its PID.
 stamped() {
     rm -f /tmp/lines && mkfifo /tmp/lines
     : >$CARE_LOG
@@ -28,7 +30,7 @@ begin_front() {
         stamped haproxy -db -f "$RACE/$system.cfg"
         ;;
     lvs*)
-        # As the rendered file asks for. The how-tos say nothing about it, and neither does the kernel.
+        # The rendered file asks for this. The how-tos omit it, and it is off by default.
         on n1 sh -c "echo $([ "$system" = lvs ] && echo 1 || echo 0) >/proc/sys/net/ipv4/vs/expire_nodest_conn"
         stamped keepalived --dont-fork --log-console --log-detail --no-syslog --use-file "$RACE/$system.conf"
         ;;
@@ -48,7 +50,7 @@ end_front() {
     on n1 ipvsadm --clear
 }
 
-# When haproxy retries, its clients can't tell when it stopped to try the dead one; its log can.
+# haproxy's retries hide from clients when it stopped trying the dead server, so read its log.
 log_out() {
     case $system in haproxy*) ;; *) return ;; esac
     down=$(awk -v server="/$1 is DOWN" -v began="$began" 'index($0, server) && $1 >= began { print $1 - began; exit }' $CARE_LOG)

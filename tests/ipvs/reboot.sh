@@ -1,7 +1,8 @@
 # shellcheck shell=sh disable=SC1091,SC2086,SC2154,SC2034,SC2016
-# (variables of lib.sh hold no spaces, and words in single quotes are evaluated later)
-# Does a node that was started again get its front end back from nothing but the static pod's command? A boot of its own: no module
-# is loaded, no setting made. The pods' files are those of "etcdha frontend write pod" (scripts/ipvs-vm).
+# (lib.sh's variables contain no spaces, and single-quoted strings are evaluated later)
+# Tests that the static pod's command alone restores the front end on a rebooted node. Runs in a
+# separate boot, with no module loaded and no sysctl set. The pods' files come from "etcdha frontend
+# write pod" (scripts/ipvs-vm).
 
 . /suite/lib.sh
 . /suite/prepare.sh
@@ -15,7 +16,7 @@ TABLE="-A -t $VIP:6443 -s rr
     -a -t $VIP:6443 -r 10.0.0.12:6443 -m -w 1
     -a -t $VIP:6443 -r 10.0.0.13:6443 -m -w 1"
 
-# The command that the pod's manifest has, a word a line.
+# The command from the pod's manifest, one argument per line.
 POD=$(sed -n '/^  - command:/,/^    image:/s/^    - //p' /suite/node/etcdha-frontend.yaml)
 fresh() { ! grep ip_vs /proc/modules && [ ! -e /proc/sys/net/ipv4/vs ]; }
 check 'no ip_vs is loaded' fresh
@@ -24,17 +25,18 @@ start_pod() { ip netns exec n1 $POD >>$CARE_LOG 2>&1 & }
 check 'the pod has a command' [ "$(echo "$POD" | wc -l)" -ge 4 ]
 start_pod
 check 'the pod alone: connections go to all masters in turn' within 20000 tls_spread n1 $VIP:6443
-# On a busy machine a health check may come too late, and care rightly takes that server's weight for a moment.
+# On a busy machine a health check may time out, and the controller then correctly zeroes that
+# server's weight for a moment.
 check 'ipvsadm sees the service and its servers' within 20000 holds "$TABLE"
 setting() { on "$1" grep -x 1 /proc/sys/net/ipv4/vs/expire_nodest_conn; }
 check 'and the kernel is set' setting n1
 routed() { ip -n "$1" route show table local | grep "^local $VIP dev lo proto 77 scope host src $2"; }
 check 'and routes' routed n1 10.0.0.21
 
-# The pod that is not privileged: one capability, and a /proc/sys that is read-only. Two files have prepared the kernel.
+# The unprivileged pod: one capability and a read-only /proc/sys. Two files prepare the kernel.
 as_systemd_does() {
     grep -v '^#' /suite/node/etcdha-frontend.conf | while read -r module; do modprobe "$module" || return; done
-    # What the kernel does not know is left out (-), which this sysctl can't say.
+    # Strip the "-" prefix (ignore unknown settings), which this sysctl does not support.
     sed 's/^-//' /suite/node/90-etcdha-frontend.conf >/tmp/sysctl.conf && on n2 sysctl -p /tmp/sysctl.conf
 }
 check 'the files for modules-load.d and sysctl.d are taken' as_systemd_does
@@ -57,7 +59,8 @@ quiet() { ! grep 'could not be updated' $CARE_LOG; }
 check 'and it has nothing to complain about' quiet
 end_care
 
-# The same without those files: what care can't set is told once, and servers come and go all the same.
+# The same without those files: the controller reports once what it can't set, and still adds and
+# removes servers.
 even() { shared_by n3 $VIP:6443 m1 m3; }
 # shellcheck disable=SC2086 # the words of a command
 unprepared() {

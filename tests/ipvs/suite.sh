@@ -1,5 +1,6 @@
 # shellcheck shell=sh disable=SC1090,SC1091
-# Does etcdha balance through the real ip_vs as ipvsadm sees it? Runs in the guest that scripts/ipvs-vm boots.
+# Tests that etcdha balances through the real ip_vs, as ipvsadm shows it. Runs in the guest that
+# scripts/ipvs-vm boots.
 
 . /suite/lib.sh
 for topic in ${TOPICS:-once networks care faults kube-proxy}; do

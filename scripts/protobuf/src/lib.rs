@@ -1,7 +1,8 @@
-//! What the build script of etcd-client calls to make Rust of its `.proto` files.
+//! Generates Rust from `.proto` files for the build script of etcd-client.
 //!
-//! It asks for the crate tonic-prost-build, which wants the program `protoc`, and few machines have it. `Cargo.toml`
-//! puts this one in its place: a library reads the files, and tonic and prost write the code, as they do there.
+//! That script uses the crate tonic-prost-build, which needs `protoc`, and few machines have it.
+//! `Cargo.toml` patches in this crate instead: a library parses the files, and tonic and prost
+//! generate the code, as in the original.
 
 use std::io;
 use std::path::Path;
@@ -9,20 +10,20 @@ use std::path::Path;
 use prost_build::{Config, Service, ServiceGenerator};
 use tonic_build::{CodeGenBuilder, manual};
 
-/// How the code is made.
+/// Code generation options.
 #[derive(Clone, Copy, Debug)]
 pub struct Builder {
     build_server: bool,
 }
 
-/// Begins with what the original begins with: clients and servers.
+/// Returns the same defaults as the original crate: generate clients and servers.
 #[must_use]
 pub fn configure() -> Builder {
     Builder { build_server: true }
 }
 
 impl Builder {
-    /// Whether there is code for servers.
+    /// Sets whether to generate server code.
     #[must_use]
     pub fn build_server(self, build_server: bool) -> Self {
         Self { build_server }
@@ -31,7 +32,7 @@ impl Builder {
     /// Writes the code to `OUT_DIR`, a file for each package.
     ///
     /// # Errors
-    /// A file that is missing or wrong; a directory that can't be written to.
+    /// A file is missing or invalid, or the directory is not writable.
     pub fn compile_protos(
         self,
         protos: &[impl AsRef<Path>],
@@ -50,7 +51,7 @@ impl ServiceGenerator for Builder {
             .name(&service.name)
             .package(&service.package);
         for method in service.methods {
-            // The code stands in a module of its own.
+            // The generated code is in its own module.
             let within = |name: &str| format!("super::{name}");
             let mut builder = manual::Method::builder()
                 .name(&method.name)
@@ -78,7 +79,7 @@ impl ServiceGenerator for Builder {
     }
 }
 
-/// A service whose name in Rust is another than in the `.proto` file, where requests have it from: `Kv` and `KV`.
+/// A service whose Rust name (`Kv`) differs from its `.proto` name (`KV`), which requests use.
 struct Named {
     service: manual::Service,
     proto_name: String,
