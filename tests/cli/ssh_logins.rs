@@ -21,7 +21,7 @@ fn sandbox(script: &str) -> Sandbox {
     for n in 1..=30 {
         file += &format!("- {{name: w{n}, address: 198.51.100.{n}, ssh: w{n}, roles: [worker]}}\n");
     }
-    fs::write(sandbox.path().join("etcdha.yaml"), file).unwrap();
+    sandbox.file("etcdha.yaml", &file);
     sandbox
 }
 
