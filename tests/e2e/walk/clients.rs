@@ -145,9 +145,9 @@ impl Clients {
         }
         // A lost write stays lost, so repeating this hides nothing. It outlasts an election.
         let lost = self.owed.iter().any(|it| !is_there(it));
-        let patience = if lost { TIMEOUT / 100 } else { TIMEOUT };
+        let time_limit = if lost { TIMEOUT / 100 } else { TIMEOUT };
         let check = || verify::acked(&endpoints, tls, &self.owed);
-        wait::until_async("every acknowledged write", patience, check).await?;
+        wait::until_async("every acknowledged write", time_limit, check).await?;
 
         let reads = self.registers.take().context("no reader runs")?.report();
         let stale = reads.stale_reads.first();
