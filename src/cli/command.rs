@@ -7,7 +7,7 @@ use clap::builder::BoolishValueParser;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand};
 use etcdha_model::{without_password, without_private_keys};
-use etcdha_plan::Receipt;
+use etcdha_plan::{Receipt, Request};
 
 use super::abandon::{self, AbandonArgs};
 use super::apiserver::{self, ApiserverArgs};
@@ -157,9 +157,9 @@ fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
 }
 
 impl CommandLine {
-    /// Returns whether the command is `resume`.
-    pub(super) fn is_resume(&self) -> bool {
-        matches!(self.command, Some(Command::Resume(_)))
+    /// What the command line asks for.
+    pub(super) fn into_request(self) -> Request {
+        self.parsed.invocation.request
     }
 
     /// Returns the output configured by the global flags.

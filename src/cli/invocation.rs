@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::parser::ValueSource;
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use etcdha_model::without_private_keys;
-use etcdha_plan::Request;
+use etcdha_plan::{Options, Request};
 use etcdha_workflow::run::Invocation;
 
 use super::change::StateArgs;
@@ -34,6 +34,9 @@ const PER_INVOCATION: [&str; 17] = [
     "yes",
 ];
 
+/// Stands for a password.
+pub(super) const REDACTED: &str = "REDACTED";
+
 /// What is known of any command line, whatever its command.
 #[derive(Debug, Default)]
 pub(super) struct Parsed {
@@ -49,7 +52,7 @@ pub(super) fn is_per_invocation(long: &str) -> bool {
     PER_INVOCATION.contains(&long)
 }
 
-/// The recorded arguments include flags that came from variables, and no secrets.
+/// Resolves a command line, with the variables that apply to it, into a request without secrets.
 pub(super) fn parse(args: &[OsString], tree: &Command, matches: &ArgMatches) -> Parsed {
     let (mut command, mut matches, mut names) = (tree, matches, Vec::new());
     while let Some((name, inner)) = matches.subcommand()
@@ -58,23 +61,18 @@ pub(super) fn parse(args: &[OsString], tree: &Command, matches: &ArgMatches) -> 
         (command, matches) = (child, inner);
         names.push(name);
     }
-    let mut arguments = redacted(args);
-    let end = arguments.iter().position(|arg| arg == "--");
-    let end = end.unwrap_or(arguments.len());
-    arguments.splice(end..end, from_variables(command, matches));
     let positionals = command.get_positionals();
-    let values = positionals.filter_map(|arg| matches.get_raw(arg.get_id().as_str()));
+    let operands: Vec<_> = positionals.flat_map(|arg| values(arg, matches)).collect();
     let request = Request {
         command: names.join(" "),
-        targets: values
-            .flatten()
-            .map(|it| it.to_string_lossy().into_owned())
-            .collect(),
+        targets: operands.clone(),
+        operands,
+        options: Some(options(command, matches)),
     };
     Parsed {
         invocation: Invocation {
             request,
-            arguments,
+            arguments: redacted(args),
             resumed: None,
         },
         state: StateArgs::of(matches).dir(),
@@ -82,40 +80,63 @@ pub(super) fn parse(args: &[OsString], tree: &Command, matches: &ArgMatches) -> 
     }
 }
 
-/// Returns the flags set by variables. The innermost subcommand also has the global flags.
-fn from_variables(command: &Command, matches: &ArgMatches) -> Vec<String> {
-    let mut flags = Vec::new();
-    for arg in command.get_arguments() {
-        let id = arg.get_id().as_str();
-        let Some(long) = arg.get_long().filter(|long| !is_per_invocation(long)) else {
-            continue;
+/// The options that were set. The innermost subcommand also has the global ones.
+fn options(command: &Command, matches: &ArgMatches) -> Options {
+    let option = |arg: &Arg| {
+        let (id, long) = (arg.get_id().as_str(), arg.get_long()?);
+        matches.try_contains_id(id).ok()?;
+        match matches.value_source(id)? {
+            ValueSource::CommandLine => {}
+            ValueSource::EnvVariable if !is_per_invocation(long) => {}
+            _ => return None,
+        }
+        let values = match arg.get_action() {
+            ArgAction::SetTrue => matches.get_flag(id).then(Vec::new)?,
+            _ if is_secret(long) => vec![REDACTED.to_owned()],
+            action => action.takes_values().then(|| values(arg, matches))?,
         };
-        if arg.get_env().is_none() || matches.value_source(id) != Some(ValueSource::EnvVariable) {
-            continue;
-        }
-        if arg.get_action().takes_values() {
-            for value in matches.get_raw(id).into_iter().flatten() {
-                let value = value.to_string_lossy();
-                flags.push(format!("--{long}={}", without_private_keys(&value)));
-            }
-        } else if matches!(matches.try_get_one::<bool>(id), Ok(Some(true))) {
-            flags.push(format!("--{long}"));
-        }
+        Some((long.to_owned(), values))
+    };
+    command.get_arguments().filter_map(option).collect()
+}
+
+fn values(arg: &Arg, matches: &ArgMatches) -> Vec<String> {
+    let raw = matches.get_raw(arg.get_id().as_str()).into_iter().flatten();
+    raw.map(|value| without_private_keys(&value.to_string_lossy()).into_owned())
+        .collect()
+}
+
+/// The arguments that express a request.
+pub(super) fn arguments(request: &Request) -> Vec<String> {
+    let mut flags = Vec::new();
+    for (long, values) in request.options.iter().flatten() {
+        flags.extend(values.is_empty().then(|| format!("--{long}")));
+        flags.extend(values.iter().map(|value| format!("--{long}={value}")));
     }
-    flags
+    let command = request.command.split(' ').map(str::to_owned).collect();
+    let operands = request.operands.clone();
+    if operands.iter().any(|operand| operand.starts_with('-')) {
+        [command, flags, vec!["--".to_owned()], operands].concat()
+    } else {
+        [command, operands, flags].concat()
+    }
+}
+
+fn is_secret(long: &str) -> bool {
+    matches!(long, "user" | "password")
 }
 
 /// Returns the arguments after the program name, without passwords and keys.
 pub(super) fn redacted(args: &[OsString]) -> Vec<String> {
-    let is_secret = |flag: &str| matches!(flag, "--user" | "--password");
+    let is_secret = |flag: &str| flag.strip_prefix("--").is_some_and(is_secret);
     let mut hide_next = false;
     let redact = |arg: &OsString| {
         let arg = arg.to_string_lossy();
         if std::mem::replace(&mut hide_next, is_secret(&arg)) {
-            return "REDACTED".to_owned();
+            return REDACTED.to_owned();
         }
         match arg.split_once('=') {
-            Some((flag, _)) if is_secret(flag) => format!("{flag}=REDACTED"),
+            Some((flag, _)) if is_secret(flag) => format!("{flag}={REDACTED}"),
             _ => without_private_keys(&arg).into_owned(),
         }
     };
@@ -126,8 +147,33 @@ pub(super) fn redacted(args: &[OsString]) -> Vec<String> {
 mod tests {
     use super::*;
 
+    fn request(line: &str) -> Request {
+        let words = format!("etcdha {line}");
+        let parsed = crate::cli::command::parse_recorded(words.split(' ').map(OsString::from));
+        parsed.unwrap().into_request()
+    }
+
+    #[test]
+    fn a_request_does_not_depend_on_its_spelling_and_survives_a_round_trip() {
+        for (typed, resolved) in [
+            (
+                "-fa.yaml member add -y m2 --wait 1m m3",
+                "member add m2 m3 --config=a.yaml --wait=1m --yes",
+            ),
+            (
+                "cluster recover --without m2,m3 -vv -- -r.db",
+                "cluster recover --without=m2 --without=m3 -- -r.db",
+            ),
+        ] {
+            assert_eq!(arguments(&request(typed)).join(" "), resolved);
+            assert_eq!(request(resolved), request(typed));
+        }
+    }
+
     #[test]
     fn passwords_never_reach_a_receipt() {
+        let recorded = arguments(&request("member remove m2 --user root:hush"));
+        assert_eq!(recorded.join(" "), "member remove m2 --user=REDACTED");
         for line in [
             "etcdha --user root:hush m2",
             "etcdha --user=root:hush m2",

@@ -1,26 +1,25 @@
 //! `etcdha resume`.
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, absolute};
 
 use clap::Args;
 use etcdha_host::machine;
-use etcdha_plan::{ClusterRecord, Receipt};
+use etcdha_model::shell_word;
+use etcdha_plan::{ClusterRecord, Options, Receipt, Request};
 use etcdha_workflow::receipts::owner::is_for_other_cluster;
 use etcdha_workflow::receipts::store::FoundReceipt;
 
 use super::args::ChangeArgs;
 use super::change::{Scope, StateArgs, nothing_to_do, run_error};
 use super::cluster_source;
-use super::command::{self, parse, parse_recorded};
+use super::command::{self, CommandLine, parse, parse_recorded};
 use super::error::{CliError, Outcome};
+use super::invocation::{self, REDACTED};
 
 use super::output::{Output, sanitize};
 use super::session::Session;
 use super::undo::{list_receipts, load};
-
-const CONFIG: [&str; 3] = ["--config", "-c", "-f"];
-const STATE_DIR: [&str; 1] = ["--state-dir"];
 
 /// Finish the last change, if it was interrupted or is partly applied
 ///
@@ -45,60 +44,65 @@ pub(super) fn run(args: &ResumeArgs, session: &Session, output: &Output) -> Outc
     let Some(FoundReceipt { path, receipt }) = find(args, session, output)? else {
         return nothing_to_do("the latest plan has finished", output);
     };
-    if receipt
-        .arguments
-        .iter()
-        .any(|word| word.ends_with("REDACTED"))
-    {
+    let unusable =
+        |what: &str| CliError::usage(what).detail(format!("receipt: {}", path.display()));
+    if receipt.arguments.iter().any(|it| it.ends_with(REDACTED)) {
         return Err(
-            CliError::usage("the interrupted command had a password among its arguments")
-                .detail(format!("receipt: {}", path.display()))
+            unusable("the interrupted command had a password among its arguments")
                 .fix("run it again yourself, with the password in ETCDHA_USER"),
         );
     }
-    let mut arguments = arguments(&receipt, args.change);
+    let unknown = || {
+        unusable("the receipt holds no command that this version can repeat")
+            .fix(format!("run `etcdha {}` again yourself", receipt.command()))
+    };
+    let mut request = request_of(&receipt).ok_or_else(unknown)?;
+    let options = request.options.get_or_insert_default();
+    let (config, state) = (session.config.as_deref(), args.state.named());
     if receipt.is_from(&machine::name()) {
         // Paths given to `resume` are relative to the current directory, not the receipt's.
-        let absolute = |path: Option<&Path>| path.map(std::path::absolute).transpose();
-        if let Some(state) = absolute(args.state.named())? {
-            arguments = with_flag(
-                without_flags(arguments, &STATE_DIR),
-                STATE_DIR[0],
-                Some(&state),
-            );
+        if let Some(state) = state {
+            set_path(options, "state-dir", Some(&absolute(state)?));
         }
-        // Receipts of earlier releases don't record whether ETCDHA_CONFIG named the file.
-        if !receipt.includes_variables && without_flags(arguments.clone(), &CONFIG) == arguments {
-            let config = absolute(session.config.as_deref())?;
-            arguments = with_flag(arguments, CONFIG[0], config.as_deref());
+        // The first release did not record whether ETCDHA_CONFIG named the file.
+        if let Some(config) = config.filter(|_| !receipt.includes_variables)
+            && options
+                .get("config")
+                .is_none_or(|it| *it == [config.to_string_lossy()])
+        {
+            set_path(options, "config", Some(&absolute(config)?));
         }
         std::env::set_current_dir(&receipt.directory).map_err(|error| {
             CliError::failed(format!("change to {}", receipt.directory.display())).cause(&error)
         })?;
     } else {
-        arguments = for_this_machine(arguments, session.config.as_deref(), args.state.named());
-        // The recorded `--yes` was another operator's consent to the plan that they saw.
-        if !args.change.yes {
-            arguments.retain(|word| !is_yes(word));
-        }
+        for_this_machine(options, config, state);
         let machine = receipt.machine.as_deref().unwrap_or_default();
         output.note(format!("It was started on {}.", sanitize(machine)));
     }
-    output.note(format!("etcdha {}", arguments.join(" ")));
-    let words = std::iter::once("etcdha".to_owned()).chain(arguments);
-    let words = words.map(OsString::from);
-    let line = if receipt.includes_variables {
-        parse_recorded(words)
-    } else {
-        parse(words)
-    };
-    // Earlier releases recorded a resumed command as `resume`.
-    let line = line.ok().filter(|line| !line.is_resume()).ok_or_else(|| {
-        CliError::usage("the receipt holds no command that this version can repeat")
-            .detail(format!("receipt: {}", path.display()))
-            .fix(format!("run `etcdha {}` again yourself", receipt.command()))
-    })?;
+    set_consent(options, args.change);
+    let arguments = invocation::arguments(&request);
+    let shown: Vec<_> = arguments.iter().map(shell_word).collect();
+    output.note(sanitize(&format!("etcdha {}", shown.join(" "))));
+    let line = parse_for(&receipt, &arguments).ok_or_else(unknown)?;
     command::run_resumed(line, receipt, session, output)
+}
+
+/// A receipt of 0.1.0 has only a command line, which is `resume` if that run was a resumed one.
+fn request_of(receipt: &Receipt) -> Option<Request> {
+    let stored = receipt.request.clone().filter(|it| it.options.is_some());
+    let parsed = || parse_for(receipt, &receipt.arguments).map(CommandLine::into_request);
+    stored.or_else(parsed).filter(|it| it.command != "resume")
+}
+
+fn parse_for(receipt: &Receipt, arguments: &[String]) -> Option<CommandLine> {
+    let arguments = arguments.iter().map(OsString::from);
+    let argv = std::iter::once("etcdha".into()).chain(arguments);
+    if receipt.includes_variables {
+        parse_recorded(argv).ok()
+    } else {
+        parse(argv).ok()
+    }
 }
 
 /// Finds the latest receipt of this cluster, if it is unfinished and its run is no longer active.
@@ -146,57 +150,27 @@ fn find(
     }))
 }
 
-fn is_yes(word: &String) -> bool {
-    word == "--yes" || word == "-y"
-}
-
-/// Returns the recorded arguments, adjusted for this run's `--yes` or `--dry-run`.
-fn arguments(receipt: &Receipt, change: ChangeArgs) -> Vec<String> {
-    let mut words = receipt.arguments.clone();
-    let said_yes = words.iter().any(is_yes);
+/// Applies this run's `--yes` or `--dry-run`.
+fn set_consent(options: &mut Options, change: ChangeArgs) {
     if change.dry_run {
-        words.retain(|word| !is_yes(word));
-        words.push("--dry-run".into());
-    } else if change.yes && !said_yes {
-        words.push("--yes".into());
+        options.remove("yes");
+        options.insert("dry-run".into(), Vec::new());
+    } else if change.yes {
+        options.insert("yes".into(), Vec::new());
     }
-    words
 }
 
-/// Adapts arguments that were recorded on another machine: this machine's cluster file and state
-/// directory replace the recorded ones.
-fn for_this_machine(
-    words: Vec<String>,
-    config: Option<&Path>,
-    state: Option<&Path>,
-) -> Vec<String> {
-    let words = without_flags(without_flags(words, &CONFIG), &STATE_DIR);
-    with_flag(with_flag(words, CONFIG[0], config), STATE_DIR[0], state)
+/// Adapts options that were recorded on another machine: this machine's cluster file and state
+/// directory replace them, and `--yes` was another operator's consent to the plan that they saw.
+fn for_this_machine(options: &mut Options, config: Option<&Path>, state: Option<&Path>) {
+    set_path(options, "config", config);
+    set_path(options, "state-dir", state);
+    options.remove("yes");
 }
 
-/// Removes a flag and its value, in each of these spellings.
-fn without_flags(words: Vec<String>, spellings: &[&str]) -> Vec<String> {
-    let has_value = |word: &str, flag: &str| {
-        let rest = word.strip_prefix(flag);
-        rest.is_some_and(|rest| rest.starts_with('=') || !flag.starts_with("--"))
-    };
-    let mut kept = Vec::new();
-    let mut words = words.into_iter();
-    while let Some(word) = words.next() {
-        if spellings.contains(&word.as_str()) {
-            words.next();
-        } else if !spellings.iter().any(|flag| has_value(&word, flag)) {
-            kept.push(word);
-        }
-    }
-    kept
-}
-
-fn with_flag(mut words: Vec<String>, flag: &str, path: Option<&Path>) -> Vec<String> {
-    if let Some(path) = path {
-        words.extend([flag.to_owned(), path.display().to_string()]);
-    }
-    words
+fn set_path(options: &mut Options, long: &str, path: Option<&Path>) {
+    options.remove(long);
+    options.extend(path.map(|path| (long.to_owned(), vec![path.display().to_string()])));
 }
 
 #[cfg(test)]
@@ -206,41 +180,41 @@ mod tests {
 
     use super::*;
 
+    /// Edits the options of a receipt of 0.1.0.
+    fn edited(line: &str, edit: impl FnOnce(&mut Options)) -> String {
+        let words = line.split(' ').map(str::to_owned).collect();
+        let receipt = Receipt::new(Plan::default(), words, "/".into(), Timestamp::UNIX_EPOCH);
+        let mut request = request_of(&receipt).unwrap();
+        edit(request.options.as_mut().unwrap());
+        invocation::arguments(&request).join(" ")
+    }
+
     #[test]
     fn dry_run_and_yes_are_passed_to_the_resumed_command() {
-        let plan = Plan {
-            command: "member add".into(),
-            hosts_at_once: false,
-            headline: String::new(),
-            steps: vec![],
-            checked: vec![],
-            notes: vec![],
-        };
-        let words = |line: &str, yes, dry_run| {
-            let words = line.split(' ').map(str::to_owned).collect();
-            let receipt = Receipt::new(plan.clone(), words, "/".into(), Timestamp::UNIX_EPOCH);
-            arguments(&receipt, ChangeArgs { yes, dry_run }).join(" ")
-        };
-        let dry = "member add m2 --dry-run";
+        let words =
+            |line, yes, dry_run| edited(line, |it| set_consent(it, ChangeArgs { yes, dry_run }));
+        let (dry, confirmed) = ("member add m2 --dry-run", "member add m2 --yes");
         assert_eq!(words("member add m2 --yes", false, true), dry);
         assert_eq!(words("member add -y m2", false, true), dry);
-        assert_eq!(words("member add m2", true, false), "member add m2 --yes");
-        assert_eq!(words("member add m2 -y", true, false), "member add m2 -y");
+        assert_eq!(words("member add m2", true, false), confirmed);
+        assert_eq!(words("member add m2 -y", true, false), confirmed);
         assert_eq!(words("member add m2", false, false), "member add m2");
     }
 
     #[test]
-    fn another_machine_uses_its_own_config_and_state_dir() {
-        let words = "-c prod.yaml -fb.yaml member add m2 --state-dir=x --yes --config ../a.yaml";
-        let words: Vec<_> = words.split(' ').map(str::to_owned).collect();
+    fn another_machine_uses_its_own_config_state_dir_and_consent() {
         let own = Path::new("/home/ada/prod.yaml");
-        assert_eq!(
-            for_this_machine(words.clone(), None, None).join(" "),
-            "member add m2 --yes"
-        );
-        assert_eq!(
-            for_this_machine(words, Some(own), Some(Path::new("s"))).join(" "),
-            "member add m2 --yes --config /home/ada/prod.yaml --state-dir s"
-        );
+        for line in [
+            "-c prod.yaml member add m2 --state-dir=x --yes",
+            "-fb.yaml member add m2 --state-dir x",
+            "member add m2 -y --config ../a.yaml",
+        ] {
+            let adapted = |config, state| edited(line, |it| for_this_machine(it, config, state));
+            assert_eq!(adapted(None, None), "member add m2");
+            assert_eq!(
+                adapted(Some(own), Some(Path::new("s"))),
+                "member add m2 --config=/home/ada/prod.yaml --state-dir=s"
+            );
+        }
     }
 }

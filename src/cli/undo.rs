@@ -7,9 +7,11 @@ use clap::Args;
 use etcdha_host::machine;
 use etcdha_model::shell_word;
 use etcdha_plan::Journal;
-use etcdha_plan::{Action, ClusterRecord, Context, Receipt, ReceiptError, RolledBack, roll_back};
+use etcdha_plan::{
+    Action, ClusterRecord, Context, Receipt, ReceiptError, RolledBack, Target, roll_back,
+};
 use etcdha_workflow::Cluster;
-use etcdha_workflow::node::files::{OPERATOR, operator_node};
+use etcdha_workflow::node::files::operator_node;
 use etcdha_workflow::receipts::owner::{Owner, is_for_other_cluster, owner};
 use etcdha_workflow::receipts::rollback::{
     Rollback, UndoStatus, affected_nodes, expired, plan_rollback, undo_statuses, undo_text,
@@ -64,7 +66,7 @@ pub(super) struct UndoArgs {
 }
 
 /// A receipt and its cluster.
-struct Target {
+struct Subject {
     found: FoundReceipt,
     spec: Option<Cluster>,
 }
@@ -113,7 +115,7 @@ impl Report for UndoPlan<'_> {
             } else {
                 Style::Warn.paint("in part")
             };
-            table.row([what, step.on.clone(), done, undo_text(step, record)]);
+            table.row([what, step.on.to_string(), done, undo_text(step, record)]);
         }
         page.table(&table);
         self.print_other_steps(page);
@@ -245,13 +247,13 @@ pub(super) fn run(args: &UndoArgs, session: &Session, output: &Output) -> Outcom
         ));
     }
     let is_others = |number: &usize| {
-        found.receipt.plan.steps[number - 1].host() == Some(OPERATOR)
-            && plan.rollback.unreachable.contains_key(OPERATOR)
+        found.receipt.plan.steps[number - 1].host() == Some(Target::Operator)
+            && plan.rollback.unreachable.contains_key(&Target::Operator)
     };
     if !result.remaining.is_empty() && result.remaining.iter().all(is_others) {
         return Err(
             CliError::partial("everything on the hosts was undone", &found.path)
-                .fix(sanitize(&plan.rollback.unreachable[OPERATOR])),
+                .fix(sanitize(&plan.rollback.unreachable[&Target::Operator])),
         );
     }
     if !result.remaining.is_empty() {
@@ -297,14 +299,14 @@ fn partial_error(path: &Path, result: &RolledBack, why: Option<String>) -> CliEr
         None if result.stuck.is_empty() => error.fix("correct the cause, then: etcdha undo"),
         None => error.fix(format!(
             "when {} can be changed again: etcdha undo",
-            Vec::from_iter(result.stuck.clone()).join(", ")
+            Vec::from_iter(result.stuck.iter().map(Target::name)).join(", ")
         )),
     }
 }
 
 fn run_rollback(
     args: &UndoArgs,
-    target: &Target,
+    target: &Subject,
     rollback: &Rollback,
     output: &Output,
 ) -> Result<RolledBack, CliError> {
@@ -313,12 +315,12 @@ fn run_rollback(
     let stuck = rollback.unreachable.keys().cloned().collect();
     context
         .nodes
-        .retain(|node| !rollback.unreachable.contains_key(node.name.as_str()));
+        .retain(|node| !rollback.unreachable.contains_key(&(&node.name).into()));
     let events = StepEvents::new(output, &target.found.receipt.plan);
     let guard = InterruptGuard {
         output,
         receipt: Some(path.clone()),
-        next: "Go on: etcdha undo".to_owned(),
+        next: "Continue: etcdha undo".to_owned(),
     };
     block_on(async {
         let copies = store::copies(&context.hosts, &receipt.plan);
@@ -330,7 +332,7 @@ fn run_rollback(
 }
 
 /// Finds the named receipt, or this cluster's latest one that is still in effect.
-fn find(args: &UndoArgs, session: &Session, output: &Output) -> Result<Option<Target>, CliError> {
+fn find(args: &UndoArgs, session: &Session, output: &Output) -> Result<Option<Subject>, CliError> {
     let Declared { spec, file_error } = declared(args, session)?;
     let cluster = spec.as_deref().map(ClusterRecord::of);
     let found = match &args.receipt {
@@ -363,7 +365,7 @@ fn find(args: &UndoArgs, session: &Session, output: &Output) -> Result<Option<Ta
     if spec.is_none() && !is_all_local(&found.receipt) {
         return Err(unknown_hosts(&found.receipt));
     }
-    Ok(Some(Target { found, spec }))
+    Ok(Some(Subject { found, spec }))
 }
 
 /// The error for when neither a file nor flags locate the hosts that the plan changed.
@@ -396,8 +398,7 @@ fn member_flags(receipt: &Receipt) -> Option<String> {
 
 /// True if only the operator's own directories were changed.
 fn is_all_local(receipt: &Receipt) -> bool {
-    let nodes = receipt.plan.nodes();
-    nodes.iter().all(|node| *node == OPERATOR)
+    !store::concerns_hosts(&receipt.plan)
 }
 
 /// True if undoing the plan requires the cluster file, to locate the hosts or to check which
@@ -473,21 +474,21 @@ fn declared(args: &UndoArgs, session: &Session) -> Result<Declared, CliError> {
 }
 
 /// Observes the current state and determines which steps can be undone.
-fn observe(args: &UndoArgs, target: &Target, receipt: &Receipt) -> Result<Rollback, CliError> {
+fn observe(args: &UndoArgs, target: &Subject, receipt: &Receipt) -> Result<Rollback, CliError> {
     let mut unreachable = match &target.spec {
         Some(spec) => unreachable_hosts(spec, receipt)?,
         None => BTreeMap::new(),
     };
-    unreachable.extend(files_of_another_operator(receipt).map(|why| (OPERATOR.to_owned(), why)));
+    unreachable.extend(files_of_another_operator(receipt).map(|why| (Target::Operator, why)));
     let mut nodes = affected_nodes(receipt);
-    let includes_operator = nodes.remove(OPERATOR);
+    let includes_operator = nodes.remove(Target::Operator.name());
     let mut found = BTreeMap::new();
     if let Some(spec) = target.spec.as_ref().filter(|_| !nodes.is_empty()) {
         let access = super::etcd::access(&args.etcd, Some(spec)).map_err(|error| error.one_line());
         found = block_on(votes(spec, access, &nodes))?;
     }
     if includes_operator {
-        found.insert(OPERATOR.to_owned(), vote_here(receipt));
+        found.insert(Target::Operator.to_string(), vote_here(receipt));
     }
     let expired = expired(
         receipt,
@@ -514,7 +515,7 @@ fn files_of_another_operator(receipt: &Receipt) -> Option<String> {
         .in_effect()
         .into_iter()
         .map(|number| &receipt.plan.steps[number - 1]);
-    let own = steps.filter(|step| step.host() == Some(OPERATOR));
+    let own = steps.filter(|step| step.host() == Some(Target::Operator));
     let done: Vec<_> = own.map(|step| step.action.to_string()).collect();
     (!done.is_empty()).then(|| {
         format!(
@@ -532,9 +533,9 @@ fn build_context(
 ) -> Result<Context, CliError> {
     let mut changed: Vec<_> = receipt
         .plan
-        .nodes()
+        .targets()
         .into_iter()
-        .map(str::to_owned)
+        .map(String::from)
         .collect();
     // A step of the operator may have written `w1:/etc/hosts`.
     let written = receipt

@@ -192,13 +192,8 @@ fn repointed(address: &str) -> Receipt {
     };
     let plan = Plan {
         command: "apiserver repoint".into(),
-        hosts_at_once: false,
         headline: String::new(),
-        steps: vec![Step {
-            on: "m1".into(),
-            action: Action::RepointApiserver(Box::new(repoint)),
-            voters: None,
-        }],
+        steps: vec![Step::new("m1", Action::RepointApiserver(Box::new(repoint)))],
         checked: vec![],
         notes: vec![],
     };

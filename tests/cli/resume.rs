@@ -49,7 +49,8 @@ fn a_cluster_file_that_a_variable_named_is_used_again() {
     // As earlier releases recorded it.
     let old = |arguments: Value| {
         move |receipt: &mut Value| {
-            receipt.as_object_mut().unwrap().remove("includesVariables");
+            let fields = receipt.as_object_mut().unwrap();
+            fields.retain(|name, _| name != "includesVariables" && name != "request");
             receipt["arguments"] = arguments;
         }
     };

@@ -109,7 +109,7 @@ fn another_clusters_command_is_not_resumed() {
     assert!(lookalike.contains("[other-cluster]"), "{lookalike}");
     let ours = cluster(0, "kubernetes", "10.0.0.11");
     assert!(
-        ours.stderr.contains("certs gen --member"),
+        ours.stderr.contains("certs gen --dry-run --member=m1="),
         "{}",
         ours.stderr
     );
@@ -194,8 +194,7 @@ fn a_receipt_cannot_inject_terminal_escapes() {
     let mut text: serde_json::Value = serde_json::from_str(&sandbox.read(&receipt)).unwrap();
     let escape = "\u{1b}[2J";
     text["plan"]["command"] = format!("certs {escape}gen").into();
-    let args = text["arguments"].as_array_mut().unwrap();
-    args.extend(["--pki-dir".into(), format!("x{escape}").into()]);
+    text["request"]["options"]["pki-dir"] = vec![format!("x{escape}")].into();
     text.as_object_mut().unwrap().remove("result");
     sandbox.file(&receipt, &text.to_string());
     sandbox.file(&format!("state/receipts/0{escape}.json"), "{");
@@ -204,7 +203,7 @@ fn a_receipt_cannot_inject_terminal_escapes() {
     for (args, expected) in [
         (["undo", "--dry-run"], "certs ESCgen"),
         (["undo", "--dry-run"], "0ESC.json"),
-        (["resume", "--dry-run"], "--pki-dir xESC"),
+        (["resume", "--dry-run"], "--pki-dir=xESC"),
         (["undo", &missing], "ESC.yaml"),
     ] {
         let shown = sandbox.run_args(&args).all();

@@ -9,12 +9,13 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::s3::S3Access;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_host::{Host, HostPath, Hosts, parallel_map, stat};
+use etcdha_host::{Host, HostPath, Hosts, stat};
 use etcdha_pki::CertificateAuthority;
 
 use super::engine::{Events, Executor, Progress};
 use super::receipt::Receipt;
 use super::remote_steps;
+use super::schedule::Reporter;
 use super::step::{Outcome, Step, StepError};
 use super::steps::restore_data_dir;
 use super::steps::{Action, RestoreDataDir, etcd_failure};
@@ -43,7 +44,7 @@ pub struct Context {
     /// Since when the most recently started learner is known to be connected to its peers.
     pub connected_since: Option<tokio::time::Instant>,
     /// The identity of each node's root directory when a step first used it.
-    pub roots: Mutex<BTreeMap<Host, Directory>>,
+    pub roots: Arc<Mutex<BTreeMap<Host, Directory>>>,
 }
 
 /// Identifies a directory by device and inode number.
@@ -166,21 +167,31 @@ impl Executor for Context {
             self.restore_failed = done.is_err();
             return done;
         }
-        step.action.run(self, &step.on, progress).await
+        step.action.run(self, step.on.name(), progress).await
     }
 
-    async fn execute_all(&mut self, steps: &[Step]) -> Vec<Result<Outcome, StepError>> {
-        // Calls to a host block their thread.
-        let (runtime, all) = (tokio::runtime::Handle::current(), &*self);
-        parallel_map(steps, |step| {
-            let mut own = Self {
-                nodes: vec![all.node(&step.on)?.clone()],
-                backup_dir: all.backup_dir.clone(),
-                hosts: all.hosts.clone(),
-                ..Self::default()
+    async fn spawn(&mut self, step: &Step, reporter: Reporter) {
+        let mut own = Self {
+            nodes: self.nodes.clone(),
+            hosts: self.hosts.clone(),
+            access: self.access.clone(),
+            backup_dir: self.backup_dir.clone(),
+            snapshot: self.snapshot.clone(),
+            roots: Arc::clone(&self.roots),
+            ..Self::default()
+        };
+        let (runtime, step) = (tokio::runtime::Handle::current(), step.clone());
+        let work = async move || {
+            let progress = |progress| reporter.progress(progress);
+            let result = tokio::select! {
+                biased;
+                () = reporter.cancelled() => return,
+                result = own.execute(&step, &progress) => result,
             };
-            runtime.block_on(Box::pin(own.execute(step, &drop)))
-        })
+            reporter.finish(result);
+        };
+        // Calls to a host block their thread.
+        tokio::task::spawn_blocking(move || runtime.block_on(Box::pin(work())));
     }
 
     async fn undo(&mut self, step: &Step, outcome: &Outcome) -> Result<(), StepError> {
@@ -190,7 +201,7 @@ impl Executor for Context {
         {
             return self.undo_remote(&host, step, outcome);
         }
-        step.action.undo(self, &step.on, outcome).await
+        step.action.undo(self, step.on.name(), outcome).await
     }
 
     async fn verify_rollback(

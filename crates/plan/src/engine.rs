@@ -1,4 +1,4 @@
-//! Applies a plan step by step, and rolls back when a step fails.
+//! Applies a plan in the order that its steps depend on each other, and rolls back when a step fails.
 //!
 //! A signal ends the run wherever it waits; the receipt then shows the step as started, and running
 //! the command again finishes the job.
@@ -8,15 +8,18 @@
 //! fails to undo, because it depends on the steps before it. In a plan that rolls back per host, it
 //! depends only on earlier steps of the same host, and the other hosts continue.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use etcdha_host::interrupt;
 
 use super::journal::Journal;
 use super::receipt::{Receipt, ReceiptError, RunResult, StepRecord, StepState};
-use super::step::{OPERATOR, Outcome, Reversibility, Step, StepError};
+use super::schedule::{Report, Reporter, Running, ready};
+use super::step::{DependsOn, Outcome, Reversibility, Step, StepError};
+use super::target::Target;
 use super::verify_rollback::NotServing;
 
 /// Executes single steps; [`super::Context`] is the implementation that accesses files and etcd.
@@ -28,18 +31,11 @@ pub trait Executor {
         progress: &dyn Fn(Progress),
     ) -> impl Future<Output = Result<Outcome, StepError>>;
 
-    /// Executes independent steps of different hosts, each to completion. The results are in input
-    /// order.
-    fn execute_all(
-        &mut self,
-        steps: &[Step],
-    ) -> impl Future<Output = Vec<Result<Outcome, StepError>>> {
+    /// Starts a step that runs beside others. By default it runs to completion first.
+    fn spawn(&mut self, step: &Step, reporter: Reporter) -> impl Future<Output = ()> {
         async move {
-            let mut results = Vec::new();
-            for step in steps {
-                results.push(self.execute(step, &drop).await);
-            }
-            results
+            let result = self.execute(step, &|it| reporter.progress(it)).await;
+            reporter.finish(result);
         }
     }
 
@@ -135,7 +131,7 @@ pub enum Failure {
         /// Numbers of the steps that are still in effect or could not be undone.
         remaining: Vec<usize>,
         /// Hosts that the rollback had to skip.
-        stuck: BTreeSet<String>,
+        stuck: BTreeSet<Target>,
         /// Members that don't serve after the rollback.
         not_serving: Vec<NotServing>,
         /// Where the receipt is.
@@ -154,7 +150,7 @@ pub struct RolledBack {
     /// Numbers of those that are still in effect.
     pub remaining: Vec<usize>,
     /// Hosts that had to be skipped.
-    pub stuck: BTreeSet<String>,
+    pub stuck: BTreeSet<Target>,
     /// Members that don't serve afterwards.
     pub not_serving: Vec<NotServing>,
     /// Why the receipt could not be updated, if so.
@@ -175,15 +171,8 @@ pub async fn apply_phase(
     events: &dyn Events,
 ) -> Result<Vec<Outcome>, Failure> {
     let phase = journal.begin_phase(steps, later);
-    let (mut plan, mut first) = (journal.receipt.plan.clone(), phase.start);
-    plan.steps.truncate(phase.end);
-    while first < phase.end {
-        stop_if_interrupted().await;
-        let steps = plan.batch(first);
-        if let Err((index, error)) = execute_batch(journal, first, steps, executor, events).await {
-            return Err(fail_and_roll_back(journal, index, error, executor, events).await);
-        }
-        first += steps.len();
+    if let Err((index, error)) = execute_phase(journal, phase.clone(), executor, events).await {
+        return Err(fail_and_roll_back(journal, index, error, executor, events).await);
     }
     let records = journal.receipt.steps[phase].iter();
     Ok(records.map(|record| record.outcome.clone()).collect())
@@ -197,43 +186,78 @@ pub async fn stop_if_interrupted() {
     }
 }
 
-/// Executes steps in parallel and records their results. Returns the first failure.
-async fn execute_batch(
+/// Starts each step as soon as those that it depends on are done. After a failure, it starts no
+/// more, waits for the running ones, and returns the failure that comes first in the plan.
+async fn execute_phase(
     journal: &mut Journal,
-    first: usize,
-    steps: &[Step],
+    phase: Range<usize>,
     executor: &mut impl Executor,
     events: &dyn Events,
 ) -> Result<(), (usize, StepError)> {
-    let indices = first..first + steps.len();
-    if let Err(error) = journal.mark_all(indices.clone(), StepState::Started)
-        && let Err(error) = continue_without_receipt(journal, error, events)
-    {
-        journal.receipt.steps[indices].fill(StepRecord::default());
-        return Err((first, error));
-    }
-    for (index, step) in indices.clone().zip(steps) {
-        events.started(index, step);
-    }
-    let report = |progress| events.progress(first, progress);
-    let results = match steps {
-        [step] => vec![executor.execute(step, &report).await],
-        _ => executor.execute_all(steps).await,
-    };
-    if results.iter().any(Result::is_err) {
+    let (mut running, mut failures) = (Running::new(), BTreeMap::new());
+    loop {
         stop_if_interrupted().await;
-    }
-    let mut first_failure = Ok(());
-    for ((index, step), result) in indices.zip(steps).zip(results) {
-        match record(journal, index, result, events) {
-            Ok(()) => events.done(index, step, &journal.receipt.steps[index].outcome),
-            Err(error) => {
-                events.failed(index, step, &error);
-                first_failure = first_failure.and(Err((index, error)));
+        let mut next = ready(&journal.receipt, phase.clone());
+        next.retain(|_| failures.is_empty());
+        if let Err(error) = mark_started(journal, &next, events) {
+            failures.insert(next[0], error);
+            next.clear();
+        }
+        let steps = &journal.receipt.plan.steps;
+        for &index in &next {
+            events.started(index, &steps[index]);
+        }
+        let reports = match (&next[..], running.is_empty()) {
+            ([], true) => return failures.pop_first().map_or(Ok(()), Err),
+            (&[index], true) if steps[index].depends_on == DependsOn::Everything => {
+                let progress = |progress| events.progress(index, progress);
+                let result = executor.execute(&steps[index], &progress).await;
+                vec![(index, Report::Finished(result))]
+            }
+            _ => {
+                for &index in &next {
+                    executor.spawn(&steps[index], running.add(index)).await;
+                }
+                running.reports().await
+            }
+        };
+        for (index, report) in reports {
+            match report {
+                Report::Progress(progress) => events.progress(index, progress),
+                Report::Finished(result) => {
+                    if result.is_err() {
+                        stop_if_interrupted().await;
+                    }
+                    let recorded = record(journal, index, result, events);
+                    let Receipt { plan, steps, .. } = &journal.receipt;
+                    match recorded {
+                        Ok(()) => events.done(index, &plan.steps[index], &steps[index].outcome),
+                        Err(error) => {
+                            events.failed(index, &plan.steps[index], &error);
+                            failures.insert(index, error);
+                        }
+                    }
+                }
             }
         }
     }
-    first_failure
+}
+
+fn mark_started(
+    journal: &mut Journal,
+    indices: &[usize],
+    events: &dyn Events,
+) -> Result<(), StepError> {
+    if indices.is_empty() {
+        return Ok(());
+    }
+    let marked = journal.mark_all(indices, StepState::Started);
+    let marked = marked.or_else(|error| continue_without_receipt(journal, error, events));
+    marked.inspect_err(|_| {
+        for &index in indices {
+            journal.receipt.steps[index] = StepRecord::default();
+        }
+    })
 }
 
 fn record(
@@ -313,7 +337,7 @@ async fn fail_and_roll_back(
 pub async fn roll_back(
     mut journal: Journal,
     end: usize,
-    mut stuck: BTreeSet<String>,
+    mut stuck: BTreeSet<Target>,
     executor: &mut impl Executor,
     events: &dyn Events,
 ) -> RolledBack {
@@ -341,12 +365,12 @@ pub async fn roll_back(
 async fn undo_steps(
     journal: &mut Journal,
     end: usize,
-    stuck: &mut BTreeSet<String>,
+    stuck: &mut BTreeSet<Target>,
     executor: &mut impl Executor,
     events: &dyn Events,
 ) -> Vec<usize> {
     let mut undone = Vec::new();
-    let per_host = journal.receipt.plan.rolls_back_per_host();
+    let per_host = journal.receipt.rolls_back_per_host();
     for index in (end..journal.receipt.steps.len()).rev() {
         let record = journal.receipt.steps[index].clone();
         if !record.state.has_begun() {
@@ -363,9 +387,9 @@ async fn undo_steps(
             Reversibility::Exact | Reversibility::BestEffort(_) | Reversibility::Leaves(_) => true,
         };
         match step.host() {
-            Some(host) if stuck.contains(host) && is_reversible => continue,
+            Some(host) if stuck.contains(&host) && is_reversible => continue,
             // Nothing on the hosts depends on the operator's own files.
-            None if stuck.iter().any(|host| host != OPERATOR) && is_reversible => break,
+            None if stuck.iter().any(|host| *host != Target::Operator) && is_reversible => break,
             _ => {}
         }
         if is_reversible {
@@ -392,7 +416,7 @@ async fn undo_steps(
                 let Some(host) = step.host().filter(|_| per_host && is_reversible) else {
                     break;
                 };
-                stuck.insert(host.to_owned());
+                stuck.insert(host);
             }
         }
     }

@@ -104,17 +104,18 @@ impl Journal {
 
     /// Records a step's state.
     pub(super) fn mark(&mut self, index: usize, state: StepState) -> Result<(), ReceiptError> {
-        self.mark_all(index..index + 1, state)
+        self.mark_all(&[index], state)
     }
 
     /// Records the state of steps that run in parallel.
     pub(super) fn mark_all(
         &mut self,
-        indices: Range<usize>,
+        indices: &[usize],
         state: StepState,
     ) -> Result<(), ReceiptError> {
         let now = Timestamp::now();
-        for record in &mut self.receipt.steps[indices] {
+        for &index in indices {
+            let record = &mut self.receipt.steps[index];
             record.state = state;
             match state {
                 StepState::Started => record.started_at = Some(now),
@@ -252,16 +253,14 @@ mod tests {
 
     /// A plan with the step whose record grows most.
     fn receipt() -> Receipt {
-        let steps = vec![Step {
-            on: "all".into(),
-            action: Action::MakeLeaves(MakeLeaves {
+        let steps = vec![Step::new(
+            crate::Target::Cluster,
+            Action::MakeLeaves(MakeLeaves {
                 leaves: (0..LEAVES).map(leaf).collect(),
             }),
-            voters: None,
-        }];
+        )];
         let plan = Plan {
             command: "certs renew".into(),
-            hosts_at_once: false,
             headline: String::new(),
             steps,
             checked: vec![],

@@ -12,8 +12,10 @@ mod poll;
 mod receipt;
 mod remote_keys;
 mod remote_steps;
+mod schedule;
 mod step;
 mod steps;
+mod target;
 mod transient;
 mod verify_rollback;
 
@@ -25,13 +27,14 @@ pub use engine::{
 };
 pub use journal::Journal;
 pub use receipt::{
-    ClusterRecord, MemberRecord, Receipt, ReceiptError, Request, RunResult, StepRecord, StepState,
+    ClusterRecord, MemberRecord, Options, Receipt, ReceiptError, Request, RunResult, StepRecord,
+    StepState,
 };
 pub use remote_keys::parse_key;
 pub use remote_steps::{AgentState, client_writes};
 pub use step::{
-    CreatedFile, FileBackup, OPERATOR, Outcome, Plan, ReplacedFile, Reversibility, Step, StepError,
-    VotersAfter,
+    CreatedFile, DependsOn, FileBackup, Outcome, Plan, ReplacedFile, Reversibility, Step,
+    StepError, VotersAfter,
 };
 pub use steps::VerifyNoWrites;
 pub use steps::{
@@ -47,4 +50,5 @@ pub use steps::{
     WaitStopped, WaitTried, WriteFile,
 };
 pub use steps::{CopySecret, FirstSnapshot, InstallProgram, WaitFrontend};
+pub use target::Target;
 pub use transient::Transient;

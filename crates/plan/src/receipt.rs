@@ -3,6 +3,7 @@
 //! Written before and after each step, so that after a kill the file says at most one step less
 //! than what happened. It holds no secret: plans contain none.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,8 @@ use etcdha_model::{ClusterSpec, NodeName};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::step::{Outcome, Plan, Reversibility};
+use super::step::{DependsOn, Outcome, Plan, Reversibility, Step};
+use super::steps::Action;
 
 /// Mode of receipts.
 pub(super) const RECEIPT_MODE: u32 = 0o600;
@@ -35,9 +37,9 @@ pub struct Receipt {
     /// What was asked for; absent in receipts of 0.1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub request: Option<Request>,
-    /// The command line, without the program's name and without secrets.
+    /// The command line as typed, without secrets. Only a receipt of 0.1.0 is resumed from it.
     pub arguments: Vec<String>,
-    /// True if `arguments` also holds the flags that came from environment variables.
+    /// False for the first release, which did not record the options that came from variables.
     #[serde(default)]
     pub includes_variables: bool,
     /// The directory the command ran in.
@@ -67,13 +69,22 @@ pub struct Receipt {
     pub steps: Vec<StepRecord>,
 }
 
-/// A command and the members that it is about.
+/// The values of a command's options by long name. A switch has none.
+pub type Options = BTreeMap<String, Vec<String>>;
+
+/// What a run was asked to do, independent of how it was spelled.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     /// Its name, such as `member replace`.
     pub command: String,
     /// The members that it named or chose.
     pub targets: Vec<String>,
+    /// Its positional arguments.
+    #[serde(default)]
+    pub operands: Vec<String>,
+    /// The options that were set, by a flag or by a variable, without secrets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub options: Option<Options>,
 }
 
 /// How a run has ended.
@@ -316,6 +327,16 @@ impl Receipt {
         let starts = || self.phases.iter().copied();
         let end = starts().filter(|start| *start > index).min();
         starts().filter(|start| *start <= index).max().unwrap_or(0)..end.unwrap_or(self.steps.len())
+    }
+
+    /// True if each host of the latest phase can be rolled back whatever becomes of the others.
+    /// That holds for a restore: members with old and with restored data have different cluster IDs
+    /// and reject each other, so at most one of the two clusters has a quorum.
+    pub fn rolls_back_per_host(&self) -> bool {
+        let latest = self.steps.iter().rposition(|it| it.state.has_begun());
+        let steps = &self.plan.steps[self.phase_of(latest.unwrap_or(0))];
+        let swaps = |step: &Step| matches!(step.action, Action::SwapData(_));
+        steps.iter().all(|it| it.depends_on == DependsOn::OwnHost) || steps.iter().any(swaps)
     }
 
     /// True if the run was interrupted or has stopped half way, and nothing has ended it since.

@@ -108,7 +108,7 @@ impl Context {
     /// Returns the remote host whose agent runs this step; `None` if it runs locally.
     pub(super) fn agent_for_step(&self, step: &Step) -> Result<Option<Arc<RemoteHost>>, StepError> {
         match step.action.restored_data_dir() {
-            Some(_) => self.agent_for_node(&step.on),
+            Some(_) => self.agent_for_node(step.on.name()),
             None => Ok(None),
         }
     }
@@ -131,8 +131,8 @@ impl Context {
         let (params, name) = (params.clone(), snapshot_name(params));
         let task = Task::Execute(Box::new(step.clone()), name.clone());
         let (task, on) = (
-            self.request(&step.on, task),
-            self.request(&step.on, Task::HasSnapshot(name)),
+            self.request(step.on.name(), task),
+            self.request(step.on.name(), Task::HasSnapshot(name)),
         );
         let restore_params = params.clone();
         restore_data_dir::run_blocking(&restore_params, progress, move |shared| {
@@ -156,7 +156,9 @@ impl Context {
         outcome: &Outcome,
     ) -> Result<(), StepError> {
         let task = Task::Undo(Box::new(step.clone()), outcome.clone());
-        call(host, &self.request(&step.on, task), &[], &mut |_| true)
+        call(host, &self.request(step.on.name(), task), &[], &mut |_| {
+            true
+        })
     }
 
     pub(super) fn is_restored_remote(

@@ -8,13 +8,11 @@ use etcdha_model::{MemberId, NodeName};
 use serde::{Deserialize, Serialize};
 
 use super::steps::Action;
-
-/// The node name that stands for the operator's own machine in a plan.
-pub const OPERATOR: &str = "here";
+use super::target::Target;
 
 /// An ordered list of steps, with the results of the preflight checks.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(from = "StoredPlan", into = "StoredPlan")]
 pub struct Plan {
     /// The command that made it, such as `member add`.
     pub command: String,
@@ -22,13 +20,54 @@ pub struct Plan {
     pub headline: String,
     /// The steps, in order.
     pub steps: Vec<Step>,
-    /// True if hosts can run in parallel: no step depends on another host's, nor on etcd or the CA.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub hosts_at_once: bool,
+
     /// The checks that passed.
     pub checked: Vec<String>,
     /// What the operator should know before confirming.
     pub notes: Vec<String>,
+}
+
+/// A plan as any release has stored it.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct StoredPlan {
+    command: String,
+    headline: String,
+    steps: Vec<Step>,
+    /// True if each step depends only on its own host. In 0.1.0, steps did not say so themselves.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    hosts_at_once: bool,
+    checked: Vec<String>,
+    notes: Vec<String>,
+}
+
+impl From<Plan> for StoredPlan {
+    fn from(plan: Plan) -> Self {
+        let is_independent = |step: &Step| step.depends_on == DependsOn::OwnHost;
+        Self {
+            hosts_at_once: !plan.is_empty() && plan.steps.iter().all(is_independent),
+            command: plan.command,
+            headline: plan.headline,
+            steps: plan.steps,
+            checked: plan.checked,
+            notes: plan.notes,
+        }
+    }
+}
+
+impl From<StoredPlan> for Plan {
+    fn from(mut stored: StoredPlan) -> Self {
+        if stored.hosts_at_once {
+            stored.steps = stored.steps.into_iter().map(Step::independent).collect();
+        }
+        Self {
+            command: stored.command,
+            headline: stored.headline,
+            steps: stored.steps,
+            checked: stored.checked,
+            notes: stored.notes,
+        }
+    }
 }
 
 impl Plan {
@@ -37,26 +76,9 @@ impl Plan {
         self.steps.is_empty()
     }
 
-    /// Returns the steps from `first` on that run in parallel. Each host's steps stay in order.
-    pub(super) fn batch(&self, first: usize) -> &[Step] {
-        let (rest, mut hosts) = (&self.steps[first..], BTreeSet::new());
-        let fits = |step: &&Step| {
-            (self.hosts_at_once || hosts.is_empty()) && hosts.insert(step.on.clone())
-        };
-        &rest[..rest.iter().take_while(fits).count()]
-    }
-
-    /// True if each host can be rolled back whatever becomes of the others. That holds for a
-    /// restore: members with old and with restored data have different cluster IDs and reject each
-    /// other, so at most one of the two clusters has a quorum.
-    pub fn rolls_back_per_host(&self) -> bool {
-        let swaps = |step: &Step| matches!(step.action, Action::SwapData(_));
-        self.hosts_at_once || self.steps.iter().any(swaps)
-    }
-
-    /// Every node that the steps change something on, and `all` if a step concerns the cluster.
-    pub fn nodes(&self) -> BTreeSet<&str> {
-        self.steps.iter().flat_map(Step::nodes).collect()
+    /// Everywhere that the steps change something.
+    pub fn targets(&self) -> BTreeSet<Target> {
+        self.steps.iter().flat_map(Step::targets).collect()
     }
 }
 
@@ -64,8 +86,11 @@ impl Plan {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Step {
-    /// The node it happens on, or `all`.
-    pub on: String,
+    /// Where it happens.
+    pub on: Target,
+    /// The earlier steps that it waits for.
+    #[serde(default, skip_serializing_if = "DependsOn::is_everything")]
+    pub depends_on: DependsOn,
     /// What is done.
     pub action: Action,
     /// The voting members after this step, if membership matters.
@@ -73,21 +98,61 @@ pub struct Step {
     pub voters: Option<VotersAfter>,
 }
 
+/// What a step waits for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DependsOn {
+    /// All earlier steps. All later ones wait for it, so it runs alone.
+    #[default]
+    Everything,
+    /// The earlier steps of its host, and those that run alone. It can't use the CA.
+    OwnHost,
+}
+
+impl DependsOn {
+    fn is_everything(&self) -> bool {
+        *self == Self::Everything
+    }
+}
+
 impl Step {
-    /// The host of a step that changes one host only.
-    pub fn host(&self) -> Option<&str> {
-        match self.nodes()[..] {
-            [host] if host != "all" => Some(host),
-            _ => None,
+    /// A step that runs alone.
+    pub fn new(on: impl Into<Target>, action: Action) -> Self {
+        Self {
+            on: on.into(),
+            depends_on: DependsOn::Everything,
+            action,
+            voters: None,
         }
     }
 
-    fn nodes(&self) -> Vec<&str> {
+    /// Lets it overlap with the steps of other hosts: see [`DependsOn::OwnHost`].
+    #[must_use]
+    pub fn independent(mut self) -> Self {
+        self.depends_on = DependsOn::OwnHost;
+        self
+    }
+
+    /// Shows who votes after it.
+    #[must_use]
+    pub fn with_voters(mut self, voters: impl Into<Option<VotersAfter>>) -> Self {
+        self.voters = voters.into();
+        self
+    }
+
+    /// The host of a step that changes one host only.
+    pub fn host(&self) -> Option<Target> {
+        let mut targets = self.targets();
+        let last = targets.pop();
+        last.filter(|host| targets.is_empty() && *host != Target::Cluster)
+    }
+
+    fn targets(&self) -> Vec<Target> {
         let named = self.action.nodes();
         if named.is_empty() {
-            vec![self.on.as_str()]
+            vec![self.on.clone()]
         } else {
-            named
+            named.into_iter().map(Target::from).collect()
         }
     }
 }

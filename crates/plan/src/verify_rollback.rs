@@ -123,9 +123,9 @@ fn after_restore(receipt: &Receipt, undone: &[usize], wait: &WaitRestored) -> Ve
         let is_undone = undone.contains(&number);
         is_touched |= is_undone;
         if is_undone && restarts {
-            restarted.push(step.on.as_str());
+            restarted.push(step.on.name());
         } else if is_undone || record.state.has_begun() {
-            stopped.push(step.on.as_str());
+            stopped.push(step.on.name());
         }
     }
     let members = &wait.cluster.members;

@@ -281,7 +281,7 @@ pub(in crate::cli) fn rows(
         let outcomes = &applied?.outcomes;
         let steps = plan.steps.iter().zip(outcomes);
         let mut verifications = steps.filter(|(step, _)| {
-            step.on == node && matches!(step.action, Action::ProveWriteThrough(_))
+            step.on.name() == node && matches!(step.action, Action::ProveWriteThrough(_))
         });
         verifications.find_map(|(_, outcome)| match outcome {
             StepOutcome::Noted { text } => Some(text.clone()),
@@ -289,7 +289,7 @@ pub(in crate::cli) fn rows(
         })
     };
     let is_repointed = |node: &str| {
-        let mut steps = plan.steps.iter().filter(|step| step.on == node);
+        let mut steps = plan.steps.iter().filter(|step| step.on.name() == node);
         steps.any(|step| matches!(step.action, Action::RepointApiserver(_)))
     };
     let rows = observed.nodes.iter().filter_map(|node| {

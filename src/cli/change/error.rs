@@ -65,7 +65,7 @@ pub(in crate::cli) fn insecure_state_error(error: &InsecurePermissions) -> CliEr
     CliError::refused("state-not-trusted", error.to_string())
         .detail("whoever writes there can have this run change files and members")
         .fix(format!(
-            "look at what is in it; if that is all right: {}",
+            "check what is in it; if that is all right: {}",
             error.fix
         ))
 }
@@ -95,7 +95,7 @@ fn failure(failure: Failure) -> CliError {
             let shown = shown.cause(&error);
             let shown = match &error {
                 StepError::NotStarted { member, .. } => shown.fix(format!(
-                    "look on {member}: systemctl status kubelet; crictl ps -a --name etcd; \
+                    "check on {member}: systemctl status kubelet; crictl ps -a --name etcd; \
                      crictl logs ID"
                 )),
                 StepError::Pod { fixes, .. } => fixes.iter().fold(shown, CliError::fix),
@@ -130,7 +130,7 @@ fn failure(failure: Failure) -> CliError {
                     .detail(format!("still in effect: step {}", list(&remaining)))
                     .fix(format!(
                         "when {} can be changed again: etcdha undo, or run this command again",
-                        Vec::from_iter(stuck).join(", ")
+                        Vec::from_iter(stuck.into_iter().map(String::from)).join(", ")
                     ))
             } else {
                 shown

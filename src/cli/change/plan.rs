@@ -20,7 +20,7 @@ impl Report for PlanReport<'_> {
             steps: steps
                 .map(|(index, step)| v1::PlanStep {
                     number: index + 1,
-                    on: &step.on,
+                    on: step.on.name(),
                     what: step.action.to_string(),
                     undo: step.action.reversibility().to_string(),
                     voters: step.voters.map(|after| after.voters),
@@ -74,7 +74,12 @@ fn table(plan: &Plan) -> Table {
             _ => undo.to_string(),
         };
         let Some(after) = step.voters else {
-            table.row([what, step.on.clone(), undo]);
+            let on = step.on.to_string();
+            if membership {
+                table.row([what, on, String::new(), String::new(), undo]);
+            } else {
+                table.row([what, on, undo]);
+            }
             continue;
         };
         // Highlight the step that leads to two voters, from which on both must be up.
@@ -88,7 +93,7 @@ fn table(plan: &Plan) -> Table {
         };
         table.row([
             what,
-            step.on.clone(),
+            step.on.to_string(),
             after.voters.to_string(),
             tolerates,
             undo,

@@ -222,7 +222,6 @@ impl Recovery<'_> {
         if self.args.change.dry_run {
             let plan = Plan {
                 command: COMMAND.into(),
-                hosts_at_once: false,
                 headline: format!("save {}, and change no host", self.args.file.display()),
                 steps: Vec::new(),
                 checked: observation

@@ -1,9 +1,8 @@
 //! Shows, confirms and applies a command that adds and removes members.
 
-use std::path::PathBuf;
-
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_workflow::member::phases::{MemberChange, Summary};
+use etcdha_workflow::node::check::NodeCheckError;
 use etcdha_workflow::{Cluster, ObserveError};
 
 use super::common::CommonArgs;
@@ -16,17 +15,14 @@ use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
 
-/// The headline and the receipt of a run that has changed something.
-pub(in crate::cli) type AppliedRun = (String, PathBuf);
-
-/// Runs the change that `plan` makes, and reports each phase.
+/// Runs the change that `plan` makes, and reports each phase. Returns why hosts stay prepared.
 pub(in crate::cli) fn run(
     spec: &Cluster,
     common: &CommonArgs,
     session: &Session,
     output: &Output,
     plan: impl AsyncFnOnce(&ClusterAccess) -> Result<MemberChange, ObserveError>,
-) -> Result<Option<AppliedRun>, CliError> {
+) -> Result<Vec<NodeCheckError>, CliError> {
     session.run.fetch_receipts().map_err(receipt_error)?;
     let access = etcd::access(&common.etcd, Some(spec))?;
     block_on(async {
@@ -37,7 +33,7 @@ pub(in crate::cli) fn run(
         }
         let planned = planned.map_err(etcd::observe_error)?;
         if planned.is_unneeded() {
-            return nothing_to_do(&planned.plan.headline, output).map(|_| None);
+            return nothing_to_do(&planned.plan.headline, output).map(|_| Vec::new());
         }
         let change = Change {
             plan: planned.plan.clone(),
@@ -47,7 +43,7 @@ pub(in crate::cli) fn run(
         };
         let (results, receipt) = match change.confirm(output)? {
             Some(Changed::Nothing) if !common.change.dry_run => (planned.unchanged(), None),
-            Some(_) => return Ok(None),
+            Some(_) => return Ok(Vec::new()),
             None => {
                 let (active, guard) = change.begin(Some(planned.targets.clone()), output)?;
                 let receipt = active.receipt().to_owned();
@@ -60,7 +56,11 @@ pub(in crate::cli) fn run(
                 )
             }
         };
-        for result in results {
+        let mut still_prepared = Vec::new();
+        for mut result in results {
+            if let Summary::Unprepare(failed) = &mut result.summary {
+                still_prepared.append(failed);
+            }
             let shown = receipt.as_ref().filter(|_| !result.outcomes.is_empty());
             let shown = shown.map(|path| path.display().to_string());
             match &result.summary {
@@ -75,9 +75,9 @@ pub(in crate::cli) fn run(
                     availability: result.availability,
                     receipt: shown,
                 })?,
-                Summary::Clean => {}
+                Summary::Clean | Summary::Unprepare(_) => {}
             }
         }
-        Ok(receipt.map(|receipt| (change.plan.headline, receipt)))
+        Ok(still_prepared)
     })?
 }

@@ -8,6 +8,8 @@ use etcdha_model::{NodeName, counted};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::member::phases::{MemberChange, Phase};
 use etcdha_workflow::member::remove::{COMMAND, RemoveSummary};
+use etcdha_workflow::node::check::NodeCheckError;
+use etcdha_workflow::node::clean::Prepared;
 use serde::Serialize;
 
 use super::common::CommonArgs;
@@ -98,7 +100,7 @@ impl Report for RemovalReport<'_> {
         ));
         if self.receipt.is_none() {
             let host = match self.summary.host_skipped {
-                Some(_) => "its host is out of reach",
+                Some(_) => "its host is unreachable",
                 None => "nothing of it is on its host",
             };
             page.line(format!(
@@ -137,24 +139,26 @@ pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outc
 }
 
 /// Stops etcd and sets aside the files that removed members left on these hosts. Skips hosts that
-/// are members or still down. Returns what [`phases::run`] does.
+/// are members or still down. Then reverts `prepared`, and returns what [`phases::run`] does.
 pub(in crate::cli) fn clean_hosts(
     spec: &Cluster,
     names: &[NodeName],
+    prepared: Prepared,
     common: &CommonArgs,
     session: &Session,
     output: &Output,
-) -> Result<Option<phases::AppliedRun>, CliError> {
+) -> Result<Vec<NodeCheckError>, CliError> {
     let how = RemovalFlags {
         allow_quorum_risk: false,
         keep_apiservers: false,
         stop_wait: Duration::from_secs(180),
     };
     let request = common.removal(spec, &how);
-    let phases = names
+    let members = names
         .iter()
-        .map(|name| Phase::Clean(request.for_member(name)))
-        .collect();
+        .map(|name| Phase::Clean(request.for_member(name)));
+    let hosts = (!prepared.is_empty()).then(|| Phase::Unprepare(Box::new(spec.clone()), prepared));
+    let phases = members.chain(hosts).collect();
     let targets = names.iter().map(ToString::to_string).collect();
     let plan = async |access: &_| MemberChange::plan(COMMAND, phases, targets, access).await;
     phases::run(spec, common, session, output, plan)

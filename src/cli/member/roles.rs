@@ -122,14 +122,8 @@ impl Report for RoleReport {
 
 pub(super) fn move_leader(args: &MoveLeaderArgs, session: &Session, output: &Output) -> Outcome {
     let plan = |spec: &Cluster, view: &ClusterView, kubernetes: &KubernetesView| {
-        let plan = member::roles::move_leader(
-            spec,
-            view,
-            args.who.as_deref(),
-            &kubernetes.at_risk(spec, view),
-        )?;
-        let name = plan.headline.trim_end_matches(" leads").to_owned();
-        Ok((plan, name))
+        let at_risk = kubernetes.at_risk(spec, view);
+        member::roles::move_leader(spec, view, args.who.as_deref(), &at_risk)
     };
     run(&args.common, v1::MemberRole::Leader, plan, session, output)
 }

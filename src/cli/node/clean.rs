@@ -7,17 +7,17 @@ use etcdha_workflow::Cluster;
 
 use etcdha_workflow::member::pending_removals::PendingRemovals;
 use etcdha_workflow::node;
+use etcdha_workflow::node::check::NodeCheckError;
 use etcdha_workflow::node::clean::Prepared;
 
 use etcdha_workflow::ssh::clean;
 use serde::Serialize;
 
-use super::context_for;
 use crate::cli::change::{Change, Scope};
 use crate::cli::cluster_source::{load, load_optional_offline, ssh_error};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-use crate::cli::member::AppliedRun;
+
 use crate::cli::member::{CommonArgs, clean_hosts};
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
@@ -85,35 +85,14 @@ pub(super) fn run(args: &CleanArgs, session: &Session, output: &Output) -> Outco
         );
     }
     let spec = load_optional_offline(session)?;
-    let receipts = session.run.receipts();
+
     let uploaded = match &spec {
         Some(spec) => fetch_receipts(spec, args, session)?,
         None => Vec::new(),
     };
-    let (mut done, mut failed) = (Vec::new(), Vec::new());
-    let (removed, cleaned) = match &spec {
-        Some(spec) => clean_former_members(spec, args, session, output),
-        None => (Vec::new(), Ok(None)),
-    };
-    let cleaned = match cleaned {
-        // The uploaded binaries can be deleted even if etcd does not answer.
-        Err(error) if error.exit_code() == ExitCode::Failed && !args.common.change.dry_run => {
-            failed.push(error);
-            None
-        }
-        ended => ended?,
-    };
-    let selected = spec.as_ref().filter(|_| !args.keep_prepared);
-    let mut prepared = selected
-        .map(|spec| node::clean::prepared(spec, &receipts))
-        .unwrap_or_default();
-    prepared.retain(|name, _| args.hosts.is_empty() || args.hosts.contains(name));
-    if !prepared.is_empty() {
-        let unprepared = unprepare(&prepared, &args.common, session, output);
-        failed.extend(unprepared.map_err(|error| match &cleaned {
-            Some((done, receipt)) => error.after(done, receipt),
-            None => error,
-        })?);
+    let (mut done, mut failed, mut is_any_selected) = (Vec::new(), Vec::new(), false);
+    if let Some(spec) = &spec {
+        (is_any_selected, failed) = clean_up(spec, args, session, output)?;
     }
     if args.common.change.dry_run {
         output.note("The copies of etcdha would be deleted.");
@@ -134,7 +113,7 @@ pub(super) fn run(args: &CleanArgs, session: &Session, output: &Output) -> Outco
             Err(error) => failed.push(ssh_error(error)),
         }
     }
-    let is_none_selected = removed.is_empty() && prepared.is_empty() && args.hosts.is_empty();
+    let is_none_selected = !is_any_selected && args.hosts.is_empty();
     if done.is_empty() && failed.is_empty() && is_none_selected {
         return Err(CliError::usage("no member has ssh: in the cluster file")
             .fix("name the hosts: etcdha node clean HOST…"));
@@ -165,13 +144,51 @@ fn fetch_receipts(
         .collect())
 }
 
-/// Cleans the selected hosts of removed members. Returns their names, and the result.
-fn clean_former_members(
+/// Cleans the hosts of removed members and reverts `node prepare`, in one run. Returns whether any
+/// host was selected for that, and the errors that don't keep the binaries from being deleted.
+fn clean_up(
     spec: &ClusterSpec,
     args: &CleanArgs,
     session: &Session,
     output: &Output,
-) -> (Vec<NodeName>, Result<Option<AppliedRun>, CliError>) {
+) -> Result<(bool, Vec<CliError>), CliError> {
+    let (names, undeclared) = former_members(spec, args, session, output);
+    let mut prepared = node::clean::prepared(spec, &session.run.receipts());
+    prepared.retain(|name, _| {
+        !args.keep_prepared && (args.hosts.is_empty() || args.hosts.contains(name))
+    });
+    if names.is_empty() && prepared.is_empty() {
+        return Ok((false, Vec::new()));
+    }
+    let common = &args.common;
+    let mut failed = Vec::new();
+    let cleaned = load(session, &common.cluster).and_then(|mut cluster| {
+        cluster.members.extend(undeclared);
+        if !names.is_empty() {
+            match clean_hosts(&cluster, &names, prepared.clone(), common, session, output) {
+                // Nothing has changed. The rest needs no etcd, which may be gone for good.
+                Err(error) if error.exit_code() == ExitCode::Failed => failed.push(error),
+                cleaned => return cleaned,
+            }
+        }
+        unprepare(&cluster, &prepared, common, session, output)
+    });
+    let stays = |error| CliError::failed("a host stays prepared").cause(&error);
+    match cleaned {
+        Ok(unobserved) => failed.extend(unobserved.into_iter().map(stays)),
+        Err(error) if error.exit_code() == ExitCode::Failed => failed.push(error),
+        Err(error) => return Err(error),
+    }
+    Ok((true, failed))
+}
+
+/// The selected hosts of removed members, and those of them that the cluster file no longer has.
+fn former_members(
+    spec: &ClusterSpec,
+    args: &CleanArgs,
+    session: &Session,
+    output: &Output,
+) -> (Vec<NodeName>, Vec<MemberSpec>) {
     let pending = PendingRemovals::read(spec, &session.run.receipts());
     let mut names = pending.uncleaned;
     names.retain(|name| args.hosts.is_empty() || args.hosts.contains(&name.to_string()));
@@ -195,33 +212,19 @@ fn clean_former_members(
             ));
         }
     }
-    if names.is_empty() {
-        return (names, Ok(None));
-    }
-    let cleaned = load(session, &args.common.cluster).and_then(|mut cluster| {
-        cluster.members.extend(undeclared);
-        clean_hosts(&cluster, &names, &args.common, session, output)
-    });
-    (names, cleaned)
+    (names, undeclared)
 }
 
 /// Reverts `node prepare`. Returns the errors of hosts that could not be observed; they don't block
 /// the others.
 fn unprepare(
+    spec: &Cluster,
     prepared: &Prepared,
     common: &CommonArgs,
     session: &Session,
     output: &Output,
-) -> Result<Vec<CliError>, CliError> {
-    let spec = load(session, &common.cluster)?;
-    let (mut hosts, mut failed) = (Vec::new(), Vec::new());
-    for observation in node::clean::observe(&spec, prepared) {
-        match observation {
-            Ok(host) => hosts.push(host),
-            Err(error) => failed.push(CliError::failed("a host stays prepared").cause(&error)),
-        }
-    }
-    let plan = node::clean::plan(&hosts).map_err(CliError::refusal)?;
+) -> Result<Vec<NodeCheckError>, CliError> {
+    let (plan, failed) = node::clean::observe_and_plan(spec, prepared, &[])?;
     if plan.is_empty() {
         plan.notes.iter().for_each(|note| output.note(note));
         return Ok(failed);
@@ -230,9 +233,9 @@ fn unprepare(
         plan,
         args: common.change,
         run: &session.run,
-        scope: Scope::cluster(&spec).and("nodes"),
+        scope: Scope::cluster(spec).and("nodes"),
     };
-    let context = context_for(&spec, &change.plan);
+    let context = spec.context_for(&change.plan);
     block_on(change.run(context, output))??;
     Ok(failed)
 }

@@ -7,8 +7,7 @@ mod prepare;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use etcdha_plan::{Context, Plan};
-use etcdha_workflow::{Cluster, node, ssh};
+use etcdha_workflow::{node, ssh};
 
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
@@ -60,15 +59,4 @@ pub(super) fn run(args: &NodeArgs, session: &Session, output: &Output) -> Outcom
         NodeCommand::Sudo { terminal } => return Err(node::sudo::exec_sudo(terminal).into()),
     }
     Ok(ExitCode::Done)
-}
-
-/// The context of a plan. It leaves out the workers that the plan does not touch.
-fn context_for(spec: &Cluster, plan: &Plan) -> Context {
-    let is_touched = |name: &str| plan.steps.iter().any(|step| step.on == name);
-    let members = spec.members.iter();
-    Context {
-        nodes: spec.nodes(members.filter(|it| !it.is_worker() || is_touched(it.name.as_str()))),
-        hosts: spec.hosts.clone(),
-        ..Context::default()
-    }
 }

@@ -7,7 +7,6 @@ use etcdha_workflow::node;
 
 use etcdha_workflow::node::prepare::{observe, plan};
 
-use super::context_for;
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_source::{ensure_known_nodes, load_optional, no_file};
@@ -63,7 +62,7 @@ pub(super) fn run(args: &PrepareArgs, session: &Session, output: &Output) -> Out
         scope: Scope::cluster(&spec).and("nodes"),
     };
     let notes = change.plan.notes.clone();
-    let context = context_for(&spec, &change.plan);
+    let context = spec.context_for(&change.plan);
     match block_on(change.run_and_report(context, output))?? {
         Changed::DryRun => {}
         Changed::Nothing if !notes.is_empty() => notes.iter().for_each(|note| output.warn(note)),

@@ -130,14 +130,9 @@ fn plan() -> Plan {
         write("d"),
         write("e"),
     ];
-    let steps = actions.map(|action| Step {
-        on: "m1".into(),
-        action,
-        voters: None,
-    });
+    let steps = actions.map(|action| Step::new("m1", action));
     Plan {
         command: "member add".into(),
-        hosts_at_once: false,
         headline: String::new(),
         steps: steps.into(),
         checked: vec![],
@@ -294,13 +289,7 @@ fn restore_plan() -> Plan {
     let actions = [pod("a"), pod("b"), verification, start("a"), start("b")];
     let mut plan = plan();
     plan.command = "snapshot restore --cluster".into();
-    plan.steps = actions
-        .map(|action| Step {
-            on: "m1".into(),
-            action,
-            voters: None,
-        })
-        .into();
+    plan.steps = actions.map(|action| Step::new("m1", action)).into();
     plan
 }
 
@@ -530,7 +519,7 @@ fn parallel_hosts_keep_their_order_and_are_all_rolled_back() {
     }
     let event_log = |plan: &Plan| run_plan(plan.clone(), &mut Effects::default()).1.join(", ");
     assert!(event_log(&plan).starts_with("start 1, done 1, start 2"));
-    plan.hosts_at_once = true;
+    plan.steps = plan.steps.into_iter().map(Step::independent).collect();
     assert_eq!(
         event_log(&plan),
         "start 1, start 2, start 3, done 1, done 2, done 3, start 4, done 4, start 5, done 5"
@@ -558,7 +547,7 @@ fn independent_hosts_are_rolled_back_past_one_that_fails() {
     for (step, on) in plan.steps.iter_mut().zip(["m1", "m2", "m1", "m2", "m2"]) {
         step.on = on.into();
     }
-    plan.hosts_at_once = true;
+    plan.steps = plan.steps.into_iter().map(Step::independent).collect();
     let mut effects = Effects {
         fail_at: Some(4),
         fails_to_undo: Some("write d"),
@@ -575,5 +564,5 @@ fn independent_hosts_are_rolled_back_past_one_that_fails() {
         panic!("step 5 did not fail")
     };
     assert_eq!((undone, remaining), (vec![5, 3, 1], vec![2, 4]), "{log:?}");
-    assert_eq!(Vec::from_iter(stuck), ["m2"]);
+    assert_eq!(Vec::from_iter(stuck), ["m2".into()]);
 }

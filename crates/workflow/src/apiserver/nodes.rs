@@ -16,11 +16,11 @@ use etcdha_manifest::apiserver::{ServersOverride, etcd_of};
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod, VolumeSource};
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, Role};
-use etcdha_plan::{ApiserverTarget, CredentialFiles, EtcdUse, WaitApiserver};
+use etcdha_plan::{ApiserverTarget, CredentialFiles, EtcdUse, Target, WaitApiserver};
 
 use crate::Cluster;
 use crate::node;
-use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, OPERATOR};
+use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE};
 
 /// Where kubeadm puts the administrator's kubeconfig.
 pub(crate) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
@@ -422,7 +422,7 @@ pub(crate) fn credential_candidates(
 ) -> Result<Vec<CredentialFiles>, FileError> {
     if let Some(path) = kubeconfig {
         return Ok(vec![CredentialFiles::Kubeconfig {
-            on: OPERATOR.to_owned(),
+            on: Target::Operator.to_string(),
             path: path.to_owned(),
         }]);
     }

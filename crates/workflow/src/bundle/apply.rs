@@ -67,14 +67,9 @@ pub fn plan(opened: &OpenedBundle, replace: bool) -> Result<Plan, BundlingError>
     // Certificates come after the cluster file, which `undo` needs to check whether the member
     // votes.
     actions.extend(certificates);
-    let step = |action| Step {
-        on: member.name.to_string(),
-        action,
-        voters: None,
-    };
+    let step = |action| Step::new(&member.name, action);
     Ok(Plan {
         command: "bundle apply".into(),
-        hosts_at_once: false,
         headline: format!(
             "install the files of {} in cluster {}",
             member.name, spec.name

@@ -213,18 +213,16 @@ pub fn plan(request: &CertsRequest, observation: &CsrObservation) -> Result<Plan
             Some(Action::MakeRequests(MakeRequests { requests })) if is_same_node => {
                 requests.push(issue);
             }
-            _ => steps.push(Step {
-                on: pair.on.clone(),
-                action: Action::MakeRequests(MakeRequests {
+            _ => steps.push(Step::new(
+                pair.on.clone(),
+                Action::MakeRequests(MakeRequests {
                     requests: vec![issue],
                 }),
-                voters: None,
-            }),
+            )),
         }
     }
     Ok(Plan {
         command: "certs csr".into(),
-        hosts_at_once: false,
         headline: format!(
             "make {} for cluster {}",
             counted(count, "signing request"),

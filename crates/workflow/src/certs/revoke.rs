@@ -251,7 +251,6 @@ pub fn plan(options: &RevokeOptions, observation: &RevokeObservation, now: Times
     }
     Plan {
         command: "certs revoke".into(),
-        hosts_at_once: false,
         headline: format!(
             "revoke {} of the CA {}",
             match added.len() {

@@ -454,7 +454,6 @@ pub fn plan(options: &SignOptions, observation: &SignObservation) -> Plan {
     }
     Plan {
         command: "certs sign".into(),
-        hosts_at_once: false,
         headline,
         steps,
         checked: Vec::new(),

@@ -95,8 +95,8 @@ impl Cluster {
 
     /// A context with this machine and the members, except the workers that `plan` doesn't name.
     pub fn context_for(&self, plan: &Plan) -> Context {
-        let named = plan.nodes();
-        let is_needed = |it: &&MemberSpec| !it.is_worker() || named.contains(it.name.as_str());
+        let named = plan.targets();
+        let is_needed = |it: &&MemberSpec| !it.is_worker() || named.contains(&(&it.name).into());
         let mut nodes = self.nodes(self.members.iter().filter(is_needed));
         nodes.push(operator_node());
         Context {

@@ -8,13 +8,13 @@ use etcdha_host::{HostPath, stat};
 use etcdha_manifest::frontend::hosts::{BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend_job::{self, FrontendJobError};
 use etcdha_model::MemberSpec;
-use etcdha_plan::{Action, FileExpectation, Plan, Step, WriteFile};
+use etcdha_plan::{Action, FileExpectation, Plan, Step, Target, WriteFile};
 
 use super::files::{
     CONFIG_DIR, FrontendKind, HOSTS, NodeFile, NodeRequest, ProxyKind, ProxyRequest, files, hosts,
     name_conflict, names, port_differs, proxy_files, resolves_to_self,
 };
-use crate::node::files::{MANIFEST_DIR, OPERATOR};
+use crate::node::files::MANIFEST_DIR;
 use crate::{Cluster, Refusal, node};
 
 /// What is written.
@@ -199,9 +199,9 @@ pub fn plan(request: &WriteRequest<'_>, rendered: Vec<NodeFile>) -> Result<Plan,
             Some(bytes) if is_replaceable(&file.path, bytes) => FileExpectation::of(bytes),
             Some(_) => return Err(WriteError::Refused(foreign(&path))),
         };
-        steps.push(Step {
-            on: OPERATOR.to_owned(),
-            action: Action::WriteFile(WriteFile {
+        steps.push(Step::new(
+            Target::Operator,
+            Action::WriteFile(WriteFile {
                 what: file.what,
                 path: path.shown(),
                 mode: file.mode,
@@ -209,12 +209,10 @@ pub fn plan(request: &WriteRequest<'_>, rendered: Vec<NodeFile>) -> Result<Plan,
                 expect,
                 starts: None,
             }),
-            voters: None,
-        });
+        ));
     }
     Ok(Plan {
         command: "frontend write".to_owned(),
-        hosts_at_once: false,
         headline: format!("write the front end's files of {}", request.member.name),
         steps,
         checked: Vec::new(),
@@ -302,6 +300,6 @@ fn foreign(path: &HostPath) -> Refusal {
     Refusal::new(
         "file-exists",
         format!("{path} already exists, and was not written by etcdha"),
-        "look at it with etcdha frontend lint and move it away, or name another directory: --dir DIR",
+        "check it with etcdha frontend lint and move it away, or name another directory: --dir DIR",
     )
 }

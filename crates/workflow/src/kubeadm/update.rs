@@ -6,7 +6,7 @@ use std::time::Duration;
 use etcdha_host::files::FileError;
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_model::{ClusterSpec, NodeName, Topology, counted, recorded_text};
-use etcdha_plan::{Action, Plan, Step, UpdateKubeadmConfig};
+use etcdha_plan::{Action, Plan, Step, Target, UpdateKubeadmConfig};
 
 use super::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
 use crate::member::kubernetes_view::KubernetesView;
@@ -81,19 +81,17 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
     let first = rendered.text.split("\n---\n").next().unwrap_or_default();
     let (desired, _) = ClusterConfiguration::parse(first).map_err(by_hand)?;
     let after = live.merge(&desired).map_err(by_hand)?;
-    let step = Step {
-        on: "all".into(),
-        action: Action::UpdateKubeadmConfig(UpdateKubeadmConfig {
+    let step = Step::new(
+        Target::Cluster,
+        Action::UpdateKubeadmConfig(UpdateKubeadmConfig {
             after,
             what: Some(format!("make {}", counted(live.changes.len(), "change"))),
             ..config.clone()
         }),
-        voters: None,
-    };
+    );
     let notes = live.changes.iter().chain(&live.skipped);
     Ok(Plan {
         command: "kubeadm update".into(),
-        hosts_at_once: false,
         headline: format!("update kubeadm's configuration of cluster {}", spec.name),
         steps: Vec::from_iter((!live.changes.is_empty()).then_some(step)),
         checked: Vec::new(),

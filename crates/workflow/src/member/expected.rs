@@ -37,7 +37,7 @@ impl Expected {
                         other.endpoints.retain(|url| url.0.host != *host);
                     }
                     view.others.retain(|other| !other.endpoints.is_empty());
-                    self.retired.insert(step.on.clone(), retire.clone());
+                    self.retired.insert(step.on.to_string(), retire.clone());
                 }
                 Action::Promote(promote) => {
                     let node = spec.member(&promote.member.name);

@@ -15,13 +15,15 @@ use etcdha_manifest::member_lists::{external_endpoints, with_external_endpoints}
 use etcdha_model::{
     ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberId, MemberSpec, NodeName, Topology,
 };
-use etcdha_plan::{Action, CredentialFiles, Plan, SetKubeadmState, Step, UpdateKubeadmConfig};
+use etcdha_plan::{
+    Action, CredentialFiles, Plan, SetKubeadmState, Step, Target, UpdateKubeadmConfig,
+};
 use futures_util::future::select_ok;
 
 use crate::Cluster;
 use crate::apiserver::nodes::{ADMIN_CONF, has_file};
 use crate::cluster::declared_members::is_listed_as;
-use crate::node::files::{OPERATOR, operator_node};
+use crate::node::files::operator_node;
 use crate::{Refusal, node};
 
 /// The members' state in Kubernetes; empty if there is no kubeconfig.
@@ -67,7 +69,7 @@ impl KubernetesView {
         }
         let mut unread = None;
         let holder = nodes.iter().find(|node| {
-            node.name.as_str() == OPERATOR
+            Target::from(&node.name) == Target::Operator
                 || has_file(node, &path).unwrap_or_else(|error| {
                     unread = Some(format!("{error}: {}", error.source));
                     false
@@ -166,11 +168,8 @@ impl KubernetesView {
             None => {}
             Some(Err(why)) => plan.notes.push(format!("Afterwards, {}.", by_hand(why))),
             Some(Ok(step)) => {
-                let step = Step {
-                    on: "all".into(),
-                    action: Action::SetKubeadmState(step.clone()),
-                    voters: plan.steps[..at].last().and_then(|step| step.voters),
-                };
+                let step = Step::new(Target::Cluster, Action::SetKubeadmState(step.clone()))
+                    .with_voters(plan.steps[..at].last().and_then(|step| step.voters));
                 plan.steps.insert(at, step);
             }
         }
@@ -253,14 +252,14 @@ impl KubernetesView {
             );
             return;
         };
-        let step = Step {
-            on: "all".into(),
-            action: Action::UpdateKubeadmConfig(UpdateKubeadmConfig {
+        let step = Step::new(
+            Target::Cluster,
+            Action::UpdateKubeadmConfig(UpdateKubeadmConfig {
                 after,
                 ..kubeadm.clone()
             }),
-            voters: plan.steps[..at].last().and_then(|step| step.voters),
-        };
+        )
+        .with_voters(plan.steps[..at].last().and_then(|step| step.voters));
         plan.steps.insert(at, step);
     }
 }

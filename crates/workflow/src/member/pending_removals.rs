@@ -63,20 +63,20 @@ impl PendingRemovals {
                     self.leaving.retain(|id| *id != remove.id);
                     self.leaving
                         .extend(receipt.is_unfinished().then_some(remove.id));
-                    if record.state.has_begun() && retired != Some(&remove.name) {
+                    if record.state.has_begun() && retired != Some(remove.name.as_str()) {
                         self.mark_clean(&remove.name);
                         self.uncleaned.extend(remove.name.parse::<NodeName>());
                     }
                 }
                 Action::RetireMember(_) if record.state.is_done() => {
-                    self.mark_clean(&step.on);
-                    retired = Some(&step.on);
+                    self.mark_clean(step.on.name());
+                    retired = Some(step.on.name());
                 }
                 Action::ProveRestored(verify) if record.state.is_done() => {
                     self.record_restore(spec, &verify.cluster, receipt);
                 }
                 Action::Promote(promote) if record.state.has_begun() => {
-                    self.mark_clean(&step.on);
+                    self.mark_clean(step.on.name());
                     self.record_promotion(spec, &promote.member.name, receipt);
                 }
                 _ => {}

@@ -13,8 +13,10 @@ use super::add::{self, AddSummary, MemberAddRequest};
 use super::expected::Expected;
 use super::remove::{self, MemberRemoveRequest, RemoveSummary};
 
-use crate::ObserveError;
+use crate::node::check::NodeCheckError;
+use crate::node::clean::{self, Prepared};
 use crate::run::{ActiveRun, RunError};
+use crate::{Cluster, ObserveError};
 
 /// A part of a command.
 #[derive(Clone, Debug)]
@@ -25,10 +27,12 @@ pub enum Phase {
     Remove(MemberRemoveRequest),
     /// As `Remove`, but leaves a host alone that is a member.
     Clean(MemberRemoveRequest),
+    /// Reverts `node prepare` on hosts that have neither Kubernetes nor etcd.
+    Unprepare(Box<Cluster>, Prepared),
 }
 
 /// What a phase does, for its report.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub enum Summary {
     /// Of [`Phase::Add`].
     Add(AddSummary),
@@ -36,6 +40,8 @@ pub enum Summary {
     Remove(RemoveSummary),
     /// Of [`Phase::Clean`].
     Clean,
+    /// Of [`Phase::Unprepare`]: why hosts could not be observed. They don't block the others.
+    Unprepare(Vec<NodeCheckError>),
 }
 
 /// A phase that is done.
@@ -99,6 +105,17 @@ impl Phase {
                     Summary::Remove(RemoveSummary::of(request, &found.observed, &plan))
                 };
                 (&request.spec, plan, summary, found.access, None)
+            }
+            Self::Unprepare(spec, prepared) => {
+                let retired: Vec<_> = expected.retired.keys().map(String::as_str).collect();
+                let (plan, failed) = clean::observe_and_plan(spec, prepared, &retired)?;
+                (
+                    &**spec,
+                    plan,
+                    Summary::Unprepare(failed),
+                    access.clone(),
+                    None,
+                )
             }
         };
         let context = Context {

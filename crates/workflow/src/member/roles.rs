@@ -3,7 +3,8 @@
 use etcdha_clients::etcd::{ClusterView, MemberView, MembershipChange, QuorumStatus};
 use etcdha_model::{ClusterSpec, MemberId, NodeName};
 use etcdha_plan::{
-    Action, JoinTarget, MoveLeader, Plan, Promote, Step, VerifyMembers, VotersAfter, WaitCaughtUp,
+    Action, JoinTarget, MoveLeader, Plan, Promote, Step, Target, VerifyMembers, VotersAfter,
+    WaitCaughtUp,
 };
 
 use super::health::require_quorum;
@@ -59,14 +60,10 @@ fn voters(quorum_status: QuorumStatus) -> VotersAfter {
 /// Creates a step, annotated with the voters after it.
 pub(crate) fn with_voters(
     quorum_status: QuorumStatus,
-    on: impl Into<String>,
+    on: impl Into<Target>,
     action: Action,
 ) -> Step {
-    Step {
-        on: on.into(),
-        action,
-        voters: Some(voters(quorum_status)),
-    }
+    Step::new(on, action).with_voters(voters(quorum_status))
 }
 
 /// The best next leader: a healthy voter, if possible not at risk, with the highest raft index.
@@ -98,7 +95,7 @@ pub(crate) fn move_leader_away(
     })
 }
 
-/// Plans moving leadership to `who`, or by default to any other voter.
+/// Plans moving leadership to `who`, or by default to any other voter. Returns its name, too.
 ///
 /// # Errors
 /// A [`Refusal`] if that member can't lead.
@@ -107,7 +104,7 @@ pub fn move_leader(
     view: &ClusterView,
     who: Option<&str>,
     at_risk: &[MemberId],
-) -> Result<Plan, Refusal> {
+) -> Result<(Plan, String), Refusal> {
     let quorum_status = require_quorum(view)?;
     let leader = view.leader().map(|leader| leader.info.id);
     let to = match who {
@@ -133,14 +130,9 @@ pub fn move_leader(
         name: to.info.display_name(),
         away_from: None,
     });
-    let step = Step {
-        on: "all".to_owned(),
-        action,
-        voters: Some(voters(quorum_status)),
-    };
-    Ok(Plan {
+    let step = Step::new(Target::Cluster, action).with_voters(voters(quorum_status));
+    let plan = Plan {
         command: "member move-leader".into(),
-        hosts_at_once: false,
         headline: format!("{} leads", to.info.display_name()),
         steps: if is_leader_already {
             Vec::new()
@@ -152,7 +144,8 @@ pub fn move_leader(
             quorum_status.healthy, quorum_status.voters
         )],
         notes: Vec::new(),
-    })
+    };
+    Ok((plan, to.info.display_name()))
 }
 
 /// Adds the member to kubeadm's endpoints at the end of a promotion, as `member add` does. After a
@@ -196,7 +189,6 @@ pub fn promote(
     let display_name = member.info.display_name();
     let mut plan = Plan {
         command: "member promote".into(),
-        hosts_at_once: false,
         headline: format!("give {display_name} its vote"),
         steps: Vec::new(),
         checked: vec![format!(
@@ -242,12 +234,9 @@ pub fn promote(
         peer_url,
         client_url,
     };
-    let mut push = |quorum_status, on: &str, action| {
-        plan.steps.push(Step {
-            on: on.to_owned(),
-            action,
-            voters: Some(voters(quorum_status)),
-        });
+    let mut push = |quorum_status, on: Target, action| {
+        plan.steps
+            .push(Step::new(on, action).with_voters(voters(quorum_status)));
     };
     let wait = Action::WaitCaughtUp(WaitCaughtUp {
         member: target.clone(),
@@ -255,17 +244,17 @@ pub fn promote(
         deadline_seconds: options.wait_seconds,
         settle_seconds: 0,
     });
-    push(quorum_status, &on, wait);
+    push(quorum_status, on.as_str().into(), wait);
     let promote = Action::Promote(Promote {
         member: target,
         deadline_seconds: options.wait_seconds,
     });
-    push(after, &on, promote);
+    push(after, on.into(), promote);
     if quorum_status.healthy == quorum_status.voters {
         let voters = after.voters;
         push(
             after,
-            "all",
+            Target::Cluster,
             Action::VerifyMembers(VerifyMembers { voters }),
         );
     }

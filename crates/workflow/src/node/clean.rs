@@ -13,11 +13,12 @@ use etcdha_host::{files, parallel_map, stat, sysctl};
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostsError};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
 use etcdha_plan::{
-    Action, ChangeKernel, ClusterRecord, FileExpectation, Plan, Receipt, RemoveFile, WriteFile,
+    Action, ChangeKernel, ClusterRecord, DependsOn, FileExpectation, Plan, Receipt, RemoveFile,
+    WriteFile,
 };
 
 use super::check::NodeCheckError;
-use super::files::MANIFEST_DIR;
+use super::files::{MANIFEST_DIR, etcd_manifest};
 use super::prepare::{DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave};
 use crate::frontend::files::HOSTS;
 use crate::receipts::owner::is_for_other_cluster;
@@ -48,10 +49,13 @@ pub fn prepared(spec: &ClusterSpec, receipts: &Path) -> Prepared {
 fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
     let is_done = receipt.steps.iter().all(|record| record.state.is_done());
     for (step, record) in receipt.plan.steps.iter().zip(&receipt.steps) {
-        match receipt.plan.command.as_str() {
-            COMMAND if is_done => drop(prepared.remove(&step.on)),
+        match receipt.command() {
+            // Its other steps stop former members, on hosts that may stay prepared.
+            COMMAND if is_done && step.depends_on == DependsOn::OwnHost => {
+                prepared.remove(step.on.name());
+            }
             node::prepare::COMMAND if record.state.has_begun() => {
-                let known = prepared.entry(step.on.clone()).or_default();
+                let known = prepared.entry(step.on.to_string()).or_default();
                 if let Action::ChangeKernel(change) = &step.action
                     && known.iter().all(|earlier| earlier.now != change.now)
                 {
@@ -65,7 +69,7 @@ fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
 
 /// The current state of a prepared host.
 #[derive(Clone, Debug)]
-pub struct HostToClean {
+struct HostToClean {
     name: NodeName,
     is_in_use: bool,
     kernel: Vec<ChangeKernel>,
@@ -73,19 +77,42 @@ pub struct HostToClean {
     files: Vec<(&'static str, u32, Vec<u8>)>,
 }
 
-/// Observes the prepared hosts of the cluster file in parallel.
-pub fn observe(spec: &Cluster, prepared: &Prepared) -> Vec<Result<HostToClean, NodeCheckError>> {
+/// Observes the prepared hosts of the cluster file in parallel, and plans for those that respond.
+/// Returns the errors of the others, too. `retired` are the hosts whose etcd will have been set
+/// aside by then.
+///
+/// # Errors
+/// A [`Refusal`]: `hosts-block-torn`, `fstab-no-text`.
+pub fn observe_and_plan(
+    spec: &Cluster,
+    prepared: &Prepared,
+    retired: &[&str],
+) -> Result<(Plan, Vec<NodeCheckError>), Refusal> {
     let members = spec.members.iter();
     let selected = members.filter_map(|member| Some((member, prepared.get(member.name.as_str())?)));
-    parallel_map(selected, |(member, kernel)| {
-        observe_host(spec, member, kernel)
-    })
+    let observed = parallel_map(selected, |(member, kernel)| {
+        observe_host(
+            spec,
+            member,
+            kernel,
+            retired.contains(&member.name.as_str()),
+        )
+    });
+    let (mut hosts, mut failed) = (Vec::new(), Vec::new());
+    for host in observed {
+        match host {
+            Ok(host) => hosts.push(host),
+            Err(error) => failed.push(error),
+        }
+    }
+    Ok((plan(&hosts)?, failed))
 }
 
 fn observe_host(
     spec: &Cluster,
     member: &MemberSpec,
     kernel: &[ChangeKernel],
+    is_retired: bool,
 ) -> Result<HostToClean, NodeCheckError> {
     node::identity::ensure_running(spec, [member])?;
     let node = spec.node(member);
@@ -96,14 +123,15 @@ fn observe_host(
         kernel: Vec::new(),
         files: Vec::new(),
     };
-    for place in [
-        Path::new(MANIFEST_DIR),
-        Path::new(PODS),
-        &spec.etcd.data_dir.join("member"),
-    ] {
-        let names = files::list(node.path(place))?;
-        host.is_in_use |= names.iter().any(|name| !name.starts_with('.'));
-    }
+    let entries = |directory: &Path| {
+        let names = files::list(node.path(directory));
+        names.map(|names| names.iter().filter(|name| !name.starts_with('.')).count())
+    };
+    // A retired member takes one manifest, one pod and its data with it.
+    let own = usize::from(is_retired && has(&etcd_manifest().to_string_lossy())?);
+    host.is_in_use |= entries(Path::new(MANIFEST_DIR))? > own
+        || entries(Path::new(PODS))? > own
+        || (!is_retired && entries(&spec.etcd.data_dir.join("member"))? > 0);
     for change in kernel {
         // A swap file may have been deleted since, and a sysctl disappears with its module.
         let is_possible = match &change.back {
@@ -123,10 +151,7 @@ fn observe_host(
 }
 
 /// Plans the cleanup. Pure.
-///
-/// # Errors
-/// A [`Refusal`]: `hosts-block-torn`, `fstab-no-text`.
-pub fn plan(hosts: &[HostToClean]) -> Result<Plan, Refusal> {
+fn plan(hosts: &[HostToClean]) -> Result<Plan, Refusal> {
     let (mut stages_by_host, mut notes) = (Vec::new(), Vec::new());
     for host in hosts {
         let name = &host.name;
@@ -158,7 +183,6 @@ pub fn plan(hosts: &[HostToClean]) -> Result<Plan, Refusal> {
     }
     Ok(Plan {
         command: COMMAND.into(),
-        hosts_at_once: true,
         headline: format!(
             "revert node prepare on {}",
             counted(stages_by_host.len(), "host")

@@ -11,7 +11,7 @@ use etcdha_manifest::{
 use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, Topology};
 pub use etcdha_pki::kinds_for;
 use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths_of};
-pub use etcdha_plan::OPERATOR;
+use etcdha_plan::Target;
 
 /// Where the kubelet looks for static pods.
 pub(crate) const MANIFEST_DIR: &str = "/etc/kubernetes/manifests";
@@ -37,10 +37,8 @@ pub(crate) fn etcd_manifest() -> PathBuf {
 
 /// This machine, as the node that holds the operator's own files.
 pub fn operator_node() -> Node {
-    // The constant is a valid node name.
-    let name = OPERATOR
-        .parse()
-        .unwrap_or_else(|_| unreachable!("{OPERATOR} is a node name"));
+    let name = Target::Operator.name().parse();
+    let name = name.unwrap_or_else(|_| unreachable!("the operator's name is a valid node name"));
     Node {
         name,
         host: etcdha_host::Host::Local,

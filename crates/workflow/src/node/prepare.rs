@@ -110,7 +110,6 @@ pub fn plan(spec: &ClusterSpec, hosts: &[HostToPrepare]) -> Result<Plan, Refusal
     let steps = interleave(stages_by_host);
     Ok(Plan {
         command: COMMAND.into(),
-        hosts_at_once: true,
         headline: format!("prepare {} for Kubernetes", counted(hosts.len(), "host")),
         steps,
         checked: Vec::new(),
@@ -137,21 +136,13 @@ fn ensure_not_masked(host: &HostToPrepare, stages: &[Vec<Action>]) -> Result<(),
     Err(Refusal::new("file-masked", what, fix))
 }
 
-/// Interleaves the hosts' steps so that all go through each stage together: turning off swap can
-/// take minutes on each.
+/// The steps of hosts that don't depend on each other, listed stage by stage.
 pub(crate) fn interleave(stages_by_host: Vec<(&NodeName, Vec<Vec<Action>>)>) -> Vec<Step> {
     let mut steps = Vec::new();
     for (name, stages) in stages_by_host {
         for (stage, actions) in stages.into_iter().enumerate() {
             for (index, action) in actions.into_iter().enumerate() {
-                steps.push((
-                    (stage, index),
-                    Step {
-                        on: name.to_string(),
-                        action,
-                        voters: None,
-                    },
-                ));
+                steps.push(((stage, index), Step::new(name, action).independent()));
             }
         }
     }

@@ -7,10 +7,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use etcdha_model::{EtcdUrl, Host};
-use etcdha_plan::{Action, ClusterRecord, MakeLeaves, Receipt, Step};
+use etcdha_plan::{Action, ClusterRecord, MakeLeaves, Receipt, Step, Target};
 use serde_json::Value;
-
-use crate::node::files::OPERATOR;
 
 /// The cluster that a receipt belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,7 +85,7 @@ fn concerns_a_cluster(step: &&Step) -> bool {
         | Action::RemoveDir(_)
         | Action::InstallProgram(_)
         | Action::FirstSnapshot(_)
-        | Action::SetService(_) => step.on != OPERATOR,
+        | Action::SetService(_) => step.on != Target::Operator,
         _ => true,
     }
 }
@@ -121,14 +119,12 @@ fn collect(value: &Value, found: &mut BTreeSet<IpAddr>) {
 
 /// The nodes that a step is for.
 fn nodes(step: &Step) -> Vec<String> {
-    let nodes = match &step.action {
+    match &step.action {
         Action::MakeLeaves(MakeLeaves { leaves }) => {
             leaves.iter().map(|leaf| leaf.node.clone()).collect()
         }
-        _ => vec![step.on.clone()],
-    };
-    let is_node = |name: &String| name != OPERATOR && name != "all";
-    nodes.into_iter().filter(is_node).collect()
+        _ => Vec::from_iter(step.on.node().map(str::to_owned)),
+    }
 }
 
 #[cfg(test)]
@@ -151,14 +147,9 @@ mod tests {
     }
 
     fn receipt(on: &str, action: Action) -> Receipt {
-        let step = Step {
-            on: on.into(),
-            action,
-            voters: None,
-        };
+        let step = Step::new(on, action);
         let plan = Plan {
             command: "member add".into(),
-            hosts_at_once: false,
             headline: String::new(),
             steps: vec![step],
             checked: vec![],
@@ -213,10 +204,7 @@ mod tests {
         );
         assert_eq!(owner(&receipt("m2", write("x")), &ours), Owner::This);
         assert_eq!(owner(&receipt("w7", write("x")), &ours), other("w7"));
-        assert_eq!(
-            owner(&receipt(OPERATOR, write("x")), &ours),
-            Owner::NoCluster
-        );
+        assert_eq!(owner(&receipt("here", write("x")), &ours), Owner::NoCluster);
         // Every host has that address.
         let behind_loopback = write("127.0.0.1");
         assert_eq!(owner(&receipt("w7", behind_loopback), &ours), other("w7"));
@@ -236,14 +224,10 @@ mod tests {
             path: "/crl.pem".into(),
         });
         for action in [of_another, copy] {
-            assert_eq!(owner(&receipt(OPERATOR, action), &ours), Owner::NoCluster);
+            assert_eq!(owner(&receipt("here", action), &ours), Owner::NoCluster);
         }
-        let mut mixed = receipt(OPERATOR, write("10.9.0.1"));
-        mixed.plan.steps.push(Step {
-            on: "m1".into(),
-            action: write("x"),
-            voters: None,
-        });
+        let mut mixed = receipt("here", write("10.9.0.1"));
+        mixed.plan.steps.push(Step::new("m1", write("x")));
         assert_eq!(
             owner(&mixed, &ours),
             Owner::This,

@@ -13,7 +13,7 @@ use etcdha_model::{ClusterSpec, Host, MemberSpec};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::{
     Action, AddLearner, InstallCa, MakeLeaves, MakeRequests, Outcome, Receipt, ReplacedFile,
-    Reversibility, Step, StepRecord, StepState,
+    Reversibility, Step, StepRecord, StepState, Target,
 };
 use jiff::Timestamp;
 
@@ -41,14 +41,14 @@ pub struct Rollback {
     /// Why the rollback stops there.
     pub why: Option<String>,
     /// Hosts that can't be reached, with the reason. Their steps stay.
-    pub unreachable: BTreeMap<String, String>,
+    pub unreachable: BTreeMap<Target, String>,
 }
 
 impl Rollback {
     /// Leaves the steps of these hosts in effect.
     #[must_use]
-    pub fn without(mut self, receipt: &Receipt, unreachable: BTreeMap<String, String>) -> Self {
-        let is_reached = |host: &str| !unreachable.contains_key(host);
+    pub fn without(mut self, receipt: &Receipt, unreachable: BTreeMap<Target, String>) -> Self {
+        let is_reached = |host: Target| !unreachable.contains_key(&host);
         let steps = &receipt.plan.steps;
         self.steps
             .retain(|&index| steps[index].host().is_none_or(is_reached));
@@ -161,7 +161,7 @@ pub fn plan_rollback(
 pub fn expired(
     receipt: &Receipt,
     spec: Option<&Cluster>,
-    unreachable: &BTreeMap<String, String>,
+    unreachable: &BTreeMap<Target, String>,
     now: Timestamp,
 ) -> Result<BTreeSet<usize>, FileError> {
     let node = |on: &str| {
@@ -180,7 +180,7 @@ pub fn expired(
         };
         for file in replaced
             .iter()
-            .filter(|it| !is_key(it) && !unreachable.contains_key(&it.on))
+            .filter(|it| !is_key(it) && !unreachable.contains_key(&it.on.as_str().into()))
         {
             let copy = node(&file.on)
                 .read(&file.before.backup)?
@@ -224,7 +224,7 @@ pub fn affected_nodes(receipt: &Receipt) -> BTreeSet<String> {
 /// The nodes whose member would lose something that it may need if this step were undone. Restoring
 /// a file takes nothing away, and restored data is only removed if no etcd has used it.
 fn nodes_losing_files(step: &Step, record: &StepRecord) -> BTreeSet<String> {
-    let on = || BTreeSet::from([step.on.clone()]);
+    let on = || BTreeSet::from([step.on.to_string()]);
     match (&step.action, &record.outcome) {
         (_, Outcome::Unchanged) => BTreeSet::new(),
         (

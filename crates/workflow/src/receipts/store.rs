@@ -9,9 +9,7 @@ use etcdha_plan::RunResult;
 
 use etcdha_host::records::digests;
 use etcdha_host::{Host, HostPath, Hosts, files, machine, parallel_map, trust};
-use etcdha_plan::{Receipt, ReceiptError, StepRecord};
-
-use crate::node::files::OPERATOR;
+use etcdha_plan::{Receipt, ReceiptError, StepRecord, Target};
 
 /// How many of a host's newest receipts are fetched. Nobody undoes older ones.
 const MAX_FETCHED: usize = 30;
@@ -171,8 +169,8 @@ fn merge_untrusted(own: Option<Receipt>, theirs: Receipt, here: &str) -> Option<
 }
 
 /// True if a plan changes more than the operator's own files.
-pub(crate) fn concerns_hosts(plan: &Plan) -> bool {
-    plan.nodes().iter().any(|node| *node != OPERATOR)
+pub fn concerns_hosts(plan: &Plan) -> bool {
+    plan.targets().iter().any(|on| *on != Target::Operator)
 }
 
 /// The directories on hosts that get a copy of a plan's receipt, for other operators.
@@ -200,7 +198,6 @@ mod tests {
     fn receipt(second: i64, result: Option<&str>) -> Receipt {
         let plan = Plan {
             command: "member add".into(),
-            hosts_at_once: false,
             headline: String::new(),
             steps: vec![],
             checked: vec![],
@@ -233,11 +230,7 @@ mod tests {
     fn a_hosts_receipt_cannot_impersonate_this_machine() {
         let of = |machine: Option<&str>, on: &str, revision| {
             let mut receipt = receipt(10, Some("done"));
-            let step = Step {
-                on: on.into(),
-                action: Action::VerifyMembers(VerifyMembers { voters: 1 }),
-                voters: None,
-            };
+            let step = Step::new(on, Action::VerifyMembers(VerifyMembers { voters: 1 }));
             receipt.plan.steps.push(step);
             receipt.steps.push(StepRecord::default());
             receipt.machine = machine.map(str::to_owned);
@@ -251,7 +244,7 @@ mod tests {
             let stored = merge_untrusted(None, of(machine, "m1", 1), "desk").unwrap();
             assert!(!stored.is_from("desk"));
         }
-        assert!(!taken(None, of(Some("laptop"), OPERATOR, 1)));
+        assert!(!taken(None, of(Some("laptop"), "here", 1)));
         // Our own outcomes are kept, but the undo is adopted.
         let own = of(Some("desk"), "m1", 1);
         let mut theirs = of(Some("desk"), "m1", 2);

@@ -11,11 +11,10 @@ use etcdha_host::node::Node;
 use etcdha_host::probe;
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_model::{EtcdUrl, Host, counted};
-use etcdha_plan::{Action, Receipt, Step, StepRecord};
+use etcdha_plan::{Action, Receipt, Step, StepRecord, Target};
 
 use super::rollback::Rollback;
 use crate::cluster::restore::flag_in_file;
-use crate::node::files::OPERATOR;
 use crate::{Cluster, Refusal, node};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -28,24 +27,21 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 pub fn unreachable_hosts(
     spec: &Cluster,
     receipt: &Receipt,
-) -> Result<BTreeMap<String, String>, Refusal> {
-    let changed = receipt.plan.nodes();
+) -> Result<BTreeMap<Target, String>, Refusal> {
+    let changed = receipt.plan.targets();
     let members = spec.members.iter();
     let mut members: Vec<_> = members
-        .filter(|member| changed.contains(member.name.as_str()))
+        .filter(|member| changed.contains(&(&member.name).into()))
         .collect();
     // Log in to the workers in parallel.
     spec.nodes(members.iter().copied());
     let mut unreachable = BTreeMap::new();
-    if receipt.plan.rolls_back_per_host() {
+    if receipt.rolls_back_per_host() {
         let numbers = receipt.in_effect();
         let steps = numbers.iter().map(|number| &receipt.plan.steps[number - 1]);
         let hosts: BTreeSet<_> = steps.filter_map(Step::host).collect();
         let mut refused = None;
-        for &host in changed
-            .iter()
-            .filter(|host| !["all", OPERATOR].contains(host))
-        {
+        for host in changed.iter().filter_map(Target::node) {
             let member = members.iter().find(|member| member.name.as_str() == host);
             let why = match member.map(|member| node::identity::ensure_running(spec, [*member])) {
                 None => format!("{host} is not in the cluster file"),
@@ -54,16 +50,16 @@ pub fn unreachable_hosts(
                 }
                 Some(_) => continue,
             };
-            unreachable.insert(host.to_owned(), why);
+            unreachable.insert(host.into(), why);
         }
         if let Some(refusal) = refused
             && !hosts.is_empty()
-            && hosts.iter().all(|host| unreachable.contains_key(*host))
+            && hosts.iter().all(|host| unreachable.contains_key(host))
         {
             return Err(refusal);
         }
     }
-    members.retain(|member| !unreachable.contains_key(member.name.as_str()));
+    members.retain(|member| !unreachable.contains_key(&(&member.name).into()));
     node::identity::ensure(spec, members)?;
     Ok(unreachable)
 }
@@ -111,8 +107,8 @@ fn old_addresses(
     record: &StepRecord,
 ) -> Result<Option<(Node, BTreeSet<IpAddr>)>, FileError> {
     let (name, mut urls) = match &step.action {
-        Action::UpdateMember(update) => (&update.name, vec![update.before.0.clone()]),
-        Action::RestartMember(_) => (&step.on, Vec::new()),
+        Action::UpdateMember(update) => (update.name.as_str(), vec![update.before.0.clone()]),
+        Action::RestartMember(_) => (step.on.name(), Vec::new()),
         _ => return Ok(None),
     };
     let Some(node) = node_of(spec, name) else {
@@ -176,7 +172,7 @@ pub fn writes_to_restored_data(
         .map(|&index| &receipt.plan.steps[index])
     {
         if let Action::SwapData(swap) = &step.action
-            && let Some(node) = node_of(spec, &step.on)
+            && let Some(node) = node_of(spec, step.on.name())
             && let Some(writes) = swap.writes_since(&node)?
         {
             let count = counted(usize::try_from(writes.count).unwrap_or(usize::MAX), "write");

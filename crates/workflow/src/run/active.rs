@@ -46,8 +46,8 @@ impl Run {
         let arguments = self.invocation.arguments.clone();
         let mut receipt = Receipt::new(plan, arguments, directory, Timestamp::now());
         receipt.request = Some(Request {
-            command: self.invocation.request.command.clone(),
             targets: targets.unwrap_or_else(|| self.named_members()),
+            ..self.invocation.request.clone()
         });
         scope.record_in(&mut receipt);
         locked(&self.baseline).ignore(receipt.file_name());

@@ -138,7 +138,6 @@ mod tests {
         let store = |second, scope: &Scope, result: Option<&str>| {
             let plan = Plan {
                 command: "member add".into(),
-                hosts_at_once: false,
                 headline: String::new(),
                 steps: vec![],
                 checked: vec![],

@@ -28,9 +28,9 @@ use crate::{Cluster, ObserveError, Refusal};
 /// What the operator asked for.
 #[derive(Clone, Debug, Default)]
 pub struct Invocation {
-    /// The command, and its positional arguments as targets.
+    /// The request. Until a run resolves them, its targets are all its operands.
     pub request: Request,
-    /// Its flags and arguments, including those from variables, without secrets.
+    /// The command line as typed, without secrets.
     pub arguments: Vec<String>,
     /// The receipt that `resume` continues.
     pub resumed: Option<Receipt>,

@@ -182,7 +182,6 @@ mod tests {
     fn an_undo_takes_the_locks_of_its_run_and_of_the_current_file() {
         let plan = Plan {
             command: "certs gen".into(),
-            hosts_at_once: false,
             headline: String::new(),
             steps: vec![],
             checked: vec![],

@@ -160,11 +160,7 @@ mod tests {
         });
         let plan = Plan {
             command: "member add".into(),
-            steps: vec![Step {
-                on: on.into(),
-                action,
-                voters: None,
-            }],
+            steps: vec![Step::new(on, action)],
             ..Plan::default()
         };
         let started = Timestamp::from_second(second).unwrap();
@@ -230,8 +226,9 @@ mod tests {
     #[test]
     fn only_the_same_command_for_the_same_members_continues_a_run() {
         let request = |command: &str, targets: &[&str]| Request {
-            command: command.into(),
+            command: command.to_owned(),
             targets: targets.iter().map(ToString::to_string).collect(),
+            ..Request::default()
         };
         let mut earlier = receipt(1, "m1", StepState::Started, None);
         earlier.arguments = ["-v", "member", "replace", "m2"].map(String::from).into();

@@ -69,7 +69,7 @@ impl<'a> ClusterRestoreReport<'a> {
         let steps = planned.plan.steps.iter();
         report.apiservers = steps
             .filter(|step| matches!(step.action, Action::ProveWriteThrough(_)))
-            .map(|step| step.on.clone())
+            .map(|step| step.on.to_string())
             .collect();
         for member in planned.cluster.members.iter().filter(|_| restores) {
             let host = request

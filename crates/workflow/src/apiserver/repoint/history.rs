@@ -63,7 +63,11 @@ pub(super) fn last_repoint(found: &[FoundReceipt], node: &NodeName) -> Option<La
 
 fn change_in(receipt: &Receipt, node: &NodeName) -> Option<LastRepoint> {
     let steps = receipt.plan.steps.iter().zip(&receipt.steps);
-    let of_node = || steps.clone().filter(|(step, _)| step.on == node.as_str());
+    let of_node = || {
+        steps
+            .clone()
+            .filter(|(step, _)| step.on.name() == node.as_str())
+    };
     let change = of_node().find_map(|(step, record)| match &step.action {
         Action::RepointApiserver(repoint) if record.state.has_begun() => Some(repoint),
         _ => None,

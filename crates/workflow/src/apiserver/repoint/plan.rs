@@ -58,7 +58,6 @@ pub fn plan(request: &RepointRequest, observed: &Observed) -> Result<Plan, Refus
         .collect();
     Ok(Plan {
         command: request.selection.command().into(),
-        hosts_at_once: false,
         headline: headline(request, &names),
         checked: checked(observed, &names),
         notes: notes(request, observed, &names),
@@ -83,11 +82,7 @@ fn node_steps(
     target: &ApiserverTarget,
     others: Vec<ApiserverTarget>,
 ) -> Result<Vec<Step>, Refusal> {
-    let step = |action: Action| Step {
-        on: node.name.to_string(),
-        action,
-        voters: None,
-    };
+    let step = |action: Action| Step::new(&node.name, action);
     let file_name = current.path.file_name().unwrap_or_default().display();
     let file = WriteFile {
         what: format!("{file_name} (etcd: {})", desired.label),

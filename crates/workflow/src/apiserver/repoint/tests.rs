@@ -176,7 +176,7 @@ fn repoints(plan: &Plan) -> BTreeMap<&str, &Repoint> {
     let steps = plan.steps.iter();
     steps
         .filter_map(|step| match &step.action {
-            Action::RepointApiserver(repoint) => Some((step.on.as_str(), &**repoint)),
+            Action::RepointApiserver(repoint) => Some((step.on.name(), &**repoint)),
             _ => None,
         })
         .collect()
@@ -224,7 +224,12 @@ fn nodes_that_run_as_they_should_are_left_alone() {
     let mut observed = observed(&request);
     up_to_date(&mut observed.nodes[0]);
     let plan_of = |observed: &Observed| plan(&request, observed).unwrap();
-    assert!(plan_of(&observed).steps.iter().all(|step| step.on == "m2"));
+    assert!(
+        plan_of(&observed)
+            .steps
+            .iter()
+            .all(|step| step.on.name() == "m2")
+    );
     up_to_date(&mut observed.nodes[1]);
     assert!(plan_of(&observed).is_empty());
     // Its process can't be seen, and nothing says that a run was interrupted.
@@ -297,7 +302,7 @@ fn rollback_skips_nodes_that_were_never_repointed() {
     observed.nodes[1].desired = None;
     let plan = plan(&request, &observed).unwrap();
     assert_eq!(plan.command, "apiserver rollback");
-    assert!(plan.steps.iter().all(|step| step.on == "m1"));
+    assert!(plan.steps.iter().all(|step| step.on.name() == "m1"));
     assert_eq!(plan.notes, ["m2 was never repointed by etcdha."]);
 }
 

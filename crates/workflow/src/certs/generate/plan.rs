@@ -2,7 +2,7 @@
 
 use etcdha_model::{KeyAlgorithm, counted};
 use etcdha_pki::KeyKind;
-use etcdha_plan::{Action, CaTarget, InstallCa, LeafIssue, MakeLeaves, Plan, Step};
+use etcdha_plan::{Action, CaTarget, InstallCa, LeafIssue, MakeLeaves, Plan, Step, Target};
 
 use super::keys::{KeyNotes, KeyState};
 use super::observe::{CaState, LeafState, NodeCerts, Observed};
@@ -85,7 +85,6 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
     };
     Ok(Plan {
         command: command.into(),
-        hosts_at_once: false,
         headline: format!(
             "issue {} of cluster {} for {}",
             counted(count, "certificate"),
@@ -100,11 +99,7 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
 
 /// A step on the machine this runs on.
 pub(crate) fn local_step(action: Action) -> Step {
-    Step {
-        on: "here".into(),
-        action,
-        voters: None,
-    }
+    Step::new(Target::Operator, action)
 }
 
 fn unusable(error: impl std::fmt::Display) -> Refusal {

@@ -10,7 +10,10 @@ use etcdha_plan::{
 };
 use jiff::Timestamp;
 
+use super::completeness::verdict;
 use super::database::Database;
+use super::history::histories;
+use super::plan::{check, left_out, nothing_left};
 use super::program::Releases;
 use super::*;
 
@@ -267,13 +270,8 @@ fn a_removal_is_read_from_its_receipt_once_it_is_done() {
     });
     let plan = Plan {
         command: "member remove".into(),
-        hosts_at_once: false,
         headline: String::new(),
-        steps: vec![Step {
-            on: "m3".into(),
-            action,
-            voters: None,
-        }],
+        steps: vec![Step::new("m3", action)],
         checked: Vec::new(),
         notes: Vec::new(),
     };

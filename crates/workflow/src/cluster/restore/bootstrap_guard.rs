@@ -6,7 +6,7 @@
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_manifest::bootstrap::joining_pod;
 use etcdha_model::Topology;
-use etcdha_plan::{Action, CredentialFiles, FileExpectation, SetKubeadmState, Step};
+use etcdha_plan::{Action, CredentialFiles, FileExpectation, SetKubeadmState, Step, Target};
 
 use super::ClusterRestoreRequest;
 use super::observed::{EtcdPod, FoundEtcd, MemberSupervisor, Observed, ObservedApiserver};
@@ -25,11 +25,8 @@ pub(super) fn unit_steps(observed: &Observed) -> impl Iterator<Item = Step> {
             return None;
         };
         let file = joining_unit(found.as_ref()?).ok()?;
-        (file.expect != FileExpectation::of(file.contents.as_bytes())).then(|| Step {
-            on: member.name.to_string(),
-            action: Action::WriteFile(file),
-            voters: None,
-        })
+        (file.expect != FileExpectation::of(file.contents.as_bytes()))
+            .then(|| Step::new(&member.name, Action::WriteFile(file)))
     })
 }
 
@@ -41,13 +38,14 @@ pub(super) fn kubeadm_step(request: &ClusterRestoreRequest, observed: &Observed)
         .iter()
         .filter_map(|it| it.target.as_ref());
     let target = targets.find(|it| matches!(it.credentials, CredentialFiles::Kubeconfig { .. }))?;
-    (request.spec.topology == Topology::Stacked).then(|| Step {
-        on: "all".to_owned(),
-        action: Action::SetKubeadmState(SetKubeadmState {
-            url: target.url.clone(),
-            credentials: target.credentials.clone(),
-        }),
-        voters: None,
+    (request.spec.topology == Topology::Stacked).then(|| {
+        Step::new(
+            Target::Cluster,
+            Action::SetKubeadmState(SetKubeadmState {
+                url: target.url.clone(),
+                credentials: target.credentials.clone(),
+            }),
+        )
     })
 }
 

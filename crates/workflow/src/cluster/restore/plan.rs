@@ -15,8 +15,8 @@ use etcdha_manifest::{ATTEMPT_ANNOTATION, attempt_of};
 use etcdha_model::{ClusterId, NodeName};
 use etcdha_plan::{
     Action, ApiserverTarget, DataSwap, Plan, RestoredCluster, SetService, StageData, StartPod,
-    StartService, Step, StopPod, StopService, VerifyRestored, VerifyWriteThrough, WaitApiserver,
-    WaitRestored, WaitStopped,
+    StartService, Step, StopPod, StopService, Target, VerifyRestored, VerifyWriteThrough,
+    WaitApiserver, WaitRestored, WaitStopped,
 };
 
 use super::ClusterRestoreRequest;
@@ -108,7 +108,6 @@ pub fn plan(
     Ok(PlannedRestore {
         plan: Plan {
             command: "snapshot restore --cluster".into(),
-            hosts_at_once: false,
             headline: headline(request, stages.len()),
             checked: checked(observed, snapshot),
             notes: notes(request, observed, snapshot, &cluster, is_verified),
@@ -157,17 +156,6 @@ struct Builder<'a> {
     revision: i64,
 }
 
-fn step(on: &(impl ToString + ?Sized), action: Action) -> Step {
-    Step {
-        on: on.to_string(),
-        action,
-        voters: None,
-    }
-}
-
-/// The host name of a step that concerns all hosts.
-const ALL: &str = "all";
-
 impl Builder<'_> {
     fn members(&self) -> impl Iterator<Item = (&ObservedMember, &StageData)> {
         self.observed.members.iter().zip(self.stages)
@@ -191,21 +179,22 @@ impl Builder<'_> {
     fn all(&self) -> Result<Vec<Step>, Refusal> {
         let mut steps = Vec::new();
         for (member, stage) in self.members() {
-            steps.push(step(
-                &member.name,
-                Action::StageData(Box::new(stage.clone())),
-            ));
+            let stage = Action::StageData(Box::new(stage.clone()));
+            steps.push(Step::new(&member.name, stage).independent());
         }
         for (seen, manifest, _) in self.apiservers() {
             let stop = stop_pod(&manifest.path, manifest.mode, &manifest.text, None);
-            steps.push(step(&seen.name, stop));
+            steps.push(Step::new(&seen.name, stop));
         }
         let targets: Vec<_> = self
             .apiservers()
             .map(|(.., target)| target.clone())
             .collect();
         if !targets.is_empty() {
-            steps.push(step(ALL, self.wait_stopped(targets, Vec::new())));
+            steps.push(Step::new(
+                Target::Cluster,
+                self.wait_stopped(targets, Vec::new()),
+            ));
         }
         for (member, stage) in self.members() {
             let before = stage.swap.data_dir.before.as_path();
@@ -219,19 +208,22 @@ impl Builder<'_> {
                 ) => set_service(unit, *is_managed, false),
                 _ => continue,
             };
-            steps.push(step(&member.name, stop));
+            steps.push(Step::new(&member.name, stop).independent());
         }
         let swaps = self.members();
         let swaps = swaps.map(|(member, stage)| (member.name.clone(), stage.swap.clone()));
-        steps.push(step(ALL, self.wait_stopped(Vec::new(), swaps.collect())));
+        steps.push(Step::new(
+            Target::Cluster,
+            self.wait_stopped(Vec::new(), swaps.collect()),
+        ));
         if !self.request.replace_running {
             let check = late_writes::check(self.request, self.observed, self.stages, self.revision);
-            steps.push(step(ALL, Action::VerifyNoWrites(check)));
+            steps.push(Step::new(Target::Cluster, Action::VerifyNoWrites(check)));
         }
         steps.extend(bootstrap_guard::unit_steps(self.observed));
         for (member, stage) in self.members() {
             let swap = Action::SwapData(Box::new(stage.swap.clone()));
-            steps.push(step(&member.name, swap));
+            steps.push(Step::new(&member.name, swap));
         }
         for (member, stage) in self.members() {
             let start = match (&member.supervisor, pod(member)) {
@@ -249,11 +241,11 @@ impl Builder<'_> {
                 ) => set_service(unit, *is_managed, true),
                 _ => continue,
             };
-            steps.push(step(&member.name, start));
+            steps.push(Step::new(&member.name, start).independent());
         }
-        steps.push(step(ALL, self.wait_restored()));
-        steps.push(step(
-            ALL,
+        steps.push(Step::new(Target::Cluster, self.wait_restored()));
+        steps.push(Step::new(
+            Target::Cluster,
             Action::ProveRestored(VerifyRestored {
                 cluster: self.cluster.clone(),
             }),
@@ -276,7 +268,7 @@ impl Builder<'_> {
                     contents: with_next_attempt(&member.name, &bootstrap_guard::manifest(pod))?,
                     member: None,
                 });
-                steps.push(step(&member.name, start));
+                steps.push(Step::new(&member.name, start));
             }
         }
         let is_ours = |name: &NodeName| {
@@ -296,11 +288,11 @@ impl Builder<'_> {
         let mut restarts = Vec::new();
         self.restart_apiservers(&mut restarts, false)?;
         if !is_settled || !restarts.is_empty() {
-            steps.push(step(ALL, self.wait_restored()));
+            steps.push(Step::new(Target::Cluster, self.wait_restored()));
         }
         if !is_settled {
-            steps.push(step(
-                ALL,
+            steps.push(Step::new(
+                Target::Cluster,
                 Action::ProveRestored(VerifyRestored {
                     cluster: self.cluster.clone(),
                 }),
@@ -350,7 +342,7 @@ impl Builder<'_> {
                         contents: with_next_attempt(&seen.name, &manifest.text)?,
                         member: None,
                     });
-                    steps.push(step(&seen.name, start));
+                    steps.push(Step::new(&seen.name, start));
                 }
                 let wait = Action::WaitApiserver(WaitApiserver {
                     target: Box::new(target.clone()),
@@ -358,14 +350,14 @@ impl Builder<'_> {
                     file: manifest.path.clone(),
                     deadline_seconds: self.request.wait_seconds,
                 });
-                steps.push(step(&seen.name, wait));
+                steps.push(Step::new(&seen.name, wait));
                 let verify = Action::ProveWriteThrough(VerifyWriteThrough {
                     target: Box::new(target.clone()),
                     others: restarted.clone(),
                     etcd,
                     is_same_manifest: true,
                 });
-                steps.push(step(&seen.name, verify));
+                steps.push(Step::new(&seen.name, verify));
             }
             restarted.insert(0, target.clone());
         }

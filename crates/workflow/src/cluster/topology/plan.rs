@@ -51,7 +51,6 @@ pub(super) fn joined(spec: &ClusterSpec, add: Plan, repoint: Plan, left: &[Strin
     );
     Plan {
         command: "topology move".into(),
-        hosts_at_once: false,
         headline,
         steps,
         checked,

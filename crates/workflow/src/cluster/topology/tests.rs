@@ -1,7 +1,7 @@
 //! Tests of combining two constructed plans.
 
 use etcdha_model::ClusterSpec;
-use etcdha_plan::{Action, Plan, Step, VerifyMembers};
+use etcdha_plan::{Action, Plan, Step, Target, VerifyMembers};
 
 use super::plan::joined;
 
@@ -19,14 +19,12 @@ members:
 ";
 
 fn part(command: &str, steps: usize) -> Plan {
-    let step = Step {
-        on: "all".into(),
-        action: Action::VerifyMembers(VerifyMembers { voters: 4 }),
-        voters: None,
-    };
+    let step = Step::new(
+        Target::Cluster,
+        Action::VerifyMembers(VerifyMembers { voters: 4 }),
+    );
     Plan {
         command: command.into(),
-        hosts_at_once: false,
         headline: command.into(),
         steps: vec![step; steps],
         checked: vec![format!("what {command} checks")],

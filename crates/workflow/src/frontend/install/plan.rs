@@ -77,7 +77,6 @@ pub fn plan(
     };
     Ok(Plan {
         command: "frontend install".into(),
-        hosts_at_once: false,
         headline: format!(
             "balance {} on {} of cluster {}{by}",
             vips.join(" and "),
@@ -237,11 +236,7 @@ impl NodePlanner<'_> {
     }
 
     fn step(&self, action: Action) -> Step {
-        Step {
-            on: self.node.name.to_string(),
-            action,
-            voters: None,
-        }
+        Step::new(&self.node.name, action)
     }
 
     fn node_request(&self) -> NodeRequest<'_> {
@@ -298,7 +293,7 @@ impl NodePlanner<'_> {
             self.node.name,
             path.display()
         );
-        let fix = "look at it, and move it away";
+        let fix = "check it, and move it away";
         Refusal::new("front-end-file-foreign", what, fix)
     }
 

@@ -45,7 +45,6 @@ pub fn plan(request: &InstallRequest, nodes: &[ObservedNode]) -> Result<Plan, Re
     }
     Ok(Plan {
         command: "frontend install --remove".into(),
-        hosts_at_once: false,
         headline: format!(
             "take the front end away from {} of cluster {}",
             counted(selected.len(), "node"),
@@ -72,11 +71,7 @@ pub fn clean(
     let mut steps = Vec::new();
     node_steps(here, declared, &mut steps)?;
     let mut add = |action| {
-        steps.push(Step {
-            on: here.name.to_string(),
-            action,
-            voters: None,
-        });
+        steps.push(Step::new(&here.name, action));
     };
     for (path, found) in drains {
         add(removal(path, found));
@@ -90,7 +85,6 @@ pub fn clean(
     }
     Ok(Plan {
         command: "frontend clean".into(),
-        hosts_at_once: false,
         headline: "take the front end away from this node".into(),
         steps,
         checked: Vec::new(),
@@ -126,11 +120,7 @@ fn node_steps(
     steps: &mut Vec<Step>,
 ) -> Result<(), Refusal> {
     let mut add = |action| {
-        steps.push(Step {
-            on: node.name.to_string(),
-            action,
-            voters: None,
-        });
+        steps.push(Step::new(&node.name, action));
     };
     let mut files: Vec<PathBuf> = all_paths();
     files.reverse();

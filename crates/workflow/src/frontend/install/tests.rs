@@ -72,7 +72,9 @@ fn shown(plan: &Plan) -> String {
 /// What the nodes are once the plan is applied.
 fn apply(plan: &Plan, nodes: &mut [ObservedNode]) {
     for step in &plan.steps {
-        let node = nodes.iter_mut().find(|node| node.name.as_str() == step.on);
+        let node = nodes
+            .iter_mut()
+            .find(|node| node.name.as_str() == step.on.name());
         let node = node.unwrap();
         match &step.action {
             Action::WriteFile(file) => {

@@ -12,7 +12,7 @@ use etcdha_host::node::Node;
 use etcdha_manifest::bootstrap::{Bootstrap, EXISTING, STATE_FLAG};
 use etcdha_model::ClientUrl;
 use etcdha_plan::{
-    Action, ClusterRecord, MoveLeader, Receipt, RestartMember, VerifyMembers, VotersAfter,
+    Action, ClusterRecord, MoveLeader, Receipt, RestartMember, Target, VerifyMembers, VotersAfter,
     WaitApiserver, WaitPublished,
 };
 
@@ -82,7 +82,10 @@ impl<'a> Builder<'a> {
             };
             let (on, voters) = (config.node.as_str(), self.quorum.voters);
             if self.steps.is_empty() {
-                self.push("all", Action::VerifyMembers(VerifyMembers { voters }));
+                self.push(
+                    Target::Cluster,
+                    Action::VerifyMembers(VerifyMembers { voters }),
+                );
             }
             if let Some(name) = self.another_voter(config) {
                 let lead = MoveLeader {
@@ -90,7 +93,7 @@ impl<'a> Builder<'a> {
                     name,
                     away_from: Some(config.id),
                 };
-                self.push("all", Action::MoveLeader(lead));
+                self.push(Target::Cluster, Action::MoveLeader(lead));
             }
             let fault_tolerance = self.quorum.tolerates().saturating_sub(1);
             let apiserver = self.apiserver_of(config);
@@ -121,7 +124,10 @@ impl<'a> Builder<'a> {
             if let Some(wait) = apiserver {
                 self.push(on, Action::WaitApiserver(wait.clone()));
             }
-            self.push("all", Action::VerifyMembers(VerifyMembers { voters }));
+            self.push(
+                Target::Cluster,
+                Action::VerifyMembers(VerifyMembers { voters }),
+            );
         }
     }
 
@@ -234,7 +240,7 @@ fn interrupted_restart(spec: &Cluster, receipts: &Path) -> Option<(Node, WaitPub
             return None;
         };
         let mut wait = Some(wait.clone()).filter(|it| it.flag.is_some())?;
-        let node = spec.node(spec.member(&pair[0].on.parse().ok()?)?);
+        let node = spec.node(spec.member(&pair[0].on.node()?.parse().ok()?)?);
         let found = node.read(&restart.file.path).ok()??;
         // The manifest is still the old one, so the stopped pod comes back with its old flags.
         if Bootstrap::of_pod(&String::from_utf8_lossy(&found)) != Bootstrap::NeedsOthers {

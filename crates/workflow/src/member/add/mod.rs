@@ -87,7 +87,7 @@ impl AddSummary {
         Self {
             quorum: after.map_or(observed.view.quorum(), |it| Quorum { voters: it.voters }),
             added: joining.map(|target| target.name.to_string()).collect(),
-            restarted: restarts.map(|step| step.on.clone()).collect(),
+            restarted: restarts.map(|step| step.on.to_string()).collect(),
             endpoints: members
                 .filter_map(|it| it.info.client_urls.first().cloned())
                 .collect(),

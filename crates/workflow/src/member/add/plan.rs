@@ -13,7 +13,7 @@ use etcdha_manifest::{self as manifest, EtcdPodConfig};
 use etcdha_model::{MemberSpec, PeerUrl, bytes, counted};
 use etcdha_plan::{
     Action, AddLearner, CaTarget, FileExpectation, InstallCa, JoinTarget, MakeLeaves, Plan,
-    PrepareDataDir, Promote, Step, VerifyMembers, VotersAfter, WaitCaughtUp, WaitStarted,
+    PrepareDataDir, Promote, Step, Target, VerifyMembers, VotersAfter, WaitCaughtUp, WaitStarted,
     WriteFile,
 };
 
@@ -61,7 +61,6 @@ pub fn plan(request: &MemberAddRequest, observed: &Observed) -> Result<Plan, Ref
     let headline = headline(request, observed, builder.joining().len());
     Ok(Plan {
         command: "member add".into(),
-        hosts_at_once: false,
         headline,
         steps: builder.steps,
         checked: checked(request, observed),
@@ -115,16 +114,12 @@ impl<'a> Builder<'a> {
         })
     }
 
-    pub(super) fn push(&mut self, on: &str, action: Action) {
+    pub(super) fn push(&mut self, on: impl Into<Target>, action: Action) {
         let voters = VotersAfter {
             voters: self.quorum.voters,
             tolerates: self.quorum.tolerates(),
         };
-        self.steps.push(Step {
-            on: on.to_owned(),
-            action,
-            voters: Some(voters),
-        });
+        self.steps.push(Step::new(on, action).with_voters(voters));
     }
 
     pub(super) fn join_target(&self, target: &ObservedTarget) -> Option<JoinTarget> {
@@ -208,7 +203,7 @@ impl<'a> Builder<'a> {
             member: member.clone(),
             listed: self.membership_of(target) == Membership::Learner,
         });
-        self.push(&via, add_learner);
+        self.push(via, add_learner);
         if !is_service {
             let manifest = self.manifest(target, spec, &member)?;
             self.push(on, manifest);
@@ -290,7 +285,10 @@ impl<'a> Builder<'a> {
             return;
         }
         let voters = self.quorum.voters;
-        self.push("all", Action::VerifyMembers(VerifyMembers { voters }));
+        self.push(
+            Target::Cluster,
+            Action::VerifyMembers(VerifyMembers { voters }),
+        );
     }
 
     fn notes(&self) -> Vec<String> {

@@ -86,7 +86,9 @@ impl Planners {
 
     pub(super) fn move_leader(&self, cluster: &Cluster, who: u64) -> Option<Plan> {
         let who = self.name(who);
-        member::roles::move_leader(&self.spec, &cluster.view(), Some(who.as_str()), &[]).ok()
+        member::roles::move_leader(&self.spec, &cluster.view(), Some(who.as_str()), &[])
+            .ok()
+            .map(|(plan, _)| plan)
     }
 
     pub(super) fn remove(&self, cluster: &Cluster, who: &str, allow_risk: bool) -> Option<Plan> {

@@ -3,7 +3,7 @@
 use etcdha_clients::etcd::QuorumStatus;
 use etcdha_model::{MemberId, PeerUrl};
 use etcdha_plan::{
-    Action, Plan, RemoveMember, RetireMember, Step, StopService, Supervisor, VerifyMembers,
+    Action, Plan, RemoveMember, RetireMember, Step, StopService, Supervisor, Target, VerifyMembers,
 };
 
 use super::MemberRemoveRequest;
@@ -11,9 +11,6 @@ use super::observe::{Host, Observed, ObservedHost};
 use super::preflight::{self, name_of, quorum_status_after};
 use crate::Refusal;
 use crate::member::roles::{move_leader_away, with_voters};
-
-/// The target of steps that concern the whole cluster.
-const ALL: &str = "all";
 
 /// Plans the removal, or refuses it.
 ///
@@ -52,14 +49,18 @@ pub(crate) fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result
     if let Some(member) = &observed.listed {
         let at_risk = observed.kubernetes.at_risk(&request.spec, &observed.view);
         if let Some(leader) = move_leader_away(&observed.view, member, &at_risk) {
-            steps.push(with_voters(before, ALL, leader));
+            steps.push(with_voters(before, Target::Cluster, leader));
         }
         let remove = RemoveMember {
             id: member.info.id,
             name: name.clone(),
             spare: after.fault_tolerance().unwrap_or(0),
         };
-        steps.push(with_voters(after, ALL, Action::RemoveMember(remove)));
+        steps.push(with_voters(
+            after,
+            Target::Cluster,
+            Action::RemoveMember(remove),
+        ));
     }
     if !serves_second_cluster {
         host_steps(request, observed, after, &mut steps);
@@ -70,7 +71,7 @@ pub(crate) fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result
     if are_healthy && !steps.is_empty() {
         let voters = after.voters;
         let verify = Action::VerifyMembers(VerifyMembers { voters });
-        steps.push(with_voters(after, ALL, verify));
+        steps.push(with_voters(after, Target::Cluster, verify));
     }
     if !steps.is_empty() {
         notes.extend(follow_up_notes(request, observed, &name));
@@ -78,7 +79,6 @@ pub(crate) fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result
     let cluster = &request.spec.name;
     let mut plan = Plan {
         command: super::COMMAND.into(),
-        hosts_at_once: false,
         headline: match observed.listed {
             Some(_) => format!("remove {name} from cluster {cluster}"),
             None => format!("clean up {name}, which has left cluster {cluster}"),

@@ -3,7 +3,7 @@
 use etcdha_clients::etcd::{MemberView, MembershipChange, QuorumRisk};
 use etcdha_model::{MemberSpec, Role, UPDATE_PROMOTES};
 use etcdha_plan::{
-    Action, FileExpectation, MakeLeaves, Plan, RestartMember, StartService, UpdateMember,
+    Action, FileExpectation, MakeLeaves, Plan, RestartMember, StartService, Target, UpdateMember,
     VerifyMembers, WaitPublished,
 };
 
@@ -15,7 +15,6 @@ use crate::certs::signer::ca_fallback_note;
 use crate::cluster::release_notes::{fault_of, require_supported};
 use crate::member::health::ensure_no_alarm;
 use crate::member::roles::{move_leader_away, with_voters};
-use crate::node::files::OPERATOR;
 use crate::{Refusal, apiserver};
 
 /// Plans the changes that make the member match the cluster file, or refuses them.
@@ -34,7 +33,6 @@ pub fn plan(
     let (spec, on) = (&request.spec, member.name.as_str());
     let mut plan = Plan {
         command: "member update".into(),
-        hosts_at_once: false,
         headline: format!("move {on} of cluster {} to {}", spec.name, member.address),
         steps: Vec::new(),
         checked: vec![format!(
@@ -43,20 +41,20 @@ pub fn plan(
         )],
         notes: Vec::new(),
     };
-    let step = |on: &str, action| with_voters(quorum_status, on, action);
+    let step = |on: Target, action| with_voters(quorum_status, on, action);
     if let Some(leaves) = leaves(request, member, observed)? {
-        plan.steps.push(step(on, leaves));
+        plan.steps.push(step(on.into(), leaves));
         plan.notes
             .extend(observed.ca_fallback_node.as_ref().map(ca_fallback_note));
     }
     if let Some(leaf) = &observed.apiserver_certificate {
         let leaves = vec![leaf.clone()];
         plan.steps
-            .push(step(on, Action::MakeLeaves(MakeLeaves { leaves })));
+            .push(step(on.into(), Action::MakeLeaves(MakeLeaves { leaves })));
     }
     restart(request, member, observed, listed, &mut plan)?;
     if let Some(update) = update(request, member, observed, listed) {
-        plan.steps.push(step("all", update));
+        plan.steps.push(step(Target::Cluster, update));
         if member.roles.contains(&Role::ControlPlane) {
             plan.notes.push(format!(
                 "Leave the old address on {on}: its kube-apiserver and kubelet still use it."
@@ -65,13 +63,15 @@ pub fn plan(
     }
     if !plan.is_empty() {
         let voters = quorum_status.voters;
-        plan.steps
-            .push(step("all", Action::VerifyMembers(VerifyMembers { voters })));
+        plan.steps.push(step(
+            Target::Cluster,
+            Action::VerifyMembers(VerifyMembers { voters }),
+        ));
     }
     if let Some((request, facts)) = &observed.apiservers {
         let repoint = apiserver::repoint::plan(request, facts)?;
         plan.steps
-            .extend(repoint.steps.into_iter().map(|it| step(&it.on, it.action)));
+            .extend(repoint.steps.into_iter().map(|it| step(it.on, it.action)));
         plan.checked.extend(repoint.checked);
         plan.notes.extend(repoint.notes);
     }
@@ -81,7 +81,7 @@ pub fn plan(
         .update_endpoints(spec, &gone, &[spec.client_url(member)], &mut plan, end);
     let file = request.declaration.clone();
     plan.steps
-        .extend(file.map(|file| step(OPERATOR, Action::WriteFile(file))));
+        .extend(file.map(|file| step(Target::Operator, Action::WriteFile(file))));
     Ok(plan)
 }
 
@@ -121,7 +121,7 @@ fn restart(
         let during_restart = quorum_status.without(listed.is_healthy()).with(false);
         plan.steps.extend(
             move_leader_away(view, listed, &at_risk_members)
-                .map(|it| with_voters(quorum_status, "all", it)),
+                .map(|it| with_voters(quorum_status, Target::Cluster, it)),
         );
         let action = Action::RestartMember(Box::new(RestartMember {
             id: listed.info.id,

@@ -33,14 +33,9 @@ fn add_learner() -> Action {
 }
 
 fn receipt(steps: impl IntoIterator<Item = (&'static str, Action)>) -> Receipt {
-    let steps = steps.into_iter().map(|(on, action)| Step {
-        on: on.into(),
-        action,
-        voters: None,
-    });
+    let steps = steps.into_iter().map(|(on, action)| Step::new(on, action));
     let plan = Plan {
         command: "member add".into(),
-        hosts_at_once: false,
         headline: String::new(),
         steps: steps.collect(),
         checked: vec![],

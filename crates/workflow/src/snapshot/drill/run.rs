@@ -165,11 +165,7 @@ async fn in_scratch(plan: &DrillPlan, events: &dyn DrillEvents) -> Result<DrillR
     events.begins(Phase::Restore);
     let since = Instant::now();
     let node = operator_node();
-    let step = Step {
-        on: node.name.to_string(),
-        action: Action::RestoreDataDir(Box::new(restore)),
-        voters: None,
-    };
+    let step = Step::new(&node.name, Action::RestoreDataDir(Box::new(restore)));
     let mut context = Context {
         nodes: vec![node],
         snapshot: Some(plan.source.file.clone()),

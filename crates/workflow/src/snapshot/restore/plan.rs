@@ -33,7 +33,6 @@ pub fn plan(request: &RestoreRequest, observed: &Observed) -> Result<Plan, Refus
     let first = step.first_revision.unwrap_or(summary.revision);
     Ok(Plan {
         command: "snapshot restore".into(),
-        hosts_at_once: false,
         headline: format!(
             "restore member {} of {} from {}",
             step.member,
@@ -42,11 +41,10 @@ pub fn plan(request: &RestoreRequest, observed: &Observed) -> Result<Plan, Refus
         ),
         checked: checked(request, observed, snapshot),
         notes: notes(request, snapshot, first),
-        steps: vec![Step {
-            on: request.node.name.to_string(),
-            action: Action::RestoreDataDir(Box::new(step)),
-            voters: None,
-        }],
+        steps: vec![Step::new(
+            &request.node.name,
+            Action::RestoreDataDir(Box::new(step)),
+        )],
     })
 }
 
@@ -252,7 +250,7 @@ pub(crate) fn check_free_space(
             return Err(Refusal::new(
                 "disk-space",
                 what,
-                "make room, or name another directory",
+                "free up space, or name another directory",
             ));
         }
     }

@@ -13,13 +13,13 @@ use etcdha_manifest::snapshot_job::{
     SnapshotJob, SnapshotJobError, is_ours, render_cron_job, render_static_pod, render_units,
 };
 use etcdha_plan::{
-    Action, CopySecret, FileExpectation, FirstSnapshot, Plan, RemoveFile, SetService, Step,
+    Action, CopySecret, FileExpectation, FirstSnapshot, Plan, RemoveFile, SetService, Step, Target,
     WriteFile,
 };
 
 use super::observe::Observed;
 use crate::Refusal;
-use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, OPERATOR, UNIT_MODE};
+use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, UNIT_MODE};
 use crate::node::program::HostProgram;
 
 pub(super) const SERVICE: &str = "etcdha-snapshot.service";
@@ -111,7 +111,7 @@ pub fn plan(hosts: &[ScheduleHost], wait: Duration) -> Result<Plan, Refusal> {
     for host in hosts {
         let (request, _, observed) = host;
         let name = request.node.name.as_str();
-        let label = if name == OPERATOR {
+        let label = if Target::from(name) == Target::Operator {
             "this machine"
         } else {
             name
@@ -127,17 +127,14 @@ pub fn plan(hosts: &[ScheduleHost], wait: Duration) -> Result<Plan, Refusal> {
                 ));
             }
         }
-        phased.extend(actions.into_iter().map(|(phase, action)| {
-            let (on, voters) = (name.to_owned(), None);
-            (phase, Step { on, action, voters })
-        }));
+        let actions = actions.into_iter();
+        phased.extend(actions.map(|(phase, action)| (phase, Step::new(name, action))));
         names.push(label);
     }
     phased.sort_by_key(|(phase, _)| *phase);
     let directory = hosts.first().map(|(request, ..)| &request.directory);
     Ok(Plan {
         command: "snapshot schedule install".to_owned(),
-        hosts_at_once: false,
         headline: format!(
             "schedule snapshots, with files in {} on {}",
             directory.cloned().unwrap_or_default().display(),

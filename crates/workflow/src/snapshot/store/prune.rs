@@ -4,12 +4,11 @@ use std::collections::BTreeMap;
 
 use etcdha_formats::snapshot::{Reason, Retention};
 use etcdha_model::{SnapshotLocation, counted};
-use etcdha_plan::{Action, Plan, RemoveSnapshot, RemoveUpload, Step};
+use etcdha_plan::{Action, Plan, RemoveSnapshot, RemoveUpload, Step, Target};
 use jiff::{SignedDuration, Timestamp};
 
 use super::list::{SnapshotListing, State, StoredSnapshot};
 use crate::Refusal;
-use crate::node::files::OPERATOR;
 
 /// The parameters of `snapshot prune`.
 #[derive(Clone, Debug)]
@@ -89,14 +88,11 @@ pub async fn plan(
             begun: upload.begun,
         })
     });
-    let steps = removals.chain(sweeps).map(|action| Step {
-        on: OPERATOR.to_owned(),
-        action,
-        voters: None,
-    });
+    let steps = removals
+        .chain(sweeps)
+        .map(|action| Step::new(Target::Operator, action));
     let plan = Plan {
         command: "snapshot prune".to_owned(),
-        hosts_at_once: false,
         headline,
         steps: steps.collect(),
         checked: Vec::new(),

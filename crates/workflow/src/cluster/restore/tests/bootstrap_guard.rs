@@ -38,7 +38,7 @@ fn members_start_with_the_state_existing_and_without_a_rescue_flag() {
         };
         assert_eq!(bootstrap, Bootstrap::NeedsOthers, "{text}");
         assert!(!text.to_lowercase().contains("force"), "{text}");
-        started.push(step.on);
+        started.push(step.on.to_string());
     }
     assert_eq!(started, ["m3", "m1", "m2"]);
 

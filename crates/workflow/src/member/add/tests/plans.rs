@@ -26,7 +26,7 @@ fn lines(plan: &Plan) -> String {
 }
 
 fn manifest_of<'a>(plan: &'a Plan, node: &str) -> &'a WriteFile {
-    let mut steps = plan.steps.iter().filter(|step| step.on == node);
+    let mut steps = plan.steps.iter().filter(|step| step.on.name() == node);
     let file = steps.find_map(|step| match &step.action {
         Action::WriteFile(file) => Some(file),
         _ => None,
@@ -286,7 +286,7 @@ fn a_running_service_needs_no_operator_action() {
         .steps
         .iter()
         .filter_map(|step| match &step.action {
-            Action::WriteFile(file) if step.on == "m2" => Some(file.contents.clone()),
+            Action::WriteFile(file) if step.on.name() == "m2" => Some(file.contents.clone()),
             _ => None,
         })
         .collect();
@@ -304,7 +304,7 @@ fn a_running_service_needs_no_operator_action() {
         again
             .steps
             .iter()
-            .any(|step| step.on == "m2" && wanted(&step.action))
+            .any(|step| step.on.name() == "m2" && wanted(&step.action))
     };
     assert!(!of_m2(|action| matches!(action, Action::StartService(_))));
     assert!(of_m2(|action| matches!(action, Action::WaitCaughtUp(_))));
