@@ -43,7 +43,7 @@ impl Backup {
 }
 
 /// Searches `directory` on this machine and on every reachable host.
-pub fn newest_backup(
+pub(super) fn newest_backup(
     spec: &Cluster,
     observation: &RecoveryObservation,
     directory: &Path,

@@ -28,7 +28,7 @@ use crate::snapshot::drill::{BootOptions, EtcdProgram, Server, ServerError};
 const PEER_URL: &str = "https://127.0.0.1:1";
 
 /// A running etcd on a copy of the data. Dropping it stops etcd and deletes its directory.
-pub struct BootedCopy {
+pub(super) struct BootedCopy {
     // Drop order: etcd stops before its directory is deleted.
     server: Server,
     _scratch: ScratchDir,
@@ -79,12 +79,12 @@ impl BootError {
 
 impl BootedCopy {
     /// How to connect to it.
-    pub fn access(&self) -> &ClusterAccess {
+    pub(super) fn access(&self) -> &ClusterAccess {
         self.server.access()
     }
 
     /// Its client URL.
-    pub fn endpoint(&self) -> &ClientUrl {
+    pub(super) fn endpoint(&self) -> &ClientUrl {
         &self.server.access().endpoints[0]
     }
 }
@@ -96,7 +96,7 @@ impl BootedCopy {
 ///
 /// # Errors
 /// `BootError`; nothing is left behind.
-pub async fn boot(
+pub(super) async fn boot(
     history: &History<'_>,
     evidence: &DiskCopies,
     program: &EtcdProgram,

@@ -23,7 +23,7 @@ pub(super) const COMPLETE_PREFIX: &str = "Every acknowledged write is in it";
 
 /// What is known about the completeness of a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Verdict {
+pub(super) struct Verdict {
     /// How many voters' logs are known to end within it.
     witnesses: usize,
     voters: usize,
@@ -33,17 +33,17 @@ pub struct Verdict {
 
 impl Verdict {
     /// True if it is proven to have every acknowledged write.
-    pub fn is_complete(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.doubts.is_empty()
     }
 
     /// Adds a reason why writes may be missing.
-    pub fn doubt(&mut self, reason: &str) {
+    pub(super) fn doubt(&mut self, reason: &str) {
         self.doubts.push(reason.to_owned());
     }
 
     /// The verdict in a sentence, for a history that ends at this revision.
-    pub fn sentence(&self, revision: i64) -> String {
+    pub(super) fn sentence(&self, revision: i64) -> String {
         if self.is_complete() {
             let disks = counted(self.voters, "disk");
             return format!(
@@ -57,7 +57,7 @@ impl Verdict {
 }
 
 /// Evaluates a history against all disks and the receipts.
-pub fn verdict(history: &History<'_>, disks: &[Disk], past: &PastEvents) -> Verdict {
+pub(super) fn verdict(history: &History<'_>, disks: &[Disk], past: &PastEvents) -> Verdict {
     let end = history.end();
     let is_within = |other: &LogEnd| *other <= end || other.index <= history.commit;
     let witnesses: Vec<_> = disks

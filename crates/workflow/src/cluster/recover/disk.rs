@@ -210,7 +210,7 @@ fn check_space(survivors: &[Survivor], scratch: &Path) -> Result<(), CollectErro
         bytes(free),
         bytes(needed)
     );
-    let fix = "make room, or name another directory: --scratch DIR";
+    let fix = "free up space, or name another directory: --scratch DIR";
     Err(Refusal::new("disk-space", what, fix).into())
 }
 

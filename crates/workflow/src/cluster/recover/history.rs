@@ -16,7 +16,7 @@ use super::disk::Disk;
 
 /// A state of the cluster that can be rebuilt.
 #[derive(Clone, Debug)]
-pub struct History<'a> {
+pub(super) struct History<'a> {
     /// The database that it starts from; none if the entries start with the cluster's first.
     pub(super) base: Option<(&'a Disk, &'a Database)>,
     /// The term of the database's last entry; 0 if no log confirms one.
@@ -125,7 +125,7 @@ impl<'a> History<'a> {
 
     /// When the file that its end comes from was last written. Restarting etcd also writes that
     /// file, so the last client write may be older.
-    pub fn modified(&self) -> Option<Timestamp> {
+    pub(super) fn modified(&self) -> Option<Timestamp> {
         match self.entries.last() {
             Some((disk, _)) => disk.log_modified,
             None => self.base?.1.modified,
@@ -133,7 +133,7 @@ impl<'a> History<'a> {
     }
 
     /// What it is made of, such as `the database of m1 and entries 91 to 97 from the log of m2`.
-    pub fn describe(&self) -> String {
+    pub(super) fn describe(&self) -> String {
         let base = self
             .base
             .map(|(disk, _)| format!("the database of {}", disk.node));
@@ -148,7 +148,7 @@ impl<'a> History<'a> {
 }
 
 /// Every history that is worth booting, the best first.
-pub fn histories(disks: &[Disk]) -> Vec<History<'_>> {
+pub(super) fn histories(disks: &[Disk]) -> Vec<History<'_>> {
     let empty = disks.iter().any(|it| it.log.starts_empty).then_some(None);
     let mut all = Vec::new();
     for base in databases(disks).map(Some).chain(empty) {

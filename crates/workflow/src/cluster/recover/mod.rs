@@ -4,7 +4,7 @@
 //! Every disk is copied to this machine and examined (`disk`). A history is an intact database
 //! followed by log entries from any of the disks (`history`). `completeness` checks whether it has
 //! every acknowledged write. A real etcd applies the entries (`boot`), a snapshot is saved from it,
-//! and `cluster_restore` does the rest.
+//! and `restore` does the rest. `course` decides which of this an earlier run has left to do.
 //!
 //! Invariant: nothing on a host changes before that restore. The booted etcd is the only member of
 //! a new cluster, so it knows no address of the old one.
@@ -12,6 +12,7 @@
 mod backups;
 mod boot;
 mod completeness;
+mod course;
 mod database;
 mod disk;
 mod earlier;
@@ -20,20 +21,18 @@ mod image_store;
 mod observe;
 mod plan;
 mod program;
+mod rescue;
 #[cfg(test)]
 mod tests;
 
-pub use backups::{Backup, newest_backup};
-pub use boot::boot;
-pub use completeness::verdict;
+pub use course::{Course, course};
 pub use disk::{CollectError, Disk, DiskCopies, collect};
 pub use earlier::{EarlierRecovery, PastEvents, unused_name};
-pub use history::{History, histories};
 pub use observe::{RecoveryObservation, Survivor, observe};
 #[cfg(test)]
 pub(crate) use plan::REFUSALS;
-pub use plan::{check, check_disks, left_out, nothing_left};
-pub use program::choose_program;
+pub use plan::check_disks;
+pub use rescue::{Rescue, RescueEvents, Rescued};
 
 /// The command name of its plans in receipts.
 pub const COMMAND: &str = "cluster recover";

@@ -27,7 +27,7 @@ pub(crate) const REFUSALS: [&str; 7] = [
 ///
 /// # Errors
 /// A [`Refusal`] if there is a quorum, or it is unclear which cluster is meant.
-pub fn check(observation: &RecoveryObservation) -> Result<(), Refusal> {
+pub(super) fn check(observation: &RecoveryObservation) -> Result<(), Refusal> {
     if observation.has_quorum {
         // It may be the quorum of a member that has bootstrapped its own cluster.
         let survivors = observation.survivors.iter();
@@ -135,7 +135,7 @@ fn ensure_no_lone_member(members: &[(&NodeName, BTreeSet<u64>)]) -> Result<(), R
 }
 
 /// The refusal for when no history can be assembled, or none boots. `why` has one line per attempt.
-pub fn nothing_left(why: &[String], backup: Option<&Backup>) -> Refusal {
+pub(super) fn nothing_left(why: &[String], backup: Option<&Backup>) -> Refusal {
     let mut what =
         "no disk has an intact database, or a log from the cluster's first entry on".into();
     if !why.is_empty() {
@@ -157,7 +157,7 @@ pub fn nothing_left(why: &[String], backup: Option<&Backup>) -> Refusal {
 /// # Errors
 /// A [`Refusal`] for an unreachable host: only the operator can know that it does not keep running
 /// the old cluster.
-pub fn left_out(
+pub(super) fn left_out(
     observation: &RecoveryObservation,
     given_up: &[NodeName],
 ) -> Result<Vec<NodeName>, Refusal> {

@@ -61,7 +61,7 @@ impl Releases {
 ///
 /// # Errors
 /// A [`Refusal`] if `named` is of another release, or none is found.
-pub fn choose_program(
+pub(super) fn choose_program(
     named: Option<&EtcdProgram>,
     search: Option<&OsStr>,
     spec: &Cluster,
