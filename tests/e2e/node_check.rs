@@ -11,15 +11,18 @@ use crate::operator;
 use crate::support::{PROGRAM, TIMEOUT, json};
 
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
-const SETTINGS: &str = "/etc/sysctl.d/90-etcdha-node.conf";
+pub(crate) const SETTINGS: &str = "/etc/sysctl.d/90-etcdha-node.conf";
+
+/// A host with its own copies of the directories that `node prepare` writes to.
+pub(crate) fn host_to_prepare(name: &str) -> HostConfig {
+    let host = HostConfig::named(name).private("/etc/sysctl.d");
+    host.private("/etc/modules-load.d")
+}
 
 /// Two hosts and an operator's directory.
 fn set_up() -> (Bed, PathBuf) {
-    let host = |name| {
-        let host = HostConfig::named(name).private("/etc/sysctl.d");
-        host.private("/etc/modules-load.d")
-    };
-    let config = BedConfig::new(PROGRAM).host(host("m1")).host(host("m2"));
+    let [m1, m2] = ["m1", "m2"].map(host_to_prepare);
+    let config = BedConfig::new(PROGRAM).host(m1).host(m2);
     let bed = Bed::new(config).unwrap();
     let dir = bed.scratch().unwrap();
     operator::use_ssh(&dir, bed.hosts());
@@ -160,6 +163,7 @@ fn a_slow_host_does_not_hold_up_another(bed: &Bed, dir: &Path) {
         bed.host("m2").path(SETTINGS).exists()
     })
     .unwrap();
+
     assert!(!bed.host("m1").path(SETTINGS).exists());
     bed.host("m1").thaw().unwrap();
     let (status, printed) = run.end();

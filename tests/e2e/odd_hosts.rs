@@ -34,6 +34,13 @@ impl Fixture {
         assert!(done.status.success(), "{script}: {}", done.stderr);
     }
 
+    /// Gives m1 another name in the operator's ssh configuration.
+    fn add_ssh_alias(&self, name: &str, settings: &str) {
+        let config = self.dir.join("config");
+        let alias = format!("Host {name}\n HostName m1\n HostKeyAlias m1\n {settings}\n");
+        fs::write(&config, alias + &fs::read_to_string(&config).unwrap()).unwrap();
+    }
+
     /// Runs etcdha on the laptop, which has no name server. Its output must contain all of `words`.
     fn run_expecting(&self, code: i32, line: &str, words: &[&str]) -> String {
         let laptop = self.bed.host("laptop");
@@ -68,10 +75,11 @@ fn each_works_or_is_refused_with_its_reason() {
     let unknown = ["resolve hostname m8", "resolve hostname m9", "ssh m9"];
     fixture.run_expecting(1, "kubeadm discover m8 m2 m9 --dry-run", &unknown);
     a_full_disk_is_passed_over(&fixture);
-    let refused = ["sudo does not make it root"];
-    fixture.run_expecting(1, &CHECK.replace("admin", "eve"), &refused);
+    a_user_who_cannot_become_root_is_told_why(&fixture);
     another_release_is_not_used(&fixture);
     a_jump_host_works(&fixture);
+    settings_for_interactive_logins_are_ignored(&fixture);
+    a_dropped_login_is_repeated(&fixture);
     another_host_than_the_file_says(&fixture);
     an_older_glibc_gets_no_dynamic_build(&fixture);
     another_processor_needs_its_build(&fixture);
@@ -99,14 +107,37 @@ fn another_release_is_not_used(fixture: &Fixture) {
     fixture.run_expecting(0, "node clean admin@m1 -o json", &[r#""removed": 2"#]);
 }
 
+fn a_user_who_cannot_become_root_is_told_why(fixture: &Fixture) {
+    let check = CHECK.replace("admin", "eve");
+    fixture.run_expecting(1, &check, &["sudo does not make it root"]);
+    fixture.on_m1("echo 'Defaults !authenticate' >/run/sudoers; chmod 440 /run/sudoers");
+    fixture.on_m1("mount --bind /run/sudoers /etc/sudoers");
+    let words = ["sudoers", "let this user run programs with sudo"];
+    fixture.run_expecting(1, &check, &words);
+    fixture.on_m1("mount --bind /dev/null /usr/bin/sudo");
+    fixture.run_expecting(1, &check, &["sudo is not installed"]);
+}
+
+fn settings_for_interactive_logins_are_ignored(fixture: &Fixture) {
+    fixture.add_ssh_alias(
+        "desk",
+        "RemoteCommand tmux attach\n RequestTTY force\n ExitOnForwardFailure yes\n \
+         LocalForward 192.0.2.1:8080 localhost:80",
+    );
+    fixture.run_expecting(0, &CHECK.replace("m1", "desk"), &["Nothing is wrong"]);
+}
+
+/// The proxy closes its first connection, as an sshd beyond `MaxStartups` does.
+fn a_dropped_login_is_repeated(fixture: &Fixture) {
+    let dir = fixture.dir.display();
+    let proxy = format!("sh -c 'mkdir {dir}/dropped 2>/dev/null || exec {dir}/ssh -W m1:%p m2'");
+    fixture.add_ssh_alias("busy", &format!("ProxyCommand {proxy}"));
+    fixture.run_expecting(0, &CHECK.replace("m1", "busy"), &["Nothing is wrong"]);
+    assert!(fixture.dir.join("dropped").exists());
+}
+
 fn a_jump_host_works(fixture: &Fixture) {
-    let config = fixture.dir.join("config");
-    let behind = "Host inner\n HostName m1\n HostKeyAlias m1\n ProxyJump m2\n";
-    fs::write(
-        &config,
-        behind.to_owned() + &fs::read_to_string(&config).unwrap(),
-    )
-    .unwrap();
+    fixture.add_ssh_alias("inner", "ProxyJump m2");
     fixture.run_expecting(0, &CHECK.replace("m1", "inner"), &["Nothing is wrong"]);
     let from = format!("for admin from {}", fixture.bed.host("m2").address());
     let from6 = format!("for admin from {}", fixture.bed.host("m2").address6());

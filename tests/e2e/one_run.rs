@@ -4,13 +4,14 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use etcdha_plan::RunResult;
-use etcdha_testbed::{EtcdRelease, Output};
+use etcdha_testbed::{Bed, BedConfig, EtcdRelease, Output};
 use etcdha_workflow::receipts::store::list;
 
 use crate::cluster::Cluster;
 use crate::member_add::run::Run;
+use crate::node_check::{SETTINGS, host_to_prepare};
 use crate::operator::expect_code;
-use crate::support::TIMEOUT;
+use crate::support::{PROGRAM, TIMEOUT};
 
 const REPLACE: [&str; 4] = ["member", "replace", "m3", "--yes"];
 
@@ -125,4 +126,79 @@ fn an_abandoned_run_blocks_nothing(cluster: &Cluster) {
     as_colleague(cluster, 3, &renew);
     as_colleague(cluster, 0, &["abandon", "--yes"]);
     cluster.run_expecting(0, &renew);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_one_operator_has_left_another_can_clear_up() {
+    let hosts = ["m1", "m2", "m3"].map(host_to_prepare).into_iter();
+    let bed = Bed::new(hosts.fold(BedConfig::new(PROGRAM), BedConfig::host)).unwrap();
+    let cluster = Cluster::on(bed, EtcdRelease::V3_5).await.by_ssh();
+    cluster.run_expecting(0, &["node", "prepare", "m3", "--yes"]);
+    cluster.run_expecting(0, &["member", "add", "--yes"]);
+    let file = cluster.file(EtcdRelease::V3_5, "");
+    let second = cluster.host("m2").add_address().unwrap();
+    let (address, leave) = (format!("--address={second}"), "--allow-quorum-risk");
+    let update = ["member", "update", "m2", &address, leave, "--yes"];
+
+    cluster.run_expecting(0, &update);
+    another_machine_undoes_all_but_the_first_ones_file(&cluster);
+    cluster.write_file(&file);
+
+    // The member is recognized by its data, although the file has its old address.
+    cluster.run_expecting(0, &update);
+    cluster.write_file(&file);
+    cluster.run_expecting(0, &["member", "remove", "m2", leave, "--yes"]);
+    assert!(!cluster.host("m2").manifest_path("etcd.yaml").exists());
+    cluster.run_expecting(0, &["member", "add", "m2", "--yes"]);
+
+    former_members_are_cleaned_and_unprepared_in_one_run(&cluster, &file);
+}
+
+fn another_machine_undoes_all_but_the_first_ones_file(cluster: &Cluster) {
+    let undo = ["undo", "--yes"];
+    let own = colleague(cluster, &undo);
+    let mut elsewhere = Command::new("unshare");
+    let rename = r#"echo laptop >/proc/sys/kernel/hostname && exec "$@""#;
+    elsewhere
+        .args(["--uts", "sh", "-c", rename, "sh"])
+        .arg(own.get_program())
+        .args(undo)
+        .env_clear()
+        .envs(own.get_envs().map(|(name, value)| (name, value.unwrap())))
+        .current_dir(&cluster.dir);
+    let printed = expect_code(elsewhere, 4, &undo).stderr;
+    assert!(printed.contains("on the hosts was undone"), "{printed}");
+    let members = serde_json::to_string(&cluster.members()).unwrap();
+    let peer_url = format!("https://{}:2380", cluster.host("m2").address());
+    assert!(members.contains(&peer_url), "{members}");
+}
+
+fn former_members_are_cleaned_and_unprepared_in_one_run(cluster: &Cluster, file: &str) {
+    let remove_while_down = |name| {
+        cluster.host(name).kill_all();
+        cluster.run_expecting(0, &["member", "remove", name, "--yes"]);
+        cluster.host(name).start().unwrap();
+    };
+    let m3 = cluster.host("m3");
+    remove_while_down("m3");
+    let receipts = || list(&cluster.dir.join("state/receipts")).unwrap().len();
+    let before = receipts();
+    let plan = cluster.run_expecting(0, &["node", "clean", "m3", "--dry-run"]);
+    assert!(
+        plan.stdout.contains("; then revert node prepare"),
+        "{plan:?}"
+    );
+    cluster.run_expecting(0, &["node", "clean", "m3", "--yes"]);
+    assert!(!m3.manifest_path("etcd.yaml").exists() && !m3.path(SETTINGS).exists());
+    assert_eq!(receipts(), before + 1);
+
+    // A host that has left the cluster file is known from the receipts.
+    cluster.run_expecting(0, &["member", "add", "m3", "--yes"]);
+    remove_while_down("m3");
+    cluster.write_file(file.split_once("- name: m3").unwrap().0);
+    let advice = cluster.run_expecting(0, &["node", "clean", "--yes"]).stderr;
+    assert!(advice.contains("etcdha node clean m3"), "{advice}");
+    assert!(m3.manifest_path("etcd.yaml").exists());
+    cluster.run_expecting(0, &["node", "clean", "m3", "--yes"]);
+    assert!(!m3.manifest_path("etcd.yaml").exists());
 }
