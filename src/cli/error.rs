@@ -126,7 +126,7 @@ impl CliError {
         }
         let receipt = receipt.to_owned();
         self.kind = Kind::Partial { receipt };
-        self.fix("to go on from here, run the same command again")
+        self.fix("to continue, run the same command again")
     }
 
     /// A signal ended the run. Exit 130.
@@ -373,7 +373,7 @@ mod tests {
         done already: remove m4
         receipt: /2.json
         fix: repair m2 first
-        fix: to go on from here, run the same command again
+        fix: to continue, run the same command again
         ");
         for error in [refused(), CliError::declined(), CliError::failed("x")] {
             assert_eq!(after(error).exit_code(), ExitCode::Partial);

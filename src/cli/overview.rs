@@ -24,7 +24,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
             "abandon",
         ],
     ),
-    ("Look", &["status"]),
+    ("Inspect", &["status"]),
     ("Protect", &["snapshot"]),
     ("Front end", &["frontend"]),
     ("More", &["node", "completions", "man", "version", "help"]),

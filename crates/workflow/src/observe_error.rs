@@ -23,6 +23,6 @@ pub enum ObserveError {
     #[error(transparent)]
     Issuing(#[from] IssuingError),
     /// A check refused what was found, such as a host that is not the intended one.
-    #[error("look at the hosts")]
+    #[error("inspect the hosts")]
     Refused(#[from] Refusal),
 }

@@ -58,7 +58,7 @@ pub(super) struct CsrArgs {
     #[arg(long, help_heading = "Behaviour")]
     hosts: bool,
 
-    /// Treat template mistakes that cfssl ignores as errors
+    /// Treat template problems that cfssl ignores as errors
     #[arg(long, help_heading = "Behaviour")]
     strict: bool,
 

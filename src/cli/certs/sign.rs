@@ -83,7 +83,7 @@ pub(super) struct SignArgs {
     #[arg(long, value_name = "DURATION", help_heading = "Behaviour")]
     leaf_validity: Option<String>,
 
-    /// Treat template mistakes that cfssl ignores as errors
+    /// Treat template problems that cfssl ignores as errors
     #[arg(long, help_heading = "Behaviour")]
     strict: bool,
 

@@ -16,7 +16,7 @@ use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, sanitize};
 use crate::cli::session::Session;
 
-/// Find known mistakes in configurations of haproxy, keepalived, nginx and kube-proxy
+/// Find known problems in configurations of haproxy, keepalived, nginx and kube-proxy
 ///
 /// Finds health checks that a dead apiserver passes, timeouts that cut watches, and more. Compares
 /// the files of several hosts with each other, and with the cluster file: removed control plane

@@ -32,7 +32,7 @@ use crate::cli::session::Session;
 #[command(verbatim_doc_comment)]
 pub(super) struct ListArgs {
     /// A directory, or s3://BUCKET/PREFIX
-    #[arg(value_name = "PLACE", default_value = ".", value_parser = store_args::location_parser())]
+    #[arg(value_name = "LOCATION", default_value = ".", value_parser = store_args::location_parser())]
     place: SnapshotLocation,
 
     #[command(flatten)]

@@ -42,7 +42,7 @@ use crate::cli::session::Session;
 #[command(verbatim_doc_comment)]
 pub(super) struct PruneArgs {
     /// A directory, or s3://BUCKET/PREFIX
-    #[arg(value_name = "PLACE", value_parser = store_args::location_parser())]
+    #[arg(value_name = "LOCATION", value_parser = store_args::location_parser())]
     place: SnapshotLocation,
 
     #[command(flatten)]

@@ -55,7 +55,7 @@ pub(super) struct SaveArgs {
     path: SnapshotLocation,
 
     /// Put a copy into this directory or s3://BUCKET/PREFIX, too; may be repeated
-    #[arg(long, value_name = "PLACE", value_parser = store_args::location_parser(), help_heading = "Target")]
+    #[arg(long, value_name = "LOCATION", value_parser = store_args::location_parser(), help_heading = "Target")]
     to: Vec<SnapshotLocation>,
 
     #[command(flatten)]
@@ -206,7 +206,7 @@ fn save_error(error: SaveError) -> CliError {
             shown.fix(if failed.iter().any(|failed| is_timeout(&failed.why)) {
                 "give the members more time: --timeout 60s"
             } else {
-                "look at etcdha status, and run it again"
+                "check etcdha status, and run it again"
             })
         }
     }

@@ -126,7 +126,7 @@ fn newest(request: &SourceRequest, output: &Output) -> Result<SnapshotLocation, 
     warn_of_future_dates(&found.snapshots, now, output);
     let Some(newest) = found.snapshots.last() else {
         return Err(CliError::failed(format!("{place} holds no snapshot"))
-            .fix("name the file, or see what is there: etcdha snapshot list PLACE"));
+            .fix("name the file, or see what is there: etcdha snapshot list LOCATION"));
     };
     let foreign = found.snapshots.iter().find(|other| {
         let records = other.record.as_ref().zip(newest.record.as_ref());

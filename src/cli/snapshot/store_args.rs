@@ -171,7 +171,7 @@ pub(super) fn store_error(error: &S3Error) -> CliError {
         }
         (_, Some(301 | 307 | 400)) => "check --s3-region, --s3-endpoint and --s3-style",
         (None, None) => "check --s3-endpoint and --s3-ca, and whether the store runs",
-        _ => "run it again; if it fails again, look at the store's own log",
+        _ => "run it again; if it fails again, check the store's own log",
     };
     CliError::failed(error.to_string()).cause(error).fix(fix)
 }

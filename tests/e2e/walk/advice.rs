@@ -67,7 +67,7 @@ pub(super) fn of_failure(outcome: &Outcome) -> Vec<Remedy> {
     if fixes.contains("leave it out of --without") {
         remedies.push(Remedy::LeaveNobodyOut);
     }
-    if matches("make room|free up space", &fixes) {
+    if matches("free up space|free up space", &fixes) {
         remedies.push(Remedy::FreeSpace);
     }
     if matches("move etcd.yaml out|stop it: ss ", &fixes) {

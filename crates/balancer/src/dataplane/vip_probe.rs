@@ -61,8 +61,8 @@ impl VipProbeResult {
         let failure = failure.filter(|it| it.kind != RequestErrorKind::Tls)?;
         match self.server {
             Some(server) if ready.contains(&server) => failure_cause(format!(
-                "{server} answers when it is asked directly, and not through the virtual address ({failure}): look at the packet filters \
-                 of both hosts, and at the return route"
+                "{server} answers when it is asked directly, and not through the virtual address ({failure}): check the packet filters \
+                 of both hosts and the return route"
             )),
             None if !ready.is_empty() => failure_cause(format!(
                 "{failure}, though {} would answer: {RULES_HINT}",

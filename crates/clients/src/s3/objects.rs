@@ -101,7 +101,7 @@ impl S3Client {
     /// # Errors
     /// The store is unreachable or returns an error.
     pub async fn size_of(&self, key: &str) -> Result<Option<u64>, S3Error> {
-        let operation = format!("look at {}", self.object_path(key));
+        let operation = format!("inspect {}", self.object_path(key));
         let credentials = Some(&self.access.credentials);
         let sign = || {
             self.bucket

@@ -319,7 +319,7 @@ pub fn problems(apiservers: &[ApiserverRow], leases: &[LeaseRow]) -> Vec<String>
     for row in leases {
         match &row.found {
             Ok(held) if held.is_abandoned && !held.is_recovering => problems.push(format!(
-                "nobody leads as {}: {} has not renewed its lease",
+                "there is no leader for {}: {} has not renewed its lease",
                 row.name,
                 if held.holder.is_empty() {
                     "the holder"
@@ -388,7 +388,7 @@ mod tests {
         insta::assert_snapshot!(problems(&rows, &[lease(60)]).join("\n"), @r"
         the apiserver of m1 runs with m1 although its manifest says m1 m2
         the apiserver of m2 is not ready: /readyz?verbose answers 500
-        nobody leads as kube-scheduler: m1 has not renewed its lease
+        there is no leader for kube-scheduler: m1 has not renewed its lease
         ");
     }
 }

@@ -32,7 +32,7 @@ use super::node::files::{ca_in, kinds_for, pair_in};
 #[derive(Debug, thiserror::Error)]
 pub enum BundlingError {
     /// A check refused the operation.
-    #[error("look at the bundle")]
+    #[error("inspect the bundle")]
     Refused(#[from] Refusal),
     /// A file can't be read or written.
     #[error(transparent)]

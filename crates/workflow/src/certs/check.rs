@@ -72,7 +72,7 @@ pub enum CheckError {
         path: PathBuf,
     },
     /// A host does not match the cluster file.
-    #[error("look at the hosts")]
+    #[error("inspect the hosts")]
     Host(#[from] Refusal),
     /// The trust bundle is invalid.
     #[error("read the CA certificates in {}", path.display())]

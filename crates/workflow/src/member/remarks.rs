@@ -54,7 +54,7 @@ impl Remark {
 
     fn note(self, name: &str) -> String {
         let what = match self {
-            Self::Leaving => "is on its way out; to finish that",
+            Self::Leaving => "is being removed; to finish that",
             Self::UnknownLearner => "is an unknown learner; if nobody is adding it",
             Self::NoHost => "votes and has no known host; if the host is gone for good",
         };

@@ -44,7 +44,7 @@ pub struct NodeCheckReport {
 #[derive(Debug, thiserror::Error)]
 pub enum NodeCheckError {
     /// A host is not the one that the cluster file says.
-    #[error("look at the hosts")]
+    #[error("inspect the hosts")]
     Host(#[from] Refusal),
     /// A host can't be read.
     #[error(transparent)]

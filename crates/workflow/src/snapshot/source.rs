@@ -106,7 +106,7 @@ pub enum SourceError {
         expected: u64,
     },
     /// The scratch directory has too little free space.
-    #[error("{directory} has no room for {location}", directory = directory.display())]
+    #[error("{directory} has no space for {location}", directory = directory.display())]
     NoSpace {
         /// The snapshot.
         location: SnapshotLocation,

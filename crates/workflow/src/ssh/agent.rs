@@ -48,7 +48,7 @@ pub(super) fn start(login: &Login) -> Result<Agent, SshError> {
                     "no directory can hold a copy of etcdha: {}",
                     skipped.join(", ")
                 );
-                let fix = "make room in one of them, on a file system that allows programs";
+                let fix = "free up space in one of them, on a file system that allows programs";
                 return Err(shell.not_started(why, fix.to_owned()));
             }
             ("unfit", processor) => {

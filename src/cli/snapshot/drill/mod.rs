@@ -233,7 +233,7 @@ fn drill(plan: &DrillPlan, output: &Output) -> Result<DrillResult, CliError> {
                 "see what it says above; --etcd PATH names another etcd, -v logs more"
             }
             DrillError::Restore(_) | DrillError::File(_) => {
-                "look at the scratch directory's disk, or name another: --scratch DIR"
+                "check the scratch directory's disk, or name another: --scratch DIR"
             }
             DrillError::Cluster(_) | DrillError::Read(_) | DrillError::TaskFailed(_) => {
                 "run it again"

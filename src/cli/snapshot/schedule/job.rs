@@ -26,11 +26,11 @@ const DEFAULT_JITTER: Duration = Duration::from_secs(300);
 #[derive(Args, Clone, Debug)]
 pub(super) struct JobArgs {
     /// A directory, or s3://BUCKET/PREFIX
-    #[arg(value_name = "PLACE", value_parser = location_parser())]
+    #[arg(value_name = "LOCATION", value_parser = location_parser())]
     pub(super) place: SnapshotLocation,
 
     /// Put a copy into this directory or s3://BUCKET/PREFIX, too; may be repeated
-    #[arg(long, value_name = "PLACE", value_parser = location_parser(), help_heading = "Target")]
+    #[arg(long, value_name = "LOCATION", value_parser = location_parser(), help_heading = "Target")]
     pub(super) to: Vec<SnapshotLocation>,
 
     /// Interval between snapshots; must divide an hour or a day evenly

@@ -39,7 +39,7 @@ const UPLOAD_AGE: SignedDuration = SignedDuration::from_hours(24);
 /// Take snapshots on a schedule, prune old ones, and report metrics
 ///
 /// Without --once, it keeps running and takes a snapshot whenever one is due since the newest one
-/// in PLACE. After a failure it retries after a minute, then less often. Metrics are written to
+/// in LOCATION. After a failure it retries after a minute, then less often. Metrics are written to
 /// --metrics-file or served at http://ADDRESS/metrics, with /healthz for probes. When it is
 /// stopped, it removes unfinished files.
 ///

@@ -196,7 +196,7 @@ impl Findings<'_> {
                     Rule::PortClosed,
                     what,
                     format!(
-                        "let {} connect there: look at firewalls and routes",
+                        "let {} connect there: check firewalls and routes",
                         node.name
                     ),
                 );
@@ -227,7 +227,7 @@ impl Findings<'_> {
                 self.error(
                     Rule::SlowDisk,
                     what,
-                    "make room there, or let etcdha write there",
+                    "free up space there, or let etcdha write there",
                 );
             }
             Ok(_) => {}

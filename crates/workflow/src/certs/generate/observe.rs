@@ -106,7 +106,7 @@ pub enum GenError {
     #[error(transparent)]
     Issuing(#[from] IssuingError),
     /// A host does not match the cluster file.
-    #[error("look at the hosts")]
+    #[error("inspect the hosts")]
     Host(#[from] Refusal),
 }
 

@@ -290,7 +290,7 @@ pub(super) fn ensure_free_space(
         let (_, seen) = member_restore(request, observed, member, &ids.cluster.to_string())?;
         snapshot::restore::check_free_space(&seen, snapshot).map_err(|refusal| Refusal {
             what: format!("{}: {}", member.name, refusal.what),
-            fix: "make room there: the new data is made beside the old".to_owned(),
+            fix: "free up space there: the new data is made beside the old".to_owned(),
             ..refusal
         })?;
     }
@@ -313,7 +313,7 @@ pub(super) fn ensure_backup_path_free(
                 member.name,
                 data.data_dir.path.display()
             );
-            let fix = format!("look at both, and move {} away", before.display());
+            let fix = format!("check both, and move {} away", before.display());
             return Err(Refusal::new("data-dir-occupied", what, fix));
         }
     }

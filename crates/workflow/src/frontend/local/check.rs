@@ -84,7 +84,7 @@ pub async fn check(
             severity: Severity::Error,
             location: (),
             message: format!("server {address}: {}", connect_error(answer)?),
-            fix: "look at this apiserver, and at the network between".to_owned(),
+            fix: "check this apiserver and the network between".to_owned(),
         })
     }));
     let (reported, tried) = probe_paths(frontend, &reached, view, timeout).await;
@@ -222,7 +222,7 @@ fn health_finding(
         severity: Severity::Error,
         location: (),
         message,
-        fix: "look at the apiserver, and whether its certificate covers the name that clients use"
+        fix: "check the apiserver, and whether its certificate covers the name that clients use"
             .to_owned(),
     })
 }
@@ -294,7 +294,7 @@ fn controller_findings(
         severity: Severity::Error,
         location: (),
         message: format!("server {address} is {state}: {why}"),
-        fix: "look at this apiserver, and at the network between".to_owned(),
+        fix: "check this apiserver and the network between".to_owned(),
     });
     let drained = expected.drains.servers().filter(|it| known.contains(it));
     let drained = drained.map(|address| Finding {
@@ -312,7 +312,7 @@ fn controller_findings(
             Some(words) => format!("{service}: {words}"),
             None => format!("{service}: no server is ready, so others are tried"),
         },
-        fix: "look at the apiservers, and at the network between".to_owned(),
+        fix: "check the apiservers and the network between".to_owned(),
     });
     let kernel = view.kernel_error.iter().map(|why| Finding {
         rule: "kernel-differs",
@@ -326,7 +326,7 @@ fn controller_findings(
         severity: Severity::Error,
         location: (),
         message: why.clone(),
-        fix: "look at its pod or unit".to_owned(),
+        fix: "check its pod or unit".to_owned(),
     });
     let all = absent.chain(kernel).chain(open);
     all.chain(bad).chain(drained).collect()

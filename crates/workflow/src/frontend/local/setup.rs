@@ -280,7 +280,7 @@ fn refuse_node_networks(
             continue;
         };
         let what = format!(
-            "{vip} lies in {network}, the network of this node's link {link}: a host may have it."
+            "{vip} is in {network}, the network of this node's link {link}: a host may have it."
         );
         let free: IpAddr = match vip {
             IpAddr::V4(_) => etcdha_model::DEFAULT_VIP.into(),

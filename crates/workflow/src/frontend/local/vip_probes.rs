@@ -67,7 +67,7 @@ pub(super) fn findings(
                             "virtual address {key} gives no answer to {}: {failure}",
                             frontend.probe.path
                         ),
-                        "look at the apiservers",
+                        "check the apiservers",
                     ),
                     _ => error(
                         "vip-unreachable",
@@ -104,7 +104,7 @@ fn tls_finding(frontend: &Frontend, key: ServiceKey, why: &str) -> Finding {
             frontend.probe.path
         );
         let fix =
-            "look at the apiserver, and whether its certificate covers the name that clients use";
+            "check the apiserver, and whether its certificate covers the name that clients use";
         return error("vip-silent", message, fix);
     }
     Finding {

@@ -123,7 +123,7 @@ fn check_cluster_identity(observed: &Observed) -> Result<(), Refusal> {
         observed.view.cluster_id
     );
     let fix = format!(
-        "start {name} and look at etcdha status; then keep one cluster in the file. Where that data is only left \
+        "start {name} and check etcdha status; then keep one cluster in the file. Where that data is only left \
          over, move it away"
     );
     Err(Refusal::new("two-clusters", what, fix))
@@ -449,7 +449,7 @@ fn check_disk_space(
     Err(Refusal::new(
         "disk-space",
         what,
-        "make room, or put the data directory elsewhere",
+        "free up space, or put the data directory elsewhere",
     ))
 }
 

@@ -60,7 +60,7 @@ pub(crate) fn metrics(
     vec![
         gauge(
             LAST_SUCCESS,
-            "When a drill last proved that the backup works.",
+            "When a drill last verified that the backup works.",
             verified
                 .map(|_| seconds(now))
                 .or_else(|| known(LAST_SUCCESS)),
@@ -72,12 +72,12 @@ pub(crate) fn metrics(
         ),
         gauge(
             "etcdha_snapshot_drill_success",
-            "1 where the last drill proved that the backup works.",
+            "1 where the last drill verified that the backup works.",
             Some(1.0 - failed),
         ),
         gauge(
             TAKEN,
-            "When the snapshot was taken that a drill last proved.",
+            "When the snapshot was taken that a drill last verified.",
             taken.or_else(|| known(TAKEN)),
         ),
         gauge(
@@ -87,22 +87,22 @@ pub(crate) fn metrics(
         ),
         gauge(
             "etcdha_snapshot_drill_size_bytes",
-            "Bytes of the database in the snapshot that a drill last proved.",
+            "Bytes of the database in the snapshot that a drill last verified.",
             size,
         ),
         gauge(
             "etcdha_snapshot_drill_revision",
-            "Revision of the snapshot that a drill last proved.",
+            "Revision of the snapshot that a drill last verified.",
             revision,
         ),
         gauge(
             "etcdha_snapshot_drill_keys",
-            "Keys in the snapshot that a drill last proved.",
+            "Keys in the snapshot that a drill last verified.",
             keys,
         ),
         Metric {
             name: FAILURES,
-            help: "Drills that did not prove that the backup works.",
+            help: "Drills that did not verify that the backup works.",
             kind: MetricKind::Counter,
             value: Some(before.get(FAILURES).unwrap_or(0.0) + failed),
         },

@@ -89,7 +89,7 @@ pub fn plan(
             size(observed.scratch.free_bytes),
             size(needed_bytes)
         );
-        let fix = "make room, or name another directory: --scratch DIR";
+        let fix = "free up space, or name another directory: --scratch DIR";
         return Err(Refusal::new("disk-space", what, fix));
     }
     Ok(DrillPlan {

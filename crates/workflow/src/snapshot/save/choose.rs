@@ -128,7 +128,7 @@ fn no_candidate(view: &ClusterView) -> Refusal {
             "no voting member can provide a snapshot: {}",
             why.join("; ")
         ),
-        "look at etcdha status; the database of a stopped member can be copied, and etcdha \
+        "check etcdha status; the database of a stopped member can be copied, and etcdha \
          snapshot verify shows whether the copy is usable",
     )
 }

@@ -78,9 +78,11 @@ pub fn plan(request: &SaveRequest, observed: Observed) -> Result<SavePlan, Refus
                 observed.spool_dir.display()
             ),
             match location {
-                SnapshotLocation::Path(_) => "make room, or name a location on another file system",
+                SnapshotLocation::Path(_) => {
+                    "free up space, or name a location on another file system"
+                }
                 SnapshotLocation::Object(_) => {
-                    "make room, or name another directory: --scratch DIR"
+                    "free up space, or name another directory: --scratch DIR"
                 }
             },
         ));

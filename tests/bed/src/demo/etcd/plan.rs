@@ -47,7 +47,7 @@ const PROGRAMS: &str = "etcdha/far";
 
 /// Lists everything below a directory, with inode numbers to detect replaced files.
 fn list(directory: &Path, found: &mut BTreeSet<(PathBuf, u64)>) -> Result<()> {
-    let observe = || format!("look at {}", directory.display());
+    let observe = || format!("inspect {}", directory.display());
     for entry in fs::read_dir(directory).with_context(observe)? {
         let entry = entry.with_context(observe)?;
         if entry.path().ends_with(PROGRAMS) {
