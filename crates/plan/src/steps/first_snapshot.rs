@@ -9,13 +9,14 @@ use etcdha_host::node::Node;
 use etcdha_host::systemd::{self, UnitState, systemctl};
 use etcdha_manifest::snapshot_job;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::Operation;
 use super::display::duration;
 use super::static_pod::explain;
 use crate::context::Context;
 use crate::engine::Progress;
+use crate::poll::Poll;
 use crate::step::{Outcome, Reversibility, StepError};
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -84,13 +85,12 @@ impl Operation for FirstSnapshot {
 
 impl FirstSnapshot {
     async fn run_service(&self, node: &Node, service: &str) -> Result<LastRun, StepError> {
-        let begin = Instant::now();
         // A start would only join a run of the previous schedule.
-        self.wait_until_idle(node, service, begin).await?;
+        self.wait_until_idle(node, service).await?;
         let (before, started) = (self.last_run(node)?, Instant::now());
         systemctl(&node.host, &["daemon-reload"])?;
         systemctl(&node.host, &["start", "--no-block", service])?;
-        let state = self.wait_until_idle(node, service, begin).await?;
+        let state = self.wait_until_idle(node, service).await?;
         match self.last_run(node)? {
             Some(run) if Some(&run) != before.as_ref() => Ok(run),
             // The job did not get as far as recording anything, so only the journal knows why.
@@ -104,45 +104,31 @@ impl FirstSnapshot {
         }
     }
 
-    async fn wait_until_idle(
-        &self,
-        node: &Node,
-        service: &str,
-        begin: Instant,
-    ) -> Result<UnitState, StepError> {
-        loop {
+    async fn wait_until_idle(&self, node: &Node, service: &str) -> Result<UnitState, StepError> {
+        self.wait(node, async || {
             let state = systemd::unit_state(&node.host, service)?;
-            if state.is_idle() {
-                return Ok(state);
-            }
-            let last = format!("{service} is {}; --wait gives it longer", state.active);
-            self.pause(node, begin, last).await?;
-        }
+            let busy = format!("{service} is {}; --wait gives it longer", state.active);
+            Ok(state.is_idle().then_some(state).ok_or(busy))
+        })
+        .await
     }
 
     /// The plan has removed the record of any earlier run.
     async fn wait_for_pod(&self, node: &Node) -> Result<LastRun, StepError> {
-        let begin = Instant::now();
-        loop {
-            if let Some(run) = self.last_run(node)? {
-                return Ok(run);
-            }
-            let last = "the pod has recorded no run; the host needs a running kubelet, and the \
-                        image with this release of etcdha";
-            self.pause(node, begin, last.to_owned()).await?;
-        }
+        let none = "the pod has recorded no run; the host needs a running kubelet, and the image \
+                    with this release of etcdha";
+        let recorded = async || Ok(self.last_run(node)?.ok_or_else(|| none.to_owned()));
+        self.wait(node, recorded).await
     }
 
-    async fn pause(&self, node: &Node, begin: Instant, last: String) -> Result<(), StepError> {
-        if begin.elapsed().as_secs() >= self.deadline_seconds {
-            return Err(StepError::Timeout {
-                what: format!("the first snapshot on {}", node.name),
-                seconds: self.deadline_seconds,
-                last,
-            });
-        }
-        sleep(INTERVAL).await;
-        Ok(())
+    async fn wait<T>(
+        &self,
+        node: &Node,
+        check: impl AsyncFnMut() -> Result<Result<T, String>, StepError>,
+    ) -> Result<T, StepError> {
+        let what = format!("the first snapshot on {}", node.name);
+        let poll = Poll::for_seconds(self.deadline_seconds, INTERVAL);
+        poll.until(what, check).await
     }
 
     fn last_run(&self, node: &Node) -> Result<Option<LastRun>, StepError> {

@@ -11,12 +11,13 @@ use etcdha_clients::etcd::{
 };
 use etcdha_model::MemberId;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use super::Operation;
 use super::member_list::{JoinTarget, ensure_not_voting};
 use crate::context::Context;
 use crate::engine::Progress;
+use crate::poll::Poll;
 use crate::step::{Outcome, Reversibility, StepError};
 
 /// A promotion.
@@ -78,28 +79,24 @@ async fn promote(
     member: &JoinTarget,
     deadline_seconds: u64,
 ) -> Result<Outcome, StepError> {
-    let end = Instant::now() + Duration::from_secs(deadline_seconds);
     let mut lost = 0;
-    loop {
+    let attempt = async || loop {
         match promote_once(access, member).await {
-            Ok(Attempt::Votes(id)) => return Ok(Outcome::Learner { id }),
-            Ok(Attempt::NotYet(last)) if Instant::now() >= end => {
-                return Err(StepError::Timeout {
-                    what: format!("promotion of {}", member.name),
-                    seconds: deadline_seconds,
-                    last,
-                });
-            }
-            Ok(Attempt::NotYet(_)) => {}
+            Ok(Attempt::Votes(id)) => return Ok(Ok(Outcome::Learner { id })),
+            Ok(Attempt::NotYet(why)) => return Ok(Err(why)),
+            // The outcome is unknown, so it is looked up even after the deadline.
             Err(StepError::Cluster(error))
                 if error.is_transient() && lost < MAX_TRANSIENT_ERRORS =>
             {
                 lost += 1;
+                sleep(PROMOTE_INTERVAL).await;
             }
             Err(error) => return Err(error),
         }
-        sleep(PROMOTE_INTERVAL).await;
-    }
+    };
+    let poll = Poll::for_seconds(deadline_seconds, PROMOTE_INTERVAL);
+    poll.until(format!("promotion of {}", member.name), attempt)
+        .await
 }
 
 async fn promote_once(access: &ClusterAccess, member: &JoinTarget) -> Result<Attempt, StepError> {
