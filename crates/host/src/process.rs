@@ -312,7 +312,7 @@ fn supervised_command(program: &Path, args: &[OsString], death_signal: Signal) -
     command
 }
 
-/// Starts another instance of this executable, with this run's standard streams.
+/// Starts another instance of this executable, with this run's stdin and stdout and a pipe as stderr.
 ///
 /// # Errors
 /// No process can be created.
@@ -321,7 +321,7 @@ pub fn start_self(args: &[OsString]) -> io::Result<Child> {
         clippy::disallowed_methods,
         reason = "the one place that starts a process"
     )]
-    Command::new(SELF).args(args).spawn()
+    Command::new(SELF).args(args).stderr(Stdio::piped()).spawn()
 }
 
 /// Replaces this process with a program, in a new session on an unused terminal. Returns only on

@@ -5,8 +5,9 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
+use std::process::ChildStderr;
 use std::thread;
 use std::time::Duration;
 
@@ -37,6 +38,8 @@ pub fn serve_as_root() -> io::Result<()> {
     let name = ptsname(&terminal, Vec::new())?;
     let name = OsString::from(name.to_string_lossy().into_owned());
     let mut sudo = start_self(&["node".into(), "sudo".into(), name])?;
+    let errors = sudo.stderr.take();
+    let last_error = thread::spawn(|| errors.and_then(forward_errors));
     let mut terminal = File::from(terminal);
     let (mut output, mut byte) = (Vec::new(), [0]);
     loop {
@@ -52,13 +55,28 @@ pub fn serve_as_root() -> io::Result<()> {
         if output.ends_with(PROMPT.as_bytes()) {
             output.clear();
             send_status("password")?;
-            let Some(password) = next_line()? else { break };
+            let Some(password) = next_line()? else {
+                return Ok(());
+            };
             terminal.write_all(password.as_bytes())?;
         }
     }
     let output = String::from_utf8_lossy(&output);
-    let last = output.lines().map(str::trim).rfind(|line| !line.is_empty());
-    send_status(&format!("no-root {}", last.unwrap_or_default()))
+    let on_terminal = output.lines().map(str::trim).rfind(|line| !line.is_empty());
+    let last_error = last_error.join().ok().flatten();
+    let why = last_error.as_deref().or(on_terminal).unwrap_or_default();
+    send_status(&format!("no-root {why}"))
+}
+
+/// Passes on what sudo and the agent write to stderr. Returns the last line that may say why sudo
+/// has refused: a second one only adds that it has been reported.
+fn forward_errors(errors: ChildStderr) -> Option<String> {
+    let lines = BufReader::new(errors).split(b'\n').map_while(Result::ok);
+    let lines = lines.map(|line| String::from_utf8_lossy(&line).trim().to_owned());
+    lines
+        .inspect(|line| drop(writeln!(io::stderr(), "{line}")))
+        .filter(|line| !line.is_empty() && !line.starts_with("This incident"))
+        .last()
 }
 
 fn send_status(status: &str) -> io::Result<()> {
