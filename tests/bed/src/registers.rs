@@ -56,6 +56,18 @@ impl Registers {
     /// # Errors
     /// The keys can't be written to the first endpoint.
     pub async fn start(endpoints: Vec<String>, tls: ClientTls) -> Result<Registers> {
+        Self::start_paced(endpoints, tls, PAUSE).await
+    }
+
+    /// The same, with another pause between two writes and between two reads.
+    ///
+    /// # Errors
+    /// As [`Registers::start`].
+    pub async fn start_paced(
+        endpoints: Vec<String>,
+        tls: ClientTls,
+        pause: Duration,
+    ) -> Result<Registers> {
         let first = endpoints.first().context("there is no endpoint")?;
         let mut client = connect(first, Some(&tls), CALL).await?;
         for key in 0..KEYS {
@@ -69,8 +81,8 @@ impl Registers {
         }));
         let clients = || Clients::new(endpoints.clone(), tls.clone());
         let tasks = [
-            tokio::spawn(write(clients(), Arc::clone(&history))),
-            tokio::spawn(read(clients(), Arc::clone(&history))),
+            tokio::spawn(write(clients(), Arc::clone(&history), pause)),
+            tokio::spawn(read(clients(), Arc::clone(&history), pause)),
         ];
         Ok(Registers { history, tasks })
     }
@@ -160,10 +172,10 @@ impl Clients {
     }
 }
 
-async fn write(mut clients: Clients, history: Arc<Mutex<History>>) {
+async fn write(mut clients: Clients, history: Arc<Mutex<History>>, pause: Duration) {
     for value in 1u64.. {
         for key in 0..KEYS {
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(pause).await;
             match with_timeout(raise(&mut clients, key, value)).await {
                 Ok(()) => {
                     let mut history = lock(&history);
@@ -188,9 +200,9 @@ async fn raise(clients: &mut Clients, key: usize, value: u64) -> Result<()> {
     Ok(())
 }
 
-async fn read(mut clients: Clients, history: Arc<Mutex<History>>) {
+async fn read(mut clients: Clients, history: Arc<Mutex<History>>, pause: Duration) {
     for turn in 0usize.. {
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(pause).await;
         let key = turn % KEYS;
         let floor = {
             let history = lock(&history);

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use etcd_client::GetOptions;
@@ -17,6 +18,9 @@ use super::command::Outcome;
 use super::hosts::{Hosts, Name};
 use super::view::View;
 use crate::support::TIMEOUT;
+
+/// Requests cost most of a walk's CPU time, which limits how many walks run side by side.
+const PAUSE: Duration = Duration::from_millis(250);
 
 pub(super) struct Clients {
     writer: Writer,
@@ -45,7 +49,7 @@ impl Clients {
     pub(super) async fn start(hosts: &Hosts, view: &View) -> Result<Clients> {
         let tls = hosts.cluster.tls.clone();
         let mut config = WriterConfig::new(view.endpoints(&view.voters()), Some(tls));
-        config.rate = 10;
+        config.rate = 4;
         Ok(Clients {
             writer: Writer::start(config).await?,
             counted: 0,
@@ -82,7 +86,7 @@ impl Clients {
     pub(super) async fn watch_reads(&mut self, hosts: &Hosts, view: &View) -> Result<()> {
         self.registers = None;
         let endpoints = self.endpoints(view, view.serving.clone());
-        let start = || Registers::start(endpoints.clone(), hosts.cluster.tls.clone());
+        let start = || Registers::start_paced(endpoints.clone(), hosts.cluster.tls.clone(), PAUSE);
         self.registers = Some(wait::until_async("the registers", TIMEOUT, start).await?);
         Ok(())
     }
