@@ -190,6 +190,28 @@ mod tests {
     }
 
     #[test]
+    fn every_released_receipt_yields_a_request_that_can_be_repeated() {
+        let entries = |path| {
+            std::fs::read_dir(path)
+                .unwrap()
+                .map(|it| it.unwrap().path())
+        };
+        let releases = entries(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released"));
+        let directories = releases
+            .map(|it| it.join("receipts"))
+            .filter(|it| it.is_dir());
+        let mut paths = Vec::from_iter(directories.flat_map(entries));
+        paths.retain(|path| path.extension().is_some_and(|it| it == "json"));
+        assert!(!paths.is_empty());
+        for path in paths {
+            let receipt = Receipt::load(&path).unwrap();
+            let request = request_of(&receipt).unwrap_or_else(|| panic!("{}", path.display()));
+            let repeated = parse_for(&receipt, &invocation::arguments(&request)).unwrap();
+            assert_eq!(repeated.into_request(), request);
+        }
+    }
+
+    #[test]
     fn dry_run_and_yes_are_passed_to_the_resumed_command() {
         let words =
             |line, yes, dry_run| edited(line, |it| set_consent(it, ChangeArgs { yes, dry_run }));

@@ -7,7 +7,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::sync::mpsc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
@@ -151,7 +151,11 @@ impl Walk<'_> {
         let (transcript, at) = (self.transcript, events.last().unwrap());
         transcript.event(format!("  fault: {what}, at the {at}"));
         match kind {
-            Kind::Terminate => return outcome(run.terminate(), true),
+            Kind::Terminate => {
+                let (begin, ended) = (Instant::now(), run.terminate());
+                transcript.detail(format!("it ended {:.2?} after SIGTERM", begin.elapsed()));
+                return outcome(ended, true);
+            }
             Kind::Kill => {
                 run.kill();
                 return Outcome {
