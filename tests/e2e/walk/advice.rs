@@ -67,13 +67,13 @@ pub(super) fn of_failure(outcome: &Outcome) -> Vec<Remedy> {
     if fixes.contains("leave it out of --without") {
         remedies.push(Remedy::LeaveNobodyOut);
     }
-    if matches("free up space|free up space", &fixes) {
+    if fixes.contains("free up space") {
         remedies.push(Remedy::FreeSpace);
     }
     if matches("move etcd.yaml out|stop it: ss ", &fixes) {
         remedies.extend(subject.map(Remedy::StopEtcd));
     }
-    if matches("data.*move it away", &fixes) {
+    if matches("data.*move it away|move the data away", &fixes) {
         remedies.extend(subject.map(Remedy::MoveDataAway));
     }
     remedies

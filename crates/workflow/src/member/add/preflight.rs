@@ -269,7 +269,20 @@ fn check_data_dir(
     };
     let directory = request.spec.etcd.data_dir.display();
     let what = format!("the data directory {directory} of {} {found}", target.name);
-    let fix = "etcd would start with that data instead of joining: move it away first";
+    let mut fix =
+        "etcd would start with that data instead of joining: move it away first".to_owned();
+    // An etcd that still runs there would fill the directory again.
+    if target.manifest.is_some() && listed.is_none() {
+        let stop = match target.service {
+            Some(_) => "stop and disable its etcd service",
+            None => "move etcd.yaml out of the manifest directory",
+        };
+        let name = &target.name;
+        fix = format!(
+            "if {name} is a former member: etcdha node clean {name}. Otherwise {stop}; when etcd \
+             has stopped, move the data away"
+        );
+    }
     Err(Refusal::new("data-dir-occupied", what, fix))
 }
 

@@ -288,3 +288,15 @@ fn a_masked_unit_is_to_be_unmasked() {
     let fix = masked.unwrap().fix;
     assert!(fix.ends_with("systemctl unmask etcd.service"), "{fix}");
 }
+
+#[test]
+fn an_etcd_that_would_fill_the_directory_again_is_to_be_stopped_first() {
+    let occupied = refusal(|_, o| {
+        o.targets[0].manifest = Some("apiVersion: v1".into());
+        o.targets[0].data_dir = data_of(99, ClusterId(0xdead));
+    });
+    let fix = occupied.unwrap().fix;
+    for words in ["etcdha node clean m2", "move etcd.yaml out"] {
+        assert!(fix.contains(words), "{fix}");
+    }
+}
