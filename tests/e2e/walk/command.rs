@@ -50,13 +50,27 @@ impl Outcome {
         &self.text[start.map_or(0, |found| found.start())..]
     }
 
-    /// The command that `resume` has continued, without `--yes` and the flags that it has added.
-    pub(super) fn resumed_command(&self) -> Option<&str> {
-        let mut commands = self
-            .text
-            .lines()
-            .filter_map(|it| it.strip_prefix("etcdha "));
-        commands.find_map(|line| Some(line.split_once(" --yes")?.0))
+    /// The command that `resume` has continued, as a move spells it: without the flags that belong
+    /// to an operator, and with the one that names its goal first.
+    pub(super) fn resumed_command(&self) -> Option<String> {
+        const OWN: [&str; 7] = [
+            "--yes",
+            "--scratch",
+            "--etcd",
+            "--state-dir",
+            "--config",
+            "--wait",
+            "--stop-wait",
+        ];
+        const GOALS: [&str; 3] = ["--with=", "--to=", "--address="];
+        let mut lines = self.text.lines().filter(|it| it.contains(" --yes"));
+        let line = lines.find_map(|it| it.strip_prefix("etcdha "))?;
+        let (mut flags, mut words): (Vec<_>, Vec<_>) =
+            line.split(' ').partition(|word| word.starts_with("--"));
+        flags.retain(|flag| !OWN.iter().any(|own| flag.starts_with(own)));
+        flags.sort_by_key(|flag| !GOALS.iter().any(|goal| flag.starts_with(goal)));
+        words.splice(2..2, flags.extract_if(.., |flag| *flag == "--cluster"));
+        Some([words, flags].concat().join(" ").replace('=', " "))
     }
 
     /// The output without the line breaks of wrapped text.

@@ -107,7 +107,7 @@ impl Walk<'_> {
             resumes = false;
             // Goals and advised flags belong to the command that was continued.
             if let ("resume", Some(command)) = (&*attempts.line, outcome.resumed_command()) {
-                attempts.line = command.to_owned();
+                attempts.line = command;
             }
             if outcome.is_success() {
                 self.check_goal(&attempts.line, was_resumed, &before, &outcome)?;

@@ -42,10 +42,13 @@ impl Walk<'_> {
         let value_of = |flag| Some(words[words.iter().position(|it| *it == flag)? + 1]);
         let is_cleaned = |name: &Name| !self.hosts.has_manifest(name);
         // A host that could not be reached is left to a later `node clean`, and one that the
-        // operator's file does not name can't be touched.
+        // operator's file does not name, or has another address for, can't be touched.
         let has_left = |name: &Name| {
             let is_postponed = outcome.unwrapped().contains(&format!("node clean {name}"));
-            let is_unknown = !self.operator().file().contains(&format!("name: {name}"));
+            let is_unknown = !self.operator().file().contains(&format!("name: {name}"))
+                || outcome
+                    .unwrapped()
+                    .contains(&format!("address of {name}, so its host is left"));
             !view.members.contains_key(name) && (is_cleaned(name) || is_postponed || is_unknown)
         };
         let id = |view: &View| view.members.get(names[0]).map(|member| member.id);
