@@ -1,6 +1,7 @@
 //! Growing a running cluster: `etcdha member add` against real etcd, while a writer records writes.
 
 mod catching_up;
+mod disconnected;
 pub(crate) mod external;
 mod grow;
 pub(crate) mod hosts;

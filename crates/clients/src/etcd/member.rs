@@ -133,7 +133,7 @@ impl<'a> Membership<'a> {
         for connection in connections {
             match change.send(&connection).await {
                 Ok(()) => return Ok(()),
-                Err(error) if !change.needs_leader(&error) => return Err(error),
+                Err(error) if !change.is_worth_another_member(&error) => return Err(error),
                 Err(error) => drop(first.get_or_insert(error)),
             }
         }
@@ -167,6 +167,10 @@ const NEEDS_LEADER: &[&str] = &[
     token::NO_TOKEN_PREFIX,
 ];
 
+/// Errors that depend on which member is asked. A follower of etcd 3.4 that once failed to send to
+/// another follower may count it as disconnected for good, because it has nothing more to send.
+const LOCAL_REFUSALS: &[&str] = &["unhealthy cluster", "not supported for learner"];
+
 impl Change<'_> {
     async fn send(&self, connection: &Connection) -> Result<(), ClusterError> {
         let mut client = connection.client.cluster_client();
@@ -194,11 +198,16 @@ impl Change<'_> {
         }
     }
 
-    /// Returns true if another member, the leader, may accept what this one rejected.
-    fn needs_leader(&self, error: &ClusterError) -> bool {
-        let is_promotion = matches!(self, Self::Promote(_));
+    /// Returns true if another member may accept what this one rejected.
+    fn is_worth_another_member(&self, error: &ClusterError) -> bool {
+        let texts = match self {
+            Self::Promote(_) => NEEDS_LEADER,
+            Self::AddLearner(_) => LOCAL_REFUSALS,
+            // One member's doubts about a removal may be the only sign of a partition.
+            Self::Remove(_) | Self::Update(..) => &[],
+        };
         let message = error.server_message().unwrap_or_default();
-        is_promotion && NEEDS_LEADER.iter().any(|text| message.contains(text))
+        texts.iter().any(|text| message.contains(text))
     }
 
     /// Returns true if the server's error is transient.
