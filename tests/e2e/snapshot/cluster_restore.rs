@@ -296,6 +296,13 @@ async fn killed_at_every_step(fixture: Fixture, at_start: bool) {
     fixture.assert_restored(&NAMES).await;
     let again = fixture.cluster.run_expecting(0, &fixture.restore(&[]));
     assert!(again.stdout.contains("Nothing to do"), "{}", again.stdout);
+    // A host that was replaced since has no marker. Writing it is no second restore.
+    let states = [fixture.cluster.dir.join("state"), "/var/lib/etcdha".into()];
+    let m1 = fixture.cluster.host("m1");
+    let markers = states.map(|state| m1.path(state.join("backups/restored.json")));
+    assert!(markers.iter().any(|it| fs::remove_file(it).is_ok()));
+    let again = fixture.cluster.run_expecting(0, &fixture.restore(&[]));
+    assert!(again.stdout.contains("later writes were kept"), "{again:?}");
     for name in NAMES {
         let left = fixture.leftovers(name);
         let is_old = |path: &std::path::PathBuf| path.display().to_string().contains("before-");

@@ -195,6 +195,11 @@ impl Report for ClusterRestoreReport<'_> {
             cluster.hash_kv,
             counted(cluster.members.len(), "member")
         ));
+        if let Some(at) = self.planned.verified_at {
+            page.line(format!(
+                "It already runs from this snapshot, since {at}: later writes were kept."
+            ));
+        }
         if let Some(times) = self.times {
             let down = times
                 .down
