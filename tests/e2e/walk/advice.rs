@@ -87,9 +87,7 @@ pub(super) fn of_status(outcome: &Outcome) -> Vec<Remedy> {
     let by_hand = named_in(&by_hand.concat()).into_iter();
     let mut remedies: Vec<_> = by_hand.map(Remedy::StopEtcd).collect();
     remedies.extend(read(&text, None));
-    // `status` names no command for a learner. docs/members.md does.
-    let learners = all(&format!("{MEMBER} is a learner"), 1, &text).into_iter();
-    remedies.extend(learners.map(|name| Remedy::Run(format!("member promote {name}"))));
+
     remedies
 }
 

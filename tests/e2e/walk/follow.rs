@@ -190,11 +190,16 @@ impl Walk<'_> {
         outcome: &Outcome,
         mut remedies: Vec<Remedy>,
     ) -> Result<bool> {
-        // The same message counts as new when the cluster has changed.
+        // The same message counts as new when the cluster has changed, or a run has been ended.
+        let is_blocked = outcome.unwrapped().contains("is unfinished");
         let view = self
             .observe()
             .map(|view| format!("{view} {:?}", view.members));
-        let situation = format!("{outcome} {:?} {:?}", view.ok(), self.hosts.away());
+        let situation = format!(
+            "{outcome} {is_blocked} {:?} {:?}",
+            view.ok(),
+            self.hosts.away()
+        );
         remedies.retain(|remedy| {
             let is_same = |it: &(String, Remedy)| it.0 == situation && it.1 == *remedy;
             !attempts.tried.iter().any(is_same) && self.is_possible(remedy, attempts)

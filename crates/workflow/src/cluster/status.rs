@@ -311,7 +311,13 @@ fn member_problems(row: &MemberRow) -> Vec<String> {
         problems.push(format!("{name} is not healthy: {why}"));
     }
     if row.role == MemberRole::Learner {
-        problems.push(format!("{name} is a learner: it does not vote yet"));
+        let advice = match row.unhealthy_reason {
+            None => "if no run is adding it: etcdha member promote",
+            Some(_) => "if it does not start: etcdha member remove",
+        };
+        problems.push(format!(
+            "{name} is a learner: it does not vote yet; {advice} {name}"
+        ));
     }
     problems.extend(
         row.alarms
@@ -445,7 +451,7 @@ mod tests {
                 "m1 has raised NOSPACE",
                 "the certificate of m1 expires in 12 days",
                 "m2 is not healthy: connect to https://10.0.0.2:2379: connection refused",
-                "m3 is a learner: it does not vote yet",
+                "m3 is a learner: it does not vote yet; if no run is adding it: etcdha member promote m3",
                 "the certificate of m4 expired 3 days ago",
                 "m4 is 9990 raft entries behind the leader",
             ]
