@@ -195,7 +195,8 @@ fn without_an_apiserver_a_pod_is_replaced_only_by_a_restart_alike() {
         host.run(&["kill", "-KILL", &pid]).unwrap();
         wait::until_true("the old process to end", SOON, || !runs(host)[0]).unwrap();
         catch_up(host, "second");
-        let ended = runs(host);
+        // The real kubelet may start the old container again, and then keeps it over its restart.
+        let [_, is_replaced] = runs(host);
         let node = host.name();
         let left = [
             format!("/var/lib/kubelet/pods/{uid}"),
@@ -204,8 +205,8 @@ fn without_an_apiserver_a_pod_is_replaced_only_by_a_restart_alike() {
         let left = left.map(|path| host.path(&path).exists());
 
         host.restart_kubelet().unwrap();
-        wait::until_true("the new process", SOON, || runs(host) == [false, true]).unwrap();
-        (is_known, changed, ended, left)
+        wait::until_true("the new process", SOON, || runs(host)[1]).unwrap();
+        (is_known, changed, is_replaced, left)
     });
-    assert_eq!(facts, (true, [true, false], [false; 2], [true; 2]));
+    assert_eq!(facts, (true, [true, false], false, [true; 2]));
 }
