@@ -63,16 +63,23 @@ pub(super) fn parse(args: &[OsString], tree: &Command, matches: &ArgMatches) -> 
     }
     let positionals = command.get_positionals();
     let operands: Vec<_> = positionals.flat_map(|arg| values(arg, matches)).collect();
+    let from_variables = options(command, matches, ValueSource::EnvVariable);
+    let mut typed = redacted(args);
+    let end = typed.iter().position(|arg| arg == "--");
+    let end = end.unwrap_or(typed.len());
+    typed.splice(end..end, flags(&from_variables));
+    let mut all = options(command, matches, ValueSource::CommandLine);
+    all.extend(from_variables);
     let request = Request {
         command: names.join(" "),
         targets: operands.clone(),
         operands,
-        options: Some(options(command, matches)),
+        options: Some(all),
     };
     Parsed {
         invocation: Invocation {
             request,
-            arguments: redacted(args),
+            arguments: typed,
             resumed: None,
         },
         state: StateArgs::of(matches).dir(),
@@ -80,15 +87,14 @@ pub(super) fn parse(args: &[OsString], tree: &Command, matches: &ArgMatches) -> 
     }
 }
 
-/// The options that were set. The innermost subcommand also has the global ones.
-fn options(command: &Command, matches: &ArgMatches) -> Options {
+/// The options that `source` has set. The innermost subcommand also has the global ones.
+fn options(command: &Command, matches: &ArgMatches, source: ValueSource) -> Options {
     let option = |arg: &Arg| {
         let (id, long) = (arg.get_id().as_str(), arg.get_long()?);
         matches.try_contains_id(id).ok()?;
-        match matches.value_source(id)? {
-            ValueSource::CommandLine => {}
-            ValueSource::EnvVariable if !is_per_invocation(long) => {}
-            _ => return None,
+        let is_left_out = source == ValueSource::EnvVariable && is_per_invocation(long);
+        if is_left_out || matches.value_source(id)? != source {
+            return None;
         }
         let values = match arg.get_action() {
             ArgAction::SetTrue => matches.get_flag(id).then(Vec::new)?,
@@ -106,13 +112,18 @@ fn values(arg: &Arg, matches: &ArgMatches) -> Vec<String> {
         .collect()
 }
 
-/// The arguments that express a request.
-pub(super) fn arguments(request: &Request) -> Vec<String> {
+fn flags(options: &Options) -> Vec<String> {
     let mut flags = Vec::new();
-    for (long, values) in request.options.iter().flatten() {
+    for (long, values) in options {
         flags.extend(values.is_empty().then(|| format!("--{long}")));
         flags.extend(values.iter().map(|value| format!("--{long}={value}")));
     }
+    flags
+}
+
+/// The arguments that express a request.
+pub(super) fn arguments(request: &Request) -> Vec<String> {
+    let flags = request.options.as_ref().map(flags).unwrap_or_default();
     let command = request.command.split(' ').map(str::to_owned).collect();
     let operands = request.operands.clone();
     if operands.iter().any(|operand| operand.starts_with('-')) {

@@ -40,7 +40,11 @@ fn a_cluster_file_that_a_variable_named_is_used_again() {
 
     // Twice, because the resumed run may be interrupted as well.
     for _ in 0..2 {
-        interrupt(&sandbox, |_| {});
+        interrupt(&sandbox, |receipt| {
+            // Earlier releases and `undo` read the variables from the arguments.
+            let arguments = receipt["arguments"].to_string();
+            assert!(arguments.contains("--config=staging.yaml"), "{arguments}");
+        });
         let today = ("ETCDHA_PKI_DIR", "pki-prod");
         assert_eq!(with_variable(&sandbox, today, resume), Some(0));
         assert!(sandbox.has("pki-staging/etcd/ca.crt"));
