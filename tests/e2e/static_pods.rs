@@ -17,7 +17,8 @@ async fn single_member() -> Cluster {
     for host in bed.hosts() {
         let kubelet = KubeletConfig::new().program("etcd", &etcd);
         let kubelet = kubelet.program("etcdha", Path::new(BINARY));
-        host.start_kubelet(kubelet.without_apiserver()).unwrap();
+        let kubelet = kubelet.without_apiserver().restarting_old_containers();
+        host.start_kubelet(kubelet).unwrap();
     }
     let m1 = bed.host("m1");
     let member = Member {
@@ -44,16 +45,12 @@ async fn pods_are_replaced_under_a_kubelet_without_apiserver() {
     let restore = ["snapshot", "restore", "--cluster", "etcd.db", "--yes"];
     let restore = cluster.etcdha(&[&restore[..], &["--replace-running"]].concat());
     let mut run = Run::of(restore, TIMEOUT);
-    // This kubelet never stops the old member, so etcdha has. Without systemd it asks for the
-    // restart.
+    // This kubelet never stops the old member and even starts it again, so etcdha has stopped it
+    // twice. Without systemd it asks for the restart.
     run.wait_for(true, &["of the new cluster"]);
-    assert!(
-        cluster
-            .host("m1")
-            .pod("etcd")
-            .unwrap()
-            .is_some_and(|pod| !pod.is_ready())
-    );
+    let old = cluster.host("m1").pod("etcd").unwrap().unwrap();
+    let container = &old.containers[0];
+    assert_eq!((container.starts, container.pid), (2, None));
     cluster.host("m1").restart_kubelet().unwrap();
     let (status, output) = run.end();
     assert!(status.success(), "{output}");

@@ -39,6 +39,7 @@ pub struct KubeletConfig {
     programs: Vec<(String, PathBuf)>,
     overlapping: bool,
     without_apiserver: bool,
+    restart_old_containers: bool,
 }
 
 impl KubeletConfig {
@@ -72,6 +73,14 @@ impl KubeletConfig {
         self
     }
 
+    /// With [`Self::without_apiserver`]: starts the ended container of a changed pod once more. The
+    /// real kubelet does so if it was syncing that pod when the container ended.
+    #[must_use]
+    pub fn restarting_old_containers(mut self) -> KubeletConfig {
+        self.restart_old_containers = true;
+        self
+    }
+
     /// Returns the equivalent command-line arguments.
     pub(crate) fn arguments(&self) -> Vec<String> {
         self.programs
@@ -81,6 +90,10 @@ impl KubeletConfig {
             .chain(
                 self.without_apiserver
                     .then(|| "--without-apiserver".to_owned()),
+            )
+            .chain(
+                self.restart_old_containers
+                    .then(|| "--restart-old-containers".to_owned()),
             )
             .collect()
     }

@@ -42,6 +42,9 @@ pub struct Options {
     /// Delete no pod, as a kubelet that has reached no apiserver since it started
     #[arg(long)]
     pub without_apiserver: bool,
+    /// With --without-apiserver, start the ended container of a changed pod once more
+    #[arg(long)]
+    pub restart_old_containers: bool,
     /// The node's name
     #[arg(long, value_name = "NAME", default_value = "localhost")]
     pub node: String,
@@ -117,6 +120,9 @@ fn reconcile(source: &Source, workers: &mut BTreeMap<String, Worker>, options: &
         let is_unwanted = same_name.is_none_or(|pod| pod.uid != worker.pod.uid);
         if options.without_apiserver {
             worker.is_abandoned = is_unwanted;
+            if is_unwanted && same_name.is_some() && options.restart_old_containers {
+                worker.restart_once();
+            }
         } else if is_unwanted {
             worker.terminate();
         }

@@ -1,6 +1,7 @@
 //! The lifecycle of one pod, from its first container's start to its last container's exit.
 //!
-//! Invariant: a container starts only while the pod is desired and its previous run has exited.
+//! Invariant: a container starts only when its previous run has exited and, except for
+//! [`Worker::restart_once`], only while the pod is desired.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -16,6 +17,8 @@ use super::status::{ContainerStatus, PodStatus};
 const GRACE: u64 = 30;
 /// How long a container that cannot be set up waits for the next attempt.
 const RETRY: Duration = Duration::from_secs(2);
+/// How long the real kubelet takes to notice that a container has ended.
+const RELIST: Duration = Duration::from_secs(1);
 
 /// A pod and its containers.
 #[derive(Debug)]
@@ -36,6 +39,8 @@ struct Slot {
     backing_off: bool,
     retry_at: Option<Instant>,
     finished: bool,
+    /// The number of starts to reach although the pod is abandoned.
+    last_start: Option<u32>,
     last_end: Option<String>,
 }
 
@@ -52,6 +57,7 @@ impl Worker {
                 backing_off: false,
                 retry_at: None,
                 finished: false,
+                last_start: None,
                 last_end: None,
             })
             .collect();
@@ -71,6 +77,16 @@ impl Worker {
         self.terminating = true;
     }
 
+    /// Starts each ended container of an abandoned pod one more time.
+    pub(crate) fn restart_once(&mut self) {
+        for slot in &mut self.slots {
+            if slot.running.is_none() && slot.last_start.is_none() {
+                slot.last_start = Some(slot.starts + 1);
+                slot.retry_at = Some(Instant::now() + RELIST);
+            }
+        }
+    }
+
     /// Whether the pod has finished terminating.
     pub(crate) fn is_gone(&self) -> bool {
         self.terminating && self.slots.iter().all(|slot| slot.running.is_none())
@@ -88,7 +104,7 @@ impl Worker {
             let key = format!("{}/{}", self.pod.uid, slot.container.name);
             slot.reap(now, &key, self.pod.spec.restart_policy, backoff);
             match &mut slot.running {
-                _ if self.is_abandoned => {}
+                _ if self.is_abandoned && Some(slot.starts) >= slot.last_start => {}
                 Some(running) if self.terminating || running.is_stopping() => {
                     running.stop(now, grace);
                 }

@@ -5,7 +5,8 @@
 //! - A kubelet that has reached no apiserver since it started deletes no pod ("skipping delete
 //!   because sources aren't ready yet"). The old process keeps running, and a new pod of the same
 //!   name never starts. So etcdha ends the process itself and, if the new pod does not appear,
-//!   restarts the kubelet. A restart alone would leave the old process on its ports.
+//!   restarts the kubelet. A restart alone would leave the old process on its ports. Such a kubelet
+//!   may also start the old container once more, if it was in the middle of syncing that pod.
 //! - A terminating apiserver closes its port at once, but serves open watches until the kubelet
 //!   kills it after 30 s.
 //! - A pod that has to wait for its predecessor is retried only after 10 to 15 s.
@@ -112,21 +113,38 @@ pub(super) async fn start(
         return Ok(());
     };
     end(hosts, &pod, &pod.outdated()?, progress).await?;
-    // Only an earlier pod of the same name can be in the way. While its process runs, a restart
-    // of the kubelet does not help.
-    if pod.instances()?.is_empty() || !pod.outdated()?.is_empty() || kubelet_is_down(node)? {
+    // Only an earlier pod of the same name can be in the way. If its process can't be ended, a
+    // restart of the kubelet does not help.
+    if pod.instances()?.is_empty()
+        || kubelet_is_down(node)?
+        || (!processes::can_stop(&node.host) && !pod.outdated()?.is_empty())
+    {
         return Ok(());
     }
     progress(Progress::note("waiting for the kubelet to start the pod"));
+    if is_stuck(&pod).await? {
+        end(hosts, &pod, &pod.outdated()?, progress).await?;
+        restart_kubelet(&pod)?;
+        // The restarted kubelet would keep a container that started just before.
+        end(hosts, &pod, &pod.outdated()?, progress).await?;
+    }
+    Ok(())
+}
+
+/// Waits until the kubelet acts on the manifest, or shows that it won't without a restart.
+async fn is_stuck(pod: &Pod<'_>) -> Result<bool, FileError> {
     let begin = Instant::now();
     loop {
         let waited = begin.elapsed();
-        let is_stuck =
+        // An old container that starts again writes a new log, as the new pod would. So its process
+        // is looked for afterwards.
+        let observed = pod.has_appeared().and_then(|it| Ok((it, pod.outdated()?)));
+        let is_overdue =
             || waited >= RETRY || (waited >= CLEANUP && matches!(pod.lingers(), Ok(true)));
-        match pod.has_appeared() {
-            Ok(true) => return Ok(()),
-            Ok(false) if is_stuck() => return Ok(restart_kubelet(&pod)?),
-            Err(error) if waited >= RETRY => return Err(error.into()),
+        match observed {
+            Ok((true, outdated)) if outdated.is_empty() => return Ok(false),
+            Ok(_) if is_overdue() => return Ok(true),
+            Err(error) if waited >= RETRY => return Err(error),
             _ => sleep(INTERVAL).await,
         }
     }
