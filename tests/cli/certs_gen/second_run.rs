@@ -278,3 +278,18 @@ fn another_ca_in_a_node_s_folder_is_refused() {
         assert_eq!(touched(&before, &file_states(&sandbox)), [""; 0]);
     }
 }
+
+/// As when the host that the cluster file names for the CA was reinstalled. The nodes' copies are
+/// the right CA, so the advice must not be to move them away.
+#[test]
+fn a_ca_that_is_not_where_the_file_says_is_reported_instead_of_the_nodes_copies() {
+    let sandbox = Sandbox::with_state();
+    expect(0, generate(&sandbox, ""));
+    let before = file_states(&sandbox);
+    let gone = "--pki-ca-cert gone/ca.crt --pki-ca-key gone/ca.key";
+    let run = expect(3, generate(&sandbox, gone));
+    for words in ["[ca-unusable]", "gone/ca.crt", "fix: correct pki.ca"] {
+        assert!(run.stderr.contains(words), "{}", run.stderr);
+    }
+    assert_eq!(touched(&before, &file_states(&sandbox)), [""; 0]);
+}

@@ -30,6 +30,8 @@ pub struct Observed {
     pub ca_files: CaFiles,
     /// The state of the CA.
     pub ca: CaState,
+    /// Whether the CA's certificate was found, even if the CA can't sign.
+    pub has_ca_certificate: bool,
     /// What certificates are made from.
     pub templates: TemplateSet,
     /// Warnings about the templates.
@@ -142,6 +144,7 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
     let observed = Observed {
         ca_files: files,
         ca,
+        has_ca_certificate: !trusted.is_empty(),
         templates: templates.value,
         warnings: templates.warnings,
         nodes,

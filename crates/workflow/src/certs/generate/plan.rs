@@ -41,16 +41,22 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
         }
     }
     let needs_ca = !leaves.is_empty() || !targets.is_empty();
-    for node in &observed.nodes {
-        // When renewing without a CA, report the missing CA rather than what the nodes hold.
-        if observed.ca != CaState::Absent || !request.existing.only_renews() {
+    // If the CA is missing and won't be created, report that: what the nodes hold is probably the
+    // right one, and must not be moved away.
+    let creates_ca = observed.ca == CaState::Absent && !request.existing.only_renews();
+    if observed.has_ca_certificate || creates_ca {
+        for node in &observed.nodes {
             ensure_no_foreign_ca(node, observed)?;
         }
     }
     match &observed.ca {
         CaState::Unusable(why) if needs_ca => {
-            let fix = "put certificate and key of the CA in place, give its passphrase in \
-                       ETCDHA_CA_PASSPHRASE, or use `certs csr` and `certs sign`";
+            let fix = if observed.has_ca_certificate {
+                "put certificate and key of the CA in place, give its passphrase in \
+                 ETCDHA_CA_PASSPHRASE, or use `certs csr` and `certs sign`"
+            } else {
+                "correct pki.ca in the cluster file, or put certificate and key of the CA there"
+            };
             return Err(Refusal::new("ca-unusable", why.clone(), fix));
         }
         CaState::Absent if request.existing.only_renews() && needs_ca => {
@@ -61,7 +67,7 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
                 "name it: pki.ca in the cluster file",
             ));
         }
-        CaState::Absent if !request.existing.only_renews() => {
+        CaState::Absent if creates_ca => {
             let ca = ca_issue(&request.spec, &observed.templates).map_err(unusable)?;
             steps.push(local_step(Action::MakeCa(ca)));
         }
