@@ -170,7 +170,8 @@ impl Fixture {
         }
     }
 
-    /// Runs the command once. Returns its exit code, or `None` if it was killed.
+    /// Runs the command once. Returns its exit code, or `None` if it was killed or asks to be
+    /// repeated.
     #[expect(
         clippy::print_stdout,
         reason = "the test runner shows it where a test fails"
@@ -211,7 +212,8 @@ impl Fixture {
         }
         let (status, output) = run.end();
         println!("{:.1?}, {status}\n{output}\n", begin.elapsed());
-        Some(status.code().unwrap_or(-1))
+        let is_recorded = !output.contains("could not be marked as finished");
+        is_recorded.then(|| status.code().unwrap_or(-1))
     }
 
     fn begin(&self, fault: Fault, host: &Host) -> Option<Cut> {

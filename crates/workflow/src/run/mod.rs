@@ -303,7 +303,10 @@ impl Run {
         if let Some(unfinished) = continued
             && let Err(error) = self.close(unfinished, RunResult::Continued)
         {
-            tracing::info!("{} stays unfinished: {error}", unfinished.path);
+            tracing::warn!(
+                "the earlier run could not be marked as finished: {error}. If etcdha status still \
+                 names it, run this command again"
+            );
         }
     }
 }
