@@ -190,13 +190,15 @@ impl Walk<'_> {
         outcome: &Outcome,
         mut remedies: Vec<Remedy>,
     ) -> Result<bool> {
-        // The same message counts as new when the cluster has changed, or a run has been ended.
+        // The same message counts as new when the cluster has changed, a run has been ended, or
+        // the other operator gets it.
         let is_blocked = outcome.unwrapped().contains("is unfinished");
         let view = self
             .observe()
             .map(|view| format!("{view} {:?}", view.members));
         let situation = format!(
-            "{outcome} {is_blocked} {:?} {:?}",
+            "{outcome} {is_blocked} {} {:?} {:?}",
+            self.operator().name,
             view.ok(),
             self.hosts.away()
         );
