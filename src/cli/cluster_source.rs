@@ -4,8 +4,8 @@ use std::path::Path;
 
 use etcdha_host::{Host, parallel_map};
 use etcdha_model::{
-    ClusterSpec, Diagnostic, NodeName, PkiSpec, SSH_DESTINATION_FORMS, Severity, SpecError,
-    is_ssh_destination,
+    ClusterSpec, Diagnostic, MemberSpec, NodeName, PkiSpec, SSH_DESTINATION_FORMS, Severity,
+    SpecError, is_ssh_destination,
 };
 use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::{
@@ -161,14 +161,21 @@ pub(super) fn no_file() -> CliError {
 
 /// Fails unless all of these nodes are in the cluster file.
 pub(super) fn ensure_known_nodes(nodes: &[NodeName], spec: &ClusterSpec) -> Result<(), CliError> {
-    let Some(unknown) = nodes.iter().find(|name| spec.member(name).is_none()) else {
-        return Ok(());
-    };
-    let known: Vec<_> = spec.members.iter().map(|it| it.name.to_string()).collect();
-    Err(
-        CliError::usage(format!("{unknown} is not in the cluster file"))
-            .expected(format!("one of {}", known.join(", "))),
-    )
+    let mut names = nodes.iter();
+    names.try_for_each(|name| known_node(name, spec).map(drop))
+}
+
+/// Looks up a node of the cluster file.
+pub(super) fn known_node<'s>(
+    name: &NodeName,
+    spec: &'s ClusterSpec,
+) -> Result<&'s MemberSpec, CliError> {
+    spec.member(name).ok_or_else(|| {
+        let known: Vec<_> = spec.members.iter().map(|it| it.name.as_str()).collect();
+        CliError::usage(format!("{name} is not in the cluster file"))
+            .expected(format!("one of {}", known.join(", ")))
+            .fix("correct the name, or add the node under members: with its name and address")
+    })
 }
 
 /// Converts the error of an unusable cluster file.

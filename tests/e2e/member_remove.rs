@@ -10,6 +10,7 @@ use etcdha_testbed::{EtcdRelease, Host, wait};
 
 use crate::cluster::Cluster;
 use crate::cluster_recover::etcd_flag;
+use crate::member_add::refusals::copy_pair;
 use crate::member_add::run::{Run, StepEvent};
 use crate::support::{TIMEOUT, bed};
 
@@ -143,7 +144,16 @@ fn a_lost_disk_is_replaced(cluster: &Cluster) {
     // With its manifest, it would start again by itself with empty data.
     m3.remove_manifest("etcd.yaml").unwrap();
     m3.start().unwrap();
-    cluster.run_expecting(2, &["member", "replace", "m3", "--with=m33", "--yes"]);
+    // As when an addition is repeated because its new member failed during the verification.
+    let repeated = cluster.run_expecting(1, &["member", "add", "m3", "--yes"]);
+    assert!(
+        repeated.stderr.contains("fix: etcdha status"),
+        "{repeated:?}"
+    );
+    for names in [["m3", "--with=m33"], ["m33", "--with=m3"]] {
+        let unknown = cluster.run_expecting(2, &[&["member", "replace"], &names[..]].concat());
+        assert!(unknown.stderr.contains("under members:"), "{unknown:?}");
+    }
     for how in ["--dry-run", "--yes"] {
         // As with a cluster file from before an upgrade.
         let outdated = ["member", "replace", "m3", "--etcd-version=3.4.23", how];
@@ -166,7 +176,12 @@ fn a_lost_disk_is_replaced(cluster: &Cluster) {
         "the addition is checked before the removal"
     );
     fs::remove_file(foreign).unwrap();
-    cluster.run_expecting(0, &["member", "replace", "m3", "--yes"]);
+    copy_pair(cluster.host("m2"), m3, "server");
+    let replace = ["member", "replace", "m3", "--yes"];
+    let flag = "--replace-certificates";
+    let refused = cluster.run_expecting(3, &replace);
+    assert!(refused.stderr.contains(flag), "{refused:?}");
+    cluster.run_expecting(0, &[&replace[..], &[flag]].concat());
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter", "m3:voter"]);
 }
 
@@ -266,6 +281,10 @@ fn the_master_with_the_ca_is_replaced(cluster: &Cluster) {
     for words in ["The CA's key is on m1", "the copy on m2"] {
         assert!(replaced.stdout.contains(words), "{replaced:?}");
     }
+    let again = cluster.run_expecting(0, &replace);
+    assert!(again.stderr.contains("etcdha node clean m1"), "{again:?}");
+    let again = cluster.run_expecting(0, &["member", "remove", "m1", "--yes"]);
+    assert!(again.stdout.contains("etcdha node clean m1"), "{again:?}");
     assert!(!m3.path(key).exists());
     assert_eq!(cluster.roles(), ["m2:voter", "m3:voter", "m4:voter"]);
 }

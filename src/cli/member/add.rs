@@ -65,10 +65,6 @@ pub(super) struct AddArgs {
     #[arg(long, help_heading = "Behaviour")]
     pub(super) allow_two: bool,
 
-    /// Replace certificates on a new host that are not valid for it
-    #[arg(long, help_heading = "Behaviour")]
-    pub(super) replace_certificates: bool,
-
     #[command(flatten)]
     pub(super) existing: ExistingArgs,
     #[command(flatten)]
@@ -143,7 +139,6 @@ pub(super) fn run(args: &AddArgs, session: &Session, output: &Output) -> Outcome
         names: names(args, &spec, session.run.resumed_targets())?,
         max_lag: args.max_lag,
         allow_two: args.allow_two,
-        replace_certificates: args.replace_certificates,
         ..args.common.addition(&spec, &args.existing, args.wait)
     };
     let plan = async |access: &_| MemberChange::add(request, access).await;
@@ -201,11 +196,12 @@ pub(super) async fn report(
 
         None => {
             let verified = verify_consistency(access, &summary.endpoints).await;
-            Some(
-                verified
-                    .map_err(|error| etcd::cluster_error(&error))?
-                    .to_string(),
-            )
+            let explain = |error| {
+                etcd::cluster_error(&error)
+                    .detail("no member has to be added, but the members' data is not verified")
+                    .fix("etcdha status shows the state of each member, and what to do")
+            };
+            Some(verified.map_err(explain)?.to_string())
         }
     };
     Ok(GrowthReport {

@@ -45,7 +45,7 @@ impl CommonArgs {
             max_lag: super::add::MAX_LAG,
             wait_seconds: wait.as_secs(),
             allow_two: false,
-            replace_certificates: false,
+            replace_certificates: existing.replace_certificates,
             passphrase: secrets::ca_passphrase(),
             kubeconfig: self.kubernetes.kubeconfig.clone(),
             backup_dir: backups(&self.state.dir()),
@@ -88,9 +88,14 @@ fn lint_rule(text: &str) -> Result<String, String> {
     Ok(rule.id.to_owned())
 }
 
-/// How adding members treats the existing ones.
+/// How adding members treats existing certificates and members. Refusals recommend these flags, so
+/// every command that adds members has them.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct ExistingArgs {
+    /// Replace certificates on a new host that are not valid for it
+    #[arg(long, help_heading = "Behaviour")]
+    pub(in crate::cli) replace_certificates: bool,
+
     /// Don't restart a member that would bootstrap a second cluster on an empty disk. `status`
     /// warns until `member add` has run without this flag
     #[arg(long, help_heading = "Behaviour")]

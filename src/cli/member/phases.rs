@@ -75,7 +75,12 @@ pub(in crate::cli) fn run(
                     availability: result.availability,
                     receipt: shown,
                 })?,
-                Summary::Clean | Summary::Unprepare(_) => {}
+                Summary::Clean(summary) => {
+                    if let Some(hint) = remove::clean_later(summary) {
+                        output.note(hint);
+                    }
+                }
+                Summary::Unprepare(_) => {}
             }
         }
         Ok(still_prepared)

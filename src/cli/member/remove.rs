@@ -107,25 +107,28 @@ impl Report for RemovalReport<'_> {
                 "Nothing to do: {} is not a member, and {host}.",
                 self.summary.name
             ));
-            return;
-        }
-        page.line(format!(
-            "Longest pause for writers: {}.",
-            elapsed(self.availability.longest_gap)
-        ));
-        if self.summary.host_skipped.is_some() {
-            page.hint(format!(
-                "Once {0} is back: etcdha node clean {0}",
-                self.summary.name
+        } else {
+            page.line(format!(
+                "Longest pause for writers: {}.",
+                elapsed(self.availability.longest_gap)
             ));
         }
-        if self.summary.is_surplus {
+        if let Some(hint) = clean_later(self.summary) {
+            page.hint(hint);
+        }
+        if self.summary.is_surplus && self.receipt.is_some() {
             page.hint("Next: take it out of the cluster file; then etcdha status");
         }
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));
         }
     }
+}
+
+/// The advice for a host that could not be reached, and may still have its member's files.
+pub(super) fn clean_later(summary: &RemoveSummary) -> Option<String> {
+    let (name, is_skipped) = (&summary.name, summary.host_skipped.is_some());
+    is_skipped.then(|| format!("Once {name} is back: etcdha node clean {name}"))
 }
 
 pub(super) fn run(args: &RemoveArgs, session: &Session, output: &Output) -> Outcome {

@@ -12,7 +12,7 @@ use super::phases;
 use super::remove::RemovalFlags;
 use crate::cli::apiserver::parse_wait;
 use crate::cli::cluster_source;
-use crate::cli::error::{CliError, Outcome};
+use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -57,10 +57,7 @@ pub(super) struct ReplaceArgs {
 pub(super) fn run(args: &ReplaceArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.common.cluster)?;
     let new = etcd_member(&spec, args.with.as_ref().unwrap_or(&args.who))?;
-    let old = spec.member(&args.who).ok_or_else(|| {
-        CliError::usage(format!("{} is not in the cluster file", args.who))
-            .fix("name the node as the file does")
-    })?;
+    let old = cluster_source::known_node(&args.who, &spec)?;
     let remove = args.common.removal(&spec, &args.how);
     let add = args.common.addition(&spec, &args.existing, args.wait);
     let plan = async |access: &_| replace((old, new), remove, add, access).await;

@@ -67,10 +67,6 @@ pub(super) struct MoveArgs {
         help_heading = "Behaviour")]
     apiserver_wait: Duration,
 
-    /// Replace certificates on a new host that are not valid for it
-    #[arg(long, help_heading = "Behaviour")]
-    replace_certificates: bool,
-
     /// Kubeconfig of an administrator [default: the nodes' /etc/kubernetes/admin.conf]
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     kubeconfig: Option<PathBuf>,
@@ -232,7 +228,7 @@ fn request(
             max_lag: args.max_lag,
             wait_seconds: args.wait.as_secs(),
             allow_two: false,
-            replace_certificates: args.replace_certificates,
+            replace_certificates: args.existing.replace_certificates,
             passphrase: secrets::ca_passphrase(),
             backup_dir: backups(&state),
             existing: args.existing.options(&state),

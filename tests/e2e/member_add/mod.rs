@@ -10,7 +10,7 @@ mod leader_lost;
 mod learner_lost;
 mod never_starts;
 mod readded;
-mod refusals;
+pub(crate) mod refusals;
 pub(crate) mod run;
 pub(crate) mod services;
 mod undo;

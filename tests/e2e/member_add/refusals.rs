@@ -54,7 +54,7 @@ fn copy_tree(from: &Path, to: &Path) {
     }
 }
 
-fn copy_pair(from: &Host, to: &Host, stem: &str) {
+pub(crate) fn copy_pair(from: &Host, to: &Host, stem: &str) {
     for extension in ["crt", "key"] {
         let path = format!("/etc/kubernetes/pki/etcd/{stem}.{extension}");
         fs::create_dir_all(to.path(&path).parent().unwrap()).unwrap();

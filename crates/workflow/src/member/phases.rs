@@ -39,7 +39,7 @@ pub enum Summary {
     /// Of [`Phase::Remove`].
     Remove(RemoveSummary),
     /// Of [`Phase::Clean`].
-    Clean,
+    Clean(RemoveSummary),
     /// Of [`Phase::Unprepare`]: why hosts could not be observed. They don't block the others.
     Unprepare(Vec<NodeCheckError>),
 }
@@ -99,10 +99,11 @@ impl Phase {
                     remove::plan(request, &found.observed)?
                 };
                 expected.record(&request.spec, &found.observed.view, &plan);
+                let summary = RemoveSummary::of(request, &found.observed, &plan);
                 let summary = if is_clean {
-                    Summary::Clean
+                    Summary::Clean(summary)
                 } else {
-                    Summary::Remove(RemoveSummary::of(request, &found.observed, &plan))
+                    Summary::Remove(summary)
                 };
                 (&request.spec, plan, summary, found.access, None)
             }
