@@ -51,13 +51,7 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
     }
     match &observed.ca {
         CaState::Unusable(why) if needs_ca => {
-            let fix = if observed.has_ca_certificate {
-                "put certificate and key of the CA in place, give its passphrase in \
-                 ETCDHA_CA_PASSPHRASE, or use `certs csr` and `certs sign`"
-            } else {
-                "correct pki.ca in the cluster file, or put certificate and key of the CA there"
-            };
-            return Err(Refusal::new("ca-unusable", why.clone(), fix));
+            return Err(ca_unusable(why, observed));
         }
         CaState::Absent if request.existing.only_renews() && needs_ca => {
             let what = format!("there is no CA at {}", observed.ca_files.cert.display());
@@ -106,6 +100,16 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
 /// A step on the machine this runs on.
 pub(crate) fn local_step(action: Action) -> Step {
     Step::new(Target::Operator, action)
+}
+
+fn ca_unusable(why: &str, observed: &Observed) -> Refusal {
+    let fix = if observed.has_ca_certificate {
+        "put certificate and key of the CA in place, give its passphrase in \
+         ETCDHA_CA_PASSPHRASE, or use `certs csr` and `certs sign`"
+    } else {
+        "correct pki.ca in the cluster file, or put certificate and key of the CA there"
+    };
+    Refusal::new("ca-unusable", why, fix)
 }
 
 fn unusable(error: impl std::fmt::Display) -> Refusal {
