@@ -113,7 +113,11 @@ pub(crate) fn observe_hosts(
             observations.not_checked.push(member.name.clone());
         }
     }
-    let checked = parallel_map(to_probe, |member| observe_host(spec, member, measure_disk));
+    let down = observations.unreachable_hosts.iter();
+    let down: Vec<_> = down.map(|finding| finding.location.clone()).collect();
+    let checked = parallel_map(to_probe, |member| {
+        observe_host(spec, member, &down, measure_disk)
+    });
     observations.checked = checked.into_iter().collect::<Result<_, _>>()?;
     Ok(observations)
 }
@@ -137,14 +141,18 @@ pub(crate) fn host_roles(spec: &ClusterSpec, member: &MemberSpec) -> Roles {
     }
 }
 
+/// The ports of the hosts that are `down` are not tried: each would be reported as a firewall's
+/// fault.
 fn observe_host(
     spec: &Cluster,
     member: &MemberSpec,
+    down: &[NodeName],
     measure_disk: bool,
 ) -> Result<CheckedHost, FileError> {
     let (node, roles) = (spec.node(member), host_roles(spec, member));
     let names = names(spec);
-    let servers = servers(spec, member);
+    let mut servers = servers(spec, member);
+    servers.retain(|(_, owner, _)| !down.contains(owner));
     let probe_request = ProbeRequest {
         disk: (measure_disk && !roles.etcd_ports.is_empty())
             .then(|| nearest_existing(&node.host, &spec.etcd.data_dir))
