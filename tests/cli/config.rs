@@ -31,6 +31,18 @@ fn a_good_file_is_summed_up() {
 }
 
 #[test]
+fn a_ca_on_a_node_that_has_left_the_file_is_reported() {
+    let check = |node: &str| {
+        let ca = format!("pki: {{ca: {{cert: '{node}:/pki/ca.crt', key: '{node}:/pki/ca.key'}}}}");
+        let run = sandbox(&format!("{GOOD}{ca}\n")).run("config check");
+        assert_eq!(run.code, 0, "{}", run.all());
+        run.stdout
+    };
+    assert!(check("m9").contains("pki.ca.key is on m9, which is not a node of this file"));
+    assert!(!check("m2").contains("pki.ca"));
+}
+
+#[test]
 fn warnings_are_not_a_failure() {
     insta::assert_snapshot!(sandbox(GOOD).run("config check").all(), @r"
     exit 0

@@ -10,7 +10,7 @@ use super::check_frontend;
 use super::check_kubernetes;
 use super::check_members;
 use super::check_service;
-use super::cluster::{ClusterSpec, Role, Topology};
+use super::cluster::{ClusterSpec, Role, Topology, node_path};
 use super::diagnostic::Diagnostic;
 use super::etcd::{EtcdSpec, ExtraArg};
 use super::image::{is_not_in_registry, tagged_release, upstream_image};
@@ -271,6 +271,16 @@ fn pki(spec: &ClusterSpec, found: &mut Vec<Diagnostic>) {
     {
         let message = "pki.ca: certificate and key are the same file";
         found.push(Diagnostic::error("pki.ca.key", message));
+    }
+    let files = spec.pki.ca.iter();
+    let files = files.flat_map(|ca| [("pki.ca.cert", &ca.cert), ("pki.ca.key", &ca.key)]);
+    for (path, file) in files {
+        // Not an error: `status` and a restore must work after that node has left the file.
+        if let Some((node, _)) = node_path(file).filter(|(node, _)| spec.member(node).is_none()) {
+            let message = format!("{path} is on {node}, which is not a node of this file");
+            let fix = "name a node that has a copy of the CA, or a file of this machine";
+            found.push(Diagnostic::warning(path, message).fix(fix));
+        }
     }
 }
 

@@ -9,7 +9,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{link_resolver, resolve_user_path};
 use etcdha_host::walk::{WalkedFile, read_one, walk};
 use etcdha_host::{HostPath, parallel_map, stat};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PkiLayout, Role, Topology};
 use etcdha_pki::check::{
     self, CheckRequest, ExpectedPair, Finding, NodeTree, PairUse, Severity, TreeFile, guess_pairs,
     member_tree,
@@ -206,14 +206,29 @@ fn ca_tree(cluster: &Cluster) -> Result<Option<(PathBuf, NodeTree)>, FileError> 
 }
 
 /// Describes what a member's directory should hold. The CA's key belongs there if certificates are
-/// issued in that directory, or if there is no other host.
+/// issued in that directory, if there is no other host, or if kubeadm has put it there.
 fn tree_of(cluster: &Cluster, member: &MemberSpec, dir: &HostPath) -> Result<NodeTree, FileError> {
     let ca_key = cluster.hosts.resolve(&ca_files(&cluster.pki).key);
     Ok(NodeTree {
-        keeps_ca_key: is_single_host(cluster) || ca_key.strip_prefix(dir).is_some(),
+        keeps_ca_key: is_single_host(cluster)
+            || ca_key.strip_prefix(dir).is_some()
+            || is_kubeadm_signer(cluster, member, dir)?,
         inaccessible: unreadable_by_etcd(cluster, member, dir)?,
         ..member_tree(cluster, member, &dir.shown())
     })
+}
+
+/// `kubeadm join --control-plane` copies the keys of all CAs, and `kubeadm certs renew` needs them.
+/// Beside the key of Kubernetes' own CA, that of etcd gives an intruder no further access.
+fn is_kubeadm_signer(
+    cluster: &ClusterSpec,
+    member: &MemberSpec,
+    dir: &HostPath,
+) -> Result<bool, FileError> {
+    let is_stacked_master = cluster.pki.layout == PkiLayout::Kubeadm
+        && cluster.topology == Topology::Stacked
+        && member.roles.contains(&Role::ControlPlane);
+    Ok(is_stacked_master && if_readable(stat::is_file(dir.join("ca.key")))? == Some(true))
 }
 
 /// True if only one host needs certificates.
