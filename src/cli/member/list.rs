@@ -56,7 +56,7 @@ impl Report for MemberList {
         for row in &self.0.members {
             let version = row.live.as_ref().map(|live| live.version.clone());
             table.row([
-                row.name.clone(),
+                row.label(),
                 address(row),
                 row.role.as_str().to_owned(),
                 if row.started { "yes" } else { "no" }.to_owned(),

@@ -57,6 +57,7 @@ mod tests {
     fn the_address_is_the_bare_host() {
         let row = |url: &str| MemberRow {
             name: "m1".into(),
+            declared_name: None,
             id: MemberId(1),
             peer_urls: vec![url.into()],
             client_urls: vec![],

@@ -89,6 +89,8 @@ impl ClusterStatus {
 pub struct MemberRow {
     /// Its name, or its id while it has not started.
     pub name: String,
+    /// The name that the cluster file gives it.
+    pub declared_name: Option<String>,
     /// Its id.
     pub id: MemberId,
     /// Peer URLs.
@@ -111,6 +113,16 @@ pub struct MemberRow {
     pub node: Option<NodeState>,
     /// What is unusual about it.
     pub remark: Option<Remark>,
+}
+
+impl MemberRow {
+    /// Its name in tables. A member that has not started has only an id in etcd.
+    pub fn label(&self) -> String {
+        match self.declared_name.as_ref().filter(|_| !self.started) {
+            Some(declared) => format!("{} ({declared})", self.name),
+            None => self.name.clone(),
+        }
+    }
 }
 
 /// A member's role in its cluster.
@@ -257,6 +269,7 @@ fn row(
     });
     MemberRow {
         name: info.display_name(),
+        declared_name: None,
         id: info.id,
         peer_urls: info.peer_urls.iter().map(ToString::to_string).collect(),
         client_urls: info.client_urls.iter().map(ToString::to_string).collect(),

@@ -47,6 +47,7 @@ impl Remark {
             }
             (None, true) => Some(Self::UnknownLearner),
             (None, false) => Some(Self::NoHost),
+            (Some(_), true) => None,
             // A member may join before its kubelet does.
             _ => (node == Some(NodeState::Missing) && !member.is_healthy()).then_some(Self::NoHost),
         }
@@ -71,6 +72,9 @@ pub(crate) fn remark(
     leaving: &[MemberId],
 ) {
     for (row, member) in status.members.iter_mut().zip(&view.members) {
+        let mut hosts = spec.members.iter();
+        let host = hosts.find(|host| is_listed_as(spec, host, member));
+        row.declared_name = host.map(|host| host.etcd_name().to_owned());
         row.node = kubernetes.node_of(spec, member);
         row.remark = Remark::of(spec, member, row.node, leaving);
         status
@@ -98,6 +102,26 @@ mod tests {
     use crate::cluster::status::cluster_status;
     use crate::member::pending_removals::PendingRemovals;
     use crate::member::remove::tests::{FILE, view};
+
+    #[test]
+    fn a_learner_that_has_not_started_is_known_by_its_address() {
+        let spec = ClusterSpec::parse(FILE).unwrap().spec;
+        let mut view = view(&[(1, true), (2, false)]);
+        let learner = &mut view.members[1].info;
+        (learner.is_learner, learner.name) = (true, String::new());
+        learner.client_urls.clear();
+        let kubernetes = KubernetesView {
+            nodes: vec![("m2".parse().unwrap(), NodeState::Missing)],
+            ..KubernetesView::default()
+        };
+        let removals = PendingRemovals::default();
+        let mut status = cluster_status(Some(&spec), &view, &BTreeMap::new(), &removals);
+        remark(&mut status, &spec, &view, &kubernetes, &[]);
+        let row = &status.members[1];
+        assert_eq!(row.remark, None);
+        assert_eq!(row.label(), format!("{} (m2)", row.id));
+        assert_eq!(status.members[0].label(), "m1");
+    }
 
     #[test]
     fn leaving_and_unknown_members_are_marked() {
