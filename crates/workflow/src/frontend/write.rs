@@ -123,7 +123,14 @@ pub fn rendered(request: &WriteRequest<'_>) -> Result<Vec<NodeFile>, WriteError>
 /// block is known, and it may only be printed: in a file it would be mistaken for the whole.
 fn block(request: &WriteRequest<'_>) -> Result<(Vec<u8>, Vec<HostName>), WriteError> {
     let (spec, member) = (request.spec, request.member);
-    let names = |serves| names(spec, member, resolves_to_self(spec, member, serves));
+    let is_first = super::files::is_first_master(spec, member);
+    let names = |serves| {
+        names(
+            spec,
+            member,
+            resolves_to_self(spec, member, serves || is_first),
+        )
+    };
     match node::identity::ensure(spec, [member]) {
         Ok(()) => {
             let found = fs::read_optional(on_node(request, Path::new(HOSTS)))?;

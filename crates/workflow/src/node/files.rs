@@ -5,13 +5,16 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
+use etcdha_manifest::kubeadm::{KubeconfigServerError, server_of};
 use etcdha_manifest::{
     ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, UnitConfig,
 };
+use etcdha_model::Endpoint;
 use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, Topology};
 pub use etcdha_pki::kinds_for;
 use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths_of};
 use etcdha_plan::Target;
+use zeroize::Zeroizing;
 
 /// Where the kubelet looks for static pods.
 pub(crate) const MANIFEST_DIR: &str = "/etc/kubernetes/manifests";
@@ -43,6 +46,17 @@ pub fn operator_node() -> Node {
         name,
         host: etcdha_host::Host::Local,
     }
+}
+
+/// Returns the server of a kubeconfig on a node, or why it has none; `None` if there is no such
+/// file.
+pub(crate) fn kubeconfig_server(
+    node: &Node,
+    path: &str,
+) -> Result<Option<Result<Endpoint, KubeconfigServerError>>, FileError> {
+    // It may hold a private key.
+    let text = node.read(Path::new(path))?.map(Zeroizing::new);
+    Ok(text.map(|text| server_of(&text)))
 }
 
 /// For files that may be left out if they can't be read. A lost connection stays an error, because

@@ -73,11 +73,15 @@ pub(crate) fn port_differs(spec: &ClusterSpec) -> Option<Refusal> {
 }
 
 /// True if the control plane's name resolves to the node itself: a master that has an apiserver
-/// (`serves`), or the first one, which `kubeadm init` sets up.
+/// (`serves`), or is about to get one from `kubeadm init`.
 pub(crate) fn resolves_to_self(spec: &ClusterSpec, member: &MemberSpec, serves: bool) -> bool {
+    member.roles.contains(&Role::ControlPlane) && is_direct(spec) && serves
+}
+
+/// True for the node on which `kubeadm init` runs, if the cluster does not exist yet.
+pub(crate) fn is_first_master(spec: &ClusterSpec, member: &MemberSpec) -> bool {
     let first = spec.control_planes().next();
-    let is_first = first.is_some_and(|first| first.name == member.name);
-    member.roles.contains(&Role::ControlPlane) && is_direct(spec) && (serves || is_first)
+    first.is_some_and(|first| first.name == member.name)
 }
 
 /// Returns the refusal `hosts-name-taken` if another line maps a name to a different address,

@@ -17,7 +17,9 @@ use etcdha_manifest::frontend_job::{
     FrontendJob, FrontendJobError, render_static_pod, render_unit,
 };
 use etcdha_model::{ClusterSpec, Frontend, MemberSpec, PlaneChoice};
-pub(crate) use hosts::{HOSTS, hosts, name_conflict, names, port_differs, resolves_to_self};
+pub(crate) use hosts::{
+    HOSTS, hosts, is_first_master, name_conflict, names, port_differs, resolves_to_self,
+};
 pub use proxies::ProxyKind;
 pub(crate) use proxies::{ProxyRequest, proxy_files};
 
@@ -169,6 +171,11 @@ pub(crate) fn all_paths() -> Vec<PathBuf> {
         unit_path(),
         pod_path(),
     ]
+}
+
+/// The front end's file on a node.
+pub(crate) fn config_path() -> PathBuf {
+    Path::new(CONFIG_DIR).join(CONFIG_FILE)
 }
 
 /// The manifest of the static pod.

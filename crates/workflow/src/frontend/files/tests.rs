@@ -113,7 +113,7 @@ fn only_a_master_that_serves_resolves_to_itself() {
     second.name = "m2".parse().unwrap();
     spec.members.push(second.clone());
     assert!(
-        resolves_to_self(&spec, &master, false),
+        is_first_master(&spec, &master) && !is_first_master(&spec, &second),
         "kubeadm init makes it"
     );
     assert!(resolves_to_self(&spec, &second, true));

@@ -1,17 +1,19 @@
 //! Inspects the front end's files and state on the nodes. Changes nothing.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdha_balancer::dataplane::plan::Operation;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
+use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{Host, HostPath, Hosts, parallel_map, stat, systemd};
 use etcdha_manifest::frontend_job;
 use etcdha_model::{
-    ClusterSpec, Drains, Frontend, MemberSpec, NodeName, RealServer, VirtualService,
+    ClusterSpec, Drains, Endpoint, Frontend, MemberSpec, NodeName, RealServer, VirtualService,
 };
 
 use super::InstallRequest;
@@ -24,7 +26,7 @@ use crate::frontend::local::{
     without_refusing,
 };
 use crate::node;
-use crate::node::files::{MANIFEST_DIR, operator_node};
+use crate::node::files::{MANIFEST_DIR, if_readable, kubeconfig_server, operator_node};
 use crate::node::program::HostProgram;
 
 /// Where kubeadm puts the CA of the apiservers.
@@ -53,6 +55,11 @@ pub struct ObservedNode {
     pub has_ip_vs: Option<bool>,
     /// True if it has a kube-apiserver manifest.
     pub serves: bool,
+    /// True if another node's apiserver accepts its connections. Tried only from the first master,
+    /// and only if no apiserver was found on the hosts.
+    pub reaches_apiserver: bool,
+    /// The server in its kubelet's kubeconfig, if that can be read.
+    pub kubelet_server: Option<Endpoint>,
     /// True if its kubelet has joined a cluster.
     pub has_joined: bool,
     /// True if our directory exists but has no files left, which means that a removal was killed.
@@ -118,7 +125,11 @@ pub fn observe(request: &InstallRequest) -> Result<Vec<ObservedNode>, FileError>
         .collect::<Result<Vec<_>, _>>()?;
     for (index, host) in hosts.iter().enumerate() {
         let kind = Deployment::of(request, &nodes[index], &nodes).kind;
+        let is_any_serving = nodes.iter().any(|node| node.serves);
         let node = &mut nodes[index];
+        if !is_any_serving && hosts.len() < spec.members.len() {
+            node.reaches_apiserver = first_master_reaches_another(spec, host)?;
+        }
         if !spec.etcd.service.manage {
             node.unit = None;
         }
@@ -132,6 +143,21 @@ pub fn observe(request: &InstallRequest) -> Result<Vec<ObservedNode>, FileError>
         }
     }
     Ok(nodes)
+}
+
+/// Asks the network whether the cluster exists, for hosts whose files can't be read from here.
+fn first_master_reaches_another(spec: &ClusterSpec, node: &Node) -> Result<bool, FileError> {
+    let mut masters = spec.control_planes();
+    if masters.next().is_none_or(|first| first.name != node.name) || !node.host.can_run() {
+        return Ok(false);
+    }
+    let servers = masters.map(|other| SocketAddr::new(other.address, spec.apiserver.port));
+    let request = ProbeRequest {
+        servers: servers.collect(),
+        ..ProbeRequest::default()
+    };
+    let report = probe::run(&node.host, &request)?;
+    Ok(report.servers.contains(&ConnectResult::Open))
 }
 
 /// Inspects this host's kernel.
@@ -269,6 +295,10 @@ fn observe_node(node: &Node) -> Result<ObservedNode, FileError> {
         has_client: has(CONFIG_DIR, "client.crt")? && has(CONFIG_DIR, "client.key")?,
         has_ip_vs: has_ip_vs(&node.path("/lib/modules"))?,
         serves: has(MANIFEST_DIR, "kube-apiserver.yaml")?,
+        reaches_apiserver: false,
+        kubelet_server: if_readable(kubeconfig_server(node, KUBELET))?
+            .flatten()
+            .and_then(Result::ok),
         has_joined: stat::is_file(node.path(KUBELET))?,
         has_empty_dir: files::has_only_leftovers(node.path(CONFIG_DIR))?,
         has_state: stat::is_dir(node.path(STATE_DIR))?,

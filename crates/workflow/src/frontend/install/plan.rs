@@ -19,7 +19,7 @@ use crate::Refusal;
 use crate::frontend;
 use crate::frontend::files::{
     BINARY_IN_IMAGE, BINARY_ON_HOST, CONFIG_DIR, CONFIG_FILE, FrontendKind, HOSTS, NodeFile,
-    NodeRequest, pod_path, resolves_to_self, unit_path,
+    NodeRequest, is_first_master, pod_path, resolves_to_self, unit_path,
 };
 use crate::frontend::local::without_drained;
 use crate::node::program::HostProgram;
@@ -55,7 +55,7 @@ pub fn plan(
     let mut steps = Vec::new();
     let (mut notes, mut kinds) = (Vec::new(), BTreeSet::new());
     for (node, member) in &selected {
-        let role = NodeRole::of(request, node, member);
+        let role = NodeRole::of(request, node, member, nodes);
         let planner = NodePlanner {
             request,
             node,
@@ -101,8 +101,14 @@ struct NodeRole {
 impl NodeRole {
     /// A worker balances. A master that serves uses its own apiserver. It balances only if the
     /// endpoint is the virtual address itself or has a different port from the apiservers, or if it
-    /// balanced before it joined.
-    fn of(request: &InstallRequest, node: &ObservedNode, member: &MemberSpec) -> Self {
+    /// balanced before it joined. The first master waits for `kubeadm init` only while there is no
+    /// other apiserver; after a reset it joins like any other.
+    fn of(
+        request: &InstallRequest,
+        node: &ObservedNode,
+        member: &MemberSpec,
+        all: &[ObservedNode],
+    ) -> Self {
         let spec = &request.spec;
         let endpoint = spec.control_plane_endpoint().map(|it| it.host);
         let is_name = matches!(endpoint, Some(Host::Dns(_)));
@@ -113,7 +119,9 @@ impl NodeRole {
                 resolves_to_self: false,
             };
         }
-        let resolves_to_self = resolves_to_self(spec, member, node.serves);
+        let is_running = node.reaches_apiserver || all.iter().any(|other| other.serves);
+        let bootstraps = is_first_master(spec, member) && !is_running;
+        let resolves_to_self = resolves_to_self(spec, member, node.serves || bootstraps);
         let controller_files = [pod_path(), unit_path()];
         let was_installed = controller_files
             .iter()

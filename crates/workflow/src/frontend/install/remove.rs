@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use etcdha_manifest::frontend::hosts;
-use etcdha_model::{Frontend, counted};
+use etcdha_model::{Frontend, Host, counted};
 use etcdha_plan::{Action, FileExpectation, Plan, RemoveDir, SetKernel, Step, WriteFile};
 
 use super::InstallRequest;
@@ -13,7 +13,7 @@ use super::observe::{FoundFile, KernelFacts, ObservedNode, selected_nodes, with_
 use super::plan::{ensure_distinct_roots, hosts_unusable, is_ours, removal, stop_unit};
 use crate::Refusal;
 use crate::frontend;
-use crate::frontend::files::{CONFIG_DIR, HOSTS, STATE_DIR, all_paths, unit_path};
+use crate::frontend::files::{CONFIG_DIR, HOSTS, STATE_DIR, all_paths, config_path, unit_path};
 
 /// Plans the removal; nodes in reverse order.
 ///
@@ -28,6 +28,7 @@ pub fn plan(request: &InstallRequest, nodes: &[ObservedNode]) -> Result<Plan, Re
     for (node, _) in selected.iter().rev() {
         let before = steps.len();
         node_steps(node, &declared, &mut steps)?;
+        notes.extend(kubelet_warning(node, &declared));
         let removed = &steps[before..];
         let balanced = |step: &Step| matches!(step.action, Action::RemoveFile(_));
         if node.kernel.is_none() && removed.iter().any(balanced) {
@@ -88,7 +89,34 @@ pub fn clean(
         headline: "take the front end away from this node".into(),
         steps,
         checked: Vec::new(),
-        notes: operations,
+        notes: operations
+            .into_iter()
+            .chain(kubelet_warning(here, declared))
+            .collect(),
+    })
+}
+
+/// Returns a warning if the node's kubelet depends on the name or the address that is removed.
+fn kubelet_warning(node: &ObservedNode, declared: &Frontend) -> Option<String> {
+    let server = node.kubelet_server.as_ref()?;
+    let is_ours = match &server.host {
+        Host::Ip(ip) => {
+            let mut services = with_own_file(declared, node).services.into_keys();
+            services.any(|key| key.vip == *ip) && node.files.contains_key(&config_path())
+        }
+        Host::Dns(name) => {
+            let found = node.files.get(Path::new(HOSTS))?;
+            let names = hosts::names(hosts::BlockKind::Frontend, &found.bytes).ok()??;
+            names.iter().any(|it| it.name.eq_ignore_ascii_case(name))
+        }
+    };
+    is_ours.then(|| {
+        format!(
+            "The kubelet of {} uses {server}, and loses its apiserver unless DNS or a load \
+             balancer takes over. To keep it, first change server: in /etc/kubernetes/kubelet.conf \
+             and restart the kubelet.",
+            node.name
+        )
     })
 }
 

@@ -39,6 +39,8 @@ fn nodes(request: &InstallRequest) -> Vec<ObservedNode> {
         has_client: false,
         has_ip_vs: Some(true),
         serves: member.name.as_str() == "m1",
+        reaches_apiserver: false,
+        kubelet_server: None,
         has_joined: false,
         has_empty_dir: false,
         has_state: false,
@@ -121,6 +123,48 @@ fn names_resolve_to_a_working_address_before_the_controller_starts() {
     grown.nodes = vec!["w1".parse().unwrap()];
     let changed = plan(&grown, &nodes, None).unwrap();
     assert_eq!(shown(&changed), "w1 write frontend.yaml");
+}
+
+#[test]
+fn the_first_master_waits_for_kubeadm_init_only_if_there_is_no_cluster() {
+    let request = request();
+    let mut nodes = nodes(&request);
+    let m1_balances = |nodes: &[ObservedNode]| {
+        let steps = shown(&plan(&request, nodes, None).unwrap());
+        let balances = steps.contains("m1 write frontend.yaml");
+        let address = if balances {
+            "169.254.247.1"
+        } else {
+            "10.0.0.11"
+        };
+        let name = format!("m1 write /etc/hosts (api.example is {address})");
+        assert!(steps.contains(&name), "{steps}");
+        balances
+    };
+    nodes[0].serves = false;
+    assert!(!m1_balances(&nodes));
+    nodes[0].reaches_apiserver = true;
+    assert!(m1_balances(&nodes));
+    (nodes[0].reaches_apiserver, nodes[1].serves) = (false, true);
+    assert!(m1_balances(&nodes));
+}
+
+#[test]
+fn a_removal_warns_of_kubelets_that_use_the_front_end() {
+    let request = request();
+    let mut nodes = nodes(&request);
+    apply(&plan(&request, &nodes, None).unwrap(), &mut nodes);
+    for (server, is_warned) in [
+        ("api.example:6443", true),
+        ("169.254.247.1:6443", true),
+        ("10.0.0.11:6443", false),
+        ("lb.example:6443", false),
+    ] {
+        nodes[3].kubelet_server = Some(server.parse().unwrap());
+        let removal = shown(&plan_removal(&request, &nodes).unwrap());
+        let warning = format!("The kubelet of w1 uses {server}");
+        assert_eq!(removal.contains(&warning), is_warned, "{removal}");
+    }
 }
 
 #[test]
