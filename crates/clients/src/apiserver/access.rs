@@ -82,7 +82,16 @@ impl ApiAccess {
 
     /// Reads an object; `None` if it does not exist.
     pub(super) async fn object(&self, path: &str) -> Result<Option<Value>, ApiError> {
-        match self.send_checked(HttpRequest::get(path)).await {
+        self.document(HttpRequest::get(path)).await
+    }
+
+    /// Sends a `GET` request and parses the response; `None` if there is no such object.
+    pub(super) async fn document(
+        &self,
+        request: HttpRequest<'_>,
+    ) -> Result<Option<Value>, ApiError> {
+        let path = request.path;
+        match self.send_checked(request).await {
             Ok(response) => {
                 serde_json::from_str(&response.body).map_err(|error| ApiError::Unreadable {
                     request: format!("GET {path}"),

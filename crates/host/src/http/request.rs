@@ -43,6 +43,8 @@ pub struct HttpRequest<'a> {
     pub token: Option<&'a Zeroizing<String>>,
     /// A JSON document to send.
     pub json: Option<String>,
+    /// The media type to ask for.
+    pub accept: Option<&'a str>,
 }
 
 impl<'a> HttpRequest<'a> {
@@ -53,6 +55,7 @@ impl<'a> HttpRequest<'a> {
             path,
             token: None,
             json: None,
+            accept: None,
         }
     }
 }
@@ -183,6 +186,9 @@ async fn exchange(
     if let Some(token) = request.token {
         let bearer = Zeroizing::new(format!("Bearer {}", token.as_str()));
         head = head.header(header::AUTHORIZATION, bearer.as_str());
+    }
+    if let Some(accept) = request.accept {
+        head = head.header(header::ACCEPT, accept);
     }
     if request.json.is_some() {
         head = head.header(header::CONTENT_TYPE, "application/json");

@@ -1,5 +1,6 @@
 //! Workflows for kube-apiservers: which etcd they use, and pointing them at another.
 
+pub(crate) mod api;
 pub mod leases;
 pub mod nodes;
 pub mod repoint;

@@ -12,19 +12,14 @@ use etcdha_clients::etcd::{ClusterView, MemberView};
 
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::member_lists::{external_endpoints, with_external_endpoints};
-use etcdha_model::{
-    ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberId, MemberSpec, NodeName, Topology,
-};
+use etcdha_model::{ClientUrl, ClusterSpec, MemberId, MemberSpec, NodeName, Topology};
 use etcdha_plan::{
     Action, CredentialFiles, Plan, SetKubeadmState, Step, Target, UpdateKubeadmConfig,
 };
-use futures_util::future::select_ok;
 
-use crate::Cluster;
-use crate::apiserver::nodes::{ADMIN_CONF, has_file};
+use crate::apiserver::api::Api;
 use crate::cluster::declared_members::is_listed_as;
-use crate::node::files::operator_node;
-use crate::{Refusal, node};
+use crate::{Cluster, Refusal};
 
 /// The members' state in Kubernetes; empty if there is no kubeconfig.
 #[derive(Clone, Debug, Default)]
@@ -57,45 +52,13 @@ impl KubernetesView {
         kubeconfig: Option<&Path>,
         timeout: Duration,
     ) -> Result<Self, String> {
-        let (nodes, path) = match kubeconfig {
-            Some(path) => (vec![operator_node()], path.to_owned()),
-            None => (
-                node::identity::reachable(spec, spec.control_planes()),
-                ADMIN_CONF.into(),
-            ),
-        };
-        if spec.control_planes().next().is_none() {
-            return Ok(Self::default());
+        match Api::find(spec, kubeconfig, timeout)? {
+            Some(api) => {
+                api.query(|access| Self::read(spec, access, &api.files))
+                    .await
+            }
+            None => Ok(Self::default()),
         }
-        let mut unread = None;
-        let holder = nodes.iter().find(|node| {
-            Target::from(&node.name) == Target::Operator
-                || has_file(node, &path).unwrap_or_else(|error| {
-                    unread = Some(format!("{error}: {}", error.source));
-                    false
-                })
-        });
-        let Some(holder) = holder else {
-            // A host that did not answer may have the file.
-            return unread.map_or(Ok(Self::default()), Err);
-        };
-        let on = holder.name.to_string();
-        let files = CredentialFiles::Kubeconfig { on, path };
-        let credentials = files.load(&nodes).map_err(|error| error.to_string())?;
-        let addresses = spec.control_planes().flat_map(MemberSpec::addresses);
-        let queries = addresses.map(|address| {
-            let access = ApiAccess {
-                url: ApiserverUrl::https(Host::Ip(address), spec.apiserver.port),
-                credentials: credentials.clone(),
-                hosts: spec.hosts.clone(),
-                timeout,
-            };
-            Box::pin(Self::read(spec, access, &files))
-        });
-        let (view, _) = select_ok(queries)
-            .await
-            .map_err(|error| error.to_string())?;
-        Ok(view)
     }
 
     async fn read(

@@ -1,0 +1,19 @@
+//! Reads single entries of ConfigMaps.
+
+use super::access::ApiAccess;
+use super::error::ApiError;
+
+/// Returns the text under `key`; `None` if there is no such ConfigMap or key.
+///
+/// # Errors
+/// [`ApiError`].
+pub async fn config_map_entry(
+    access: &ApiAccess,
+    namespace: &str,
+    name: &str,
+    key: &str,
+) -> Result<Option<String>, ApiError> {
+    let path = format!("/api/v1/namespaces/{namespace}/configmaps/{name}");
+    let object = access.object(&path).await?;
+    Ok(object.and_then(|object| object["data"][key].as_str().map(str::to_owned)))
+}

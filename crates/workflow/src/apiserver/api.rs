@@ -1,0 +1,95 @@
+//! The Kubernetes API of a cluster, through whichever apiserver responds first.
+
+use std::path::Path;
+use std::time::Duration;
+
+use etcdha_clients::apiserver::{ApiAccess, ApiError};
+use etcdha_model::{ApiserverUrl, Host, MemberSpec};
+use etcdha_plan::{CredentialFiles, Target};
+use futures_util::future::select_ok;
+
+use super::nodes::{ADMIN_CONF, has_file};
+use crate::node::files::operator_node;
+use crate::{Cluster, node};
+
+/// Credentials, and every address at which an apiserver may serve.
+pub(crate) struct Api {
+    /// Where the credentials are from.
+    pub(crate) files: CredentialFiles,
+    /// Never empty.
+    apiservers: Vec<ApiAccess>,
+}
+
+impl Api {
+    /// Uses the operator's kubeconfig, or else that of a control plane node. `None` if there is
+    /// neither.
+    ///
+    /// # Errors
+    /// Why a kubeconfig can't be read.
+    pub(crate) fn find(
+        spec: &Cluster,
+        kubeconfig: Option<&Path>,
+        timeout: Duration,
+    ) -> Result<Option<Self>, String> {
+        if spec.control_planes().next().is_none() {
+            return Ok(None);
+        }
+        let (nodes, path) = match kubeconfig {
+            Some(path) => (vec![operator_node()], path.to_owned()),
+            None => (
+                node::identity::reachable(spec, spec.control_planes()),
+                ADMIN_CONF.into(),
+            ),
+        };
+        let mut unread = None;
+        let holder = nodes.iter().find(|node| {
+            Target::from(&node.name) == Target::Operator
+                || has_file(node, &path).unwrap_or_else(|error| {
+                    unread = Some(format!("{error}: {}", error.source));
+                    false
+                })
+        });
+        let Some(holder) = holder else {
+            // A host that did not answer may have the file.
+            return unread.map_or(Ok(None), Err);
+        };
+        let on = holder.name.to_string();
+        let files = CredentialFiles::Kubeconfig { on, path };
+        let credentials = files.load(&nodes).map_err(|error| error.to_string())?;
+        let addresses = spec.control_planes().flat_map(MemberSpec::addresses);
+        let apiservers = addresses.map(|address| ApiAccess {
+            url: ApiserverUrl::https(Host::Ip(address), spec.apiserver.port),
+            credentials: credentials.clone(),
+            hosts: spec.hosts.clone(),
+            timeout,
+        });
+        Ok(Some(Self {
+            files,
+            apiservers: apiservers.collect(),
+        }))
+    }
+
+    /// Uses only the apiserver at this URL, if it is one of them. An apiserver logs an error for
+    /// each request that is cancelled because another one was faster.
+    pub(crate) fn prefer(&mut self, url: &str) {
+        let is_it = |access: &ApiAccess| access.url.to_string() == url;
+        if self.apiservers.iter().any(is_it) {
+            self.apiservers.retain(is_it);
+        }
+    }
+
+    /// Runs a query that changes nothing on all apiservers, and returns the first result.
+    ///
+    /// # Errors
+    /// The error of the last apiserver, if all fail.
+    pub(crate) async fn query<T, F: Future<Output = Result<T, ApiError>>>(
+        &self,
+        query: impl Fn(ApiAccess) -> F,
+    ) -> Result<T, String> {
+        let queries = self.apiservers.iter().cloned().map(query).map(Box::pin);
+        let first = select_ok(queries).await;
+        first
+            .map(|(result, _)| result)
+            .map_err(|error| error.to_string())
+    }
+}
