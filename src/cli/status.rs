@@ -9,6 +9,7 @@ use etcdha_workflow::apiserver::status::{ApiserverRow, ApiserverStatus};
 use etcdha_workflow::cluster::declared_members::OtherMembers;
 use etcdha_workflow::cluster::inspect::observe_status;
 use etcdha_workflow::cluster::status::{ClusterStatus, LiveMember, MemberRow, WARN_DAYS};
+use etcdha_workflow::control_plane::{self, ControlPlaneStatus};
 use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot;
 use jiff::Timestamp;
@@ -27,7 +28,10 @@ use super::output::{Output, Page, Report, Style, Table, bytes, count, elapsed, w
 use super::runtime::block_on;
 use super::session::Session;
 
-/// Show the members and what is wrong with them
+/// Show the members, what is wrong, and whether any one master may die
+///
+/// A cluster that depends on a single master is reported. That counts as wrong only if it has
+/// several apiservers and the cluster file gives it an endpoint that is not a master's address.
 ///
 /// Example:
 ///   $ etcdha status -o json | jq .healthy
@@ -46,6 +50,7 @@ struct StatusReport {
     cluster: ClusterStatus,
     apiservers: Vec<ApiserverRow>,
     leases: Vec<LeaseRow>,
+    control_plane: Option<ControlPlaneStatus>,
 }
 
 impl Report for StatusReport {
@@ -62,6 +67,7 @@ impl Report for StatusReport {
             healthy: status.problems.is_empty(),
             tolerates_failures: status.tolerates,
             members: status.members.iter().map(json_member).collect(),
+            control_plane: self.control_plane.as_ref().map(json_control_plane),
             apiservers: self.apiservers.iter().map(json_apiserver).collect(),
             leases: self.leases.iter().map(json_lease).collect(),
             problems: status.problems.clone(),
@@ -87,6 +93,10 @@ impl Report for StatusReport {
             page.blank();
             apiserver_tables(page, &self.apiservers, &self.leases);
         }
+        if let Some(control_plane) = &self.control_plane {
+            page.blank();
+            print_control_plane(page, control_plane);
+        }
         if !self.cluster.problems.is_empty() {
             page.blank();
         }
@@ -102,6 +112,35 @@ impl Report for StatusReport {
         if let Some(advice) = self.cluster.advice() {
             page.hint(advice);
         }
+    }
+}
+
+fn print_control_plane(page: &mut Page, status: &ControlPlaneStatus) {
+    let answer = match status.tolerates_master_failure() {
+        Some(true) => Style::Good.paint("yes"),
+        Some(false) => Style::Warn.paint("no"),
+        None => "not proven".to_owned(),
+    };
+    page.line(format!("May any one master die?  {answer}"));
+    for weakness in &status.weaknesses {
+        page.remark("-", &weakness.message);
+        page.remark("  fix:", &weakness.fix);
+    }
+    for unchecked in &status.unchecked {
+        page.remark("- not checked:", unchecked);
+    }
+}
+
+fn json_control_plane(status: &ControlPlaneStatus) -> v1::ControlPlane {
+    let weaknesses = status.weaknesses.iter().map(|weakness| v1::Weakness {
+        id: weakness.id,
+        message: weakness.message.clone(),
+        fix: weakness.fix.clone(),
+    });
+    v1::ControlPlane {
+        tolerates_master_failure: status.tolerates_master_failure(),
+        weaknesses: weaknesses.collect(),
+        unchecked: status.unchecked.clone(),
     }
 }
 
@@ -147,7 +186,7 @@ fn cells(row: &MemberRow) -> [String; 13] {
         }
     });
     [
-        row.name.clone(),
+        row.label(),
         address(row),
         role,
         live(|live| bytes(live.db_size)),
@@ -223,7 +262,15 @@ fn report(
     })?;
     let mut cluster = cluster.map_err(|error| etcd::cluster_error(&error))?;
     cluster.notes.splice(0..0, unfinished_note(&session.run));
-    let mut report = with_apiservers(cluster, apiservers);
+    let control_plane = match spec.zip(apiservers.as_ref()) {
+        Some((spec, found)) => {
+            let rows = &found.apiservers;
+            let observing = control_plane::observe(spec, rows, kubeconfig, access.timeout, now);
+            block_on(observing)?.map(|facts| control_plane::evaluate(spec, &cluster, &facts))
+        }
+        None => None,
+    };
+    let mut report = with_apiservers(cluster, apiservers, control_plane);
     let schedules = snapshot::schedule::status::check(spec, now);
     report.cluster.problems.extend(schedules.problems);
     report.cluster.notes.extend(schedules.notes);
@@ -236,20 +283,35 @@ fn report(
     })
 }
 
-/// Adds the apiservers whose manifests could be read. A node without a manifest may have no
-/// apiserver; `etcdha apiserver status` reports that.
-fn with_apiservers(cluster: ClusterStatus, found: Option<ApiserverStatus>) -> StatusReport {
+/// Adds the apiservers that are known to exist. Other nodes of the file may have none yet;
+/// `etcdha apiserver status` reports those.
+fn with_apiservers(
+    cluster: ClusterStatus,
+    found: Option<ApiserverStatus>,
+    control_plane: Option<ControlPlaneStatus>,
+) -> StatusReport {
     let mut report = StatusReport {
         cluster,
         apiservers: Vec::new(),
         leases: Vec::new(),
+        control_plane,
     };
-    let Some(found) = found else { return report };
+    let Some((found, control_plane)) = found.zip(report.control_plane.as_ref()) else {
+        return report;
+    };
     let rows = found.apiservers.into_iter();
-    report.apiservers = rows.filter(|row| row.on_disk.is_some()).collect();
-    if !report.apiservers.is_empty() {
-        report.leases = found.leases;
-    }
+    let rows = rows.filter(|row| {
+        control_plane
+            .masters
+            .iter()
+            .any(|it| it.as_str() == row.node)
+    });
+    // A host that can't be read is no fault of its apiserver, which is asked directly.
+    let rows = rows.map(|row| ApiserverRow {
+        manifest_problem: None,
+        ..row
+    });
+    (report.apiservers, report.leases) = (rows.collect(), found.leases);
     let cluster = &mut report.cluster;
     cluster
         .problems
@@ -261,5 +323,7 @@ fn with_apiservers(cluster: ClusterStatus, found: Option<ApiserverStatus>) -> St
         &report.apiservers,
         &report.leases,
     ));
+    cluster.problems.extend_from_slice(&control_plane.problems);
+    cluster.notes.extend_from_slice(&control_plane.notes);
     report
 }

@@ -51,6 +51,9 @@ pub async fn dial(hosts: &Hosts, host: &Host, port: u16) -> io::Result<Stream> {
             Ok(Err(_)) | Err(_) => tracing::debug!("{host} port {port}: no answer"),
         }
     }
+    if !hosts.allows_direct() {
+        return Err(io::ErrorKind::HostUnreachable.into());
+    }
     let connected = match host {
         Host::Ip(ip) => TcpStream::connect((*ip, port)).await,
         Host::Dns(name) => TcpStream::connect((name.as_str(), port)).await,

@@ -30,6 +30,8 @@ struct Shared {
     by_destination: Mutex<BTreeMap<String, Arc<OnceLock<Host>>>>,
     /// Servers that are dialled directly, even if others are dialled through agents.
     direct: Mutex<Vec<etcdha_model::Host>>,
+    /// The host from which all servers are dialled, if no other route may be tried.
+    only_proxy: Option<Arc<RemoteHost>>,
 }
 
 impl Hosts {
@@ -39,6 +41,16 @@ impl Hosts {
             connector: Some(connector),
             ..Shared::default()
         }))
+    }
+
+    /// Dials as a program on `host` would, so that a loopback address is that host's. `None` for a
+    /// host of which only the files are available.
+    pub fn as_seen_from(host: &Host) -> Option<Self> {
+        let shared = Shared {
+            only_proxy: host.remote().cloned(),
+            ..Shared::default()
+        };
+        host.can_run().then(|| Self(Arc::new(shared)))
     }
 
     /// Returns the host at a destination. The first call logs in.
@@ -87,6 +99,9 @@ impl Hosts {
     /// another one in case it has none or that host is unreachable. Empty if it is dialled
     /// directly.
     pub(crate) fn proxies_for(&self, server: &etcdha_model::Host) -> Vec<Arc<RemoteHost>> {
+        if let Some(proxy) = &self.0.only_proxy {
+            return vec![Arc::clone(proxy)];
+        }
         if server.is_loopback() || locked(&self.0.direct).contains(server) {
             return Vec::new();
         }
@@ -99,6 +114,11 @@ impl Hosts {
         });
         proxies.truncate(2);
         proxies
+    }
+
+    /// True if a server that no proxy reaches may be dialled from this machine.
+    pub(crate) fn allows_direct(&self) -> bool {
+        self.0.only_proxy.is_none()
     }
 
     /// Ends all connections. Operations on their hosts fail from then on.
@@ -184,6 +204,22 @@ mod tests {
             assert_eq!(hosts.resolve(recorded.as_ref()), host.path("/etc/hosts"));
         }
         assert_eq!(m10.path("/etc/hosts").to_string(), "m10:/etc/hosts");
+    }
+
+    #[tokio::test]
+    async fn a_server_of_this_machine_is_not_taken_for_one_of_another_host() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let server = etcdha_model::Host::Ip(address.ip());
+        for (host, is_reached) in [
+            (Host::Local, true),
+            (Hosts::default().connect(&target("m1")), false),
+        ] {
+            let hosts = Hosts::as_seen_from(&host).unwrap();
+            let dialled = crate::dial::dial(&hosts, &server, address.port()).await;
+            assert_eq!(dialled.is_ok(), is_reached, "{host}");
+        }
+        assert!(Hosts::as_seen_from(&Host::at("/mnt/m1")).is_none());
     }
 
     #[test]

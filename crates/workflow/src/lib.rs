@@ -7,6 +7,7 @@ pub mod bundle;
 pub mod certs;
 pub mod cluster;
 pub mod config;
+pub mod control_plane;
 mod documents;
 pub mod frontend;
 pub mod kubeadm;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_balancer::controller;
+use etcdha_host::Hosts;
 use etcdha_host::node::Process;
 use etcdha_plan::Context;
 use etcdha_workflow::Refusal;
@@ -85,7 +86,10 @@ impl Report for CleanReport {
 /// files, and restore what is removed.
 async fn ensure_no_controller() -> Result<(), Refusal> {
     let end = Instant::now() + SHUTDOWN_TIMEOUT;
-    while controller::fetch_status(HEALTH, TIMEOUT).await.is_some() {
+    while controller::fetch_status(&Hosts::default(), HEALTH, TIMEOUT)
+        .await
+        .is_some()
+    {
         if Instant::now() >= end {
             return Err(manual_controller_refusal(
                 &operator_node().processes("etcdha").unwrap_or_default(),

@@ -8,6 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_balancer::controller;
 use etcdha_balancer::controller::report::ControllerReport;
+use etcdha_host::Hosts;
 use etcdha_model::{Frontend, ServiceKey};
 use etcdha_workflow::frontend::local::{
     ControllerView, ServerOverrides, controller_installed, drains_file, load_drains,
@@ -66,7 +67,11 @@ impl ControllerClientArgs {
         let Some(address) = self.controller.address() else {
             return Ok(None);
         };
-        let report = block_on(controller::fetch_status(address, TIMEOUT))?;
+        let report = block_on(controller::fetch_status(
+            &Hosts::default(),
+            address,
+            TIMEOUT,
+        ))?;
         Ok(report.filter(|report| {
             let mut services = report.services.iter();
             services
@@ -91,6 +96,13 @@ impl ControllerClientArgs {
             ),
             is_error: installed.is_some(),
         })
+    }
+
+    /// Returns the flag that makes etcdha on another host query the same address there.
+    pub(super) fn flag(&self) -> String {
+        let address = self.controller.address();
+        let value = address.map_or_else(|| "off".to_owned(), |it| it.to_string());
+        format!("--controller={value}")
     }
 
     /// Returns the path of the list of drained servers.

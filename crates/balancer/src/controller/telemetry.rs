@@ -6,8 +6,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use etcdha_host::http;
 use etcdha_host::http::server::{Content, ContentKind};
+use etcdha_host::{Hosts, http};
 use etcdha_model::render_families;
 use jiff::Timestamp;
 
@@ -79,18 +79,15 @@ fn respond(status: &SharedStatus, path: &str) -> Option<Content> {
     }
 }
 
-/// Fetches the status from the controller on this node. Returns `None` if there is no response, or
-/// if another program responds.
-pub async fn fetch_status(address: SocketAddr, timeout: Duration) -> Option<ControllerReport> {
+/// Fetches the status from a controller. Returns `None` if there is no response, or if another
+/// program responds.
+pub async fn fetch_status(
+    hosts: &Hosts,
+    address: SocketAddr,
+    timeout: Duration,
+) -> Option<ControllerReport> {
     let url = format!("http://{address}").parse().ok()?;
-    let answer = http::request::get(
-        &etcdha_host::Hosts::default(),
-        &url,
-        "/status.json",
-        None,
-        timeout,
-    )
-    .await;
+    let answer = http::request::get(hosts, &url, "/status.json", None, timeout).await;
     let body = answer.ok().filter(|it| it.status == 200)?.body;
     let report: ControllerReport = serde_json::from_str(&body).ok()?;
     (report.kind == KIND && report.api_version == API_VERSION).then_some(report)

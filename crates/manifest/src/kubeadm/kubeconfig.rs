@@ -21,7 +21,7 @@ pub enum KubeconfigServerError {
 #[serde(rename_all = "kebab-case")]
 struct Document {
     current_context: String,
-    contexts: Vec<NamedContext>,
+    contexts: Option<Vec<NamedContext>>,
     clusters: Vec<NamedCluster>,
 }
 
@@ -47,18 +47,20 @@ struct Cluster {
     server: String,
 }
 
-/// The server of the current context.
+/// The server of the current context. Without a current context it is that of the cluster without a
+/// name, as in the ConfigMap `cluster-info`.
 ///
 /// # Errors
 /// [`KubeconfigServerError`].
 pub fn server_of(kubeconfig: &[u8]) -> Result<Endpoint, KubeconfigServerError> {
     let read = serde_saphyr::from_slice::<Document>(kubeconfig);
     let document = read.map_err(|_| KubeconfigServerError::Unreadable)?;
-    let contexts = document.contexts.into_iter();
+    let contexts = document.contexts.into_iter().flatten();
     let wanted = contexts
         .filter(|named| named.name == document.current_context)
         .map(|named| named.context.cluster)
         .next()
+        .or_else(|| document.current_context.is_empty().then(String::new))
         .ok_or(KubeconfigServerError::NoCluster)?;
     let mut clusters = document.clusters.into_iter();
     let cluster = clusters.find(|named| named.name == wanted);
@@ -107,6 +109,14 @@ mod tests {
             let found = server_of(kubeconfig(server).as_bytes()).unwrap();
             assert_eq!(found.to_string(), endpoint);
         }
+    }
+
+    #[test]
+    fn the_server_of_cluster_info_has_no_context() {
+        let text = "apiVersion: v1\nclusters:\n- cluster:\n    server: https://10.0.0.11:6443\n  \
+                    name: \"\"\ncontexts: null\ncurrent-context: \"\"\nkind: Config\nusers: null\n";
+        let found = server_of(text.as_bytes()).unwrap();
+        assert_eq!(found.to_string(), "10.0.0.11:6443");
     }
 
     #[test]

@@ -61,6 +61,12 @@ impl ClusterConfiguration {
         self.document["etcd"]["external"].is_object()
     }
 
+    /// Its `controlPlaneEndpoint`, whose port is optional.
+    pub fn endpoint(&self) -> Option<&str> {
+        let endpoint = self.document["controlPlaneEndpoint"].as_str();
+        endpoint.filter(|text| !text.is_empty())
+    }
+
     /// Merges a configuration of the same version, and returns the text.
     ///
     /// # Errors

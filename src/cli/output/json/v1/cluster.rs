@@ -24,7 +24,9 @@ pub struct ClusterStatus {
     pub tolerates_failures: usize,
     /// Every member.
     pub members: Vec<Member>,
-    /// The apiservers of the cluster file whose manifests could be read.
+    /// Whether any one master may die; null if no apiserver was found.
+    pub control_plane: Option<ControlPlane>,
+    /// The apiservers of the cluster file, if their manifests or their Nodes show that they exist.
     pub apiservers: Vec<Apiserver>,
     /// The leader leases of the scheduler and the controller manager, if there are apiservers.
     pub leases: Vec<Leader>,
@@ -38,6 +40,30 @@ pub struct ClusterStatus {
     pub undeclared: Vec<String>,
     /// Other clusters that answer at the same endpoints.
     pub other_clusters: Vec<OtherCluster>,
+}
+
+/// Whether the control plane outlives any one master.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ControlPlane {
+    /// Null if nothing speaks against it, but something could not be checked.
+    pub tolerates_master_failure: Option<bool>,
+    /// What speaks against it.
+    pub weaknesses: Vec<Weakness>,
+    /// What could not be checked, one line each.
+    pub unchecked: Vec<String>,
+}
+
+/// Something that fails when a single master dies.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Weakness {
+    /// A stable id.
+    pub id: &'static str,
+    /// What was found.
+    pub message: String,
+    /// What to do.
+    pub fix: String,
 }
 
 /// A cluster that answers instead of the expected one.

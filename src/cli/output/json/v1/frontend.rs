@@ -2,6 +2,30 @@
 
 use serde::Serialize;
 
+/// The results of `frontend status` or `frontend check` on several nodes.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FrontendNodes {
+    /// True if no node has a problem.
+    pub healthy: bool,
+    /// The nodes that have a front end, or should have one.
+    pub nodes: Vec<FrontendNode>,
+}
+
+/// The result on one node.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FrontendNode {
+    /// Its name.
+    pub name: String,
+    /// True if the command found nothing wrong there.
+    pub healthy: bool,
+    /// The document that the command prints on that node.
+    pub report: Option<serde_json::Value>,
+    /// Why there is no report.
+    pub error: Option<String>,
+}
+
 /// The planned kernel changes.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -30,16 +30,16 @@ pub use certs::{
     Names, PrivateKey, PublicKey, RevocationList, Revoked, TlsServer, UnreadableItem,
 };
 pub use cluster::{
-    ClusterStatus, Member, MemberAddResult, MemberList, MemberRemoveResult, MemberRole,
-    MemberRoleResult, OtherCluster,
+    ClusterStatus, ControlPlane, Member, MemberAddResult, MemberList, MemberRemoveResult,
+    MemberRole, MemberRoleResult, OtherCluster, Weakness,
 };
 pub use cluster_file::ClusterFile;
 pub use config_check::{ConfigCheck, ConfigFinding};
 pub use frontend::{
     FrontendAnswer, FrontendCheck, FrontendDrainPlan, FrontendDrained, FrontendDrains,
     FrontendFinding, FrontendLint, FrontendLintChecked, FrontendLintFinding, FrontendLintUnchecked,
-    FrontendOperation, FrontendPlan, FrontendRemoval, FrontendServer, FrontendService,
-    FrontendSetup, FrontendStatus,
+    FrontendNode, FrontendNodes, FrontendOperation, FrontendPlan, FrontendRemoval, FrontendServer,
+    FrontendService, FrontendSetup, FrontendStatus,
 };
 pub use kubeadm::KubeadmConfig;
 pub use manifest::{ManifestFinding, ManifestLint, SystemdUnit, UncheckedRule};

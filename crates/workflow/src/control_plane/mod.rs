@@ -1,0 +1,32 @@
+//! Answers whether any one master may die: what etcd, the apiservers, the kubelets, the front ends
+//! and kubeadm's ConfigMaps depend on.
+//!
+//! Invariant: the answer is "yes" only if everything was seen. Whatever can't be read, or leads to
+//! an address that etcdha does not manage, is listed as unchecked.
+
+mod evaluate;
+mod facts;
+mod observe;
+mod route;
+#[cfg(test)]
+mod tests;
+
+use etcdha_clients::apiserver::ListedNode;
+use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
+pub use evaluate::{ControlPlaneStatus, Weakness, evaluate};
+pub use facts::ControlPlaneFacts;
+pub use observe::observe;
+
+/// The control plane node whose own address an endpoint is.
+pub(crate) fn endpoint_owner<'s>(
+    spec: &'s ClusterSpec,
+    endpoint: &Endpoint,
+) -> Option<&'s MemberSpec> {
+    let is_its = |member: &&MemberSpec| member.addresses().any(|ip| endpoint.host == Host::Ip(ip));
+    spec.control_planes().find(is_its)
+}
+
+/// True if a Node has the member's name or one of its addresses.
+pub(crate) fn is_node_of(member: &MemberSpec, node: &ListedNode) -> bool {
+    member.name.as_str() == node.name || member.addresses().any(|ip| Some(ip) == node.address)
+}
