@@ -79,7 +79,7 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("config schema", Local),
     ("config show", Passes("config show")),
     ("frontend run", Local),
-    ("frontend check", Local),
+    ("frontend check", Passes("frontend check --nodes m2")),
     ("frontend clean", Local),
     ("frontend drain", Local),
     (
@@ -92,7 +92,7 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("frontend lint", Local),
     ("frontend once", Local),
     ("frontend probe", Local),
-    ("frontend status", Local),
+    ("frontend status", Passes("frontend status --nodes m2")),
     ("frontend undrain", Local),
     (
         "frontend write",

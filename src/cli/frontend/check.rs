@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::controller_client::{ControllerClientArgs, observed_health};
 use super::frontend_error;
+use super::on_nodes::{self, NodesArgs};
 use super::target::TargetArgs;
 use crate::cli::args::TimeoutArgs;
 use crate::cli::error::Outcome;
@@ -23,10 +24,12 @@ use crate::cli::session::Session;
 ///
 /// Asks each apiserver for its health, directly and through the virtual address, and says what gets
 /// in the way if the kernel knows it. Checks the apiservers' certificates for the address or name
-/// that clients use. Also reports what the controller sees, if it runs.
+/// that clients use. Also reports what the controller sees, if it runs. On a machine that is not a
+/// node and has no front end, it checks the nodes of the cluster file by ssh.
 ///
-/// Example:
+/// Examples:
 ///   $ etcdha frontend check
+///   $ etcdha frontend check --nodes w1,w2
 ///
 /// Exit codes: 0 no errors, 1 failed, 3 refused, 5 errors were found
 #[derive(Args, Debug)]
@@ -35,9 +38,11 @@ pub(super) struct CheckArgs {
     #[command(flatten)]
     target: TargetArgs,
     #[command(flatten)]
+    nodes: NodesArgs,
+    #[command(flatten)]
     timeout: TimeoutArgs,
     #[command(flatten)]
-    care: ControllerClientArgs,
+    controller: ControllerClientArgs,
 }
 
 struct CheckReport(Check);
@@ -93,11 +98,16 @@ impl Report for CheckReport {
 }
 
 pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outcome {
+    if let Some(cluster) = args.nodes.cluster(&args.target, session)? {
+        let timeout = format!("--timeout={}ms", args.timeout.timeout.as_millis());
+        let command = ["check", &args.controller.flag(), &timeout];
+        return on_nodes::run(&cluster, &args.nodes, &command, session, output);
+    }
     let target = args.target.resolve(session)?;
-    let report = args.care.query(&target.frontend)?;
-    let expected = args.care.expected(report.as_ref())?;
+    let report = args.controller.query(&target.frontend)?;
+    let expected = args.controller.expected(report.as_ref())?;
     let mut seen = report.as_ref().map(observed_health).unwrap_or_default();
-    let absence = args.care.missing_controller(report.as_ref());
+    let absence = args.controller.missing_controller(report.as_ref());
     seen.absent = absence.filter(|it| it.is_error).map(|it| it.message);
     let checked = block_on(check(
         &target.frontend,

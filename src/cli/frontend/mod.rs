@@ -8,6 +8,7 @@ mod drain;
 mod install;
 mod lint;
 mod log;
+mod on_nodes;
 mod once;
 mod plan;
 mod probe;

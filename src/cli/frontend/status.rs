@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use super::controller_client::{ControllerClientArgs, MissingController};
 use super::frontend_error;
+use super::on_nodes::{self, NodesArgs};
 use super::target::TargetArgs;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
@@ -19,14 +20,16 @@ use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, Table, bytes, count, elapsed, sanitize};
 use crate::cli::session::Session;
 
-/// Show the state of the front end on this node
+/// Show the state of the front end on this node, or on all
 ///
 /// If the controller runs, also shows the apiservers' health and whether clients on this node get
 /// through. Reports errors in the front end's file, too. Bytes and total connections are counted
-/// only with IPVS.
+/// only with IPVS. On a machine that is not a node and has no front end, it asks the nodes of the
+/// cluster file by ssh.
 ///
-/// Example:
+/// Examples:
 ///   $ etcdha frontend status -o wide
+///   $ etcdha frontend status --nodes w1
 ///
 /// Exit codes: 0 the kernel's table is as it should be; 1 failed; 5 the table differs, clients do
 /// not get through, no apiserver is ready, a changed file was not loaded, or the controller does
@@ -37,7 +40,9 @@ pub(super) struct StatusArgs {
     #[command(flatten)]
     target: TargetArgs,
     #[command(flatten)]
-    care: ControllerClientArgs,
+    nodes: NodesArgs,
+    #[command(flatten)]
+    controller: ControllerClientArgs,
 }
 
 struct StatusReport {
@@ -347,6 +352,10 @@ fn service_document(
 }
 
 pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outcome {
+    if let Some(cluster) = args.nodes.cluster(&args.target, session)? {
+        let command = ["status", &args.controller.flag()];
+        return on_nodes::run(&cluster, &args.nodes, &command, session, output);
+    }
     let (frontend, file_error) = match args.target.resolve(session) {
         Ok(target) => (target.frontend, None),
         // The kernel keeps balancing even if the file is invalid.
@@ -355,12 +364,12 @@ pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outc
             _ => return Err(error),
         },
     };
-    let controller = args.care.query(&frontend)?;
-    let expected = args.care.expected(controller.as_ref())?;
+    let controller = args.controller.query(&frontend)?;
+    let expected = args.controller.expected(controller.as_ref())?;
     let status = read_status(&frontend, &expected).map_err(frontend_error)?;
     let report = StatusReport {
         status,
-        missing_controller: args.care.missing_controller(controller.as_ref()),
+        missing_controller: args.controller.missing_controller(controller.as_ref()),
         controller,
         file_error,
     };

@@ -96,6 +96,11 @@ impl TargetArgs {
         self.vip.is_none()
     }
 
+    /// True if any of these flags is given. They describe this machine's front end.
+    pub(super) fn has_flags(&self) -> bool {
+        self.vip.is_some() || self.plane.is_some() || self.scheduler.is_some()
+    }
+
     /// True if `--vip` is given without `--server`.
     pub(super) fn lacks_servers(&self) -> bool {
         self.vip.is_some() && self.server.is_empty()

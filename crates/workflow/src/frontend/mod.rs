@@ -4,4 +4,5 @@ pub mod files;
 pub mod install;
 pub mod lint;
 pub mod local;
+pub mod remote;
 pub mod write;
