@@ -102,7 +102,7 @@ impl Report for InitReport {
             page.line(read_line(host));
         }
         page.line(wrote_line(&self.file, &self.checked.spec));
-        let next = match self.checked.spec.members.len() {
+        let next = match self.checked.spec.all_but_workers().count() {
             1 => "add the other control plane nodes under members:, then etcdha config check",
             _ => "etcdha config check",
         };
@@ -134,10 +134,13 @@ fn read_line(host: &HostReading) -> String {
 }
 
 fn wrote_line(file: &Path, spec: &ClusterSpec) -> String {
-    let members = match spec.members.as_slice() {
+    let mut members = match spec.all_but_workers().collect::<Vec<_>>().as_slice() {
         [only] => format!("1 member ({} {})", only.name, only.address),
         many => format!("{} members", many.len()),
     };
+    if let workers @ 1.. = spec.workers().count() {
+        members += &format!(", {}", counted(workers, "worker"));
+    }
     let file = file.display().to_string();
     format!(
         "Wrote {}: cluster {:?}, {members}, etcd {}, {}.",

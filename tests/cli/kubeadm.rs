@@ -105,6 +105,33 @@ fn hosts_become_one_cluster_file() {
 }
 
 #[test]
+fn an_endpoint_that_is_the_first_masters_address_is_kept_with_a_warning() {
+    let sandbox = Sandbox::new();
+    host(&sandbox, "m1", &[]);
+    host(&sandbox, "m2", &SECOND);
+    let discover = |code, servers: [&str; 2]| {
+        for (name, server) in ["m1", "m2"].into_iter().zip(servers) {
+            let text = format!(
+                "current-context: a\ncontexts: [{{name: a, context: {{cluster: c}}}}]\n\
+                 clusters: [{{name: c, cluster: {{server: 'https://{server}:6443'}}}}]\n"
+            );
+            sandbox.file(&format!("{name}/etc/kubernetes/admin.conf"), &text);
+        }
+        let run = sandbox.run("kubeadm discover --root m1 --root m2 --dry-run");
+        expect(code, run).all()
+    };
+    let shared = discover(0, ["10.0.0.11", "10.0.0.11"]);
+    assert!(
+        shared.contains("10.0.0.11:6443 is the address of m1"),
+        "{shared}"
+    );
+    let own = discover(0, ["10.0.0.11", "10.0.0.12"]);
+    assert!(!own.contains("10.0.0.11:6443"), "{own}");
+    let mixed = discover(3, ["10.0.0.11", "10.0.0.100"]);
+    assert!(mixed.contains("m2 says 10.0.0.100:6443"), "{mixed}");
+}
+
+#[test]
 fn one_host_by_two_paths_is_not_two_masters() {
     let sandbox = Sandbox::new();
     host(&sandbox, "m1", &[]);

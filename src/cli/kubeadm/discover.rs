@@ -5,22 +5,24 @@ use std::path::PathBuf;
 use clap::Args;
 use etcdha_host::Host;
 use etcdha_model::{SSH_DESTINATION_FORMS, is_ssh_destination};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
-use etcdha_workflow::config::init::read_hosts;
+use etcdha_workflow::config::init::{add_workers, read_hosts};
 
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::connect_hosts;
 use crate::cli::error::Outcome;
 use crate::cli::init::{host_error, overrides, paths_for, write};
 use crate::cli::output::Output;
+use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
 /// Read a kubeadm cluster's hosts into a cluster file
 ///
 /// Reads /etc/kubernetes of this host, or of others by ssh or below their root directories: the
 /// manifests of etcd, kube-apiserver and kube-controller-manager, the certificates, and the server
-/// in admin.conf. Refuses hosts that contradict each other. Flags override what was read. An
-/// existing file is not replaced.
+/// in admin.conf. By ssh, it also asks Kubernetes for the workers. Refuses hosts that contradict
+/// each other. Flags override what was read. An existing file is not replaced.
 ///
 /// Examples:
 ///   $ etcdha kubeadm discover
@@ -38,6 +40,10 @@ pub(super) struct DiscoverArgs {
     /// Root directory of a host to read; may be repeated [default: /]
     #[arg(long, value_name = "DIR", help_heading = "Target")]
     root: Vec<PathBuf>,
+
+    /// Leave the workers out of the file
+    #[arg(long, help_heading = "Behaviour")]
+    no_workers: bool,
 
     /// Overwrite an existing file
     #[arg(long, help_heading = "Behaviour")]
@@ -70,8 +76,20 @@ pub(super) fn run(args: &DiscoverArgs, session: &Session, output: &Output) -> Ou
         (hosts, _) => connect_hosts(hosts, session)?,
     };
     let (cluster, hosts) = paths_for(&file, &args.cluster, &hosts)?;
-    let reading = read_hosts(&hosts, &overrides(&cluster)).map_err(host_error)?;
-    let spec = cluster.apply_to(reading.spec.clone());
+    let mut reading = read_hosts(&hosts, &overrides(&cluster)).map_err(host_error)?;
+    let mut spec = cluster.apply_to(reading.spec.clone());
+    // Without ssh there is no telling how a worker is reached, and commands that work on all nodes
+    // would refuse the file.
+    if let Ok(spec) = &mut spec
+        && !args.hosts.is_empty()
+        && !args.no_workers
+    {
+        let found = Cluster {
+            spec: reading.spec.clone(),
+            hosts: session.hosts(),
+        };
+        reading.notes.extend(block_on(add_workers(&found, spec))?);
+    }
     write(
         file,
         spec,

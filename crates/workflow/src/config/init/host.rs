@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::{Host, HostPath, files};
 use etcdha_manifest::pod::StaticPod;
-use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, NodeName};
+use etcdha_model::{CaFiles, ClusterSpec, Endpoint, MemberSpec, NodeName};
 use etcdha_pki::inspect;
 use etcdha_plan::REMOVED;
 
@@ -17,6 +17,7 @@ use super::identity::HostHints;
 use super::merge::{format_args_sorted, merge, roles, shared_etcd_settings};
 use super::overrides::Overrides;
 use super::translate::{self, Translation};
+use crate::control_plane::endpoint_owner;
 use crate::node::files::if_readable;
 
 /// Where the kubelet of a kubeadm host looks for static pods.
@@ -46,6 +47,8 @@ pub struct HostReading {
     pub(super) has_control_plane: bool,
     /// The other members that `--initial-cluster` names.
     pub(super) neighbours: Vec<NodeName>,
+    /// The server in its admin.conf.
+    pub(super) admin_server: Option<Endpoint>,
     /// The servers that its apiserver uses.
     pub(super) etcd_servers: Vec<String>,
     /// Settings that must be equal on every host, as (field, value).
@@ -110,7 +113,16 @@ fn add_general_notes(mut reading: HostReading, topology: Option<&str>) -> HostRe
             names.join(", ")
         )
     });
-    let general = neighbours.into_iter().chain(topology.map(str::to_owned));
+    let spec = &reading.spec;
+    let endpoint = spec.apiserver.control_plane_endpoint.as_ref();
+    let single = endpoint.and_then(|endpoint| {
+        let owner = &endpoint_owner(spec, endpoint)?.name;
+        Some(format!(
+            "the control plane endpoint {endpoint} is the address of {owner}, and dies with it"
+        ))
+    });
+    let general = neighbours.into_iter().chain(single);
+    let general = general.chain(topology.map(str::to_owned));
     let mut notes: Vec<_> = general.collect();
     notes.append(&mut reading.ca_notes);
     notes.append(&mut reading.notes);
@@ -267,6 +279,7 @@ fn with_etcd(
         host: host.clone(),
         has_etcd: true,
         has_control_plane: false,
+        admin_server: None,
         etcd_servers: Vec::new(),
         shared_settings,
         ca_key_is_missing: ca.key_is_missing,
@@ -315,6 +328,7 @@ fn without_etcd(
         host: host.clone(),
         has_etcd: false,
         has_control_plane: false,
+        admin_server: None,
         neighbours: Vec::new(),
         etcd_servers: Vec::new(),
         shared_settings: Vec::new(),
@@ -339,11 +353,7 @@ fn add_control_plane(reading: &mut HostReading, facts: &ControlPlaneFacts) {
         }
     }
     translate::add_control_plane(spec, facts, &own);
-    let apiserver = &spec.apiserver;
-    let endpoint = facts.server.as_ref().map(|_| {
-        let endpoint = apiserver.control_plane_endpoint.as_ref();
-        endpoint.map_or_else(|| "each node's own address".to_owned(), ToString::to_string)
-    });
+    reading.admin_server.clone_from(&facts.server);
     let shared_settings = [
         ("name", facts.cluster_name.clone()),
         (
@@ -361,7 +371,6 @@ fn add_control_plane(reading: &mut HostReading, facts: &ControlPlaneFacts) {
         ),
         ("networking.dnsDomain", facts.dns_domain.clone()),
         ("apiserver.port", facts.port.map(|port| port.to_string())),
-        ("apiserver.controlPlaneEndpoint", endpoint),
         (
             "apiserver.extraArgs",
             Some(format_args_sorted(&facts.extra_args)),

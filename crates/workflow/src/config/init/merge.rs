@@ -54,7 +54,8 @@ impl fmt::Display for Contradiction {
 ///
 /// # Errors
 /// Every contradiction between two hosts.
-pub(super) fn merge(readings: Vec<HostReading>) -> Result<HostReading, Vec<Contradiction>> {
+pub(super) fn merge(mut readings: Vec<HostReading>) -> Result<HostReading, Vec<Contradiction>> {
+    share_endpoint(&mut readings);
     let contradictions = contradictions(&readings);
     if !contradictions.is_empty() {
         return Err(contradictions);
@@ -80,6 +81,24 @@ pub(super) fn merge(readings: Vec<HostReading>) -> Result<HostReading, Vec<Contr
     unknown_endpoints(&mut merged);
     drop_default_sans(&mut merged.spec);
     Ok(merged)
+}
+
+/// Adds the endpoint to the settings that must be equal. A host can't tell an endpoint that is its
+/// own address from none at all; it is one if another host uses it, too.
+fn share_endpoint(readings: &mut [HostReading]) {
+    let declared = |it: &HostReading| it.spec.apiserver.control_plane_endpoint.clone();
+    let endpoints: Vec<_> = readings.iter().filter_map(declared).collect();
+    for reading in readings {
+        let Some(server) = reading.admin_server.clone() else {
+            continue;
+        };
+        let endpoint = Some(server).filter(|server| endpoints.contains(server));
+        let own = || "each node's own address".to_owned();
+        let value = endpoint.as_ref().map_or_else(own, ToString::to_string);
+        let settings = &mut reading.shared_settings;
+        settings.push(("apiserver.controlPlaneEndpoint", value));
+        reading.spec.apiserver.control_plane_endpoint = endpoint;
+    }
 }
 
 /// The topology is stacked if every host that was read runs both etcd and a control plane.

@@ -14,10 +14,12 @@ mod overrides;
 mod storage;
 mod translate;
 mod urls;
+mod workers;
 mod write;
 
 pub use error::InitError;
 pub use host::{HostReading, read_host, read_hosts};
 pub use merge::Contradiction;
 pub use overrides::Overrides;
+pub use workers::add_workers;
 pub use write::write_cluster_file;

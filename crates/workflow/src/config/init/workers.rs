@@ -1,0 +1,96 @@
+//! Finds the workers of a cluster among its Node objects.
+
+use etcdha_clients::apiserver::{ListedNode, list_nodes};
+use etcdha_model::{ClusterSpec, MemberSpec, Role};
+
+use crate::Cluster;
+use crate::apiserver::api::Api;
+use crate::apiserver::nodes::OBSERVE_TIMEOUT;
+use crate::control_plane::is_node_of;
+
+/// Adds to `spec` the workers that it does not name yet, and returns notes for the operator.
+/// `found` is the cluster as it was read from its hosts. An API that is down is only noted: the
+/// cluster file is needed most on such a day.
+pub async fn add_workers(found: &Cluster, spec: &mut ClusterSpec) -> Vec<String> {
+    let nodes = match Api::find(found, None, OBSERVE_TIMEOUT) {
+        Ok(Some(api)) => {
+            api.query(|access| async move { list_nodes(&access).await })
+                .await
+        }
+        Ok(None) => Ok(Vec::new()),
+        Err(why) => Err(why),
+    };
+    match nodes {
+        Ok(nodes) => add(spec, &nodes),
+        Err(why) => vec![format!("the workers could not be listed: {why}")],
+    }
+}
+
+fn add(spec: &mut ClusterSpec, nodes: &[ListedNode]) -> Vec<String> {
+    let mut notes = Vec::new();
+    for node in nodes {
+        let name = &node.name;
+        if spec.members.iter().any(|member| is_node_of(member, node)) {
+            continue;
+        }
+        if node.is_control_plane {
+            notes.push(format!(
+                "{name} is a control plane node, too: name its host in this command"
+            ));
+        } else if let Some(worker) = worker(spec, node) {
+            spec.members.push(worker);
+        } else {
+            notes.push(format!(
+                "the Node {name} is left out: a cluster file does not allow its name or its address"
+            ));
+        }
+    }
+    notes
+}
+
+/// Returns the node's line in the file, unless that would make the file invalid.
+fn worker(spec: &ClusterSpec, node: &ListedNode) -> Option<MemberSpec> {
+    let worker = MemberSpec {
+        roles: [Role::Worker].into(),
+        ..MemberSpec::new(node.name.parse().ok()?, node.address?, spec.topology)
+    };
+    // The other workers are left out of the trial, which would take cubic time with them.
+    let members = spec.all_but_workers().chain([&worker]).cloned();
+    let mut trial = ClusterSpec::new(spec.name.clone(), spec.topology, spec.etcd.clone());
+    (trial.members, trial.networking) = (members.collect(), spec.networking.clone());
+    trial.checked().is_ok().then_some(worker)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nodes_that_the_file_lacks_become_workers_unless_they_are_masters() {
+        let file = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: a\n\
+                    etcd: {version: 3.5.16}\nmembers:\n- {name: m1, address: 10.0.0.11}\n\
+                    - {name: m2, address: 10.0.0.12}\n";
+        let mut spec = ClusterSpec::parse(file).unwrap().spec;
+        let nodes = [
+            ("all", "10.0.0.23", false),
+            ("m1", "192.168.0.11", true),
+            ("m2.example.com", "10.0.0.12", false),
+            ("m3", "10.0.0.13", true),
+            ("w1", "10.0.0.21", false),
+            ("w2", "<none>", false),
+        ];
+        let nodes = nodes.map(|(name, address, is_control_plane)| ListedNode {
+            name: name.to_owned(),
+            address: address.parse().ok(),
+            is_control_plane,
+            is_ready: true,
+        });
+        insta::assert_snapshot!(add(&mut spec, &nodes).join("\n"), @r"
+        the Node all is left out: a cluster file does not allow its name or its address
+        m3 is a control plane node, too: name its host in this command
+        the Node w2 is left out: a cluster file does not allow its name or its address
+        ");
+        let workers: Vec<_> = spec.workers().map(|it| it.name.as_str()).collect();
+        assert_eq!((workers, spec.members.len()), (vec!["w1"], 3));
+    }
+}
