@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_model::{ClusterSpec, Endpoint, Host, NodeName, counted};
+use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec, NodeName, counted};
 
 use super::endpoint_owner;
 use super::facts::{ConfigMap, ControlPlaneFacts, ELECTED, KUBELET_CONF, Master};
@@ -136,7 +136,7 @@ impl Evaluation<'_> {
 
     fn quorum(&mut self, etcd: &ClusterStatus) {
         let votes = |master: &&Master| {
-            let member = self.spec.member(&master.name).map(|it| it.etcd_name());
+            let member = self.spec.member(&master.name).map(MemberSpec::etcd_name);
             etcd.members.iter().any(|row| {
                 let is_voting = row.role != MemberRole::Learner && row.unhealthy_reason.is_none();
                 is_voting && Some(row.name.as_str()) == member
@@ -254,7 +254,7 @@ impl Evaluation<'_> {
         let list = |masters: &BTreeSet<NodeName>| some_of(masters.iter().map(NodeName::as_str));
         match (route, client) {
             (Route::Direct(to), Some(client)) => {
-                self.single_master(client, server, &list(to), nodes)
+                self.single_master(client, server, &list(to), nodes);
             }
             (Route::Balanced(to), _) => {
                 let to = if to.is_empty() {
