@@ -35,8 +35,9 @@ const CONTROL_DIR_PREFIX: &str = "etcdha-ssh-";
 /// An empty control directory of this age is abandoned, since a prompt lasts five minutes at most.
 const ABANDONED: Duration = Duration::from_secs(3600);
 
-/// Most logins at a time. By default sshd, also on a jump host, begins to drop connections when ten
-/// are not yet authenticated (`MaxStartups`).
+/// Most logins at a time through a jump host. By default its sshd begins to drop connections when
+/// ten are not yet authenticated (`MaxStartups`). Direct logins each have their own sshd, so only
+/// the threads of `parallel_map` limit them.
 const MAX_LOGINS: usize = 8;
 
 /// The pause before a dropped connection is tried again.
@@ -86,10 +87,19 @@ impl Client {
         }
     }
 
-    /// Runs `login` once fewer than [`MAX_LOGINS`] others are under way.
-    fn in_turn<R>(&self, login: impl FnOnce() -> R) -> R {
+    /// Runs `login` once fewer than [`MAX_LOGINS`] others are under way, or at once if it is direct.
+    /// Finding that out takes a process, so it is asked only if the login would have to wait.
+    fn in_turn<R>(&self, is_direct: impl FnOnce() -> bool, login: impl FnOnce() -> R) -> R {
         let is_full = |active: &mut usize| *active >= MAX_LOGINS;
-        if let Ok(mut active) = self.login_ended.wait_while(locked(&self.active), is_full) {
+        let mut active = locked(&self.active);
+        if is_full(&mut active) {
+            drop(active);
+            if is_direct() {
+                return login();
+            }
+            active = locked(&self.active);
+        }
+        if let Ok(mut active) = self.login_ended.wait_while(active, is_full) {
             *active += 1;
         }
         let result = login();
@@ -97,6 +107,18 @@ impl Client {
         self.login_ended.notify_one();
         result
     }
+}
+
+/// True for a line of `ssh -G` that names a jump host or another proxy.
+fn is_proxy(line: &str) -> bool {
+    matches!(line.split_once(' '), Some(("proxyjump" | "proxycommand", proxy)) if proxy != "none")
+}
+
+/// True if the output of `ssh -G` shows a connection without a proxy. Other clients may print
+/// nothing.
+fn is_direct(configuration: &str) -> bool {
+    let lines = || configuration.lines();
+    lines().any(|line| line.starts_with("hostname ")) && !lines().any(is_proxy)
 }
 
 /// The ssh login to one host.
@@ -139,7 +161,8 @@ impl Login {
         work: impl Fn(&Self) -> Result<R, SshError>,
     ) -> Result<R, SshError> {
         raise_open_files_limit();
-        let result = self.client.in_turn(|| match work(self) {
+        let is_direct = || self.configuration().is_some_and(|text| is_direct(&text));
+        let result = self.client.in_turn(is_direct, || match work(self) {
             Err(error) if error.is_dropped() => {
                 thread::sleep(RETRY_PAUSE);
                 work(self)
@@ -199,23 +222,29 @@ impl Login {
     }
 
     /// Whether ssh's configuration sends this login away from this machine, through a proxy or to
-    /// another address. `ssh -G` prints that configuration without connecting.
+    /// another address.
     pub(super) fn leads_elsewhere(&self) -> bool {
-        let Ok(program) = self.program() else {
-            return false;
+        let is_elsewhere = |line: &str| {
+            let host = line.strip_prefix("hostname ");
+            let address = host.and_then(|host| host.parse().ok());
+            is_proxy(line) || address.is_some_and(|ip| !is_local_address(ip))
         };
+        self.program().is_ok()
+            && self
+                .configuration()
+                .is_none_or(|text| text.lines().any(is_elsewhere))
+    }
+
+    /// Returns the settings of this login, which `ssh -G` prints without connecting.
+    fn configuration(&self) -> Option<String> {
         let args = ["-G", "--", self.destination.as_str()].map(OsString::from);
-        let Ok(output) = run_interactive(&program, &args, &[], self.client.options.timeout) else {
-            return true;
-        };
-        output
-            .stdout
-            .lines()
-            .any(|line| match line.split_once(' ') {
-                Some(("proxyjump" | "proxycommand", proxy)) => proxy != "none",
-                Some(("hostname", host)) => host.parse().is_ok_and(|ip| !is_local_address(ip)),
-                _ => false,
-            })
+        let output = run_interactive(
+            &self.program().ok()?,
+            &args,
+            &[],
+            self.client.options.timeout,
+        );
+        Some(output.ok()?.stdout)
     }
 
     /// Connects with prompts on the terminal, and keeps the connection open as a control master.
@@ -319,6 +348,29 @@ fn sweep(directory: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_login_that_is_known_to_be_direct_passes_the_limit() {
+        let client = Client::new(SshOptions {
+            command: None,
+            accept_new: false,
+            timeout: Duration::ZERO,
+        });
+        for (configuration, passes) in [
+            ("hostname m1\nproxycommand none\n", true),
+            ("hostname m1\nproxyjump gate\n", false),
+            ("", false),
+        ] {
+            *locked(&client.active) = MAX_LOGINS;
+            let is_direct = || {
+                // Another login ends meanwhile, so that one that has to wait gets its turn.
+                *locked(&client.active) -= 1;
+                is_direct(configuration)
+            };
+            let is_counted = client.in_turn(is_direct, || *locked(&client.active) == MAX_LOGINS);
+            assert_eq!(!is_counted, passes, "{configuration}");
+        }
+    }
 
     #[test]
     fn only_abandoned_control_dirs_are_removed() {
