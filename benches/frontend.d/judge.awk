@@ -3,7 +3,7 @@
 
 BEGIN {
     count = split("killed cut-off hung not-ready", faults, " ")
-    width = split("etcdha etcdha-nft haproxy haproxy-howto lvs lvs-howto", systems, " ")
+    width = split(selected ? selected : "etcdha,etcdha-nft,haproxy,haproxy-howto,lvs,lvs-howto", systems, ",")
     # In milliseconds, and in requests out of 540.
     split("300 3200 3200 1200", out_bar, " ")
     split("2 18 18 0", failed_bar, " ")
@@ -34,11 +34,13 @@ END {
         for (column = 1; column <= width; column++)
             if (out[fault, systems[column]] == "" || out[fault, systems[column]] == "none") miss(systems[column] " has no result for " fault)
         ours = out[fault, "etcdha"]
+        if (ours == "") continue
         if (ours > out_bar[row] + 0) miss(fault ": out after " ours " ms, the bar is " out_bar[row])
         if (failed[fault, "etcdha"] > failed_bar[row] + 0) miss(fault ": " failed[fault, "etcdha"] " failed, the bar is " failed_bar[row])
         if (back[fault, "etcdha"] > 1200) miss(fault ": back after " back[fault, "etcdha"] " ms, the bar is 1200")
-        for (column = 3; column <= width; column++) {
+        for (column = 1; column <= width; column++) {
             who = systems[column]
+            if (who ~ /^etcdha/) continue
             # Round robin reaches each of three servers every 200 ms, which limits the resolution.
             if (ours > out[fault, who] + 200) miss(fault ": out after " ours " ms, " who " after " out[fault, who])
             if (failed[fault, "etcdha"] > failed[fault, who] && !(fault == "killed" && who ~ /^haproxy/))
