@@ -124,7 +124,7 @@ fn print_control_plane(page: &mut Page, status: &ControlPlaneStatus) {
     page.line(format!("May any one master die?  {answer}"));
     for weakness in &status.weaknesses {
         page.remark("-", &weakness.message);
-        page.remark("  fix:", &weakness.fix);
+        page.remark("fix:", &weakness.fix);
     }
     for unchecked in &status.unchecked {
         page.remark("- not checked:", unchecked);

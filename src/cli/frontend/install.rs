@@ -126,7 +126,7 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     let next = if args.remove {
         "Nothing of the front end is left on these nodes."
     } else {
-        "Next: etcdha frontend status on a node"
+        "Next: etcdha frontend status"
     };
     match block_on(change.run_and_report(context, output))?? {
         Changed::DryRun => {}

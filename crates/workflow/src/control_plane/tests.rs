@@ -135,7 +135,7 @@ fn each_dependency_on_one_master_is_found() {
         assert_eq!(status.problems.len(), 1, "{status:?}");
     };
     expect("etcd-quorum: etcd has no quorum without m1 or m2", |case| {
-        case.etcd[2].1 = false
+        case.etcd[2].1 = false;
     });
     expect(
         "single-apiserver: only the apiserver of m1 is ready",
