@@ -10,6 +10,7 @@ mod hosts;
 pub mod http;
 pub mod interrupt;
 pub mod kernel;
+pub mod kubeadm;
 mod links;
 pub mod lock;
 pub mod machine;
@@ -39,6 +40,7 @@ pub mod systemd;
 pub mod tcp;
 pub mod tcp_connect;
 pub mod tls_probe;
+pub mod transfer;
 pub mod trust;
 
 pub mod walk;

@@ -1,4 +1,4 @@
-//! Edits the member addresses that are stored outside their hosts: in kubeadm's
+//! Edits the addresses that are stored outside their hosts: in kubeadm's
 //! ClusterConfiguration and in the cluster file.
 //!
 //! Invariant: no other byte changes. Values with anchors or aliases are not edited.
@@ -62,6 +62,36 @@ pub fn with_addresses(text: &str, name: &str, address: IpAddr, extra: &[IpAddr])
         first.start..second.end,
         &format!("{first_text}{between}{second_text}"),
     )
+}
+
+/// Returns the cluster file with `name` set in a top-level section, which may be missing or empty.
+pub fn with_setting(text: &str, section: &str, name: &str, value: &str) -> Option<String> {
+    let tree = parse(text.as_bytes()).ok()?;
+    let line_break = if text.contains("\r\n") { "\r\n" } else { "\n" };
+    let entry = format!("{name}: {}", quote_like(Style::Plain, value, true));
+    let Some(heading) = key(&tree, tree.root(), section) else {
+        let end = if text.ends_with('\n') { "" } else { line_break };
+        return Some(format!(
+            "{text}{end}{section}:{line_break}  {entry}{line_break}"
+        ));
+    };
+    let mapping = unshared(&tree, tree.root(), section)?;
+    if let Some(old) = key(&tree, mapping, name) {
+        let end = tree.node(unshared(&tree, mapping, name)?).span.end;
+        return replaced(&tree, tree.node(old).span.start..end, &entry);
+    }
+    let first = tree.entries(mapping).first().map(|(key, _)| *key);
+    let (at, new) = if tree.is_flow(mapping) {
+        let comma = if first.is_some() { ", " } else { "" };
+        (tree.node(mapping).span.start + 1, entry + comma)
+    } else {
+        let indent = first.map_or(2, |key| tree.position(key).column.saturating_sub(1));
+        let start = tree.node(heading).span.end;
+        let rest = tree.text().get(start..)?;
+        let end = start + rest.find(['\r', '\n']).unwrap_or(rest.len());
+        (end, format!("{line_break}{}{entry}", " ".repeat(indent)))
+    };
+    replaced(&tree, at..at, &new)
 }
 
 fn external(tree: &Tree) -> Option<NodeId> {
@@ -130,6 +160,24 @@ mod tests {
         assert!(edited.ends_with("]\n    keyFile: /k\n"), "{edited}");
         assert_eq!(with_external_endpoints(&edited, &urls), Some(edited));
         assert_eq!(with_external_endpoints("etcd: {local: {}}", &urls), None);
+    }
+
+    #[test]
+    fn a_setting_is_added_however_its_section_is_written() {
+        for (before, after) in [
+            ("a: 1", "a: 1\nb:\n  c: x\n"),
+            (
+                "b: # ü\n  # c: y\na: 1\n",
+                "b: # ü\n  c: x\n  # c: y\na: 1\n",
+            ),
+            ("b:\r\n    d: 1\r\n", "b:\r\n    c: x\r\n    d: 1\r\n"),
+            ("b:\n  c: 'y' # z\n", "b:\n  c: x # z\n"),
+            ("b: {}\n", "b: {c: x}\n"),
+            ("b: {d: 1}\n", "b: {c: x, d: 1}\n"),
+        ] {
+            assert_eq!(with_setting(before, "b", "c", "x").as_deref(), Some(after));
+        }
+        assert_eq!(with_setting("a: &a {}\nb: *a\n", "b", "c", "x"), None);
     }
 
     #[test]

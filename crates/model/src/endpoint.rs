@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use super::urls::Host;
+use super::urls::{ApiserverUrl, Host};
 
 /// A host and a port; IPv6 in brackets.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -20,6 +20,22 @@ pub struct Endpoint {
 pub struct EndpointError {
     /// The text that was given.
     pub found: String,
+}
+
+impl From<&Endpoint> for ApiserverUrl {
+    fn from(endpoint: &Endpoint) -> Self {
+        Self::https(endpoint.host.clone(), endpoint.port)
+    }
+}
+
+impl ApiserverUrl {
+    /// Its host and port.
+    pub fn endpoint(&self) -> Endpoint {
+        Endpoint {
+            host: self.0.host.clone(),
+            port: self.0.port,
+        }
+    }
 }
 
 impl FromStr for Endpoint {

@@ -16,6 +16,11 @@ pub struct KubernetesVersionError {
 }
 
 impl KubernetesVersion {
+    /// The minor release: 31 for `v1.31.2`.
+    pub fn minor(&self) -> u64 {
+        self.0.minor
+    }
+
     /// True for `1.minor` and later, including pre-releases.
     pub fn at_least(&self, minor: u64) -> bool {
         (self.0.major, self.0.minor) >= (1, minor)

@@ -14,7 +14,31 @@ use etcdha_model::{ApiserverUrl, ClientUrl, NodeName, Scheme, decode_text};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
+use super::context::Context;
 use super::step::StepError;
+
+/// An apiserver for requests about objects, with credentials.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ApiClient {
+    /// Its URL.
+    pub url: ApiserverUrl,
+    /// The CA to trust and the client's credentials.
+    pub credentials: CredentialFiles,
+}
+
+impl ApiClient {
+    /// Timeout of one request.
+    pub const TIMEOUT: Duration = Duration::from_secs(15);
+
+    pub(crate) fn access(&self, context: &Context) -> Result<ApiAccess, StepError> {
+        Ok(ApiAccess {
+            hosts: context.hosts.clone(),
+            url: self.url.clone(),
+            credentials: self.credentials.load(&context.nodes)?,
+            timeout: Self::TIMEOUT,
+        })
+    }
+}
 
 /// A kube-apiserver.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

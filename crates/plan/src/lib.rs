@@ -19,7 +19,7 @@ mod target;
 mod transient;
 mod verify_rollback;
 
-pub use apiserver::{ApiserverTarget, CredentialFiles, EtcdUse};
+pub use apiserver::{ApiClient, ApiserverTarget, CredentialFiles, EtcdUse};
 pub use context::Context;
 pub use engine::{
     Applied, Events, Executor, Failure, Progress, RolledBack, apply_phase, roll_back,
@@ -49,6 +49,9 @@ pub use steps::{
     VerifyWriteThrough, WaitApiserver, WaitCaughtUp, WaitPublished, WaitRestored, WaitStarted,
     WaitStopped, WaitTried, WriteFile,
 };
-pub use steps::{CopySecret, FirstSnapshot, InstallProgram, WaitFrontend};
+pub use steps::{
+    CopyFromMaster, CopySecret, DeleteNode, DeleteTokens, FirstSnapshot, InstallProgram, JoinPart,
+    KUBELET_CONF, KubeadmJoin, Kubelet, SetConfigMapServer, SetServer, WaitApi, WaitFrontend,
+};
 pub use target::Target;
 pub use transient::Transient;

@@ -7,6 +7,7 @@ use etcdha_host::client_key::KeyFile;
 use etcdha_host::http::request::{HttpError, HttpRequest, HttpResponse, HttpTls};
 use etcdha_host::{Hosts, http};
 use etcdha_model::ApiserverUrl;
+use hyper::Method;
 use serde_json::Value;
 use zeroize::Zeroizing;
 
@@ -81,8 +82,50 @@ impl ApiAccess {
     }
 
     /// Reads an object; `None` if it does not exist.
-    pub(super) async fn object(&self, path: &str) -> Result<Option<Value>, ApiError> {
+    ///
+    /// # Errors
+    /// [`ApiError`].
+    pub async fn object(&self, path: &str) -> Result<Option<Value>, ApiError> {
         self.document(HttpRequest::get(path)).await
+    }
+
+    /// Adds an object to a collection.
+    pub(super) async fn create(&self, path: &str, object: &Value) -> Result<(), ApiError> {
+        self.change(Method::POST, path, Some(object)).await
+    }
+
+    /// Applies a merge patch. If that has `metadata.resourceVersion`, it fails with 409 for any
+    /// other version of the object.
+    ///
+    /// # Errors
+    /// [`ApiError`].
+    pub async fn patch(&self, path: &str, patch: &Value) -> Result<(), ApiError> {
+        self.change(Method::PATCH, path, Some(patch)).await
+    }
+
+    /// Deletes an object or a collection. Succeeds if it does not exist.
+    ///
+    /// # Errors
+    /// [`ApiError`].
+    pub async fn delete(&self, path: &str) -> Result<(), ApiError> {
+        match self.change(Method::DELETE, path, None).await {
+            Err(error) if error.status() == Some(404) => Ok(()),
+            result => result,
+        }
+    }
+
+    async fn change(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<(), ApiError> {
+        let request = HttpRequest {
+            method,
+            json: body.map(Value::to_string),
+            ..HttpRequest::get(path)
+        };
+        self.send_checked(request).await.map(drop)
     }
 
     /// Sends a `GET` request and parses the response; `None` if there is no such object.

@@ -13,7 +13,11 @@ pub async fn config_map_entry(
     name: &str,
     key: &str,
 ) -> Result<Option<String>, ApiError> {
-    let path = format!("/api/v1/namespaces/{namespace}/configmaps/{name}");
-    let object = access.object(&path).await?;
+    let object = access.object(&config_map_path(namespace, name)).await?;
     Ok(object.and_then(|object| object["data"][key].as_str().map(str::to_owned)))
+}
+
+/// The path of a ConfigMap in the API.
+pub fn config_map_path(namespace: &str, name: &str) -> String {
+    format!("/api/v1/namespaces/{namespace}/configmaps/{name}")
 }

@@ -4,6 +4,7 @@
 //! Invariant: a response counts only if it came over TLS verified against the cluster's CA.
 
 mod access;
+mod bootstrap_token;
 mod config_map;
 mod error;
 mod health;
@@ -16,7 +17,8 @@ mod objects;
 mod process;
 
 pub use access::{ApiAccess, Credentials};
-pub use config_map::config_map_entry;
+pub use bootstrap_token::BootstrapToken;
+pub use config_map::{config_map_entry, config_map_path};
 pub use error::ApiError;
 pub use health::{accepts_credentials, ensure_ready, version};
 pub use kubeadm_config::KubeadmConfigMap;

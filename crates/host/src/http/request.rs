@@ -41,7 +41,7 @@ pub struct HttpRequest<'a> {
     pub path: &'a str,
     /// A bearer token.
     pub token: Option<&'a Zeroizing<String>>,
-    /// A JSON document to send.
+    /// A JSON document to send; with `PATCH`, a merge patch (RFC 7386).
     pub json: Option<String>,
     /// The media type to ask for.
     pub accept: Option<&'a str>,
@@ -190,7 +190,9 @@ async fn exchange(
     if let Some(accept) = request.accept {
         head = head.header(header::ACCEPT, accept);
     }
-    if request.json.is_some() {
+    if request.method == Method::PATCH {
+        head = head.header(header::CONTENT_TYPE, "application/merge-patch+json");
+    } else if request.json.is_some() {
         head = head.header(header::CONTENT_TYPE, "application/json");
     }
     let body = request.json.clone().unwrap_or_default();

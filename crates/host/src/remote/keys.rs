@@ -3,12 +3,13 @@
 //! of its files.
 //!
 //! Invariant: reading a whole remote file never returns a private key, whatever the caller. Only
-//! snapshots and databases are read in parts.
+//! snapshots and databases are read in parts. A key leaves its host only through
+//! [`crate::transfer`], encrypted for another host.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use etcdha_model::{RemoteKey, Sha256, hex, replace_private_keys};
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
@@ -43,7 +44,17 @@ const SCHEMES: [SignatureScheme; 10] = [
 
 /// Agent side: the keys for which placeholders were sent, as stored, by ID.
 #[derive(Default)]
-pub struct KeyStore(Mutex<BTreeMap<String, Zeroizing<Vec<u8>>>>);
+pub struct KeyStore(
+    Mutex<BTreeMap<String, Zeroizing<Vec<u8>>>>,
+    OnceLock<age::x25519::Identity>,
+);
+
+impl KeyStore {
+    /// The key for which other hosts encrypt files. It ends with the agent.
+    pub(super) fn identity(&self) -> &age::x25519::Identity {
+        self.1.get_or_init(age::x25519::Identity::generate)
+    }
+}
 
 fn digest(bytes: &[u8]) -> String {
     hex(&Sha256::digest(bytes))

@@ -14,7 +14,7 @@ use crate::access::Reader;
 use crate::files::{self, FileError, failed};
 use crate::pairs::{self, Pair, SecretBytes};
 use crate::walk::{self, WalkedFile};
-use crate::{Host, kernel, probe, processes, program, records, space, staged_dir, stat};
+use crate::{Host, kernel, probe, processes, program, records, space, staged_dir, stat, transfer};
 
 /// A request to an agent. Paths are absolute paths on its host.
 #[derive(Debug, Serialize, Deserialize)]
@@ -104,6 +104,12 @@ pub(crate) enum Request {
     IsPairInterrupted(PathBuf, PathBuf),
     /// Signs with a key of this host.
     Sign(Box<RemoteKey>, u16),
+    /// The agent's public key, for [`transfer::copy`].
+    Recipient,
+    /// [`transfer::read_encrypted`].
+    ReadEncrypted(PathBuf, String),
+    /// [`transfer::write_encrypted`].
+    WriteEncrypted(PathBuf, u32),
 }
 
 /// A pair to commit. The contents of all pairs are concatenated in the frame's bytes.
@@ -124,7 +130,7 @@ impl Request {
     pub(super) fn describe_change(&self) -> Option<String> {
         let (verb, path) = match self {
             Self::Write(path, _) | Self::WriteNew(path, _) => ("write", path),
-            Self::CopyProgram(_, path) => ("write", path),
+            Self::CopyProgram(_, path) | Self::WriteEncrypted(path, _) => ("write", path),
             Self::Chown(path, ..) => ("change the owner of", path),
             Self::ChangeMode(path, _) => ("change the mode of", path),
             Self::CopyLabel(_, path) => ("set the SELinux label of", path),
@@ -150,7 +156,7 @@ impl Request {
     pub(super) fn is_idempotent(&self) -> bool {
         !matches!(
             self,
-            Self::WriteNew(..) | Self::Rename(..) | Self::RenameNew(..)
+            Self::WriteNew(..) | Self::WriteEncrypted(..) | Self::Rename(..) | Self::RenameNew(..)
         )
     }
 
@@ -165,19 +171,18 @@ impl Request {
             Self::Read(path) => {
                 let found = files::read_optional(&path)?;
                 let exists = encode(&found.is_some());
-                return Ok((
-                    exists,
-                    keys::without_keys(store, &path, found.unwrap_or_default()),
-                ));
+                let found = found.unwrap_or_default();
+                return Ok((exists, keys::without_keys(store, &path, found)));
+            }
+            Self::ReadEncrypted(path, recipient) => {
+                return Ok((encode(&()), transfer::read_encrypted(&path, &recipient)?));
             }
             Self::ReadPart(path, offset, length) => {
                 return Ok((encode(&()), files::read_part(&path, offset, length)?));
             }
             Self::Walk(path) => {
-                return Ok(walk_response(
-                    store,
-                    walk::walk(&path, &|path| path.to_owned())?,
-                ));
+                let found = walk::walk(&path, &|path| path.to_owned())?;
+                return Ok(walk_response(store, found));
             }
             Self::WalkOne(path) => return Ok(walk_response(store, vec![walk::read_one(&path)?])),
             Self::Sign(key, scheme) => {
@@ -226,10 +231,14 @@ impl Request {
             Self::Rename(from, to) => encode(&files::rename(&from, &to)?),
             Self::RenameNew(from, to) => encode(&staged_dir::rename_new(&from, &to)?),
             Self::SyncDir(path) => encode(&files::sync_dir(&path)?),
-            Self::CommitPairs(headers, dir_mode) => encode(&pairs::commit(
-                &split_pairs(store, headers, &bytes)?,
-                dir_mode,
-            )?),
+            Self::Recipient => encode(&store.identity().to_public().to_string()),
+            Self::WriteEncrypted(path, mode) => {
+                let key = store.identity();
+                encode(&transfer::write_encrypted(&path, key, &bytes, mode)?)
+            }
+            Self::CommitPairs(headers, mode) => {
+                encode(&pairs::commit(&split_pairs(store, headers, &bytes)?, mode)?)
+            }
             Self::IsPairInterrupted(key, cert) => encode(&pairs::is_interrupted(&key, &cert)?),
             Self::RecoverPair(key, cert) => encode(&pairs::recover(&key, &cert)?),
         };

@@ -165,6 +165,28 @@ fn a_remote_file_behaves_like_a_local_one() {
 }
 
 #[test]
+fn a_key_is_copied_between_hosts_and_is_encrypted_on_the_way() {
+    let dir = tempfile::tempdir().unwrap();
+    let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
+    let original = dir.path().join("ca.key");
+    files::write_new(&original, key.as_bytes(), 0o600).unwrap();
+    let [one, other] = [(); 2].map(|()| remote_host(link(no_handler), None));
+    let routes = [(&one, &other), (&Host::Local, &one), (&one, &Host::Local)];
+    for (number, (from, to)) in routes.into_iter().enumerate() {
+        let copy = dir.path().join(number.to_string());
+        let transfer = || crate::transfer::copy(&from.path(&original), &to.path(&copy), 0o600);
+        transfer().unwrap();
+        assert_eq!(fs::read_to_string(&copy).unwrap(), key);
+        assert_eq!(stat::require(&copy).unwrap().mode, 0o600);
+        assert!(transfer().is_err(), "an existing file is never replaced");
+    }
+    let recipient = age::x25519::Identity::generate().to_public().to_string();
+    let request = Request::ReadEncrypted(original, recipient);
+    let ((), sent) = one.remote().unwrap().request(&request, &[]).unwrap();
+    assert!(!String::from_utf8_lossy(&sent).contains(key.lines().nth(1).unwrap()));
+}
+
+#[test]
 fn a_private_key_stays_where_it_is_and_signs_there() {
     let host = remote_host(link(no_handler), None);
     let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! Reads the server of a kubeconfig. Nothing else is kept, because the file contains a private key.
+//! Reads and changes the server of a kubeconfig. Nothing else is parsed, because the file contains
+//! a private key.
 
 use etcdha_model::Endpoint;
 use serde::Deserialize;
@@ -53,21 +54,7 @@ struct Cluster {
 /// # Errors
 /// [`KubeconfigServerError`].
 pub fn server_of(kubeconfig: &[u8]) -> Result<Endpoint, KubeconfigServerError> {
-    let read = serde_saphyr::from_slice::<Document>(kubeconfig);
-    let document = read.map_err(|_| KubeconfigServerError::Unreadable)?;
-    let contexts = document.contexts.into_iter().flatten();
-    let wanted = contexts
-        .filter(|named| named.name == document.current_context)
-        .map(|named| named.context.cluster)
-        .next()
-        .or_else(|| document.current_context.is_empty().then(String::new))
-        .ok_or(KubeconfigServerError::NoCluster)?;
-    let mut clusters = document.clusters.into_iter();
-    let cluster = clusters.find(|named| named.name == wanted);
-    let server = cluster
-        .ok_or(KubeconfigServerError::NoCluster)?
-        .cluster
-        .server;
+    let server = server_text(kubeconfig)?;
     let rest = server.strip_prefix("https://");
     let rest = rest
         .ok_or(KubeconfigServerError::Server)?
@@ -81,6 +68,39 @@ pub fn server_of(kubeconfig: &[u8]) -> Result<Endpoint, KubeconfigServerError> {
         format!("{rest}:443").parse()
     };
     endpoint.map_err(|_| KubeconfigServerError::Server)
+}
+
+/// Returns the kubeconfig with another server in place of [`server_of`]. No other byte changes.
+///
+/// # Errors
+/// [`KubeconfigServerError`].
+pub fn with_server(kubeconfig: &str, server: &Endpoint) -> Result<String, KubeconfigServerError> {
+    server_of(kubeconfig.as_bytes())?;
+    let old = server_text(kubeconfig.as_bytes())?;
+    let new = format!("https://{server}");
+    // Other clusters may have the same server, so each occurrence is tried by itself.
+    let edit = |(at, _)| [&kubeconfig[..at], &new, &kubeconfig[at + old.len()..]].concat();
+    let mut edits = kubeconfig.match_indices(&old).map(edit);
+    let edited = edits.find(|text| server_text(text.as_bytes()).as_ref() == Ok(&new));
+    edited.ok_or(KubeconfigServerError::Server)
+}
+
+fn server_text(kubeconfig: &[u8]) -> Result<String, KubeconfigServerError> {
+    let read = serde_saphyr::from_slice::<Document>(kubeconfig);
+    let document = read.map_err(|_| KubeconfigServerError::Unreadable)?;
+    let contexts = document.contexts.into_iter().flatten();
+    let wanted = contexts
+        .filter(|named| named.name == document.current_context)
+        .map(|named| named.context.cluster)
+        .next()
+        .or_else(|| document.current_context.is_empty().then(String::new))
+        .ok_or(KubeconfigServerError::NoCluster)?;
+    let mut clusters = document.clusters.into_iter();
+    let named = clusters.find(|named| named.name == wanted);
+    Ok(named
+        .ok_or(KubeconfigServerError::NoCluster)?
+        .cluster
+        .server)
 }
 
 #[cfg(test)]
@@ -108,6 +128,16 @@ mod tests {
         ] {
             let found = server_of(kubeconfig(server).as_bytes()).unwrap();
             assert_eq!(found.to_string(), endpoint);
+        }
+    }
+
+    #[test]
+    fn only_the_current_server_is_replaced() {
+        let other = "clusters:\n- {name: b, cluster: {server: 'https://m1:6443'}} # https://m1\n";
+        let with = |server| kubeconfig(server).replace("clusters:\n", other);
+        for old in ["https://m1:6443", "https://m1", "https://m1:6443/"] {
+            let edited = with_server(&with(old), &"[fd00::1]:8443".parse().unwrap());
+            assert_eq!(edited, Ok(with("https://[fd00::1]:8443")));
         }
     }
 
@@ -148,7 +178,10 @@ mod tests {
             let good = kubeconfig(&server);
             let at = at.min(good.len());
             let _ = server_of(&good.as_bytes()[..at]);
-            let _ = server_of(good.as_bytes());
+            let new = "api:1".parse().unwrap();
+            if let Ok(edited) = with_server(&good, &new) {
+                prop_assert_eq!(server_of(edited.as_bytes()), Ok(new));
+            }
         }
     }
 }

@@ -25,7 +25,7 @@ const TRUST_STORES: [&str; 5] = [
 /// A ClusterConfiguration and what has been merged into it.
 #[derive(Clone, Debug)]
 pub struct ClusterConfiguration {
-    document: Value,
+    pub(super) document: Value,
     /// One line for each field that was changed.
     pub changes: Vec<String>,
     /// One line for each difference that was left alone.
@@ -281,7 +281,7 @@ fn list(value: Option<&Value>) -> Option<Vec<Value>> {
     }
 }
 
-fn flags(value: Option<&Value>) -> Option<Vec<(String, String)>> {
+pub(super) fn flags(value: Option<&Value>) -> Option<Vec<(String, String)>> {
     let pair = |name: &str, value: &Value| Some((name.to_owned(), value.as_str()?.to_owned()));
     match value {
         Some(Value::Object(flags)) => flags

@@ -12,6 +12,7 @@ mod args;
 mod cluster;
 mod error;
 mod etcd;
+mod join;
 mod kubeconfig;
 mod merge;
 mod node;
@@ -23,7 +24,8 @@ pub use api::KubeadmApi;
 pub use error::KubeadmError;
 pub use etcd::{KubeadmEtcd, check_stacked_release};
 use etcdha_model::{ClusterSpec, MemberSpec};
-pub use kubeconfig::{KubeconfigServerError, server_of};
+pub use join::{JoinConfig, NamedFile, render_join};
+pub use kubeconfig::{KubeconfigServerError, server_of, with_server};
 pub use merge::ClusterConfiguration;
 
 use crate::yaml::{Yaml, write};

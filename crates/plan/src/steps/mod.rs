@@ -9,13 +9,17 @@ mod backup;
 mod change_kernel;
 mod chown_files;
 mod copy_crl;
+mod copy_from_master;
 mod copy_secret;
+mod delete_node;
+mod delete_tokens;
 mod display;
 mod expectation;
 mod first_snapshot;
 mod install_ca;
 mod install_program;
 mod issuing;
+mod kubeadm_join;
 mod make_ca;
 mod make_leaves;
 mod make_requests;
@@ -34,8 +38,10 @@ mod restart_member;
 pub(super) mod restore_data_dir;
 mod restore_mark;
 mod retire_member;
+mod set_config_map_server;
 mod set_kernel;
 mod set_kubeadm_state;
+mod set_server;
 mod set_service;
 mod sign_request;
 mod stage_data;
@@ -52,6 +58,7 @@ mod verify_members;
 mod verify_no_writes;
 mod verify_restored;
 mod verify_write_through;
+mod wait_api;
 mod wait_apiserver;
 mod wait_caught_up;
 mod wait_frontend;
@@ -73,12 +80,16 @@ pub use add_learner::AddLearner;
 pub use change_kernel::ChangeKernel;
 pub use chown_files::ChownFiles;
 pub use copy_crl::CopyCrl;
+pub use copy_from_master::CopyFromMaster;
 pub use copy_secret::CopySecret;
+pub use delete_node::DeleteNode;
+pub use delete_tokens::DeleteTokens;
 pub use expectation::FileExpectation;
 pub(super) use expectation::sha256;
 pub use first_snapshot::FirstSnapshot;
 pub use install_ca::{CaTarget, InstallCa};
 pub use install_program::InstallProgram;
+pub use kubeadm_join::{JoinPart, KubeadmJoin};
 pub use make_ca::CaIssue;
 pub use make_leaves::{LeafIssue, LeafParams, MakeLeaves};
 pub use make_requests::{MakeRequests, RequestIssue};
@@ -98,8 +109,10 @@ pub use restore_data_dir::{EmptyDir, InitialPeer, OwnerIds, RestoreDataDir, Targ
 pub use restore_mark::{MARK, RestoreMark, SET_ASIDE};
 pub use retire_member::{REMOVED, RetireMember, Supervisor};
 use serde::{Deserialize, Serialize};
+pub use set_config_map_server::SetConfigMapServer;
 pub use set_kernel::SetKernel;
 pub use set_kubeadm_state::SetKubeadmState;
+pub use set_server::{KUBELET_CONF, Kubelet, SetServer};
 pub use set_service::SetService;
 pub use sign_request::{RequestSign, SignParams};
 pub use stage_data::StageData;
@@ -115,6 +128,7 @@ pub use verify_members::VerifyMembers;
 pub use verify_no_writes::VerifyNoWrites;
 pub use verify_restored::VerifyRestored;
 pub use verify_write_through::VerifyWriteThrough;
+pub use wait_api::WaitApi;
 pub use wait_apiserver::WaitApiserver;
 pub use wait_caught_up::WaitCaughtUp;
 pub use wait_frontend::WaitFrontend;
@@ -343,4 +357,18 @@ actions! {
     /// Verifies that a write through an apiserver reaches its etcd, and that it sees the others'
     /// writes.
     ProveWriteThrough(VerifyWriteThrough),
+    /// Waits until a node reaches a ready apiserver at a URL.
+    WaitApi(WaitApi),
+    /// Changes the server of a kubeconfig on a node.
+    SetServer(Box<SetServer>),
+    /// Changes the server of a kubeconfig in a ConfigMap.
+    SetConfigMapServer(Box<SetConfigMapServer>),
+    /// Copies the files that all masters share to a new one.
+    CopyFromMaster(CopyFromMaster),
+    /// Runs `kubeadm join`, or some of its phases.
+    KubeadmJoin(Box<KubeadmJoin>),
+    /// Deletes the Node object of a host that was reinstalled.
+    DeleteNode(DeleteNode),
+    /// Deletes the join tokens that a killed run has left.
+    DeleteTokens(DeleteTokens),
 }

@@ -1,0 +1,49 @@
+//! Runs a host's kubeadm.
+
+use std::time::Duration;
+
+use etcdha_model::KubernetesVersion;
+
+use crate::files::FileError;
+use crate::host::Host;
+
+/// Programs start with an empty environment, and kubeadm looks for `systemctl` and others in
+/// `PATH`. Flatcar has Kubernetes in `/opt/bin`.
+const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin";
+
+const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Runs kubeadm: see [`Host::stream`].
+///
+/// # Errors
+/// As there.
+pub fn stream(
+    host: &Host,
+    args: &[&str],
+    timeout: Duration,
+    on_line: &mut dyn FnMut(&str) -> bool,
+) -> Result<Option<i32>, FileError> {
+    host.stream(
+        "env",
+        &[&[PATH, "kubeadm"], args].concat(),
+        timeout,
+        on_line,
+    )
+}
+
+/// The releases of kubeadm and of the kubelet; `None` for one that is missing or names none.
+///
+/// # Errors
+/// The host can't be reached.
+pub fn versions(host: &Host) -> Result<[Option<KubernetesVersion>; 2], FileError> {
+    let version = |command: &[&str]| {
+        let output = host.run("env", &[&[PATH], command].concat(), VERSION_TIMEOUT)?;
+        let mut words = output.text.split_whitespace();
+        let found = words.find_map(|word| word.parse().ok());
+        Ok::<_, FileError>(found.filter(|_| output.code == Some(0)))
+    };
+    Ok([
+        version(&["kubeadm", "version", "--output=short"])?,
+        version(&["kubelet", "--version"])?,
+    ])
+}

@@ -1,0 +1,57 @@
+//! Copies a file from one host to another, encrypted with age for a key that exists only in the
+//! memory of the receiving agent. So the operator's machine passes on the keys that all masters
+//! share, and can't read them.
+
+use std::io;
+use std::path::Path;
+
+use age::x25519::{Identity, Recipient};
+use zeroize::Zeroizing;
+
+use crate::files::{self, FileError, failed};
+use crate::path::HostPath;
+use crate::remote::Request;
+
+/// Copies a file to a path that does not exist yet.
+///
+/// # Errors
+/// The file can't be read, or the copy can't be written.
+pub fn copy(from: &HostPath, to: &HostPath, mode: u32) -> Result<(), FileError> {
+    let local = Identity::generate();
+    let recipient = to.dispatch(
+        |_| Request::Recipient,
+        |_| Ok(local.to_public().to_string()),
+    )?;
+    let encrypted = match from.remote() {
+        Some((host, path)) => {
+            let request = Request::ReadEncrypted(path.to_owned(), recipient);
+            host.request::<()>(&request, &[])?.1
+        }
+        None => read_encrypted(from.path(), &recipient)?,
+    };
+    match to.remote() {
+        Some((host, path)) => {
+            let request = Request::WriteEncrypted(path.to_owned(), mode);
+            host.request(&request, &encrypted).map(|(done, _)| done)
+        }
+        None => write_encrypted(to.path(), &local, &encrypted, mode),
+    }
+}
+
+pub(crate) fn read_encrypted(path: &Path, recipient: &str) -> Result<Vec<u8>, FileError> {
+    let contents = Zeroizing::new(files::read(path)?);
+    let recipient = recipient.parse::<Recipient>().map_err(io::Error::other);
+    let encrypted = recipient.and_then(|it| age::encrypt(&it, &contents).map_err(io::Error::other));
+    encrypted.map_err(failed("encrypt", path))
+}
+
+pub(crate) fn write_encrypted(
+    path: &Path,
+    identity: &Identity,
+    encrypted: &[u8],
+    mode: u32,
+) -> Result<(), FileError> {
+    let contents = age::decrypt(identity, encrypted).map_err(io::Error::other);
+    let contents = Zeroizing::new(contents.map_err(failed("decrypt", path))?);
+    files::write_new(path, &contents, mode)
+}

@@ -1,0 +1,221 @@
+//! Runs `kubeadm join`, or some of its phases, on a host.
+//!
+//! Invariant: a token is in no plan, receipt, argument list or error. Each call gets its own, in a
+//! file that only root can read, and both are deleted when kubeadm has ended.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::path::Path;
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use etcdha_clients::apiserver::{ApiAccess, BootstrapToken, Credentials, accepts_credentials};
+use etcdha_host::node::Node;
+use etcdha_host::{files, kubeadm, stat};
+use etcdha_model::ApiserverUrl;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use super::Operation;
+use super::set_server::KUBELET_CONF;
+use super::static_pod;
+use super::wait_apiserver::INTERVAL;
+use crate::apiserver::ApiClient;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::poll::Poll;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// It is in memory, so a reboot removes what a killed run has left.
+const DIRECTORY: &str = "/run/etcdha-join";
+const CONFIG: &str = "/run/etcdha-join/kubeadm.json";
+
+/// kubeadm has shorter timeouts of its own for everything but pulling images.
+const TIMEOUT: Duration = Duration::from_secs(25 * 60);
+
+/// How many of kubeadm's last lines an error quotes.
+const QUOTED_LINES: usize = 12;
+
+/// A call of `kubeadm join`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct KubeadmJoin {
+    /// What it does.
+    pub part: JoinPart,
+    /// The apiserver that issues the token.
+    pub api: ApiClient,
+    /// The server that kubeadm asks, and that a new kubelet keeps using.
+    pub server: ApiserverUrl,
+    /// The JoinConfiguration. It names [`KubeadmJoin::DISCOVERY`].
+    pub config: String,
+    /// Preflight checks whose errors are only warnings.
+    pub ignored_checks: Vec<String>,
+}
+
+/// The parts in which a host becomes a master. A worker needs only [`JoinPart::Node`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum JoinPart {
+    /// Checks that it can run a control plane, and pulls the images.
+    Preflight,
+    /// Starts the kubelet, which registers the Node.
+    Node,
+    /// Writes the certificates, kubeconfigs and manifests of the control plane.
+    ControlPlane,
+    /// Labels and taints the Node.
+    Mark,
+}
+
+impl fmt::Display for KubeadmJoin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.part {
+            JoinPart::Preflight => "kubeadm: check the host and pull the images",
+            JoinPart::Node => "kubeadm: join the cluster",
+            JoinPart::ControlPlane => "kubeadm: start the control plane",
+            JoinPart::Mark => "kubeadm: mark it as a master",
+        })
+    }
+}
+
+impl Operation for KubeadmJoin {
+    fn reversibility(&self) -> Reversibility {
+        match self.part {
+            JoinPart::Preflight => Reversibility::NotNeeded,
+            JoinPart::ControlPlane => Reversibility::Leaves("certificates stay"),
+            JoinPart::Node | JoinPart::Mark => Reversibility::Irreversible("kubeadm reset"),
+        }
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let node = context.node(on)?;
+        // The kubelet that a killed run has started completes the join by itself.
+        if self.part == JoinPart::Node && stat::exists(node.path(KUBELET_CONF))? {
+            return Ok(Outcome::Unchanged);
+        }
+        let access = self.api.access(context)?;
+        let token = BootstrapToken::create(&access).await?;
+        let result = self.call(node, &access, &token, progress).await;
+        let removed = files::remove_tree(node.path(DIRECTORY));
+        let deleted = token.delete(&access).await;
+        result?;
+        removed?;
+        deleted?;
+        Ok(Outcome::Plain)
+    }
+
+    async fn undo(&self, context: &Context, on: &str, _outcome: &Outcome) -> Result<(), StepError> {
+        let node = context.node(on)?;
+        match self.part {
+            JoinPart::Preflight => Ok(()),
+            JoinPart::Node if !stat::exists(node.path(KUBELET_CONF))? => Ok(()),
+            JoinPart::Node | JoinPart::Mark => Err(StepError::Missing(format!(
+                "{on} is a node of the cluster by now"
+            ))),
+            JoinPart::ControlPlane => {
+                for path in Self::MANIFESTS.map(Path::new) {
+                    if let Some(text) = node.read(path)? {
+                        static_pod::stop(&context.hosts, node, path, &text, &drop).await?;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+}
+
+impl KubeadmJoin {
+    /// The kubeconfig with the token, while kubeadm runs.
+    pub const DISCOVERY: &str = "/run/etcdha-join/discovery.conf";
+
+    /// The manifests that [`JoinPart::ControlPlane`] writes, the apiserver's first.
+    pub const MANIFESTS: [&str; 3] = [
+        "/etc/kubernetes/manifests/kube-apiserver.yaml",
+        "/etc/kubernetes/manifests/kube-controller-manager.yaml",
+        "/etc/kubernetes/manifests/kube-scheduler.yaml",
+    ];
+
+    async fn call(
+        &self,
+        node: &Node,
+        access: &ApiAccess,
+        token: &BootstrapToken,
+        progress: &dyn Fn(Progress),
+    ) -> Result<(), StepError> {
+        files::ensure_dir(node.path(DIRECTORY), 0o700)?;
+        files::write_atomic(node.path(CONFIG), self.config.as_bytes(), 0o600)?;
+        let discovery = self.discovery(access, token);
+        files::write_atomic(node.path(Self::DISCOVERY), discovery.as_bytes(), 0o600)?;
+        await_token(access, token).await;
+        let phase: &[&str] = match self.part {
+            JoinPart::Preflight => &["phase", "preflight"],
+            JoinPart::Node => &[],
+            JoinPart::ControlPlane => &["phase", "control-plane-prepare", "all"],
+            JoinPart::Mark => &["phase", "control-plane-join", "mark-control-plane"],
+        };
+        let ignored = format!(
+            "--ignore-preflight-errors={}",
+            self.ignored_checks.join(",")
+        );
+        let mut args = [&["join"], phase, &["--config", CONFIG]].concat();
+        args.extend((!self.ignored_checks.is_empty()).then_some(ignored.as_str()));
+        let mut last = VecDeque::new();
+        let code = kubeadm::stream(&node.host, &args, TIMEOUT, &mut |line| {
+            let line = line.trim().replace(token.text.as_str(), "…");
+            if !line.is_empty() && !line.starts_with("To see the stack trace") {
+                progress(Progress::note(line.clone()));
+                last.push_back(line);
+                last.drain(..last.len().saturating_sub(QUOTED_LINES));
+            }
+            true
+        })?;
+        let ending = match code {
+            Some(0) => return Ok(()),
+            Some(code) => format!("exited with {code}"),
+            None => "was killed, or timed out".to_owned(),
+        };
+        let (name, last) = (&node.name, Vec::from(last).join("\n"));
+        Err(StepError::Missing(format!(
+            "kubeadm on {name} {ending}:\n{last}"
+        )))
+    }
+
+    /// With a file, kubeadm need not wait until the controller manager has signed `cluster-info`.
+    fn discovery(&self, access: &ApiAccess, token: &BootstrapToken) -> Zeroizing<String> {
+        let cluster = json!({
+            "server": self.server.to_string(),
+            "certificate-authority-data": STANDARD.encode(&access.credentials.ca),
+        });
+        let config = json!({
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "join",
+            "contexts": [{"name": "join", "context": {"cluster": "kubernetes", "user": "join"}}],
+            "clusters": [{"name": "kubernetes", "cluster": cluster}],
+            "users": [{"name": "join", "user": {"token": token.text.as_str()}}],
+        });
+        Zeroizing::new(config.to_string())
+    }
+}
+
+/// An apiserver learns of a token through a watch, and kubeadm would try again only after 5 s. If
+/// the token never works, kubeadm reports that.
+async fn await_token(access: &ApiAccess, token: &BootstrapToken) {
+    let credentials = Credentials {
+        ca: access.credentials.ca.clone(),
+        identity: None,
+        token: Some(token.text.clone()),
+    };
+    let with_token = ApiAccess {
+        credentials,
+        ..access.clone()
+    };
+    let is_known = async || accepts_credentials(&with_token).await;
+    Poll::for_seconds(5, INTERVAL / 6).holds(is_known).await;
+}
