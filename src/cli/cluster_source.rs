@@ -28,7 +28,7 @@ pub(super) fn load_optional(session: &Session) -> Result<Option<Cluster>, CliErr
 
 /// Connects to the `ssh:` hosts. An unreachable host is only a warning here; a command that needs
 /// it is refused later.
-fn connect(spec: ClusterSpec, session: &Session) -> Cluster {
+pub(super) fn connect(spec: ClusterSpec, session: &Session) -> Cluster {
     let (ssh, hosts) = session.ssh_with(spec.ssh.command.clone());
     let cluster = Cluster::connect(spec, ssh, hosts.clone());
     session.report_uploads();

@@ -11,6 +11,7 @@ use etcdha_plan::{Receipt, Request};
 
 use super::abandon::{self, AbandonArgs};
 use super::apiserver::{self, ApiserverArgs};
+use super::apply::{self, ApplyArgs};
 use super::args::GlobalArgs;
 use super::bundle::{self, BundleArgs};
 use super::certs::{self, CertsArgs};
@@ -60,6 +61,7 @@ pub struct CommandLine {
 enum Command {
     Abandon(Box<AbandonArgs>),
     Apiserver(ApiserverArgs),
+    Apply(Box<ApplyArgs>),
     Bundle(BundleArgs),
     Certs(CertsArgs),
     Cluster(ClusterCommandArgs),
@@ -134,6 +136,7 @@ fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
     match command {
         Command::Abandon(args) => abandon::run(&args, session, output),
         Command::Apiserver(args) => apiserver::run(&args, session, output),
+        Command::Apply(args) => apply::run(&args, session, output),
         Command::Bundle(args) => bundle::run(&args, session, output),
         Command::Certs(args) => certs::run(&args, session, output),
         Command::Cluster(args) => cluster::run(&args, session, output),

@@ -5,6 +5,7 @@
 
 mod abandon;
 mod apiserver;
+mod apply;
 mod args;
 mod bundle;
 mod certs;

@@ -15,6 +15,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Change",
         &[
+            "apply",
             "member",
             "cluster",
             "apiserver",

@@ -115,7 +115,7 @@ impl Report for StatusReport {
     }
 }
 
-fn print_control_plane(page: &mut Page, status: &ControlPlaneStatus) {
+pub(super) fn print_control_plane(page: &mut Page, status: &ControlPlaneStatus) {
     let answer = match status.tolerates_master_failure() {
         Some(true) => Style::Good.paint("yes"),
         Some(false) => Style::Warn.paint("no"),
@@ -131,7 +131,7 @@ fn print_control_plane(page: &mut Page, status: &ControlPlaneStatus) {
     }
 }
 
-fn json_control_plane(status: &ControlPlaneStatus) -> v1::ControlPlane {
+pub(super) fn json_control_plane(status: &ControlPlaneStatus) -> v1::ControlPlane {
     let weaknesses = status.weaknesses.iter().map(|weakness| v1::Weakness {
         id: weakness.id,
         message: weakness.message.clone(),

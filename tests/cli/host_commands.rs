@@ -46,6 +46,7 @@ const COMMANDS: &[(&str, HostCheck)] = &[
         "apiserver status",
         Passes("apiserver status --endpoints URL --timeout 1s"),
     ),
+    ("apply", Refuses(&["apply --yes"])),
     ("bundle apply", Local),
     ("bundle create", Passes("bundle create m2")),
     ("bundle inspect", Local),

@@ -3,6 +3,7 @@
 //! Invariant: this crate connects the libraries to each other and to the disk; it prints nothing.
 
 pub mod apiserver;
+pub mod apply;
 pub mod bundle;
 pub mod certs;
 pub mod cluster;

@@ -6,6 +6,7 @@ use etcdha_plan::ReceiptError;
 
 use super::Refusal;
 use super::certs::issuing::IssuingError;
+use super::node::check::NodeCheckError;
 
 /// Why observing failed.
 #[derive(Debug, thiserror::Error)]
@@ -25,4 +26,13 @@ pub enum ObserveError {
     /// A check refused what was found, such as a host that is not the intended one.
     #[error("inspect the hosts")]
     Refused(#[from] Refusal),
+}
+
+impl From<NodeCheckError> for ObserveError {
+    fn from(error: NodeCheckError) -> Self {
+        match error {
+            NodeCheckError::Host(refusal) => Self::Refused(refusal),
+            NodeCheckError::File(error) => Self::File(error),
+        }
+    }
 }

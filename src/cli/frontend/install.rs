@@ -95,6 +95,7 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     let request = InstallRequest {
         nodes: args.nodes.clone(),
         kind: args.by,
+        default_kind: None,
         image: args.image.clone(),
         binary: args.binary.clone(),
         spec,

@@ -22,7 +22,7 @@ use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
 
 /// The default for how many entries a learner may be behind.
-pub(super) const MAX_LAG: u64 = 1000;
+pub(in crate::cli) const MAX_LAG: u64 = 1000;
 
 /// Grow the cluster by one or more members, data in place
 ///

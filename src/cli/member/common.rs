@@ -111,6 +111,7 @@ impl ExistingArgs {
         ExistingMembers {
             ignore_lint: self.lint.ignore_lint.clone(),
             no_restart: self.no_restart,
+            restart_follows: false,
             replaced: None,
             receipts: receipts(state),
         }

@@ -11,9 +11,9 @@ mod roles;
 mod row;
 mod update;
 
+pub(super) use add::MAX_LAG;
 use clap::{Args, Subcommand};
 pub(super) use common::{CommonArgs, ExistingArgs};
-
 pub(super) use remove::clean_hosts;
 pub(super) use resize::{GrowArgs, ShrinkArgs, grow, shrink};
 pub(super) use row::{address, json_member};

@@ -80,7 +80,7 @@ pub(in crate::cli) fn run(
                         output.note(hint);
                     }
                 }
-                Summary::Unprepare(_) => {}
+                Summary::Unprepare(_) | Summary::Apply => {}
             }
         }
         Ok(still_prepared)

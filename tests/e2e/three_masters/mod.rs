@@ -1,6 +1,7 @@
 //! Control planes of three masters on real Kubernetes. Each takes minutes, so `tests/nextest.toml`
 //! starts them first and limits how many run at a time.
 
+mod apply;
 mod endpoint;
 mod frontend;
 mod frontend_load;

@@ -1,5 +1,6 @@
 //! Workflows for certificates: issuing, checking, showing and revoking them.
 
+pub(crate) mod apiserver;
 pub mod check;
 pub mod csr;
 pub mod generate;

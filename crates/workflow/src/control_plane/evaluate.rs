@@ -80,7 +80,7 @@ pub fn evaluate(
         evaluation.add(
             "single-apiserver",
             message,
-            "add control plane nodes with kubeadm",
+            "add masters to the cluster file, then: etcdha apply",
         );
     } else {
         evaluation.status.unchecked.clone_from(&facts.unchecked);
@@ -350,7 +350,7 @@ impl Evaluation<'_> {
 }
 
 /// Lists the first few names, and counts the others.
-pub(super) fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+pub(crate) fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     let mut names = names.into_iter();
     let first: Vec<_> = names.by_ref().take(MAX_NAMES).collect();
     match names.count() {

@@ -72,7 +72,7 @@ pub(super) enum Balancing {
 
 /// A ConfigMap of kubeadm that names the control plane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ConfigMap {
+pub(crate) enum ConfigMap {
     /// New masters get their certificates and kubeconfigs from it.
     KubeadmConfig,
     /// `kubeadm join` finds the cluster in it.
@@ -85,7 +85,7 @@ impl ConfigMap {
     pub(super) const ALL: [Self; 3] = [Self::KubeadmConfig, Self::ClusterInfo, Self::KubeProxy];
 
     /// Its namespace, its name, and the key under which the server is.
-    pub(super) fn location(self) -> [&'static str; 3] {
+    pub(crate) fn location(self) -> [&'static str; 3] {
         match self {
             Self::KubeadmConfig => ["kube-system", "kubeadm-config", "ClusterConfiguration"],
             Self::ClusterInfo => ["kube-public", "cluster-info", "kubeconfig"],

@@ -13,16 +13,22 @@ mod tests;
 
 use etcdha_clients::apiserver::ListedNode;
 use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
+pub(crate) use evaluate::some_of;
 pub use evaluate::{ControlPlaneStatus, Weakness, evaluate};
+pub(crate) use facts::ConfigMap;
 pub use facts::ControlPlaneFacts;
+pub(crate) use observe::named_server;
 pub use observe::observe;
 
-/// The control plane node whose own address an endpoint is.
+/// The control plane node whose own address or name an endpoint is.
 pub(crate) fn endpoint_owner<'s>(
     spec: &'s ClusterSpec,
     endpoint: &Endpoint,
 ) -> Option<&'s MemberSpec> {
-    let is_its = |member: &&MemberSpec| member.addresses().any(|ip| endpoint.host == Host::Ip(ip));
+    let is_its = |member: &&MemberSpec| match &endpoint.host {
+        Host::Ip(address) => member.addresses().any(|ip| ip == *address),
+        Host::Dns(name) => member.name.as_str() == name,
+    };
     spec.control_planes().find(is_its)
 }
 

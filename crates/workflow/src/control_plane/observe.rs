@@ -156,7 +156,8 @@ fn add_objects(spec: &ClusterSpec, objects: &Objects, facts: &mut ControlPlaneFa
     }
 }
 
-fn named_server(
+/// The server in a ConfigMap's entry. kubeadm's own may have none.
+pub(crate) fn named_server(
     spec: &ClusterSpec,
     map: ConfigMap,
     text: &str,

@@ -7,6 +7,8 @@ use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClientUrl, ClusterSpec, MemberId, NodeName};
 use etcdha_plan::{Action, Plan, RetireMember};
 
+use crate::apply::Facts;
+
 /// The effect of the plans so far. The default stands for the real state.
 #[derive(Debug, Default)]
 pub(crate) struct Expected {
@@ -16,6 +18,8 @@ pub(crate) struct Expected {
     pub(crate) retired: BTreeMap<String, RetireMember>,
     /// Members that are in `view` but don't serve yet.
     pub(crate) joining: Vec<NodeName>,
+    /// For `apply`, the state before its first phase.
+    pub(crate) control_plane: Option<Facts>,
 }
 
 impl Expected {

@@ -1,8 +1,10 @@
-//! Plans and applies a sequence of additions and removals as one run.
+//! Plans and applies a sequence of phases, such as additions and removals, as one run.
 //!
 //! All phases are planned before the first change, each on the state that those before it are
 //! expected to leave, so that a refusal of any of them changes nothing. When its turn comes, a later
 //! phase is observed and planned again, under the same lock and in the same receipt.
+
+use std::sync::Arc;
 
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, ClusterAccess, ClusterView};
 use etcdha_model::counted;
@@ -12,7 +14,7 @@ use jiff::Timestamp;
 use super::add::{self, AddSummary, MemberAddRequest};
 use super::expected::Expected;
 use super::remove::{self, MemberRemoveRequest, RemoveSummary};
-
+use crate::apply::{ApplyRequest, Stage};
 use crate::node::check::NodeCheckError;
 use crate::node::clean::{self, Prepared};
 use crate::run::{ActiveRun, RunError};
@@ -29,6 +31,8 @@ pub enum Phase {
     Clean(MemberRemoveRequest),
     /// Reverts `node prepare` on hosts that have neither Kubernetes nor etcd.
     Unprepare(Box<Cluster>, Prepared),
+    /// A phase of `apply` that changes no member.
+    Apply(Arc<ApplyRequest>, Stage),
 }
 
 /// What a phase does, for its report.
@@ -42,6 +46,8 @@ pub enum Summary {
     Clean(RemoveSummary),
     /// Of [`Phase::Unprepare`]: why hosts could not be observed. They don't block the others.
     Unprepare(Vec<NodeCheckError>),
+    /// Of [`Phase::Apply`], which has no report of its own.
+    Apply,
 }
 
 /// A phase that is done.
@@ -84,8 +90,11 @@ impl Phase {
             Self::Add(request) => {
                 let found = add::observe(request, access, expected, Timestamp::now()).await?;
                 let mut plan = add::plan(request, &found.observed)?;
-                add::update_kubeadm_config(request, &found.observed, access.timeout, &mut plan)
-                    .await;
+                // An earlier addition has that step already.
+                if expected.joining.is_empty() {
+                    add::update_kubeadm_config(request, &found.observed, access.timeout, &mut plan)
+                        .await;
+                }
                 expected.record(&request.spec, &found.observed.view, &plan);
                 let summary = Summary::Add(AddSummary::of(&found.observed, &plan));
                 (&request.spec, plan, summary, found.access, found.authority)
@@ -118,6 +127,10 @@ impl Phase {
                     None,
                 )
             }
+            Self::Apply(request, stage) => {
+                let plan = stage.plan(request, expected.control_plane.as_ref()).await?;
+                (&request.spec, plan, Summary::Apply, access.clone(), None)
+            }
         };
         let context = Context {
             access: Some(access.clone()),
@@ -144,7 +157,18 @@ impl MemberChange {
         targets: Vec<String>,
         access: &ClusterAccess,
     ) -> Result<Self, ObserveError> {
-        let (mut expected, mut planned) = (Expected::default(), Vec::new());
+        Self::plan_from(Expected::default(), command, phases, targets, access).await
+    }
+
+    /// As [`MemberChange::plan`], with facts that were observed already.
+    pub(crate) async fn plan_from(
+        mut expected: Expected,
+        command: &str,
+        phases: Vec<Phase>,
+        targets: Vec<String>,
+        access: &ClusterAccess,
+    ) -> Result<Self, ObserveError> {
+        let mut planned = Vec::new();
         for phase in phases {
             let plan = Box::pin(phase.plan(access, &mut expected)).await?;
             planned.push((phase, plan));

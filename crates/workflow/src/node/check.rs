@@ -16,7 +16,7 @@ use super::files::if_readable;
 use crate::{Cluster, Refusal, node};
 
 /// Port of every kubelet.
-const KUBELET_PORT: u16 = 10250;
+pub(crate) const KUBELET_PORT: u16 = 10250;
 
 /// A host that was checked.
 #[derive(Clone, Debug)]

@@ -17,6 +17,7 @@ mod urls;
 mod workers;
 mod write;
 
+pub(crate) use control_plane::apiserver_settings;
 pub use error::InitError;
 pub use host::{HostReading, read_host, read_hosts};
 pub use merge::Contradiction;

@@ -21,7 +21,9 @@ impl Deployment {
     /// not get a pod whose image nobody has built.
     pub(super) fn of(request: &InstallRequest, node: &ObservedNode, all: &[ObservedNode]) -> Self {
         let nodes = || std::iter::once(node).chain(all);
-        let kind = request.kind.or_else(|| nodes().find_map(installed_kind));
+        let kind = request.kind.or_else(|| installed_kind(node));
+        let kind = kind.or(request.default_kind);
+        let kind = kind.or_else(|| all.iter().find_map(installed_kind));
         let installed = nodes().find_map(installed_pod).map(|(image, _)| image);
         let installed = installed.filter(|image| !image.starts_with(OWN_IMAGES));
         let image = request.image.clone().or(installed);

@@ -16,7 +16,7 @@ mod tests;
 use std::path::PathBuf;
 
 use etcdha_model::NodeName;
-pub(crate) use observe::FoundFile;
+pub(crate) use observe::{FoundFile, is_hosts_file};
 #[cfg(test)]
 pub(crate) use observe::{KernelFacts, UnitFacts};
 pub use observe::{
@@ -38,6 +38,8 @@ pub struct InstallRequest {
     pub nodes: Vec<NodeName>,
     /// How the controller runs; by default as it already does on each node.
     pub kind: Option<FrontendKind>,
+    /// How it runs on a node that has none yet; by default as on the other nodes.
+    pub default_kind: Option<FrontendKind>,
     /// The image, for pods; by default the one that each node has.
     pub image: Option<String>,
     /// The program on the hosts, for units; by default the one that each node has.

@@ -45,7 +45,7 @@ pub struct ObservedNode {
     pub name: NodeName,
     /// Its host; `None` if nothing is mounted at its root directory.
     pub host: Option<Host>,
-    /// Files of any kind of front end, and `/etc/hosts`.
+    /// Files of any kind of front end, `/etc/hosts`, and cloud-init's template of that.
     pub files: BTreeMap<PathBuf, FoundFile>,
     /// The apiservers' CA as this node has it.
     pub ca: Option<String>,
@@ -279,10 +279,15 @@ pub fn drains_elsewhere(list: &Path) -> Result<Vec<(PathBuf, FoundFile)>, FileEr
 fn observe_node(node: &Node) -> Result<ObservedNode, FileError> {
     let host = stat::is_dir(node.host.root())?.then(|| node.host.clone());
     let mut found = BTreeMap::new();
-    for path in all_paths().into_iter().chain([PathBuf::from(HOSTS)]) {
+    let mut paths = all_paths();
+    paths.push(HOSTS.into());
+    while let Some(path) = paths.pop() {
         let file = node.path(&path);
         if let Some(bytes) = files::read_optional(&file)? {
             let mode = stat::require(&file)?.mode;
+            if path == Path::new(HOSTS) {
+                paths.extend(cloud_init_template(&bytes));
+            }
             found.insert(path, FoundFile { bytes, mode });
         }
     }
@@ -307,6 +312,26 @@ fn observe_node(node: &Node) -> Result<ObservedNode, FileError> {
         shows_processes: node.host.can_run(),
         kernel: None,
     })
+}
+
+/// With `manage_etc_hosts`, cloud-init writes `/etc/hosts` at each boot from a template, which the
+/// comment at the top names.
+pub(super) fn cloud_init_template(hosts: &[u8]) -> Option<PathBuf> {
+    let text = String::from_utf8_lossy(hosts);
+    let mut words = text.split_whitespace().map(Path::new);
+    words.find(|it| is_template(it)).map(Path::to_owned)
+}
+
+fn is_template(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    path.parent() == Some(Path::new("/etc/cloud/templates"))
+        && name.starts_with("hosts.")
+        && name.ends_with(".tmpl")
+}
+
+/// True for `/etc/hosts` and its template, which both get the endpoint's name.
+pub(crate) fn is_hosts_file(path: &Path) -> bool {
+    path == Path::new(HOSTS) || is_template(path)
 }
 
 fn unit(host: &Host) -> Result<Option<UnitFacts>, FileError> {

@@ -14,7 +14,7 @@ use etcdha_plan::{
 
 use super::InstallRequest;
 use super::deployment::Deployment;
-use super::observe::{ObservedNode, UNIT, UnitFacts, selected_nodes};
+use super::observe::{ObservedNode, UNIT, UnitFacts, is_hosts_file, selected_nodes};
 use crate::Refusal;
 use crate::frontend;
 use crate::frontend::files::{
@@ -153,12 +153,12 @@ impl NodePlanner<'_> {
             }
             steps.extend(self.kernel());
             let mut name = if self.name_waits() {
-                None
+                Vec::new()
             } else {
                 self.name()?
             };
             if !self.name_needs_start() {
-                steps.extend(name.take());
+                steps.append(&mut name);
             }
             let controller_file = controller_file
                 .map(|file| self.write(&file))
@@ -173,7 +173,7 @@ impl NodePlanner<'_> {
 
     /// Installs and starts the controller. Once it runs, sets `name` and removes the old pod or
     /// unit.
-    fn run(&self, controller_file: Option<Step>, name: Option<Step>, steps: &mut Vec<Step>) {
+    fn run(&self, controller_file: Option<Step>, name: Vec<Step>, steps: &mut Vec<Step>) {
         let program = self.program().and_then(HostProgram::step).cloned();
         let changes = controller_file.is_some() || program.is_some();
         if changes {
@@ -185,7 +185,7 @@ impl NodePlanner<'_> {
         if starts {
             steps.extend(self.start());
         }
-        let mut afterwards = Vec::from_iter(name);
+        let mut afterwards = name;
         if !self.starts_unseen() {
             afterwards.extend(self.remove_old_controller());
         }
@@ -278,7 +278,7 @@ impl NodePlanner<'_> {
             Some(_) => return Err(self.foreign(&file.path)),
         };
         let mode = found.map_or(file.mode, |found| {
-            if file.path == Path::new(HOSTS) {
+            if is_hosts_file(&file.path) {
                 found.mode
             } else {
                 file.mode
@@ -342,7 +342,7 @@ impl NodePlanner<'_> {
         self.name_needs_start() && self.starts_unseen()
     }
 
-    fn name(&self) -> Result<Option<Step>, Refusal> {
+    fn name(&self) -> Result<Vec<Step>, Refusal> {
         let names =
             frontend::files::names(&self.request.spec, self.member, self.role.resolves_to_self);
         let empty = Vec::new();
@@ -360,10 +360,17 @@ impl NodePlanner<'_> {
             return Err(refusal);
         }
         if names.is_empty() && !self.node.files.contains_key(Path::new(HOSTS)) {
-            return Ok(None);
+            return Ok(Vec::new());
         }
         let file = frontend::files::hosts(found, &names).map_err(broken_block)?;
-        self.write(&file)
+        let mut steps = Vec::from_iter(self.write(&file)?);
+        for (path, template) in &self.node.files {
+            if is_hosts_file(path) && *path != file.path {
+                let file = frontend::files::hosts(&template.bytes, &names).map_err(broken_block)?;
+                steps.extend(self.write(&at_path(file, path))?);
+            }
+        }
+        Ok(steps)
     }
 
     /// Removes the pod if a unit is wanted, or vice versa: two controllers would do the same work.
@@ -436,7 +443,8 @@ impl NodePlanner<'_> {
         if !changes {
             return;
         }
-        if self.role.balances && self.name_waits() && !matches!(self.name(), Ok(None)) {
+        let has_name = || self.name().is_ok_and(|steps| steps.is_empty());
+        if self.role.balances && self.name_waits() && !has_name() {
             notes.push(format!(
                 "{name} has joined already: run this again when the front end runs there; until \
                  then the control plane's name stays as it is"
@@ -462,10 +470,19 @@ impl NodePlanner<'_> {
     }
 }
 
+/// The edit of `/etc/hosts`, for that file or for its template.
+pub(super) fn at_path(file: NodeFile, path: &Path) -> NodeFile {
+    NodeFile {
+        what: file.what.replacen(HOSTS, &path.to_string_lossy(), 1),
+        path: path.to_owned(),
+        ..file
+    }
+}
+
 /// True for a file that etcdha wrote, or that can be replaced without losing anyone's edits.
 pub(super) fn is_ours(path: &Path, bytes: &[u8]) -> bool {
     let config = Path::new(CONFIG_DIR);
-    if path == Path::new(HOSTS) || path == config.join("ca.crt") {
+    if is_hosts_file(path) || path == config.join("ca.crt") {
         return true;
     }
     if path == config.join(CONFIG_FILE) {

@@ -9,8 +9,10 @@ use etcdha_model::{Frontend, Host, counted};
 use etcdha_plan::{Action, FileExpectation, Plan, RemoveDir, SetKernel, Step, WriteFile};
 
 use super::InstallRequest;
-use super::observe::{FoundFile, KernelFacts, ObservedNode, selected_nodes, with_own_file};
-use super::plan::{ensure_distinct_roots, hosts_unusable, is_ours, removal, stop_unit};
+use super::observe::{
+    FoundFile, KernelFacts, ObservedNode, is_hosts_file, selected_nodes, with_own_file,
+};
+use super::plan::{at_path, ensure_distinct_roots, hosts_unusable, is_ours, removal, stop_unit};
 use crate::Refusal;
 use crate::frontend;
 use crate::frontend::files::{CONFIG_DIR, HOSTS, STATE_DIR, all_paths, config_path, unit_path};
@@ -164,13 +166,14 @@ fn node_steps(
         }
         add(removal(path, found));
     }
-    if let Some(found) = node.files.get(Path::new(HOSTS)) {
+    for (path, found) in node.files.iter().filter(|(path, _)| is_hosts_file(path)) {
         let broken_block = |error: hosts::HostsError| hosts_unusable(node, &error);
         if hosts::names(hosts::BlockKind::Frontend, &found.bytes)
             .map_err(broken_block)?
             .is_some()
         {
             let file = frontend::files::hosts(&found.bytes, &[]).map_err(broken_block)?;
+            let file = at_path(file, path);
             add(Action::WriteFile(WriteFile {
                 what: file.what,
                 path: file.path,

@@ -23,6 +23,7 @@ fn request() -> InstallRequest {
         spec: ClusterSpec::parse(CLUSTER).unwrap().spec.into(),
         nodes: Vec::new(),
         kind: None,
+        default_kind: None,
         image: None,
         binary: None,
     }
@@ -69,6 +70,25 @@ fn shown(plan: &Plan) -> String {
     let steps = steps.map(|step| format!("{} {}", step.on, step.action));
     let notes = plan.notes.iter().map(|note| format!("! {note}"));
     steps.chain(notes).collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn under_cloud_init_the_name_is_also_in_the_template_of_the_hosts_file() {
+    let template = "/etc/cloud/templates/hosts.debian.tmpl";
+    let generated = format!("# a.) make changes to the master file in {template}\n");
+    let named = |text: &str| observe::cloud_init_template(text.as_bytes());
+    assert_eq!(named(&generated), Some(template.into()));
+    assert_eq!(named("# /etc/cloud/templates/hosts.d/../../x.tmpl"), None);
+    let request = request();
+    let mut nodes = nodes(&request);
+    nodes[3].files.insert(template.into(), found(&generated));
+    apply(&plan(&request, &nodes, None).unwrap(), &mut nodes);
+    let text = |nodes: &[ObservedNode]| {
+        String::from_utf8(nodes[3].files[&PathBuf::from(template)].bytes.clone()).unwrap()
+    };
+    assert!(text(&nodes).contains("169.254.247.1"), "{}", text(&nodes));
+    apply(&plan_removal(&request, &nodes).unwrap(), &mut nodes);
+    assert_eq!(text(&nodes), generated);
 }
 
 /// What the nodes are once the plan is applied.

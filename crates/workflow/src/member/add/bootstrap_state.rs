@@ -158,6 +158,7 @@ impl<'a> Builder<'a> {
             let node = &config.node;
             match (&config.join_edit, config.is_pod) {
                 (Ok(_), false) => {}
+                (Ok(_), true) if self.request.existing.restart_follows => {}
                 (Ok(_), true) if self.may_restart() => {
                     let effect = match self.apiserver_of(config) {
                         Some(_) => "Its apiserver uses no other member, and restarts with it",

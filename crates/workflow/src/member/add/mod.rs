@@ -102,6 +102,8 @@ pub struct ExistingMembers {
     pub ignore_lint: Vec<String>,
     /// Restart none of them, even if one could bootstrap a second cluster.
     pub no_restart: bool,
+    /// A later phase restarts them, so the plan need not warn.
+    pub restart_follows: bool,
     /// The member that is about to be removed.
     pub replaced: Option<NodeName>,
     /// The directory with the receipts of earlier runs.

@@ -71,7 +71,7 @@ pub(crate) async fn observe(
         Some(view) => view.clone(),
         None => etcd::observe(access).await?,
     };
-    let mut access = access.with_endpoints(view.live_endpoints());
+    let mut access = access.with_endpoints(expected.live_endpoints(spec, &view));
     let consistency = if view.has_quorum {
         verify_consistency(&access, &access.endpoints).await
     } else {
@@ -102,6 +102,13 @@ pub(crate) async fn observe(
         if let Some(retire) = expected.retired.get(member.name.as_str()) {
             target.expect_retired(retire, &spec.etcd.data_dir);
         }
+        if let Some(facts) = &expected.control_plane {
+            target.is_kubelet_down &= !facts.is_to_join(&member.name);
+            // It is among the files that all masters share.
+            if target.ca_file == CaFileState::Missing {
+                target.ca_file = CaFileState::Trusted;
+            }
+        }
         Ok::<_, ObserveError>(target)
     });
     let targets = targets.into_iter().collect::<Result<_, _>>()?;
@@ -113,7 +120,8 @@ pub(crate) async fn observe(
         Ok(signer) => Ok(signer.authority.subject().to_string()),
         Err(why) => Err(why.clone()),
     };
-    let configs = member::config::observe(spec, &view, &request.backup_dir);
+    let mut configs = member::config::observe(spec, &view, &request.backup_dir);
+    configs.retain(|config| !expected.joining.contains(&config.node));
     let mut foreign_members = foreign_members(request, &view)?;
     foreign_members.retain(|(name, _)| !expected.retired.contains_key(name.as_str()));
     let observed = Observed {

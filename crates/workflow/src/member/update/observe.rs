@@ -18,7 +18,6 @@ use jiff::Timestamp;
 
 use super::{MemberUpdateRequest, kubeadm_node};
 use crate::ObserveError;
-use crate::apiserver;
 use crate::apiserver::nodes::{apiservers_using, dependent_apiserver};
 use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection, unverified_first};
 use crate::certs::issuing::load_templates;
@@ -29,6 +28,7 @@ use crate::member::files::MemberFiles;
 use crate::member::kubernetes_view::KubernetesView;
 use crate::node;
 use crate::node::files::{kinds_for, pair_in};
+use crate::{apiserver, certs};
 
 /// The facts, with the CA and the cluster access needed to apply the plan.
 #[derive(Debug)]
@@ -134,7 +134,7 @@ pub async fn observe(
     let kubeadm_address_moves =
         kubeadm_node::kubeadm_address_moves(request, member, listed.as_ref())?;
     let apiserver_certificate = if kubeadm_address_moves {
-        kubeadm_node::certificate(spec, member)?
+        certs::apiserver::with_host(spec, member, &Host::Ip(member.address), &[])?
     } else {
         None
     };

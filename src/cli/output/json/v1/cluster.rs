@@ -42,6 +42,21 @@ pub struct ClusterStatus {
     pub other_clusters: Vec<OtherCluster>,
 }
 
+/// The result of `apply`.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ApplyResult {
+    /// `applied`, or `unchanged` if there was nothing to do.
+    pub result: &'static str,
+    /// The receipt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub receipt: Option<String>,
+    /// The control plane afterwards.
+    pub control_plane: Option<ControlPlane>,
+    /// Why the exit code is 5, one line each.
+    pub problems: Vec<String>,
+}
+
 /// Whether the control plane outlives any one master.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]

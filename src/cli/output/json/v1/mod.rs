@@ -30,8 +30,8 @@ pub use certs::{
     Names, PrivateKey, PublicKey, RevocationList, Revoked, TlsServer, UnreadableItem,
 };
 pub use cluster::{
-    ClusterStatus, ControlPlane, Member, MemberAddResult, MemberList, MemberRemoveResult,
-    MemberRole, MemberRoleResult, OtherCluster, Weakness,
+    ApplyResult, ClusterStatus, ControlPlane, Member, MemberAddResult, MemberList,
+    MemberRemoveResult, MemberRole, MemberRoleResult, OtherCluster, Weakness,
 };
 pub use cluster_file::ClusterFile;
 pub use config_check::{ConfigCheck, ConfigFinding};

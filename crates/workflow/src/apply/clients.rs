@@ -1,0 +1,112 @@
+//! Points the kubeconfigs on the nodes and in ConfigMaps at the endpoint. Pure.
+
+use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint};
+use etcdha_plan::{
+    Action, ApiClient, KUBELET_CONF, Kubelet, Plan, SetConfigMapServer, SetServer, Step, Target,
+    WaitApi,
+};
+
+use super::endpoint::shared_endpoint;
+use super::facts::{Facts, NodeFacts};
+use crate::control_plane::endpoint_owner;
+
+/// Longest wait for the endpoint, in seconds. An apiserver that misses the change of its
+/// certificate looks again every minute.
+const ENDPOINT_TIMEOUT: u64 = 120;
+
+const OUTSIDE_NOTE: &str = "etcdha does not change kubeconfigs on other machines, nor a network \
+                            plugin's own setting of the apiserver's address.";
+
+pub(super) fn plan(spec: &ClusterSpec, facts: &Facts) -> Plan {
+    let endpoint = shared_endpoint(spec);
+    let mut changes = Vec::new();
+    for node in &facts.nodes {
+        for (path, server) in &node.kubeconfigs {
+            let to = endpoint
+                .as_ref()
+                .filter(|_| !stays(spec, node, path, server));
+            changes.extend(set_server(facts, node, path, server, to.unwrap_or(server)));
+        }
+    }
+    let Some(endpoint) = endpoint else {
+        return Plan {
+            steps: changes,
+            ..Plan::default()
+        };
+    };
+    let maps = facts.config_maps.iter();
+    let maps: Vec<_> = maps
+        .filter(|it| it.server != endpoint || it.is_restart_due)
+        .collect();
+    for found in &maps {
+        let [namespace, name, key] = found.map.location().map(str::to_owned);
+        let step = SetConfigMapServer {
+            api: facts.api.clone(),
+            namespace,
+            name,
+            key,
+            from: (&found.server).into(),
+            to: (&endpoint).into(),
+        };
+        let action = Action::SetConfigMapServer(Box::new(step));
+        changes.push(Step::new(Target::Cluster, action));
+    }
+    // Nothing uses the endpoint before it has worked on that node.
+    let uses_it = |node: &&NodeFacts| {
+        let mut own = changes.iter().map(|step| &step.on);
+        !maps.is_empty() || !node.has_joined() || own.any(|on| *on == (&node.member.name).into())
+    };
+    let nodes = facts.nodes.iter().filter(uses_it);
+    let waits = nodes.map(|node| wait(facts, node, (&endpoint).into(), ENDPOINT_TIMEOUT));
+    let mut steps: Vec<_> = waits.collect();
+    steps.append(&mut changes);
+    Plan {
+        steps,
+        notes: Vec::from_iter((!maps.is_empty()).then(|| OUTSIDE_NOTE.to_owned())),
+        ..Plan::default()
+    }
+}
+
+/// A step that waits until a node reaches a ready apiserver at `url`.
+pub(super) fn wait(facts: &Facts, node: &NodeFacts, url: ApiserverUrl, seconds: u64) -> Step {
+    let wait = WaitApi {
+        api: ApiClient {
+            url,
+            ..facts.api.clone()
+        },
+        deadline_seconds: seconds,
+    };
+    Step::new(&node.member.name, Action::WaitApi(wait)).independent()
+}
+
+/// A master's kubelet may use its own apiserver, as kubeadm arranges since 1.33. A loopback address
+/// is the operator's own proxy.
+fn stays(spec: &ClusterSpec, node: &NodeFacts, path: &str, server: &Endpoint) -> bool {
+    let is_own = endpoint_owner(spec, server).is_some_and(|it| it.name == node.member.name);
+    server.host.is_loopback() || (path == KUBELET_CONF && is_own && node.has_apiserver())
+}
+
+/// These steps run one at a time. A kubelet that restarts reports its pods as not ready until it
+/// has probed them, which must not happen to all pods of a Service at once.
+fn set_server(
+    facts: &Facts,
+    node: &NodeFacts,
+    path: &str,
+    from: &Endpoint,
+    to: &Endpoint,
+) -> Option<Step> {
+    let kubelet = (path == KUBELET_CONF).then(|| Kubelet {
+        node: node.node_name().to_owned(),
+        api: facts.api.clone(),
+    });
+    // A kubelet registers its Node only when it starts.
+    let restarts = kubelet.is_some() && (node.is_restart_due || node.listed.is_none());
+    let step = SetServer {
+        path: path.into(),
+        from: from.into(),
+        to: to.into(),
+        kubelet,
+    };
+    let action = Action::SetServer(Box::new(step));
+    (from != to || restarts).then(|| Step::new(&node.member.name, action))
+}

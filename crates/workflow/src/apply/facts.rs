@@ -1,0 +1,108 @@
+//! What `apply` has observed of Kubernetes and the hosts.
+
+use std::path::PathBuf;
+
+use etcdha_clients::apiserver::ListedNode;
+use etcdha_manifest::kubeadm::{ClusterConfiguration, KubeadmApi};
+use etcdha_model::{Endpoint, MemberSpec, NodeName};
+use etcdha_plan::{ApiClient, KUBELET_CONF, Plan};
+
+use crate::control_plane::ConfigMap;
+
+/// The input of every phase.
+#[derive(Clone, Debug)]
+pub(crate) struct Facts {
+    /// A master whose apiserver is ready. New masters get their files from it.
+    pub(super) source: NodeName,
+    /// Its apiserver.
+    pub(super) api: ApiClient,
+    pub(super) kubeadm: KubeadmFacts,
+    /// The ConfigMaps that hold a kubeconfig.
+    pub(super) config_maps: Vec<ConfigMapFacts>,
+    /// The Nodes that are not among `nodes`.
+    pub(super) other_nodes: Vec<ListedNode>,
+    /// True if an earlier run has left a token.
+    pub(super) has_tokens: bool,
+    pub(super) nodes: Vec<NodeFacts>,
+}
+
+/// The ConfigMap `kubeadm-config`.
+#[derive(Clone, Debug)]
+pub(super) struct KubeadmFacts {
+    /// Its endpoint now.
+    pub(super) endpoint: Option<Endpoint>,
+    /// The plan of `kubeadm update`.
+    pub(super) update: Plan,
+    /// Its configuration after that plan.
+    pub(super) config: ClusterConfiguration,
+    pub(super) api: KubeadmApi,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ConfigMapFacts {
+    pub(super) map: ConfigMap,
+    pub(super) server: Endpoint,
+    /// True if a run was killed before it had restarted the pods that use it.
+    pub(super) is_restart_due: bool,
+}
+
+/// A node of the cluster file.
+#[derive(Clone, Debug)]
+pub(super) struct NodeFacts {
+    pub(super) member: MemberSpec,
+    /// The Node with its name or its address.
+    pub(super) listed: Option<ListedNode>,
+    /// The kubeconfigs that should name the endpoint, each with its server.
+    pub(super) kubeconfigs: Vec<(&'static str, Endpoint)>,
+    /// True if it has the certificate of another CA than the source's.
+    pub(super) has_other_ca: bool,
+    /// Which of `KubeadmJoin::MANIFESTS` it has.
+    pub(super) manifests: [bool; 3],
+    /// True if it has etcd's manifest.
+    pub(super) has_etcd: bool,
+    /// True if kubeadm has configured its kubelet, even if the join then failed.
+    pub(super) has_kubelet_flags: bool,
+    /// True if a run was killed before it had restarted the kubelet.
+    pub(super) is_restart_due: bool,
+    /// For a new master, the shared files that it lacks.
+    pub(super) missing_files: Vec<PathBuf>,
+}
+
+impl Facts {
+    pub(super) fn masters(&self) -> impl Iterator<Item = &NodeFacts> {
+        self.nodes.iter().filter(|node| !node.member.is_worker())
+    }
+
+    /// True for a host on which `apply` is going to start the kubelet.
+    pub(crate) fn is_to_join(&self, name: &NodeName) -> bool {
+        let mut nodes = self.nodes.iter();
+        nodes.any(|node| node.member.name == *name && !node.has_joined())
+    }
+}
+
+impl NodeFacts {
+    pub(super) fn has_joined(&self) -> bool {
+        let mut files = self.kubeconfigs.iter();
+        files.any(|(path, _)| *path == KUBELET_CONF)
+    }
+
+    pub(super) fn has_apiserver(&self) -> bool {
+        self.manifests[0]
+    }
+
+    /// True if its Node has a master's label, which is the last step of a join.
+    pub(super) fn is_marked(&self) -> bool {
+        self.has_joined() && self.listed.as_ref().is_some_and(|it| it.is_control_plane)
+    }
+
+    /// True for a master of the file whose control plane kubeadm has yet to write.
+    pub(super) fn is_new_master(&self) -> bool {
+        !self.member.is_worker() && !self.is_marked() && self.manifests.contains(&false)
+    }
+
+    /// The name that its Node has, or will have.
+    pub(super) fn node_name(&self) -> &str {
+        let listed = self.listed.as_ref().filter(|_| self.has_joined());
+        listed.map_or(self.member.name.as_str(), |it| &it.name)
+    }
+}

@@ -1,0 +1,179 @@
+//! Checks the hosts that `apply` is going to join, and the virtual address before its first use.
+
+use std::net::SocketAddr;
+
+use etcdha_clients::apiserver::ListedNode;
+use etcdha_host::node::check::{Rule, evaluate};
+use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
+use etcdha_host::tcp::{self, TcpProbeResult};
+use etcdha_host::{kubeadm, parallel_map, stat};
+use etcdha_manifest::pod::StaticPod;
+use etcdha_model::{KubernetesVersion, MemberSpec, Severity};
+use etcdha_plan::KubeadmJoin;
+
+use super::facts::{Facts, NodeFacts};
+use crate::apiserver::nodes::OBSERVE_TIMEOUT;
+use crate::config::init::apiserver_settings;
+use crate::frontend::files::config_path;
+use crate::node::check::{KUBELET_PORT, observe_hosts};
+use crate::{Cluster, ObserveError, Refusal};
+
+/// How many minor releases a kubelet may be behind the apiservers (Kubernetes' version skew policy).
+const KUBELET_SKEW: u64 = 3;
+
+/// Returns the first refusal that applies.
+pub(super) async fn check(spec: &Cluster, facts: &Facts) -> Result<(), ObserveError> {
+    let is_new = |node: &&NodeFacts| !node.has_joined() || node.is_new_master();
+    let new: Vec<_> = facts.nodes.iter().filter(is_new).collect();
+    let cluster = facts.kubeadm.config.version();
+    let programs = parallel_map(&new, |node| kubeadm::versions(&spec.host(&node.member)));
+    for (node, found) in new.iter().zip(programs) {
+        check_programs(&node.member, found?, cluster.as_ref())?;
+        if let Some(listed) = node.listed.as_ref().filter(|_| !node.has_joined()) {
+            check_old_node(spec, &node.member, listed).await?;
+        }
+    }
+    if new.iter().any(|node| node.is_new_master()) {
+        for master in facts.masters().filter(|node| node.is_marked()) {
+            check_running_master(spec, facts, &master.member)?;
+        }
+    }
+    if !new.is_empty() {
+        check_findings(spec, facts, &new)?;
+    }
+    check_vip(spec)
+}
+
+pub(super) fn check_programs(
+    member: &MemberSpec,
+    [kubeadm, kubelet]: [Option<KubernetesVersion>; 2],
+    cluster: Option<&KubernetesVersion>,
+) -> Result<(), Refusal> {
+    let name = &member.name;
+    let release = cluster.map_or("of the cluster".to_owned(), ToString::to_string);
+    for (program, found, skew) in [("kubeadm", kubeadm, 0), ("kubelet", kubelet, KUBELET_SKEW)] {
+        let fix = format!("install {program} {release} on {name}");
+        let Some(found) = found else {
+            let what = format!("{name} has no {program}");
+            return Err(Refusal::new("kubernetes-missing", what, fix));
+        };
+        let behind = cluster.map(|it| it.minor().checked_sub(found.minor()));
+        if behind.is_some_and(|behind| behind.is_none_or(|minors| minors > skew)) {
+            let what = format!("{name} has {program} {found}, and the cluster runs {release}");
+            return Err(Refusal::new("release-differs", what, fix));
+        }
+    }
+    Ok(())
+}
+
+/// The Node of a host that has not joined is deleted, so no kubelet may be using it. A Node stays
+/// ready for up to a minute after its kubelet has gone.
+async fn check_old_node(
+    spec: &Cluster,
+    member: &MemberSpec,
+    listed: &ListedNode,
+) -> Result<(), Refusal> {
+    if !listed.is_ready {
+        return Ok(());
+    }
+    let own = listed
+        .address
+        .filter(|it| member.addresses().any(|ip| ip == *it));
+    if let Some(address) = own {
+        let found = tcp::probe(&spec.hosts, address, KUBELET_PORT, OBSERVE_TIMEOUT).await;
+        if found == TcpProbeResult::Refused {
+            return Ok(());
+        }
+    }
+    let (name, node) = (&member.name, &listed.name);
+    let what = format!("{name} has not joined, but the Node {node} is ready");
+    let fix = "correct its name, address or ssh: in the cluster file; if the Node's machine is \
+               gone, wait a minute";
+    Err(Refusal::new("node-name-taken", what, fix))
+}
+
+/// kubeadm writes a new master's manifests from its ConfigMap. An apiserver that lacks the others'
+/// encryption or authentication flags would be ready, and answer wrongly.
+fn check_running_master(
+    spec: &Cluster,
+    facts: &Facts,
+    member: &MemberSpec,
+) -> Result<(), ObserveError> {
+    let (name, config) = (&member.name, &facts.kubeadm.config);
+    let manifest = spec.node(member).read(KubeadmJoin::MANIFESTS[0].as_ref())?;
+    let pod = StaticPod::parse(&manifest.unwrap_or_default()).map_err(|error| {
+        let what = format!("{name}: {}: {error}", KubeadmJoin::MANIFESTS[0]);
+        Refusal::new("host-unexpected", what, "repair that file")
+    })?;
+    let (version, flags) = apiserver_settings(&pod);
+    if let Some((own, cluster)) = version.zip(config.version())
+        && own.minor() != cluster.minor()
+    {
+        let what = format!("{name} runs {own}, and new masters would run {cluster}");
+        let fix = "finish kubeadm upgrade on all masters first";
+        return Err(Refusal::new("release-differs", what, fix).into());
+    }
+    let lacking = flags
+        .iter()
+        .filter(|it| !config.has_apiserver_flag(&it.name));
+    let lacking: Vec<_> = lacking.map(|flag| format!("--{}", flag.name)).collect();
+    if lacking.is_empty() {
+        return Ok(());
+    }
+    let what = format!(
+        "the apiserver of {name} has {}, which new masters would not get",
+        lacking.join(", ")
+    );
+    let fix = "put that under apiServer.extraArgs, and its files under extraVolumes: kubectl -n \
+               kube-system edit configmap kubeadm-config";
+    Err(Refusal::new("kubeadm-config-incomplete", what, fix).into())
+}
+
+/// Refuses the errors of `node check` that `node prepare` does not correct.
+fn check_findings(spec: &Cluster, facts: &Facts, new: &[&NodeFacts]) -> Result<(), ObserveError> {
+    let mut names: Vec<_> = new.iter().map(|node| node.member.name.clone()).collect();
+    // For its clock, and for its way to the new hosts.
+    names.push(facts.source.clone());
+    let mut findings = evaluate(&observe_hosts(spec, &names, false)?.checked);
+    findings.retain(|it| {
+        let is_final = matches!(
+            it.rule,
+            Rule::PortTaken | Rule::PortClosed | Rule::ClockDiffers | Rule::NoRuntime
+        );
+        is_final && it.severity == Severity::Error
+    });
+    let Some(first) = findings.first() else {
+        return Ok(());
+    };
+    let lines = findings
+        .iter()
+        .map(|it| format!("{}: {}", it.location, it.message));
+    let fix = format!("on {}: {}", first.location, first.fix);
+    Err(Refusal::new("host-unfit", Vec::from_iter(lines).join("\n"), fix).into())
+}
+
+/// A front end would hide whatever serves at its address already.
+fn check_vip(spec: &Cluster) -> Result<(), ObserveError> {
+    let services = spec.node_frontend().services.into_keys();
+    let request = ProbeRequest {
+        servers: services
+            .map(|it| SocketAddr::new(it.vip, it.port))
+            .collect(),
+        ..ProbeRequest::default()
+    };
+    let nodes = spec.nodes(&spec.members);
+    let installed = parallel_map(&nodes, |node| stat::exists(node.path(config_path())));
+    let installed = installed.into_iter().collect::<Result<Vec<_>, _>>()?;
+    let Some(node) = nodes.first().filter(|_| !installed.contains(&true)) else {
+        return Ok(());
+    };
+    let results = probe::run(&node.host, &request)?.servers;
+    let mut results = request.servers.iter().zip(results);
+    let Some((address, _)) = results.find(|(_, result)| *result == ConnectResult::Open) else {
+        return Ok(());
+    };
+    let what = format!("something answers at {address}, as seen from {}", node.name);
+    let fix = "choose another frontend.vip; if that is your load balancer, name it under \
+               apiserver.controlPlaneEndpoint instead";
+    Err(Refusal::new("vip-in-use", what, fix).into())
+}

@@ -1,0 +1,223 @@
+//! Collects the facts for `apply` from Kubernetes and the hosts. Read-only.
+
+use std::path::Path;
+
+use etcdha_clients::apiserver::{
+    ApiAccess, ApiError, BootstrapToken, KubeadmConfigMap, ListedNode, config_map_path,
+    ensure_ready, list_nodes,
+};
+use etcdha_host::node::Node;
+use etcdha_host::{parallel_map, stat};
+use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
+use etcdha_model::{ApiserverUrl, Host, MemberSpec, NodeName};
+use etcdha_plan::{
+    Action, ApiClient, CredentialFiles, KUBELET_CONF, KubeadmJoin, Plan, SetConfigMapServer,
+    SetServer, UpdateKubeadmConfig,
+};
+
+use super::endpoint::shared_endpoint;
+use super::facts::{ConfigMapFacts, Facts, KubeadmFacts, NodeFacts};
+use super::shared_files;
+use crate::apiserver::nodes::{ADMIN_CONF, OBSERVE_TIMEOUT};
+use crate::control_plane::{ConfigMap, is_node_of, named_server};
+use crate::kubeadm::update;
+use crate::node::files::{etcd_manifest, kubeconfig_server};
+use crate::{Cluster, ObserveError, Refusal};
+
+/// The scheduler and the controller manager use their own node's apiserver.
+const KUBECONFIGS: [&str; 3] = [ADMIN_CONF, "/etc/kubernetes/super-admin.conf", KUBELET_CONF];
+
+/// Where a kubelet has the cluster's CA, whatever `certificatesDir` says.
+const NODE_CA: &str = "/etc/kubernetes/pki/ca.crt";
+
+const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
+
+/// Observes the cluster, whose hosts have passed the identity check.
+pub(super) async fn observe(spec: &Cluster) -> Result<Facts, ObserveError> {
+    let (source, api, access) = find_source(spec).await?;
+    let (config, listed, config_maps, has_tokens) = tokio::try_join!(
+        KubeadmConfigMap::read(&access),
+        list_nodes(&access),
+        config_maps(&access),
+        BootstrapToken::any_exists(&access),
+    )
+    .map_err(|error| no_apiserver(&[error.to_string()]))?;
+    let kubeadm = kubeadm(spec, &api, config.as_ref().map(KubeadmConfigMap::text))?;
+    let ca = source.read(Path::new(NODE_CA))?;
+    let nodes = parallel_map(&spec.members, |member| {
+        observe_node(&spec.node(member), member, &listed, ca.as_deref())
+    });
+    let mut nodes = nodes.into_iter().collect::<Result<Vec<_>, _>>()?;
+    // Of a host of another cluster, preflight has more to say than that its files differ.
+    let is_new = |node: &NodeFacts| node.is_new_master() && !node.has_other_ca;
+    if nodes.iter().any(is_new) {
+        let files = shared_files::list(&source, &kubeadm.config)?;
+        for node in nodes.iter_mut().filter(|node| is_new(node)) {
+            node.missing_files = shared_files::missing(&files, &spec.node(&node.member))?;
+        }
+    }
+    let mut other_nodes = listed;
+    other_nodes.retain(|it| nodes.iter().all(|node| node.listed.as_ref() != Some(it)));
+    Ok(Facts {
+        source: source.name,
+        api,
+        kubeadm,
+        config_maps,
+        other_nodes,
+        has_tokens,
+        nodes,
+    })
+}
+
+/// The apiserver of a master, with the credentials that `holder` has.
+pub(super) fn api_of(spec: &Cluster, member: &MemberSpec, holder: &NodeName) -> ApiClient {
+    ApiClient {
+        url: ApiserverUrl::https(Host::Ip(member.address), spec.apiserver.port),
+        credentials: CredentialFiles::Kubeconfig {
+            on: holder.to_string(),
+            path: ADMIN_CONF.into(),
+        },
+    }
+}
+
+/// Finds the first master that has an administrator's kubeconfig and a ready apiserver.
+async fn find_source(spec: &Cluster) -> Result<(Node, ApiClient, ApiAccess), ObserveError> {
+    let mut reasons = Vec::new();
+    for member in spec.control_planes() {
+        let (node, api) = (spec.node(member), api_of(spec, member, &member.name));
+        if !stat::exists(node.path(ADMIN_CONF))? {
+            continue;
+        }
+        let credentials = api.credentials.load(std::slice::from_ref(&node));
+        let access = credentials.map(|credentials| ApiAccess {
+            url: api.url.clone(),
+            hosts: spec.hosts.clone(),
+            credentials,
+            timeout: OBSERVE_TIMEOUT,
+        });
+        let why = match access {
+            Ok(mut access) => match ensure_ready(&access).await {
+                Ok(()) => {
+                    access.timeout = ApiClient::TIMEOUT;
+                    return Ok((node, api, access));
+                }
+                Err(why) => why,
+            },
+            Err(error) => error.to_string(),
+        };
+        reasons.push(format!("{}: {why}", member.name));
+    }
+    Err(no_apiserver(&reasons).into())
+}
+
+fn no_apiserver(reasons: &[String]) -> Refusal {
+    if reasons.is_empty() {
+        let what = format!("no master of the cluster file has {ADMIN_CONF}");
+        let fix = "apply needs a running cluster: run kubeadm init on the first master";
+        return Refusal::new("no-apiserver", what, fix);
+    }
+    let what = format!("no apiserver can be used\n{}", reasons.join("\n"));
+    Refusal::new("no-apiserver", what, "etcdha status shows what is wrong")
+}
+
+async fn config_maps(access: &ApiAccess) -> Result<Vec<ConfigMapFacts>, ApiError> {
+    let mut found = Vec::new();
+    for map in [ConfigMap::ClusterInfo, ConfigMap::KubeProxy] {
+        let [namespace, name, key] = map.location();
+        let path = config_map_path(namespace, name);
+        let object = access.object(&path).await?.unwrap_or_default();
+        let Some(text) = object["data"][key].as_str() else {
+            continue;
+        };
+        let server = server_of(text.as_bytes()).map_err(|error| ApiError::Unreadable {
+            request: format!("GET {path}"),
+            reason: format!("{key}: {error}"),
+        })?;
+        let marker = &object["metadata"]["annotations"][SetConfigMapServer::RESTART_DUE];
+        found.push(ConfigMapFacts {
+            map,
+            server,
+            is_restart_due: !marker.is_null(),
+        });
+    }
+    Ok(found)
+}
+
+/// Parses kubeadm's configuration, and merges the cluster file into it if that has an endpoint.
+pub(super) fn kubeadm(
+    spec: &Cluster,
+    client: &ApiClient,
+    text: Option<&str>,
+) -> Result<KubeadmFacts, Refusal> {
+    let unread = |why: String| {
+        let what = format!("the ConfigMap kubeadm-config can't be read: {why}");
+        let fix = "apply works on clusters of kubeadm; upload that cluster's configuration: kubeadm \
+                   init phase upload-config kubeadm --config FILE";
+        Refusal::new("kubeadm-config-unread", what, fix)
+    };
+    let text = text.ok_or_else(|| unread("it does not exist".into()))?;
+    let (live, api) = ClusterConfiguration::parse(text).map_err(unread)?;
+    if live.is_external() {
+        return Err(super::preflight::not_stacked("kubeadm's configuration"));
+    }
+    let observed = update::Observed {
+        config: Ok(UpdateKubeadmConfig {
+            url: client.url.clone(),
+            credentials: client.credentials.clone(),
+            before: text.to_owned(),
+            after: text.to_owned(),
+            what: None,
+        }),
+        etcd_pods: Vec::new(),
+    };
+    let update = match shared_endpoint(spec) {
+        Some(_) => update::plan(spec, &observed)?,
+        None => Plan::default(),
+    };
+    let config = match update.steps.first().map(|step| &step.action) {
+        Some(Action::UpdateKubeadmConfig(step)) => {
+            ClusterConfiguration::parse(&step.after).map_err(unread)?.0
+        }
+        _ => live,
+    };
+    Ok(KubeadmFacts {
+        endpoint: named_server(spec, ConfigMap::KubeadmConfig, text).map_err(unread)?,
+        update,
+        config,
+        api,
+    })
+}
+
+fn observe_node(
+    node: &Node,
+    member: &MemberSpec,
+    listed: &[ListedNode],
+    ca: Option<&[u8]>,
+) -> Result<NodeFacts, ObserveError> {
+    let mut kubeconfigs = Vec::new();
+    for path in KUBECONFIGS {
+        let server = kubeconfig_server(node, path)?.transpose().map_err(|why| {
+            let what = format!("{}: {path}: {why}", node.name);
+            Refusal::new("kubeconfig-unreadable", what, "repair that file")
+        })?;
+        kubeconfigs.extend(server.map(|server| (path, server)));
+    }
+    let exists = |path: &str| stat::exists(node.path(path));
+    let [apiserver, controller_manager, scheduler] = KubeadmJoin::MANIFESTS.map(exists);
+    let by_name = listed.iter().find(|it| it.name == member.name.as_str());
+    let own_ca = node.read(Path::new(NODE_CA))?;
+    let both = own_ca.as_deref().zip(ca);
+    Ok(NodeFacts {
+        member: member.clone(),
+        listed: by_name
+            .or_else(|| listed.iter().find(|it| is_node_of(member, it)))
+            .cloned(),
+        kubeconfigs,
+        has_other_ca: both.is_some_and(|(own, ca)| own.trim_ascii() != ca.trim_ascii()),
+        manifests: [apiserver?, controller_manager?, scheduler?],
+        has_etcd: stat::exists(node.path(etcd_manifest()))?,
+        has_kubelet_flags: exists(KUBELET_FLAGS)?,
+        is_restart_due: exists(SetServer::RESTART_DUE)?,
+        missing_files: Vec::new(),
+    })
+}

@@ -1,0 +1,130 @@
+//! What `apply` refuses about the cluster as a whole. `new_hosts.rs` checks the hosts that join.
+
+use etcdha_host::parallel_map;
+use etcdha_model::{ClusterSpec, MemberSpec, Topology};
+
+use super::endpoint::shared_endpoint;
+use super::facts::{Facts, NodeFacts};
+use crate::control_plane::{ConfigMap, endpoint_owner, is_node_of, some_of};
+use crate::{Cluster, Refusal, node};
+
+/// Checks that every host is the right one and can run programs. Takes the workers that can't be
+/// reached out of `spec`, and returns them: a large cluster always has one.
+pub(super) fn check_hosts(spec: &mut Cluster) -> Result<Vec<MemberSpec>, Refusal> {
+    let is_down = parallel_map(&spec.members, |member| {
+        member.is_worker() && spec.host(member).login_error().is_some()
+    });
+    let mut is_down = is_down.into_iter();
+    let skipped = spec
+        .members
+        .extract_if(.., |_| is_down.next() == Some(true));
+    let skipped = skipped.collect();
+    node::identity::ensure(spec, &spec.members)?;
+    let is_stacked = |member: &MemberSpec| {
+        spec.topology_of(member) == Topology::Stacked
+            && member.roles == Topology::Stacked.default_roles()
+    };
+    if spec.topology != Topology::Stacked || !spec.all_but_workers().all(is_stacked) {
+        return Err(not_stacked("the cluster file"));
+    }
+    if let Some(member) = spec.members.iter().find(|it| !spec.host(it).can_run()) {
+        let what = format!("{}: only its files are available here", member.name);
+        let fix = "set ssh: for it in the cluster file";
+        return Err(Refusal::new("host-files-only", what, fix));
+    }
+    Ok(skipped)
+}
+
+pub(super) fn not_stacked(source: &str) -> Refusal {
+    let what = format!("according to {source}, etcd does not run on exactly the masters");
+    let fix = "apply needs stacked etcd; use etcdha member add, frontend install and kubeadm join";
+    Refusal::new("not-stacked", what, fix)
+}
+
+/// Returns the first refusal that applies, or else notes for the plan. Pure.
+pub(super) fn check(
+    spec: &ClusterSpec,
+    facts: &Facts,
+    skipped: &[MemberSpec],
+) -> Result<Vec<String>, Refusal> {
+    for node in &facts.nodes {
+        check_node(facts, node)?;
+    }
+    check_endpoint(spec, facts)?;
+    let mut others = facts.other_nodes.iter();
+    let master = others.find(|it| it.is_control_plane).map(|it| &it.name);
+    if let Some(name) = master {
+        let what = format!("the master {name} is not in the cluster file");
+        let fix = format!(
+            "add it; if it is gone for good: etcdha member remove {name}, then kubectl delete node \
+             {name}"
+        );
+        return Err(Refusal::new("node-undeclared", what, fix));
+    }
+    let mut undeclared = facts.other_nodes.clone();
+    undeclared.retain(|node| !skipped.iter().any(|member| is_node_of(member, node)));
+    let undeclared = some_of(undeclared.iter().map(|it| it.name.as_str()));
+    let skipped = some_of(skipped.iter().map(|it| it.name.as_str()));
+    if !facts.other_nodes.is_empty() && kube_proxy_gets_frontend(spec, facts) {
+        let names = some_of(facts.other_nodes.iter().map(|it| it.name.as_str()));
+        let what = format!("kube-proxy is to use the front end, which {names} would not have");
+        let fix = "every Node must be in the cluster file and reachable by ssh; kubectl delete \
+                   node removes one that is gone";
+        return Err(Refusal::new("node-undeclared", what, fix));
+    }
+    let notes = [
+        ("Not in the cluster file, and left alone", undeclared),
+        ("Not reachable, and left alone", skipped),
+    ];
+    let notes = notes.into_iter().filter(|(_, names)| !names.is_empty());
+    Ok(notes
+        .map(|(why, names)| format!("{why}: {names}."))
+        .collect())
+}
+
+fn kube_proxy_gets_frontend(spec: &ClusterSpec, facts: &Facts) -> bool {
+    let endpoint = shared_endpoint(spec).filter(|_| spec.frontend.vip.is_some());
+    let mut maps = facts.config_maps.iter();
+    endpoint.is_some_and(|new| maps.any(|it| it.map == ConfigMap::KubeProxy && it.server != new))
+}
+
+/// An outdated cluster file must not take the cluster's endpoint away.
+fn check_endpoint(spec: &ClusterSpec, facts: &Facts) -> Result<(), Refusal> {
+    let live = facts.kubeadm.endpoint.as_ref();
+    let live = live.filter(|it| endpoint_owner(spec, it).is_none());
+    let Some(live) = live.filter(|it| Some(*it) != shared_endpoint(spec).as_ref()) else {
+        return Ok(());
+    };
+    let what = format!("the cluster's endpoint is {live}, and the cluster file does not say so");
+    let fix = "set apiserver.controlPlaneEndpoint to that; to give the cluster another one, set \
+               that and run etcdha kubeadm update first";
+    Err(Refusal::new("endpoint-differs", what, fix))
+}
+
+fn check_node(facts: &Facts, node: &NodeFacts) -> Result<(), Refusal> {
+    let name = &node.member.name;
+    let reset = format!("correct the cluster file; to wipe that host, run kubeadm reset on {name}");
+    if node.has_other_ca {
+        let what = format!("{name} has another Kubernetes CA than {}", facts.source);
+        return Err(Refusal::new("host-of-other-cluster", what, reset));
+    }
+    let has_manifest = node.has_etcd || node.manifests.contains(&true);
+    let (what, fix) = if has_manifest && !node.has_joined() {
+        let what = "has manifests of a control plane, but no kubelet.conf";
+        (what, format!("put kubelet.conf back, or {reset}"))
+    } else if node.member.is_worker() && (has_manifest || node.is_marked()) {
+        let fix = format!("take roles: [worker] out of its entry, or {reset}");
+        ("is a master, and the cluster file calls it a worker", fix)
+    } else if node.is_marked() && node.manifests.contains(&false) {
+        let fix = "put it back, or run there: kubeadm upgrade node phase control-plane";
+        let what = "is a master, but a manifest of its control plane is missing";
+        (what, fix.to_owned())
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::new(
+        "host-unexpected",
+        format!("{name} {what}"),
+        fix,
+    ))
+}

@@ -1,0 +1,77 @@
+//! Finds the files that all masters share: keys, and what the control plane's flags name.
+//!
+//! They are compared by digests that each host computes, so their contents stay there.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::Node;
+use etcdha_host::program::digest;
+use etcdha_host::stat::{self, FileKind};
+use etcdha_manifest::kubeadm::ClusterConfiguration;
+
+use crate::{ObserveError, Refusal};
+
+/// The files by path. One with a digest must be the same on all masters; the others are only in the
+/// same volume, and are copied if they are missing.
+pub(super) type SharedFiles = BTreeMap<PathBuf, Option<String>>;
+
+/// Lists the files of a master.
+pub(super) fn list(
+    source: &Node,
+    config: &ClusterConfiguration,
+) -> Result<SharedFiles, ObserveError> {
+    let mut found = SharedFiles::new();
+    for path in config.shared_keys() {
+        let Some(digest) = digest(source.path(&path))? else {
+            let what = format!("{} has no {}", source.name, path.display());
+            let fix = "kubeadm needs it to issue a new master's certificates: put it there, or join \
+                       the master by hand";
+            return Err(Refusal::new("shared-file-missing", what, fix).into());
+        };
+        found.insert(path, Some(digest));
+    }
+    for file in config.named_files() {
+        if stat::is_file(source.path(&file.path))? {
+            if let Some(volume) = &file.volume {
+                add_directory(source, volume, &mut found)?;
+            }
+            let digest = digest(source.path(&file.path))?;
+            found.insert(file.path, digest);
+        }
+    }
+    Ok(found)
+}
+
+fn add_directory(source: &Node, path: &Path, found: &mut SharedFiles) -> Result<(), FileError> {
+    if !stat::is_dir(source.path(path))? {
+        return Ok(());
+    }
+    for name in files::list(source.path(path))? {
+        let path = path.join(name);
+        match stat::link_at(source.path(&path))?.map(|it| it.kind) {
+            Some(FileKind::Dir) => add_directory(source, &path, found)?,
+            Some(FileKind::File) => drop(found.entry(path).or_default()),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Returns the files that a new master lacks, and refuses one that differs.
+pub(super) fn missing(shared: &SharedFiles, node: &Node) -> Result<Vec<PathBuf>, ObserveError> {
+    let mut missing = Vec::new();
+    for (path, expected) in shared {
+        let found = digest(node.path(path))?;
+        if found.is_none() {
+            missing.push(path.clone());
+        } else if expected.is_some() && found != *expected {
+            let (name, path) = (&node.name, path.display());
+            let what = format!("{name} has another {path} than the running masters");
+            let fix = format!("move it away on {name}: etcdha copies the right one");
+            return Err(Refusal::new("shared-file-differs", what, fix).into());
+        }
+    }
+    Ok(missing)
+}

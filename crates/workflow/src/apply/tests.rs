@@ -1,0 +1,252 @@
+//! What `apply` plans and refuses, from facts.
+
+use etcdha_clients::apiserver::ListedNode;
+use etcdha_model::{ClusterSpec, MemberSpec};
+use etcdha_plan::{KUBELET_CONF, Step};
+
+use super::facts::{ConfigMapFacts, NodeFacts};
+use super::*;
+use crate::apiserver::nodes::ADMIN_CONF;
+use crate::control_plane::ConfigMap;
+use crate::member::add::tests::facts::request as add_request;
+use crate::member::remove::tests::request as remove_request;
+
+const HEAD: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
+    etcd: {version: 3.5.30}\nmembers:\n- {name: m1, address: 10.0.0.11}\n\
+    - {name: m2, address: 10.0.0.12}\n- {name: m3, address: 10.0.0.13}\n\
+    - {name: w1, address: 10.0.0.21, roles: [worker]}\n";
+const ENDPOINT: &str = "api.prod.internal:6443";
+const M1: &str = "10.0.0.11:6443";
+
+fn spec() -> Cluster {
+    let spec = ClusterSpec::parse(HEAD).unwrap().spec;
+    let (endpoint, vip) = endpoint::default_endpoint(&spec).unwrap();
+    let text = endpoint::edited(HEAD, &endpoint, vip).unwrap();
+    ClusterSpec::parse(&text).unwrap().spec.into()
+}
+
+fn listed(name: &str, is_control_plane: bool) -> ListedNode {
+    ListedNode {
+        name: name.to_owned(),
+        address: None,
+        is_control_plane,
+        is_ready: true,
+    }
+}
+
+fn bare(member: &MemberSpec) -> NodeFacts {
+    NodeFacts {
+        member: member.clone(),
+        listed: None,
+        kubeconfigs: Vec::new(),
+        has_other_ca: false,
+        manifests: [false; 3],
+        has_etcd: false,
+        has_kubelet_flags: false,
+        is_restart_due: false,
+        missing_files: Vec::from_iter((!member.is_worker()).then(|| "/ca.key".into())),
+    }
+}
+
+fn join(node: &mut NodeFacts, server: &str, is_master: bool) {
+    node.listed = Some(listed(node.member.name.as_str(), is_master));
+    node.kubeconfigs = vec![(KUBELET_CONF, server.parse().unwrap())];
+    if is_master {
+        node.kubeconfigs.push((ADMIN_CONF, server.parse().unwrap()));
+        (node.manifests, node.has_etcd) = ([true; 3], true);
+        node.missing_files.clear();
+    }
+}
+
+/// A stock cluster of m1 and the workers m3 and w1. m2 is bare.
+fn stock() -> Facts {
+    let spec = spec();
+    let source = spec.members[0].name.clone();
+    let api = observe::api_of(&spec, &spec.members[0], &source);
+    let config = "apiVersion: kubeadm.k8s.io/v1beta4\netcd: {local: {dataDir: /var/lib/etcd}}\n";
+    let mut nodes: Vec<_> = spec.members.iter().map(bare).collect();
+    for index in [0, 2, 3] {
+        join(&mut nodes[index], M1, index == 0);
+    }
+    let map = |map| ConfigMapFacts {
+        map,
+        server: M1.parse().unwrap(),
+        is_restart_due: false,
+    };
+    Facts {
+        source,
+        kubeadm: observe::kubeadm(&spec, &api, Some(config)).unwrap(),
+        api,
+        config_maps: [ConfigMap::ClusterInfo, ConfigMap::KubeProxy]
+            .map(map)
+            .into(),
+        other_nodes: Vec::new(),
+        has_tokens: false,
+        nodes,
+    }
+}
+
+/// The same cluster after `apply`.
+fn finished() -> Facts {
+    let mut facts = stock();
+    for node in &mut facts.nodes {
+        join(node, ENDPOINT, !node.member.is_worker());
+    }
+    for map in &mut facts.config_maps {
+        map.server = ENDPOINT.parse().unwrap();
+    }
+    facts.kubeadm.endpoint = ENDPOINT.parse().ok();
+    facts
+}
+
+fn steps(facts: &Facts) -> String {
+    let request = ApplyRequest {
+        spec: spec(),
+        declaration: None,
+        ignored_checks: Vec::new(),
+        add: add_request(),
+        remove: remove_request("m1"),
+    };
+    let steps = [
+        clients::plan(&request.spec, facts).steps,
+        join::nodes(&request, facts),
+        join::control_planes(&request, facts),
+    ];
+    let line = |step: &Step| format!("{} {}", step.on, step.action);
+    Vec::from_iter(steps.iter().flatten().map(line)).join("\n")
+}
+
+#[test]
+fn the_endpoint_is_tried_on_every_node_before_anything_uses_it() {
+    insta::assert_snapshot!(steps(&stock()), @r"
+    m1 wait for api.prod.internal:6443 (≤ 2m)
+    m2 wait for api.prod.internal:6443 (≤ 2m)
+    m3 wait for api.prod.internal:6443 (≤ 2m)
+    w1 wait for api.prod.internal:6443 (≤ 2m)
+    m1 put the endpoint into admin.conf
+    m3 restart the kubelet with the endpoint
+    w1 restart the kubelet with the endpoint
+    all put the endpoint into cluster-info
+    all restart kube-proxy with the endpoint
+    m2 copy 1 shared file from m1
+    m2 kubeadm: check the host and pull the images
+    m3 copy 1 shared file from m1
+    m3 kubeadm: check the host and pull the images
+    m2 kubeadm: join the cluster
+    m2 kubeadm: start the control plane
+    m3 kubeadm: start the control plane
+    m2 wait for 10.0.0.12:6443 (≤ 5m)
+    m3 wait for 10.0.0.13:6443 (≤ 5m)
+    m2 kubeadm: mark it as a master
+    m3 kubeadm: mark it as a master
+    ");
+    assert_eq!(steps(&finished()), "");
+}
+
+#[test]
+fn what_a_killed_run_has_left_is_finished() {
+    let mut facts = finished();
+    facts.has_tokens = true;
+    facts.config_maps[1].is_restart_due = true;
+    facts.nodes[3].is_restart_due = true;
+    facts.nodes[1].listed = Some(listed("m2", false));
+    let planned = steps(&facts);
+    let changes: Vec<_> = planned.lines().filter(|it| !it.contains("wait")).collect();
+    insta::assert_snapshot!(changes.join("\n"), @r"
+    w1 restart the kubelet
+    all restart kube-proxy with the endpoint
+    all delete the join tokens of an earlier run
+    m2 kubeadm: mark it as a master
+    ");
+}
+
+#[test]
+fn a_reinstalled_master_gets_a_new_node() {
+    let mut facts = finished();
+    facts.nodes[2] = NodeFacts {
+        listed: Some(listed("m3.example.com", true)),
+        ..bare(&facts.nodes[2].member)
+    };
+    assert_eq!(preflight::check(&spec(), &facts, &[]), Ok(Vec::new()));
+    let planned = steps(&facts);
+    let order = "m3 delete the old Node m3.example.com\nm3 kubeadm: join the cluster\n";
+    assert!(planned.contains(order), "{planned}");
+}
+
+#[test]
+fn hosts_that_contradict_the_file_are_refused() {
+    let documented = include_str!("../../../../docs/refusals.md");
+    let refused = |id: &str, change: fn(&mut Facts)| {
+        let mut facts = stock();
+        change(&mut facts);
+        assert_eq!(preflight::check(&spec(), &facts, &[]).unwrap_err().id, id);
+        assert!(documented.contains(&format!("| `{id}` |")), "{id}");
+    };
+    refused("host-of-other-cluster", |it| {
+        it.nodes[1].has_other_ca = true
+    });
+    refused("host-unexpected", |it| it.nodes[1].has_etcd = true);
+    refused("host-unexpected", |it| join(&mut it.nodes[3], M1, true));
+    refused("host-unexpected", |it| it.nodes[0].manifests[2] = false);
+    refused("endpoint-differs", |it| {
+        it.kubeadm.endpoint = "lb.example.com:6443".parse().ok();
+    });
+    refused("node-undeclared", |it| {
+        it.other_nodes.push(listed("w2", false))
+    });
+}
+
+#[test]
+fn a_deleted_line_is_reported_and_not_acted_on() {
+    let mut facts = finished();
+    facts.other_nodes.push(listed("w2", false));
+    let notes = preflight::check(&spec(), &facts, &[]).unwrap();
+    assert_eq!(notes, ["Not in the cluster file, and left alone: w2."]);
+    assert_eq!(steps(&facts), "");
+    // Its line in the front ends would go.
+    facts.other_nodes.push(listed("m4", true));
+    let refusal = preflight::check(&spec(), &facts, &[]).unwrap_err();
+    assert_eq!(refusal.what, "the master m4 is not in the cluster file");
+}
+
+#[test]
+fn kubeadm_and_the_kubelet_must_suit_the_cluster() {
+    let cluster = "v1.34.3".parse().ok();
+    for (versions, expected) in [
+        (["v1.34.0", "v1.31.9"], None),
+        (["", "v1.34.3"], Some("kubernetes-missing")),
+        (["v1.34.3", ""], Some("kubernetes-missing")),
+        (["v1.33.3", "v1.34.3"], Some("release-differs")),
+        (["v1.35.0", "v1.34.3"], Some("release-differs")),
+        (["v1.34.3", "v1.35.0"], Some("release-differs")),
+        (["v1.34.3", "v1.30.0"], Some("release-differs")),
+    ] {
+        let found = versions.map(|text| text.parse().ok());
+        let result = new_hosts::check_programs(&spec().members[1], found, cluster.as_ref());
+        assert_eq!(result.err().map(|it| it.id), expected, "{versions:?}");
+    }
+}
+
+#[test]
+fn only_several_masters_without_an_endpoint_get_the_default() {
+    let default = |text: &str| {
+        let found = endpoint::default_endpoint(&ClusterSpec::parse(text).unwrap().spec);
+        found.map(|(endpoint, vip)| format!("{endpoint} {vip}"))
+    };
+    let stock = Some(format!("{ENDPOINT} 169.254.247.1"));
+    assert_eq!(default(HEAD), stock);
+    for (endpoint, expected) in [(M1, &stock), ("m1:6443", &stock), ("lb:443", &None)] {
+        let text = format!("{HEAD}apiserver: {{controlPlaneEndpoint: '{endpoint}'}}\n");
+        assert_eq!(default(&text), *expected, "{endpoint}");
+    }
+    assert_eq!(default(HEAD.split("- {name: m2").next().unwrap()), None);
+}
+
+#[test]
+fn the_default_endpoint_can_be_added_to_a_generated_file() {
+    let generated = ClusterSpec::parse(HEAD).unwrap().spec;
+    let (endpoint, vip) = endpoint::default_endpoint(&generated).unwrap();
+    let before = generated.render();
+    let after = endpoint::edited(&before, &endpoint, vip).unwrap();
+    assert_eq!(after.lines().count(), before.lines().count() + 2);
+}

@@ -1,0 +1,103 @@
+//! Adds a name or an address to the certificate that kubeadm has issued for an apiserver.
+
+use std::net::IpAddr;
+
+use etcdha_model::{Host, KeyAlgorithm, MemberSpec};
+use etcdha_pki::inspect::{covers, first_certificate};
+use etcdha_pki::{ExtendedUsage, KeyUsage, LeafRequest, Profile, San, Subject, Usages};
+use etcdha_plan::{FileExpectation, LeafIssue, LeafParams, Transient};
+
+use super::issuing::load_authority;
+use crate::{Cluster, Refusal};
+
+/// Reissues the certificate with `host` and `more` added, keeping its key and expiry. Returns
+/// `None` if it covers `host` already.
+pub(crate) fn with_host(
+    spec: &Cluster,
+    member: &MemberSpec,
+    host: &Host,
+    more: &[IpAddr],
+) -> Result<Option<LeafIssue>, Refusal> {
+    issue(spec, member, host, more).map_err(|why| {
+        let (name, host) = (&member.name, host.bare());
+        let what = format!("the apiserver of {name} needs a certificate for {host}: {why}");
+        let fix = format!("have apiserver.crt issued with {host} added, then run this again");
+        Refusal::new("ca-unusable", what, fix)
+    })
+}
+
+fn issue(
+    spec: &Cluster,
+    member: &MemberSpec,
+    host: &Host,
+    more: &[IpAddr],
+) -> Result<Option<LeafIssue>, Box<dyn std::error::Error>> {
+    let directory = &spec.pki.host_dir;
+    let (node, cert_path) = (spec.node(member), directory.join("apiserver.crt"));
+    let found = node
+        .read(&cert_path)?
+        .ok_or_else(|| format!("{} does not exist", cert_path.display()))?;
+    let old = first_certificate(&found)?;
+    if covers(&old, host) {
+        return Ok(None);
+    }
+    let mut names = old.extensions.names;
+    match host {
+        Host::Ip(address) => names.ip.push(*address),
+        Host::Dns(name) => names.dns.push(name.clone()),
+    }
+    for address in more {
+        if !names.ip.contains(address) {
+            names.ip.push(*address);
+        }
+    }
+    let [cert, key] = ["ca.crt", "ca.key"].map(|name| node.path(directory.join(name)));
+    let authority = load_authority(&cert, &key, None)?;
+    let is_chain = memchr::memmem::find_iter(&found, b"-----BEGIN").count() > 1;
+    if is_chain || first_certificate(authority.certificate_pem().as_bytes())?.subject != old.issuer
+    {
+        return Err("it is not one that kubeadm has issued with the node's ca.crt".into());
+    }
+    let subject = Subject {
+        common_name: Some("kube-apiserver".into()),
+        ..Subject::default()
+    };
+    let addresses = names.ip.into_iter().map(San::Ip);
+    let request = LeafRequest {
+        subject: subject.to_name()?,
+        sans: names
+            .dns
+            .into_iter()
+            .map(San::Dns)
+            .chain(addresses)
+            .collect(),
+        crl_url: None,
+    };
+    let profile = Profile {
+        usages: Usages {
+            key: vec![KeyUsage::DigitalSignature, KeyUsage::KeyEncipherment],
+            extended: vec![ExtendedUsage::ServerAuth],
+        },
+        not_after: Some(old.not_after),
+        ..Profile::built_in()
+    };
+    Ok(Some(LeafIssue {
+        on: member.name.to_string(),
+        node: member.name.to_string(),
+        kind: "apiserver".into(),
+        cert_path,
+        key_path: directory.join("apiserver.key"),
+        replace: true,
+        keeps_key: true,
+        expect: Some(FileExpectation::of(&found)),
+        subject: request.subject.to_string(),
+        names: request.sans.iter().map(ToString::to_string).collect(),
+        profile: profile.name.clone(),
+        key_algorithm: KeyAlgorithm::default(),
+        order: Transient::new(LeafParams {
+            profile,
+            request,
+            authority: Some(authority),
+        }),
+    }))
+}

@@ -1,0 +1,244 @@
+//! `apply` on a stock cluster with one master, no endpoint, and encrypted Secrets. m2 is bare, and
+//! m3 and w1 are workers.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+
+use etcdha_testbed::kubernetes::{Api, ApiClients};
+use etcdha_testbed::{BedConfig, Host, wait};
+
+use super::NAMES;
+use crate::guide::Guide;
+use crate::kubernetes::masters::{Masters, READY};
+use crate::member_add::run::StepEvent;
+use crate::support::{PROGRAM, json};
+
+const ENCRYPTION: &str = "/etc/kubernetes/encryption/config.yaml";
+const SETTINGS: &str = "apiServer:
+  extraArgs: [{name: encryption-provider-config, value: /encryption/config.yaml}]
+  extraVolumes:
+  - {name: encryption, hostPath: /etc/kubernetes/encryption, mountPath: /encryption, readOnly: true}";
+const TEMPLATE: &str = "/etc/cloud/templates/hosts.debian.tmpl";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_master_becomes_three_and_the_first_is_replaced() {
+    let masters = &stock(&["m1", "m2", "m3", "w1", "w2"]);
+    unfit_hosts_are_refused(masters);
+    let (m1, w1) = (masters.host("m1"), masters.host("w1"));
+    let header = format!("# a.) make changes to the master file in {TEMPLATE}\n");
+    let hosts = header + &read(w1, "/etc/hosts");
+    for file in ["/etc/hosts", TEMPLATE] {
+        w1.write(file, &hosts).unwrap();
+    }
+    let pod = run_pod(masters, "m1", "before");
+
+    let clients = ApiClients::start(Api::new(m1, &[m1])).unwrap();
+    let output = masters.run_expecting(0, &["apply", "--yes", "--no-restart"]);
+    println!("{}{}", output.stderr, output.stdout);
+    let hosts = NAMES.map(|name| masters.host(name));
+    let verified = clients.verify(&hosts, READY).await.unwrap();
+    assert_eq!(verified.failed, 0, "{verified:?}");
+    // Only the restart of m1 is left.
+    let output = masters.run_expecting(0, &["apply", "--yes"]);
+    assert!(!output.stderr.contains("kubeadm:"), "{output:?}");
+    is_complete(masters);
+    assert_eq!(container_of(masters, "m2", "before").unwrap(), pod);
+    assert_eq!(read(w1, TEMPLATE), read(w1, "/etc/hosts"));
+
+    m1.power_off().unwrap();
+    run_pod(masters, "m2", "after");
+    masters.run_expecting(3, &["apply", "--yes"]);
+    reinstall(m1);
+    let w2 = masters.host("w2").address();
+    let line = format!("members:\n  - {{name: w2, address: {w2}, ssh: w2, roles: [worker]}}\n");
+    let file = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
+    let file = file.replacen("members:\n", &line, 1);
+    masters.operator().write("etcdha.yaml", &file).unwrap();
+    let output = masters.run_expecting(0, &["apply", "--yes"]);
+    println!("{}{}", output.stderr, output.stdout);
+    is_complete(masters);
+    masters.kubectl("m1").run(&["get", "node", "w2"]).unwrap();
+}
+
+#[test]
+fn killed_in_every_step_the_same_command_finishes() {
+    let masters = &stock(&["m1", "m2", "m3", "w1"]);
+    let mut killed = BTreeSet::new();
+    'runs: loop {
+        let mut run = masters.start(&["apply", "--yes"]);
+        while let Some(event) = run.next() {
+            if let StepEvent::Started(step) = event
+                && killed.insert(step.clone())
+            {
+                // Long enough for kubeadm or systemctl to have begun.
+                let millis = 100 * (killed.len() as u64 % 4);
+                std::thread::sleep(std::time::Duration::from_millis(millis));
+                println!("killed {millis} ms into: {step}");
+                run.kill();
+                continue 'runs;
+            }
+        }
+        let (status, text) = run.end();
+        // The host may hold the lock a moment longer.
+        if !text.contains("[locked]") {
+            assert!(status.success(), "{text}");
+            break;
+        }
+    }
+    assert!(killed.len() > 30, "{killed:?}");
+    is_complete(masters);
+}
+
+/// The cluster, and the file that the first command of docs/apply.md writes.
+fn stock(names: &[&str]) -> Masters {
+    let mut masters = Masters::booted(BedConfig::new(PROGRAM).systemd_hosts(names));
+    let m1 = masters.host("m1");
+    let key = m1.check(&["sh", "-c", "head -c 32 /dev/urandom | base64"]);
+    let config = format!(
+        "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n\
+         - resources: [secrets]\n  providers: [secretbox: {{keys: [{{name: a, secret: '{}'}}]}}]\n",
+        key.unwrap().stdout.trim()
+    );
+    m1.write(ENCRYPTION, &config).unwrap();
+    m1.check(&["chmod", "600", ENCRYPTION]).unwrap();
+    masters.init(SETTINGS);
+    let workers = [masters.host("m3"), masters.host("w1")];
+    masters.join().workers(&workers).unwrap();
+    let secret = ["create", "secret", "generic", "old", "--from-literal=a=b"];
+    masters.kubectl("m1").run(&secret).unwrap();
+    let mut line = Guide::read("apply.md")
+        .commands("kubeadm discover")
+        .remove(0);
+    for (number, name) in (11..).zip(NAMES) {
+        let address = masters.host(name).address().to_string();
+        line = line.replace(&format!("10.0.0.{number}"), &address);
+    }
+    let line = line.replace("root@", "admin@");
+    masters.run_expecting(0, &line.split(' ').collect::<Vec<_>>());
+    masters
+}
+
+fn read(host: &Host, file: &str) -> String {
+    fs::read_to_string(host.path(file)).unwrap()
+}
+
+fn unfit_hosts_are_refused(masters: &Masters) {
+    let before = fs::read(masters.file("etcdha.yaml")).unwrap();
+    let (m1, m2) = (masters.host("m1"), masters.host("m2"));
+    let refused = |id: &str| {
+        let output = masters.run_expecting(3, &["apply", "--yes"]).stderr;
+        assert!(output.contains(&format!("[{id}]")), "{output}");
+    };
+    let other_ca = read(m1, "/etc/kubernetes/pki/front-proxy-ca.crt");
+    for (file, text, id) in [
+        (
+            "/etc/kubernetes/pki/ca.crt",
+            &*other_ca,
+            "host-of-other-cluster",
+        ),
+        (ENCRYPTION, "another", "shared-file-differs"),
+        (
+            "/usr/local/sbin/kubeadm",
+            "#!/bin/sh\necho v1.20.2",
+            "release-differs",
+        ),
+    ] {
+        m2.write(file, text).unwrap();
+        m2.check(&["chmod", "755", file]).unwrap();
+        refused(id);
+        fs::remove_file(m2.path(file)).unwrap();
+    }
+    m2.check(&["systemctl", "stop", "containerd"]).unwrap();
+    refused("host-unfit");
+    m2.check(&["systemctl", "start", "containerd"]).unwrap();
+    let address = |verb| m1.check(&["ip", "address", verb, "169.254.247.1/32", "dev", "lo"]);
+    address("add").unwrap();
+    refused("vip-in-use");
+    address("del").unwrap();
+    let plan = masters.run_expecting(0, &["apply", "--dry-run"]).stdout;
+    println!("{plan}");
+    assert_eq!(fs::read(masters.file("etcdha.yaml")).unwrap(), before);
+    assert!(!m2.path("/etc/etcdha").exists());
+}
+
+/// Starts a pod on w1 through a master's apiserver, and returns its container's ID.
+fn run_pod(masters: &Masters, through: &str, name: &str) -> String {
+    let images = masters
+        .host("w1")
+        .check(&["ctr", "-n=k8s.io", "images", "ls", "-q"]);
+    let images = images.unwrap().stdout;
+    let pause = images.lines().find(|it| it.contains("/pause:")).unwrap();
+    let image = format!("--image={pause}");
+    let run = [
+        "run",
+        name,
+        &image,
+        r#"--overrides={"spec":{"nodeName":"w1"}}"#,
+    ];
+    wait::until("the pod to run", READY, || {
+        masters.kubectl(through).capture(&run)?;
+        container_of(masters, through, name)
+    })
+    .unwrap()
+}
+
+fn container_of(masters: &Masters, through: &str, pod: &str) -> anyhow::Result<String> {
+    let pod = masters.kubectl(through).get_json(&["pod", pod])?;
+    let container = &pod["status"]["containerStatuses"][0];
+    anyhow::ensure!(container["state"]["running"].is_object(), "{container}");
+    Ok(container["containerID"].to_string())
+}
+
+fn is_complete(masters: &Masters) {
+    let result = json(&masters.run_expecting(0, &["apply", "-o", "json"]).stdout);
+    assert_eq!(result["result"], "unchanged", "{result}");
+    assert_eq!(
+        result["controlPlane"]["toleratesMasterFailure"], true,
+        "{result}"
+    );
+    masters.wait_healthy();
+    let tokens = ["secrets", "-A", "--selector=etcdha.dev/join-token"];
+    let tokens = masters.kubectl("m2").get_json(&tokens).unwrap();
+    assert_eq!(tokens["items"], serde_json::json!([]));
+    let encryption = read(masters.host("m2"), ENCRYPTION);
+    let key = encryption.split('\'').nth(1).unwrap();
+    for name in NAMES {
+        let host = masters.host(name);
+        let secret = masters.kubectl(name).get_json(&["secret", "old"]).unwrap();
+        assert_eq!(secret["data"]["a"], "Yg==");
+        for file in [ENCRYPTION, "/etc/kubernetes/pki/ca.key"] {
+            assert_eq!(host.path(file).metadata().unwrap().mode() & 0o777, 0o600);
+        }
+        let search = [
+            "grep",
+            "-rlF",
+            "-e",
+            key,
+            "-e",
+            "PRIVATE KEY",
+            "/var/lib/etcdha/receipts",
+        ];
+        let found = host.run(&search).unwrap();
+        assert_eq!(found.status.code(), Some(1), "{found:?}");
+    }
+}
+
+/// Leaves a host that is off as a new installation with the same address and ssh key would be.
+fn reinstall(host: &Host) {
+    for directory in [
+        "/etc/etcdha",
+        "/etc/kubernetes",
+        "/var/lib/etcd",
+        "/var/lib/etcdha",
+        "/var/lib/kubelet",
+    ] {
+        let path = host.path(directory);
+        assert!(
+            !path.exists() || fs::remove_dir_all(&path).is_ok(),
+            "{path:?}"
+        );
+    }
+    host.write("/etc/hosts", "127.0.0.1 localhost\n").unwrap();
+    host.power_on().unwrap();
+}
