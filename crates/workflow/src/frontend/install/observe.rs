@@ -119,14 +119,12 @@ pub fn observe(request: &InstallRequest) -> Result<Vec<ObservedNode>, FileError>
         is_known.then(|| spec.node(member))
     });
     let hosts: Vec<_> = hosts.into_iter().flatten().collect();
-    let mut nodes = hosts
-        .iter()
-        .map(observe_node)
-        .collect::<Result<Vec<_>, _>>()?;
-    for (index, host) in hosts.iter().enumerate() {
-        let kind = Deployment::of(request, &nodes[index], &nodes).kind;
-        let is_any_serving = nodes.iter().any(|node| node.serves);
-        let node = &mut nodes[index];
+    let nodes = parallel_map(&hosts, observe_node).into_iter();
+    let nodes = nodes.collect::<Result<Vec<_>, _>>()?;
+    let is_any_serving = nodes.iter().any(|node| node.serves);
+    let completed = parallel_map(hosts.iter().zip(&nodes), |(host, node)| {
+        let kind = Deployment::of(request, node, &nodes).kind;
+        let mut node = node.clone();
         if !is_any_serving && hosts.len() < spec.members.len() {
             node.reaches_apiserver = first_master_reaches_another(spec, host)?;
         }
@@ -141,8 +139,9 @@ pub fn observe(request: &InstallRequest) -> Result<Vec<ObservedNode>, FileError>
             let program = node::program::observe(host, &path)?;
             node.program = Some((path, program));
         }
-    }
-    Ok(nodes)
+        Ok(node)
+    });
+    completed.into_iter().collect()
 }
 
 /// Asks the network whether the cluster exists, for hosts whose files can't be read from here.
