@@ -29,8 +29,8 @@ use super::{cluster_source, etcd, secrets};
 ///
 /// Starts from a running kubeadm cluster with stacked etcd. It gives the cluster an endpoint that
 /// outlives any master, joins the masters and workers that are missing, and replaces a master that
-/// was reinstalled. A node that is not in the file is never removed. If the command is interrupted,
-/// run it again.
+/// was reinstalled. It drains and resets a node with state: absent; one that is only missing from
+/// the file is never removed. If the command is interrupted, run it again.
 ///
 /// Example:
 ///   $ etcdha kubeadm discover m1 --member m2=10.0.0.12 --member m3=10.0.0.13
@@ -49,7 +49,7 @@ pub(super) struct ApplyArgs {
     )]
     ignore_preflight_errors: Vec<String>,
 
-    /// How long to wait for a member to start, and for progress while it catches up
+    /// How long to wait for a member to start or stop, and for a node to be drained
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_wait,
         help_heading = "Behaviour")]
     wait: Duration,
@@ -57,6 +57,10 @@ pub(super) struct ApplyArgs {
     /// Allow a cluster with two voting members, although both must be up for any write
     #[arg(long, help_heading = "Behaviour")]
     allow_two: bool,
+
+    /// Remove an absent master although the next failure would then stop all writes
+    #[arg(long, help_heading = "Behaviour")]
+    allow_quorum_risk: bool,
 
     #[command(flatten)]
     existing: ExistingArgs,
@@ -190,7 +194,7 @@ fn request(args: &ApplyArgs, spec: &Cluster, session: &Session) -> ApplyRequest 
             who: String::new(),
             rejoins: true,
             keep_apiservers: false,
-            allow_quorum_risk: false,
+            allow_quorum_risk: args.allow_quorum_risk,
             wait_seconds,
             kubeconfig: None,
             receipts: run.receipts(),

@@ -1,4 +1,4 @@
-//! Runs a host's kubeadm.
+//! Runs a host's kubeadm and kubectl.
 
 use std::time::Duration;
 
@@ -13,22 +13,26 @@ const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Runs kubeadm: see [`Host::stream`].
+/// Runs one of them, with its arguments: see [`Host::stream`].
 ///
 /// # Errors
 /// As there.
 pub fn stream(
     host: &Host,
-    args: &[&str],
+    command: &[&str],
     timeout: Duration,
     on_line: &mut dyn FnMut(&str) -> bool,
 ) -> Result<Option<i32>, FileError> {
-    host.stream(
-        "env",
-        &[&[PATH, "kubeadm"], args].concat(),
-        timeout,
-        on_line,
-    )
+    host.stream("env", &[&[PATH], command].concat(), timeout, on_line)
+}
+
+/// True if the host has kubectl.
+///
+/// # Errors
+/// The host can't be reached.
+pub fn has_kubectl(host: &Host) -> Result<bool, FileError> {
+    let command = [PATH, "kubectl", "version", "--client"];
+    Ok(host.run("env", &command, VERSION_TIMEOUT)?.code == Some(0))
 }
 
 /// The releases of kubeadm and of the kubelet; `None` for one that is missing or names none.

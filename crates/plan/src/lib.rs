@@ -50,8 +50,9 @@ pub use steps::{
     WaitStopped, WaitTried, WriteFile,
 };
 pub use steps::{
-    CopyFromMaster, CopySecret, DeleteNode, DeleteTokens, FirstSnapshot, InstallProgram, JoinPart,
-    KUBELET_CONF, KubeadmJoin, Kubelet, SetConfigMapServer, SetServer, WaitApi, WaitFrontend,
+    CopyFromMaster, CopySecret, DeleteNode, DeleteTokens, DrainNode, FirstSnapshot, InstallProgram,
+    JoinPart, KUBELET_CONF, KubeadmJoin, KubeadmReset, Kubelet, SetConfigMapServer, SetServer,
+    WaitApi, WaitFrontend,
 };
 pub use target::Target;
 pub use transient::Transient;

@@ -62,6 +62,77 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
 }
 
 #[test]
+fn absent_nodes_leave_whether_they_run_or_are_gone() {
+    let masters = &Masters::initialized(&["m1", "m2", "m3", "m4", "w1"]);
+    masters.join().worker(masters.host("w1")).unwrap();
+    let apply = |code, entries: &[(&str, &str)]| {
+        let before = fs::read_to_string(masters.file("etcdha.yaml")).unwrap_or_default();
+        masters.declare("stacked", entries);
+        let mut file = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
+        file.extend(before.find("apiserver:").map(|at| &before[at..]));
+        masters.operator().write("etcdha.yaml", &file).unwrap();
+        let output = masters.run_expecting(code, &["apply", "--yes", "--no-restart"]);
+        output.stdout + &output.stderr
+    };
+    let (worker, absent) = ("roles: [worker]", "state: absent");
+    apply(0, &[("m1", ""), ("m2", ""), ("m3", ""), ("w1", worker)]);
+    let output = apply(0, &[("m1", ""), ("m2", ""), ("m3", "")]);
+    assert!(output.contains("left alone: w1"), "{output}");
+    let output = apply(3, &[("m1", absent), ("m2", ""), ("m3", "")]);
+    assert!(output.contains("--allow-quorum-risk"), "{output}");
+
+    // m1 runs, and has the CA that the file names.
+    let w1 = ("w1", &*format!("{worker}\n  {absent}"));
+    apply(0, &[("m1", absent), ("m2", ""), ("m3", ""), ("m4", ""), w1]);
+    has_only(masters, &["m2", "m3", "m4"]);
+    for host in [masters.host("m1"), masters.host("w1")] {
+        assert!(!host.path("/etc/kubernetes/kubelet.conf").exists());
+        assert!(!read(host, "/etc/hosts").contains(".internal"));
+    }
+    let kept = masters
+        .host("m1")
+        .check(&["find", "/var/lib/etcd", "-name", "db"]);
+    assert!(kept.unwrap().stdout.contains(".etcdha-removed-"));
+
+    masters.host("m3").power_off().unwrap();
+    let last = [("m1", ""), ("m2", ""), ("m3", absent), ("m4", "")];
+    wait::until("m3 to be NotReady", READY, || {
+        let row = masters.kubectl("m2").run(&["get", "node", "m3"])?.stdout;
+        anyhow::ensure!(row.contains("NotReady"), "{row}");
+        Ok(())
+    })
+    .unwrap();
+    assert!(apply(0, &last).contains("May any one master die?  yes"));
+    has_only(masters, &["m1", "m2", "m4"]);
+
+    masters.host("m3").power_on().unwrap();
+    assert!(apply(0, &last).contains("kubeadm: reset the host"));
+    has_only(masters, &["m1", "m2", "m4"]);
+    assert!(apply(0, &last).contains("Nothing to do"));
+    masters.wait_healthy();
+}
+
+fn has_only(masters: &Masters, names: &[&str]) {
+    let get = [
+        "get",
+        "nodes",
+        "--output=jsonpath={.items[*].metadata.name}",
+    ];
+    assert_eq!(
+        masters.kubectl("m2").run(&get).unwrap().stdout,
+        names.join(" ")
+    );
+    let list = json(
+        &masters
+            .run_expecting(0, &["member", "list", "-o", "json"])
+            .stdout,
+    );
+    let members = list["members"].as_array().unwrap().iter();
+    let members: BTreeSet<_> = members.map(|it| it["name"].as_str().unwrap()).collect();
+    assert_eq!(Vec::from_iter(members), names);
+}
+
+#[test]
 fn killed_in_every_step_the_same_command_finishes() {
     let masters = &stock(&["m1", "m2", "m3", "w1"]);
     let mut killed = BTreeSet::new();
@@ -157,7 +228,7 @@ fn unfit_hosts_are_refused(masters: &Masters) {
     refused("vip-in-use");
     address("del").unwrap();
     let plan = masters.run_expecting(0, &["apply", "--dry-run"]).stdout;
-    println!("{plan}");
+    assert!(plan.contains("promote m3"), "{plan}");
     assert_eq!(fs::read(masters.file("etcdha.yaml")).unwrap(), before);
     assert!(!m2.path("/etc/etcdha").exists());
 }

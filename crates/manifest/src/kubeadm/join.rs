@@ -103,7 +103,8 @@ impl ClusterConfiguration {
         files
     }
 
-    fn certificates_dir(&self) -> &Path {
+    /// Where masters have their certificates.
+    pub fn certificates_dir(&self) -> &Path {
         let declared = self.document["certificatesDir"].as_str();
         Path::new(declared.unwrap_or("/etc/kubernetes/pki"))
     }

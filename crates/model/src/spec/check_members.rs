@@ -301,7 +301,7 @@ fn member_count(spec: &ClusterSpec) -> Option<Diagnostic> {
                 .fix("add the new members, without a topology: of their own"),
         );
     }
-    match spec.staying_members().count() {
+    match spec.staying_members().filter(|it| !it.is_absent()).count() {
         0 => Some(
             Diagnostic::error("members", "members: none has the etcd role")
                 .expected("- {name: m1, address: 10.0.0.11}"),

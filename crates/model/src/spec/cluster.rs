@@ -27,6 +27,9 @@ pub struct ClusterSpec {
     pub etcd: EtcdSpec,
     /// The nodes.
     pub members: Vec<MemberSpec>,
+    /// The nodes with `state: absent`. They are kept apart, because only `apply` acts on them.
+    #[serde(skip)]
+    pub absent: Vec<MemberSpec>,
     /// Where certificates are generated, and their settings.
     #[schemars(default)]
     pub pki: PkiSpec,
@@ -50,11 +53,11 @@ pub struct ClusterSpec {
 /// A cluster spec with the `apiVersion` and `kind` of a cluster file.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Document<'a> {
+struct Document {
     api_version: &'static str,
     kind: &'static str,
     #[serde(flatten)]
-    spec: &'a ClusterSpec,
+    spec: ClusterSpec,
 }
 
 /// Where the etcd members run.
@@ -124,6 +127,33 @@ pub struct MemberSpec {
     /// The ssh destination of this host, such as root@10.0.0.12, if it is reached over ssh.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ssh: Option<String>,
+    /// With absent, etcdha apply removes the node from the cluster and resets its host. Other
+    /// commands ignore such a node. Default: present.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub state: Option<MemberState>,
+}
+
+/// Whether a node should be part of the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum MemberState {
+    /// It should.
+    Present,
+    /// It should be removed.
+    Absent,
+}
+
+impl MemberState {
+    /// Both, in the order in which they are offered.
+    pub const ALL: [Self; 2] = [Self::Present, Self::Absent];
+
+    /// The name in files.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Present => "present",
+            Self::Absent => "absent",
+        }
+    }
 }
 
 /// What runs on a node.
@@ -183,6 +213,7 @@ impl ClusterSpec {
             topology,
             etcd,
             members: Vec::new(),
+            absent: Vec::new(),
             pki: PkiSpec::default(),
             kubernetes: KubernetesSpec::default(),
             networking: NetworkingSpec::default(),
@@ -197,8 +228,15 @@ impl ClusterSpec {
         Document {
             api_version: API_VERSION,
             kind: KIND,
-            spec: self,
+            spec: self.as_written(),
         }
+    }
+
+    /// The spec with its absent nodes among the members, as a file has them.
+    pub(super) fn as_written(&self) -> Self {
+        let mut spec = self.clone();
+        spec.members.append(&mut spec.absent);
+        spec
     }
 
     /// The member of that name.
@@ -272,7 +310,8 @@ impl ClusterSpec {
         let ca = self.pki.ca.iter_mut();
         let ca = ca.flat_map(|ca| [&mut ca.cert, &mut ca.key]);
         let ca = ca.filter(|path| node_path(path).is_none());
-        let roots = self.members.iter_mut().filter_map(|m| m.root.as_mut());
+        let nodes = self.members.iter_mut().chain(&mut self.absent);
+        let roots = nodes.filter_map(|node| node.root.as_mut());
         let templates = self.pki.templates.as_mut();
         for path in [&mut self.pki.dir]
             .into_iter()
@@ -305,7 +344,12 @@ impl MemberSpec {
             topology: None,
             root: None,
             ssh: None,
+            state: None,
         }
+    }
+
+    pub(super) fn is_absent(&self) -> bool {
+        self.state == Some(MemberState::Absent)
     }
 
     /// The member's name in etcd.

@@ -32,7 +32,7 @@ mod schema_frontend;
 mod tests;
 mod yaml;
 
-pub use cluster::{ClusterSpec, MemberSpec, Role, SshSpec, Topology, node_path};
+pub use cluster::{ClusterSpec, MemberSpec, MemberState, Role, SshSpec, Topology, node_path};
 pub use diagnostic::{CheckedSpec, Diagnostic, SpecError};
 pub use etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
 pub use frontend::{

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::num::NonZeroU16;
 use std::path::PathBuf;
 
-use super::cluster::{ClusterSpec, MemberSpec, Role, SshSpec, Topology};
+use super::cluster::{ClusterSpec, MemberSpec, MemberState, Role, SshSpec, Topology};
 use super::diagnostic::{CheckedSpec, Diagnostic, SpecError};
 use super::etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
 use super::parse_frontend::{self, FRONTEND, boolean};
@@ -71,6 +71,7 @@ const MEMBER: &[&str] = &[
     "topology",
     "root",
     "ssh",
+    "state",
 ];
 const PKI: &[&str] = &[
     "dir",
@@ -131,7 +132,12 @@ impl ClusterSpec {
     }
 }
 
-fn into_result(spec: ClusterSpec, diagnostics: Vec<Diagnostic>) -> Result<CheckedSpec, SpecError> {
+fn into_result(
+    mut spec: ClusterSpec,
+    diagnostics: Vec<Diagnostic>,
+) -> Result<CheckedSpec, SpecError> {
+    let absent = spec.members.extract_if(.., |member| member.is_absent());
+    spec.absent.extend(absent);
     if diagnostics
         .iter()
         .any(|diagnostic| diagnostic.severity == Severity::Error)
@@ -316,6 +322,11 @@ fn read_member(
         topology: own_topology,
         root,
         ssh: section.text(reader, "ssh"),
+        state: section.choice(
+            reader,
+            "state",
+            &MemberState::ALL.map(|it| (it.as_str(), it)),
+        ),
         ..MemberSpec::new(name?, address?, topology)
     })
 }

@@ -27,7 +27,7 @@ impl ClusterSpec {
         text.heading("What every etcd member shares.");
         text.line("etcd:");
         etcd(&mut text, &self.etcd);
-        members(&mut text, self);
+        members(&mut text, &self.as_written());
         pki(&mut text, &self.pki);
         remaining_sections(&mut text, self);
         text.0
@@ -247,6 +247,9 @@ fn member(text: &mut Text, spec: &ClusterSpec, member: &MemberSpec) {
     }
     if let Some(ssh) = &member.ssh {
         text.line(format_args!("    ssh: {}", scalar(ssh)));
+    }
+    if let Some(state) = member.state {
+        text.line(format_args!("    state: {}", state.as_str()));
     }
 }
 

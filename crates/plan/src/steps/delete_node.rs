@@ -1,4 +1,4 @@
-//! Deletes the Node object of a host that was reinstalled or reset.
+//! Deletes the Node object of a host that was reinstalled or reset, or is gone.
 
 use std::fmt;
 
@@ -11,6 +11,7 @@ use crate::apiserver::ApiClient;
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
+use crate::target::Target;
 
 /// The Node, which has no kubelet any more.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,7 +24,7 @@ pub struct DeleteNode {
 
 impl fmt::Display for DeleteNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "delete the old Node {}", self.name)
+        write!(f, "delete the Node {}", self.name)
     }
 }
 
@@ -44,7 +45,10 @@ impl Operation for DeleteNode {
         on: &str,
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        if stat::exists(context.path(on, KUBELET_CONF.as_ref())?)? {
+        // A host that is gone can't be asked.
+        if Target::from(on) != Target::Cluster
+            && stat::exists(context.path(on, KUBELET_CONF.as_ref())?)?
+        {
             return Err(StepError::PreconditionFailed {
                 what: on.to_owned(),
                 expected: "a host that has not joined".into(),

@@ -3,7 +3,6 @@
 //! Invariant: a token is in no plan, receipt, argument list or error. Each call gets its own, in a
 //! file that only root can read, and both are deleted when kubeadm has ended.
 
-use std::collections::VecDeque;
 use std::fmt;
 use std::path::Path;
 use std::time::Duration;
@@ -12,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use etcdha_clients::apiserver::{ApiAccess, BootstrapToken, Credentials, accepts_credentials};
 use etcdha_host::node::Node;
-use etcdha_host::{files, kubeadm, stat};
+use etcdha_host::{files, stat};
 use etcdha_model::ApiserverUrl;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -20,8 +19,8 @@ use zeroize::Zeroizing;
 
 use super::Operation;
 use super::set_server::KUBELET_CONF;
-use super::static_pod;
 use super::wait_apiserver::INTERVAL;
+use super::{static_pod, tool};
 use crate::apiserver::ApiClient;
 use crate::context::Context;
 use crate::engine::Progress;
@@ -34,9 +33,6 @@ const CONFIG: &str = "/run/etcdha-join/kubeadm.json";
 
 /// kubeadm has shorter timeouts of its own for everything but pulling images.
 const TIMEOUT: Duration = Duration::from_secs(25 * 60);
-
-/// How many of kubeadm's last lines an error quotes.
-const QUOTED_LINES: usize = 12;
 
 /// A call of `kubeadm join`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -163,27 +159,9 @@ impl KubeadmJoin {
             "--ignore-preflight-errors={}",
             self.ignored_checks.join(",")
         );
-        let mut args = [&["join"], phase, &["--config", CONFIG]].concat();
+        let mut args = [&["kubeadm", "join"], phase, &["--config", CONFIG]].concat();
         args.extend((!self.ignored_checks.is_empty()).then_some(ignored.as_str()));
-        let mut last = VecDeque::new();
-        let code = kubeadm::stream(&node.host, &args, TIMEOUT, &mut |line| {
-            let line = line.trim().replace(token.text.as_str(), "…");
-            if !line.is_empty() && !line.starts_with("To see the stack trace") {
-                progress(Progress::note(line.clone()));
-                last.push_back(line);
-                last.drain(..last.len().saturating_sub(QUOTED_LINES));
-            }
-            true
-        })?;
-        let ending = match code {
-            Some(0) => return Ok(()),
-            Some(code) => format!("exited with {code}"),
-            None => "was killed, or timed out".to_owned(),
-        };
-        let (name, last) = (&node.name, Vec::from(last).join("\n"));
-        Err(StepError::Missing(format!(
-            "kubeadm on {name} {ending}:\n{last}"
-        )))
+        tool::run(node, &args, TIMEOUT, Some(&token.text), progress)
     }
 
     /// With a file, kubeadm need not wait until the controller manager has signed `cluster-info`.

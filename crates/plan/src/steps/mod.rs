@@ -14,12 +14,14 @@ mod copy_secret;
 mod delete_node;
 mod delete_tokens;
 mod display;
+mod drain_node;
 mod expectation;
 mod first_snapshot;
 mod install_ca;
 mod install_program;
 mod issuing;
 mod kubeadm_join;
+mod kubeadm_reset;
 mod make_ca;
 mod make_leaves;
 mod make_requests;
@@ -51,6 +53,7 @@ mod static_pod;
 mod stop_pod;
 mod stop_service;
 mod swap_data;
+mod tool;
 mod undo_pairs;
 mod update_kubeadm_config;
 mod update_member;
@@ -84,12 +87,14 @@ pub use copy_from_master::CopyFromMaster;
 pub use copy_secret::CopySecret;
 pub use delete_node::DeleteNode;
 pub use delete_tokens::DeleteTokens;
+pub use drain_node::DrainNode;
 pub use expectation::FileExpectation;
 pub(super) use expectation::sha256;
 pub use first_snapshot::FirstSnapshot;
 pub use install_ca::{CaTarget, InstallCa};
 pub use install_program::InstallProgram;
 pub use kubeadm_join::{JoinPart, KubeadmJoin};
+pub use kubeadm_reset::KubeadmReset;
 pub use make_ca::CaIssue;
 pub use make_leaves::{LeafIssue, LeafParams, MakeLeaves};
 pub use make_requests::{MakeRequests, RequestIssue};
@@ -367,7 +372,11 @@ actions! {
     CopyFromMaster(CopyFromMaster),
     /// Runs `kubeadm join`, or some of its phases.
     KubeadmJoin(Box<KubeadmJoin>),
-    /// Deletes the Node object of a host that was reinstalled.
+    /// Evicts the pods of a Node.
+    DrainNode(DrainNode),
+    /// Runs `kubeadm reset`.
+    KubeadmReset(KubeadmReset),
+    /// Deletes the Node object of a host that has no kubelet any more.
     DeleteNode(DeleteNode),
     /// Deletes the join tokens that a killed run has left.
     DeleteTokens(DeleteTokens),

@@ -1,4 +1,5 @@
-//! Checks the hosts that `apply` is going to join, and the virtual address before its first use.
+//! Checks the hosts that `apply` is going to join or reset, and the virtual address before its first
+//! use.
 
 use std::net::SocketAddr;
 
@@ -11,7 +12,8 @@ use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{KubernetesVersion, MemberSpec, Severity};
 use etcdha_plan::KubeadmJoin;
 
-use super::facts::{Facts, NodeFacts};
+use super::facts::{AbsentFacts, Facts, NodeFacts};
+use super::shared_files;
 use crate::apiserver::nodes::OBSERVE_TIMEOUT;
 use crate::config::init::apiserver_settings;
 use crate::frontend::files::config_path;
@@ -41,7 +43,36 @@ pub(super) async fn check(spec: &Cluster, facts: &Facts) -> Result<(), ObserveEr
     if !new.is_empty() {
         check_findings(spec, facts, &new)?;
     }
+    for absent in &facts.absent {
+        check_absent(spec, facts, absent).await?;
+    }
     check_vip(spec)
+}
+
+async fn check_absent(
+    spec: &Cluster,
+    facts: &Facts,
+    absent: &AbsentFacts,
+) -> Result<(), ObserveError> {
+    let member = &absent.member;
+    if !absent.has_joined() {
+        if let Some(listed) = &absent.listed {
+            check_old_node(spec, member, listed).await?;
+        }
+        return Ok(());
+    }
+    check_programs(member, kubeadm::versions(&spec.host(member))?, None)?;
+    for source in spec.nodes(spec.member(&facts.source)) {
+        if !kubeadm::has_kubectl(&source.host)? {
+            let what = format!("{} has no kubectl to drain {}", source.name, member.name);
+            return Err(Refusal::new("kubernetes-missing", what, "install it there").into());
+        }
+        // The reset must not delete the last copy of a CA's key.
+        if !member.is_worker() {
+            shared_files::list(&source, &facts.kubeadm.config)?;
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn check_programs(
@@ -86,7 +117,7 @@ async fn check_old_node(
         }
     }
     let (name, node) = (&member.name, &listed.name);
-    let what = format!("{name} has not joined, but the Node {node} is ready");
+    let what = format!("the Node {node} is ready, but its kubelet was not found on {name}");
     let fix = "correct its name, address or ssh: in the cluster file; if the Node's machine is \
                gone, wait a minute";
     Err(Refusal::new("node-name-taken", what, fix))

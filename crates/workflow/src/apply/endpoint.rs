@@ -51,7 +51,9 @@ pub fn declare_default_endpoint(
 
 /// A name, so that each master can resolve it to itself. `.internal` is reserved for private use.
 pub(super) fn default_endpoint(spec: &ClusterSpec) -> Option<(Endpoint, IpAddr)> {
-    let second = spec.control_planes().nth(1)?;
+    // The cluster's clients may use a master that is to leave.
+    let absent = spec.absent.iter().filter(|it| !it.is_worker());
+    let second = spec.control_planes().chain(absent).nth(1)?;
     if shared_endpoint(spec).is_some() {
         return None;
     }

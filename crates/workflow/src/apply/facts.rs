@@ -19,11 +19,38 @@ pub(crate) struct Facts {
     pub(super) kubeadm: KubeadmFacts,
     /// The ConfigMaps that hold a kubeconfig.
     pub(super) config_maps: Vec<ConfigMapFacts>,
-    /// The Nodes that are not among `nodes`.
+    /// The Nodes that are neither among `nodes` nor among `absent`.
     pub(super) other_nodes: Vec<ListedNode>,
     /// True if an earlier run has left a token.
     pub(super) has_tokens: bool,
     pub(super) nodes: Vec<NodeFacts>,
+    pub(super) absent: Vec<AbsentFacts>,
+}
+
+/// A node with `state: absent`.
+#[derive(Clone, Debug)]
+pub(super) struct AbsentFacts {
+    pub(super) member: MemberSpec,
+    /// The Node with its name.
+    pub(super) listed: Option<ListedNode>,
+    pub(super) host: AbsentHost,
+}
+
+/// The host of such a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AbsentHost {
+    /// It is still a node of this cluster.
+    Joined { has_etcd: bool },
+    /// It is no node of any cluster.
+    Bare,
+    /// It can't be reached, or it is another node or another cluster's by now.
+    Unavailable,
+}
+
+impl AbsentFacts {
+    pub(super) fn has_joined(&self) -> bool {
+        matches!(self.host, AbsentHost::Joined { .. })
+    }
 }
 
 /// The ConfigMap `kubeadm-config`.

@@ -17,7 +17,7 @@ use etcdha_plan::{
 
 use super::endpoint::shared_endpoint;
 use super::facts::{ConfigMapFacts, Facts, KubeadmFacts, NodeFacts};
-use super::shared_files;
+use super::{absent, shared_files};
 use crate::apiserver::nodes::{ADMIN_CONF, OBSERVE_TIMEOUT};
 use crate::control_plane::{ConfigMap, is_node_of, named_server};
 use crate::kubeadm::update;
@@ -28,7 +28,7 @@ use crate::{Cluster, ObserveError, Refusal};
 const KUBECONFIGS: [&str; 3] = [ADMIN_CONF, "/etc/kubernetes/super-admin.conf", KUBELET_CONF];
 
 /// Where a kubelet has the cluster's CA, whatever `certificatesDir` says.
-const NODE_CA: &str = "/etc/kubernetes/pki/ca.crt";
+pub(super) const NODE_CA: &str = "/etc/kubernetes/pki/ca.crt";
 
 const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 
@@ -58,7 +58,13 @@ pub(super) async fn observe(spec: &Cluster) -> Result<Facts, ObserveError> {
     }
     let mut other_nodes = listed;
     other_nodes.retain(|it| nodes.iter().all(|node| node.listed.as_ref() != Some(it)));
+    let absent = parallel_map(&spec.absent, |member| {
+        absent::observe(spec, member, &other_nodes, ca.as_deref())
+    });
+    let absent = absent.into_iter().collect::<Result<Vec<_>, _>>()?;
+    other_nodes.retain(|it| absent.iter().all(|node| node.listed.as_ref() != Some(it)));
     Ok(Facts {
+        absent,
         source: source.name,
         api,
         kubeadm,

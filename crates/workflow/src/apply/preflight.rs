@@ -1,4 +1,4 @@
-//! What `apply` refuses about the cluster as a whole. `new_hosts.rs` checks the hosts that join.
+//! What `apply` refuses about the cluster as a whole. `check_hosts.rs` checks the hosts that join.
 
 use etcdha_host::parallel_map;
 use etcdha_model::{ClusterSpec, MemberSpec, Topology};
@@ -10,7 +10,7 @@ use crate::{Cluster, Refusal, node};
 
 /// Checks that every host is the right one and can run programs. Takes the workers that can't be
 /// reached out of `spec`, and returns them: a large cluster always has one.
-pub(super) fn check_hosts(spec: &mut Cluster) -> Result<Vec<MemberSpec>, Refusal> {
+pub(super) fn check_access(spec: &mut Cluster) -> Result<Vec<MemberSpec>, Refusal> {
     let is_down = parallel_map(&spec.members, |member| {
         member.is_worker() && spec.host(member).login_error().is_some()
     });
@@ -55,21 +55,21 @@ pub(super) fn check(
     let master = others.find(|it| it.is_control_plane).map(|it| &it.name);
     if let Some(name) = master {
         let what = format!("the master {name} is not in the cluster file");
-        let fix = format!(
-            "add it; if it is gone for good: etcdha member remove {name}, then kubectl delete node \
-             {name}"
-        );
+        let fix =
+            format!("add {name} under members:; to remove it from the cluster, with state: absent");
         return Err(Refusal::new("node-undeclared", what, fix));
     }
     let mut undeclared = facts.other_nodes.clone();
     undeclared.retain(|node| !skipped.iter().any(|member| is_node_of(member, node)));
     let undeclared = some_of(undeclared.iter().map(|it| it.name.as_str()));
     let skipped = some_of(skipped.iter().map(|it| it.name.as_str()));
-    if !facts.other_nodes.is_empty() && kube_proxy_gets_frontend(spec, facts) {
-        let names = some_of(facts.other_nodes.iter().map(|it| it.name.as_str()));
+    let leaving = facts.absent.iter().filter(|it| it.has_joined());
+    let without_frontend = leaving.flat_map(|it| &it.listed).chain(&facts.other_nodes);
+    let names = some_of(without_frontend.map(|it| it.name.as_str()));
+    if !names.is_empty() && kube_proxy_gets_frontend(spec, facts) {
         let what = format!("kube-proxy is to use the front end, which {names} would not have");
-        let fix = "every Node must be in the cluster file and reachable by ssh; kubectl delete \
-                   node removes one that is gone";
+        let fix = "for this run, every node that still runs must be in the cluster file, present \
+                   and reachable by ssh; give one that is gone state: absent";
         return Err(Refusal::new("node-undeclared", what, fix));
     }
     let notes = [

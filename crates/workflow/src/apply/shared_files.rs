@@ -26,8 +26,7 @@ pub(super) fn list(
     for path in config.shared_keys() {
         let Some(digest) = digest(source.path(&path))? else {
             let what = format!("{} has no {}", source.name, path.display());
-            let fix = "kubeadm needs it to issue a new master's certificates: put it there, or join \
-                       the master by hand";
+            let fix = "masters can't join or leave without it: copy it there from another master";
             return Err(Refusal::new("shared-file-missing", what, fix).into());
         };
         found.insert(path, Some(digest));

@@ -5,17 +5,19 @@ use etcdha_plan::{Action, MakeLeaves, Plan, Step, Target};
 
 use super::endpoint::shared_endpoint;
 use super::facts::Facts;
-use super::{ApplyRequest, clients, join, observe};
+use super::{ApplyRequest, absent, clients, join, observe};
 use crate::frontend::files::FrontendKind;
 use crate::frontend::install::{self, InstallRequest};
 use crate::node::prepare;
 use crate::{Cluster, ObserveError, certs};
 
 /// A phase. Each plans only what is missing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// Writes the default endpoint to the cluster file.
     Declare,
+    /// Deletes the Nodes of absent hosts that are gone.
+    DeleteNodes,
     /// Prepares the hosts that have not joined.
     Prepare,
     /// Puts the endpoint into kubeadm's configuration and the apiservers' certificates.
@@ -30,12 +32,16 @@ pub enum Stage {
     ControlPlane,
     /// Lets new masters resolve the endpoint to themselves.
     OwnApiserver,
+    /// Evicts the pods of an absent node.
+    Drain(NodeName),
+    /// Resets the host of an absent node, and deletes its Node.
+    Reset(NodeName),
 }
 
 impl Stage {
     /// Plans it from the `initial` facts, as a prediction, or else from what it observes now.
     pub(crate) async fn plan(
-        self,
+        &self,
         request: &ApplyRequest,
         initial: Option<&Facts>,
     ) -> Result<Plan, ObserveError> {
@@ -50,6 +56,12 @@ impl Stage {
                 let step = file.map(|action| Step::new(Target::Operator, action));
                 ("declare the endpoint", of_steps(Vec::from_iter(step)))
             }
+            Self::DeleteNodes => ("delete old Nodes", of_steps(absent::delete_nodes(facts))),
+            Self::Drain(name) => (
+                "drain a node",
+                of_steps(Vec::from_iter(absent::drain(request, facts, name))),
+            ),
+            Self::Reset(name) => ("reset a node", of_steps(absent::reset(spec, facts, name)?)),
             Self::Prepare => ("prepare the new hosts", prepare(spec, facts)?),
             Self::Configure => ("give the masters the endpoint", configure(spec, facts)?),
             Self::Frontend => ("install the front end", frontend(spec, &[])?),

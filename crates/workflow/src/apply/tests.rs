@@ -4,7 +4,7 @@ use etcdha_clients::apiserver::ListedNode;
 use etcdha_model::{ClusterSpec, MemberSpec};
 use etcdha_plan::{KUBELET_CONF, Step};
 
-use super::facts::{ConfigMapFacts, NodeFacts};
+use super::facts::{AbsentFacts, AbsentHost, ConfigMapFacts, NodeFacts};
 use super::*;
 use crate::apiserver::nodes::ADMIN_CONF;
 use crate::control_plane::ConfigMap;
@@ -82,6 +82,7 @@ fn stock() -> Facts {
             .into(),
         other_nodes: Vec::new(),
         has_tokens: false,
+        absent: Vec::new(),
         nodes,
     }
 }
@@ -169,7 +170,7 @@ fn a_reinstalled_master_gets_a_new_node() {
     };
     assert_eq!(preflight::check(&spec(), &facts, &[]), Ok(Vec::new()));
     let planned = steps(&facts);
-    let order = "m3 delete the old Node m3.example.com\nm3 kubeadm: join the cluster\n";
+    let order = "m3 delete the Node m3.example.com\nm3 kubeadm: join the cluster\n";
     assert!(planned.contains(order), "{planned}");
 }
 
@@ -183,7 +184,7 @@ fn hosts_that_contradict_the_file_are_refused() {
         assert!(documented.contains(&format!("| `{id}` |")), "{id}");
     };
     refused("host-of-other-cluster", |it| {
-        it.nodes[1].has_other_ca = true
+        it.nodes[1].has_other_ca = true;
     });
     refused("host-unexpected", |it| it.nodes[1].has_etcd = true);
     refused("host-unexpected", |it| join(&mut it.nodes[3], M1, true));
@@ -192,7 +193,7 @@ fn hosts_that_contradict_the_file_are_refused() {
         it.kubeadm.endpoint = "lb.example.com:6443".parse().ok();
     });
     refused("node-undeclared", |it| {
-        it.other_nodes.push(listed("w2", false))
+        it.other_nodes.push(listed("w2", false));
     });
 }
 
@@ -210,6 +211,36 @@ fn a_deleted_line_is_reported_and_not_acted_on() {
 }
 
 #[test]
+fn the_node_of_an_absent_host_is_deleted_only_if_its_kubelet_is_gone() {
+    let joined = AbsentHost::Joined { has_etcd: false };
+    for (host, is_ready, deletions) in [
+        (AbsentHost::Unavailable, false, 1),
+        (AbsentHost::Unavailable, true, 0),
+        (AbsentHost::Bare, true, 1),
+        (joined, false, 0),
+    ] {
+        let mut facts = finished();
+        let node = facts.nodes.remove(3);
+        facts.absent.push(AbsentFacts {
+            member: node.member,
+            listed: node.listed.map(|it| ListedNode { is_ready, ..it }),
+            host,
+        });
+        assert_eq!(absent::delete_nodes(&facts).len(), deletions, "{host:?}");
+    }
+}
+
+#[test]
+fn an_absent_master_is_no_member_and_no_endpoint() {
+    let text = HEAD.replace("10.0.0.11}", "10.0.0.11, state: absent}");
+    let text = format!("{text}apiserver: {{controlPlaneEndpoint: '{M1}'}}\n");
+    let spec = ClusterSpec::parse(&text).unwrap().spec;
+    assert_eq!((spec.members.len(), spec.absent.len()), (3, 1));
+    let (endpoint, _) = endpoint::default_endpoint(&spec).unwrap();
+    assert_eq!(endpoint.to_string(), ENDPOINT);
+}
+
+#[test]
 fn kubeadm_and_the_kubelet_must_suit_the_cluster() {
     let cluster = "v1.34.3".parse().ok();
     for (versions, expected) in [
@@ -222,7 +253,7 @@ fn kubeadm_and_the_kubelet_must_suit_the_cluster() {
         (["v1.34.3", "v1.30.0"], Some("release-differs")),
     ] {
         let found = versions.map(|text| text.parse().ok());
-        let result = new_hosts::check_programs(&spec().members[1], found, cluster.as_ref());
+        let result = check_hosts::check_programs(&spec().members[1], found, cluster.as_ref());
         assert_eq!(result.err().map(|it| it.id), expected, "{versions:?}");
     }
 }

@@ -29,7 +29,8 @@ pub(crate) fn endpoint_owner<'s>(
         Host::Ip(address) => member.addresses().any(|ip| ip == *address),
         Host::Dns(name) => member.name.as_str() == name,
     };
-    spec.control_planes().find(is_its)
+    let absent = spec.absent.iter().filter(|it| !it.is_worker());
+    spec.control_planes().chain(absent).find(is_its)
 }
 
 /// True if a Node has the member's name or one of its addresses.

@@ -129,7 +129,14 @@ impl Phase {
             }
             Self::Apply(request, stage) => {
                 let plan = stage.plan(request, expected.control_plane.as_ref()).await?;
-                (&request.spec, plan, Summary::Apply, access.clone(), None)
+                // Its steps may also run on nodes that are absent.
+                let context = request.context_for(&plan);
+                return Ok(Planned {
+                    plan,
+                    context,
+                    summary: Summary::Apply,
+                    access: access.clone(),
+                });
             }
         };
         let context = Context {
@@ -287,8 +294,14 @@ fn join(command: &str, mut plans: Vec<&Plan>) -> Plan {
         all.extend(new);
     };
     for plan in &plans {
+        // This note has step numbers.
+        let [old, new] =
+            [0, joined.steps.len()].map(|skip| add::two_voters_note(&plan.steps, skip));
+        let renumbered = |note: &String| new.clone().filter(|_| old.as_ref() == Some(note));
+        let notes = plan.notes.iter();
+        let notes = notes.map(|note| renumbered(note).unwrap_or_else(|| note.clone()));
         joined.steps.extend(plan.steps.iter().cloned());
-        append(&mut joined.notes, &plan.notes);
+        append(&mut joined.notes, &Vec::from_iter(notes));
         append(&mut joined.checked, &plan.checked);
     }
     if let [first, _, ..] = plans[..] {

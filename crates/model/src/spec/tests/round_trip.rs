@@ -194,7 +194,12 @@ prop_compose! {
                 member.roles = BTreeSet::from([Role::Worker]);
             }
             member.root = root.map(|root| format!("{index}{root}").into());
-            spec.members.push(member);
+            if index > 0 && host % 5 == 0 {
+                member.state = Some(crate::MemberState::Absent);
+                spec.absent.push(member);
+            } else {
+                spec.members.push(member);
+            }
         }
         spec.pki.key_algorithm = algorithm;
         spec.pki.dir = texts.0.into();

@@ -32,6 +32,7 @@ pub(crate) use observed::{
     CaFileState, ConsistencyError, ObservedService, ObservedTarget, PortState,
 };
 pub use plan::plan;
+pub(crate) use plan::two_voters_note;
 #[cfg(test)]
 pub(crate) use preflight::REFUSALS;
 pub(crate) use releases::check_can_join;

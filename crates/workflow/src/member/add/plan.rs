@@ -292,16 +292,7 @@ impl<'a> Builder<'a> {
     }
 
     fn notes(&self) -> Vec<String> {
-        let number = |wanted: fn(&Step) -> bool| self.steps.iter().position(wanted).map(|i| i + 1);
-        let two = number(|s| s.voters.is_some_and(|v| v.voters == 2));
-        let three = number(|s| s.voters.is_some_and(|v| v.voters == 3));
-        let mut notes = Vec::new();
-        if let (Some(two), Some(three)) = (two, three) {
-            notes.push(format!(
-                "From step {two} to step {three} two members vote: losing either stops writes. \
-                 etcdha continues immediately."
-            ));
-        }
+        let mut notes = Vec::from_iter(two_voters_note(&self.steps, 0));
         let end = self.quorum.voters;
         if end.is_multiple_of(2) && !self.steps.is_empty() {
             let tolerates = self.quorum.tolerates();
@@ -322,6 +313,19 @@ impl<'a> Builder<'a> {
         notes.extend(self.bootstrap_notes());
         notes
     }
+}
+
+/// Names the steps during which two members vote, in a plan that has `earlier` steps before these.
+pub(crate) fn two_voters_note(steps: &[Step], earlier: usize) -> Option<String> {
+    let number = |voters| {
+        let has = |step: &Step| step.voters.is_some_and(|it| it.voters == voters);
+        steps.iter().position(has).map(|index| earlier + index + 1)
+    };
+    let (two, three) = (number(2)?, number(3)?);
+    Some(format!(
+        "From step {two} to step {three} two members vote: losing either stops writes. etcdha \
+         continues immediately."
+    ))
 }
 
 /// The number of the next attempt, or `None` for the first.

@@ -1,0 +1,76 @@
+//! Runs `kubeadm reset` on a host that leaves the cluster.
+
+use std::fmt;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use etcdha_host::stat;
+use serde::{Deserialize, Serialize};
+
+use super::set_server::KUBELET_CONF;
+use super::{Operation, tool};
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+const TIMEOUT: Duration = Duration::from_secs(600);
+
+const ETCD_MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
+
+/// Stops the host's pods, and deletes its certificates, kubeconfigs and manifests. etcd's data stays
+/// where the member's removal has set it aside.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct KubeadmReset {
+    /// kubeadm's `certificatesDir`.
+    pub certificates_dir: PathBuf,
+}
+
+impl fmt::Display for KubeadmReset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "kubeadm: reset the host")
+    }
+}
+
+impl Operation for KubeadmReset {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::Irreversible("join it again")
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let node = context.node(on)?;
+        if stat::exists(node.path(ETCD_MANIFEST))? {
+            return Err(StepError::PreconditionFailed {
+                what: on.to_owned(),
+                expected: "a host whose etcd member was removed".into(),
+                found: ETCD_MANIFEST.into(),
+            });
+        }
+        let command = [
+            "kubeadm",
+            "reset",
+            "--force",
+            // That phase deletes the data directory.
+            "--skip-phases=remove-etcd-member",
+            // With admin.conf it would wait for the host's apiserver, which has no etcd any more.
+            "--kubeconfig=/dev/null",
+            &format!("--cert-dir={}", self.certificates_dir.display()),
+        ];
+        tool::run(node, &command, TIMEOUT, None, progress)?;
+        // kubeadm only warns of what it fails to remove.
+        if stat::exists(node.path(KUBELET_CONF))? {
+            let what = format!("kubeadm reset has left {KUBELET_CONF} on {on}");
+            return Err(StepError::Missing(what));
+        }
+        Ok(Outcome::Plain)
+    }
+
+    async fn undo(&self, _: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
+        Err(StepError::Missing(format!("{on} may be partly reset")))
+    }
+}

@@ -1,0 +1,139 @@
+//! Removes the nodes that the cluster file declares as absent.
+//!
+//! Invariant: a host is reset only if it is seen to be that node of this cluster. An entry may stay
+//! in the file for years, while its address goes to another machine.
+
+use std::path::Path;
+
+use etcdha_clients::apiserver::ListedNode;
+use etcdha_host::node::Node;
+use etcdha_host::stat;
+use etcdha_model::{MemberSpec, NodeName, Role};
+use etcdha_plan::{Action, DeleteNode, DrainNode, KUBELET_CONF, KubeadmReset, Step, Target};
+
+use super::ApplyRequest;
+use super::facts::{AbsentFacts, AbsentHost, Facts};
+use super::observe::NODE_CA;
+use crate::apiserver::nodes::ADMIN_CONF;
+use crate::control_plane::is_node_of;
+use crate::frontend::install::{self, InstallRequest};
+use crate::node::files::etcd_manifest;
+use crate::{Cluster, ObserveError, node};
+
+/// Observes an absent node, given the Nodes that no other entry has and the cluster's CA.
+pub(super) fn observe(
+    spec: &Cluster,
+    member: &MemberSpec,
+    listed: &[ListedNode],
+    ca: Option<&[u8]>,
+) -> Result<AbsentFacts, ObserveError> {
+    let is_named = |it: &&ListedNode| {
+        let rest = it.name.strip_prefix(member.name.as_str());
+        rest.is_some_and(|rest| {
+            rest.is_empty() || (rest.starts_with('.') && is_node_of(member, it))
+        })
+    };
+    let own = listed.iter().find(is_named);
+    let has_successor = own.is_none() && listed.iter().any(|it| is_node_of(member, it));
+    let spec = with_member(spec, member);
+    let is_reached = node::identity::ensure(&spec, [member]).is_ok() && spec.host(member).can_run();
+    let host = if is_reached && !has_successor {
+        observe_host(&spec.node(member), ca)?
+    } else {
+        AbsentHost::Unavailable
+    };
+    Ok(AbsentFacts {
+        member: member.clone(),
+        listed: own.cloned(),
+        host,
+    })
+}
+
+fn observe_host(node: &Node, ca: Option<&[u8]>) -> Result<AbsentHost, ObserveError> {
+    let own = node.read(Path::new(NODE_CA))?;
+    let has_joined = stat::exists(node.path(KUBELET_CONF))?;
+    Ok(match own.as_deref().zip(ca) {
+        Some((own, ca)) if own.trim_ascii() != ca.trim_ascii() => AbsentHost::Unavailable,
+        // `kubeadm reset` deletes the CA first, so an interrupted one leaves a host without it.
+        _ if has_joined => AbsentHost::Joined {
+            has_etcd: stat::exists(node.path(etcd_manifest()))?,
+        },
+        _ => AbsentHost::Bare,
+    })
+}
+
+/// The cluster with an absent node among its members. Its apiserver is about to go, so it is not
+/// one that a removal has to repoint.
+pub(super) fn with_member(spec: &Cluster, member: &MemberSpec) -> Cluster {
+    let (mut spec, mut member) = (spec.clone(), member.clone());
+    member.roles.remove(&Role::ControlPlane);
+    spec.members.push(member);
+    spec
+}
+
+/// Deletes the Nodes whose kubelets are gone. This comes first, because the restart of kube-proxy
+/// would wait for them.
+pub(super) fn delete_nodes(facts: &Facts) -> Vec<Step> {
+    let gone = facts.absent.iter().filter(|it| match it.host {
+        AbsentHost::Joined { .. } => false,
+        AbsentHost::Bare => true,
+        AbsentHost::Unavailable => it.listed.as_ref().is_some_and(|node| !node.is_ready),
+    });
+    let steps = gone.filter_map(|it| delete_node(facts, it));
+    steps
+        .map(|action| Step::new(Target::Cluster, action))
+        .collect()
+}
+
+fn delete_node(facts: &Facts, absent: &AbsentFacts) -> Option<Action> {
+    Some(Action::DeleteNode(DeleteNode {
+        api: facts.api.clone(),
+        name: absent.listed.as_ref()?.name.clone(),
+    }))
+}
+
+fn joined<'f>(facts: &'f Facts, name: &NodeName) -> Option<&'f AbsentFacts> {
+    let mut absent = facts.absent.iter();
+    absent.find(|it| it.member.name == *name && it.has_joined())
+}
+
+/// Without a kubelet that reports, no eviction would ever end.
+pub(super) fn drain(request: &ApplyRequest, facts: &Facts, name: &NodeName) -> Option<Step> {
+    let listed = joined(facts, name)?.listed.as_ref();
+    let drain = DrainNode {
+        name: listed.filter(|it| it.is_ready)?.name.clone(),
+        url: facts.api.url.clone(),
+        kubeconfig: ADMIN_CONF.into(),
+        deadline_seconds: request.add.wait_seconds,
+    };
+    Some(Step::new(&facts.source, Action::DrainNode(drain)))
+}
+
+/// The front end goes first: after the reset, nothing shows that the host was this cluster's.
+pub(super) fn reset(
+    spec: &Cluster,
+    facts: &Facts,
+    name: &NodeName,
+) -> Result<Vec<Step>, ObserveError> {
+    let Some(absent) = joined(facts, name) else {
+        return Ok(Vec::new());
+    };
+    let request = InstallRequest {
+        spec: with_member(spec, &absent.member),
+        nodes: vec![name.clone()],
+        kind: None,
+        default_kind: None,
+        image: None,
+        binary: None,
+    };
+    let mut steps = install::plan_removal(&request, &install::observe(&request)?)?.steps;
+    let reset = KubeadmReset {
+        certificates_dir: facts.kubeadm.config.certificates_dir().to_owned(),
+    };
+    let actions = [
+        Some(Action::KubeadmReset(reset)),
+        delete_node(facts, absent),
+    ];
+    steps.extend(actions.into_iter().flatten().map(|it| Step::new(name, it)));
+    Ok(steps)
+}
