@@ -34,8 +34,8 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
     let pod = run_pod(masters, "m1", "before");
 
     let clients = ApiClients::start(Api::new(m1, &[m1])).unwrap();
-    let output = masters.run_expecting(0, &["apply", "--yes", "--no-restart"]);
-    println!("{}{}", output.stderr, output.stdout);
+    a_missing_image_stops_it_before_etcd_grows(masters);
+    masters.run_expecting(0, &["apply", "--yes", "--no-restart"]);
     let hosts = NAMES.map(|name| masters.host(name));
     let verified = clients.verify(&hosts, READY).await.unwrap();
     assert_eq!(verified.failed, 0, "{verified:?}");
@@ -48,17 +48,19 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
 
     m1.power_off().unwrap();
     run_pod(masters, "m2", "after");
-    masters.run_expecting(3, &["apply", "--yes"]);
-    reinstall(m1);
+
     let w2 = masters.host("w2").address();
     let line = format!("members:\n  - {{name: w2, address: {w2}, ssh: w2, roles: [worker]}}\n");
     let file = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
     let file = file.replacen("members:\n", &line, 1);
     masters.operator().write("etcdha.yaml", &file).unwrap();
-    let output = masters.run_expecting(0, &["apply", "--yes"]);
-    println!("{}{}", output.stderr, output.stdout);
+    let output = masters.run_expecting(5, &["apply", "--yes"]).stdout;
+    assert!(output.contains("left alone: m1"), "{output}");
+    masters.kubectl("m2").run(&["get", "node", "w2"]).unwrap();
+
+    reinstall(m1);
+    masters.run_expecting(0, &["apply", "--yes"]);
     is_complete(masters);
-    masters.kubectl("m1").run(&["get", "node", "w2"]).unwrap();
 }
 
 #[test]
@@ -231,6 +233,40 @@ fn unfit_hosts_are_refused(masters: &Masters) {
     assert!(plan.contains("promote m3"), "{plan}");
     assert_eq!(fs::read(masters.file("etcdha.yaml")).unwrap(), before);
     assert!(!m2.path("/etc/etcdha").exists());
+}
+
+fn a_missing_image_stops_it_before_etcd_grows(masters: &Masters) {
+    let (m2, w1) = (masters.host("m2"), masters.host("w1"));
+    let state = || {
+        let maps = [
+            "get",
+            "-A",
+            "configmaps",
+            "--output=jsonpath={.items[*].data.kubeconfig}",
+        ];
+        let maps = masters.kubectl("m1").run(&maps).unwrap().stdout;
+        (maps, read(w1, "/etc/kubernetes/kubelet.conf"))
+    };
+    let before = state();
+    let images = |args: &[&str]| m2.check(&[&["ctr", "-n=k8s.io", "images"], args].concat());
+    let all = images(&["ls", "-q"]).unwrap().stdout;
+    let image = all
+        .lines()
+        .find(|it| it.contains("/kube-scheduler:"))
+        .unwrap();
+    images(&["tag", image, "localhost/kept:1"]).unwrap();
+    images(&["rm", image]).unwrap();
+    let output = masters.run_expecting(4, &["apply", "--yes"]).stderr;
+    assert!(
+        output.contains("kubeadm on m2 exited") && output.contains(image),
+        "{output}"
+    );
+    assert!(!m2.path("/etc/kubernetes/pki/ca.key").exists());
+    assert_ne!(state(), before);
+    // It undoes the last phase that is in effect.
+    masters.run_expecting(4, &["undo", "--yes"]);
+    assert_eq!(state(), before);
+    images(&["tag", "localhost/kept:1", image]).unwrap();
 }
 
 /// Starts a pod on w1 through a master's apiserver, and returns its container's ID.

@@ -46,7 +46,7 @@ pub(super) async fn check(spec: &Cluster, facts: &Facts) -> Result<(), ObserveEr
     for absent in &facts.absent {
         check_absent(spec, facts, absent).await?;
     }
-    check_vip(spec)
+    check_vip(spec, facts)
 }
 
 async fn check_absent(
@@ -165,6 +165,9 @@ fn check_findings(spec: &Cluster, facts: &Facts, new: &[&NodeFacts]) -> Result<(
     let mut names: Vec<_> = new.iter().map(|node| node.member.name.clone()).collect();
     // For its clock, and for its way to the new hosts.
     names.push(facts.source.clone());
+    // So that their ports are not taken for closed.
+    let (all, reachable) = (spec.members.iter().map(|it| &it.name), facts.names());
+    names.extend(all.filter(|name| !reachable.contains(name)).cloned());
     let mut findings = evaluate(&observe_hosts(spec, &names, false)?.checked);
     findings.retain(|it| {
         let is_final = matches!(
@@ -184,7 +187,7 @@ fn check_findings(spec: &Cluster, facts: &Facts, new: &[&NodeFacts]) -> Result<(
 }
 
 /// A front end would hide whatever serves at its address already.
-fn check_vip(spec: &Cluster) -> Result<(), ObserveError> {
+fn check_vip(spec: &Cluster, facts: &Facts) -> Result<(), ObserveError> {
     let services = spec.node_frontend().services.into_keys();
     let request = ProbeRequest {
         servers: services
@@ -192,7 +195,7 @@ fn check_vip(spec: &Cluster) -> Result<(), ObserveError> {
             .collect(),
         ..ProbeRequest::default()
     };
-    let nodes = spec.nodes(&spec.members);
+    let nodes = spec.nodes(facts.nodes.iter().map(|node| &node.member));
     let installed = parallel_map(&nodes, |node| stat::exists(node.path(config_path())));
     let installed = installed.into_iter().collect::<Result<Vec<_>, _>>()?;
     let Some(node) = nodes.first().filter(|_| !installed.contains(&true)) else {

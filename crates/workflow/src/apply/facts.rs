@@ -23,6 +23,7 @@ pub(crate) struct Facts {
     pub(super) other_nodes: Vec<ListedNode>,
     /// True if an earlier run has left a token.
     pub(super) has_tokens: bool,
+    /// The members that can be reached.
     pub(super) nodes: Vec<NodeFacts>,
     pub(super) absent: Vec<AbsentFacts>,
 }
@@ -98,6 +99,10 @@ pub(super) struct NodeFacts {
 impl Facts {
     pub(super) fn masters(&self) -> impl Iterator<Item = &NodeFacts> {
         self.nodes.iter().filter(|node| !node.member.is_worker())
+    }
+
+    pub(super) fn names(&self) -> Vec<NodeName> {
+        Vec::from_iter(self.nodes.iter().map(|node| node.member.name.clone()))
     }
 
     /// True for a host on which `apply` is going to start the kubelet.

@@ -78,14 +78,14 @@ pub struct Checked {
 ///
 /// # Errors
 /// Facts can't be collected, or they are refused.
-pub async fn check(mut request: ApplyRequest) -> Result<Checked, ObserveError> {
+pub async fn check(request: ApplyRequest) -> Result<Checked, ObserveError> {
     let headline = format!(
         "make cluster {} agree with its file ({}, {})",
         request.spec.name,
         counted(request.spec.control_planes().count(), "master"),
         counted(request.spec.workers().count(), "worker"),
     );
-    let skipped = preflight::check_access(&mut request.spec)?;
+    let skipped = preflight::check_access(&request.spec)?;
     let facts = Box::pin(observe::observe(&request.spec)).await?;
     let notes = preflight::check(&request.spec, &facts, &skipped)?;
     Box::pin(check_hosts::check(&request.spec, &facts)).await?;

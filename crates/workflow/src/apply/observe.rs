@@ -17,7 +17,7 @@ use etcdha_plan::{
 
 use super::endpoint::shared_endpoint;
 use super::facts::{ConfigMapFacts, Facts, KubeadmFacts, NodeFacts};
-use super::{absent, shared_files};
+use super::{absent, preflight, shared_files};
 use crate::apiserver::nodes::{ADMIN_CONF, OBSERVE_TIMEOUT};
 use crate::control_plane::{ConfigMap, is_node_of, named_server};
 use crate::kubeadm::update;
@@ -34,7 +34,8 @@ const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 
 /// Observes the cluster, whose hosts have passed the identity check.
 pub(super) async fn observe(spec: &Cluster) -> Result<Facts, ObserveError> {
-    let (source, api, access) = find_source(spec).await?;
+    let members = preflight::reachable(spec);
+    let (source, api, access) = find_source(spec, &members).await?;
     let (config, listed, config_maps, has_tokens) = tokio::try_join!(
         KubeadmConfigMap::read(&access),
         list_nodes(&access),
@@ -44,7 +45,7 @@ pub(super) async fn observe(spec: &Cluster) -> Result<Facts, ObserveError> {
     .map_err(|error| no_apiserver(&[error.to_string()]))?;
     let kubeadm = kubeadm(spec, &api, config.as_ref().map(KubeadmConfigMap::text))?;
     let ca = source.read(Path::new(NODE_CA))?;
-    let nodes = parallel_map(&spec.members, |member| {
+    let nodes = parallel_map(members, |member| {
         observe_node(&spec.node(member), member, &listed, ca.as_deref())
     });
     let mut nodes = nodes.into_iter().collect::<Result<Vec<_>, _>>()?;
@@ -87,9 +88,16 @@ pub(super) fn api_of(spec: &Cluster, member: &MemberSpec, holder: &NodeName) -> 
 }
 
 /// Finds the first master that has an administrator's kubeconfig and a ready apiserver.
-async fn find_source(spec: &Cluster) -> Result<(Node, ApiClient, ApiAccess), ObserveError> {
+async fn find_source(
+    spec: &Cluster,
+    reachable: &[&MemberSpec],
+) -> Result<(Node, ApiClient, ApiAccess), ObserveError> {
     let mut reasons = Vec::new();
     for member in spec.control_planes() {
+        if !reachable.contains(&member) {
+            reasons.push(format!("{}: it can't be reached by ssh", member.name));
+            continue;
+        }
         let (node, api) = (spec.node(member), api_of(spec, member, &member.name));
         if !stat::exists(node.path(ADMIN_CONF))? {
             continue;
@@ -164,7 +172,7 @@ pub(super) fn kubeadm(
     let text = text.ok_or_else(|| unread("it does not exist".into()))?;
     let (live, api) = ClusterConfiguration::parse(text).map_err(unread)?;
     if live.is_external() {
-        return Err(super::preflight::not_stacked("kubeadm's configuration"));
+        return Err(preflight::not_stacked("kubeadm's configuration"));
     }
     let observed = update::Observed {
         config: Ok(UpdateKubeadmConfig {

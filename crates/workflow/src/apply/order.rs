@@ -97,6 +97,7 @@ fn growth(
     let (receipts, backups) = (&add.existing.receipts, &add.backup_dir);
     let grows = !add.names.is_empty();
     let restarts = !add.existing.no_restart
+        && facts.masters().count() == spec.control_planes().count()
         && facts.masters().count() > 2
         && (grows || is_restart_due(spec, view, receipts, backups));
     let restart = MemberAddRequest {

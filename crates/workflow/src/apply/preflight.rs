@@ -8,18 +8,20 @@ use super::facts::{Facts, NodeFacts};
 use crate::control_plane::{ConfigMap, endpoint_owner, is_node_of, some_of};
 use crate::{Cluster, Refusal, node};
 
-/// Checks that every host is the right one and can run programs. Takes the workers that can't be
-/// reached out of `spec`, and returns them: a large cluster always has one.
-pub(super) fn check_access(spec: &mut Cluster) -> Result<Vec<MemberSpec>, Refusal> {
-    let is_down = parallel_map(&spec.members, |member| {
-        member.is_worker() && spec.host(member).login_error().is_some()
-    });
-    let mut is_down = is_down.into_iter();
-    let skipped = spec
-        .members
-        .extract_if(.., |_| is_down.next() == Some(true));
-    let skipped = skipped.collect();
-    node::identity::ensure(spec, &spec.members)?;
+/// The members whose hosts can be logged in to. The others are left alone: a large cluster always
+/// has one that is down, and a worker must be able to join while a master is.
+pub(super) fn reachable(spec: &Cluster) -> Vec<&MemberSpec> {
+    let is_up = |member| spec.host(member).login_error().is_none().then_some(member);
+    parallel_map(&spec.members, is_up)
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Checks that every reachable host is the right one and can run programs. Returns the others.
+pub(super) fn check_access(spec: &Cluster) -> Result<Vec<MemberSpec>, Refusal> {
+    let reachable = reachable(spec);
+    node::identity::ensure(spec, reachable.iter().copied())?;
     let is_stacked = |member: &MemberSpec| {
         spec.topology_of(member) == Topology::Stacked
             && member.roles == Topology::Stacked.default_roles()
@@ -32,7 +34,8 @@ pub(super) fn check_access(spec: &mut Cluster) -> Result<Vec<MemberSpec>, Refusa
         let fix = "set ssh: for it in the cluster file";
         return Err(Refusal::new("host-files-only", what, fix));
     }
-    Ok(skipped)
+    let skipped = spec.members.iter().filter(|it| !reachable.contains(it));
+    Ok(skipped.cloned().collect())
 }
 
 pub(super) fn not_stacked(source: &str) -> Refusal {
@@ -51,16 +54,24 @@ pub(super) fn check(
         check_node(facts, node)?;
     }
     check_endpoint(spec, facts)?;
-    let mut others = facts.other_nodes.iter();
-    let master = others.find(|it| it.is_control_plane).map(|it| &it.name);
+    let has_node = |member| facts.other_nodes.iter().any(|it| is_node_of(member, it));
+    if let Some(member) = skipped.iter().find(|it| !has_node(it)) {
+        let what = format!("{} is to join, and can't be reached by ssh", member.name);
+        let fix = "etcdha node check says why";
+        return Err(Refusal::new("host-root-missing", what, fix));
+    }
+    let mut undeclared = facts.other_nodes.clone();
+    undeclared.retain(|node| !skipped.iter().any(|member| is_node_of(member, node)));
+    let master = undeclared
+        .iter()
+        .find(|it| it.is_control_plane)
+        .map(|it| &it.name);
     if let Some(name) = master {
         let what = format!("the master {name} is not in the cluster file");
         let fix =
             format!("add {name} under members:; to remove it from the cluster, with state: absent");
         return Err(Refusal::new("node-undeclared", what, fix));
     }
-    let mut undeclared = facts.other_nodes.clone();
-    undeclared.retain(|node| !skipped.iter().any(|member| is_node_of(member, node)));
     let undeclared = some_of(undeclared.iter().map(|it| it.name.as_str()));
     let skipped = some_of(skipped.iter().map(|it| it.name.as_str()));
     let leaving = facts.absent.iter().filter(|it| it.has_joined());

@@ -64,7 +64,7 @@ impl Stage {
             Self::Reset(name) => ("reset a node", of_steps(absent::reset(spec, facts, name)?)),
             Self::Prepare => ("prepare the new hosts", prepare(spec, facts)?),
             Self::Configure => ("give the masters the endpoint", configure(spec, facts)?),
-            Self::Frontend => ("install the front end", frontend(spec, &[])?),
+            Self::Frontend => ("install the front end", frontend(spec, facts, &[])?),
             Self::Clients => ("let clients use the endpoint", clients::plan(spec, facts)),
             Self::Join => ("join the nodes", of_steps(join::nodes(request, facts))),
             Self::ControlPlane => (
@@ -74,7 +74,7 @@ impl Stage {
             Self::OwnApiserver => {
                 let new = facts.masters().filter(|it| !it.has_apiserver());
                 let new: Vec<_> = new.map(|it| &it.member.name).collect();
-                let mut plan = frontend(spec, &new)?;
+                let mut plan = frontend(spec, facts, &new)?;
                 // All else in a prediction is done by the first installation.
                 plan.steps
                     .retain(|step| initial.is_none() || sets_own_name(step, &new));
@@ -127,13 +127,13 @@ fn configure(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
 
 /// Plans the front end as if the masters in `serving` had apiservers. Its notes are left out: they
 /// name what `apply` does next.
-fn frontend(spec: &Cluster, serving: &[&NodeName]) -> Result<Plan, ObserveError> {
+fn frontend(spec: &Cluster, facts: &Facts, serving: &[&NodeName]) -> Result<Plan, ObserveError> {
     if spec.frontend.vip.is_none() {
         return Ok(Plan::default());
     }
     let request = InstallRequest {
         spec: spec.clone(),
-        nodes: Vec::new(),
+        nodes: facts.names(),
         kind: None,
         // A pod would start only after the join that needs it.
         default_kind: Some(FrontendKind::Unit),

@@ -211,6 +211,21 @@ fn a_deleted_line_is_reported_and_not_acted_on() {
 }
 
 #[test]
+fn a_host_that_is_down_is_skipped_unless_it_is_needed() {
+    let check = |mut facts: Facts| {
+        let down = facts.nodes.remove(1);
+        facts.other_nodes.extend(down.listed);
+        preflight::check(&spec(), &facts, &[down.member]).map_err(|it| it.id)
+    };
+    let note = "Not reachable, and left alone: m2.".to_owned();
+    assert_eq!(check(finished()), Ok(vec![note]));
+    assert_eq!(check(stock()), Err("host-root-missing"));
+    let mut facts = stock();
+    join(&mut facts.nodes[1], M1, true);
+    assert_eq!(check(facts), Err("node-undeclared"));
+}
+
+#[test]
 fn the_node_of_an_absent_host_is_deleted_only_if_its_kubelet_is_gone() {
     let joined = AbsentHost::Joined { has_etcd: false };
     for (host, is_ready, deletions) in [

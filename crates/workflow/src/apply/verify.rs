@@ -28,6 +28,8 @@ pub async fn verify(
     has_changed: bool,
 ) -> Result<Option<ControlPlaneStatus>, ClusterError> {
     let (begin, receipts) = (Instant::now(), run.receipts());
+    let is_up = |master| spec.host(master).login_error().is_none();
+    let may_settle = has_changed && spec.control_planes().all(is_up);
     loop {
         let now = Timestamp::now();
         let rows = apiserver::status::observe(spec, access, None, now).await;
@@ -35,7 +37,7 @@ pub async fn verify(
         let facts = control_plane::observe(spec, &rows.apiservers, None, access.timeout, now).await;
         let status = facts.map(|facts| control_plane::evaluate(spec, &etcd, &facts));
         let is_weak = |it: &ControlPlaneStatus| it.masters.len() > 2 && !it.weaknesses.is_empty();
-        if !has_changed || !status.as_ref().is_some_and(is_weak) || begin.elapsed() > SETTLE {
+        if !may_settle || !status.as_ref().is_some_and(is_weak) || begin.elapsed() > SETTLE {
             return Ok(status);
         }
         sleep(INTERVAL).await;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec, NodeName, counted};
+use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec, NodeName, Topology, counted};
 
 use super::endpoint_owner;
 use super::facts::{ConfigMap, ControlPlaneFacts, ELECTED, KUBELET_CONF, Master};
@@ -80,7 +80,10 @@ pub fn evaluate(
         evaluation.add(
             "single-apiserver",
             message,
-            "add masters to the cluster file, then: etcdha apply",
+            match spec.topology {
+                Topology::Stacked => "add masters to the cluster file, then: etcdha apply",
+                Topology::External => "add control plane nodes with kubeadm",
+            },
         );
     } else {
         evaluation.status.unchecked.clone_from(&facts.unchecked);
@@ -237,7 +240,12 @@ impl Evaluation<'_> {
         let names_master = groups.keys().any(|(client, ..)| client.is_some());
         if self.endpoint.is_none() && (lacks_endpoint || names_master) {
             let message = "the cluster has no endpoint that outlives a master".to_owned();
-            let fix = "set apiserver.controlPlaneEndpoint and frontend.vip in the cluster file";
+            let fix = match self.spec.topology {
+                Topology::Stacked => "etcdha apply",
+                Topology::External => {
+                    "set apiserver.controlPlaneEndpoint and frontend.vip in the cluster file"
+                }
+            };
             self.add("no-endpoint", message, fix);
         }
         if lacks_endpoint {
