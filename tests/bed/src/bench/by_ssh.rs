@@ -92,14 +92,14 @@ pub(crate) fn run(options: &SshOptions) -> Result<()> {
     );
     // Warm-up: copies the binary and certificates to the hosts.
     fixture.time_command(Access::Ssh, MEMBERS, &yes)?;
-    fixture.shrink()?;
+    fixture.shrink(Access::Ssh)?;
     let mut plans = [Vec::new(), Vec::new()];
     let mut growths = [Vec::new(), Vec::new()];
     for _ in 0..options.rounds {
         for (index, access) in Access::BOTH.into_iter().enumerate() {
             plans[index].push(fixture.time_command(access, MEMBERS, &dry)?);
             growths[index].push(fixture.time_command(access, MEMBERS, &yes)?);
-            fixture.shrink()?;
+            fixture.shrink(access)?;
         }
     }
     let names: Vec<_> = (2..=HOSTS).map(|number| format!("m{number}")).collect();
@@ -248,11 +248,13 @@ impl Fixture {
         fs::write(file, config).context("write ssh's configuration")
     }
 
-    /// Shrinks the cluster back to one member.
-    fn shrink(&self) -> Result<()> {
+    /// Shrinks the cluster back to one member. The next growth numbers its manifests by the backups
+    /// that this leaves, and each access has its own. With the same manifest again and again, the
+    /// kubelet's back-off would be measured.
+    fn shrink(&self, access: Access) -> Result<()> {
         for name in ["m3", "m2"] {
             let remove = ["member", "remove", name, "--allow-quorum-risk", "--yes"];
-            self.time_command(Access::Mounts, MEMBERS, &remove)?;
+            self.time_command(access, MEMBERS, &remove)?;
         }
         Ok(())
     }
