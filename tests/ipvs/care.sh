@@ -133,8 +133,11 @@ closed() {
     for master in m1 m2 m3; do stop $master KILL; done
     within 5000 lacks '-a -t 169.254.247.1' && load n1 $VIP:6443 6 1 | grep '6 failed (6 connect refused)' || return
     for master in m1 m2 m3; do serve_tls $master; done
-    front_file four $VIP "$FOUR"
+    # Without failClosed, all servers would also be in the kernel while none is ready yet.
     within 12000 holds "$CARED"
+    found=$?
+    front_file four $VIP "$FOUR"
+    return $found
 }
 check 'care: closed on purpose, it refuses at once' closed
 
