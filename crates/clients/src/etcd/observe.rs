@@ -69,8 +69,9 @@ pub async fn observe_all_settled(
     loop {
         let view = observe_with(access, Endpoints::Advertised, restored).await?;
         // An alarm makes every member look unhealthy, and no election will clear it.
-        let is_settled =
-            view.quorum_status().fault_tolerance().is_some() || !view.alarms.is_empty();
+        // An election may also end between the request for the list and those to the members.
+        let has_majority = view.quorum_status().fault_tolerance().is_some();
+        let is_settled = (view.has_quorum && has_majority) || !view.alarms.is_empty();
         if is_settled || begin.elapsed() >= ELECTION {
             return Ok(view);
         }

@@ -103,7 +103,7 @@ impl Checked {
     /// # Errors
     /// etcd can't be observed, or any phase is refused.
     pub async fn plan(self, access: &ClusterAccess) -> Result<MemberChange, ObserveError> {
-        let view = etcd::observe(access).await?;
+        let view = etcd::observe_settled(access).await?;
         let phases = order::phases(&Arc::new(self.request), &self.facts, &view);
         let expected = Expected {
             control_plane: Some(self.facts),

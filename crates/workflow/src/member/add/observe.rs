@@ -69,7 +69,7 @@ pub(crate) async fn observe(
             return Err(view.several_clusters(access).into());
         }
         Some(view) => view.clone(),
-        None => etcd::observe(access).await?,
+        None => etcd::observe_settled(access).await?,
     };
     let mut access = access.with_endpoints(expected.live_endpoints(spec, &view));
     let consistency = if view.has_quorum {
