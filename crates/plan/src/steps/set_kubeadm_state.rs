@@ -5,21 +5,17 @@
 //! The text is read when the step runs, because a restore brings back the snapshot's ConfigMap.
 
 use std::fmt;
-use std::time::Duration;
 
-use etcdha_clients::apiserver::{ApiAccess, KubeadmConfigMap};
+use etcdha_clients::apiserver::KubeadmConfigMap;
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_model::ApiserverUrl;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
-use crate::apiserver::CredentialFiles;
+use crate::apiserver::{ApiClient, CredentialFiles};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
-
-/// Timeout of one request.
-const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// How to reach the ConfigMap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,13 +63,11 @@ impl Operation for SetKubeadmState {
 
 impl SetKubeadmState {
     async fn set(&self, context: &Context) -> Result<Outcome, String> {
-        let credentials = self.credentials.load(&context.nodes);
-        let access = ApiAccess {
-            hosts: context.hosts.clone(),
+        let client = ApiClient {
             url: self.url.clone(),
-            credentials: credentials.map_err(|error| error.to_string())?,
-            timeout: TIMEOUT,
+            credentials: self.credentials.clone(),
         };
+        let access = client.access(context).map_err(|error| error.to_string())?;
         let found = KubeadmConfigMap::read(&access).await;
         let Some(found) = found.map_err(|error| error.to_string())? else {
             return Ok(Outcome::Unchanged);

@@ -2,9 +2,8 @@
 
 use std::fmt;
 use std::path::Path;
-use std::time::Duration;
 
-use etcdha_clients::apiserver::{ApiAccess, KubeadmConfigMap};
+use etcdha_clients::apiserver::KubeadmConfigMap;
 use etcdha_host::HostPath;
 use etcdha_host::files;
 use etcdha_model::{ApiserverUrl, is_recorded_as, is_withheld, recorded_sha256, recorded_text};
@@ -12,13 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use super::Operation;
 use super::backup::backup_by_hash;
-use crate::apiserver::CredentialFiles;
+use crate::apiserver::{ApiClient, CredentialFiles};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
-
-/// Timeout of one request.
-const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The new configuration, and how to reach the ConfigMap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,12 +109,11 @@ impl UpdateKubeadmConfig {
     /// Replaces `old` with `new`. Returns false, and changes nothing, if the ConfigMap holds
     /// neither.
     async fn swap(&self, context: &Context, old: &str, new: &str) -> Result<bool, StepError> {
-        let access = ApiAccess {
-            hosts: context.hosts.clone(),
+        let client = ApiClient {
             url: self.url.clone(),
-            credentials: self.credentials.load(&context.nodes)?,
-            timeout: TIMEOUT,
+            credentials: self.credentials.clone(),
         };
+        let access = client.access(context)?;
         match KubeadmConfigMap::read(&access).await? {
             Some(found) if is_recorded_as(found.text().as_bytes(), old) => {
                 // Only a rollback works from a receipt.

@@ -15,6 +15,7 @@ use etcdha_manifest::frontend_job;
 use etcdha_model::{
     ClusterSpec, Drains, Endpoint, Frontend, MemberSpec, NodeName, RealServer, VirtualService,
 };
+use etcdha_plan::KUBELET_CONF;
 
 use super::InstallRequest;
 use super::deployment::Deployment;
@@ -31,8 +32,6 @@ use crate::node::program::HostProgram;
 
 /// Where kubeadm puts the CA of the apiservers.
 const KUBERNETES_CA: &str = "/etc/kubernetes/pki/ca.crt";
-/// The file that a kubelet has once it has joined.
-const KUBELET: &str = "/etc/kubernetes/kubelet.conf";
 /// The unit's name, without its suffix.
 pub(super) const UNIT: &str = "etcdha-frontend";
 /// Timeout for probing a server.
@@ -300,10 +299,10 @@ fn observe_node(node: &Node) -> Result<ObservedNode, FileError> {
         has_ip_vs: has_ip_vs(&node.path("/lib/modules"))?,
         serves: has(MANIFEST_DIR, "kube-apiserver.yaml")?,
         reaches_apiserver: false,
-        kubelet_server: if_readable(kubeconfig_server(node, KUBELET))?
+        kubelet_server: if_readable(kubeconfig_server(node, KUBELET_CONF))?
             .flatten()
             .and_then(Result::ok),
-        has_joined: stat::is_file(node.path(KUBELET))?,
+        has_joined: stat::is_file(node.path(KUBELET_CONF))?,
         has_empty_dir: files::has_only_leftovers(node.path(CONFIG_DIR))?,
         has_state: stat::is_dir(node.path(STATE_DIR))?,
         unit: unit(&node.host)?,
