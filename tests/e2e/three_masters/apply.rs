@@ -55,7 +55,9 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
     let file = file.replacen("members:\n", &line, 1);
     masters.operator().write("etcdha.yaml", &file).unwrap();
     let output = masters.run_expecting(5, &["apply", "--yes"]).stdout;
-    assert!(output.contains("left alone: m1"), "{output}");
+    for words in ["left alone: m1", "the etcd member of m1 is down"] {
+        assert!(output.contains(words), "{output}");
+    }
     masters.kubectl("m2").run(&["get", "node", "w2"]).unwrap();
 
     reinstall(m1);

@@ -3,8 +3,6 @@
 //! Invariant: a host is reset only if it is seen to be that node of this cluster. An entry may stay
 //! in the file for years, while its address goes to another machine.
 
-use std::path::Path;
-
 use etcdha_clients::apiserver::ListedNode;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
@@ -13,7 +11,7 @@ use etcdha_plan::{Action, DeleteNode, DrainNode, KUBELET_CONF, KubeadmReset, Ste
 
 use super::ApplyRequest;
 use super::facts::{AbsentFacts, AbsentHost, Facts};
-use super::observe::NODE_CA;
+use super::observe::has_other_ca;
 use crate::apiserver::nodes::ADMIN_CONF;
 use crate::control_plane::is_node_of;
 use crate::frontend::install::{self, InstallRequest};
@@ -50,15 +48,15 @@ pub(super) fn observe(
 }
 
 fn observe_host(node: &Node, ca: Option<&[u8]>) -> Result<AbsentHost, ObserveError> {
-    let own = node.read(Path::new(NODE_CA))?;
-    let has_joined = stat::exists(node.path(KUBELET_CONF))?;
-    Ok(match own.as_deref().zip(ca) {
-        Some((own, ca)) if own.trim_ascii() != ca.trim_ascii() => AbsentHost::Unavailable,
-        // `kubeadm reset` deletes the CA first, so an interrupted one leaves a host without it.
-        _ if has_joined => AbsentHost::Joined {
+    // `kubeadm reset` deletes the CA first, so an interrupted one leaves a node without any.
+    Ok(if has_other_ca(node, ca)? {
+        AbsentHost::Unavailable
+    } else if stat::exists(node.path(KUBELET_CONF))? {
+        AbsentHost::Joined {
             has_etcd: stat::exists(node.path(etcd_manifest()))?,
-        },
-        _ => AbsentHost::Bare,
+        }
+    } else {
+        AbsentHost::Bare
     })
 }
 

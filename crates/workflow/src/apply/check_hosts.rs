@@ -7,7 +7,7 @@ use etcdha_clients::apiserver::ListedNode;
 use etcdha_host::node::check::{Rule, evaluate};
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_host::{kubeadm, parallel_map, stat};
+use etcdha_host::{kubeadm, parallel_map};
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{KubernetesVersion, MemberSpec, Severity};
 use etcdha_plan::KubeadmJoin;
@@ -16,7 +16,6 @@ use super::facts::{AbsentFacts, Facts, NodeFacts};
 use super::shared_files;
 use crate::apiserver::nodes::OBSERVE_TIMEOUT;
 use crate::config::init::apiserver_settings;
-use crate::frontend::files::config_path;
 use crate::node::check::{KUBELET_PORT, observe_hosts};
 use crate::{Cluster, ObserveError, Refusal};
 
@@ -195,12 +194,11 @@ fn check_vip(spec: &Cluster, facts: &Facts) -> Result<(), ObserveError> {
             .collect(),
         ..ProbeRequest::default()
     };
-    let nodes = spec.nodes(facts.nodes.iter().map(|node| &node.member));
-    let installed = parallel_map(&nodes, |node| stat::exists(node.path(config_path())));
-    let installed = installed.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let Some(node) = nodes.first().filter(|_| !installed.contains(&true)) else {
+    let is_installed = facts.nodes.iter().any(|node| !node.frontend.is_empty());
+    let Some(first) = facts.nodes.first().filter(|_| !is_installed) else {
         return Ok(());
     };
+    let node = spec.node(&first.member);
     let results = probe::run(&node.host, &request)?.servers;
     let mut results = request.servers.iter().zip(results);
     let Some((address, _)) = results.find(|(_, result)| *result == ConnectResult::Open) else {

@@ -1,5 +1,6 @@
 //! What `apply` has observed of Kubernetes and the hosts.
 
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use etcdha_clients::apiserver::ListedNode;
@@ -84,6 +85,8 @@ pub(super) struct NodeFacts {
     pub(super) kubeconfigs: Vec<(&'static str, Endpoint)>,
     /// True if it has the certificate of another CA than the source's.
     pub(super) has_other_ca: bool,
+    /// The virtual addresses of its front end.
+    pub(super) frontend: Vec<SocketAddr>,
     /// Which of `KubeadmJoin::MANIFESTS` it has.
     pub(super) manifests: [bool; 3],
     /// True if it has etcd's manifest.

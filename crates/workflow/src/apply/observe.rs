@@ -6,6 +6,7 @@ use etcdha_clients::apiserver::{
     ApiAccess, ApiError, BootstrapToken, KubeadmConfigMap, ListedNode, config_map_path,
     ensure_ready, list_nodes,
 };
+use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{parallel_map, stat};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
@@ -20,6 +21,7 @@ use super::facts::{ConfigMapFacts, Facts, KubeadmFacts, NodeFacts};
 use super::{absent, preflight, shared_files};
 use crate::apiserver::nodes::{ADMIN_CONF, OBSERVE_TIMEOUT};
 use crate::control_plane::{ConfigMap, is_node_of, named_server};
+use crate::frontend::files::installed_addresses;
 use crate::kubeadm::update;
 use crate::node::files::{etcd_manifest, kubeconfig_server};
 use crate::{Cluster, ObserveError, Refusal};
@@ -28,7 +30,7 @@ use crate::{Cluster, ObserveError, Refusal};
 const KUBECONFIGS: [&str; 3] = [ADMIN_CONF, "/etc/kubernetes/super-admin.conf", KUBELET_CONF];
 
 /// Where a kubelet has the cluster's CA, whatever `certificatesDir` says.
-pub(super) const NODE_CA: &str = "/etc/kubernetes/pki/ca.crt";
+const NODE_CA: &str = "/etc/kubernetes/pki/ca.crt";
 
 const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 
@@ -202,6 +204,13 @@ pub(super) fn kubeadm(
     })
 }
 
+/// True if a node has a CA, and it is not the cluster's.
+pub(super) fn has_other_ca(node: &Node, ca: Option<&[u8]>) -> Result<bool, FileError> {
+    let own = node.read(Path::new(NODE_CA))?;
+    let both = own.as_deref().zip(ca);
+    Ok(both.is_some_and(|(own, ca)| own.trim_ascii() != ca.trim_ascii()))
+}
+
 fn observe_node(
     node: &Node,
     member: &MemberSpec,
@@ -219,15 +228,14 @@ fn observe_node(
     let exists = |path: &str| stat::exists(node.path(path));
     let [apiserver, controller_manager, scheduler] = KubeadmJoin::MANIFESTS.map(exists);
     let by_name = listed.iter().find(|it| it.name == member.name.as_str());
-    let own_ca = node.read(Path::new(NODE_CA))?;
-    let both = own_ca.as_deref().zip(ca);
     Ok(NodeFacts {
         member: member.clone(),
         listed: by_name
             .or_else(|| listed.iter().find(|it| is_node_of(member, it)))
             .cloned(),
         kubeconfigs,
-        has_other_ca: both.is_some_and(|(own, ca)| own.trim_ascii() != ca.trim_ascii()),
+        has_other_ca: has_other_ca(node, ca)?,
+        frontend: installed_addresses(node)?,
         manifests: [apiserver?, controller_manager?, scheduler?],
         has_etcd: stat::exists(node.path(etcd_manifest()))?,
         has_kubelet_flags: exists(KUBELET_FLAGS)?,

@@ -1,7 +1,9 @@
 //! What `apply` refuses about the cluster as a whole. `check_hosts.rs` checks the hosts that join.
 
+use std::net::SocketAddr;
+
 use etcdha_host::parallel_map;
-use etcdha_model::{ClusterSpec, MemberSpec, Topology};
+use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, Topology};
 
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts};
@@ -54,6 +56,8 @@ pub(super) fn check(
         check_node(facts, node)?;
     }
     check_endpoint(spec, facts)?;
+    check_virtual_addresses(spec, facts)?;
+    check_masters_reachable(spec, facts, skipped)?;
     let has_node = |member| facts.other_nodes.iter().any(|it| is_node_of(member, it));
     if let Some(member) = skipped.iter().find(|it| !has_node(it)) {
         let what = format!("{} is to join, and can't be reached by ssh", member.name);
@@ -110,6 +114,42 @@ fn check_endpoint(spec: &ClusterSpec, facts: &Facts) -> Result<(), Refusal> {
     let fix = "set apiserver.controlPlaneEndpoint to that; to give the cluster another one, set \
                that and run etcdha kubeadm update first";
     Err(Refusal::new("endpoint-differs", what, fix))
+}
+
+/// With such a file, the front ends would never learn of a master that joins or leaves.
+fn check_virtual_addresses(spec: &ClusterSpec, facts: &Facts) -> Result<(), Refusal> {
+    let declared = [spec.frontend.vip, spec.frontend.second_vip];
+    for node in facts.nodes.iter().filter(|node| node.has_joined()) {
+        let mut installed = node.frontend.iter().map(SocketAddr::ip);
+        if let Some(vip) = installed.find(|vip| !declared.contains(&Some(*vip))) {
+            let name = &node.member.name;
+            let what =
+                format!("{name} has a front end at {vip}, and the cluster file does not say so");
+            let fix = format!(
+                "set frontend.vip: {vip}; to change or drop it, run etcdha frontend install \
+                 (--remove) first"
+            );
+            return Err(Refusal::new("endpoint-differs", what, fix));
+        }
+    }
+    Ok(())
+}
+
+/// Clients would reach a master whose certificate lacks the endpoint, if only its ssh is down.
+fn check_masters_reachable(
+    spec: &ClusterSpec,
+    facts: &Facts,
+    skipped: &[MemberSpec],
+) -> Result<(), Refusal> {
+    let is_new = |new: &Endpoint| facts.config_maps.iter().any(|map| map.server != *new);
+    let master = skipped.iter().find(|member| !member.is_worker());
+    let Some((endpoint, master)) = shared_endpoint(spec).filter(is_new).zip(master) else {
+        return Ok(());
+    };
+    let name = &master.name;
+    let what = format!("{name} can't be reached by ssh, and needs a certificate for {endpoint}");
+    let fix = "etcdha node check says why; if it is gone for good, give it state: absent";
+    Err(Refusal::new("host-root-missing", what, fix))
 }
 
 fn check_node(facts: &Facts, node: &NodeFacts) -> Result<(), Refusal> {

@@ -40,6 +40,7 @@ fn bare(member: &MemberSpec) -> NodeFacts {
         listed: None,
         kubeconfigs: Vec::new(),
         has_other_ca: false,
+        frontend: Vec::new(),
         manifests: [false; 3],
         has_etcd: false,
         has_kubelet_flags: false,
@@ -222,7 +223,34 @@ fn a_host_that_is_down_is_skipped_unless_it_is_needed() {
     assert_eq!(check(stock()), Err("host-root-missing"));
     let mut facts = stock();
     join(&mut facts.nodes[1], M1, true);
-    assert_eq!(check(facts), Err("node-undeclared"));
+    assert_eq!(check(facts), Err("host-root-missing"));
+}
+
+#[test]
+fn a_file_that_lacks_the_installed_virtual_address_is_refused() {
+    let mut facts = finished();
+    facts.nodes[3].frontend = vec!["169.254.247.1:6443".parse().unwrap()];
+    assert_eq!(preflight::check(&spec(), &facts, &[]), Ok(Vec::new()));
+    for vip in [None, "169.254.247.2".parse().ok()] {
+        let mut spec = spec();
+        spec.frontend.vip = vip;
+        let refusal = preflight::check(&spec, &facts, &[]).unwrap_err();
+        assert!(
+            refusal.fix.contains("frontend.vip: 169.254.247.1"),
+            "{refusal:?}"
+        );
+    }
+}
+
+#[test]
+fn no_client_is_pointed_at_a_load_balancer_while_a_master_is_out_of_reach() {
+    let (mut spec, mut facts) = (spec(), stock());
+    spec.frontend.vip = None;
+    join(&mut facts.nodes[1], M1, true);
+    let down = facts.nodes.remove(1);
+    facts.other_nodes.extend(down.listed);
+    let refusal = preflight::check(&spec, &facts, &[down.member]).unwrap_err();
+    assert!(refusal.what.contains("certificate"), "{refusal:?}");
 }
 
 #[test]

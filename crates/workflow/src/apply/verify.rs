@@ -14,10 +14,13 @@ use crate::{Cluster, apiserver};
 /// How long the front ends get to notice the apiservers that have just started.
 const SETTLE: Duration = Duration::from_secs(30);
 
+/// How long a problem must last otherwise: a busy apiserver fails a single check now and then.
+const CONFIRM: Duration = Duration::from_secs(3);
+
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Evaluates the control plane as `status` does; `None` if it has no apiserver. After a change, a
-/// problem counts only if it lasts.
+/// Evaluates the control plane as `status` does; `None` if it has no apiserver. A member or an
+/// apiserver that is down is a problem even if the others would outlive another failure.
 ///
 /// # Errors
 /// No member of etcd answers.
@@ -30,15 +33,26 @@ pub async fn verify(
     let (begin, receipts) = (Instant::now(), run.receipts());
     let is_up = |master| spec.host(master).login_error().is_none();
     let may_settle = has_changed && spec.control_planes().all(is_up);
+    let timeout = if may_settle { SETTLE } else { CONFIRM };
     loop {
         let now = Timestamp::now();
         let rows = apiserver::status::observe(spec, access, None, now).await;
         let etcd = observe_status(access, Some(spec), None, &receipts, None, now).await?;
         let facts = control_plane::observe(spec, &rows.apiservers, None, access.timeout, now).await;
-        let status = facts.map(|facts| control_plane::evaluate(spec, &etcd, &facts));
-        let is_weak = |it: &ControlPlaneStatus| it.masters.len() > 2 && !it.weaknesses.is_empty();
-        if !may_settle || !status.as_ref().is_some_and(is_weak) || begin.elapsed() > SETTLE {
-            return Ok(status);
+        let Some(facts) = facts else { return Ok(None) };
+        let mut status = control_plane::evaluate(spec, &etcd, &facts);
+        let members = etcd
+            .members
+            .iter()
+            .filter(|it| it.unhealthy_reason.is_some());
+        let members = members.map(|it| format!("the etcd member of {} is down", it.label()));
+        let apiservers = rows.apiservers.iter().filter(|it| it.ready.is_err());
+        let apiservers = apiservers.map(|it| format!("the apiserver of {} is not ready", it.node));
+        let outages = members.chain(apiservers);
+        let outages = outages.map(|what| format!("{what}; etcdha status says what to do"));
+        status.problems.extend(outages);
+        if status.problems.is_empty() || begin.elapsed() > timeout {
+            return Ok(Some(status));
         }
         sleep(INTERVAL).await;
     }

@@ -13,7 +13,7 @@ use etcdha_host::node::Node;
 use etcdha_host::probe::{self, ProbeRequest};
 use etcdha_host::{Hosts, parallel_map, stat, tls_probe};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
-use etcdha_model::{ClusterSpec, Endpoint, Frontend, Host, MemberSpec, decode_text};
+use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
 use etcdha_pki::inspect::{CertificateFacts, covers};
 use futures_util::future::join_all;
 use jiff::Timestamp;
@@ -25,7 +25,7 @@ use super::facts::{
 use super::is_node_of;
 use crate::apiserver::api::Api;
 use crate::apiserver::status::ApiserverRow;
-use crate::frontend::files::{HEALTH, config_path};
+use crate::frontend::files::{HEALTH, config_path, installed_addresses};
 use crate::node::files::{MANIFEST_DIR, kubeconfig_server};
 use crate::{Cluster, node};
 
@@ -228,12 +228,8 @@ fn read_node(node: &Node, shared: &[Endpoint]) -> Result<Result<NodeFacts, Strin
     if !request.names.is_empty() {
         resolved = probe::run(&node.host, &request)?.names;
     }
-    let text = node.read(&config_path())?;
-    let frontend = text.and_then(|bytes| Frontend::parse(&decode_text(&bytes).ok()?).ok());
-    let services = frontend
-        .into_iter()
-        .flat_map(|it| it.frontend.services.into_keys());
-    let services = services.map(|key| (SocketAddr::new(key.vip, key.port), Balancing::Unknown));
+    let services = installed_addresses(node)?.into_iter();
+    let services = services.map(|address| (address, Balancing::Unknown));
     Ok(Ok(NodeFacts {
         name: node.name.clone(),
         kubeconfigs,

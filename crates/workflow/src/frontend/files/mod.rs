@@ -13,10 +13,12 @@ mod tests;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
 use etcdha_manifest::frontend_job::{
     FrontendJob, FrontendJobError, render_static_pod, render_unit,
 };
-use etcdha_model::{ClusterSpec, Frontend, MemberSpec, PlaneChoice};
+use etcdha_model::{ClusterSpec, Frontend, MemberSpec, PlaneChoice, decode_text};
 pub(crate) use hosts::{
     HOSTS, hosts, is_first_master, name_conflict, names, port_differs, resolves_to_self,
 };
@@ -171,6 +173,16 @@ pub(crate) fn all_paths() -> Vec<PathBuf> {
         unit_path(),
         pod_path(),
     ]
+}
+
+/// The virtual addresses in a node's front end file; none if it has no valid one.
+pub(crate) fn installed_addresses(node: &Node) -> Result<Vec<SocketAddr>, FileError> {
+    let bytes = node.read(&config_path())?;
+    let parsed = bytes.and_then(|bytes| Frontend::parse(&decode_text(&bytes).ok()?).ok());
+    let keys = parsed
+        .into_iter()
+        .flat_map(|it| it.frontend.services.into_keys());
+    Ok(keys.map(|key| SocketAddr::new(key.vip, key.port)).collect())
 }
 
 /// The front end's file on a node.
