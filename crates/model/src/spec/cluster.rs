@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::etcd::EtcdSpec;
 use super::frontend::FrontendSpec;
-use super::kubernetes::{ApiserverSpec, KubernetesSpec, NetworkingSpec};
+use super::kubernetes::{ApiserverSpec, KubeadmSpec, KubernetesSpec, NetworkingSpec};
 use super::pki::PkiSpec;
 use super::{API_VERSION, KIND};
 use crate::{ClientUrl, Endpoint, Host, NodeName, PeerUrl};
@@ -36,6 +36,13 @@ pub struct ClusterSpec {
     /// The release of Kubernetes and how kubeadm sets it up.
     #[schemars(default)]
     pub kubernetes: KubernetesSpec,
+    /// Your own settings for kubeadm.
+    #[schemars(default)]
+    pub kubeadm: KubeadmSpec,
+    /// Files with manifests, such as a network plugin's. etcdha apply applies them in this order, and
+    /// again when they have changed. Relative to the cluster file.
+    #[schemars(default)]
+    pub addons: Vec<PathBuf>,
     /// The networks inside the cluster.
     #[schemars(default)]
     pub networking: NetworkingSpec,
@@ -216,6 +223,8 @@ impl ClusterSpec {
             absent: Vec::new(),
             pki: PkiSpec::default(),
             kubernetes: KubernetesSpec::default(),
+            kubeadm: KubeadmSpec::default(),
+            addons: Vec::new(),
             networking: NetworkingSpec::default(),
             apiserver: ApiserverSpec::default(),
             frontend: FrontendSpec::default(),
@@ -318,6 +327,8 @@ impl ClusterSpec {
             .chain(ca)
             .chain(roots)
             .chain(templates)
+            .chain(&mut self.kubeadm.config)
+            .chain(&mut self.addons)
         {
             *path = base.join(path.strip_prefix(".").unwrap_or(path));
         }

@@ -1,6 +1,7 @@
 //! The Kubernetes settings that kubeadm's files need besides etcd.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +73,15 @@ pub struct KubernetesSpec {
     pub image_repository: Option<String>,
     /// How kube-proxy forwards to services. Default: kube-proxy's own choice.
     pub proxy_mode: Option<ProxyMode>,
+}
+
+/// Your own settings for kubeadm.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct KubeadmSpec {
+    /// A configuration file of kubeadm, to which etcdha apply adds its fields. Relative to the
+    /// cluster file.
+    pub config: Option<PathBuf>,
 }
 
 /// How kube-proxy forwards to services.

@@ -39,9 +39,9 @@ pub use frontend::{
     CheckedFrontend, DEFAULT_VIP, DEFAULT_VIP6, Frontend, FrontendSpec, Probe, ProbeTrust,
 };
 pub use image::tagged_release;
-pub use kubernetes::{ApiserverSpec, KubernetesSpec, NetworkingSpec, ProxyMode};
+pub use kubernetes::{ApiserverSpec, KubeadmSpec, KubernetesSpec, NetworkingSpec, ProxyMode};
 pub use pki::{CaFiles, PkiLayout, PkiSpec};
-pub use proxy::ProxySpec;
+pub use proxy::{OutsideProxy, ProxySpec};
 
 /// `apiVersion` of the cluster file.
 pub(super) const API_VERSION: &str = "etcdha.dev/v1alpha1";

@@ -8,7 +8,7 @@ use super::cluster::{ClusterSpec, MemberSpec, MemberState, Role, SshSpec, Topolo
 use super::diagnostic::{CheckedSpec, Diagnostic, SpecError};
 use super::etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
 use super::parse_frontend::{self, FRONTEND, boolean};
-use super::parse_kubernetes::{self, APISERVER, KUBERNETES, NETWORKING};
+use super::parse_kubernetes::{self, APISERVER, KUBEADM, KUBERNETES, NETWORKING};
 use super::pki::{CaFiles, PkiLayout, PkiSpec};
 use super::proxy::PROXY;
 use super::reader::{self, Reader, Section};
@@ -25,6 +25,7 @@ pub(super) const KEYS: &[(&str, &[&str])] = &[
     ("members[]", MEMBER),
     ("pki", PKI),
     ("kubernetes", KUBERNETES),
+    ("kubeadm", KUBEADM),
     ("networking", NETWORKING),
     ("apiserver", APISERVER),
     ("frontend", FRONTEND),
@@ -41,6 +42,8 @@ const ROOT: &[&str] = &[
     "members",
     "pki",
     "kubernetes",
+    "kubeadm",
+    "addons",
     "networking",
     "apiserver",
     "frontend",
@@ -175,6 +178,9 @@ fn cluster(reader: &mut Reader<'_>, tree: Item<'_>) -> ClusterSpec {
     }
     spec.pki = pki(reader, &root);
     spec.kubernetes = parse_kubernetes::kubernetes(reader, &root);
+    let kubeadm = reader.section("kubeadm", root.get("kubeadm"), KUBEADM);
+    spec.kubeadm.config = kubeadm.text(reader, "config").map(PathBuf::from);
+    spec.addons = Vec::from_iter(texts(reader, &root, "addons").iter().map(PathBuf::from));
     spec.networking = parse_kubernetes::networking(reader, &root);
     spec.apiserver = parse_kubernetes::apiserver(reader, &root);
     spec.frontend = parse_frontend::section(reader, &root);

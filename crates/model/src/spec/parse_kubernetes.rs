@@ -8,6 +8,8 @@ use super::reader::{Reader, Section};
 pub(super) const APISERVER: &[&str] = &["port", "controlPlaneEndpoint", "certSANs", "extraArgs"];
 /// Keys of the section `kubernetes`.
 pub(super) const KUBERNETES: &[&str] = &["version", "imageRepository", "proxyMode"];
+/// Keys of the section `kubeadm`.
+pub(super) const KUBEADM: &[&str] = &["config"];
 /// Keys of the section `networking`.
 pub(super) const NETWORKING: &[&str] = &["serviceSubnet", "podSubnet", "dnsDomain"];
 

@@ -1,16 +1,21 @@
 //! The section `frontend.proxy`: load balancing with haproxy, keepalived or nginx.
 
+use std::net::{IpAddr, SocketAddr};
+
 use serde::Serialize;
 
 use super::cluster::{ClusterSpec, MemberSpec};
 use super::diagnostic::Diagnostic;
-use super::parse::{port, set};
+use super::parse::{ADDRESS, port, set};
 use super::reader::{Reader, Section};
 use super::render::{Text, scalar};
 use crate::NodeName;
 
 /// Keys of the section `frontend.proxy`.
 pub(super) const PROXY: &[&str] = &[
+    "program",
+    "address",
+    "port",
     "nodes",
     "interface",
     "routerId",
@@ -22,6 +27,8 @@ pub(super) const PROXY: &[&str] = &[
 const ROUTER_ID: u8 = 51;
 /// The port that haproxy's documentation uses for statistics.
 const HEALTH_PORT: u16 = 8404;
+/// The port that kubeadm's guides use for a proxy beside an apiserver.
+const OUTSIDE_PORT: u16 = 8443;
 /// Maximum length of a network interface name (IFNAMSIZ minus the NUL, linux/if.h).
 const MAX_INTERFACE_LEN: usize = 15;
 
@@ -30,6 +37,14 @@ const MAX_INTERFACE_LEN: usize = 15;
 #[serde(rename_all = "camelCase")]
 #[schemars(deny_unknown_fields, default)]
 pub struct ProxySpec {
+    /// The proxy that etcdha apply installs, with keepalived, for clients outside the cluster.
+    pub program: Option<OutsideProxy>,
+    /// The address for those clients, free and in the hosts' network. The nodes keep using
+    /// frontend.vip.
+    pub address: Option<IpAddr>,
+    /// The port at that address. Default: 8443.
+    #[schemars(range(min = 1))]
+    pub port: Option<u16>,
     /// The hosts that balance, the first one preferred as owner of the virtual address.
     /// Default: every control plane node.
     #[schemars(with = "Vec<String>")]
@@ -47,9 +62,43 @@ pub struct ProxySpec {
     pub stats_password: Option<String>,
 }
 
+/// A proxy for clients outside the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum OutsideProxy {
+    /// haproxy, which checks the apiservers' readiness.
+    Haproxy,
+    /// nginx, which notices only connections that fail.
+    Nginx,
+}
+
+impl OutsideProxy {
+    /// Both, in the order in which they are offered.
+    pub const ALL: [Self; 2] = [Self::Haproxy, Self::Nginx];
+
+    /// The name in files, and of the program.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Haproxy => "haproxy",
+            Self::Nginx => "nginx",
+        }
+    }
+}
+
+impl ProxySpec {
+    /// Where clients outside the cluster connect, if the proxies have an address of their own.
+    pub fn outside(&self) -> Option<SocketAddr> {
+        let port = self.port.unwrap_or(OUTSIDE_PORT);
+        self.address.map(|address| SocketAddr::new(address, port))
+    }
+}
+
 impl Default for ProxySpec {
     fn default() -> Self {
         Self {
+            program: None,
+            address: None,
+            port: None,
             nodes: Vec::new(),
             interface: None,
             router_id: ROUTER_ID,
@@ -73,7 +122,11 @@ impl ClusterSpec {
 
 pub(super) fn section(reader: &mut Reader<'_>, frontend: &Section<'_>) -> ProxySpec {
     let section = reader.section("frontend.proxy", frontend.get("proxy"), PROXY);
+    let programs = OutsideProxy::ALL.map(|program| (program.as_str(), program));
     let mut proxy = ProxySpec {
+        program: section.choice(reader, "program", &programs),
+        address: section.parsed(reader, "address", ADDRESS),
+        port: port(reader, &section, "port"),
         interface: section.text(reader, "interface"),
         stats_password: section.text(reader, "statsPassword"),
         ..ProxySpec::default()
@@ -121,6 +174,9 @@ pub(super) fn check(spec: &ClusterSpec) -> Vec<Diagnostic> {
         let message = format!("{interface:?} is not a valid network interface");
         error("interface", message, "a name such as eth0");
     }
+    if let Some((key, message, expected)) = check_outside(spec) {
+        error(key, message, expected);
+    }
     let last = u8::MAX - u8::from(spec.frontend.second_vip.is_some());
     if !(1..=last).contains(&proxy.router_id) {
         let expected = format!("1 to {last}");
@@ -131,6 +187,7 @@ pub(super) fn check(spec: &ClusterSpec) -> Vec<Diagnostic> {
         );
     }
     let port = spec.frontend.port.unwrap_or(spec.apiserver.port);
+    let port = proxy.outside().map_or(port, |outside| outside.port());
     if [port, spec.apiserver.port].contains(&proxy.health_port) {
         let message = format!("{} is the port that is balanced", proxy.health_port);
         error("healthPort", message, "a free port such as 8404");
@@ -144,6 +201,40 @@ pub(super) fn check(spec: &ClusterSpec) -> Vec<Diagnostic> {
         found.push(diagnostic.expected("what openssl passwd -6 prints, in quotes: \"$6$…\""));
     }
     found
+}
+
+/// Returns the key that is wrong, what was found, and what is expected.
+fn check_outside(spec: &ClusterSpec) -> Option<(&'static str, String, &'static str)> {
+    const FREE: &str = "a free address of the hosts' network, such as 10.0.0.100";
+    let proxy = &spec.frontend.proxy;
+    let Some(outside) = proxy.outside() else {
+        let is_needed = proxy.program.is_some() || proxy.port.is_some();
+        return is_needed.then(|| ("address", "it is missing".to_owned(), FREE));
+    };
+    let (ip, frontend) = (outside.ip(), &spec.frontend);
+    let mut used = spec.members.iter().flat_map(MemberSpec::addresses);
+    let is_used =
+        used.any(|it| it == ip) || [frontend.vip, frontend.second_vip].contains(&Some(ip));
+    let is_local = match ip {
+        IpAddr::V4(ip) => ip.is_link_local() || ip.is_broadcast(),
+        IpAddr::V6(ip) => ip.is_unicast_link_local(),
+    };
+    let masters: Vec<_> = spec.control_planes().collect();
+    if is_used {
+        Some(("address", format!("{ip} is a node's or frontend.vip"), FREE))
+    } else if is_local || ip.is_loopback() || ip.is_unspecified() || ip.is_multicast() {
+        Some(("address", format!("no other host can reach {ip}"), FREE))
+    } else if proxy.program.is_some() && proxy.interface.is_none() {
+        let expected = "the interface that gets the address, such as eth0";
+        Some(("interface", "it is missing".to_owned(), expected))
+    } else if outside.port() == spec.apiserver.port
+        && spec.proxy_nodes().iter().any(|it| masters.contains(it))
+    {
+        let message = format!("the apiservers listen on {}", outside.port());
+        Some(("port", message, "another port, such as 8443"))
+    } else {
+        None
+    }
 }
 
 fn is_interface_name(name: &str) -> bool {
@@ -167,6 +258,14 @@ pub(super) fn render(text: &mut Text, proxy: &ProxySpec) {
         Some(value) => text.line(format_args!("    {key}: {value}")),
         None => text.line(format_args!("    # {key}: {example}")),
     };
+    let outside = [
+        ("program", proxy.program.map(|it| it.as_str().to_owned())),
+        ("address", proxy.address.map(|it| scalar(&it.to_string()))),
+        ("port", proxy.port.map(|it| it.to_string())),
+    ];
+    for (key, value) in outside.into_iter().filter(|(_, value)| value.is_some()) {
+        field(key, value, "");
+    }
     let nodes: Vec<_> = proxy
         .nodes
         .iter()

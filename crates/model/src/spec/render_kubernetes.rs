@@ -16,6 +16,14 @@ pub(super) fn kubernetes(text: &mut Text, spec: &ClusterSpec) {
     text.note("kube-proxy: iptables, ipvs or nftables.");
     let mode = kubernetes.proxy_mode.map(ProxyMode::as_str);
     text.optional("proxyMode", mode, "nftables");
+    if let Some(config) = &spec.kubeadm.config {
+        text.line("kubeadm:");
+        text.field("config", scalar(&config.to_string_lossy()), false);
+    }
+    if !spec.addons.is_empty() {
+        let files = spec.addons.iter().map(|path| path.to_string_lossy());
+        text.line(format_args!("addons: {}", list(files)));
+    }
     networking(text, &spec.networking);
     apiserver(text, &spec.apiserver);
 }
