@@ -4,11 +4,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_workflow::apply::{self, ApplyRequest};
+use etcdha_workflow::ObserveError;
+use etcdha_workflow::apply::{self, ApplyRequest, Inputs};
+use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::control_plane::ControlPlaneStatus;
-use etcdha_workflow::member::add::MemberAddRequest;
+use etcdha_workflow::member::add::{ExistingMembers, MemberAddRequest};
 use etcdha_workflow::member::remove::MemberRemoveRequest;
-use etcdha_workflow::{Cluster, ObserveError};
 use serde::Serialize;
 
 use super::apiserver::parse_wait;
@@ -18,19 +19,19 @@ use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::member::{ExistingArgs, MAX_LAG};
 use super::output::json::v1;
-use super::output::{Output, Page, Report, Style};
+use super::output::{Output, Page, Report, Style, sanitize};
 use super::runtime::block_on;
 use super::session::Session;
 use super::status::{json_control_plane, print_control_plane};
 use super::undo::receipt_error;
 use super::{cluster_source, etcd, secrets};
 
-/// Make the hosts agree with the cluster file: an endpoint, more masters, more workers
+/// Make the hosts agree with the cluster file: a new cluster, an endpoint, more nodes
 ///
-/// Starts from a running kubeadm cluster with stacked etcd. It gives the cluster an endpoint that
-/// outlives any master, joins the masters and workers that are missing, and replaces a master that
-/// was reinstalled. It drains and resets a node with state: absent; one that is only missing from
-/// the file is never removed. If the command is interrupted, run it again.
+/// On bare hosts it creates the cluster with kubeadm. It gives a cluster an endpoint that outlives
+/// any master, joins the masters and workers that are missing, and replaces a master that was
+/// reinstalled. It drains and resets a node with state: absent; one that is only missing from the
+/// file is never removed. If the command is interrupted, run it again.
 ///
 /// Example:
 ///   $ etcdha kubeadm discover m1 --member m2=10.0.0.12 --member m3=10.0.0.13
@@ -40,7 +41,7 @@ use super::{cluster_source, etcd, secrets};
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct ApplyArgs {
-    /// Checks of kubeadm join whose errors are only warnings, comma-separated, such as NumCPU
+    /// Checks of kubeadm whose errors are only warnings, comma-separated, such as NumCPU
     #[arg(
         long,
         value_name = "CHECKS",
@@ -76,6 +77,7 @@ struct ApplyReport {
     /// `None` if there was nothing to do.
     receipt: Option<PathBuf>,
     control_plane: Option<ControlPlaneStatus>,
+    warnings: Vec<String>,
 }
 
 impl Report for ApplyReport {
@@ -87,6 +89,7 @@ impl Report for ApplyReport {
             receipt: self.receipt.as_ref().map(|it| it.display().to_string()),
             control_plane: self.control_plane.as_ref().map(json_control_plane),
             problems: self.problems().to_vec(),
+            warnings: self.warnings.clone(),
         }
     }
 
@@ -97,8 +100,8 @@ impl Report for ApplyReport {
         if let Some(status) = &self.control_plane {
             print_control_plane(page, status);
         }
-        for problem in self.problems() {
-            page.remark(&Style::Warn.paint("warning:"), problem);
+        for problem in self.problems().iter().chain(&self.warnings) {
+            page.remark(&Style::Warn.paint("warning:"), &sanitize(problem));
         }
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {}", receipt.display()));
@@ -114,25 +117,21 @@ impl ApplyReport {
 
 pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outcome {
     let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
-    let path = std::path::absolute(file.path)?;
-    let mut spec = cluster_source::connect(file.checked.spec, session);
-    let declaration = apply::declare_default_endpoint(&mut spec, &path);
-    let request = ApplyRequest {
-        declaration: declaration.map_err(etcd::observe_error)?,
-        ..request(args, &spec, session)
-    };
-    session.run.fetch_receipts().map_err(receipt_error)?;
+    let inputs = Inputs::read(&file.checked.spec)?;
+    let mut request = request(file, &args.etcd, args.wait, session)?;
+    (request.inputs, request.ignored_checks) = (inputs, args.ignore_preflight_errors.clone());
+    request.add.allow_two = args.allow_two;
+    request.add.replace_certificates = args.existing.replace_certificates;
+    request.add.existing = args.existing.options(session.run.state());
+    request.remove.allow_quorum_risk = args.allow_quorum_risk;
     block_on(async {
         let checking = output.progress("checking the cluster and the hosts");
-        let access = etcd::access(&args.etcd, Some(&spec));
-        // Without a cluster there is no CA either, and the refusal says more.
-        let checked = Box::pin(apply::check(request)).await;
-        let (checked, access) = (checked.map_err(etcd::observe_error)?, access?);
-        let planned = Box::pin(checked.plan(&access)).await;
+        let planned = Box::pin(apply::plan(request)).await;
         if matches!(planned, Ok(_) | Err(ObserveError::Refused(_))) {
             checking.done();
         }
         let planned = planned.map_err(etcd::observe_error)?;
+        let spec = planned.spec.clone();
         let change = Change {
             plan: planned.plan.clone(),
             args: args.change,
@@ -155,10 +154,19 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
                 Some(receipt)
             }
         };
-        let verified = apply::verify(&spec, &access, &session.run, receipt.is_some());
-        let control_plane = Box::pin(verified).await;
+        let access = etcd::access(&args.etcd, Some(&spec))?;
+        let (control_plane, warnings) = tokio::join!(
+            Box::pin(apply::verify(
+                &spec,
+                &access,
+                &session.run,
+                receipt.is_some()
+            )),
+            Box::pin(apply::dependents(&spec)),
+        );
         let report = ApplyReport {
             receipt,
+            warnings,
             control_plane: control_plane.map_err(|error| etcd::cluster_error(&error))?,
         };
         output.emit(&report)?;
@@ -171,34 +179,45 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
     })?
 }
 
-fn request(args: &ApplyArgs, spec: &Cluster, session: &Session) -> ApplyRequest {
-    let (run, wait_seconds) = (&session.run, args.wait.as_secs());
-    ApplyRequest {
+/// Connects to the hosts, and returns a request with the default options.
+pub(super) fn request(
+    file: ClusterFile,
+    etcd: &EtcdArgs,
+    wait: Duration,
+    session: &Session,
+) -> Result<ApplyRequest, CliError> {
+    let (run, wait_seconds) = (&session.run, wait.as_secs());
+    let spec = cluster_source::connect(file.checked.spec, session);
+    run.fetch_receipts().map_err(receipt_error)?;
+    Ok(ApplyRequest {
         spec: spec.clone(),
+        file: std::path::absolute(file.path)?,
         declaration: None,
-        ignored_checks: args.ignore_preflight_errors.clone(),
+        inputs: Inputs::default(),
+        access: etcd::request(etcd, Some(&spec))?,
+        ignored_checks: Vec::new(),
         add: MemberAddRequest {
             spec: spec.clone(),
             names: Vec::new(),
             max_lag: MAX_LAG,
             wait_seconds,
-            allow_two: args.allow_two,
+            allow_two: false,
             passphrase: secrets::ca_passphrase(),
-            replace_certificates: args.existing.replace_certificates,
+            replace_certificates: false,
             backup_dir: run.backups(),
             kubeconfig: None,
-            existing: args.existing.options(run.state()),
+            existing: ExistingMembers::default(),
         },
         remove: MemberRemoveRequest {
-            spec: spec.clone(),
+            spec,
             who: String::new(),
             rejoins: true,
             keep_apiservers: false,
-            allow_quorum_risk: args.allow_quorum_risk,
+            allow_quorum_risk: false,
             wait_seconds,
             kubeconfig: None,
             receipts: run.receipts(),
             backup_dir: run.backups(),
         },
-    }
+    })
 }

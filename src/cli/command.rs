@@ -24,12 +24,14 @@ use super::frontend::{self, FrontendArgs};
 use super::init::{self, InitArgs};
 use super::invocation;
 use super::kubeadm::{self, KubeadmArgs};
+use super::kubeconfig::{self, KubeconfigArgs};
 use super::man::{self, ManArgs};
 use super::manifest::{self, ManifestArgs};
 use super::member::{self, MemberArgs};
 use super::node::{self, NodeArgs};
 use super::output::{Format, Output};
 use super::overview;
+use super::reset::{self, ResetArgs};
 use super::resume::{self, ResumeArgs};
 use super::session::Session;
 use super::snapshot::{self, SnapshotArgs};
@@ -72,10 +74,12 @@ enum Command {
     #[command(hide = true)]
     KeptProgram(SupervisedChildArgs),
     Kubeadm(KubeadmArgs),
+    Kubeconfig(Box<KubeconfigArgs>),
     Man(ManArgs),
     Manifest(ManifestArgs),
     Member(MemberArgs),
     Node(NodeArgs),
+    Reset(Box<ResetArgs>),
     Resume(ResumeArgs),
     Snapshot(SnapshotArgs),
     Status(StatusArgs),
@@ -146,10 +150,12 @@ fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
         Command::Init(args) => init::run(&args, session, output),
         Command::KeptProgram(args) => supervised_child::run(&args),
         Command::Kubeadm(args) => kubeadm::run(&args, session, output),
+        Command::Kubeconfig(args) => kubeconfig::run(&args, session, output),
         Command::Man(args) => man::run(&args, output),
         Command::Manifest(args) => manifest::run(&args, session, output),
         Command::Member(args) => member::run(&args, session, output),
         Command::Node(args) => node::run(&args, session, output),
+        Command::Reset(args) => reset::run(&args, session, output),
         Command::Resume(args) => resume::run(&args, session, output),
         Command::Snapshot(args) => snapshot::run(&args, session, output),
         Command::Undo(args) => undo::run(&args, session, output),

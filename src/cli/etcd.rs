@@ -16,6 +16,11 @@ use super::etcdctl;
 /// # Errors
 /// A named file that can't be read, or no CA to verify servers with.
 pub(super) fn access(args: &EtcdArgs, spec: Option<&Cluster>) -> Result<ClusterAccess, CliError> {
+    cluster_access(request(args, spec)?, spec).map_err(access_error)
+}
+
+/// The options from which [`access`] makes the settings.
+pub(super) fn request(args: &EtcdArgs, spec: Option<&Cluster>) -> Result<AccessRequest, CliError> {
     let mut request = AccessRequest {
         endpoints: args.endpoints.clone(),
         cacert: args.cacert.clone(),
@@ -27,13 +32,17 @@ pub(super) fn access(args: &EtcdArgs, spec: Option<&Cluster>) -> Result<ClusterA
         Some(_) => etcdctl::record_ignored(&request, etcdctl::variable),
         None => etcdctl::fill(&mut request, etcdctl::variable)?,
     }
-    cluster_access(request, spec).map_err(|error| match &error {
+    Ok(request)
+}
+
+fn access_error(error: AccessError) -> CliError {
+    match &error {
         AccessError::NoCa { .. } => with_etcdctl_hint(CliError::usage(error.to_string()).fix(
             "name it: --cacert FILE (and --cert FILE --key FILE), or run it on a member's host; an etcd without \
              TLS is at --endpoints http://HOST:2379",
         )),
         AccessError::File(_) => CliError::from(error),
-    })
+    }
 }
 
 /// Adds a hint about etcdctl's variables if they are set but were ignored.
@@ -72,6 +81,7 @@ pub(super) fn cluster_error(error: &ClusterError) -> CliError {
 pub(super) fn observe_error(error: ObserveError) -> CliError {
     match error {
         ObserveError::Cluster(error) => cluster_error(&error),
+        ObserveError::Access(error) => access_error(error),
         ObserveError::Refused(refusal) => CliError::refusal(refusal),
         error => CliError::from(error),
     }

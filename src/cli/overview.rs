@@ -10,12 +10,21 @@ use clap::Command;
 const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Set up",
-        &["init", "config", "certs", "manifest", "kubeadm", "bundle"],
+        &[
+            "init",
+            "config",
+            "certs",
+            "manifest",
+            "kubeadm",
+            "kubeconfig",
+            "bundle",
+        ],
     ),
     (
         "Change",
         &[
             "apply",
+            "reset",
             "member",
             "cluster",
             "apiserver",

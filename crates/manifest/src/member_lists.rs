@@ -66,9 +66,19 @@ pub fn with_addresses(text: &str, name: &str, address: IpAddr, extra: &[IpAddr])
 
 /// Returns the cluster file with `name` set in a top-level section, which may be missing or empty.
 pub fn with_setting(text: &str, section: &str, name: &str, value: &str) -> Option<String> {
+    with_entry(text, section, name, &quote_like(Style::Plain, value, true))
+}
+
+/// Returns the cluster file with `pki.ca` set.
+pub fn with_ca(text: &str, cert: &str, key: &str) -> Option<String> {
+    let [cert, key] = [cert, key].map(|path| quote_like(Style::Plain, path, true));
+    with_entry(text, "pki", "ca", &format!("{{cert: {cert}, key: {key}}}"))
+}
+
+fn with_entry(text: &str, section: &str, name: &str, yaml: &str) -> Option<String> {
     let tree = parse(text.as_bytes()).ok()?;
     let line_break = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    let entry = format!("{name}: {}", quote_like(Style::Plain, value, true));
+    let entry = format!("{name}: {yaml}");
     let Some(heading) = key(&tree, tree.root(), section) else {
         let end = if text.ends_with('\n') { "" } else { line_break };
         return Some(format!(

@@ -36,7 +36,6 @@ pub use step::{
     CreatedFile, DependsOn, FileBackup, Outcome, Plan, ReplacedFile, Reversibility, Step,
     StepError, VotersAfter,
 };
-pub use steps::VerifyNoWrites;
 pub use steps::{
     Action, AddLearner, CaIssue, CaTarget, ChangeKernel, ChownFiles, CopyCrl, CrlParams, CrlWrite,
     DataSwap, EmptyDir, FileExpectation, InitialPeer, InstallCa, JoinTarget, LeafIssue, LeafParams,
@@ -48,6 +47,10 @@ pub use steps::{
     SwapPaths, TargetDir, UpdateKubeadmConfig, UpdateMember, VerifyMembers, VerifyRestored,
     VerifyWriteThrough, WaitApiserver, WaitCaughtUp, WaitPublished, WaitRestored, WaitStarted,
     WaitStopped, WaitTried, WriteFile,
+};
+pub use steps::{
+    ApplyAddon, CleanFrontend, InitFiles, InitPart, InstallService, KubeadmInit, PackageManager,
+    ReloadService, SetDrained, VerifyNoWrites,
 };
 pub use steps::{
     CopyFromMaster, CopySecret, DeleteNode, DeleteTokens, DrainNode, FirstSnapshot, InstallProgram,

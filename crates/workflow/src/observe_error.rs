@@ -6,6 +6,7 @@ use etcdha_plan::ReceiptError;
 
 use super::Refusal;
 use super::certs::issuing::IssuingError;
+use super::cluster::access::AccessError;
 use super::node::check::NodeCheckError;
 
 /// Why observing failed.
@@ -14,6 +15,9 @@ pub enum ObserveError {
     /// etcd does not respond.
     #[error(transparent)]
     Cluster(#[from] ClusterError),
+    /// There is no CA to verify etcd with.
+    #[error(transparent)]
+    Access(#[from] AccessError),
     /// A file can't be read.
     #[error(transparent)]
     File(#[from] FileError),

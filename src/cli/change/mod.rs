@@ -61,6 +61,31 @@ impl<'a> Change<'a> {
     /// # Errors
     /// As [`Output::propose`]; another run is unfinished.
     pub(super) fn confirm(&self, output: &Output) -> Result<Option<Changed>, CliError> {
+        let question = match self.plan.steps.len() {
+            1 => "Apply this step?".to_owned(),
+            steps => format!("Apply these {steps} steps?"),
+        };
+        self.confirm_with(output, |plan| output.propose(plan, self.args, &question))
+    }
+
+    /// As [`Change::confirm`], but the answer must be the cluster's name.
+    pub(super) fn confirm_by_typing(
+        &self,
+        name: &str,
+        output: &Output,
+    ) -> Result<Option<Changed>, CliError> {
+        self.confirm_with(output, |plan| {
+            output.show_plan(plan, self.args)?;
+            let question = format!("Type the cluster's name, {name}, to go on:");
+            output.consent_by_typing(self.args, &question, name)
+        })
+    }
+
+    fn confirm_with(
+        &self,
+        output: &Output,
+        ask: impl FnOnce(&PlanReport<'_>) -> Result<Consent, CliError>,
+    ) -> Result<Option<Changed>, CliError> {
         self.check()?;
         let report = PlanReport(&self.plan);
         if self.plan.is_empty() {
@@ -71,11 +96,7 @@ impl<'a> Change<'a> {
             }
             return Ok(Some(Changed::Nothing));
         }
-        let question = match self.plan.steps.len() {
-            1 => "Apply this step?".to_owned(),
-            steps => format!("Apply these {steps} steps?"),
-        };
-        if output.propose(&report, self.args, &question)? == Consent::DryRun {
+        if ask(&report)? == Consent::DryRun {
             return Ok(Some(Changed::DryRun));
         }
         // A blank line separates the plan from the progress output.

@@ -109,6 +109,7 @@ impl ExistingArgs {
     /// The options of the request.
     pub(in crate::cli) fn options(&self, state: &Path) -> ExistingMembers {
         ExistingMembers {
+            front_ends: Vec::new(),
             ignore_lint: self.lint.ignore_lint.clone(),
             no_restart: self.no_restart,
             restart_follows: false,

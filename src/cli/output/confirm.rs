@@ -40,16 +40,21 @@ impl Output {
         change: ChangeArgs,
         question: &str,
     ) -> Result<Consent, CliError> {
-        if change.dry_run {
-            self.emit(plan)?;
-            return Ok(Consent::DryRun);
-        }
-        if !self.format.is_machine() {
+        self.show_plan(plan, change)?;
+        self.consent(change, question)
+    }
+
+    /// Shows a plan as [`Output::propose`] does.
+    ///
+    /// # Errors
+    /// It can't be printed.
+    pub fn show_plan<P: Report>(&self, plan: &P, change: ChangeArgs) -> Result<(), CliError> {
+        if change.dry_run || !self.format.is_machine() {
             self.emit(plan)?;
         } else if !change.yes {
             self.emit_to_stderr(plan);
         }
-        self.consent(change, question)
+        Ok(())
     }
 
     /// Asks a yes/no question; `y` or `yes` confirms.

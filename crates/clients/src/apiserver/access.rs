@@ -90,7 +90,10 @@ impl ApiAccess {
     }
 
     /// Adds an object to a collection.
-    pub(super) async fn create(&self, path: &str, object: &Value) -> Result<(), ApiError> {
+    ///
+    /// # Errors
+    /// [`ApiError`].
+    pub async fn create(&self, path: &str, object: &Value) -> Result<(), ApiError> {
         self.change(Method::POST, path, Some(object)).await
     }
 

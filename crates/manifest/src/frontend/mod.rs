@@ -13,12 +13,14 @@ mod nginx;
 mod setup;
 #[cfg(test)]
 mod tests;
+mod unit;
 
 pub use haproxy::{Runner, render_haproxy};
 pub use keepalived::render_keepalived;
 pub use keepalived_lvs::render_keepalived_lvs;
 pub use nginx::render_nginx;
 pub use setup::{LvsSetup, ProxySetup, Server, SetupError, VrrpSetup};
+pub use unit::render_proxy_unit;
 
 /// The first line of every file.
 pub const MARK: &str =

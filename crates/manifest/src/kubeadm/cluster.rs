@@ -104,6 +104,7 @@ fn cert_sans(spec: &ClusterSpec) -> Vec<String> {
         .flat_map(of_member)
         .chain(spec.frontend.vip.map(|vip| vip.to_string()))
         .chain(spec.frontend.second_vip.map(|vip| vip.to_string()))
+        .chain(spec.frontend.proxy.address.map(|ip| ip.to_string()))
         .chain(endpoint)
         .chain(spec.apiserver.cert_sans.iter().cloned());
     for name in all {

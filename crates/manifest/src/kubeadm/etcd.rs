@@ -152,7 +152,7 @@ fn image(spec: &ClusterSpec) -> Result<Vec<Field>, KubeadmError> {
 }
 
 /// Splits `REPOSITORY/etcd:TAG`.
-fn split_image(image: &str) -> Option<(&str, &str)> {
+pub(super) fn split_image(image: &str) -> Option<(&str, &str)> {
     let (name, tag) = image.rsplit_once(':')?;
     let repository = name.strip_suffix("/etcd")?;
     let fits = !repository.is_empty() && !image.contains('@') && !tag.contains('/');

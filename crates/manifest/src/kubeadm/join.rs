@@ -6,19 +6,17 @@ use std::path::{Path, PathBuf};
 use etcdha_model::KubernetesVersion;
 use serde_json::{Value, json};
 
-use super::KubeadmApi;
 use super::merge::{ClusterConfiguration, flags};
+use super::{KubeadmApi, UserConfig};
 
-/// The CAs and the service account key, below `certificatesDir`.
-const SHARED_KEYS: [&str; 8] = [
+/// Kubernetes' CAs and the service account key, below `certificatesDir`.
+const SHARED_KEYS: [&str; 6] = [
     "ca.crt",
     "ca.key",
     "sa.pub",
     "sa.key",
     "front-proxy-ca.crt",
     "front-proxy-ca.key",
-    "etcd/ca.crt",
-    "etcd/ca.key",
 ];
 
 /// How the paths of a master's own certificates begin, below `certificatesDir`.
@@ -32,6 +30,8 @@ const OUTPUT_FLAGS: [&str; 4] = ["audit-log-path", "cert-dir", "log-dir", "log-f
 pub struct JoinConfig<'a> {
     /// The API version to write.
     pub api: KubeadmApi,
+    /// The user's own settings.
+    pub user: &'a UserConfig,
     /// The name of the Node.
     pub name: &'a str,
     /// A kubeconfig on the host with the cluster's CA and a bootstrap token.
@@ -42,14 +42,11 @@ pub struct JoinConfig<'a> {
     pub apiserver: Option<SocketAddr>,
 }
 
-/// Renders a JoinConfiguration, as JSON. It holds no secret.
+/// Renders a JoinConfiguration, as JSON. It holds no token and no key.
 pub fn render_join(config: &JoinConfig<'_>) -> String {
-    let mut document = json!({
-        "apiVersion": format!("kubeadm.k8s.io/{}", config.api.as_str()),
-        "kind": "JoinConfiguration",
-        "discovery": {"file": {"kubeConfigPath": config.discovery}},
-        "nodeRegistration": {"name": config.name},
-    });
+    let mut document = config.user.joining("JoinConfiguration", config.api);
+    document["discovery"] = json!({"file": {"kubeConfigPath": config.discovery}});
+    document["nodeRegistration"]["name"] = config.name.into();
     if config.is_tainted {
         document["nodeRegistration"]["taints"] =
             json!([{"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}]);
@@ -76,16 +73,39 @@ impl ClusterConfiguration {
         self.document["kubernetesVersion"].as_str()?.parse().ok()
     }
 
-    /// True if it gives the apiservers this flag.
-    pub fn has_apiserver_flag(&self, name: &str) -> bool {
-        let all = flags(self.document.pointer("/apiServer/extraArgs"));
-        all.into_iter().flatten().any(|(other, _)| other == name)
+    /// The value of a flag that it gives the apiservers.
+    pub fn apiserver_flag(&self, name: &str) -> Option<String> {
+        let all = flags(self.document.pointer("/apiServer/extraArgs"))?;
+        all.into_iter()
+            .rfind(|(other, _)| other == name)
+            .map(|(_, value)| value)
     }
 
-    /// The keys and certificates that are the same on all masters of a stacked cluster.
+    /// The keys and certificates that all masters must have, and that are the same on them. As with
+    /// `kubeadm init --upload-certs`, that includes the client pair for an external etcd.
     pub fn shared_keys(&self) -> Vec<PathBuf> {
-        let directory = self.certificates_dir();
-        SHARED_KEYS.map(|name| directory.join(name)).into()
+        let (directory, external) = (self.certificates_dir(), &self.document["etcd"]["external"]);
+        let etcd = ["caFile", "certFile", "keyFile"].map(|field| external[field].as_str());
+        let etcd = etcd.into_iter().flatten().filter(|path| !path.is_empty());
+        let local = (!self.is_external()).then_some("etcd/ca.crt");
+        let all = SHARED_KEYS.into_iter().chain(etcd).chain(local);
+        all.map(|name| directory.join(name)).collect()
+    }
+
+    /// The key of a stacked etcd's CA. Masters share it, unless the operator keeps it elsewhere.
+    pub fn etcd_ca_key(&self) -> Option<PathBuf> {
+        (!self.is_external()).then(|| self.certificates_dir().join("etcd/ca.key"))
+    }
+
+    /// The names without which kubeadm rejects the certificates of a stacked member.
+    pub fn etcd_names(&self) -> impl Iterator<Item = &str> {
+        let local = &self.document["etcd"]["local"];
+        let lists = ["serverCertSANs", "peerCertSANs"].map(|field| local[field].as_array());
+        lists
+            .into_iter()
+            .flatten()
+            .flatten()
+            .filter_map(Value::as_str)
     }
 
     /// The other files that the flags of the control plane name, such as an audit policy.
@@ -172,6 +192,7 @@ scheduler:
         /srv/sni/key.pem Some("/srv/sni")
         /etc/kubernetes/scheduler.yaml None
         "#);
-        assert!(config.has_apiserver_flag("oidc-ca-file") && !config.has_apiserver_flag("config"));
+        assert_eq!(config.apiserver_flag("audit-log-maxage").unwrap(), "3");
+        assert_eq!(config.apiserver_flag("config"), None);
     }
 }

@@ -39,21 +39,16 @@ impl ClusterConfiguration {
     /// Why the text is not a ClusterConfiguration in a known version.
     pub fn parse(text: &str) -> Result<(Self, KubeadmApi), String> {
         let document = parse_value(text)?;
-        let version = document["apiVersion"].as_str().unwrap_or_default();
-        let matches_version =
-            |api: &KubeadmApi| version.strip_prefix("kubeadm.k8s.io/") == Some(api.as_str());
-        let api = KubeadmApi::ALL.into_iter().find(matches_version);
-        let api = api
-            .ok_or_else(|| format!("found apiVersion {version:?}, expected v1beta2 to v1beta4"))?;
-        let (changes, skipped) = (Vec::new(), Vec::new());
-        Ok((
-            Self {
-                document,
-                changes,
-                skipped,
-            },
-            api,
-        ))
+        let api = api_of(&document)?;
+        Ok((Self::of(document), api))
+    }
+
+    pub(super) fn of(document: Value) -> Self {
+        Self {
+            document,
+            changes: Vec::new(),
+            skipped: Vec::new(),
+        }
     }
 
     /// True if its etcd is external.
@@ -72,6 +67,11 @@ impl ClusterConfiguration {
     /// # Errors
     /// A field has an unexpected type, or the result can't be written without a loss.
     pub fn merge(&mut self, desired: &Self) -> Result<String, String> {
+        self.merge_fields(desired)?;
+        self.text()
+    }
+
+    pub(super) fn merge_fields(&mut self, desired: &Self) -> Result<(), String> {
         let (is_moved, desired) = (
             self.is_external() != desired.is_external(),
             &desired.document,
@@ -92,7 +92,7 @@ impl ClusterConfiguration {
                 self.compare(&format!("/etcd/{field}"), desired);
             }
         }
-        self.text()
+        Ok(())
     }
 
     /// Returns the text with `initial-cluster-state=existing` for a local etcd; `None` if nothing
@@ -256,6 +256,13 @@ impl ClusterConfiguration {
         };
         (!is_mounted).then_some("kubeadm mounts no volume there")
     }
+}
+
+pub(super) fn api_of(document: &Value) -> Result<KubeadmApi, String> {
+    let version = document["apiVersion"].as_str().unwrap_or_default();
+    let is_it = |api: &KubeadmApi| version.strip_prefix("kubeadm.k8s.io/") == Some(api.as_str());
+    let api = KubeadmApi::ALL.into_iter().find(is_it);
+    api.ok_or_else(|| format!("found apiVersion {version:?}, expected v1beta2 to v1beta4"))
 }
 
 fn parse_value(text: &str) -> Result<Value, String> {

@@ -12,6 +12,7 @@ mod args;
 mod cluster;
 mod error;
 mod etcd;
+mod init;
 mod join;
 mod kubeconfig;
 mod merge;
@@ -19,14 +20,17 @@ mod node;
 mod proxy;
 #[cfg(test)]
 mod tests;
+mod user_config;
 
 pub use api::KubeadmApi;
 pub use error::KubeadmError;
 pub use etcd::{KubeadmEtcd, check_stacked_release};
 use etcdha_model::{ClusterSpec, MemberSpec};
+pub use init::InitConfig;
 pub use join::{JoinConfig, NamedFile, render_join};
 pub use kubeconfig::{KubeconfigServerError, server_of, with_server};
 pub use merge::ClusterConfiguration;
+pub use user_config::{UserConfig, objects};
 
 use crate::yaml::{Yaml, write};
 

@@ -45,21 +45,23 @@ impl Operation for DrainNode {
         on: &str,
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        let command = [
-            "kubectl",
+        let args = [
             "drain",
             "--ignore-daemonsets",
             "--delete-emptydir-data",
             &format!("--timeout={}s", self.deadline_seconds),
-            &format!("--kubeconfig={}", self.kubeconfig.display()),
-            &format!("--server={}", self.url),
-            // Without HOME it would be relative to the working directory.
-            "--cache-dir=/run/etcdha-kubectl",
             "--",
             &self.name,
         ];
         let timeout = Duration::from_secs(self.deadline_seconds.saturating_add(60));
-        tool::run(context.node(on)?, &command, timeout, None, progress)?;
+        tool::kubectl(
+            context.node(on)?,
+            &self.kubeconfig,
+            &self.url,
+            &args,
+            timeout,
+            progress,
+        )?;
         Ok(Outcome::Plain)
     }
 }

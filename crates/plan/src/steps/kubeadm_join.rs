@@ -5,13 +5,12 @@
 
 use std::fmt;
 use std::path::Path;
-use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use etcdha_clients::apiserver::{ApiAccess, BootstrapToken, Credentials, accepts_credentials};
 use etcdha_host::node::Node;
-use etcdha_host::{files, stat};
+use etcdha_host::stat;
 use etcdha_model::ApiserverUrl;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -19,6 +18,7 @@ use zeroize::Zeroizing;
 
 use super::Operation;
 use super::set_server::KUBELET_CONF;
+use super::tool::{KUBEADM_CONFIG, KUBEADM_TIMEOUT};
 use super::wait_apiserver::INTERVAL;
 use super::{static_pod, tool};
 use crate::apiserver::ApiClient;
@@ -26,13 +26,6 @@ use crate::context::Context;
 use crate::engine::Progress;
 use crate::poll::Poll;
 use crate::step::{Outcome, Reversibility, StepError};
-
-/// It is in memory, so a reboot removes what a killed run has left.
-const DIRECTORY: &str = "/run/etcdha-join";
-const CONFIG: &str = "/run/etcdha-join/kubeadm.json";
-
-/// kubeadm has shorter timeouts of its own for everything but pulling images.
-const TIMEOUT: Duration = Duration::from_secs(25 * 60);
 
 /// A call of `kubeadm join`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +38,7 @@ pub struct KubeadmJoin {
     /// The server that kubeadm asks, and that a new kubelet keeps using.
     pub server: ApiserverUrl,
     /// The JoinConfiguration. It names [`KubeadmJoin::DISCOVERY`].
+    #[serde(serialize_with = "etcdha_model::serialize_recorded")]
     pub config: String,
     /// Preflight checks whose errors are only warnings.
     pub ignored_checks: Vec<String>,
@@ -54,8 +48,6 @@ pub struct KubeadmJoin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum JoinPart {
-    /// Checks that it can run a control plane, and pulls the images.
-    Preflight,
     /// Starts the kubelet, which registers the Node.
     Node,
     /// Writes the certificates, kubeconfigs and manifests of the control plane.
@@ -67,7 +59,6 @@ pub enum JoinPart {
 impl fmt::Display for KubeadmJoin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.part {
-            JoinPart::Preflight => "kubeadm: check the host and pull the images",
             JoinPart::Node => "kubeadm: join the cluster",
             JoinPart::ControlPlane => "kubeadm: start the control plane",
             JoinPart::Mark => "kubeadm: mark it as a master",
@@ -78,7 +69,6 @@ impl fmt::Display for KubeadmJoin {
 impl Operation for KubeadmJoin {
     fn reversibility(&self) -> Reversibility {
         match self.part {
-            JoinPart::Preflight => Reversibility::NotNeeded,
             JoinPart::ControlPlane => Reversibility::Leaves("certificates stay"),
             JoinPart::Node | JoinPart::Mark => Reversibility::Irreversible("kubeadm reset"),
         }
@@ -98,10 +88,8 @@ impl Operation for KubeadmJoin {
         let access = self.api.access(context)?;
         let token = BootstrapToken::create(&access).await?;
         let result = self.call(node, &access, &token, progress).await;
-        let removed = files::remove_tree(node.path(DIRECTORY));
         let deleted = token.delete(&access).await;
         result?;
-        removed?;
         deleted?;
         Ok(Outcome::Plain)
     }
@@ -109,7 +97,6 @@ impl Operation for KubeadmJoin {
     async fn undo(&self, context: &Context, on: &str, _outcome: &Outcome) -> Result<(), StepError> {
         let node = context.node(on)?;
         match self.part {
-            JoinPart::Preflight => Ok(()),
             JoinPart::Node if !stat::exists(node.path(KUBELET_CONF))? => Ok(()),
             JoinPart::Node | JoinPart::Mark => Err(StepError::Missing(format!(
                 "{on} is a node of the cluster by now"
@@ -128,7 +115,7 @@ impl Operation for KubeadmJoin {
 
 impl KubeadmJoin {
     /// The kubeconfig with the token, while kubeadm runs.
-    pub const DISCOVERY: &str = "/run/etcdha-join/discovery.conf";
+    pub const DISCOVERY: &str = "/run/etcdha-tool/discovery.conf";
 
     /// The manifests that [`JoinPart::ControlPlane`] writes, the apiserver's first.
     pub const MANIFESTS: [&str; 3] = [
@@ -144,13 +131,8 @@ impl KubeadmJoin {
         token: &BootstrapToken,
         progress: &dyn Fn(Progress),
     ) -> Result<(), StepError> {
-        files::ensure_dir(node.path(DIRECTORY), 0o700)?;
-        files::write_atomic(node.path(CONFIG), self.config.as_bytes(), 0o600)?;
-        let discovery = self.discovery(access, token);
-        files::write_atomic(node.path(Self::DISCOVERY), discovery.as_bytes(), 0o600)?;
         await_token(access, token).await;
         let phase: &[&str] = match self.part {
-            JoinPart::Preflight => &["phase", "preflight"],
             JoinPart::Node => &[],
             JoinPart::ControlPlane => &["phase", "control-plane-prepare", "all"],
             JoinPart::Mark => &["phase", "control-plane-join", "mark-control-plane"],
@@ -159,9 +141,15 @@ impl KubeadmJoin {
             "--ignore-preflight-errors={}",
             self.ignored_checks.join(",")
         );
-        let mut args = [&["kubeadm", "join"], phase, &["--config", CONFIG]].concat();
+        let mut args = [&["kubeadm", "join"], phase, &["--config", KUBEADM_CONFIG]].concat();
         args.extend((!self.ignored_checks.is_empty()).then_some(ignored.as_str()));
-        tool::run(node, &args, TIMEOUT, Some(&token.text), progress)
+        let discovery = self.discovery(access, token);
+        let files = [
+            (KUBEADM_CONFIG, self.config.as_bytes()),
+            (Self::DISCOVERY, discovery.as_bytes()),
+        ];
+        let call = || tool::run(node, &args, KUBEADM_TIMEOUT, Some(&token.text), progress);
+        tool::with_files(node, &files, call)
     }
 
     /// With a file, kubeadm need not wait until the controller manager has signed `cluster-info`.

@@ -15,7 +15,7 @@ use crate::step::{Outcome, Reversibility, StepError};
 
 const TIMEOUT: Duration = Duration::from_secs(600);
 
-const ETCD_MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
+pub(super) const ETCD_MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
 
 /// Stops the host's pods, and deletes its certificates, kubeconfigs and manifests. etcd's data stays
 /// where the member's removal has set it aside.

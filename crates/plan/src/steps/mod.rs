@@ -5,9 +5,11 @@
 //! the list below.
 
 mod add_learner;
+mod apply_addon;
 mod backup;
 mod change_kernel;
 mod chown_files;
+mod clean_frontend;
 mod copy_crl;
 mod copy_from_master;
 mod copy_secret;
@@ -19,7 +21,9 @@ mod expectation;
 mod first_snapshot;
 mod install_ca;
 mod install_program;
+mod install_service;
 mod issuing;
+mod kubeadm_init;
 mod kubeadm_join;
 mod kubeadm_reset;
 mod make_ca;
@@ -30,6 +34,7 @@ mod move_leader;
 mod place_certificates;
 mod prepare_data_dir;
 mod promote;
+mod reload_service;
 mod remove_dir;
 mod remove_file;
 mod remove_member;
@@ -41,6 +46,7 @@ pub(super) mod restore_data_dir;
 mod restore_mark;
 mod retire_member;
 mod set_config_map_server;
+mod set_drained;
 mod set_kernel;
 mod set_kubeadm_state;
 mod set_server;
@@ -80,8 +86,10 @@ use std::fmt;
 use std::path::Path;
 
 pub use add_learner::AddLearner;
+pub use apply_addon::ApplyAddon;
 pub use change_kernel::ChangeKernel;
 pub use chown_files::ChownFiles;
+pub use clean_frontend::CleanFrontend;
 pub use copy_crl::CopyCrl;
 pub use copy_from_master::CopyFromMaster;
 pub use copy_secret::CopySecret;
@@ -93,6 +101,8 @@ pub(super) use expectation::sha256;
 pub use first_snapshot::FirstSnapshot;
 pub use install_ca::{CaTarget, InstallCa};
 pub use install_program::InstallProgram;
+pub use install_service::{InstallService, PackageManager};
+pub use kubeadm_init::{InitFiles, InitPart, KubeadmInit};
 pub use kubeadm_join::{JoinPart, KubeadmJoin};
 pub use kubeadm_reset::KubeadmReset;
 pub use make_ca::CaIssue;
@@ -103,6 +113,7 @@ pub use move_leader::MoveLeader;
 pub use place_certificates::{PlaceCertificates, ReadyPair};
 pub use prepare_data_dir::PrepareDataDir;
 pub use promote::Promote;
+pub use reload_service::ReloadService;
 pub use remove_dir::RemoveDir;
 pub use remove_file::RemoveFile;
 pub use remove_member::RemoveMember;
@@ -115,6 +126,7 @@ pub use restore_mark::{MARK, RestoreMark, SET_ASIDE};
 pub use retire_member::{REMOVED, RetireMember, Supervisor};
 use serde::{Deserialize, Serialize};
 pub use set_config_map_server::SetConfigMapServer;
+pub use set_drained::SetDrained;
 pub use set_kernel::SetKernel;
 pub use set_kubeadm_state::SetKubeadmState;
 pub use set_server::{KUBELET_CONF, Kubelet, SetServer};
@@ -370,6 +382,18 @@ actions! {
     SetConfigMapServer(Box<SetConfigMapServer>),
     /// Copies the files that all masters share to a new one.
     CopyFromMaster(CopyFromMaster),
+    /// Runs `kubeadm init`, or some of its phases.
+    KubeadmInit(KubeadmInit),
+    /// Applies a file of manifests.
+    ApplyAddon(Box<ApplyAddon>),
+    /// Takes an apiserver out of a node's front end, or puts it back.
+    SetDrained(SetDrained),
+    /// Removes a node's front end.
+    CleanFrontend(CleanFrontend),
+    /// Installs a server from the distribution's packages.
+    InstallService(InstallService),
+    /// Starts a service, or makes it load its configuration again.
+    ReloadService(ReloadService),
     /// Runs `kubeadm join`, or some of its phases.
     KubeadmJoin(Box<KubeadmJoin>),
     /// Evicts the pods of a Node.

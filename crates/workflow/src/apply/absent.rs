@@ -7,14 +7,13 @@ use etcdha_clients::apiserver::ListedNode;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_model::{MemberSpec, NodeName, Role};
-use etcdha_plan::{Action, DeleteNode, DrainNode, KUBELET_CONF, KubeadmReset, Step, Target};
+use etcdha_plan::{Action, DeleteNode, DrainNode, KUBELET_CONF, Step, Target};
 
-use super::ApplyRequest;
 use super::facts::{AbsentFacts, AbsentHost, Facts};
 use super::observe::has_other_ca;
+use super::{ApplyRequest, wipe};
 use crate::apiserver::nodes::ADMIN_CONF;
 use crate::control_plane::is_node_of;
-use crate::frontend::install::{self, InstallRequest};
 use crate::node::files::etcd_manifest;
 use crate::{Cluster, ObserveError, node};
 
@@ -107,7 +106,6 @@ pub(super) fn drain(request: &ApplyRequest, facts: &Facts, name: &NodeName) -> O
     Some(Step::new(&facts.source, Action::DrainNode(drain)))
 }
 
-/// The front end goes first: after the reset, nothing shows that the host was this cluster's.
 pub(super) fn reset(
     spec: &Cluster,
     facts: &Facts,
@@ -116,22 +114,13 @@ pub(super) fn reset(
     let Some(absent) = joined(facts, name) else {
         return Ok(Vec::new());
     };
-    let request = InstallRequest {
-        spec: with_member(spec, &absent.member),
-        nodes: vec![name.clone()],
-        kind: None,
-        default_kind: None,
-        image: None,
-        binary: None,
-    };
-    let mut steps = install::plan_removal(&request, &install::observe(&request)?)?.steps;
-    let reset = KubeadmReset {
-        certificates_dir: facts.kubeadm.config.certificates_dir().to_owned(),
-    };
-    let actions = [
-        Some(Action::KubeadmReset(reset)),
-        delete_node(facts, absent),
-    ];
-    steps.extend(actions.into_iter().flatten().map(|it| Step::new(name, it)));
-    Ok(steps)
+    let mut actions = wipe::node(
+        spec,
+        &absent.member,
+        facts.kubeadm.config.certificates_dir(),
+    )?;
+    actions.extend(delete_node(facts, absent));
+    Ok(Vec::from_iter(
+        actions.into_iter().map(|it| Step::new(name, it)),
+    ))
 }

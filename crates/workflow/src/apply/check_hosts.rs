@@ -13,9 +13,10 @@ use etcdha_model::{KubernetesVersion, MemberSpec, Severity};
 use etcdha_plan::KubeadmJoin;
 
 use super::facts::{AbsentFacts, Facts, NodeFacts};
-use super::shared_files;
+use super::{ApplyRequest, shared_files};
 use crate::apiserver::nodes::OBSERVE_TIMEOUT;
 use crate::config::init::apiserver_settings;
+use crate::frontend::proxy;
 use crate::node::check::{KUBELET_PORT, observe_hosts};
 use crate::{Cluster, ObserveError, Refusal};
 
@@ -23,11 +24,12 @@ use crate::{Cluster, ObserveError, Refusal};
 const KUBELET_SKEW: u64 = 3;
 
 /// Returns the first refusal that applies.
-pub(super) async fn check(spec: &Cluster, facts: &Facts) -> Result<(), ObserveError> {
+pub(super) async fn check(request: &ApplyRequest, facts: &Facts) -> Result<(), ObserveError> {
+    let spec = &request.spec;
     let is_new = |node: &&NodeFacts| !node.has_joined() || node.is_new_master();
     let new: Vec<_> = facts.nodes.iter().filter(is_new).collect();
     let cluster = facts.kubeadm.config.version();
-    let programs = parallel_map(&new, |node| kubeadm::versions(&spec.host(&node.member)));
+    let programs = parallel_map(&new, |node| versions(request, &node.member));
     for (node, found) in new.iter().zip(programs) {
         check_programs(&node.member, found?, cluster.as_ref())?;
         if let Some(listed) = node.listed.as_ref().filter(|_| !node.has_joined()) {
@@ -42,10 +44,37 @@ pub(super) async fn check(spec: &Cluster, facts: &Facts) -> Result<(), ObserveEr
     if !new.is_empty() {
         check_findings(spec, facts, &new)?;
     }
+    if !request.inputs.addons.is_empty() {
+        check_kubectl(spec, facts, "apply the add-ons")?;
+    }
+    check_leaving(spec, facts).await?;
+    proxy::check(spec, &facts.names())?;
+    check_vip(spec, facts)
+}
+
+/// The releases of kubeadm and the kubelet with which a host is going to join.
+pub(super) fn versions(
+    request: &ApplyRequest,
+    member: &MemberSpec,
+) -> Result<[Option<KubernetesVersion>; 2], ObserveError> {
+    Ok(kubeadm::versions(&request.spec.host(member))?)
+}
+
+pub(super) async fn check_leaving(spec: &Cluster, facts: &Facts) -> Result<(), ObserveError> {
     for absent in &facts.absent {
         check_absent(spec, facts, absent).await?;
     }
-    check_vip(spec, facts)
+    Ok(())
+}
+
+fn check_kubectl(spec: &Cluster, facts: &Facts, purpose: &str) -> Result<(), ObserveError> {
+    for source in spec.nodes(spec.member(&facts.source)) {
+        if !kubeadm::has_kubectl(&source.host)? {
+            let what = format!("{} has no kubectl to {purpose}", source.name);
+            return Err(Refusal::new("kubernetes-missing", what, "install it there").into());
+        }
+    }
+    Ok(())
 }
 
 async fn check_absent(
@@ -61,14 +90,11 @@ async fn check_absent(
         return Ok(());
     }
     check_programs(member, kubeadm::versions(&spec.host(member))?, None)?;
+    check_kubectl(spec, facts, &format!("drain {}", member.name))?;
     for source in spec.nodes(spec.member(&facts.source)) {
-        if !kubeadm::has_kubectl(&source.host)? {
-            let what = format!("{} has no kubectl to drain {}", source.name, member.name);
-            return Err(Refusal::new("kubernetes-missing", what, "install it there").into());
-        }
         // The reset must not delete the last copy of a CA's key.
         if !member.is_worker() {
-            shared_files::list(&source, &facts.kubeadm.config)?;
+            shared_files::list(spec, &source, &facts.kubeadm.config)?;
         }
     }
     Ok(())
@@ -145,7 +171,7 @@ fn check_running_master(
     }
     let lacking = flags
         .iter()
-        .filter(|it| !config.has_apiserver_flag(&it.name));
+        .filter(|it| config.apiserver_flag(&it.name).is_none());
     let lacking: Vec<_> = lacking.map(|flag| format!("--{}", flag.name)).collect();
     if lacking.is_empty() {
         return Ok(());

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 
 use etcdha_clients::apiserver::ListedNode;
 use etcdha_manifest::kubeadm::{ClusterConfiguration, KubeadmApi};
-use etcdha_model::{Endpoint, MemberSpec, NodeName};
+use etcdha_model::{Endpoint, MemberSpec, NodeName, Role};
 use etcdha_plan::{ApiClient, KUBELET_CONF, Plan};
+use serde_json::Value;
 
 use crate::control_plane::ConfigMap;
 
@@ -20,12 +21,16 @@ pub(crate) struct Facts {
     pub(super) kubeadm: KubeadmFacts,
     /// The ConfigMaps that hold a kubeconfig.
     pub(super) config_maps: Vec<ConfigMapFacts>,
+    /// The digests of the add-ons that were applied, by name.
+    pub(super) addons: Value,
     /// The Nodes that are neither among `nodes` nor among `absent`.
     pub(super) other_nodes: Vec<ListedNode>,
     /// True if an earlier run has left a token.
     pub(super) has_tokens: bool,
-    /// The members that can be reached.
+    /// The masters and workers that can be reached.
     pub(super) nodes: Vec<NodeFacts>,
+    /// The hosts of etcd that can be reached, and whether each was set up.
+    pub(super) etcd_hosts: Vec<(MemberSpec, bool)>,
     pub(super) absent: Vec<AbsentFacts>,
 }
 
@@ -95,8 +100,15 @@ pub(super) struct NodeFacts {
     pub(super) has_kubelet_flags: bool,
     /// True if a run was killed before it had restarted the kubelet.
     pub(super) is_restart_due: bool,
+    /// The apiservers that a killed run has left drained in its front end.
+    pub(super) drained: Vec<SocketAddr>,
     /// For a new master, the shared files that it lacks.
     pub(super) missing_files: Vec<PathBuf>,
+}
+
+/// False for a host that runs only etcd.
+pub(super) fn is_node(member: &MemberSpec) -> bool {
+    member.is_worker() || member.roles.contains(&Role::ControlPlane)
 }
 
 impl Facts {

@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 
 use etcdha_manifest::kubeadm::{JoinConfig, render_join};
 use etcdha_plan::{
-    Action, CopyFromMaster, DeleteNode, DeleteTokens, JoinPart, KubeadmJoin, Step, Target,
+    Action, CopyFromMaster, DeleteNode, DeleteTokens, InitFiles, InitPart, JoinPart, KubeadmInit,
+    KubeadmJoin, Step, Target, Transient,
 };
 
 use super::endpoint::shared_endpoint;
@@ -21,7 +22,53 @@ const KUBELET_CHECKS: [&str; 3] = [
     "Port-10250",
 ];
 
-/// Whatever can fail on a new master does so here, before etcd grows. Hosts work in parallel.
+/// The checks of an external etcd, whose certificates a new master gets later.
+const EXTERNAL_ETCD_CHECKS: [&str; 2] = ["ExternalEtcdVersion", "ExternalEtcdClientCertificates"];
+
+/// Checks the new masters and pulls their images. This needs no cluster, so it can come first.
+pub(super) fn preflight(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
+    let spec = &request.spec;
+    // Once it has etcd, it has passed these checks, and would now fail them.
+    let is_due =
+        |it: &&NodeFacts| it.is_new_master() && !it.has_etcd && !it.manifests.contains(&true);
+    let step = |node: &NodeFacts| {
+        let config = facts.kubeadm.config.preflight(
+            (&request.inputs.kubeadm, facts.kubeadm.api),
+            node.node_name(),
+            SocketAddr::new(node.member.address, spec.apiserver.port),
+            &spec.etcd.image,
+        );
+        // etcdha has checked etcd's directory.
+        let data_dir = spec.etcd.data_dir.to_string_lossy().replace('/', "-");
+        let data_dir = format!("DirAvailable-{data_dir}");
+        let init = KubeadmInit {
+            part: InitPart::Preflight,
+            ignored_checks: ignored_checks(
+                request,
+                node,
+                &[&EXTERNAL_ETCD_CHECKS[..], &[&data_dir]].concat(),
+            ),
+            files: Transient::new(InitFiles { config, etcd: None }),
+        };
+        Step::new(&node.member.name, Action::KubeadmInit(init)).independent()
+    };
+    facts.nodes.iter().filter(is_due).map(step).collect()
+}
+
+fn ignored_checks(request: &ApplyRequest, node: &NodeFacts, own: &[&str]) -> Vec<String> {
+    let has_kubelet = node.has_joined() || node.has_kubelet_flags;
+    let own = own
+        .iter()
+        .copied()
+        .chain(KUBELET_CHECKS.into_iter().filter(|_| has_kubelet));
+    // kubeadm accepts no other name beside this one.
+    let own = own.filter(|_| request.ignored_checks.iter().all(|it| it != "all"));
+    own.map(str::to_owned)
+        .chain(request.ignored_checks.iter().cloned())
+        .collect()
+}
+
+/// Hosts work in parallel.
 pub(super) fn nodes(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
     let mut steps = Vec::new();
     for node in &facts.nodes {
@@ -31,10 +78,6 @@ pub(super) fn nodes(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
                 from: facts.source.clone(),
                 paths: node.missing_files.clone(),
             })));
-        }
-        // Once it has etcd, it has passed these checks, and would now fail them.
-        if node.is_new_master() && !node.has_etcd && !node.manifests.contains(&true) {
-            steps.push(kubeadm(request, facts, node, JoinPart::Preflight).independent());
         }
     }
     let bare = || facts.nodes.iter().filter(|node| !node.has_joined());
@@ -75,33 +118,22 @@ fn kubeadm(request: &ApplyRequest, facts: &Facts, node: &NodeFacts, part: JoinPa
     let is_node = part == JoinPart::Node;
     let config = render_join(&JoinConfig {
         api: facts.kubeadm.api,
+        user: &request.inputs.kubeadm,
         name: node.node_name(),
         discovery: KubeadmJoin::DISCOVERY,
         is_tainted: !member.is_worker(),
         apiserver: (!is_node).then(|| SocketAddr::new(member.address, spec.apiserver.port)),
     });
-    let mut ignored_checks = Vec::new();
-    if is_node || part == JoinPart::Preflight {
-        // etcdha has checked the CA and, on a master, etcd's directory.
-        let data_dir = spec.etcd.data_dir.to_string_lossy().replace('/', "-");
-        ignored_checks.push("FileAvailable--etc-kubernetes-pki-ca.crt".to_owned());
-        ignored_checks.extend((!is_node).then(|| format!("DirAvailable-{data_dir}")));
-        if node.has_joined() || node.has_kubelet_flags {
-            ignored_checks.extend(KUBELET_CHECKS.map(str::to_owned));
-        }
-        // kubeadm accepts no other name beside this one.
-        if request.ignored_checks.iter().any(|it| it == "all") {
-            ignored_checks.clear();
-        }
-        ignored_checks.extend_from_slice(&request.ignored_checks);
-    }
+    // etcdha has checked the CA.
+    let ignored_checks =
+        ignored_checks(request, node, &["FileAvailable--etc-kubernetes-pki-ca.crt"]);
     let endpoint = shared_endpoint(spec).filter(|_| is_node);
     let join = KubeadmJoin {
         part,
         server: endpoint.map_or_else(|| facts.api.url.clone(), |it| (&it).into()),
         api: facts.api.clone(),
         config,
-        ignored_checks,
+        ignored_checks: if is_node { ignored_checks } else { Vec::new() },
     };
     Step::new(&member.name, Action::KubeadmJoin(Box::new(join)))
 }

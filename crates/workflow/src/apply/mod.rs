@@ -1,52 +1,70 @@
-//! `apply`: makes a running cluster's hosts agree with the cluster file. It gives the cluster an
-//! endpoint, joins the masters and workers that are missing, and removes the absent ones.
+//! `apply`: makes the hosts agree with the cluster file. It creates the cluster if there is none,
+//! gives it an endpoint, joins the masters and workers that are missing, and removes the absent ones.
 //!
 //! `observe.rs` collects the facts, `preflight.rs` refuses, `order.rs` lists the phases, and
-//! `stage.rs` plans each one that is not a change of etcd's members.
+//! `stage.rs` plans each one that is not a change of etcd's members. `create/` comes before all that.
 //!
 //! Invariant: nothing that is only missing from the file is removed.
 
 mod absent;
+mod addons;
 mod check_hosts;
 mod clients;
+mod create;
+mod declare;
+mod dependents;
 mod endpoint;
 mod facts;
+mod inputs;
 mod join;
 mod observe;
 mod order;
 mod preflight;
+pub mod reset;
 mod shared_files;
 mod stage;
 #[cfg(test)]
 mod tests;
 mod verify;
+mod wipe;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
-pub use endpoint::declare_default_endpoint;
+use create::Creation;
+pub use dependents::dependents;
 use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_model::counted;
-use etcdha_plan::{Context, Plan, WriteFile};
+use etcdha_plan::{Context, Events, Plan, WriteFile};
 pub(crate) use facts::Facts;
+pub use inputs::Inputs;
 pub use stage::Stage;
 pub use verify::verify;
 
+use crate::cluster::access::{AccessRequest, cluster_access};
 use crate::member::add::MemberAddRequest;
 use crate::member::expected::Expected;
 use crate::member::phases::MemberChange;
 use crate::member::remove::MemberRemoveRequest;
+use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError};
 
 /// The command's name in plans and receipts.
-const COMMAND: &str = "apply";
+pub(crate) const COMMAND: &str = "apply";
 
 /// The parameters of `apply`.
 #[derive(Clone, Debug)]
 pub struct ApplyRequest {
-    /// The cluster file, with the default endpoint if it needs one.
+    /// The cluster file.
     pub spec: Cluster,
-    /// The edit that puts that endpoint into the file.
+    /// Its absolute path.
+    pub file: PathBuf,
+    /// The edit that puts defaults into that file. Planning sets it.
     pub declaration: Option<WriteFile>,
+    /// The files that it names.
+    pub inputs: Inputs,
+    /// How to reach etcd, once there is one.
+    pub access: AccessRequest,
     /// Preflight checks of kubeadm whose errors are only warnings.
     pub ignored_checks: Vec<String>,
     /// The options for new etcd members.
@@ -64,55 +82,94 @@ impl ApplyRequest {
         context.nodes.extend(self.spec.nodes(absent));
         context
     }
+
+    fn etcd(&self) -> Result<ClusterAccess, ObserveError> {
+        Ok(cluster_access(self.access.clone(), Some(&self.spec))?)
+    }
+
+    /// Lets all parts of the request use the same cluster.
+    fn set_spec(&mut self, spec: Cluster) {
+        (self.add.spec, self.remove.spec) = (spec.clone(), spec.clone());
+        self.spec = spec;
+    }
 }
 
-/// A request whose hosts and Kubernetes objects have passed the checks.
-pub struct Checked {
-    request: ApplyRequest,
-    facts: Facts,
-    headline: String,
-    notes: Vec<String>,
+/// All that `apply` is going to do.
+pub struct Planned {
+    /// The steps of all phases.
+    pub plan: Plan,
+    /// The cluster, with the defaults that the plan puts into its file.
+    pub spec: Cluster,
+    work: Work,
 }
 
-/// Checks the hosts and Kubernetes, and changes nothing.
+enum Work {
+    Create(Box<Creation>),
+    Change(Box<MemberChange>),
+}
+
+/// Checks the hosts, Kubernetes and etcd, plans all phases, and changes nothing.
 ///
 /// # Errors
-/// Facts can't be collected, or they are refused.
-pub async fn check(request: ApplyRequest) -> Result<Checked, ObserveError> {
-    let headline = format!(
-        "make cluster {} agree with its file ({}, {})",
-        request.spec.name,
-        counted(request.spec.control_planes().count(), "master"),
-        counted(request.spec.workers().count(), "worker"),
+/// Facts can't be collected, or any phase is refused.
+pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
+    let skipped = preflight::check_access(&request.spec)?;
+    let is_new = create::is_due(&request.spec, &skipped)?;
+    let mut spec = request.spec.clone();
+    request.declaration = declare::defaults(&mut spec, &request.file, is_new)?;
+    request.set_spec(spec.clone());
+    let (mut plan, work) = if is_new {
+        let creation = Box::pin(Creation::plan(request)).await?;
+        (creation.plan.clone(), Work::Create(Box::new(creation)))
+    } else {
+        let change = Box::pin(plan_change(request, false)).await?;
+        (change.plan.clone(), Work::Change(Box::new(change)))
+    };
+    let size = format!(
+        "{}, {}",
+        counted(spec.control_planes().count(), "master"),
+        counted(spec.workers().count(), "worker"),
     );
+    plan.headline = if is_new {
+        format!("create cluster {} ({size})", spec.name)
+    } else {
+        format!("make cluster {} agree with its file ({size})", spec.name)
+    };
+    Ok(Planned { plan, spec, work })
+}
+
+/// Plans for a cluster that runs. One that `is_new` has no clients yet.
+async fn plan_change(request: ApplyRequest, is_new: bool) -> Result<MemberChange, ObserveError> {
     let skipped = preflight::check_access(&request.spec)?;
     let facts = Box::pin(observe::observe(&request.spec)).await?;
     let notes = preflight::check(&request.spec, &facts, &skipped)?;
-    Box::pin(check_hosts::check(&request.spec, &facts)).await?;
-    Ok(Checked {
-        request,
-        facts,
-        headline,
-        notes,
-    })
+    Box::pin(check_hosts::check(&request, &facts)).await?;
+    let access = request.etcd()?;
+    let view = etcd::observe_settled(&access).await?;
+    let phases = order::phases(&Arc::new(request), &facts, &view, is_new);
+    let expected = Expected {
+        control_plane: Some(facts),
+        ..Expected::default()
+    };
+    let mut change =
+        MemberChange::plan_from(expected, COMMAND, phases, Vec::new(), &access).await?;
+    change.plan.notes.splice(0..0, notes);
+    Ok(change)
 }
 
-impl Checked {
-    /// Plans all phases, and changes nothing.
+impl Planned {
+    /// Applies the phases and ends the run.
     ///
     /// # Errors
-    /// etcd can't be observed, or any phase is refused.
-    pub async fn plan(self, access: &ClusterAccess) -> Result<MemberChange, ObserveError> {
-        let view = etcd::observe_settled(access).await?;
-        let phases = order::phases(&Arc::new(self.request), &self.facts, &view);
-        let expected = Expected {
-            control_plane: Some(self.facts),
-            ..Expected::default()
+    /// A step failed, or the cluster has changed so that a later phase is refused after all.
+    pub async fn apply(self, run: ActiveRun<'_>, events: &dyn Events) -> Result<(), RunError> {
+        let (run, change) = match self.work {
+            Work::Change(change) => (run, *change),
+            Work::Create(creation) => {
+                let (run, request) = Box::pin(creation.apply(run, events)).await?;
+                run.plan_next(Box::pin(plan_change(request, true))).await?
+            }
         };
-        let planning = MemberChange::plan_from(expected, COMMAND, phases, Vec::new(), access);
-        let mut change = planning.await?;
-        change.plan.headline = self.headline;
-        change.plan.notes.splice(0..0, self.notes);
-        Ok(change)
+        Box::pin(change.apply(run, events)).await.map(drop)
     }
 }

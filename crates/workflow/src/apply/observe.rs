@@ -8,29 +8,29 @@ use etcdha_clients::apiserver::{
 };
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_host::{parallel_map, stat};
+use etcdha_host::{files, parallel_map, stat};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
-use etcdha_model::{ApiserverUrl, Host, MemberSpec, NodeName};
+use etcdha_model::{ApiserverUrl, Host, MemberSpec, NodeName, Role, Topology};
 use etcdha_plan::{
-    Action, ApiClient, CredentialFiles, KUBELET_CONF, KubeadmJoin, Plan, SetConfigMapServer,
-    SetServer, UpdateKubeadmConfig,
+    Action, ApiClient, ApplyAddon, CredentialFiles, KUBELET_CONF, KubeadmJoin, Plan,
+    SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig,
 };
 
 use super::endpoint::shared_endpoint;
-use super::facts::{ConfigMapFacts, Facts, KubeadmFacts, NodeFacts};
+use super::facts::{ConfigMapFacts, Facts, KubeadmFacts, NodeFacts, is_node};
 use super::{absent, preflight, shared_files};
 use crate::apiserver::nodes::{ADMIN_CONF, OBSERVE_TIMEOUT};
 use crate::control_plane::{ConfigMap, is_node_of, named_server};
 use crate::frontend::files::installed_addresses;
 use crate::kubeadm::update;
-use crate::node::files::{etcd_manifest, kubeconfig_server};
+use crate::node::files::{etcd_manifest, kubeconfig_server, supervisor_file};
 use crate::{Cluster, ObserveError, Refusal};
 
 /// The scheduler and the controller manager use their own node's apiserver.
 const KUBECONFIGS: [&str; 3] = [ADMIN_CONF, "/etc/kubernetes/super-admin.conf", KUBELET_CONF];
 
 /// Where a kubelet has the cluster's CA, whatever `certificatesDir` says.
-const NODE_CA: &str = "/etc/kubernetes/pki/ca.crt";
+pub(super) const NODE_CA: &str = "/etc/kubernetes/pki/ca.crt";
 
 const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 
@@ -38,23 +38,25 @@ const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 pub(super) async fn observe(spec: &Cluster) -> Result<Facts, ObserveError> {
     let members = preflight::reachable(spec);
     let (source, api, access) = find_source(spec, &members).await?;
-    let (config, listed, config_maps, has_tokens) = tokio::try_join!(
+    let addons = config_map_path("kube-system", ApplyAddon::RECORD);
+    let (config, listed, config_maps, addons, has_tokens) = tokio::try_join!(
         KubeadmConfigMap::read(&access),
         list_nodes(&access),
         config_maps(&access),
+        access.object(&addons),
         BootstrapToken::any_exists(&access),
     )
     .map_err(|error| no_apiserver(&[error.to_string()]))?;
     let kubeadm = kubeadm(spec, &api, config.as_ref().map(KubeadmConfigMap::text))?;
     let ca = source.read(Path::new(NODE_CA))?;
-    let nodes = parallel_map(members, |member| {
+    let nodes = parallel_map(members.iter().filter(|it| is_node(it)), |member| {
         observe_node(&spec.node(member), member, &listed, ca.as_deref())
     });
     let mut nodes = nodes.into_iter().collect::<Result<Vec<_>, _>>()?;
     // Of a host of another cluster, preflight has more to say than that its files differ.
     let is_new = |node: &NodeFacts| node.is_new_master() && !node.has_other_ca;
     if nodes.iter().any(is_new) {
-        let files = shared_files::list(&source, &kubeadm.config)?;
+        let files = shared_files::list(spec, &source, &kubeadm.config)?;
         for node in nodes.iter_mut().filter(|node| is_new(node)) {
             node.missing_files = shared_files::missing(&files, &spec.node(&node.member))?;
         }
@@ -72,10 +74,31 @@ pub(super) async fn observe(spec: &Cluster) -> Result<Facts, ObserveError> {
         api,
         kubeadm,
         config_maps,
+        addons: addons.unwrap_or_default()["data"].clone(),
+        etcd_hosts: etcd_hosts(spec, &members)?,
         other_nodes,
         has_tokens,
         nodes,
     })
+}
+
+/// The hosts of etcd among `members`, and whether each was set up. One that was not may have been
+/// reinstalled.
+pub(super) fn etcd_hosts(
+    spec: &Cluster,
+    members: &[&MemberSpec],
+) -> Result<Vec<(MemberSpec, bool)>, FileError> {
+    let members = members.iter().filter(|it| it.roles.contains(&Role::Etcd));
+    let hosts = parallel_map(members, |member| {
+        let node = spec.node(member);
+        let is_set_up = stat::exists(node.path(supervisor_file(spec, member)))?
+            || stat::exists(node.path(KubeadmJoin::MANIFESTS[0]))?
+            // Its unit may be the distribution's, in another place.
+            || (spec.topology == Topology::External
+                && stat::exists(node.path(spec.etcd.data_dir.join("member")))?);
+        Ok(((*member).clone(), is_set_up))
+    });
+    hosts.into_iter().collect()
 }
 
 /// The apiserver of a master, with the credentials that `holder` has.
@@ -90,7 +113,7 @@ pub(super) fn api_of(spec: &Cluster, member: &MemberSpec, holder: &NodeName) -> 
 }
 
 /// Finds the first master that has an administrator's kubeconfig and a ready apiserver.
-async fn find_source(
+pub(super) async fn find_source(
     spec: &Cluster,
     reachable: &[&MemberSpec],
 ) -> Result<(Node, ApiClient, ApiAccess), ObserveError> {
@@ -129,7 +152,7 @@ async fn find_source(
 fn no_apiserver(reasons: &[String]) -> Refusal {
     if reasons.is_empty() {
         let what = format!("no master of the cluster file has {ADMIN_CONF}");
-        let fix = "apply needs a running cluster: run kubeadm init on the first master";
+        let fix = "correct the cluster file; etcdha apply creates a cluster on bare hosts";
         return Refusal::new("no-apiserver", what, fix);
     }
     let what = format!("no apiserver can be used\n{}", reasons.join("\n"));
@@ -173,8 +196,8 @@ pub(super) fn kubeadm(
     };
     let text = text.ok_or_else(|| unread("it does not exist".into()))?;
     let (live, api) = ClusterConfiguration::parse(text).map_err(unread)?;
-    if live.is_external() {
-        return Err(preflight::not_stacked("kubeadm's configuration"));
+    if live.is_external() != (spec.topology == Topology::External) {
+        return Err(preflight::topology_differs("kubeadm's configuration"));
     }
     let observed = update::Observed {
         config: Ok(UpdateKubeadmConfig {
@@ -211,7 +234,7 @@ pub(super) fn has_other_ca(node: &Node, ca: Option<&[u8]>) -> Result<bool, FileE
     Ok(both.is_some_and(|(own, ca)| own.trim_ascii() != ca.trim_ascii()))
 }
 
-fn observe_node(
+pub(super) fn observe_node(
     node: &Node,
     member: &MemberSpec,
     listed: &[ListedNode],
@@ -227,6 +250,7 @@ fn observe_node(
     }
     let exists = |path: &str| stat::exists(node.path(path));
     let [apiserver, controller_manager, scheduler] = KubeadmJoin::MANIFESTS.map(exists);
+    let drained = files::list(node.path(SetDrained::MARKS))?;
     let by_name = listed.iter().find(|it| it.name == member.name.as_str());
     Ok(NodeFacts {
         member: member.clone(),
@@ -240,6 +264,7 @@ fn observe_node(
         has_etcd: stat::exists(node.path(etcd_manifest()))?,
         has_kubelet_flags: exists(KUBELET_FLAGS)?,
         is_restart_due: exists(SetServer::RESTART_DUE)?,
+        drained: Vec::from_iter(drained.iter().filter_map(|name| name.parse().ok())),
         missing_files: Vec::new(),
     })
 }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use etcdha_clients::etcd::{ClusterView, MemberView};
-use etcdha_model::MemberSpec;
+use etcdha_model::{MemberSpec, Topology};
 
-use super::facts::{AbsentFacts, AbsentHost, Facts};
+use super::facts::{AbsentFacts, AbsentHost, Facts, NodeFacts};
 use super::{ApplyRequest, Stage, absent};
 use crate::Cluster;
 use crate::cluster::declared_members::is_listed_as;
@@ -13,26 +13,68 @@ use crate::member::add::{MemberAddRequest, is_restart_due};
 use crate::member::phases::Phase;
 use crate::member::remove::MemberRemoveRequest;
 
-/// Dead members leave before new ones join, and healthy ones after.
-pub(super) fn phases(request: &Arc<ApplyRequest>, facts: &Facts, view: &ClusterView) -> Vec<Phase> {
+/// Dead members leave before new ones join, and healthy ones after. A cluster that `is_new` has no
+/// clients yet.
+pub(super) fn phases(
+    request: &Arc<ApplyRequest>,
+    facts: &Facts,
+    view: &ClusterView,
+    is_new: bool,
+) -> Vec<Phase> {
     let stage = |stage| Phase::Apply(Arc::clone(request), stage);
     let before = [
+        Stage::Packages,
+        Stage::Prepare,
         Stage::Declare,
         Stage::DeleteNodes,
-        Stage::Prepare,
         Stage::Configure,
         Stage::Frontend,
         Stage::Clients,
         Stage::Join,
     ];
     let mut phases = Vec::from(before.map(stage));
+    phases.drain(..if is_new { 2 } else { 0 });
+    let (dead, healthy) = departures(request, facts, view);
+    let (growth, restart) = growth(request, facts, view, is_new);
+    phases.extend(dead.into_iter().chain(growth));
+    let after = [
+        Stage::ControlPlane,
+        Stage::OwnApiserver,
+        Stage::Proxy,
+        Stage::Addons,
+    ];
+    phases.extend(after.map(stage));
+    phases.extend(
+        restart
+            .into_iter()
+            .chain([stage(Stage::Undrain)])
+            .chain(healthy),
+    );
+    phases
+}
+
+/// The phases by which the absent nodes leave, and nothing else.
+pub(super) fn leaving(
+    request: &Arc<ApplyRequest>,
+    facts: &Facts,
+    view: &ClusterView,
+) -> Vec<Phase> {
+    let (dead, healthy) = departures(request, facts, view);
+    let nodes = Phase::Apply(Arc::clone(request), Stage::DeleteNodes);
+    [nodes].into_iter().chain(dead).chain(healthy).collect()
+}
+
+/// The removals of absent members that are dead, and the phases for all other absent nodes.
+fn departures(
+    request: &Arc<ApplyRequest>,
+    facts: &Facts,
+    view: &ClusterView,
+) -> (Vec<Phase>, Vec<Phase>) {
+    let stage = |stage| Phase::Apply(Arc::clone(request), stage);
     let is_dead = |it: &&AbsentFacts| listed(view, request, it).is_some_and(|it| !it.is_healthy());
     let dead = facts.absent.iter().filter(is_dead);
-    phases.extend(dead.map(|it| removal(view, request, it)));
-    let (growth, restart) = growth(request, facts, view);
-    phases.extend(growth);
-    phases.extend([Stage::ControlPlane, Stage::OwnApiserver].map(stage));
-    phases.extend(restart);
+    let dead = dead.map(|it| removal(view, request, it)).collect();
+    let mut phases = Vec::new();
     // One at a time: a master that is cordoned counts as about to fail.
     for absent in &facts.absent {
         let name = &absent.member.name;
@@ -50,7 +92,7 @@ pub(super) fn phases(request: &Arc<ApplyRequest>, facts: &Facts, view: &ClusterV
                 .then(|| stage(Stage::Reset(name.clone()))),
         );
     }
-    phases
+    (dead, phases)
 }
 
 /// The member of an absent node. Its address may be another member's by now, so the name counts.
@@ -83,30 +125,56 @@ fn growth(
     request: &ApplyRequest,
     facts: &Facts,
     view: &ClusterView,
+    is_new: bool,
 ) -> (Vec<Phase>, Option<Phase>) {
     let (spec, mut add, mut phases) = (&request.spec, request.add.clone(), Vec::new());
-    for node in facts.masters() {
-        match voter(spec, view, &node.member) {
-            Some(it) if it.is_healthy() || node.has_etcd || node.has_apiserver() => continue,
+    add.spec = with_etcd_names(spec, facts);
+    for (member, is_set_up) in &facts.etcd_hosts {
+        match voter(spec, view, member) {
+            Some(it) if it.is_healthy() || *is_set_up => continue,
             // Its host was reinstalled.
-            Some(_) => phases.push(Phase::Remove(request.remove.for_member(&node.member.name))),
+            Some(_) => phases.push(Phase::Remove(request.remove.for_member(&member.name))),
             None => {}
         }
-        add.names.push(node.member.name.clone());
+        add.names.push(member.name.clone());
     }
     let (receipts, backups) = (&add.existing.receipts, &add.backup_dir);
     let grows = !add.names.is_empty();
     let restarts = !add.existing.no_restart
+        && spec.topology == Topology::Stacked
         && facts.masters().count() == spec.control_planes().count()
         && facts.masters().count() > 2
         && (grows || is_restart_due(spec, view, receipts, backups));
-    let restart = MemberAddRequest {
+    let mut restart = MemberAddRequest {
         names: facts.masters().map(|it| it.member.name.clone()).collect(),
         ..add.clone()
     };
+    // A master that serves already has a front end only if the endpoint is the virtual address.
+    let balances = |it: &&NodeFacts| {
+        !it.frontend.is_empty()
+            || !it.has_apiserver()
+            || spec.apiserver.control_plane_endpoint.is_none()
+    };
+    let front_ends = facts
+        .nodes
+        .iter()
+        .filter(|_| spec.frontend.vip.is_some() && !is_new);
+    restart.existing.front_ends = front_ends
+        .filter(balances)
+        .map(|it| it.member.name.clone())
+        .collect();
     (add.existing.no_restart, add.existing.restart_follows) = (true, restarts);
     phases.extend(grows.then_some(Phase::Add(add)));
     (phases, restarts.then_some(Phase::Add(restart)))
+}
+
+/// The cluster, with the names that kubeadm requires of each stacked member's certificates. It has
+/// one list for all of them.
+pub(super) fn with_etcd_names(spec: &Cluster, facts: &Facts) -> Cluster {
+    let mut spec = spec.clone();
+    let names = facts.kubeadm.config.etcd_names();
+    spec.pki.extra_names.extend(names.map(str::to_owned));
+    spec
 }
 
 fn voter<'v>(spec: &Cluster, view: &'v ClusterView, node: &MemberSpec) -> Option<&'v MemberView> {

@@ -3,10 +3,10 @@
 use std::net::SocketAddr;
 
 use etcdha_host::parallel_map;
-use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, Topology};
+use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, Role, Topology};
 
 use super::endpoint::shared_endpoint;
-use super::facts::{Facts, NodeFacts};
+use super::facts::{Facts, NodeFacts, is_node};
 use crate::control_plane::{ConfigMap, endpoint_owner, is_node_of, some_of};
 use crate::{Cluster, Refusal, node};
 
@@ -24,12 +24,12 @@ pub(super) fn reachable(spec: &Cluster) -> Vec<&MemberSpec> {
 pub(super) fn check_access(spec: &Cluster) -> Result<Vec<MemberSpec>, Refusal> {
     let reachable = reachable(spec);
     node::identity::ensure(spec, reachable.iter().copied())?;
-    let is_stacked = |member: &MemberSpec| {
-        spec.topology_of(member) == Topology::Stacked
-            && member.roles == Topology::Stacked.default_roles()
+    let fits = |member: &MemberSpec| match spec.topology {
+        Topology::Stacked => member.roles == Topology::Stacked.default_roles(),
+        Topology::External => true,
     };
-    if spec.topology != Topology::Stacked || !spec.all_but_workers().all(is_stacked) {
-        return Err(not_stacked("the cluster file"));
+    if spec.leaving_members().next().is_some() || !spec.all_but_workers().all(fits) {
+        return Err(topology_differs("a member's entry"));
     }
     if let Some(member) = spec.members.iter().find(|it| !spec.host(it).can_run()) {
         let what = format!("{}: only its files are available here", member.name);
@@ -40,10 +40,17 @@ pub(super) fn check_access(spec: &Cluster) -> Result<Vec<MemberSpec>, Refusal> {
     Ok(skipped.cloned().collect())
 }
 
-pub(super) fn not_stacked(source: &str) -> Refusal {
-    let what = format!("according to {source}, etcd does not run on exactly the masters");
-    let fix = "apply needs stacked etcd; use etcdha member add, frontend install and kubeadm join";
-    Refusal::new("not-stacked", what, fix)
+pub(super) fn topology_differs(source: &str) -> Refusal {
+    let what = format!("{source} does not agree with the cluster file's topology");
+    let fix = "stacked etcd runs on exactly the masters; finish a move to another topology first";
+    Refusal::new("topology-differs", what, fix)
+}
+
+pub(super) fn check_nodes(facts: &Facts) -> Result<(), Refusal> {
+    facts
+        .nodes
+        .iter()
+        .try_for_each(|node| check_node(facts, node))
 }
 
 /// Returns the first refusal that applies, or else notes for the plan. Pure.
@@ -52,14 +59,12 @@ pub(super) fn check(
     facts: &Facts,
     skipped: &[MemberSpec],
 ) -> Result<Vec<String>, Refusal> {
-    for node in &facts.nodes {
-        check_node(facts, node)?;
-    }
+    check_nodes(facts)?;
     check_endpoint(spec, facts)?;
     check_virtual_addresses(spec, facts)?;
     check_masters_reachable(spec, facts, skipped)?;
     let has_node = |member| facts.other_nodes.iter().any(|it| is_node_of(member, it));
-    if let Some(member) = skipped.iter().find(|it| !has_node(it)) {
+    if let Some(member) = skipped.iter().find(|it| is_node(it) && !has_node(it)) {
         let what = format!("{} is to join, and can't be reached by ssh", member.name);
         let fix = "etcdha node check says why";
         return Err(Refusal::new("host-root-missing", what, fix));
@@ -142,7 +147,9 @@ fn check_masters_reachable(
     skipped: &[MemberSpec],
 ) -> Result<(), Refusal> {
     let is_new = |new: &Endpoint| facts.config_maps.iter().any(|map| map.server != *new);
-    let master = skipped.iter().find(|member| !member.is_worker());
+    let master = skipped
+        .iter()
+        .find(|it| it.roles.contains(&Role::ControlPlane));
     let Some((endpoint, master)) = shared_endpoint(spec).filter(is_new).zip(master) else {
         return Ok(());
     };

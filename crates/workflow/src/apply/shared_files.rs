@@ -10,8 +10,10 @@ use etcdha_host::node::Node;
 use etcdha_host::program::digest;
 use etcdha_host::stat::{self, FileKind};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
+use etcdha_model::node_path;
 
-use crate::{ObserveError, Refusal};
+use crate::certs::issuing::ca_files;
+use crate::{Cluster, ObserveError, Refusal};
 
 /// The files by path. One with a digest must be the same on all masters; the others are only in the
 /// same volume, and are copied if they are missing.
@@ -19,11 +21,18 @@ pub(super) type SharedFiles = BTreeMap<PathBuf, Option<String>>;
 
 /// Lists the files of a master.
 pub(super) fn list(
+    spec: &Cluster,
     source: &Node,
     config: &ClusterConfiguration,
 ) -> Result<SharedFiles, ObserveError> {
     let mut found = SharedFiles::new();
-    for path in config.shared_keys() {
+    let mut keys = config.shared_keys();
+    if let Some(key) = config.etcd_ca_key() {
+        let declared = ca_files(&spec.pki).key;
+        let is_operators = node_path(&declared).is_none() && stat::is_file(&declared)?;
+        keys.extend((!is_operators || stat::exists(source.path(&key))?).then_some(key));
+    }
+    for path in keys {
         let Some(digest) = digest(source.path(&path))? else {
             let what = format!("{} has no {}", source.name, path.display());
             let fix = "masters can't join or leave without it: copy it there from another master";

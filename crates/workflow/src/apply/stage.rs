@@ -1,24 +1,30 @@
 //! The phases of `apply` other than the changes of etcd's members.
 
-use etcdha_model::NodeName;
+use etcdha_model::{ApiserverUrl, Host, NodeName};
 use etcdha_plan::{Action, MakeLeaves, Plan, Step, Target};
 
 use super::endpoint::shared_endpoint;
 use super::facts::Facts;
-use super::{ApplyRequest, absent, clients, join, observe};
-use crate::frontend::files::FrontendKind;
+use super::{ApplyRequest, absent, addons, clients, join, observe};
+use crate::frontend::files::{FrontendKind, drain_step};
 use crate::frontend::install::{self, InstallRequest};
+use crate::frontend::proxy;
 use crate::node::prepare;
 use crate::{Cluster, ObserveError, certs};
+
+/// Longest wait for keepalived to give the address to a proxy, in seconds.
+const PROXY_TIMEOUT: u64 = 60;
 
 /// A phase. Each plans only what is missing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
+    /// Brings programs and images to the hosts.
+    Packages,
     /// Writes the default endpoint to the cluster file.
     Declare,
     /// Deletes the Nodes of absent hosts that are gone.
     DeleteNodes,
-    /// Prepares the hosts that have not joined.
+    /// Prepares the hosts that have not joined, and pulls the new masters' images.
     Prepare,
     /// Puts the endpoint into kubeadm's configuration and the apiservers' certificates.
     Configure,
@@ -32,6 +38,12 @@ pub enum Stage {
     ControlPlane,
     /// Lets new masters resolve the endpoint to themselves.
     OwnApiserver,
+    /// Starts the proxies for clients outside the cluster.
+    Proxy,
+    /// Applies the add-ons.
+    Addons,
+    /// Lets the front ends use an apiserver again that a killed run has drained.
+    Undrain,
     /// Evicts the pods of an absent node.
     Drain(NodeName),
     /// Resets the host of an absent node, and deletes its Node.
@@ -51,18 +63,18 @@ impl Stage {
             None => &Box::pin(observe::observe(spec)).await?,
         };
         let (headline, mut plan) = match self {
-            Self::Declare => {
-                let file = request.declaration.clone().map(Action::WriteFile);
-                let step = file.map(|action| Step::new(Target::Operator, action));
-                ("declare the endpoint", of_steps(Vec::from_iter(step)))
-            }
+            Self::Packages => ("install the packages", packages(request, facts)?),
+            Self::Declare => ("declare the endpoint", declare(request)),
+            Self::Proxy => ("start the proxies", proxies(spec, facts)?),
+            Self::Addons => ("apply the add-ons", of_steps(addons::plan(request, facts))),
+            Self::Undrain => ("undrain an apiserver", undrain(facts)),
             Self::DeleteNodes => ("delete old Nodes", of_steps(absent::delete_nodes(facts))),
             Self::Drain(name) => (
                 "drain a node",
                 of_steps(Vec::from_iter(absent::drain(request, facts, name))),
             ),
             Self::Reset(name) => ("reset a node", of_steps(absent::reset(spec, facts, name)?)),
-            Self::Prepare => ("prepare the new hosts", prepare(spec, facts)?),
+            Self::Prepare => ("prepare the new hosts", prepare(request, facts, true)?),
             Self::Configure => ("give the masters the endpoint", configure(spec, facts)?),
             Self::Frontend => ("install the front end", frontend(spec, facts, &[])?),
             Self::Clients => ("let clients use the endpoint", clients::plan(spec, facts)),
@@ -86,7 +98,45 @@ impl Stage {
     }
 }
 
-fn of_steps(steps: Vec<Step>) -> Plan {
+pub(super) fn packages(_request: &ApplyRequest, _facts: &Facts) -> Result<Plan, ObserveError> {
+    Ok(Plan::default())
+}
+
+pub(super) fn declare(request: &ApplyRequest) -> Plan {
+    let file = request.declaration.clone().map(Action::WriteFile);
+    of_steps(Vec::from_iter(
+        file.map(|action| Step::new(Target::Operator, action)),
+    ))
+}
+
+fn undrain(facts: &Facts) -> Plan {
+    let mut steps = Vec::new();
+    for node in &facts.nodes {
+        steps.extend(
+            node.drained
+                .iter()
+                .map(|it| drain_step(&node.member.name, *it, false)),
+        );
+    }
+    of_steps(steps)
+}
+
+fn proxies(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
+    let planned = proxy::plan(spec, &facts.names())?;
+    let mut steps = planned.services;
+    let outside = spec.frontend.proxy.outside().filter(|_| !steps.is_empty());
+    if let Some((outside, node)) = outside.zip(facts.nodes.last()) {
+        let url = ApiserverUrl::https(Host::Ip(outside.ip()), outside.port());
+        let wait = clients::wait(facts, node, url, PROXY_TIMEOUT);
+        steps.push(Step::new(wait.on, wait.action));
+    }
+    Ok(Plan {
+        notes: planned.notes,
+        ..of_steps(steps)
+    })
+}
+
+pub(super) fn of_steps(steps: Vec<Step>) -> Plan {
     Plan {
         steps,
         ..Plan::default()
@@ -98,13 +148,25 @@ fn sets_own_name(step: &Step, new: &[&NodeName]) -> bool {
         && new.iter().any(|name| step.on == (*name).into())
 }
 
-fn prepare(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
+/// Whatever is most likely to fail on a new host does so here, and the rollback leaves all as it was.
+pub(super) fn prepare(
+    request: &ApplyRequest,
+    facts: &Facts,
+    has_preflight: bool,
+) -> Result<Plan, ObserveError> {
+    let spec = &request.spec;
     let bare = facts.nodes.iter().filter(|node| !node.has_joined());
     let bare: Vec<_> = bare.map(|node| node.member.name.clone()).collect();
-    if bare.is_empty() {
-        return Ok(Plan::default());
+    let mut plan = Plan::default();
+    if !bare.is_empty() {
+        plan = prepare::plan(spec, &prepare::observe(spec, &bare)?)?;
     }
-    Ok(prepare::plan(spec, &prepare::observe(spec, &bare)?)?)
+    if has_preflight {
+        plan.steps.extend(join::preflight(request, facts));
+    }
+    plan.steps
+        .extend(proxy::plan(spec, &facts.names())?.packages);
+    Ok(plan)
 }
 
 fn configure(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
@@ -112,11 +174,19 @@ fn configure(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
     let Some(endpoint) = shared_endpoint(spec) else {
         return Ok(plan);
     };
-    let vips = [spec.frontend.vip, spec.frontend.second_vip];
-    let vips: Vec<_> = vips.into_iter().flatten().collect();
+    let frontend = &spec.frontend;
+    let addresses = [frontend.vip, frontend.second_vip, frontend.proxy.address];
+    let named = spec.apiserver.cert_sans.iter();
+    let named = named.map(|it| it.parse().map_or_else(|_| Host::Dns(it.clone()), Host::Ip));
+    let more: Vec<_> = addresses
+        .into_iter()
+        .flatten()
+        .map(Host::Ip)
+        .chain(named)
+        .collect();
     for node in facts.masters().filter(|node| node.has_apiserver()) {
         let member = &node.member;
-        if let Some(leaf) = certs::apiserver::with_host(spec, member, &endpoint.host, &vips)? {
+        if let Some(leaf) = certs::apiserver::with_host(spec, member, &endpoint.host, &more)? {
             let leaves = MakeLeaves { leaves: vec![leaf] };
             plan.steps
                 .push(Step::new(&member.name, Action::MakeLeaves(leaves)));
@@ -127,7 +197,11 @@ fn configure(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
 
 /// Plans the front end as if the masters in `serving` had apiservers. Its notes are left out: they
 /// name what `apply` does next.
-fn frontend(spec: &Cluster, facts: &Facts, serving: &[&NodeName]) -> Result<Plan, ObserveError> {
+pub(super) fn frontend(
+    spec: &Cluster,
+    facts: &Facts,
+    serving: &[&NodeName],
+) -> Result<Plan, ObserveError> {
     if spec.frontend.vip.is_none() {
         return Ok(Plan::default());
     }
@@ -144,6 +218,16 @@ fn frontend(spec: &Cluster, facts: &Facts, serving: &[&NodeName]) -> Result<Plan
     for node in &mut nodes {
         node.serves |= serving.contains(&&node.name);
     }
-    let steps = install::plan(&request, &nodes, None)?.steps.into_iter();
+    // A host that was reset by hand may have another cluster's CA in its old front end. Only a
+    // prediction for a new cluster finds no CA at all.
+    let mut source = spec.nodes(spec.member(&facts.source)).into_iter();
+    let ca = source
+        .next()
+        .map(|it| it.read(observe::NODE_CA.as_ref()))
+        .transpose()?;
+    let ca = String::from_utf8_lossy(&ca.flatten().unwrap_or_default()).into_owned();
+    let steps = install::plan_with_ca(&request, &nodes, || Ok(ca))?
+        .steps
+        .into_iter();
     Ok(of_steps(steps.map(Step::independent).collect()))
 }

@@ -18,10 +18,12 @@ const HEAD: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n
 const ENDPOINT: &str = "api.prod.internal:6443";
 const M1: &str = "10.0.0.11:6443";
 
-fn spec() -> Cluster {
-    let spec = ClusterSpec::parse(HEAD).unwrap().spec;
-    let (endpoint, vip) = endpoint::default_endpoint(&spec).unwrap();
-    let text = endpoint::edited(HEAD, &endpoint, vip).unwrap();
+pub(super) fn spec() -> Cluster {
+    let defaults = declare::Defaults {
+        endpoint: endpoint::default_endpoint(&ClusterSpec::parse(HEAD).unwrap().spec),
+        ca: None,
+    };
+    let text = defaults.edited(HEAD).unwrap();
     ClusterSpec::parse(&text).unwrap().spec.into()
 }
 
@@ -45,6 +47,7 @@ fn bare(member: &MemberSpec) -> NodeFacts {
         has_etcd: false,
         has_kubelet_flags: false,
         is_restart_due: false,
+        drained: Vec::new(),
         missing_files: Vec::from_iter((!member.is_worker()).then(|| "/ca.key".into())),
     }
 }
@@ -81,6 +84,8 @@ fn stock() -> Facts {
         config_maps: [ConfigMap::ClusterInfo, ConfigMap::KubeProxy]
             .map(map)
             .into(),
+        addons: serde_json::Value::Null,
+        etcd_hosts: Vec::new(),
         other_nodes: Vec::new(),
         has_tokens: false,
         absent: Vec::new(),
@@ -104,12 +109,22 @@ fn finished() -> Facts {
 fn steps(facts: &Facts) -> String {
     let request = ApplyRequest {
         spec: spec(),
+        file: PathBuf::new(),
         declaration: None,
+        inputs: Inputs::default(),
+        access: AccessRequest {
+            endpoints: Vec::new(),
+            cacert: None,
+            identity: None,
+            credentials: None,
+            timeout: std::time::Duration::ZERO,
+        },
         ignored_checks: Vec::new(),
         add: add_request(),
         remove: remove_request("m1"),
     };
     let steps = [
+        join::preflight(&request, facts),
         clients::plan(&request.spec, facts).steps,
         join::nodes(&request, facts),
         join::control_planes(&request, facts),
@@ -121,6 +136,8 @@ fn steps(facts: &Facts) -> String {
 #[test]
 fn the_endpoint_is_tried_on_every_node_before_anything_uses_it() {
     insta::assert_snapshot!(steps(&stock()), @r"
+    m2 kubeadm: check the host and pull the images
+    m3 kubeadm: check the host and pull the images
     m1 wait for api.prod.internal:6443 (≤ 2m)
     m2 wait for api.prod.internal:6443 (≤ 2m)
     m3 wait for api.prod.internal:6443 (≤ 2m)
@@ -131,9 +148,7 @@ fn the_endpoint_is_tried_on_every_node_before_anything_uses_it() {
     all put the endpoint into cluster-info
     all restart kube-proxy with the endpoint
     m2 copy 1 shared file from m1
-    m2 kubeadm: check the host and pull the images
     m3 copy 1 shared file from m1
-    m3 kubeadm: check the host and pull the images
     m2 kubeadm: join the cluster
     m2 kubeadm: start the control plane
     m3 kubeadm: start the control plane
@@ -317,10 +332,16 @@ fn only_several_masters_without_an_endpoint_get_the_default() {
 }
 
 #[test]
-fn the_default_endpoint_can_be_added_to_a_generated_file() {
+fn the_defaults_can_be_added_to_a_generated_file() {
     let generated = ClusterSpec::parse(HEAD).unwrap().spec;
-    let (endpoint, vip) = endpoint::default_endpoint(&generated).unwrap();
+    let defaults = declare::Defaults {
+        endpoint: endpoint::default_endpoint(&generated),
+        ca: Some(etcdha_model::CaFiles {
+            cert: "m1:/a,b/ca.crt".into(),
+            key: "m1:/ca.key".into(),
+        }),
+    };
     let before = generated.render();
-    let after = endpoint::edited(&before, &endpoint, vip).unwrap();
-    assert_eq!(after.lines().count(), before.lines().count() + 2);
+    let after = defaults.edited(&before).unwrap();
+    assert_eq!(after.lines().count(), before.lines().count() + 3);
 }

@@ -1,7 +1,5 @@
 //! Adds a name or an address to the certificate that kubeadm has issued for an apiserver.
 
-use std::net::IpAddr;
-
 use etcdha_model::{Host, KeyAlgorithm, MemberSpec};
 use etcdha_pki::inspect::{covers, first_certificate};
 use etcdha_pki::{ExtendedUsage, KeyUsage, LeafRequest, Profile, San, Subject, Usages};
@@ -11,12 +9,12 @@ use super::issuing::load_authority;
 use crate::{Cluster, Refusal};
 
 /// Reissues the certificate with `host` and `more` added, keeping its key and expiry. Returns
-/// `None` if it covers `host` already.
+/// `None` if it covers them already.
 pub(crate) fn with_host(
     spec: &Cluster,
     member: &MemberSpec,
     host: &Host,
-    more: &[IpAddr],
+    more: &[Host],
 ) -> Result<Option<LeafIssue>, Refusal> {
     issue(spec, member, host, more).map_err(|why| {
         let (name, host) = (&member.name, host.bare());
@@ -30,7 +28,7 @@ fn issue(
     spec: &Cluster,
     member: &MemberSpec,
     host: &Host,
-    more: &[IpAddr],
+    more: &[Host],
 ) -> Result<Option<LeafIssue>, Box<dyn std::error::Error>> {
     let directory = &spec.pki.host_dir;
     let (node, cert_path) = (spec.node(member), directory.join("apiserver.crt"));
@@ -38,18 +36,20 @@ fn issue(
         .read(&cert_path)?
         .ok_or_else(|| format!("{} does not exist", cert_path.display()))?;
     let old = first_certificate(&found)?;
-    if covers(&old, host) {
-        return Ok(None);
-    }
-    let mut names = old.extensions.names;
-    match host {
-        Host::Ip(address) => names.ip.push(*address),
-        Host::Dns(name) => names.dns.push(name.clone()),
-    }
-    for address in more {
-        if !names.ip.contains(address) {
-            names.ip.push(*address);
+    let mut names = old.extensions.names.clone();
+    for host in [host]
+        .into_iter()
+        .chain(more)
+        .filter(|it| !covers(&old, it))
+    {
+        match host {
+            Host::Ip(address) if !names.ip.contains(address) => names.ip.push(*address),
+            Host::Dns(name) if !names.dns.contains(name) => names.dns.push(name.clone()),
+            _ => {}
         }
+    }
+    if names == old.extensions.names {
+        return Ok(None);
     }
     let [cert, key] = ["ca.crt", "ca.key"].map(|name| node.path(directory.join(name)));
     let authority = load_authority(&cert, &key, None)?;

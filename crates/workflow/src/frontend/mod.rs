@@ -4,5 +4,6 @@ pub mod files;
 pub mod install;
 pub mod lint;
 pub mod local;
+pub(crate) mod proxy;
 pub mod remote;
 pub mod write;

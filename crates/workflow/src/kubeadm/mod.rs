@@ -1,4 +1,5 @@
 //! Workflows for kubeadm's configuration.
 
 pub mod config;
+pub mod kubeconfig;
 pub mod update;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, ClusterAccess, ClusterView};
 use etcdha_model::counted;
-use etcdha_plan::{Context, Events, Outcome, Plan};
+use etcdha_plan::{Context, Events, Outcome, Plan, Step};
 use jiff::Timestamp;
 
 use super::add::{self, AddSummary, MemberAddRequest};
@@ -238,25 +238,34 @@ impl MemberChange {
     /// A step failed, or the cluster has changed so that a later phase is refused after all.
     pub async fn apply(
         self,
-        mut run: ActiveRun<'_>,
+        run: ActiveRun<'_>,
         events: &dyn Events,
     ) -> Result<Vec<PhaseResult>, RunError> {
+        let (run, results) = self.apply_before(run, &[], events).await?;
+        run.finish(events);
+        Ok(results)
+    }
+
+    /// Applies the phases of a run that goes on with the steps `last`.
+    pub(crate) async fn apply_before<'r>(
+        self,
+        mut run: ActiveRun<'r>,
+        last: &[Step],
+        events: &dyn Events,
+    ) -> Result<(ActiveRun<'r>, Vec<PhaseResult>), RunError> {
         let mut results: Vec<PhaseResult> = Vec::new();
         let mut phases = self.phases.into_iter();
         while let Some((phase, mut planned)) = phases.next() {
             if results.iter().any(|result| !result.outcomes.is_empty()) {
-                planned = match Box::pin(phase.plan(&self.access, &mut Expected::default())).await {
-                    Ok(planned) => planned,
-                    Err(error) => {
-                        etcdha_plan::stop_if_interrupted().await;
-                        return Err(run.stop(error));
-                    }
-                };
+                let mut real = Expected::default();
+                let planning = Box::pin(phase.plan(&self.access, &mut real));
+                (run, planned) = run.plan_next(planning).await?;
             }
             let later = phases
                 .as_slice()
                 .iter()
-                .flat_map(|(_, it)| it.plan.steps.clone());
+                .flat_map(|(_, it)| it.plan.steps.clone())
+                .chain(last.iter().cloned());
             let probe = AvailabilityProbe::start(planned.access);
             let outcomes = run
                 .apply(planned.plan, later.collect(), planned.context, events)
@@ -267,8 +276,7 @@ impl MemberChange {
                 availability: probe.finish().await,
             });
         }
-        run.finish(events);
-        Ok(results)
+        Ok((run, results))
     }
 }
 

@@ -23,9 +23,12 @@ use super::prepare::{DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave};
 use crate::frontend::files::HOSTS;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::read_all;
-use crate::{Cluster, Refusal, node};
+use crate::{Cluster, ObserveError, Refusal, apply, node};
 
 const COMMAND: &str = "node clean";
+
+/// The files that `node prepare` writes.
+const FILES: [&str; 4] = [HOSTS, FSTAB, SETTINGS_FILE, MODULES_FILE];
 
 /// Written when a node joins, and deleted by `kubeadm reset`.
 const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
@@ -51,10 +54,11 @@ fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
     for (step, record) in receipt.plan.steps.iter().zip(&receipt.steps) {
         match receipt.command() {
             // Its other steps stop former members, on hosts that may stay prepared.
-            COMMAND if is_done && step.depends_on == DependsOn::OwnHost => {
+            COMMAND | apply::reset::COMMAND if is_done && step.depends_on == DependsOn::OwnHost => {
                 prepared.remove(step.on.name());
             }
-            node::prepare::COMMAND if record.state.has_begun() => {
+            apply::COMMAND if !prepares(&step.action) => {}
+            node::prepare::COMMAND | apply::COMMAND if record.state.has_begun() => {
                 let known = prepared.entry(step.on.to_string()).or_default();
                 if let Action::ChangeKernel(change) = &step.action
                     && known.iter().all(|earlier| earlier.now != change.now)
@@ -64,6 +68,15 @@ fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
             }
             _ => {}
         }
+    }
+}
+
+/// True for an action that `node prepare` may have planned.
+fn prepares(action: &Action) -> bool {
+    match action {
+        Action::ChangeKernel(_) => true,
+        Action::WriteFile(file) => FILES.iter().any(|path| file.path == Path::new(path)),
+        _ => false,
     }
 }
 
@@ -108,6 +121,18 @@ pub fn observe_and_plan(
     Ok((plan(&hosts)?, failed))
 }
 
+/// Plans for hosts that have lost Kubernetes and etcd by then.
+pub(crate) fn plan_after_reset(spec: &Cluster, prepared: &Prepared) -> Result<Plan, ObserveError> {
+    let members = spec.members.iter();
+    let selected = members.filter_map(|member| Some((member, prepared.get(member.name.as_str())?)));
+    let observed = parallel_map(selected, |(member, kernel)| {
+        observe_host(spec, member, kernel, true)
+    });
+    let mut hosts = observed.into_iter().collect::<Result<Vec<_>, _>>()?;
+    hosts.iter_mut().for_each(|host| host.is_in_use = false);
+    Ok(plan(&hosts)?)
+}
+
 fn observe_host(
     spec: &Cluster,
     member: &MemberSpec,
@@ -141,7 +166,7 @@ fn observe_host(
         };
         host.kernel.extend(is_possible.then(|| change.clone()));
     }
-    for path in [HOSTS, FSTAB, SETTINGS_FILE, MODULES_FILE] {
+    for path in FILES {
         if let Some(found) = node.read(Path::new(path))? {
             let mode = stat::require(node.path(path))?.mode;
             host.files.push((path, mode, found));

@@ -9,11 +9,11 @@ use etcdha_manifest::kubeadm::{KubeconfigServerError, server_of};
 use etcdha_manifest::{
     ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, UnitConfig,
 };
-use etcdha_model::Endpoint;
 use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, Topology};
+use etcdha_model::{Endpoint, Sha256, hex};
 pub use etcdha_pki::kinds_for;
 use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths_of};
-use etcdha_plan::Target;
+use etcdha_plan::{Action, RemoveFile, Target};
 use zeroize::Zeroizing;
 
 /// Where the kubelet looks for static pods.
@@ -57,6 +57,19 @@ pub(crate) fn kubeconfig_server(
     // It may hold a private key.
     let text = node.read(Path::new(path))?.map(Zeroizing::new);
     Ok(text.map(|text| server_of(&text)))
+}
+
+/// Returns the step that removes a file of a node and keeps a backup; `None` if there is no such file.
+pub(crate) fn removal(node: &Node, path: &Path) -> Result<Option<Action>, FileError> {
+    let found = node.read(path)?.map(Zeroizing::new).zip(node.mode(path)?);
+    Ok(found.map(|(bytes, mode)| {
+        Action::RemoveFile(RemoveFile {
+            what: path.display().to_string(),
+            path: path.to_owned(),
+            mode,
+            sha256: hex(&Sha256::digest(&bytes)),
+        })
+    }))
 }
 
 /// For files that may be left out if they can't be read. A lost connection stays an error, because

@@ -87,6 +87,23 @@ impl ActiveRun<'_> {
         Ok(outcomes)
     }
 
+    /// Awaits the planning of the next phase, and ends the run if that fails.
+    ///
+    /// # Errors
+    /// Why it has failed.
+    pub async fn plan_next<T>(
+        self,
+        planning: impl Future<Output = Result<T, ObserveError>>,
+    ) -> Result<(Self, T), RunError> {
+        match planning.await {
+            Ok(planned) => Ok((self, planned)),
+            Err(error) => {
+                etcdha_plan::stop_if_interrupted().await;
+                Err(self.stop(error))
+            }
+        }
+    }
+
     /// Ends the run because its next phase can't be planned.
     pub fn stop(mut self, cause: ObserveError) -> RunError {
         if self.done.is_empty() {

@@ -8,6 +8,7 @@ use etcdha_host::node::receipts_on;
 use etcdha_host::{Host, HostPath, Hosts, files, parallel_map};
 use etcdha_plan::{ClusterRecord, Receipt, ReceiptError, Request, RunResult};
 
+use crate::apply;
 use crate::receipts::owner::{Owner, owner};
 use crate::receipts::store::{Digests, concerns_hosts};
 
@@ -74,7 +75,9 @@ pub(super) fn continues(request: &Request, planned: Option<&str>, receipt: &Rece
             .targets
             .iter()
             .any(|it| earlier.targets.contains(it));
-    (is_same_plan || earlier.command == request.command) && is_same_target
+    // A reset is the way out of a cluster that could not be created, or a host that could not join.
+    let is_way_out = request.command == apply::reset::COMMAND && earlier.command == apply::COMMAND;
+    (is_same_plan || is_way_out || earlier.command == request.command) && is_same_target
 }
 
 impl Unfinished {

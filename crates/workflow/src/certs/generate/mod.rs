@@ -13,7 +13,7 @@ use std::path::PathBuf;
 use etcdha_model::NodeName;
 use etcdha_pki::{CertificateKind, Strictness};
 pub(crate) use keys::EXPOSED_MODE_BITS;
-pub(crate) use observe::LeafState;
+pub(crate) use observe::{CaState, LeafState};
 pub use observe::{CertsObservation, GenError, NodeCerts, observe};
 pub(crate) use plan::local_step;
 pub use plan::plan;

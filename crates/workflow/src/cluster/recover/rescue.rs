@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
-use etcdha_formats::snapshot::packing::PackOptions;
 use etcdha_model::shell_word;
 use jiff::Timestamp;
 
@@ -117,14 +116,8 @@ impl Rescue<'_> {
             };
             replayed();
             let request = SaveRequest {
-                location: self.file.clone().into(),
-                copies: Vec::new(),
-                encoding: PackOptions::default(),
-                scratch: None,
-                store: None,
                 endpoint: Some(copy.endpoint().clone()),
-                cluster_name: Some(self.spec.name.clone()),
-                now: Timestamp::now(),
+                ..SaveRequest::plain(self.file.clone(), &self.spec.name)
             };
             let saved = events.save(&request, copy.access()).await?;
             events.note(&format!("The snapshot is made of {described}."));

@@ -13,17 +13,19 @@ mod tests;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use super::local::drains_file;
 use etcdha_host::files::FileError;
-use etcdha_host::node::Node;
+use etcdha_host::node::{HOST_STATE, Node};
 use etcdha_manifest::frontend_job::{
     FrontendJob, FrontendJobError, render_static_pod, render_unit,
 };
-use etcdha_model::{ClusterSpec, Frontend, MemberSpec, PlaneChoice, decode_text};
+use etcdha_model::{ClusterSpec, Frontend, MemberSpec, NodeName, PlaneChoice, decode_text};
+use etcdha_plan::{Action, SetDrained, Step};
 pub(crate) use hosts::{
     HOSTS, hosts, is_first_master, name_conflict, names, port_differs, resolves_to_self,
 };
 pub use proxies::ProxyKind;
-pub(crate) use proxies::{ProxyRequest, proxy_files};
+pub(crate) use proxies::{ProxyRequest, proxy_configuration, proxy_files};
 
 use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, UNIT_MODE};
 
@@ -183,6 +185,17 @@ pub(crate) fn installed_addresses(node: &Node) -> Result<Vec<SocketAddr>, FileEr
         .into_iter()
         .flat_map(|it| it.frontend.services.into_keys());
     Ok(keys.map(|key| SocketAddr::new(key.vip, key.port)).collect())
+}
+
+/// The step that takes an apiserver out of a node's front end, or puts it back.
+pub(crate) fn drain_step(node: &NodeName, server: SocketAddr, is_drained: bool) -> Step {
+    let drain = SetDrained {
+        server,
+        is_drained,
+        config: config_path(),
+        list: drains_file(Path::new(HOST_STATE)),
+    };
+    Step::new(node, Action::SetDrained(drain)).independent()
 }
 
 /// The front end's file on a node.

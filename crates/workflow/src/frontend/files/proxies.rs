@@ -53,7 +53,7 @@ pub(crate) struct ProxyRequest<'a> {
 }
 
 impl ProxyKind {
-    fn program(self) -> ProxyProgram {
+    pub(crate) fn program(self) -> ProxyProgram {
         match self {
             Self::Haproxy => ProxyProgram::Haproxy,
             Self::Keepalived | Self::KeepalivedLvs => ProxyProgram::Keepalived,
@@ -61,7 +61,7 @@ impl ProxyKind {
         }
     }
 
-    fn file_name(self) -> &'static str {
+    pub(crate) fn file_name(self) -> &'static str {
         match self {
             Self::Haproxy => "haproxy.cfg",
             Self::Keepalived | Self::KeepalivedLvs => "keepalived.conf",
@@ -85,7 +85,7 @@ impl ProxyKind {
 /// # Errors
 /// If the cluster file lacks settings that this kind needs.
 pub(crate) fn proxy_files(request: &ProxyRequest<'_>) -> Result<Vec<NodeFile>, SetupError> {
-    let configuration = configuration(request)?;
+    let configuration = proxy_configuration(request)?;
     let program = request.kind.program();
     let directory = directory(request);
     let file = directory.join(request.kind.file_name());
@@ -106,7 +106,7 @@ pub(crate) fn proxy_files(request: &ProxyRequest<'_>) -> Result<Vec<NodeFile>, S
     let mut files: Vec<_> = ca.into_iter().collect();
     files.push(NodeFile::new(&file, mode, configuration.clone(), what));
     if let Some(image) = request.image {
-        let frontend = &request.spec.frontend;
+        let frontend = balanced(request).frontend;
         let pod = ProxyPod {
             program,
             image: image.to_owned(),
@@ -136,8 +136,22 @@ fn directory(request: &ProxyRequest<'_>) -> PathBuf {
     Path::new(parent).join(request.kind.program().as_str())
 }
 
-fn configuration(request: &ProxyRequest<'_>) -> Result<String, SetupError> {
-    let (spec, member) = (request.spec, request.member);
+/// The cluster with the address that the program serves as its virtual address.
+fn balanced(request: &ProxyRequest<'_>) -> ClusterSpec {
+    let mut spec = request.spec.clone();
+    let frontend = &mut spec.frontend;
+    if let Some(outside) = frontend.proxy.outside()
+        && request.kind != ProxyKind::KeepalivedLvs
+    {
+        (frontend.vip, frontend.second_vip) = (Some(outside.ip()), None);
+        frontend.port = Some(outside.port());
+    }
+    spec
+}
+
+/// Renders the program's own configuration file.
+pub(crate) fn proxy_configuration(request: &ProxyRequest<'_>) -> Result<String, SetupError> {
+    let (spec, member) = (&balanced(request), request.member);
     let name = member.name.as_str();
     let runner = match request.image {
         Some(_) => Runner::Pod,
@@ -167,7 +181,7 @@ fn mounted(request: &ProxyRequest<'_>) -> Result<Vec<PathBuf>, SetupError> {
     Ok(match request.kind {
         // Its directory is mounted anyway.
         ProxyKind::Haproxy if request.ca.is_some() => Vec::new(),
-        ProxyKind::Haproxy => vec![ProxySetup::of(request.spec, request.member)?.ca],
+        ProxyKind::Haproxy => vec![ProxySetup::of(&balanced(request), request.member)?.ca],
         ProxyKind::Keepalived => vec![request.binary.to_owned()],
         ProxyKind::KeepalivedLvs | ProxyKind::Nginx => Vec::new(),
     })

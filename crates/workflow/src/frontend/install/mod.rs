@@ -24,6 +24,7 @@ pub use observe::{
     observe_kernel_for_removal, with_own_file,
 };
 pub use plan::plan;
+pub(crate) use plan::plan_with_ca;
 pub use remove::{clean, plan as plan_removal};
 
 use super::files::FrontendKind;

@@ -40,6 +40,15 @@ pub fn plan(
     nodes: &[ObservedNode],
     ca: Option<&str>,
 ) -> Result<Plan, Refusal> {
+    plan_with_ca(request, nodes, || select_ca(nodes, ca))
+}
+
+/// As [`plan`], with the CA that `ca` returns.
+pub(crate) fn plan_with_ca(
+    request: &InstallRequest,
+    nodes: &[ObservedNode],
+    ca: impl FnOnce() -> Result<String, Refusal>,
+) -> Result<Plan, Refusal> {
     let frontend = request.spec.node_frontend();
     if frontend.services.is_empty() {
         let what = "The cluster file has no virtual address, or no control plane of its family.";
@@ -51,7 +60,7 @@ pub fn plan(
     }
     let selected = selected_nodes(request, nodes);
     ensure_distinct_roots(&selected)?;
-    let ca = select_ca(nodes, ca)?;
+    let ca = ca()?;
     let mut steps = Vec::new();
     let (mut notes, mut kinds) = (Vec::new(), BTreeSet::new());
     for (node, member) in &selected {

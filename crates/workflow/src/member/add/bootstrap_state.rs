@@ -4,6 +4,7 @@
 //! A static pod restarts when its manifest changes. So this is done last, one member at a time, and
 //! only when three members vote and were just verified, so that the others keep the quorum.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterView};
@@ -21,6 +22,7 @@ use super::plan::Builder;
 use super::preflight::voters_at_end;
 use crate::Cluster;
 use crate::apiserver::nodes::dependent_apiserver;
+use crate::frontend::files::drain_step;
 use crate::member;
 use crate::member::config::MemberConfig;
 
@@ -87,6 +89,7 @@ impl<'a> Builder<'a> {
                     Action::VerifyMembers(VerifyMembers { voters }),
                 );
             }
+            self.set_drained(config, true);
             if let Some(name) = self.another_voter(config) {
                 let lead = MoveLeader {
                     to: None,
@@ -124,11 +127,24 @@ impl<'a> Builder<'a> {
             if let Some(wait) = apiserver {
                 self.push(on, Action::WaitApiserver(wait.clone()));
             }
+            self.set_drained(config, false);
             self.push(
                 Target::Cluster,
                 Action::VerifyMembers(VerifyMembers { voters }),
             );
         }
+    }
+
+    /// Without this, the front ends would notice the restart only by connections that fail.
+    fn set_drained(&mut self, config: &MemberConfig, is_drained: bool) {
+        let spec = &self.request.spec;
+        let master = self.apiserver_of(config).and(spec.member(&config.node));
+        let Some(server) = master.map(|it| SocketAddr::new(it.address, spec.apiserver.port)) else {
+            return;
+        };
+        let nodes = self.request.existing.front_ends.iter();
+        self.steps
+            .extend(nodes.map(|node| drain_step(node, server, is_drained)));
     }
 
     fn apiserver_of(&self, config: &MemberConfig) -> Option<&'a WaitApiserver> {

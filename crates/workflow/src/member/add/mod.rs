@@ -35,7 +35,9 @@ pub use plan::plan;
 pub(crate) use plan::two_voters_note;
 #[cfg(test)]
 pub(crate) use preflight::REFUSALS;
+pub(crate) use preflight::check_service_host;
 pub(crate) use releases::check_can_join;
+pub(crate) use services::chown_files;
 use zeroize::Zeroizing;
 
 use crate::Cluster;
@@ -105,6 +107,8 @@ pub struct ExistingMembers {
     pub no_restart: bool,
     /// A later phase restarts them, so the plan need not warn.
     pub restart_follows: bool,
+    /// The nodes whose front ends stop using an apiserver while it restarts.
+    pub front_ends: Vec<NodeName>,
     /// The member that is about to be removed.
     pub replaced: Option<NodeName>,
     /// The directory with the receipts of earlier runs.

@@ -379,16 +379,31 @@ fn check_service(request: &MemberAddRequest, target: &ObservedTarget) -> Result<
     let Some(found) = &target.service else {
         return Ok(());
     };
-    let (name, service) = (&target.name, &request.spec.etcd.service);
-    if !found.binary_exists {
+    check_service_host(
+        &request.spec,
+        &target.name,
+        found.binary_exists,
+        found.account.is_some(),
+    )
+}
+
+/// Refuses a host that lacks etcd, or the user who is to run it.
+pub(crate) fn check_service_host(
+    spec: &etcdha_model::ClusterSpec,
+    name: &etcdha_model::NodeName,
+    has_binary: bool,
+    has_user: bool,
+) -> Result<(), Refusal> {
+    let service = &spec.etcd.service;
+    if !has_binary {
         let what = format!("{name} has no {}", service.binary.display());
         let fix = format!(
             "install etcd {} there, or set etcd.service.binary",
-            request.spec.etcd.version
+            spec.etcd.version
         );
         return Err(Refusal::new("program-missing", what, fix));
     }
-    if found.account.is_none() {
+    if !has_user {
         let user = &service.user;
         let what = format!("{name} has no user {user}, who is to run etcd");
         let fix = format!("on {name}: useradd --system --no-create-home {user}");

@@ -6,9 +6,9 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_host::node::DataDirState;
+use etcdha_host::node::{Account, DataDirState};
 use etcdha_manifest as manifest;
-use etcdha_model::{MemberSpec, PeerUrl};
+use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl};
 use etcdha_pki::CertificateKind;
 use etcdha_plan::{
     Action, ChownFiles, FileExpectation, JoinTarget, SetService, StartService, WaitTried, WriteFile,
@@ -39,7 +39,8 @@ impl Builder<'_> {
                 let data_dir = self.data_dir(&member);
                 self.push(on, data_dir);
             }
-            if let Some(chown) = self.chown_files(target, spec) {
+            let account = target.service.as_ref().and_then(|it| it.account);
+            if let Some(chown) = account.and_then(|it| chown_files(&self.request.spec, spec, it)) {
                 self.push(on, chown);
             }
             let mut unit = None;
@@ -59,39 +60,6 @@ impl Builder<'_> {
             }
         }
         Ok(())
-    }
-
-    /// The step that lets the service's user read its keys, or `None` if that user is root.
-    fn chown_files(&self, target: &ObservedTarget, spec: &MemberSpec) -> Option<Action> {
-        let account = target.service.as_ref()?.account?;
-        if account.uid == 0 {
-            return None;
-        }
-        let cluster = &self.request.spec;
-        let directory = &cluster.pki.host_dir;
-        let mut owned = vec![cluster.etcd.data_dir.clone(), ca_in(directory, cluster)];
-        // The other key pairs belong to etcd's clients.
-        for kind in [CertificateKind::Server, CertificateKind::Peer] {
-            let pair = pair_in(directory, cluster, spec, kind);
-            owned.extend([pair.cert, pair.key]);
-        }
-        let mut traversable: Vec<PathBuf> = Vec::new();
-        for file in &owned[1..] {
-            let parents = file.ancestors().skip(1);
-            let inside = parents.take_while(|parent| parent.starts_with(directory));
-            for parent in inside {
-                if !traversable.iter().any(|known| known == parent) {
-                    traversable.push(parent.to_owned());
-                }
-            }
-        }
-        Some(Action::GiveFiles(ChownFiles {
-            user: cluster.etcd.service.user.clone(),
-            uid: account.uid,
-            gid: account.gid,
-            owned,
-            entered: traversable,
-        }))
     }
 
     /// The steps that write the unit and its environment file and, unless the member is running,
@@ -155,6 +123,41 @@ impl Builder<'_> {
         }
         Ok(actions)
     }
+}
+
+/// The step that lets the service's user read its keys, or `None` if that user is root.
+pub(crate) fn chown_files(
+    cluster: &ClusterSpec,
+    spec: &MemberSpec,
+    account: Account,
+) -> Option<Action> {
+    if account.uid == 0 {
+        return None;
+    }
+    let directory = &cluster.pki.host_dir;
+    let mut owned = vec![cluster.etcd.data_dir.clone(), ca_in(directory, cluster)];
+    // The other key pairs belong to etcd's clients.
+    for kind in [CertificateKind::Server, CertificateKind::Peer] {
+        let pair = pair_in(directory, cluster, spec, kind);
+        owned.extend([pair.cert, pair.key]);
+    }
+    let mut traversable: Vec<PathBuf> = Vec::new();
+    for file in &owned[1..] {
+        let parents = file.ancestors().skip(1);
+        let inside = parents.take_while(|parent| parent.starts_with(directory));
+        for parent in inside {
+            if !traversable.iter().any(|known| known == parent) {
+                traversable.push(parent.to_owned());
+            }
+        }
+    }
+    Some(Action::GiveFiles(ChownFiles {
+        user: cluster.etcd.service.user.clone(),
+        uid: account.uid,
+        gid: account.gid,
+        owned,
+        entered: traversable,
+    }))
 }
 
 fn file_name(path: &Path) -> String {

@@ -33,6 +33,22 @@ pub struct SaveRequest {
     pub now: Timestamp,
 }
 
+impl SaveRequest {
+    /// Saves an unpacked snapshot to a file or directory of this machine.
+    pub fn plain(path: PathBuf, cluster_name: &str) -> Self {
+        Self {
+            location: path.into(),
+            copies: Vec::new(),
+            encoding: PackOptions::default(),
+            scratch: None,
+            store: None,
+            endpoint: None,
+            cluster_name: Some(cluster_name.to_owned()),
+            now: Timestamp::now(),
+        }
+    }
+}
+
 /// The input of the save planner.
 #[derive(Debug)]
 pub struct Observed {

@@ -55,6 +55,19 @@ pub struct ApplyResult {
     pub control_plane: Option<ControlPlane>,
     /// Why the exit code is 5, one line each.
     pub problems: Vec<String>,
+    /// Settings that name a single master, and that `apply` can't change.
+    pub warnings: Vec<String>,
+}
+
+/// The result of `reset`.
+#[derive(Debug, Serialize)]
+pub struct ResetResult {
+    /// `applied`, or `unchanged` if there was nothing to do.
+    pub result: &'static str,
+    /// The snapshot that was saved first.
+    pub snapshot: Option<String>,
+    /// The receipt.
+    pub receipt: Option<String>,
 }
 
 /// Whether the control plane outlives any one master.

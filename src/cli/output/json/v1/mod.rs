@@ -31,7 +31,7 @@ pub use certs::{
 };
 pub use cluster::{
     ApplyResult, ClusterStatus, ControlPlane, Member, MemberAddResult, MemberList,
-    MemberRemoveResult, MemberRole, MemberRoleResult, OtherCluster, Weakness,
+    MemberRemoveResult, MemberRole, MemberRoleResult, OtherCluster, ResetResult, Weakness,
 };
 pub use cluster_file::ClusterFile;
 pub use config_check::{ConfigCheck, ConfigFinding};

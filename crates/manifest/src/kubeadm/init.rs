@@ -1,0 +1,305 @@
+//! The configuration for `kubeadm init`: the user's own, with the cluster file's fields added.
+//!
+//! Invariant: neither file silently overrides the other. A field that they set differently is an
+//! error, unless the cluster file only has its default there.
+
+use std::net::SocketAddr;
+
+use etcdha_model::{ClusterSpec, NetworkingSpec};
+use serde_json::{Value, json};
+
+use super::etcd::split_image;
+use super::user_config::{CLUSTER, INIT};
+use super::{ClusterConfiguration, KubeadmApi, UserConfig};
+
+/// The lists that [`ClusterConfiguration::merge`] joins.
+const LISTS: [&str; 4] = ["certSANs", "extraArgs", "serverCertSANs", "peerCertSANs"];
+
+/// What only the cluster file may say, because etcdha writes the members' manifests and the
+/// endpoint's name.
+const OWN_FIELDS: [&str; 5] = [
+    "/controlPlaneEndpoint",
+    "/etcd/external",
+    "/etcd/local",
+    "/etcd/local/extraArgs",
+    "/etcd/local/extraEnvs",
+];
+
+/// The documents for the first master.
+#[derive(Clone)]
+pub struct InitConfig {
+    /// What all nodes share.
+    pub cluster: ClusterConfiguration,
+    init: Value,
+    components: Vec<Value>,
+}
+
+impl InitConfig {
+    /// Adds `rendered`, the cluster file as [`super::KubeadmFile::Init`], to the user's file.
+    ///
+    /// # Errors
+    /// The field in which they disagree.
+    pub fn new(user: &UserConfig, rendered: &str, spec: &ClusterSpec) -> Result<Self, String> {
+        let mut own = UserConfig::parse(rendered.as_bytes())?;
+        let users = user.document(CLUSTER).cloned().unwrap_or_default();
+        let mut merged = user.documents.clone();
+        for document in &mut own.documents {
+            if document["kind"] == CLUSTER {
+                drop_defaults(document, &users, spec);
+                ensure_own_fields(document, &users)?;
+            }
+            if merged.iter().all(|it| it["kind"] != document["kind"]) {
+                merged.push(json!({"kind": document["kind"]}));
+            }
+            let same_kind = merged
+                .iter_mut()
+                .filter(|it| it["kind"] == document["kind"]);
+            for target in same_kind {
+                fill(target, document, "")?;
+            }
+        }
+        let mut take = |kind| merged.extract_if(.., |it| it["kind"] == kind).next();
+        let (mut init, cluster) = take(INIT)
+            .zip(take(CLUSTER))
+            .ok_or("a document is missing")?;
+        let mut cluster = ClusterConfiguration::of(cluster);
+        let desired = own.document(CLUSTER).cloned().unwrap_or_default();
+        cluster.merge_fields(&ClusterConfiguration::of(desired))?;
+        // The checks have run before anything was changed, and etcdha writes etcd's manifest.
+        let skipped = init["skipPhases"].as_array().into_iter().flatten().cloned();
+        init["skipPhases"] = skipped.chain(["preflight".into(), "etcd".into()]).collect();
+        if init["bootstrapTokens"].is_null() {
+            // kubeadm always creates one, and nodes join with their own.
+            init["bootstrapTokens"] = json!([{"ttl": "1s"}]);
+        }
+        let is_component = |kind: &str| kind.starts_with("Kube");
+        merged.retain(|it| it["kind"].as_str().is_some_and(is_component));
+        Ok(Self {
+            cluster,
+            init,
+            components: merged,
+        })
+    }
+
+    /// The file, whose documents are JSON. It may hold the user's tokens.
+    pub fn text(&self) -> String {
+        let first = [&self.init, &self.cluster.document].into_iter();
+        file(first.chain(&self.components))
+    }
+}
+
+impl std::fmt::Debug for InitConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("InitConfig").finish_non_exhaustive()
+    }
+}
+
+impl ClusterConfiguration {
+    /// The file for `kubeadm init phase preflight` on a new master, which needs no cluster.
+    pub fn preflight(
+        &self,
+        (user, api): (&UserConfig, KubeadmApi),
+        name: &str,
+        apiserver: SocketAddr,
+        etcd_image: &str,
+    ) -> String {
+        let (mut init, mut cluster) = (user.joining(INIT, api), self.document.clone());
+        init["nodeRegistration"]["name"] = name.into();
+        init["localAPIEndpoint"] =
+            json!({"advertiseAddress": apiserver.ip(), "bindPort": apiserver.port()});
+        // kubeadm would take a worker's ca.crt for an incomplete external CA.
+        cluster["certificatesDir"] = "/nonexistent".into();
+        if let Some((repository, tag)) = split_image(etcd_image)
+            && let Some(Value::Object(local)) = cluster.pointer_mut("/etcd/local")
+        {
+            local.insert("imageRepository".into(), repository.into());
+            local.insert("imageTag".into(), tag.into());
+        }
+        file([&init, &cluster].into_iter())
+    }
+}
+
+fn file<'a>(documents: impl Iterator<Item = &'a Value>) -> String {
+    Vec::from_iter(documents.map(|document| format!("{document}\n"))).join("---\n")
+}
+
+/// Lets the user's file decide where the cluster file has only a default.
+fn drop_defaults(own: &mut Value, users: &Value, spec: &ClusterSpec) {
+    let (declared, default) = (&spec.networking, NetworkingSpec::default());
+    let has_default_subnet = declared.service_subnet == default.service_subnet;
+    for (at, is_default) in [
+        ("/clusterName", true),
+        (
+            "/networking/dnsDomain",
+            declared.dns_domain == default.dns_domain,
+        ),
+        ("/networking/serviceSubnet", has_default_subnet),
+    ] {
+        if is_default && let Some((own, users)) = own.pointer_mut(at).zip(users.pointer(at)) {
+            *own = users.clone();
+        }
+    }
+}
+
+fn ensure_own_fields(own: &Value, users: &Value) -> Result<(), String> {
+    let is_extra = |at: &&&str| {
+        let is_list = at.starts_with("/etcd/local/");
+        users.pointer(at).is_some() && (is_list || own.pointer(at).is_none())
+    };
+    OWN_FIELDS.iter().find(is_extra).map_or(Ok(()), |at| {
+        let name = at[1..].replace('/', ".");
+        Err(format!("{name} is set, and belongs in the cluster file"))
+    })
+}
+
+/// Adds the fields of `own` that `target` lacks, except for the lists that are joined later.
+fn fill(target: &mut Value, own: &Value, path: &str) -> Result<(), String> {
+    match (&mut *target, own) {
+        (Value::Null | Value::Object(_), Value::Object(fields)) => {
+            if target.is_null() {
+                *target = json!({});
+            }
+            let mut single = fields
+                .iter()
+                .filter(|(name, _)| !LISTS.contains(&name.as_str()));
+            single.try_for_each(|(name, value)| {
+                fill(&mut target[name], value, &format!("{path}.{name}"))
+            })
+        }
+        (Value::Null, _) => {
+            *target = own.clone();
+            Ok(())
+        }
+        (found, _) if is_same(found, own) => Ok(()),
+        (found, _) => Err(format!(
+            "{} is {found}, and the cluster file makes it {own}",
+            path.trim_start_matches('.')
+        )),
+    }
+}
+
+/// kubeadm takes a release with and without its `v`.
+fn is_same(one: &Value, other: &Value) -> bool {
+    let release = |it: &Value| it.as_str()?.parse::<etcdha_model::KubernetesVersion>().ok();
+    one == other || (release(one).is_some() && release(one) == release(other))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::kubeadm::{
+        JoinConfig, KubeadmConfig, KubeadmEtcd, KubeadmFile, render_join, render_kubeadm,
+    };
+
+    const SPEC: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
+        etcd: {version: 3.6.5}\nkubernetes: {version: v1.34.3}\npki: {leafValidity: 5y}\n\
+        apiserver: {controlPlaneEndpoint: 'api:6443'}\nmembers: [{name: m1, address: 10.0.0.11}]\n";
+    const HEAD: &str = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ";
+
+    fn init(user: &str) -> Result<InitConfig, String> {
+        let spec = ClusterSpec::parse(SPEC).unwrap().spec;
+        let config = KubeadmConfig {
+            spec: &spec,
+            api: KubeadmApi::V1beta4,
+            etcd: KubeadmEtcd::Local {
+                server_sans: Vec::new(),
+                peer_sans: Vec::new(),
+            },
+        };
+        let rendered = render_kubeadm(&config, KubeadmFile::Init(&spec.members[0])).unwrap();
+        InitConfig::new(&UserConfig::parse(user.as_bytes())?, &rendered, &spec)
+    }
+
+    #[test]
+    fn the_users_fields_stay_and_the_cluster_files_are_added() {
+        let user = format!(
+            "\u{feff}# mine\r\n---\r\n{HEAD}InitConfiguration\nskipPhases: [addon/coredns]\n\
+             nodeRegistration:\n--- # next\n{HEAD}ClusterConfiguration\nkubernetesVersion: 1.34.3\n\
+             networking: {{dnsDomain: a.b}}\napiServer: {{certSANs: [x]}}\n---\n\
+             {{apiVersion: v1, kind: KubeletConfiguration, memoryThrottlingFactor: 0.5}}\n---\n\
+             {HEAD}JoinConfiguration\n---\n"
+        );
+        let config = init(&user).unwrap();
+        let documents = crate::kubeadm::objects(config.text().as_bytes()).unwrap();
+        let [(_, init), (_, cluster), (_, kubelet)] = &documents[..] else {
+            panic!("{documents:?}");
+        };
+        assert_eq!(
+            init["skipPhases"],
+            json!(["addon/coredns", "preflight", "etcd"])
+        );
+        assert_eq!(init["nodeRegistration"]["name"], "m1");
+        assert_eq!(cluster["networking"]["dnsDomain"], "a.b");
+        assert_eq!(
+            cluster["apiServer"]["certSANs"],
+            json!(["x", "m1", "10.0.0.11", "api"])
+        );
+        assert_eq!(cluster["certificateValidityPeriod"], "43800h0m0s");
+        assert_eq!(kubelet["memoryThrottlingFactor"], 0.5);
+    }
+
+    #[test]
+    fn a_file_that_is_wrong_or_disagrees_is_an_error() {
+        for (rest, expected) in [
+            (
+                "ClusterConfiguration\ncontrolPlaneEndpoint: b:1",
+                "is \"b:1\", and the cluster",
+            ),
+            (
+                "ClusterConfiguration\netcd: {external: {}}",
+                "etcd.external is set",
+            ),
+            (
+                "ClusterConfiguration\netcd: {local: {extraArgs: []}}",
+                "extraArgs is set",
+            ),
+            ("ClusterConfiguration\netcd: 3", "line 1: etcd is not a map"),
+            (
+                "InitConfiguration\nnodeRegistration: {name: m2}",
+                "nodeRegistration.name is",
+            ),
+            (
+                "InitConfiguration\n---\na: 1\na: 2",
+                "line 5: the key \"a\" a second time",
+            ),
+            (
+                "InitConfiguration\n---\n[1]",
+                "line 3: expected apiVersion and kind",
+            ),
+            ("Pod", "found a Pod"),
+        ] {
+            let error = init(&format!("{HEAD}{rest}")).unwrap_err();
+            assert!(error.contains(expected), "{error}");
+        }
+        assert_eq!(init("# nothing").unwrap_err(), "it is empty");
+    }
+
+    #[test]
+    fn a_join_has_the_users_settings_without_their_secrets() {
+        let user = format!(
+            "{HEAD}JoinConfiguration\ndiscovery: {{tlsBootstrapToken: hush}}\n\
+             controlPlane: {{certificateKey: hush}}\nnodeRegistration: {{criSocket: /a}}"
+        );
+        let text = render_join(&JoinConfig {
+            api: KubeadmApi::V1beta3,
+            user: &UserConfig::parse(user.as_bytes()).unwrap(),
+            name: "m2",
+            discovery: "/d",
+            is_tainted: true,
+            apiserver: "10.0.0.12:6443".parse().ok(),
+        });
+        assert!(text.contains("v1beta4") && text.contains("\"/a\"") && !text.contains("hush"));
+    }
+
+    proptest! {
+        #[test]
+        fn no_file_causes_a_panic(
+            kind in "(Init|Cluster|Join|KubeProxy)Configuration",
+            body in "((etcd|local|apiServer|extraArgs|skipPhases|nodeRegistration|a): |[\\[\\]{},1 \n]|\n---\n){0,12}",
+        ) {
+            let _ = init(&format!("{HEAD}{kind}\n{body}")).map(|config| config.text());
+        }
+    }
+}

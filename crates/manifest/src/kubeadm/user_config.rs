@@ -1,0 +1,171 @@
+//! Reads the user's own files: a configuration of kubeadm, and the manifests of add-ons.
+
+use etcdha_model::yaml::{self, YamlProblem};
+use etcdha_model::{KubernetesVersion, decode_text};
+use serde_json::{Value, json};
+
+use super::KubeadmApi;
+use super::merge::api_of;
+use crate::yaml::to_value;
+
+pub(super) const INIT: &str = "InitConfiguration";
+pub(super) const CLUSTER: &str = "ClusterConfiguration";
+const JOIN: &str = "JoinConfiguration";
+
+const KINDS: [&str; 7] = [
+    INIT,
+    CLUSTER,
+    JOIN,
+    "KubeletConfiguration",
+    "KubeProxyConfiguration",
+    "ResetConfiguration",
+    "UpgradeConfiguration",
+];
+
+/// The maps into which etcdha writes.
+const MAPS: [&str; 6] = [
+    "/nodeRegistration",
+    "/localAPIEndpoint",
+    "/etcd",
+    "/etcd/local",
+    "/networking",
+    "/apiServer",
+];
+
+/// The documents of the file `kubeadm.config`; none by default.
+#[derive(Clone, Default)]
+pub struct UserConfig {
+    pub(super) documents: Vec<Value>,
+    api: Option<KubeadmApi>,
+}
+
+/// It may hold tokens.
+impl std::fmt::Debug for UserConfig {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("UserConfig").finish_non_exhaustive()
+    }
+}
+
+/// Parses a file of Kubernetes objects, and returns each with the line that it starts on.
+///
+/// # Errors
+/// Where the file is not YAML or JSON, or has something else than objects. No value is quoted.
+pub fn objects(bytes: &[u8]) -> Result<Vec<(usize, Value)>, String> {
+    let text = decode_text(bytes).map_err(|error| error.to_string())?;
+    // In YAML, a line that starts like this ends a document wherever it is.
+    let mut parts = vec![(1, String::new())];
+    for (number, line) in (1..).zip(text.split_inclusive('\n')) {
+        let rest = line.strip_prefix("---");
+        if rest.is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace)) {
+            parts.push((number, String::new()));
+        }
+        if let Some((_, part)) = parts.last_mut() {
+            part.push_str(line);
+        }
+    }
+    let mut objects = Vec::new();
+    for (start, part) in parts {
+        let tree = match yaml::parse(&part) {
+            Ok(tree) => tree,
+            Err(error) if error.problem == YamlProblem::Empty => continue,
+            Err(error) => {
+                let line = start + error.at.line.saturating_sub(1);
+                return Err(format!("line {line}: {}", error.problem));
+            }
+        };
+        match to_value(&tree) {
+            Ok(Value::Null) => {}
+            Ok(object) if object["apiVersion"].is_string() && object["kind"].is_string() => {
+                objects.push((start, object));
+            }
+            _ => return Err(format!("line {start}: expected apiVersion and kind")),
+        }
+    }
+    if objects.is_empty() {
+        return Err("it is empty".to_owned());
+    }
+    Ok(objects)
+}
+
+impl UserConfig {
+    /// Parses the file.
+    ///
+    /// # Errors
+    /// Where it is not a configuration of kubeadm.
+    pub fn parse(bytes: &[u8]) -> Result<Self, String> {
+        let mut config = Self::default();
+        for (line, mut document) in objects(bytes)? {
+            drop_nulls(&mut document);
+            let added = config.add(document);
+            added.map_err(|why| format!("line {line}: {why}"))?;
+        }
+        Ok(config)
+    }
+
+    fn add(&mut self, document: Value) -> Result<(), String> {
+        let kind = document["kind"].as_str().unwrap_or_default();
+        if !KINDS.contains(&kind) {
+            return Err(format!("found a {kind}, expected {}", KINDS.join(", ")));
+        }
+        if self.document(kind).is_some() {
+            return Err(format!("found a second {kind}"));
+        }
+        if [INIT, CLUSTER, JOIN].contains(&kind) {
+            let api = api_of(&document)?;
+            if self.api.replace(api).is_some_and(|other| other != api) {
+                return Err("found two apiVersions of kubeadm, expected one".to_owned());
+            }
+            let is_wrong = |at: &&&str| document.pointer(at).is_some_and(|it| !it.is_object());
+            if let Some(at) = MAPS.iter().find(is_wrong) {
+                return Err(format!("{} is not a map", at[1..].replace('/', ".")));
+            }
+        }
+        self.documents.push(document);
+        Ok(())
+    }
+
+    /// The version of kubeadm's API that it uses.
+    pub fn api(&self) -> Option<KubeadmApi> {
+        self.api
+    }
+
+    /// The release of Kubernetes that it names.
+    pub fn version(&self) -> Option<KubernetesVersion> {
+        self.document(CLUSTER)?["kubernetesVersion"]
+            .as_str()?
+            .parse()
+            .ok()
+    }
+
+    pub(super) fn document(&self, kind: &str) -> Option<&Value> {
+        self.documents.iter().find(|it| it["kind"] == kind)
+    }
+
+    /// A document of `kind` with the settings for a node other than the first: those of the
+    /// JoinConfiguration, or else the first node's container runtime.
+    pub(super) fn joining(&self, kind: &str, api: KubeadmApi) -> Value {
+        let api = self.api.filter(|_| kind == JOIN).unwrap_or(api);
+        let version = format!("kubeadm.k8s.io/{}", api.as_str());
+        let mut document = json!({"apiVersion": version, "kind": kind, "nodeRegistration": {}});
+        let own = self.document(JOIN);
+        if let Some(Value::Object(fields)) = own.filter(|_| kind == JOIN) {
+            let shared = fields.iter().filter(|(name, _)| *name != "controlPlane");
+            shared.for_each(|(name, value)| document[name] = value.clone());
+        }
+        for name in ["criSocket", "imagePullPolicy", "ignorePreflightErrors"] {
+            let source = own.or(self.document(INIT));
+            if let Some(value) = source.and_then(|it| it["nodeRegistration"].get(name)) {
+                document["nodeRegistration"][name] = value.clone();
+            }
+        }
+        document
+    }
+}
+
+/// To kubeadm, a key without a value is a missing key.
+fn drop_nulls(value: &mut Value) {
+    if let Value::Object(fields) = value {
+        fields.retain(|_, value| !value.is_null());
+        fields.values_mut().for_each(drop_nulls);
+    }
+}

@@ -1,0 +1,137 @@
+//! Runs `kubeadm init`, or some of its phases, on a host.
+//!
+//! Invariant: the configuration may hold the user's tokens, so it is in no plan or receipt.
+
+use std::fmt;
+use std::path::Path;
+
+use etcdha_host::files;
+use etcdha_host::node::Node;
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use super::kubeadm_reset::ETCD_MANIFEST;
+use super::static_pod::{APISERVER, explain};
+use super::tool::{self, KUBEADM_CONFIG, KUBEADM_TIMEOUT};
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+use crate::transient::Transient;
+
+/// A call of `kubeadm init`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct KubeadmInit {
+    /// What it does.
+    pub part: InitPart,
+    /// Preflight checks whose errors are only warnings.
+    pub ignored_checks: Vec<String>,
+    /// The files that it needs.
+    #[serde(skip)]
+    pub files: Transient<InitFiles>,
+}
+
+/// The files of a [`KubeadmInit`].
+pub struct InitFiles {
+    /// kubeadm's configuration.
+    pub config: String,
+    /// The manifest of the first member of a stacked etcd.
+    pub etcd: Option<String>,
+}
+
+impl fmt::Debug for InitFiles {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("InitFiles").finish_non_exhaustive()
+    }
+}
+
+/// What a call of `kubeadm init` does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum InitPart {
+    /// Checks that the host can run a control plane, and pulls the images.
+    Preflight,
+    /// Creates Kubernetes' CA, unless the host has one.
+    Ca,
+    /// Creates the cluster.
+    Cluster,
+}
+
+impl fmt::Display for KubeadmInit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.part {
+            InitPart::Preflight => "kubeadm: check the host and pull the images",
+            InitPart::Ca => "kubeadm: make the cluster's CA",
+            InitPart::Cluster => "kubeadm: create the cluster",
+        })
+    }
+}
+
+impl Operation for KubeadmInit {
+    fn reversibility(&self) -> Reversibility {
+        match self.part {
+            InitPart::Preflight => Reversibility::NotNeeded,
+            InitPart::Ca => Reversibility::Leaves("the new CA is kept"),
+            InitPart::Cluster => Reversibility::Irreversible("etcdha reset"),
+        }
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let node = context.node(on)?;
+        let missing = || StepError::Missing("this step has no configuration".into());
+        let InitFiles { config, etcd } = self.files.get().ok_or_else(missing)?;
+        let ignored = self.ignored_checks.join(",");
+        let ignored = format!("--ignore-preflight-errors={ignored}");
+        let kubeadm = |args: &[&str]| {
+            let mut command = [&["kubeadm", "init"], args, &["--config", KUBEADM_CONFIG]].concat();
+            command.extend((!self.ignored_checks.is_empty()).then_some(ignored.as_str()));
+            let call = || tool::run(node, &command, KUBEADM_TIMEOUT, None, progress);
+            tool::with_files(node, &[(KUBEADM_CONFIG, config.as_bytes())], call)
+        };
+        match self.part {
+            InitPart::Preflight => kubeadm(&["phase", "preflight"])?,
+            InitPart::Ca => kubeadm(&["phase", "certs", "ca"])?,
+            InitPart::Cluster => {
+                write(node, Self::UNFINISHED, "")?;
+                if let Some(manifest) = etcd {
+                    write(node, ETCD_MANIFEST, manifest)?;
+                }
+                let created = kubeadm(&["--skip-token-print", "--skip-certificate-key-print"]);
+                created.map_err(|error| explain(context, [on], APISERVER, error))?;
+                files::remove(node.path(Self::UNFINISHED))?;
+            }
+        }
+        Ok(Outcome::Plain)
+    }
+
+    async fn undo(&self, _: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
+        match self.part {
+            InitPart::Preflight | InitPart::Ca => Ok(()),
+            InitPart::Cluster => Err(StepError::Missing(format!(
+                "{on} may have a control plane by now; etcdha reset removes it"
+            ))),
+        }
+    }
+}
+
+impl KubeadmInit {
+    /// Marks a host on which [`InitPart::Cluster`] has begun and not ended, and may be repeated.
+    /// `kubeadm reset` deletes it.
+    pub const UNFINISHED: &str = "/etc/kubernetes/pki/.etcdha-init";
+}
+
+fn write(node: &Node, path: &str, text: &str) -> Result<(), StepError> {
+    if let Some(directory) = Path::new(path).parent() {
+        files::ensure_dir(node.path(directory), 0o755)?;
+    }
+    Ok(files::write_atomic(
+        node.path(path),
+        text.as_bytes(),
+        0o600,
+    )?)
+}

@@ -1,0 +1,194 @@
+//! Creates a cluster on bare hosts: etcd and the first master. The other nodes then join it as they
+//! would join any cluster.
+//!
+//! Invariant: a cluster is created only if every host of the file was seen to have none. Masters
+//! that were all reinstalled need a restore, not a new cluster beside their workers.
+
+mod etcd;
+mod observe;
+
+use etcdha_plan::{
+    Action, Context, Events, InitFiles, InitPart, KubeadmInit, Plan, Step, Transient,
+};
+use observe::Bare;
+pub(super) use observe::is_due;
+
+use super::{ApplyRequest, COMMAND, addons, check_hosts, join, stage};
+use crate::ObserveError;
+use crate::frontend::proxy;
+use crate::run::{ActiveRun, RunError};
+
+/// The phases up to the first apiserver, planned.
+pub(super) struct Creation {
+    /// Their steps, and an outline of what follows.
+    pub(super) plan: Plan,
+    request: ApplyRequest,
+    bare: Bare,
+    phases: Vec<(Phase, Plan)>,
+    later: Vec<Step>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Packages,
+    Prepare,
+    Declare,
+    EtcdCertificates,
+    Etcd(etcd::Part),
+    Ca,
+    Frontend,
+    Init,
+}
+
+/// External etcd has three phases, so that no rollback takes its files away once it has data.
+const PHASES: [Phase; 10] = [
+    Phase::Packages,
+    Phase::Prepare,
+    Phase::Declare,
+    Phase::EtcdCertificates,
+    Phase::Etcd(etcd::Part::Files),
+    Phase::Etcd(etcd::Part::Start),
+    Phase::Etcd(etcd::Part::Verify),
+    Phase::Ca,
+    Phase::Frontend,
+    Phase::Init,
+];
+
+impl Creation {
+    pub(super) async fn plan(request: ApplyRequest) -> Result<Self, ObserveError> {
+        let bare = observe::observe(&request)?;
+        if !bare.is_resumed {
+            Box::pin(check_hosts::check(&request, &bare.facts)).await?;
+        }
+        let mut phases = Vec::new();
+        for phase in PHASES {
+            let (plan, _) = Box::pin(phase.plan(&request, &bare, true)).await?;
+            phases.push((phase, plan));
+        }
+        let later = outline(&request, &bare)?;
+        let plans = || phases.iter().map(|(_, plan)| plan);
+        let mut steps: Vec<_> = plans().flat_map(|it| it.steps.clone()).collect();
+        let mut notes: Vec<_> = plans().flat_map(|it| it.notes.clone()).collect();
+        notes.extend(bare.notes.iter().cloned());
+        notes.extend((!later.is_empty()).then(|| {
+            let (first, source) = (steps.len() + 1, &bare.facts.source);
+            format!(
+                "The steps from {first} on are an outline. They are planned once {source} serves."
+            )
+        }));
+        steps.extend(later.iter().cloned());
+        let plan = Plan {
+            command: COMMAND.to_owned(),
+            steps,
+            notes,
+            ..Plan::default()
+        };
+        Ok(Self {
+            plan,
+            request,
+            bare,
+            phases,
+            later,
+        })
+    }
+
+    /// Applies the phases, and returns the request for the rest of the run.
+    pub(super) async fn apply<'r>(
+        mut self,
+        mut run: ActiveRun<'r>,
+        events: &dyn Events,
+    ) -> Result<(ActiveRun<'r>, ApplyRequest), RunError> {
+        let mut phases = self.phases.iter();
+        while let Some((phase, expected)) = phases.next() {
+            if expected.is_empty() {
+                continue;
+            }
+            let planning = Box::pin(phase.plan(&self.request, &self.bare, false));
+            let (plan, context);
+            (run, (plan, context)) = run.plan_next(planning).await?;
+            let later = phases.as_slice().iter().flat_map(|(_, it)| &it.steps);
+            let later = later.chain(&self.later).cloned().collect();
+            run.apply(plan, later, context, events).await?;
+        }
+        self.request.declaration = None;
+        Ok((run, self.request))
+    }
+}
+
+impl Phase {
+    /// A prediction is made before the earlier phases have run, and is never applied.
+    async fn plan(
+        self,
+        request: &ApplyRequest,
+        bare: &Bare,
+        is_prediction: bool,
+    ) -> Result<(Plan, Context), ObserveError> {
+        let (spec, facts) = (&request.spec, &bare.facts);
+        let (mut authority, mut access) = (None, None);
+        let (headline, mut plan) = match self {
+            Self::Packages => ("install the packages", stage::packages(request, facts)?),
+            Self::Prepare => {
+                let plan = stage::prepare(request, facts, !bare.is_resumed)?;
+                ("prepare the hosts", plan)
+            }
+            Self::Declare => ("complete the cluster file", stage::declare(request)),
+            Self::EtcdCertificates => {
+                let plan;
+                (plan, authority) = etcd::certificates(request, bare)?;
+                ("issue etcd's certificates", plan)
+            }
+            Self::Etcd(part) => {
+                if part == etcd::Part::Verify && !is_prediction {
+                    access = Some(request.etcd()?);
+                }
+                ("start etcd", stage::of_steps(etcd::plan(spec, bare, part)?))
+            }
+            Self::Ca => {
+                etcd::ensure_unused(request, bare, is_prediction).await?;
+                ("make the cluster's CA", init(bare, InitPart::Ca))
+            }
+            Self::Frontend => ("install the front end", stage::frontend(spec, facts, &[])?),
+            Self::Init => ("create the cluster", init(bare, InitPart::Cluster)),
+        };
+        plan.headline = headline.to_owned();
+        let context = Context {
+            authority,
+            access,
+            ..request.context_for(&plan)
+        };
+        Ok((plan, context))
+    }
+}
+
+fn init(bare: &Bare, part: InitPart) -> Plan {
+    let files = InitFiles {
+        config: bare.config.text(),
+        etcd: bare.etcd_manifest.clone(),
+    };
+    let init = KubeadmInit {
+        part,
+        ignored_checks: Vec::new(),
+        files: Transient::new(files),
+    };
+    stage::of_steps(vec![Step::new(
+        &bare.facts.source,
+        Action::KubeadmInit(init),
+    )])
+}
+
+/// The main steps by which the other nodes join.
+fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Vec<Step>, ObserveError> {
+    let mut facts = bare.facts.clone();
+    facts.nodes.retain(|node| node.member.name != facts.source);
+    for node in facts.nodes.iter_mut().filter(|it| it.is_new_master()) {
+        node.missing_files = facts.kubeadm.config.shared_keys();
+    }
+    let steps = [
+        join::nodes(request, &facts),
+        etcd::growth(request, &facts),
+        join::control_planes(request, &facts),
+        proxy::plan(&request.spec, &bare.facts.names())?.services,
+        addons::plan(request, &facts),
+    ];
+    Ok(steps.concat())
+}

@@ -1,0 +1,206 @@
+//! Decides whether there is a cluster, and collects the facts for creating one. Read-only.
+
+use std::path::Path;
+
+use etcdha_host::node::DataDirState;
+use etcdha_host::{parallel_map, stat};
+use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi};
+use etcdha_manifest::{ClusterState, render};
+use etcdha_model::{MemberSpec, Topology};
+use etcdha_plan::{KubeadmInit, Plan};
+use serde_json::Value;
+
+use super::etcd::{self, EtcdHost};
+use crate::apiserver::nodes::ADMIN_CONF;
+use crate::apply::facts::{Facts, KubeadmFacts, NodeFacts, is_node};
+use crate::apply::inputs::unusable_config;
+use crate::apply::observe::{NODE_CA, api_of, etcd_hosts, observe_node};
+use crate::apply::{ApplyRequest, absent, check_hosts, preflight};
+use crate::kubeadm::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
+use crate::node::files::pod_config;
+use crate::{Cluster, ObserveError, Refusal};
+
+/// Hosts without a cluster.
+pub(super) struct Bare {
+    /// The facts, as if the first master served already but had not joined.
+    pub(super) facts: Facts,
+    pub(super) config: InitConfig,
+    /// The first member of a stacked etcd.
+    pub(super) etcd_manifest: Option<String>,
+    /// The hosts of an external etcd.
+    pub(super) external: Vec<EtcdHost>,
+    /// True if an earlier `kubeadm init` has not ended.
+    pub(super) is_resumed: bool,
+    pub(super) notes: Vec<String>,
+}
+
+/// True if no master has finished `kubeadm init` or joined. With a master out of reach, that is not
+/// known.
+pub(in crate::apply) fn is_due(
+    spec: &Cluster,
+    skipped: &[MemberSpec],
+) -> Result<bool, ObserveError> {
+    for master in spec.control_planes() {
+        let has = |path: &str| stat::exists(spec.node(master).path(path));
+        if skipped.contains(master) || (has(ADMIN_CONF)? && !has(KubeadmInit::UNFINISHED)?) {
+            return Ok(false);
+        }
+    }
+    if let Some(member) = skipped.first() {
+        let what = format!(
+            "{} can't be reached by ssh, and may have a cluster",
+            member.name
+        );
+        return Err(Refusal::new("host-root-missing", what, "etcdha node check says why").into());
+    }
+    Ok(true)
+}
+
+pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
+    let spec = &request.spec;
+    let first = spec.control_planes().next().ok_or_else(|| {
+        let (what, fix) = (
+            "the cluster file has no master",
+            "give a member the role control-plane",
+        );
+        Refusal::new("no-control-plane-members", what, fix)
+    })?;
+    let node = spec.node(first);
+    let is_resumed = stat::exists(node.path(KubeadmInit::UNFINISHED))?;
+    let ca = node.read(Path::new(NODE_CA))?.unwrap_or_default();
+    let members = spec.members.iter().filter(|it| is_node(it));
+    let nodes = parallel_map(members, |it| {
+        observe_node(&spec.node(it), it, &[], Some(&ca))
+    });
+    let mut nodes = nodes.into_iter().collect::<Result<Vec<_>, _>>()?;
+    for node in &mut nodes {
+        if is_resumed && node.member == *first {
+            (node.kubeconfigs, node.manifests, node.has_etcd) = (Vec::new(), [false; 3], false);
+        } else {
+            ensure_bare(spec, node)?;
+        }
+    }
+    for member in &spec.absent {
+        if absent::observe(spec, member, &[], None)?.has_joined() {
+            return Err(has_cluster(member, "is a node of a cluster").into());
+        }
+    }
+    if spec.etcd_members().count() == 2 && !request.add.allow_two {
+        let what = "etcd would have two voting members: both must be up for any write";
+        return Err(
+            Refusal::new("two-voters", what, "declare one or three, or --allow-two").into(),
+        );
+    }
+    let (config, api, notes) = configuration(request, first)?;
+    let facts = Facts {
+        source: first.name.clone(),
+        api: api_of(spec, first, &first.name),
+        kubeadm: KubeadmFacts {
+            endpoint: spec.control_plane_endpoint(),
+            update: Plan::default(),
+            config: config.cluster.clone(),
+            api,
+        },
+        config_maps: Vec::new(),
+        addons: Value::Null,
+        other_nodes: Vec::new(),
+        has_tokens: false,
+        nodes,
+        etcd_hosts: etcd_hosts(spec, &preflight::reachable(spec))?,
+        absent: Vec::new(),
+    };
+    preflight::check_nodes(&facts)?;
+    ensure_named_files(spec, first, &config)?;
+    Ok(Bare {
+        facts,
+        config,
+        etcd_manifest: etcd_manifest(spec, first)?,
+        external: etcd::observe(spec)?,
+        is_resumed,
+        notes,
+    })
+}
+
+fn ensure_bare(spec: &Cluster, node: &NodeFacts) -> Result<(), ObserveError> {
+    let member = &node.member;
+    if node.has_joined() || node.has_etcd || node.manifests.contains(&true) {
+        return Err(has_cluster(member, "is a node of a cluster").into());
+    }
+    let is_stacked = spec.topology == Topology::Stacked && !member.is_worker();
+    if is_stacked && spec.node(member).data_dir(&spec.etcd.data_dir)? != DataDirState::Empty {
+        let found = format!("has files in {}", spec.etcd.data_dir.display());
+        return Err(has_cluster(member, &found).into());
+    }
+    Ok(())
+}
+
+pub(super) fn has_cluster(member: &MemberSpec, found: &str) -> Refusal {
+    let what = format!("no master has {ADMIN_CONF}, but {} {found}", member.name);
+    let fix = "to keep that cluster, correct the cluster file or restore its masters; to start a new \
+               one, run etcdha reset first";
+    Refusal::new("cluster-exists", what, fix)
+}
+
+/// Without a declared release, kubeadm would ask the internet for the latest.
+fn configuration(
+    request: &ApplyRequest,
+    first: &MemberSpec,
+) -> Result<(InitConfig, KubeadmApi, Vec<String>), ObserveError> {
+    let (mut spec, user) = (request.spec.spec.clone(), &request.inputs.kubeadm);
+    let installed = check_hosts::versions(request, first)?;
+    let [kubeadm, _] = installed.clone();
+    let declared = spec.kubernetes.version.take().or_else(|| user.version());
+    spec.kubernetes.version = declared.or(kubeadm);
+    check_hosts::check_programs(first, installed, spec.kubernetes.version.as_ref())?;
+    let rendered = render_kubeadm_config(&KubeadmRequest {
+        spec: &spec,
+        kind: KubeadmKind::Init,
+        api: user.api(),
+        node: None,
+    });
+    let unusable = |why: String| unusable_config(&spec, &why);
+    let rendered = rendered.map_err(|error| unusable(error.to_string()))?;
+    if rendered.api < KubeadmApi::V1beta3 {
+        return Err(
+            unusable("creating a cluster takes v1beta3, from Kubernetes 1.22".into()).into(),
+        );
+    }
+    let config = InitConfig::new(user, &rendered.text, &spec).map_err(unusable)?;
+    let mut notes = config.cluster.skipped.clone();
+    if spec.pki.leaf_validity.is_some() && rendered.api < KubeadmApi::V1beta4 {
+        let note = "pki.leafValidity holds only for etcd: kubeadm takes it from v1beta4 on.";
+        notes.push(note.to_owned());
+    }
+    Ok((config, rendered.api, notes))
+}
+
+/// Without them the apiserver would crash, and kubeadm would say so only after minutes.
+fn ensure_named_files(
+    spec: &Cluster,
+    first: &MemberSpec,
+    config: &InitConfig,
+) -> Result<(), ObserveError> {
+    let generated = config.cluster.shared_keys();
+    for file in config.cluster.named_files() {
+        let is_kubeconfig = file.path.parent() == Path::new(ADMIN_CONF).parent()
+            && file.path.extension().is_some_and(|it| it == "conf");
+        let is_made = is_kubeconfig || generated.contains(&file.path);
+        if !is_made && !stat::exists(spec.node(first).path(&file.path))? {
+            let what = format!(
+                "{} has no {}, which a flag names",
+                first.name,
+                file.path.display()
+            );
+            let fix = "put it there; etcdha copies it to the other masters";
+            return Err(Refusal::new("shared-file-missing", what, fix).into());
+        }
+    }
+    Ok(())
+}
+
+fn etcd_manifest(spec: &Cluster, first: &MemberSpec) -> Result<Option<String>, Refusal> {
+    let alone = vec![(first.etcd_name().to_owned(), spec.peer_url(first))];
+    let config = pod_config(spec, first, alone, ClusterState::New);
+    let manifest = (spec.topology == Topology::Stacked).then(|| render(&config));
+    manifest.transpose().map_err(etcd::unrenderable)
+}

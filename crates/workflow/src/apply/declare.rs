@@ -1,0 +1,127 @@
+//! Puts the defaults that `apply` chooses into the cluster file: the other commands must know them,
+//! too.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use etcdha_host::{files, stat};
+use etcdha_manifest::member_lists::{with_ca, with_setting};
+use etcdha_model::{CaFiles, ClusterSpec, Endpoint, MemberSpec};
+use etcdha_pki::ca_paths;
+use etcdha_plan::{FileExpectation, WriteFile};
+
+use super::endpoint::default_endpoint;
+use crate::certs::issuing::ca_files;
+use crate::{Cluster, ObserveError, Refusal};
+
+/// What the file lacks.
+#[derive(Default)]
+pub(super) struct Defaults {
+    /// The endpoint and its virtual address.
+    pub(super) endpoint: Option<(Endpoint, IpAddr)>,
+    /// Where etcd's CA is going to be, as the file names it.
+    pub(super) ca: Option<CaFiles>,
+}
+
+/// Gives `spec` the defaults that it needs, and returns the same edit of its file at `path`.
+pub(super) fn defaults(
+    spec: &mut Cluster,
+    path: &Path,
+    is_new: bool,
+) -> Result<Option<WriteFile>, ObserveError> {
+    // A CA from `certs gen` stays where it is.
+    let needs_ca = is_new && spec.pki.ca.is_none() && !stat::exists(ca_files(&spec.pki).cert)?;
+    let holder = spec.etcd_members().next().filter(|_| needs_ca).cloned();
+    let on_host =
+        |holder: &MemberSpec, file: PathBuf| format!("{}:{}", holder.name, file.display());
+    let defaults = Defaults {
+        endpoint: default_endpoint(spec),
+        ca: holder
+            .as_ref()
+            .map(|it| ca_on_host(spec, |file| on_host(it, file).into())),
+    };
+    let (mut names, mut fixes) = (Vec::new(), Vec::new());
+    if let Some((endpoint, vip)) = &defaults.endpoint {
+        names.push(format!("the endpoint {endpoint}"));
+        fixes.push(format!(
+            "apiserver.controlPlaneEndpoint: {endpoint}, frontend.vip: {vip}"
+        ));
+    }
+    if let Some(CaFiles { cert, key }) = &defaults.ca {
+        names.push("pki.ca".to_owned());
+        fixes.push(format!(
+            "pki.ca: {{cert: {}, key: {}}}",
+            cert.display(),
+            key.display()
+        ));
+    }
+    if names.is_empty() {
+        return Ok(None);
+    }
+    let (bytes, names) = (files::read(path)?, names.join(" and "));
+    let text = std::str::from_utf8(&bytes).ok();
+    let contents = text.and_then(|text| defaults.edited(text)).ok_or_else(|| {
+        let what = format!("{names} can't be added to {}", path.display());
+        Refusal::new(
+            "endpoint-by-hand",
+            what,
+            format!("set {}", fixes.join(", ")),
+        )
+    })?;
+    defaults.set(spec);
+    if let Some(holder) = holder {
+        spec.pki.ca = Some(ca_of(spec, &holder));
+    }
+    Ok(Some(WriteFile {
+        what: format!("{names} to the cluster file"),
+        path: path.to_owned(),
+        mode: stat::require(path)?.mode,
+        contents,
+        expect: FileExpectation::of(&bytes),
+        starts: None,
+    }))
+}
+
+/// The files of etcd's CA among a member's certificates, as a connected cluster names them.
+pub(super) fn ca_of(spec: &Cluster, member: &MemberSpec) -> CaFiles {
+    ca_on_host(spec, |file| spec.node(member).path(file).shown())
+}
+
+fn ca_on_host(spec: &ClusterSpec, name: impl Fn(PathBuf) -> PathBuf) -> CaFiles {
+    let names = ca_paths(spec.pki.layout);
+    CaFiles {
+        cert: name(spec.pki.host_dir.join(names.cert)),
+        key: name(spec.pki.host_dir.join(names.key)),
+    }
+}
+
+impl Defaults {
+    /// Returns `None` if the text can't be edited without changing anything else.
+    pub(super) fn edited(&self, text: &str) -> Option<String> {
+        let (mut wanted, mut text) = (ClusterSpec::parse(text).ok()?.spec, text.to_owned());
+        self.set(&mut wanted);
+        if let Some((endpoint, vip)) = &self.endpoint {
+            text = with_setting(
+                &text,
+                "apiserver",
+                "controlPlaneEndpoint",
+                &endpoint.to_string(),
+            )?;
+            text = with_setting(&text, "frontend", "vip", &vip.to_string())?;
+        }
+        if let Some(ca) = &self.ca {
+            text = with_ca(&text, ca.cert.to_str()?, ca.key.to_str()?)?;
+        }
+        (ClusterSpec::parse(&text).ok()?.spec == wanted).then_some(text)
+    }
+
+    fn set(&self, spec: &mut ClusterSpec) {
+        if let Some((endpoint, vip)) = &self.endpoint {
+            spec.apiserver.control_plane_endpoint = Some(endpoint.clone());
+            spec.frontend.vip = Some(*vip);
+        }
+        if let Some(ca) = &self.ca {
+            spec.pki.ca = Some(ca.clone());
+        }
+    }
+}

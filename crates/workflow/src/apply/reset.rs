@@ -1,0 +1,240 @@
+//! `reset`: takes hosts back to bare.
+//!
+//! While a master stays, the others leave its cluster as absent nodes do. Otherwise the cluster ends,
+//! and each host is only wiped, which needs neither etcd nor an apiserver.
+//!
+//! Invariant: etcd's data is set aside, never deleted.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use etcdha_clients::etcd::{self, ClusterAccess};
+use etcdha_host::node::DataDirState;
+use etcdha_host::{parallel_map, stat};
+use etcdha_model::{MemberSpec, NodeName, counted};
+use etcdha_plan::{Events, KUBELET_CONF, Plan, Step};
+
+use super::facts::is_node;
+use super::observe::{NODE_CA, has_other_ca};
+use super::{ApplyRequest, check_hosts, observe, order, stage, wipe};
+use crate::cluster::declared_members::is_listed_as;
+use crate::member::expected::Expected;
+use crate::member::phases::MemberChange;
+use crate::node::clean::{self, Prepared};
+use crate::run::{ActiveRun, RunError};
+use crate::{Cluster, ObserveError, Refusal, node};
+
+/// The command's name in plans and receipts.
+pub(crate) const COMMAND: &str = "reset";
+
+/// A reset, planned.
+pub struct Reset {
+    /// The steps of all phases.
+    pub plan: Plan,
+    /// True if etcd has data that this reset puts out of use, or loses a copy of.
+    pub has_data: bool,
+    request: ApplyRequest,
+    members: Vec<MemberSpec>,
+    prepared: Prepared,
+    leave: Option<MemberChange>,
+}
+
+impl Reset {
+    /// Plans the reset of these nodes, or of all, and changes nothing.
+    ///
+    /// # Errors
+    /// Facts can't be collected, or any phase is refused.
+    pub async fn plan(request: ApplyRequest, names: &[NodeName]) -> Result<Self, ObserveError> {
+        let spec = &request.spec;
+        let is_named = |it: &&MemberSpec| names.is_empty() || names.contains(&it.name);
+        let members: Vec<_> = spec.members.iter().filter(is_named).cloned().collect();
+        node::identity::ensure_running(spec, &members)?;
+        ensure_one_cluster(spec, &members)?;
+        let (mut has_data, mut is_used) = (false, false);
+        for member in &members {
+            let node = spec.node(member);
+            has_data |=
+                !member.is_worker() && node.data_dir(&spec.etcd.data_dir)? != DataDirState::Empty;
+            is_used |= has_data || stat::exists(node.path(KUBELET_CONF))?;
+        }
+        let ends = spec.control_planes().all(|it| members.contains(it));
+        let leave = if ends {
+            ensure_all_declared(&request).await?;
+            None
+        } else if is_used {
+            Some(Box::pin(plan_leaving(&request, &members)).await?)
+        } else {
+            None
+        };
+        let mut prepared = clean::prepared(spec, &request.remove.receipts);
+        let changes = |it: &MemberSpec| prepared.remove_entry(it.name.as_str());
+        let prepared = members.iter().filter_map(changes).collect();
+        let mut reset = Self {
+            plan: leave.as_ref().map(|it| it.plan.clone()).unwrap_or_default(),
+            has_data,
+            request,
+            members,
+            prepared,
+            leave,
+        };
+        let later = reset.later_steps()?;
+        reset.plan.steps.extend(later);
+        COMMAND.clone_into(&mut reset.plan.command);
+        reset.plan.headline = reset.headline(ends);
+        reset.plan.notes.extend((ends && is_used).then(|| {
+            "The cluster ends, and its CAs are deleted. A snapshot is of use only with them and the \
+             encryption configuration: copy /etc/kubernetes from a master first."
+                .to_owned()
+        }));
+        Ok(reset)
+    }
+
+    /// Access to the cluster's etcd.
+    ///
+    /// # Errors
+    /// No CA can be found.
+    pub fn etcd(&self) -> Result<ClusterAccess, ObserveError> {
+        self.request.etcd()
+    }
+
+    /// Applies the phases and ends the run.
+    ///
+    /// # Errors
+    /// A step failed, or a later phase is refused after all.
+    pub async fn apply(
+        mut self,
+        mut run: ActiveRun<'_>,
+        events: &dyn Events,
+    ) -> Result<(), RunError> {
+        if let Some(leave) = self.leave.take() {
+            let later = &self.plan.steps[leave.plan.steps.len()..];
+            (run, _) = Box::pin(leave.apply_before(run, later, events)).await?;
+        }
+        for is_wiped in [false, true] {
+            let planning = async {
+                Ok(match is_wiped {
+                    false => (self.wipe(&self.members)?, self.unprepare()?.steps),
+                    true => (self.unprepare()?, Vec::new()),
+                })
+            };
+            let (plan, later);
+            (run, (plan, later)) = run.plan_next(planning).await?;
+            let context = self.request.context_for(&plan);
+            run.apply(plan, later, context, events).await?;
+        }
+        run.finish(events);
+        Ok(())
+    }
+
+    fn headline(&self, ends: bool) -> String {
+        let (name, hosts) = (&self.request.spec.name, counted(self.members.len(), "host"));
+        if ends {
+            format!("end cluster {name}, and reset {hosts}")
+        } else {
+            format!("reset {hosts} of cluster {name}")
+        }
+    }
+
+    /// The steps after those by which nodes leave, which wipe their hosts already.
+    fn later_steps(&self) -> Result<Vec<Step>, ObserveError> {
+        let left = self.plan.targets();
+        let mut others = self.members.clone();
+        others.retain(|it| !left.contains(&(&it.name).into()));
+        Ok([self.wipe(&others)?.steps, self.unprepare()?.steps].concat())
+    }
+
+    fn wipe(&self, members: &[MemberSpec]) -> Result<Plan, ObserveError> {
+        let steps = parallel_map(members, |member| {
+            let mut actions = wipe::etcd(&self.request, member)?;
+            if is_node(member) {
+                actions.extend(wipe::node(
+                    &self.request.spec,
+                    member,
+                    &self.request.spec.pki.host_dir,
+                )?);
+            }
+            let steps = actions
+                .into_iter()
+                .map(|it| Step::new(&member.name, it).independent());
+            Ok(Vec::from_iter(steps))
+        });
+        let steps = steps
+            .into_iter()
+            .collect::<Result<Vec<_>, ObserveError>>()?;
+        Ok(Plan {
+            headline: "wipe the hosts".to_owned(),
+            ..stage::of_steps(steps.concat())
+        })
+    }
+
+    fn unprepare(&self) -> Result<Plan, ObserveError> {
+        clean::plan_after_reset(&self.request.spec, &self.prepared)
+    }
+}
+
+/// A wrong address in the file must not wipe a node of another cluster.
+fn ensure_one_cluster(spec: &Cluster, members: &[MemberSpec]) -> Result<(), ObserveError> {
+    for master in node::identity::reachable(spec, spec.control_planes()) {
+        let Some(ca) = master.read(Path::new(NODE_CA))? else {
+            continue;
+        };
+        for node in spec.nodes(members) {
+            if has_other_ca(&node, Some(&ca))? {
+                let what = format!(
+                    "{} has another Kubernetes CA than {}",
+                    node.name, master.name
+                );
+                let fix = format!(
+                    "correct the cluster file, or run kubeadm reset on {}",
+                    node.name
+                );
+                return Err(Refusal::new("host-of-other-cluster", what, fix).into());
+            }
+        }
+        break;
+    }
+    Ok(())
+}
+
+/// With an outdated file, the reset would take the quorum from members that are meant to stay. A
+/// cluster that does not answer has nothing to lose that way.
+async fn ensure_all_declared(request: &ApplyRequest) -> Result<(), Refusal> {
+    let spec = &request.spec;
+    let Ok(access) = request.etcd() else {
+        return Ok(());
+    };
+    let members = etcd::observe(&access).await.map(|view| view.members);
+    let is_declared = |listed: &_| spec.etcd_members().any(|it| is_listed_as(spec, it, listed));
+    let Some(other) = members.into_iter().flatten().find(|it| !is_declared(it)) else {
+        return Ok(());
+    };
+    let what = format!(
+        "the member {} is not in the cluster file",
+        other.info.display_name()
+    );
+    Err(Refusal::new(
+        "node-undeclared",
+        what,
+        "add it under members:",
+    ))
+}
+
+async fn plan_leaving(
+    request: &ApplyRequest,
+    members: &[MemberSpec],
+) -> Result<MemberChange, ObserveError> {
+    let (mut request, mut spec) = (request.clone(), request.spec.clone());
+    spec.members.retain(|it| !members.contains(it));
+    spec.absent = members.to_vec();
+    request.set_spec(spec);
+    let (spec, access) = (&request.spec, request.etcd()?);
+    let facts = Box::pin(observe::observe(spec)).await?;
+    check_hosts::check_leaving(spec, &facts).await?;
+    let view = etcd::observe_settled(&access).await?;
+    let phases = order::leaving(&Arc::new(request), &facts, &view);
+    let expected = Expected {
+        control_plane: Some(facts),
+        ..Expected::default()
+    };
+    MemberChange::plan_from(expected, COMMAND, phases, Vec::new(), &access).await
+}

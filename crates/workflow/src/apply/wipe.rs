@@ -1,0 +1,117 @@
+//! Plans the removal of what a cluster has put on one host, from what is there.
+
+use std::path::Path;
+
+use etcdha_host::node::DataDirState;
+use etcdha_host::{files, stat};
+use etcdha_model::{ClusterId, MemberId, MemberSpec, Role, Topology};
+use etcdha_pki::{ca_paths, kinds_for};
+use etcdha_plan::{
+    Action, CleanFrontend, FileExpectation, KUBELET_CONF, KubeadmReset, RetireMember, Supervisor,
+};
+
+use super::ApplyRequest;
+use crate::frontend::install::{self, InstallRequest};
+use crate::frontend::proxy;
+use crate::member::files::MemberFiles;
+use crate::node::files::{MANIFEST_DIR, pair_in, removal};
+use crate::{Cluster, ObserveError, Refusal};
+
+/// Stops the member and sets its data aside. An external one also loses its unit and certificates.
+pub(super) fn etcd(
+    request: &ApplyRequest,
+    member: &MemberSpec,
+) -> Result<Vec<Action>, ObserveError> {
+    let (spec, node) = (&request.spec, request.spec.node(member));
+    if !member.roles.contains(&Role::Etcd) {
+        return Ok(Vec::new());
+    }
+    let found = MemberFiles::locate(spec, member, &request.remove.backup_dir)?.map_err(|why| {
+        Refusal::new(
+            "host-unexpected",
+            format!("{}: {why}", member.name),
+            "move that file away",
+        )
+    })?;
+    let service = &spec.etcd.service;
+    let manifest = found.pod.as_ref().map(|pod| &pod.path);
+    let manifest = manifest
+        .map(|path| node.read(path).map(|text| Some((path, text?))))
+        .transpose()?;
+    let starter = match (manifest.flatten(), found.unit) {
+        (Some((path, text)), _) => Supervisor::Manifest {
+            path: path.clone(),
+            expect: FileExpectation::of(&text),
+        },
+        (None, Some((name, true))) if stat::exists(node.path(&service.unit))? => {
+            Supervisor::Unit { name }
+        }
+        _ => Supervisor::Nothing,
+    };
+    let has_data = node.data_dir(&found.data_dir)? != DataDirState::Empty;
+    let (id, cluster_id) = found.data_identity.unwrap_or((MemberId(0), ClusterId(0)));
+    let mut actions = Vec::from_iter((has_data || starter != Supervisor::Nothing).then(|| {
+        Action::RetireMember(RetireMember {
+            id,
+            cluster_id,
+            peer_url: spec.peer_url(member),
+            starter,
+            data_dir: found.data_dir,
+            wal_dir: found.wal_dir,
+            deadline_seconds: request.remove.wait_seconds,
+        })
+    }));
+    if spec.topology_of(member) == Topology::External && service.manage {
+        let (directory, ca) = (&spec.pki.host_dir, ca_paths(spec.pki.layout));
+        let pairs = kinds_for(member)
+            .into_iter()
+            .map(|kind| pair_in(directory, spec, member, kind));
+        let pairs = pairs.flat_map(|pair| [pair.cert, pair.key]);
+        let units = [service.environment_file.clone(), service.unit.clone()];
+        for path in units
+            .into_iter()
+            .chain(pairs)
+            .chain([ca.cert, ca.key].map(|it| directory.join(it)))
+        {
+            actions.extend(removal(&node, &path)?);
+        }
+    }
+    Ok(actions)
+}
+
+/// Removes the proxies, the front end and Kubernetes. kubeadm comes last: after it, nothing shows
+/// that the host was this cluster's.
+pub(super) fn node(
+    spec: &Cluster,
+    member: &MemberSpec,
+    certificates_dir: &Path,
+) -> Result<Vec<Action>, ObserveError> {
+    let node = spec.node(member);
+    let mut actions = proxy::plan_removal(&node)?;
+    let request = InstallRequest {
+        spec: spec.with_spec(etcdha_model::ClusterSpec {
+            members: vec![member.clone()],
+            ..spec.spec.clone()
+        }),
+        nodes: Vec::new(),
+        kind: None,
+        default_kind: None,
+        image: None,
+        binary: None,
+    };
+    let has_frontend = !install::plan_removal(&request, &install::observe(&request)?)?.is_empty();
+    actions.extend(has_frontend.then_some(Action::CleanFrontend(CleanFrontend {})));
+    let has_kubernetes = stat::exists(node.path(KUBELET_CONF))?
+        || !node.manifests(Path::new(MANIFEST_DIR))?.is_empty()
+        || files::list(node.path(certificates_dir))?
+            .iter()
+            .any(|name| name != "etcd")
+        || (spec.topology == Topology::Stacked
+            && stat::exists(node.path(certificates_dir).join("etcd"))?);
+    actions.extend(has_kubernetes.then(|| {
+        Action::KubeadmReset(KubeadmReset {
+            certificates_dir: certificates_dir.to_owned(),
+        })
+    }));
+    Ok(actions)
+}

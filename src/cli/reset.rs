@@ -1,0 +1,159 @@
+//! `etcdha reset`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use etcdha_model::NodeName;
+use etcdha_workflow::apply::reset::Reset;
+use etcdha_workflow::snapshot::save::SaveRequest;
+use serde::Serialize;
+
+use super::apiserver::parse_wait;
+use super::args::{ChangeArgs, EtcdArgs};
+use super::change::{Change, Changed, Scope, StateArgs, StepEvents, run_error};
+use super::error::{CliError, Outcome};
+use super::exit_code::ExitCode;
+use super::output::json::v1;
+use super::output::{Output, Page, Report, sanitize};
+use super::runtime::block_on;
+use super::session::Session;
+use super::snapshot::save_unreported;
+use super::{apply, cluster_source, etcd};
+
+/// Take hosts back to bare: one node, or the whole cluster
+///
+/// Saves a snapshot if etcd is affected, and sets etcd's data aside. Then it removes Kubernetes, the
+/// front end and the proxies, and reverts the preparation of the hosts. Programs and images stay.
+/// While a master remains, the nodes are first drained and taken out of its cluster. You confirm by
+/// typing the cluster's name.
+///
+/// Examples:
+///   $ etcdha reset w2
+///   $ etcdha reset --snapshot backups/
+///
+/// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 partly applied
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(super) struct ResetArgs {
+    /// Nodes of the cluster file [default: all]
+    #[arg(value_name = "NODE")]
+    nodes: Vec<NodeName>,
+
+    /// The file or directory for the snapshot
+    #[arg(
+        long,
+        value_name = "PATH",
+        default_value = ".",
+        help_heading = "Behaviour"
+    )]
+    snapshot: PathBuf,
+
+    /// Save no snapshot, for an etcd that does not answer
+    #[arg(long, help_heading = "Behaviour")]
+    no_snapshot: bool,
+
+    /// How long to wait for a member to stop, and for a node to be drained
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_wait,
+        help_heading = "Behaviour")]
+    wait: Duration,
+
+    /// Remove a master although the next failure would then stop all writes
+    #[arg(long, help_heading = "Behaviour")]
+    allow_quorum_risk: bool,
+
+    #[command(flatten)]
+    change: ChangeArgs,
+    #[command(flatten)]
+    state: StateArgs,
+    #[command(flatten)]
+    etcd: EtcdArgs,
+}
+
+struct ResetReport(v1::ResetResult);
+
+impl Report for ResetReport {
+    const KIND: &'static str = "ResetResult";
+
+    fn document(&self) -> impl Serialize {
+        &self.0
+    }
+
+    fn page(&self, page: &mut Page) {
+        let Some(receipt) = &self.0.receipt else {
+            page.line("Nothing to do.");
+            return;
+        };
+        page.line(
+            "Done. Reboot the hosts to clear what kube-proxy and the network plugin have set up.",
+        );
+        if let Some(snapshot) = &self.0.snapshot {
+            page.line(format!("Snapshot: {}", sanitize(snapshot)));
+        }
+        page.hint("They are still in the cluster file, so etcdha apply would set them up again.");
+        page.hint(format!("Receipt: {receipt}"));
+    }
+}
+
+pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outcome {
+    let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
+    cluster_source::ensure_known_nodes(&args.nodes, &file.checked.spec)?;
+    let mut request = apply::request(file, &args.etcd, args.wait, session)?;
+    request.remove.allow_quorum_risk = args.allow_quorum_risk;
+    let (scope, name) = (Scope::cluster(&request.spec), request.spec.name.clone());
+    block_on(async {
+        let planned = Box::pin(Reset::plan(request, &args.nodes)).await;
+        let reset = planned.map_err(etcd::observe_error)?;
+        let mut change = Change {
+            plan: reset.plan.clone(),
+            args: args.change,
+            run: &session.run,
+            scope: scope.and("frontend").and("nodes"),
+        };
+        // An interrupted reset has saved its snapshot, and may have stopped etcd since.
+        let unfinished = session.run.unfinished();
+        let is_resumed = unfinished.is_some_and(|it| it.receipt.command() == change.plan.command);
+        let saves = reset.has_data && !args.no_snapshot && !is_resumed;
+        let first = || format!("First a snapshot is saved in {}.", args.snapshot.display());
+        change.plan.notes.extend(saves.then(first));
+        let mut result = v1::ResetResult {
+            result: "unchanged",
+            snapshot: None,
+            receipt: None,
+        };
+        match change.confirm_by_typing(&name, output)? {
+            Some(Changed::Nothing) if !args.change.dry_run => {}
+            Some(_) => return Ok(ExitCode::Done),
+            None => {
+                if saves {
+                    result.snapshot = Some(Box::pin(save(&reset, args, &name, output)).await?);
+                }
+                let (active, guard) = change.begin(None, output)?;
+                (result.result, result.receipt) =
+                    ("applied", Some(active.receipt().display().to_string()));
+                let applied =
+                    Box::pin(reset.apply(active, &StepEvents::new(output, &change.plan))).await;
+                guard.disarm();
+                applied.map_err(|error| run_error(error, &session.run))?;
+            }
+        }
+        output.emit(&ResetReport(result))?;
+        Ok::<_, CliError>(ExitCode::Done)
+    })?
+}
+
+/// Saves the snapshot, and returns where it is.
+async fn save(
+    reset: &Reset,
+    args: &ResetArgs,
+    name: &str,
+    output: &Output,
+) -> Result<String, CliError> {
+    let request = SaveRequest::plain(args.snapshot.clone(), name);
+    let saved = match reset.etcd() {
+        Ok(access) => save_unreported(&request, &access, output).await,
+        Err(error) => Err(etcd::observe_error(error)),
+    };
+    let fix = "nothing was changed; to reset without a snapshot: --no-snapshot";
+    Ok(saved.map_err(|error| error.fix(fix))?.location.to_string())
+}
