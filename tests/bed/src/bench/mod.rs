@@ -1,7 +1,8 @@
-//! The benchmarks behind `benches/join`, `benches/members` and `benches/ssh`. In the first, a
+//! The benchmarks behind `benches/join`, `apply`, `members` and `ssh`. In the first, a
 //! master's etcd joins alternately through kubeadm's own phase and through etcdha, on one cluster
 //! with data and a writer.
 
+mod apply;
 mod by_ssh;
 mod fixture;
 mod latency;
@@ -11,6 +12,7 @@ mod report;
 mod run;
 mod tools;
 
+pub(crate) use apply::{ApplyOptions, run as run_apply};
 pub(crate) use by_ssh::{SshOptions, run as run_by_ssh};
 pub(crate) use members::{MembersOptions, run as run_members};
 pub(crate) use options::Options;
