@@ -76,13 +76,12 @@ fn on_kubernetes_a_single_master_becomes_three_and_the_api_outlives_each_of_them
     let text = run_demo(
         ON_KUBERNETES,
         &[
-            "Cluster prod: 3 voting members, tolerates 1 failure.",
-            "etcd: m3 m1 m2",
-            "160 new clients while m2's apiserver was killed",
-            "2 of 3 ready",
+            "May any one master die?  yes",
+            "no request failed",
             "objects written without m1",
             "objects written without m2",
             "objects written without m3",
+            "w4 has joined",
         ],
     );
     let (_, table) = text.split_once("  Proven\n").unwrap();
@@ -94,13 +93,7 @@ fn on_kubernetes_a_single_master_becomes_three_and_the_api_outlives_each_of_them
     }
     assert!(number(table, "times the watch went on") > 0, "{table}");
     assert_eq!(number(table, "objects from before, on each"), 13);
-    for what in [
-        "m1 restarted",
-        "m3 repointed",
-        "m1 killed",
-        "m2 killed",
-        "m3 killed",
-    ] {
+    for what in ["apply", "m1 killed", "m2 killed", "m3 killed"] {
         assert!(table.contains(&format!("longest write gap, {what}")));
     }
     // The last output comes from a surviving apiserver.

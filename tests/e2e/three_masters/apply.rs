@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::time::{Duration, Instant};
 
 use etcdha_testbed::kubernetes::{Api, ApiClients};
 use etcdha_testbed::{BedConfig, Host, wait};
@@ -33,15 +34,18 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
     }
     let pod = run_pod(masters, "m1", "before");
 
-    let clients = ApiClients::start(Api::new(m1, &[m1])).unwrap();
-    a_missing_image_stops_it_before_etcd_grows(masters);
-    masters.run_expecting(0, &["apply", "--yes", "--no-restart"]);
+    let clients = ApiClients::start(Api::like_kubelet_of(m1, w1).unwrap()).unwrap();
+    a_missing_image_changes_nothing(masters);
+    a_failed_join_leaves_the_endpoint_to_undo(masters);
+    let output = masters.run_expecting(0, &["apply", "--yes"]);
+    println!("{}{}", output.stdout, output.stderr);
+    assert!(
+        output.stdout.contains("restart its apiserver"),
+        "{output:?}"
+    );
     let hosts = NAMES.map(|name| masters.host(name));
     let verified = clients.verify(&hosts, READY).await.unwrap();
     assert_eq!(verified.failed, 0, "{verified:?}");
-    // Only the restart of m1 is left.
-    let output = masters.run_expecting(0, &["apply", "--yes"]);
-    assert!(!output.stderr.contains("kubeadm:"), "{output:?}");
     is_complete(masters);
     assert_eq!(container_of(masters, "m2", "before").unwrap(), pod);
     assert_eq!(read(w1, TEMPLATE), read(w1, "/etc/hosts"));
@@ -139,30 +143,78 @@ fn has_only(masters: &Masters, names: &[&str]) {
 #[test]
 fn killed_in_every_step_the_same_command_finishes() {
     let masters = &stock(&["m1", "m2", "m3", "w1"]);
-    let mut killed = BTreeSet::new();
+    interrupt_every_step(masters, Fault::Killed);
+    is_complete(masters);
+}
+
+#[test]
+fn with_a_host_lost_in_every_step_the_same_command_finishes() {
+    let masters = &stock(&["m1", "m2", "m3", "w1"]);
+    interrupt_every_step(masters, Fault::HostLost);
+    is_complete(masters);
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// etcdha is killed, in each step of each host.
+    Killed,
+    /// A step's host loses its power and boots again, once for each kind of step.
+    HostLost,
+}
+
+/// Repeats `apply`, with a fault in the first step that has had none, until it succeeds.
+pub(super) fn interrupt_every_step(masters: &Masters, fault: Fault) {
+    let (mut seen, mut last_fault) = (BTreeSet::new(), Instant::now());
     'runs: loop {
         let mut run = masters.start(&["apply", "--yes"]);
         while let Some(event) = run.next() {
-            if let StepEvent::Started(step) = event
-                && killed.insert(step.clone())
-            {
-                // Long enough for kubeadm or systemctl to have begun.
-                let millis = 100 * (killed.len() as u64 % 4);
-                std::thread::sleep(std::time::Duration::from_millis(millis));
-                println!("killed {millis} ms into: {step}");
-                run.kill();
-                continue 'runs;
+            let StepEvent::Started(step) = event else {
+                continue;
+            };
+            let (action, on) = step.rsplit_once(' ').unwrap();
+            let kind: String = action.chars().filter(|it| !it.is_ascii_digit()).collect();
+            if !seen.insert(if fault == Fault::Killed {
+                step.clone()
+            } else {
+                kind
+            }) {
+                continue;
             }
+            // Long enough for kubeadm or systemctl to have begun.
+            let millis = 100 * (seen.len() as u64 % 4);
+            std::thread::sleep(Duration::from_millis(millis));
+            println!("{fault:?} {millis} ms into: {step}");
+            if fault == Fault::Killed {
+                run.kill();
+            } else {
+                let host = masters.host(if on.len() == 2 { on } else { "m1" });
+                run.while_suspended(|| host.power_off().unwrap());
+                host.power_on().unwrap();
+                let (status, text) = run.end();
+                println!(
+                    "  {status}: {}",
+                    text.lines()
+                        .find(|it| it.starts_with("error"))
+                        .unwrap_or("")
+                );
+            }
+            last_fault = Instant::now();
+            continue 'runs;
         }
         let (status, text) = run.end();
-        // The host may hold the lock a moment longer.
-        if !text.contains("[locked]") {
-            assert!(status.success(), "{text}");
+        if status.success() {
             break;
         }
+        // A host may hold the lock a moment longer, or be starting its pods.
+        let may_pass =
+            text.contains("[locked]") || (fault == Fault::HostLost && last_fault.elapsed() < READY);
+        assert!(may_pass, "{text}");
+        std::thread::sleep(Duration::from_secs(1));
     }
-    assert!(killed.len() > 30, "{killed:?}");
-    is_complete(masters);
+    assert!(
+        seen.len() > if fault == Fault::Killed { 30 } else { 10 },
+        "{seen:?}"
+    );
 }
 
 /// The cluster, and the file that the first command of docs/apply.md writes.
@@ -194,7 +246,7 @@ fn stock(names: &[&str]) -> Masters {
     masters
 }
 
-fn read(host: &Host, file: &str) -> String {
+pub(super) fn read(host: &Host, file: &str) -> String {
     fs::read_to_string(host.path(file)).unwrap()
 }
 
@@ -237,7 +289,7 @@ fn unfit_hosts_are_refused(masters: &Masters) {
     assert!(!m2.path("/etc/etcdha").exists());
 }
 
-fn a_missing_image_stops_it_before_etcd_grows(masters: &Masters) {
+fn a_failed_join_leaves_the_endpoint_to_undo(masters: &Masters) {
     let (m2, w1) = (masters.host("m2"), masters.host("w1"));
     let state = || {
         let maps = [
@@ -249,6 +301,31 @@ fn a_missing_image_stops_it_before_etcd_grows(masters: &Masters) {
         let maps = masters.kubectl("m1").run(&maps).unwrap().stdout;
         (maps, read(w1, "/etc/kubernetes/kubelet.conf"))
     };
+    let (before, wrapper) = (state(), "/usr/local/sbin/kubeadm");
+    m2.write(
+        wrapper,
+        "#!/bin/sh\n[ \"$1\" != join ] && exec /usr/bin/kubeadm \"$@\"\n",
+    )
+    .unwrap();
+    m2.check(&["chmod", "755", wrapper]).unwrap();
+    let output = masters.run_expecting(4, &["apply", "--yes"]).stderr;
+    assert!(output.contains("kubeadm on m2 exited"), "{output}");
+    fs::remove_file(m2.path(wrapper)).unwrap();
+    assert!(!m2.path("/etc/kubernetes/pki/ca.key").exists());
+    assert_ne!(state(), before);
+    // It undoes the last phase that is in effect.
+    masters.run_expecting(4, &["undo", "--yes"]);
+    assert_eq!(state(), before);
+}
+
+fn a_missing_image_changes_nothing(masters: &Masters) {
+    let m2 = masters.host("m2");
+    let state = || {
+        (
+            fs::read(masters.file("etcdha.yaml")).unwrap(),
+            read(m2, "/etc/hosts"),
+        )
+    };
     let before = state();
     let images = |args: &[&str]| m2.check(&[&["ctr", "-n=k8s.io", "images"], args].concat());
     let all = images(&["ls", "-q"]).unwrap().stdout;
@@ -258,15 +335,11 @@ fn a_missing_image_stops_it_before_etcd_grows(masters: &Masters) {
         .unwrap();
     images(&["tag", image, "localhost/kept:1"]).unwrap();
     images(&["rm", image]).unwrap();
-    let output = masters.run_expecting(4, &["apply", "--yes"]).stderr;
+    let output = masters.run_expecting(1, &["apply", "--yes"]).stderr;
     assert!(
         output.contains("kubeadm on m2 exited") && output.contains(image),
         "{output}"
     );
-    assert!(!m2.path("/etc/kubernetes/pki/ca.key").exists());
-    assert_ne!(state(), before);
-    // It undoes the last phase that is in effect.
-    masters.run_expecting(4, &["undo", "--yes"]);
     assert_eq!(state(), before);
     images(&["tag", "localhost/kept:1", image]).unwrap();
 }

@@ -2,6 +2,7 @@
 //! starts them first and limits how many run at a time.
 
 mod apply;
+mod bare;
 mod endpoint;
 mod frontend;
 mod frontend_load;

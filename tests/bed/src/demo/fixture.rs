@@ -24,6 +24,9 @@ pub(super) const HOSTS: [&str; 3] = ["m1", "m2", "m3"];
 /// A host that only uses what runs on the others.
 pub(super) const WORKER: &str = "w1";
 
+/// The workers that join the Kubernetes demo later, each while one of the masters is off.
+pub(super) const LATE_WORKERS: [&str; 3] = ["w2", "w3", "w4"];
+
 /// The operator's machine. It has no access to the files of the other hosts.
 const LAPTOP: &str = "laptop";
 
@@ -94,6 +97,7 @@ impl<B> Fixture<B> {
             BedConfig::new(Program::current())
                 .systemd_hosts(&HOSTS)
                 .systemd_hosts(&[WORKER])
+                .systemd_hosts(&LATE_WORKERS)
                 .host(HostConfig::workstation(LAPTOP)),
         )?;
         let operator = Operator::new(&bed, LAPTOP, etcdha)?;
@@ -101,8 +105,7 @@ impl<B> Fixture<B> {
             history,
             dir: operator.path(""),
             show: Show::default(),
-            // The path is the same on the laptop.
-            etcdha: bed.host(WORKER).install(etcdha)?,
+            etcdha: "etcdha".into(),
             login: Login::User(operator),
             bed,
         })

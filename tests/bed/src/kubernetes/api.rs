@@ -36,6 +36,8 @@ pub struct Api {
     servers: Arc<Mutex<Vec<String>>>,
     /// First process of the host that the calls come from; none for the machine.
     from: Option<i32>,
+    /// A kubeconfig whose server is used instead, as it is at each call.
+    kubeconfig: Option<PathBuf>,
 }
 
 impl Api {
@@ -45,6 +47,7 @@ impl Api {
             pki: holder.path("/etc/kubernetes/pki"),
             servers: Arc::default(),
             from: None,
+            kubeconfig: None,
         };
         api.use_hosts(hosts);
         api
@@ -68,6 +71,18 @@ impl Api {
             pki,
             servers: Arc::new(Mutex::new(vec![url.to_owned()])),
             from: Some(host.init()?),
+            kubeconfig: None,
+        })
+    }
+
+    /// Uses whichever server the kubelet of `host` is given, from within that host.
+    ///
+    /// # Errors
+    /// The host is down.
+    pub fn like_kubelet_of(holder: &Host, host: &Host) -> Result<Api> {
+        Ok(Api {
+            kubeconfig: Some(host.path("/etc/kubernetes/kubelet.conf")),
+            ..Self::from_host(holder, host, "")?
         })
     }
 
@@ -78,6 +93,12 @@ impl Api {
 
     /// Returns the server whose turn it is.
     pub(super) fn server(&self, turn: usize) -> String {
+        if let Some(file) = &self.kubeconfig {
+            let text = std::fs::read_to_string(file).unwrap_or_default();
+            let mut lines = text.lines().map(str::trim);
+            let server = lines.find_map(|line| line.strip_prefix("server: "));
+            return server.unwrap_or_default().to_owned();
+        }
         let servers = lock(&self.servers);
         let index = turn % servers.len().max(1);
         servers.get(index).cloned().unwrap_or_default()

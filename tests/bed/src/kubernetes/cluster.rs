@@ -14,7 +14,8 @@ use crate::host::Host;
 /// Where the first master keeps the file that `kubeadm init` was given.
 pub const KUBEADM_CONFIG: &str = "/root/kubeadm.yaml";
 
-const SHARED_MACHINE: &str = "---
+/// The documents of kubeadm's configuration that hosts on one machine need.
+pub const SHARED_MACHINE: &str = "---
 apiVersion: kubeproxy.config.k8s.io/v1alpha1
 kind: KubeProxyConfiguration
 # The size of the connection table is the machine's.

@@ -38,7 +38,9 @@ mod sample_objects;
 
 pub use api::Api;
 pub use clients::{ApiClients, ApiVerification};
-pub use cluster::{JoinCommand, KUBEADM_CONFIG, kubeadm_init, write_kubeadm_config};
+pub use cluster::{
+    JoinCommand, KUBEADM_CONFIG, SHARED_MACHINE, kubeadm_init, write_kubeadm_config,
+};
 pub(crate) use containerd::{configuration as containerd_configuration, import};
 pub(crate) use image_cache::seed_images;
 pub use kubeadm::Kubeadm;

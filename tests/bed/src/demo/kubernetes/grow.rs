@@ -1,28 +1,31 @@
-//! From one etcd member to three, while objects are written and watched.
+//! From one master to three, while objects are written and watched.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::history::{Fixture, MORE_WRITES};
 use crate::demo::show;
 
 pub(super) async fn grow(fixture: &mut Fixture) -> Result<()> {
-    fixture
-        .show
-        .headline("Its etcd becomes three, data in place");
+    fixture.show.headline("One master becomes three");
+    let container = fixture.run_pod("m1", "before").await?;
     let before = fixture.clients()?.acked();
     fixture.clients()?.longest_gap();
-    fixture
-        .show
-        .say("m1 has the only apiserver, so its restart is postponed.");
-    fixture
-        .etcdha(0, "member add m2 m3 --no-restart --yes")
-        .await?;
-    let gap = fixture.record_gap("etcd grown", MORE_WRITES).await?;
+    fixture.etcdha(0, "apply --yes").await?;
+    let gap = fixture.record_gap("apply", MORE_WRITES).await?;
+    fixture.kubectl("m3", "get nodes").await?;
     let clients = fixture.clients()?;
+    ensure!(
+        clients.failed() == 0,
+        "{} requests failed",
+        clients.failed()
+    );
+    ensure!(
+        fixture.run_pod("m2", "before").await? == container,
+        "a pod has restarted"
+    );
     fixture.show.verified(format!(
-        "{} objects written meanwhile, {} refused; the longest gap between two was {}",
+        "{} objects written meanwhile, at most {} apart; no request failed, no pod restarted",
         clients.acked() - before,
-        clients.failed(),
         show::duration_text(gap)
     ));
     Ok(())

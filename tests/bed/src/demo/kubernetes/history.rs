@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use crate::demo::fixture::{self, HOSTS};
+use crate::demo::fixture::{self, HOSTS, WORKER};
 use crate::host::Host;
-use crate::kubernetes::{Api, ApiClients, ETCD, JoinCommand, Kubectl, Kubernetes, Version};
+use crate::kubernetes::{ApiClients, ETCD, Kubectl, Kubernetes, Version};
 use crate::wait;
 
 /// An apiserver starts within 30 s; much later on a busy machine, and each crash adds a back-off.
@@ -25,16 +25,12 @@ pub(super) type Fixture = fixture::Fixture<History>;
 pub(in crate::demo) struct History {
     /// The clients, while they run. They are dropped before the hosts.
     pub(super) clients: Option<ApiClients>,
-    /// The apiservers that they use, once there is one.
-    pub(super) api: Option<Api>,
     /// The release of Kubernetes.
     pub(super) version: Version,
     /// etcd's full version.
     pub(super) etcd: String,
     /// For each event, the longest time between two writes.
     pub(super) gaps: Vec<(String, Duration)>,
-    /// What `kubeadm init` has printed for the other hosts.
-    pub(super) join: Option<JoinCommand>,
 }
 
 impl History {
@@ -43,11 +39,9 @@ impl History {
         let kubernetes = Kubernetes::find();
         Ok(History {
             clients: None,
-            api: None,
             version: kubernetes.version()?,
             etcd: kubernetes.etcd_tag(ETCD)?,
             gaps: Vec::new(),
-            join: None,
         })
     }
 }
@@ -78,6 +72,28 @@ impl Fixture {
         let kubectl = Kubectl::admin(self.host(name))?;
         let what = format!("the apiserver of {name} to be ready");
         wait::until_async(&what, TIMEOUT, async || kubectl.is_ready()).await
+    }
+
+    /// Starts a pod on the worker through a master's apiserver, unless it exists. Returns the ID of
+    /// its container once that runs.
+    pub(super) async fn run_pod(&self, through: &str, name: &str) -> Result<String> {
+        let images = self
+            .host(WORKER)
+            .check(&["ctr", "-n=k8s.io", "images", "ls", "-q"])?
+            .stdout;
+        let pause = images.lines().find(|it| it.contains("/pause:"));
+        let image = format!("--image={}", pause.context("there is no image of pause")?);
+        let node = format!(
+            r#"--overrides={{"spec":{{"nodeSelector":{{"kubernetes.io/hostname":"{WORKER}"}}}}}}"#
+        );
+        let kubectl = Kubectl::admin(self.host(through))?;
+        wait::until_async("a pod to run", TIMEOUT, async || {
+            kubectl.capture(&["run", name, &image, &node])?;
+            let container = &kubectl.get_json(&["pod", name])?["status"]["containerStatuses"][0];
+            anyhow::ensure!(container["state"]["running"].is_object(), "{container}");
+            Ok(container["containerID"].to_string())
+        })
+        .await
     }
 
     /// Prints and runs a kubectl command on the operator's machine against one master's apiserver.

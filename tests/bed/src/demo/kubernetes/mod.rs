@@ -2,12 +2,9 @@
 //! each. One file per scene.
 
 mod cluster_file;
-mod front_end;
 mod grow;
 mod history;
-mod masters;
 mod power_loss;
-mod repoint;
 mod scenes;
 mod single_master;
 mod verify;

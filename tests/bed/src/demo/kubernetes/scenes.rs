@@ -5,12 +5,9 @@ use std::time::Instant;
 use anyhow::Result;
 
 use super::cluster_file::cluster_file;
-use super::front_end::front_end;
 use super::grow::grow;
 use super::history::{Fixture, History};
-use super::masters::masters;
 use super::power_loss::power_loss;
-use super::repoint::repoint;
 use super::single_master::single_master;
 use super::verify::verify;
 use super::without_m1::without_m1;
@@ -28,10 +25,7 @@ pub(in crate::demo) async fn run(options: &Options, start: Instant) -> Result<()
     single_master(fixture).await?;
     cluster_file(fixture).await?;
     grow(fixture).await?;
-    masters(fixture).await?;
-    front_end(fixture).await?;
     power_loss(fixture).await?;
-    repoint(fixture).await?;
     verify(fixture, start).await?;
     without_m1(fixture).await
 }

@@ -11,14 +11,10 @@ pub(super) async fn single_master(fixture: &mut Fixture) -> Result<()> {
     fixture.introduce_hosts();
     fixture.show.say(format!(
         "Each boots Debian with systemd, containerd and the kubelet {}.\n\
-         kubeadm init makes m1 a master with one etcd ({}); the others join as workers.",
+         kubeadm init makes m1 a master with one etcd ({}), and w1 joins. m2 and m3 are bare.",
         fixture.history.version, fixture.history.etcd
     ));
-    let [m1, m2, m3] = fixture.hosts();
-    let endpoint = format!("controlPlaneEndpoint: {}:6443", m1.address());
-    let join = kubernetes::kubeadm_init(m1, &endpoint)?;
-    join.workers(&[m2, m3, fixture.host(WORKER)])?;
-    fixture.history.join = Some(join);
+    kubernetes::kubeadm_init(fixture.host("m1"), "")?.worker(fixture.host(WORKER))?;
     fixture
         .shell("mkdir .kube && ssh m1 sudo cat /etc/kubernetes/admin.conf >.kube/config")
         .await?;
@@ -30,14 +26,13 @@ pub(super) async fn single_master(fixture: &mut Fixture) -> Result<()> {
         .kubectl("m1", "get boats,configmaps,secrets")
         .await?;
 
-    let api = Api::new(fixture.host("m1"), &[fixture.host("m1")]);
-    fixture.history.clients = Some(ApiClients::start(api.clone())?);
-    fixture.history.api = Some(api);
+    let api = Api::like_kubelet_of(fixture.host("m1"), fixture.host(WORKER))?;
+    fixture.history.clients = Some(ApiClients::start(api)?);
     let clients = fixture.clients()?;
     clients.wait_for(MORE_WRITES, TIMEOUT).await?;
     clients.longest_gap();
     fixture.show.verified(format!(
-        "{found} objects are there; a client writes ConfigMaps from now on, another watches them"
+        "{found} objects are there; on w1 a client writes ConfigMaps, another watches them"
     ));
     Ok(())
 }

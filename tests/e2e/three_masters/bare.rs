@@ -1,0 +1,381 @@
+//! `apply` on hosts without a cluster, and `reset`.
+
+use std::fs;
+use std::net::Ipv4Addr;
+
+use etcdha_testbed::kubernetes::{Kubernetes, SHARED_MACHINE};
+use etcdha_testbed::{BedConfig, Output, capture, wait};
+use serde_json::Value;
+
+use super::apply::{Fault, interrupt_every_step, read};
+use crate::kubernetes::masters::{ETCD, Masters, READY};
+use crate::support::{PROGRAM, json};
+
+/// There is no image of CoreDNS.
+const KUBEADM: &str = "apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+skipPhases: [addon/coredns]
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+networking: {podSubnet: 10.244.0.0/16}
+apiServer: {extraArgs: [{name: max-requests-inflight, value: '444'}]}
+";
+
+/// An object with the definition of its kind, and a network plugin that names a master.
+const ADDON: &str = "apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: ropes.example.com}
+spec:
+  group: example.com
+  scope: Cluster
+  names: {plural: ropes, kind: Rope}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+---
+{apiVersion: example.com/v1, kind: Rope, metadata: {name: first}}
+---
+apiVersion: apps/v1
+kind: DaemonSet
+metadata: {name: plugin, namespace: kube-system}
+spec:
+  selector: {matchLabels: {a: b}}
+  template:
+    metadata: {labels: {a: b}}
+    spec:
+      nodeSelector: {where: nowhere}
+      containers: [{name: a, image: a, env: [{name: KUBERNETES_SERVICE_HOST, value: m1}]}]
+";
+
+/// Bare hosts, and the files for a cluster of all of them. Names tell the roles.
+pub(super) fn bare(names: &[&str]) -> Masters {
+    let masters = Masters::booted(BedConfig::new(PROGRAM).systemd_hosts(names));
+    let config = format!("{KUBEADM}{SHARED_MACHINE}");
+    masters.operator().write("kubeadm.yaml", &config).unwrap();
+    declare(&masters, names, "");
+    masters
+}
+
+fn declare(masters: &Masters, names: &[&str], more: &str) {
+    let is_external = names.contains(&"e1");
+    let tag = Kubernetes::find().etcd_tag(ETCD).unwrap();
+    let mut text = format!(
+        "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\ntopology: {}\n\
+         etcd: {{version: {tag}, service: {{binary: /usr/local/bin/etcd}}}}\n\
+         kubeadm: {{config: kubeadm.yaml}}\n{more}members:\n",
+        if is_external { "external" } else { "stacked" }
+    );
+    for name in names {
+        let roles = match name.as_bytes()[0] {
+            b'w' => ", roles: [worker]",
+            b'm' if is_external => ", roles: [control-plane]",
+            _ => "",
+        };
+        let address = masters.host(name).address();
+        text += &format!("- {{name: {name}, address: {address}, ssh: {name}{roles}}}\n");
+    }
+    masters.operator().write("etcdha.yaml", &text).unwrap();
+}
+
+pub(super) fn edit(masters: &Masters, file: &str, from: &str, to: &str) {
+    let text = fs::read_to_string(masters.file(file)).unwrap();
+    assert!(text.contains(from), "{text}");
+    masters
+        .operator()
+        .write(file, &text.replacen(from, to, 1))
+        .unwrap();
+}
+
+fn refused(masters: &Masters, command: &[&str], id: &str) {
+    let output = masters
+        .run_expecting(3, &[command, &["--yes"]].concat())
+        .stderr;
+    assert!(output.contains(&format!("[{id}]")), "{output}");
+}
+
+/// Waits until exactly these Nodes are ready, and returns the result of an `apply` with nothing to do.
+pub(super) fn is_complete(masters: &Masters, nodes: &[&str]) -> Value {
+    let result = json(&masters.run_expecting(0, &["apply", "-o", "json"]).stdout);
+    assert_eq!(result["result"], "unchanged", "{result}");
+    let is_redundant = result["controlPlane"]["toleratesMasterFailure"] == true;
+    assert_eq!(is_redundant, nodes.contains(&"m2"), "{result}");
+    wait::until("the Nodes to be ready", READY, || {
+        let rows = masters
+            .kubectl("m1")
+            .run(&["get", "nodes", "--no-headers"])?
+            .stdout;
+        let ready = rows.lines().filter(|row| row.contains(" Ready "));
+        let ready: Vec<_> = ready.filter_map(|row| row.split(' ').next()).collect();
+        anyhow::ensure!(
+            ready == nodes && rows.lines().count() == nodes.len(),
+            "{rows}"
+        );
+        Ok(())
+    })
+    .unwrap();
+    masters.wait_healthy();
+    result
+}
+
+fn is_bare(masters: &Masters, name: &str) {
+    let host = masters.host(name);
+    for path in [
+        "/etc/kubernetes/kubelet.conf",
+        "/etc/kubernetes/pki/ca.crt",
+        "/var/lib/etcd/member",
+        "/etc/etcdha/frontend",
+    ] {
+        assert!(!host.path(path).exists(), "{name}: {path}");
+    }
+    assert!(!read(host, "/etc/hosts").contains("etcdha"), "{name}");
+    let left = "pgrep -a 'etcd$|kube-apiserver|haproxy|nginx|keepalived'; nft list tables | grep etcdha; \
+                ip route show table all | grep 169.254.247";
+    assert_eq!(host.run(&["sh", "-c", left]).unwrap().stdout, "", "{name}");
+}
+
+/// kubectl on the operator's machine.
+fn kubectl(masters: &Masters, arguments: &[&str]) -> Output {
+    let mut command = masters.operator().command("kubectl");
+    capture(
+        command
+            .args(["--kubeconfig=prod.conf", "--request-timeout=3s"])
+            .args(arguments),
+    )
+    .unwrap()
+}
+
+#[test]
+fn three_masters_are_created_reached_from_outside_and_reset() {
+    const NODES: [&str; 5] = ["m1", "m2", "m3", "w1", "w2"];
+    let masters = &bare(&NODES);
+    let outside = Ipv4Addr::from_bits(masters.host("m1").address().to_bits() + 100);
+    let more = format!(
+        "addons: [addon.yaml]\npki: {{leafValidity: 5y}}\n\
+         frontend: {{proxy: {{program: haproxy, address: {outside}, interface: eth0}}}}\n"
+    );
+    declare(masters, &NODES, &more);
+    // kubeadm requires it of every member's certificate.
+    edit(
+        masters,
+        "etcdha.yaml",
+        "ssh: m2",
+        "ssh: m2, extraNames: [m2.example]",
+    );
+    bad_input_changes_nothing(masters, outside);
+
+    masters.run_expecting(0, &["apply", "--yes"]);
+    let result = is_complete(masters, &NODES);
+    let warning = result["warnings"][0].as_str().unwrap();
+    assert!(
+        warning.contains("DaemonSet kube-system/plugin names m1"),
+        "{result}"
+    );
+    assert!(
+        masters
+            .manifest("m3")
+            .contains("--max-requests-inflight=444")
+    );
+    for name in ["m1", "m3"] {
+        let left = masters
+            .host(name)
+            .check(&["kubeadm", "certs", "check-expiration"])
+            .unwrap()
+            .stdout;
+        assert!(
+            left.matches(" 4y ").count() >= 11 && !left.contains("MISSING"),
+            "{left}"
+        );
+    }
+    let tokens = masters
+        .host("m1")
+        .check(&["kubeadm", "token", "list"])
+        .unwrap()
+        .stdout;
+    assert!(
+        tokens.lines().skip(1).all(|row| row.contains("<invalid>")),
+        "{tokens}"
+    );
+
+    masters.run_expecting(0, &["kubeconfig", "--out", "prod.conf"]);
+    the_address_moves(masters, outside);
+    edit(masters, "etcdha.yaml", "haproxy", "nginx");
+    edit(masters, "addon.yaml", "first", "second");
+    masters.run_expecting(0, &["apply", "--yes"]);
+    assert!(
+        kubectl(masters, &["get", "ropes"])
+            .stdout
+            .contains("second")
+    );
+    assert_eq!(
+        masters
+            .host("m1")
+            .run(&["pgrep", "haproxy"])
+            .unwrap()
+            .stdout,
+        ""
+    );
+
+    refused(masters, &["reset", "m3"], "quorum-at-risk");
+    masters.run_expecting(0, &["reset", "w2", "m3", "--allow-quorum-risk", "--yes"]);
+    is_bare(masters, "w2");
+    is_bare(masters, "m3");
+    assert_eq!(
+        kubectl(masters, &["get", "nodes", "-o=name"]).stdout,
+        "node/m1\nnode/m2\nnode/w1\n"
+    );
+    masters.run_expecting(2, &["reset"]);
+    let result = json(
+        &masters
+            .run_expecting(0, &["reset", "--yes", "-o", "json"])
+            .stdout,
+    );
+    masters.run_expecting(
+        0,
+        &["snapshot", "verify", result["snapshot"].as_str().unwrap()],
+    );
+    NODES.iter().for_each(|name| is_bare(masters, name));
+    let kept = masters
+        .host("m1")
+        .check(&["find", "/var/lib/etcd", "-name", "db"]);
+    assert!(kept.unwrap().stdout.contains(".etcdha-removed-"));
+    assert!(
+        masters
+            .run_expecting(0, &["reset"])
+            .stdout
+            .contains("Nothing to do")
+    );
+
+    declare(masters, &["m1", "w1", "w2"], "");
+    masters.run_expecting(0, &["apply", "--yes"]);
+    is_complete(masters, &["m1", "w1", "w2"]);
+}
+
+fn bad_input_changes_nothing(masters: &Masters, outside: Ipv4Addr) {
+    let before = fs::read(masters.file("etcdha.yaml")).unwrap();
+    refused(masters, &["apply"], "addon-unusable");
+    masters.operator().write("addon.yaml", ADDON).unwrap();
+    edit(
+        masters,
+        "kubeadm.yaml",
+        "networking:",
+        "controlPlaneEndpoint: other\nnetworking:",
+    );
+    refused(masters, &["apply"], "kubeadm-config-unusable");
+    edit(masters, "kubeadm.yaml", "controlPlaneEndpoint: other\n", "");
+    let (m3, w2) = (masters.host("m3"), masters.host("w2"));
+    for (host, file) in [
+        (m3, "/var/lib/etcd/data"),
+        (w2, "/etc/kubernetes/manifests/etcd.yaml"),
+    ] {
+        host.write(file, "").unwrap();
+        refused(masters, &["apply"], "cluster-exists");
+        fs::remove_file(host.path(file)).unwrap();
+    }
+    let address = |verb| {
+        w2.check(&[
+            "ip",
+            "address",
+            verb,
+            &format!("{outside}/24"),
+            "dev",
+            "eth0",
+        ])
+    };
+    address("add").unwrap();
+    refused(masters, &["apply"], "vip-in-use");
+    address("del").unwrap();
+    masters
+        .host("m1")
+        .check(&["ip", "neighbour", "flush", "all"])
+        .unwrap();
+    let plan = masters.run_expecting(0, &["apply", "--dry-run"]).stdout;
+    println!("{plan}");
+    assert!(
+        plan.contains("create cluster prod") && plan.contains("promote m3"),
+        "{plan}"
+    );
+    assert_eq!(fs::read(masters.file("etcdha.yaml")).unwrap(), before);
+    assert!(!masters.host("m1").path("/etc/kubernetes/pki").exists());
+}
+
+fn the_address_moves(masters: &Masters, outside: Ipv4Addr) {
+    let config = fs::read_to_string(masters.file("prod.conf")).unwrap();
+    assert_eq!(json(&config)["current-context"], "prod");
+    let has_it = |name: &&&str| {
+        let addresses = masters.host(name).check(&["ip", "address"]).unwrap().stdout;
+        addresses.contains(&format!("{outside}/32"))
+    };
+    let owners: Vec<_> = super::NAMES.iter().filter(has_it).collect();
+    let [owner] = owners[..] else {
+        panic!("{owners:?}")
+    };
+    masters.host(owner).power_off().unwrap();
+    wait::until("kubectl to go on", READY, || {
+        let output = kubectl(masters, &["get", "rope", "first"]);
+        anyhow::ensure!(output.status.success(), "{output:?}");
+        Ok(())
+    })
+    .unwrap();
+    // Without the proxies, too, and although the CA is named on the host that is off.
+    let direct = format!("--server={}:6443", masters.host(owner).address());
+    masters.run_expecting(0, &["kubeconfig", &direct, "--out", "prod.conf", "--force"]);
+    assert!(kubectl(masters, &["get", "rope", "first"]).status.success());
+    masters.host(owner).power_on().unwrap();
+    masters.operator().write("prod.conf", &config).unwrap();
+    masters.wait_healthy();
+}
+
+#[test]
+fn five_masters_are_created() {
+    let nodes = ["m1", "m2", "m3", "m4", "m5", "w1", "w2"];
+    let masters = &bare(&nodes);
+    masters.run_expecting(0, &["apply", "--yes"]);
+    is_complete(masters, &nodes);
+}
+
+#[test]
+fn a_cluster_with_external_etcd_is_created_repaired_and_reset() {
+    let masters = &bare(&["e1", "e2", "e3", "m1", "m2", "w1"]);
+    refused(masters, &["apply"], "program-missing");
+    for name in ["e1", "e2", "e3"] {
+        masters.install_etcd(name);
+        masters
+            .host(name)
+            .check(&["useradd", "--system", "etcd"])
+            .unwrap();
+    }
+    masters.run_expecting(0, &["apply", "--yes"]);
+    is_complete(masters, &["m1", "m2", "w1"]);
+    assert_eq!(masters.servers("m2"), masters.urls(&["e1", "e2", "e3"]));
+    assert!(read(masters.host("e2"), "/etc/etcd/etcd.env").contains("existing"));
+
+    let reinstall = "systemctl disable --now etcd && rm -r /etc/etcd /etc/kubernetes/pki /var/lib/etcd \
+                     /etc/systemd/system/etcd.service";
+    masters.host("e3").check(&["sh", "-c", reinstall]).unwrap();
+    masters.run_expecting(0, &["apply", "--yes"]);
+    is_complete(masters, &["m1", "m2", "w1"]);
+
+    // A new CA would be of no use to the objects in that etcd.
+    masters.run_expecting(0, &["reset", "m1", "m2", "w1", "--yes"]);
+    refused(masters, &["apply"], "cluster-exists");
+    masters.run_expecting(0, &["reset", "--yes"]);
+    ["e1", "m1", "w1"]
+        .iter()
+        .for_each(|name| is_bare(masters, name));
+    masters.run_expecting(0, &["apply", "--dry-run"]);
+}
+
+#[test]
+fn killed_in_every_step_the_creation_finishes() {
+    let nodes = ["m1", "m2", "m3", "w1"];
+    let masters = &bare(&nodes);
+    interrupt_every_step(masters, Fault::Killed);
+    is_complete(masters, &nodes);
+}
+
+#[test]
+fn with_a_host_lost_in_every_step_the_creation_finishes() {
+    let nodes = ["m1", "m2", "m3", "w1"];
+    let masters = &bare(&nodes);
+    interrupt_every_step(masters, Fault::HostLost);
+    is_complete(masters, &nodes);
+}
