@@ -42,6 +42,7 @@ targets! {
     metrics_file
     netlink
     node_name
+    packages
     packed_snapshot
     passwd
     pod_log
