@@ -1,15 +1,21 @@
 //! Runs a host's kubeadm and kubectl.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdha_model::KubernetesVersion;
 
 use crate::files::FileError;
 use crate::host::Host;
+use crate::process::CapturedOutput;
+use crate::stat;
 
 /// Programs start with an empty environment, and kubeadm looks for `systemctl` and others in
 /// `PATH`. Flatcar has Kubernetes in `/opt/bin`.
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/opt/bin";
+
+/// Enough for the names of many thousand images.
+const MAX_OUTPUT_BYTES: usize = 16 << 20;
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -24,6 +30,39 @@ pub fn stream(
     on_line: &mut dyn FnMut(&str) -> bool,
 ) -> Result<Option<i32>, FileError> {
     host.stream("env", &[&[PATH], command].concat(), timeout, on_line)
+}
+
+/// Runs a command that must succeed, and returns all of its output.
+///
+/// # Errors
+/// It fails or times out, or the host can't be reached.
+pub fn output(host: &Host, command: &[&str], timeout: Duration) -> Result<String, FileError> {
+    let mut text = String::new();
+    let code = stream(host, command, timeout, &mut |line| {
+        text.push_str(line);
+        text.len() < MAX_OUTPUT_BYTES
+    })?;
+    let (program, args) = command.split_first().unwrap_or((&"", &[]));
+    CapturedOutput { code, text }.checked(program, args, timeout)
+}
+
+/// Lists the paths at which a program is looked for, in order.
+pub fn search_path(program: &str) -> impl Iterator<Item = PathBuf> {
+    let directories = PATH.trim_start_matches("PATH=").split(':');
+    directories.map(move |directory| Path::new(directory).join(program))
+}
+
+/// Returns the path of the program that [`stream`] would run.
+///
+/// # Errors
+/// The host can't be reached.
+pub fn find(host: &Host, program: &str) -> Result<Option<PathBuf>, FileError> {
+    for path in search_path(program) {
+        if stat::is_file(host.path(&path))? {
+            return Ok(Some(path));
+        }
+    }
+    Ok(None)
 }
 
 /// True if the host has kubectl.

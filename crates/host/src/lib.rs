@@ -2,7 +2,9 @@
 //! Everything that touches a host goes through here, as a [`Host`] or a [`HostPath`].
 
 pub mod access;
+pub mod bulk;
 pub mod client_key;
+pub mod containerd;
 pub mod dial;
 pub mod files;
 mod host;

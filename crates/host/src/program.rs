@@ -64,15 +64,27 @@ pub fn digest(path: impl Into<HostPath>) -> Result<Option<String>, FileError> {
 /// # Errors
 /// The source can't be read, or the copy can't be written.
 pub fn copy(from: impl Into<HostPath>, to: impl Into<HostPath>) -> Result<(), FileError> {
-    from.into()
-        .dispatch_with(&to.into(), Request::CopyProgram, |from, to| {
-            let mut source = File::open(from).map_err(failed("read", from))?;
-            let mut staged = files::stage_empty(to, 0o755)?;
-            io::copy(&mut source, staged.as_file_mut()).map_err(failed("write", to))?;
-            staged.as_file().sync_all().map_err(failed("write", to))?;
-            // Closed at once: a program that is open for writing can't be started.
-            let persisted = staged.persist(to).map(drop);
-            persisted.map_err(|error| failed("write", to)(error.error))?;
-            files::sync_parent(to)
-        })
+    copy_with_mode(from, to, 0o755)
+}
+
+/// As [`copy`], for a file with these permission bits.
+///
+/// # Errors
+/// As there.
+pub fn copy_with_mode(
+    from: impl Into<HostPath>,
+    to: impl Into<HostPath>,
+    mode: u32,
+) -> Result<(), FileError> {
+    let request = |from, to| Request::CopyProgram(from, to, mode);
+    from.into().dispatch_with(&to.into(), request, |from, to| {
+        let mut source = File::open(from).map_err(failed("read", from))?;
+        let mut staged = files::stage_empty(to, mode)?;
+        io::copy(&mut source, staged.as_file_mut()).map_err(failed("write", to))?;
+        staged.as_file().sync_all().map_err(failed("write", to))?;
+        // Closed at once: a program that is open for writing can't be started.
+        let persisted = staged.persist(to).map(drop);
+        persisted.map_err(|error| failed("write", to)(error.error))?;
+        files::sync_parent(to)
+    })
 }

@@ -93,6 +93,16 @@ pub fn unit_state(host: &Host, unit: &str) -> Result<UnitState, FileError> {
     })
 }
 
+/// Returns the values of properties of a unit that are lists of words, such as `DropInPaths`.
+///
+/// # Errors
+/// `systemctl` can't be run, or fails.
+pub fn property(host: &Host, unit: &str, names: &str) -> Result<Vec<String>, FileError> {
+    let args = ["show", "--value", "--property", names, unit];
+    let text = host.run_checked("systemctl", &args, READ_TIMEOUT)?;
+    Ok(text.split_whitespace().map(str::to_owned).collect())
+}
+
 /// Returns a unit's log since `since` on the host's clock, newest line first. A long log loses its
 /// oldest lines.
 ///

@@ -24,7 +24,7 @@ use super::{
 };
 
 /// Marks the name of a temporary file that is being written.
-pub(super) const STAGED_MARKER: &str = ".etcdha-new-";
+pub(crate) const STAGED_MARKER: &str = ".etcdha-new-";
 
 /// Longest time between creating a staged file and locking it.
 const LOCK_DELAY: Duration = Duration::from_millis(100);

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use etcdha_model::bytes as size;
 use rustix::io::Errno;
 
-use atomic::{STAGED_MARKER, refuse_device};
-pub(super) use atomic::{refuse_special, stage_empty};
+use atomic::refuse_device;
+pub(super) use atomic::{STAGED_MARKER, refuse_special, stage_empty};
 pub use atomic::{sweep, write_atomic, write_new, write_new_all};
 
 use super::host::Host;

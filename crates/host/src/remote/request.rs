@@ -14,7 +14,9 @@ use crate::access::Reader;
 use crate::files::{self, FileError, failed};
 use crate::pairs::{self, Pair, SecretBytes};
 use crate::walk::{self, WalkedFile};
-use crate::{Host, kernel, probe, processes, program, records, space, staged_dir, stat, transfer};
+use crate::{
+    Host, bulk, kernel, probe, processes, program, records, space, staged_dir, stat, transfer,
+};
 
 /// A request to an agent. Paths are absolute paths on its host.
 #[derive(Debug, Serialize, Deserialize)]
@@ -67,8 +69,12 @@ pub(crate) enum Request {
     Digest(PathBuf),
     /// [`program::version`].
     Version(PathBuf),
-    /// [`program::copy`].
-    CopyProgram(PathBuf, PathBuf),
+    /// [`program::copy_with_mode`].
+    CopyProgram(PathBuf, PathBuf, u32),
+    /// [`bulk::write_part`].
+    WritePart(PathBuf, u64),
+    /// [`bulk::commit`].
+    CommitParts(PathBuf, u32, String),
 
     /// [`files::write_new`].
     WriteNew(PathBuf, u32),
@@ -130,7 +136,8 @@ impl Request {
     pub(super) fn describe_change(&self) -> Option<String> {
         let (verb, path) = match self {
             Self::Write(path, _) | Self::WriteNew(path, _) => ("write", path),
-            Self::CopyProgram(_, path) | Self::WriteEncrypted(path, _) => ("write", path),
+            Self::CopyProgram(_, path, _) | Self::WriteEncrypted(path, _) => ("write", path),
+            Self::CommitParts(path, ..) => ("write", path),
             Self::Chown(path, ..) => ("change the owner of", path),
             Self::ChangeMode(path, _) => ("change the mode of", path),
             Self::CopyLabel(_, path) => ("set the SELinux label of", path),
@@ -218,7 +225,11 @@ impl Request {
             }
             Self::Digest(path) => encode(&program::digest(&path)?),
             Self::Version(path) => encode(&program::version(&path)?),
-            Self::CopyProgram(from, to) => encode(&program::copy(&from, &to)?),
+            Self::CopyProgram(from, to, mode) => {
+                encode(&program::copy_with_mode(&from, &to, mode)?)
+            }
+            Self::WritePart(path, offset) => encode(&bulk::write_part(&path, offset, &bytes)?),
+            Self::CommitParts(path, mode, sha256) => encode(&bulk::commit(&path, mode, &sha256)?),
             Self::EnsureDir(path, mode) => encode(&files::ensure_dir(&path, mode)?),
             Self::Chown(path, uid, gid) => encode(&files::chown(&path, uid, gid)?),
             Self::ChangeMode(path, mode) => encode(&files::change_mode(&path, mode)?),
