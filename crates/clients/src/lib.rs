@@ -1,5 +1,7 @@
-//! Clients of the servers that etcdha talks to: etcd, kube-apiserver, and S3-compatible stores.
+//! Clients of the servers that etcdha talks to: etcd, kube-apiserver, S3-compatible stores, and
+//! web servers.
 
 pub mod apiserver;
+pub mod download;
 pub mod etcd;
 pub mod s3;

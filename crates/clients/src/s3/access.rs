@@ -178,7 +178,7 @@ fn parse_endpoint(text: &str) -> Result<Url, AccessError> {
     Ok(url)
 }
 
-fn roots(named: Option<PathBuf>) -> Result<Vec<u8>, AccessError> {
+pub(crate) fn roots(named: Option<PathBuf>) -> Result<Vec<u8>, AccessError> {
     if let Some(path) = named {
         return Ok(files::read(&path)?);
     }

@@ -13,11 +13,12 @@ mod error;
 #[cfg(test)]
 mod mock;
 mod objects;
-mod transport;
+pub(crate) mod transport;
 mod trust;
 mod upload;
 mod uploads;
 
+pub(crate) use access::roots;
 pub use access::{AccessError, S3Access, S3Credentials, S3Settings};
 pub use client::S3Client;
 pub use error::S3Error;

@@ -26,24 +26,24 @@ const MAX_TEXT: usize = 8 << 20;
 const MIN_UPLOAD_RATE: u64 = 64 << 10;
 
 /// Sends requests.
-pub(super) struct Transport {
+pub(crate) struct Transport {
     tls: Option<Arc<ClientConfig>>,
     io_timeout: Duration,
 }
 
 /// A request.
-pub(super) struct HttpRequest {
-    pub(super) method: Method,
+pub(crate) struct HttpRequest {
+    pub(crate) method: Method,
     /// The signed URL. It grants access, so it is never shown.
-    pub(super) url: Url,
-    pub(super) headers: Vec<(&'static str, String)>,
-    pub(super) body: Bytes,
+    pub(crate) url: Url,
+    pub(crate) headers: Vec<(&'static str, String)>,
+    pub(crate) body: Bytes,
 }
 
 /// A response whose body has not been read yet.
-pub(super) struct HttpResponse {
-    pub(super) status: u16,
-    pub(super) headers: HeaderMap,
+pub(crate) struct HttpResponse {
+    pub(crate) status: u16,
+    pub(crate) headers: HeaderMap,
     body: Body,
     /// Closes when the response is dropped, so that a cancelled request can't arrive later as a
     /// part of an upload that has been removed.
@@ -53,7 +53,7 @@ pub(super) struct HttpResponse {
 
 impl Transport {
     /// Prepares requests; `roots` are CA certificates (PEM), needed for https.
-    pub(super) fn new(roots: &[u8], io_timeout: Duration) -> Result<Self, String> {
+    pub(crate) fn new(roots: &[u8], io_timeout: Duration) -> Result<Self, String> {
         let tls = match roots {
             [] => None,
             ca => Some(Arc::new(trust::config(ca)?)),
@@ -65,7 +65,7 @@ impl Transport {
     ///
     /// # Errors
     /// Why there is no response.
-    pub(super) async fn send(&self, message: HttpRequest) -> Result<HttpResponse, String> {
+    pub(crate) async fn send(&self, message: HttpRequest) -> Result<HttpResponse, String> {
         let host = message.url.host_str().unwrap_or_default().to_owned();
         let port = message.url.port_or_known_default().unwrap_or(443);
         // In a URL, an IPv6 address is in brackets.
@@ -127,12 +127,12 @@ impl Transport {
 
 impl HttpResponse {
     /// True for 2xx.
-    pub(super) fn is_success(&self) -> bool {
+    pub(crate) fn is_success(&self) -> bool {
         (200..300).contains(&self.status)
     }
 
     /// A header's text.
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|value| value.to_str().ok())
     }
 
@@ -140,7 +140,7 @@ impl HttpResponse {
     ///
     /// # Errors
     /// The connection closed early or timed out.
-    pub(super) async fn chunk(&mut self) -> Result<Option<Bytes>, String> {
+    pub(crate) async fn chunk(&mut self) -> Result<Option<Bytes>, String> {
         let chunk = timeout(self.io_timeout, self.body.chunk()).await;
         chunk.map_err(|_| format!("no data received for {:?}", self.io_timeout))?
     }
@@ -149,7 +149,7 @@ impl HttpResponse {
     ///
     /// # Errors
     /// As [`HttpResponse::chunk`], or the body exceeds `MAX_TEXT` bytes.
-    pub(super) async fn bytes(&mut self) -> Result<Vec<u8>, String> {
+    pub(crate) async fn bytes(&mut self) -> Result<Vec<u8>, String> {
         let mut all = Vec::new();
         while let Some(chunk) = self.chunk().await? {
             if all.len() + chunk.len() > MAX_TEXT {
