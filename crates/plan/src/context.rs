@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::s3::S3Access;
+use etcdha_formats::packages::Contents;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{Host, HostPath, Hosts, stat};
@@ -39,6 +40,8 @@ pub struct Context {
     pub backup_dir: PathBuf,
     /// The decoded snapshot to restore, if that is not the file named in the step.
     pub snapshot: Option<Arc<File>>,
+    /// The files and images that steps install from packages.
+    pub packages: Arc<Contents>,
     /// True after a restore of this run has failed, and has cleaned up after itself.
     pub restore_failed: bool,
     /// Since when the most recently started learner is known to be connected to its peers.
@@ -177,6 +180,7 @@ impl Executor for Context {
             access: self.access.clone(),
             backup_dir: self.backup_dir.clone(),
             snapshot: self.snapshot.clone(),
+            packages: Arc::clone(&self.packages),
             roots: Arc::clone(&self.roots),
             ..Self::default()
         };

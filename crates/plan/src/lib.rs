@@ -57,5 +57,6 @@ pub use steps::{
     JoinPart, KUBELET_CONF, KubeadmJoin, KubeadmReset, Kubelet, SetConfigMapServer, SetServer,
     WaitApi, WaitFrontend,
 };
+pub use steps::{EnableUnit, FileToInstall, ImportImages, InstallFiles};
 pub use target::Target;
 pub use transient::Transient;

@@ -17,9 +17,12 @@ mod delete_node;
 mod delete_tokens;
 mod display;
 mod drain_node;
+mod enable_unit;
 mod expectation;
 mod first_snapshot;
+mod import_images;
 mod install_ca;
+mod install_files;
 mod install_program;
 mod install_service;
 mod issuing;
@@ -31,6 +34,7 @@ mod make_leaves;
 mod make_requests;
 mod member_list;
 mod move_leader;
+mod packaged;
 mod place_certificates;
 mod prepare_data_dir;
 mod promote;
@@ -96,10 +100,13 @@ pub use copy_secret::CopySecret;
 pub use delete_node::DeleteNode;
 pub use delete_tokens::DeleteTokens;
 pub use drain_node::DrainNode;
+pub use enable_unit::EnableUnit;
 pub use expectation::FileExpectation;
 pub(super) use expectation::sha256;
 pub use first_snapshot::FirstSnapshot;
+pub use import_images::ImportImages;
 pub use install_ca::{CaTarget, InstallCa};
+pub use install_files::{FileToInstall, InstallFiles};
 pub use install_program::InstallProgram;
 pub use install_service::{InstallService, PackageManager};
 pub use kubeadm_init::{InitFiles, InitPart, KubeadmInit};
@@ -295,6 +302,12 @@ actions! {
     CopySecret(CopySecret),
     /// Installs the running etcdha.
     InstallProgram(InstallProgram),
+    /// Installs programs, units and configuration from packages.
+    InstallFiles(InstallFiles),
+    /// Enables or starts a unit that packages bring.
+    EnableUnit(EnableUnit),
+    /// Imports container images from packages.
+    ImportImages(ImportImages),
     /// Runs a snapshot schedule's job once.
     FirstSnapshot(FirstSnapshot),
     /// Waits until the front end's pod or unit runs.
