@@ -16,6 +16,7 @@ pub mod manifest;
 pub mod member;
 pub mod node;
 mod observe_error;
+pub mod packages;
 pub mod receipts;
 mod refusal;
 pub mod run;

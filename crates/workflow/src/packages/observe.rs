@@ -1,0 +1,151 @@
+//! Finds out what hosts have of the packages, and what is in use there.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use etcdha_formats::packages::{ELF_HEADER_BYTES, Index, PackageFile, architecture};
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::Node;
+use etcdha_host::{Host, containerd, kubeadm, parallel_map, program, stat, systemd};
+use etcdha_model::{MemberSpec, NodeName};
+use etcdha_plan::KUBELET_CONF;
+
+use super::{KUBELET_UNIT, Packages, RUNTIME_UNIT};
+use crate::node::check::host_roles;
+use crate::node::identity;
+use crate::{Cluster, ObserveError, Refusal};
+
+/// Where most files go, and where containerd keeps images.
+pub(super) const PLACES: [&str; 2] = ["/usr", "/var/lib/containerd"];
+
+/// A kubelet without a configuration is started again and again, and exits sooner than this.
+const KUBELET_SECONDS: u64 = 10;
+
+/// The facts about a host.
+#[derive(Clone, Debug)]
+pub struct ObservedHost {
+    /// Its name.
+    pub name: NodeName,
+    /// True if it has joined a cluster, or its kubelet runs. Then it keeps its kubelet and kubeadm.
+    pub is_in_use: bool,
+    pub(super) architecture: &'static str,
+    /// The SHA-256 and the permission bits of what is at the packages' paths.
+    pub(super) files: BTreeMap<PathBuf, (String, u32)>,
+    /// Other programs that would be run in the place of the packages' own.
+    pub(super) shadowing: Vec<PathBuf>,
+    pub(super) runtime: Runtime,
+    /// The `UnitFileState` of the units that exist, such as `enabled`.
+    pub(super) units: BTreeMap<&'static str, String>,
+    /// Free bytes at each of [`PLACES`].
+    pub(super) free: [u64; 2],
+    /// True if these are on one file system.
+    pub(super) shares_space: bool,
+}
+
+/// A host's container runtime.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Runtime {
+    /// None runs, and containerd is not installed.
+    Missing,
+    /// containerd is installed, and none runs.
+    Stopped,
+    /// containerd runs, with these images.
+    Running(BTreeSet<String>),
+    /// One runs that `ctr` can't import into.
+    Other(&'static str),
+}
+
+/// Observes those of the members that run pods, in parallel.
+///
+/// # Errors
+/// A host can't be read or is not the member's; refusals `host-files-only` and `packages-unfit`.
+pub fn observe<'m>(
+    packages: &Packages,
+    spec: &Cluster,
+    members: impl IntoIterator<Item = &'m MemberSpec>,
+) -> Result<Vec<ObservedHost>, ObserveError> {
+    let members = members.into_iter().filter(|it| host_roles(spec, it).pods);
+    let members: Vec<_> = members.collect();
+    identity::ensure(spec, members.iter().copied())?;
+    let observed = parallel_map(members, |it| observe_host(&packages.index, &spec.node(it)));
+    observed.into_iter().collect()
+}
+
+fn observe_host(index: &Index, node: &Node) -> Result<ObservedHost, ObserveError> {
+    let (name, host) = (&node.name, &node.host);
+    if !host.can_run() {
+        let what = format!("{name}: only its files are available here, so nothing can be started");
+        let fix = "run this on that host, or set ssh: in the cluster file";
+        return Err(Refusal::new("host-files-only", what, fix).into());
+    }
+    if !systemd::is_controllable(host)? {
+        let what = format!("{name} does not run systemd, or etcdha is not root there");
+        let fix = "run etcdha as root; without systemd, install Kubernetes there yourself";
+        return Err(Refusal::new("packages-unfit", what, fix).into());
+    }
+    let (mut files, mut units, mut shadowing) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+    for file in &index.files {
+        let found = program::digest(node.path(&file.path))?.zip(node.mode(&file.path)?);
+        files.extend(found.map(|found| (file.path.clone(), found)));
+    }
+    for unit in [KUBELET_UNIT, RUNTIME_UNIT] {
+        let state = systemd::property(host, unit, "UnitFileState")?.pop();
+        units.extend(state.map(|state| (unit, state)));
+    }
+    for name in ["kubeadm", "kubelet", "containerd"] {
+        if let Some(file) = index.file(name) {
+            shadowing.extend(shadow_of(node, name, file)?);
+        }
+    }
+    let ages = node.processes("kubelet")?.into_iter();
+    let age = ages.filter_map(|process| process.age_seconds).max();
+    let device = |path| Ok::<_, FileError>(stat::at(node.path(path))?.map(|it| it.device));
+    let [programs, images] = PLACES.map(|path| node.free_bytes(Path::new(path)));
+    Ok(ObservedHost {
+        name: name.clone(),
+        is_in_use: stat::exists(node.path(KUBELET_CONF))? || age > Some(KUBELET_SECONDS),
+        architecture: architecture_of(host)?,
+        files,
+        shadowing,
+        runtime: runtime(node)?,
+        units,
+        free: [programs?, images?],
+        shares_space: device(PLACES[0])? == device(PLACES[1])?.or(device("/var/lib")?),
+    })
+}
+
+/// The running etcdha is known to be built for the host's processor.
+pub(super) fn architecture_of(host: &Host) -> Result<&'static str, FileError> {
+    let header = files::read_part(host.path(program::RUNNING), 0, ELF_HEADER_BYTES)?;
+    Ok(architecture(&header).unwrap_or("another architecture"))
+}
+
+/// Finds a different program of the same name that comes earlier in the search path.
+fn shadow_of(node: &Node, name: &str, file: &PackageFile) -> Result<Option<PathBuf>, FileError> {
+    for path in kubeadm::search_path(name).take_while(|path| *path != file.path) {
+        let is_different = program::digest(node.path(&path))?.is_some_and(|it| it != file.sha256);
+        if is_different && node.follow(&path)? != node.follow(&file.path)? {
+            return Ok(Some(path));
+        }
+    }
+    Ok(None)
+}
+
+fn runtime(node: &Node) -> Result<Runtime, FileError> {
+    let has = |program| kubeadm::find(&node.host, program).map(|found| found.is_some());
+    Ok(if node.runs("crio")? {
+        Runtime::Other("CRI-O")
+    } else if node.runs("cri-dockerd")? {
+        Runtime::Other("cri-dockerd")
+    } else if !node.runs("containerd")? {
+        if has("containerd")? && has("ctr")? {
+            Runtime::Stopped
+        } else {
+            Runtime::Missing
+        }
+    } else if has("ctr")? {
+        Runtime::Running(containerd::images(&node.host)?)
+    } else {
+        Runtime::Other("a containerd without ctr")
+    })
+}

@@ -1,0 +1,237 @@
+//! Plans what hosts lack of the packages. Pure.
+
+use std::ffi::OsStr;
+use std::path::Path;
+
+use etcdha_formats::packages::{ImageArchive, Index};
+use etcdha_model::{bytes, counted};
+use etcdha_plan::{Action, EnableUnit, FileToInstall, ImportImages, InstallFiles, Plan};
+
+use super::observe::{ObservedHost, PLACES, Runtime};
+use super::{KUBELET_UNIT, Packages, RUNTIME_UNIT};
+use crate::Refusal;
+use crate::node::prepare::{COMMAND, interleave};
+
+/// containerd keeps an image's layers, and unpacks them to about three times their size.
+const IMAGE_GROWTH: u64 = 4;
+
+/// Files that are installed together or not at all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Part {
+    Runtime,
+    Kubernetes,
+    Other,
+}
+
+impl Part {
+    fn of(path: &Path) -> Self {
+        let has = |prefixes: &[&str]| {
+            let mut names = path.iter().map(OsStr::to_string_lossy);
+            names.any(|name| prefixes.iter().any(|prefix| name.starts_with(prefix)))
+        };
+        let is_named = |name: &&str| path.ends_with(name);
+        if has(&["kubelet", "kubeadm"]) {
+            Self::Kubernetes
+        } else if has(&["containerd"]) || ["ctr", "runc", "crun"].iter().any(is_named) {
+            Self::Runtime
+        } else {
+            Self::Other
+        }
+    }
+
+    /// Its name in a plan, and its programs that are seen to run.
+    fn describe(self) -> (&'static str, &'static [&'static str]) {
+        match self {
+            Self::Runtime => ("containerd", &["containerd", "runc", "crun"]),
+            Self::Kubernetes => ("kubeadm and the kubelet", &["kubelet"]),
+            Self::Other => ("tools and plugins", &[]),
+        }
+    }
+
+    fn is_in_use(self, host: &ObservedHost) -> bool {
+        match (self, &host.runtime) {
+            (Self::Runtime, Runtime::Running(_) | Runtime::Other(_)) => true,
+            (Self::Runtime, Runtime::Missing) => false,
+            // Pods outlive a containerd that is stopped.
+            _ => host.is_in_use,
+        }
+    }
+}
+
+/// Plans the installation. The hosts don't wait for each other. The notes name what differs and
+/// stays because it is in use.
+///
+/// # Errors
+/// A [`Refusal`]: `packages-unfit`, `program-shadowed`, `file-masked`, `disk-space`.
+pub fn plan(packages: &Packages, hosts: &[ObservedHost]) -> Result<Plan, Refusal> {
+    let (index, mut notes, mut stages_by_host) = (&packages.index, Vec::new(), Vec::new());
+    for host in hosts {
+        ensure_fit(packages, host)?;
+        let parts = [Part::Runtime, Part::Kubernetes, Part::Other];
+        let installs = parts.map(|part| install(index, host, part, &mut notes));
+        let import = import(index, host);
+        ensure_space(host, &installs, import.as_ref())?;
+        let installs = installs.map(|it| it.map(Action::InstallFiles));
+        let has_containerd = match host.runtime {
+            Runtime::Missing => packages.has_runtime(),
+            Runtime::Stopped => true,
+            // Without a unit, something else has started it.
+            Runtime::Running(_) => host.units.contains_key(RUNTIME_UNIT),
+            Runtime::Other(_) => false,
+        };
+        let has_kubelet = !host.is_in_use || host.units.contains_key(KUBELET_UNIT);
+        let is_stopped = !matches!(host.runtime, Runtime::Running(_));
+        let stages = installs.into_iter().chain([
+            enable(host, KUBELET_UNIT, has_kubelet, false)?,
+            enable(host, RUNTIME_UNIT, has_containerd, is_stopped)?,
+            import.map(Action::ImportImages),
+        ]);
+        stages_by_host.push((&host.name, stages.map(Vec::from_iter).collect()));
+    }
+    let (release, entries) = (&index.kubernetes, index.entries().count());
+    Ok(Plan {
+        command: COMMAND.into(),
+        headline: format!(
+            "install Kubernetes {release} on {}",
+            counted(hosts.len(), "host")
+        ),
+        steps: interleave(stages_by_host),
+        checked: vec![format!(
+            "the packages' {entries} files with Kubernetes {release} for {}",
+            index.architecture
+        )],
+        notes,
+    })
+}
+
+fn ensure_fit(packages: &Packages, host: &ObservedHost) -> Result<(), Refusal> {
+    let (name, index) = (&host.name, &packages.index);
+    let unfit = |what, fix: &str| Err(Refusal::new("packages-unfit", what, fix));
+    if host.architecture != index.architecture {
+        let (found, expected) = (host.architecture, &index.architecture);
+        let what = format!("{name} is {found}, and the packages are for {expected}");
+        return unfit(what, &format!("make packages from a host that is {found}"));
+    }
+    match host.runtime {
+        Runtime::Other(runtime) if !index.images.is_empty() => {
+            let what = format!("{name} runs {runtime}, and the images need containerd's ctr");
+            return unfit(
+                what,
+                "stop that runtime, or prepare this host without packages",
+            );
+        }
+        Runtime::Missing if !packages.has_runtime() => {
+            let what = format!("neither {name} nor the packages have containerd");
+            return unfit(what, "install containerd there, or add it to the packages");
+        }
+        _ => {}
+    }
+    let mut shadowing = host.shadowing.iter();
+    match shadowing.find(|path| !Part::of(path).is_in_use(host)) {
+        Some(path) => Err(Refusal::new(
+            "program-shadowed",
+            format!(
+                "{name}: {} would be run in the place of the packages' own",
+                path.display()
+            ),
+            "remove that file",
+        )),
+        None => Ok(()),
+    }
+}
+
+fn install(
+    index: &Index,
+    host: &ObservedHost,
+    part: Part,
+    notes: &mut Vec<String>,
+) -> Option<InstallFiles> {
+    let (what, programs) = part.describe();
+    let own = index
+        .files
+        .iter()
+        .filter(|file| Part::of(&file.path) == part);
+    let differing = own.filter_map(|file| {
+        let replaces = host.files.get(&file.path).cloned();
+        let differs = replaces.as_ref().is_none_or(|it| it.0 != file.sha256);
+        let file = file.clone();
+        differs.then_some(FileToInstall { file, replaces })
+    });
+    // Even a new drop-in would change what is in use. A new tool changes nothing.
+    let is_kept =
+        |it: &FileToInstall| part.is_in_use(host) && (part != Part::Other || it.replaces.is_some());
+    let (kept, files): (Vec<_>, Vec<_>) = differing.partition(is_kept);
+    if let Some(first) = kept.first() {
+        let more = match kept.len() - 1 {
+            0 => String::new(),
+            more => format!(" and {more} more"),
+        };
+        notes.push(format!(
+            "{} keeps what it uses, and does not get the packages' {what}: {}{more}.",
+            host.name,
+            first.file.path.display()
+        ));
+    }
+    let programs = programs.iter().filter_map(|name| index.file(name));
+    (!files.is_empty()).then(|| InstallFiles {
+        what: what.to_owned(),
+        files,
+        programs: programs.map(|file| file.path.clone()).collect(),
+        is_in_use: host.is_in_use,
+    })
+}
+
+fn enable(
+    host: &ObservedHost,
+    unit: &str,
+    is_wanted: bool,
+    start: bool,
+) -> Result<Option<Action>, Refusal> {
+    let state = host.units.get(unit).map_or("", String::as_str);
+    if is_wanted && state.starts_with("masked") {
+        let what = format!("{}: {unit} is masked", host.name);
+        let fix = format!("on {}: systemctl unmask {unit}", host.name);
+        return Err(Refusal::new("file-masked", what, fix));
+    }
+    // The other states, such as `static`, are those of units that can't be enabled.
+    let enable = matches!(state, "" | "disabled" | "linked" | "enabled-runtime");
+    Ok((is_wanted && (enable || start)).then(|| {
+        Action::EnableUnit(EnableUnit {
+            unit: unit.to_owned(),
+            enable,
+            start,
+            is_in_use: host.is_in_use,
+        })
+    }))
+}
+
+fn import(index: &Index, host: &ObservedHost) -> Option<ImportImages> {
+    let is_missing = |archive: &&ImageArchive| match &host.runtime {
+        Runtime::Running(images) => archive.names.iter().any(|name| !images.contains(name)),
+        _ => true,
+    };
+    let archives: Vec<_> = index.images.iter().filter(is_missing).cloned().collect();
+    (!archives.is_empty()).then_some(ImportImages { archives })
+}
+
+fn ensure_space(
+    host: &ObservedHost,
+    installs: &[Option<InstallFiles>],
+    import: Option<&ImportImages>,
+) -> Result<(), Refusal> {
+    let files = installs.iter().flatten().map(InstallFiles::size).sum();
+    let images = import.map_or(0, |it| it.size() * IMAGE_GROWTH);
+    let needed = if host.shares_space {
+        [files + images, 0]
+    } else {
+        [files, images]
+    };
+    for ((place, free), needed) in PLACES.into_iter().zip(host.free).zip(needed) {
+        if free < needed {
+            let (name, free, needed) = (&host.name, bytes(free), bytes(needed));
+            let what = format!("{name}: {place} has {free} free, and the packages need {needed}");
+            return Err(Refusal::new("disk-space", what, "free some space there"));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,143 @@
+use etcdha_formats::packages::{ImageArchive, PackageFile};
+use etcdha_plan::DependsOn;
+
+use super::observe::Runtime;
+use super::*;
+
+const FILES: [&str; 10] = [
+    "/etc/containerd/config.toml",
+    "/lib/systemd/system/containerd.service",
+    "/lib/systemd/system/kubelet.service",
+    "/lib/systemd/system/kubelet.service.d/10-kubeadm.conf",
+    "/opt/cni/bin/bridge",
+    "/usr/bin/containerd",
+    "/usr/bin/kubeadm",
+    "/usr/bin/kubectl",
+    "/usr/bin/kubelet",
+    "/usr/sbin/runc",
+];
+
+fn packages() -> Packages {
+    let file = |path: &str| PackageFile {
+        path: path.into(),
+        mode: 0o755,
+        size: 10,
+        sha256: "new".into(),
+    };
+    let archive = |name: &str| ImageArchive {
+        file: name.into(),
+        names: vec![name.into()],
+        size: 100,
+        sha256: "new".into(),
+    };
+    Packages {
+        index: Index {
+            architecture: "amd64".into(),
+            kubernetes: "v1.34.3".parse().unwrap(),
+            files: FILES.map(file).into(),
+            images: ["etcd", "pause"].map(archive).into(),
+        },
+        contents: Arc::default(),
+    }
+}
+
+fn bare() -> ObservedHost {
+    ObservedHost {
+        name: "m1".parse().unwrap(),
+        is_in_use: false,
+        architecture: "amd64",
+        files: [].into(),
+        shadowing: Vec::new(),
+        runtime: Runtime::Missing,
+        units: [].into(),
+        free: [1000; 2],
+        shares_space: true,
+    }
+}
+
+/// A host whose files all have this digest.
+fn installed(sha256: &str) -> ObservedHost {
+    ObservedHost {
+        files: FILES
+            .map(|path| (path.into(), (sha256.into(), 0o755)))
+            .into(),
+        runtime: Runtime::Running(["etcd", "pause"].map(Into::into).into()),
+        units: [KUBELET_UNIT, RUNTIME_UNIT]
+            .map(|it| (it, "enabled".into()))
+            .into(),
+        ..bare()
+    }
+}
+
+fn render(host: ObservedHost) -> String {
+    let plan = plan(&packages(), &[host]).unwrap();
+    assert!(
+        plan.steps
+            .iter()
+            .all(|it| it.depends_on == DependsOn::OwnHost)
+    );
+    let steps = plan.steps.iter().map(|step| step.action.to_string());
+    Vec::from_iter(steps.chain(plan.notes)).join("\n")
+}
+
+#[test]
+fn a_bare_host_gets_everything_and_a_complete_one_nothing() {
+    insta::assert_snapshot!(render(bare()), @r"
+    install containerd: 4 files, 40 B
+    install kubeadm and the kubelet: 4 files, 40 B
+    install tools and plugins: 2 files, 20 B
+    enable kubelet.service
+    enable and start containerd.service
+    import 2 images, 200 B
+    ");
+    assert_eq!(render(installed("new")), "");
+}
+
+#[test]
+fn what_is_in_use_is_never_replaced() {
+    let mut host = installed("old");
+    host.files.remove(Path::new("/usr/bin/kubectl"));
+    host.runtime = Runtime::Running(["etcd".into()].into());
+    insta::assert_snapshot!(render(host.clone()), @r"
+    install kubeadm and the kubelet: 4 files, 40 B, replacing 4
+    install tools and plugins: 2 files, 20 B, replacing 1
+    import 1 image, 100 B
+    m1 keeps what it uses, and does not get the packages' containerd: /etc/containerd/config.toml and 3 more.
+    ");
+    (host.is_in_use, host.runtime) = (true, Runtime::Stopped);
+    insta::assert_snapshot!(render(host), @r"
+    install tools and plugins: 1 file, 10 B
+    start containerd.service
+    import 2 images, 200 B
+    m1 keeps what it uses, and does not get the packages' containerd: /etc/containerd/config.toml and 3 more.
+    m1 keeps what it uses, and does not get the packages' kubeadm and the kubelet: /lib/systemd/system/kubelet.service and 3 more.
+    m1 keeps what it uses, and does not get the packages' tools and plugins: /opt/cni/bin/bridge.
+    ");
+}
+
+#[test]
+fn a_host_on_which_they_would_not_work_is_refused() {
+    let refused = |change: fn(&mut ObservedHost)| {
+        let mut host = bare();
+        change(&mut host);
+        plan(&packages(), &[bare(), host]).unwrap_err().id
+    };
+    assert_eq!(refused(|it| it.architecture = "arm64"), "packages-unfit");
+    assert_eq!(
+        refused(|it| it.runtime = Runtime::Other("CRI-O")),
+        "packages-unfit"
+    );
+    assert_eq!(
+        refused(|it| it.shadowing.push("/x".into())),
+        "program-shadowed"
+    );
+    assert_eq!(refused(|it| it.free[0] = 899), "disk-space");
+    assert_eq!(
+        refused(|it| it.units = [(KUBELET_UNIT, "masked".into())].into()),
+        "file-masked"
+    );
+    let mut without_runtime = packages();
+    without_runtime.index.files.remove(5);
+    let refusal = plan(&without_runtime, &[bare()]).unwrap_err();
+    assert_eq!(refusal.id, "packages-unfit");
+}
