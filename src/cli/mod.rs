@@ -32,6 +32,7 @@ mod member;
 mod node;
 pub mod output;
 mod overview;
+mod packages;
 mod program_path;
 mod recipients;
 mod reference;

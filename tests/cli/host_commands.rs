@@ -50,6 +50,7 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("bundle apply", Local),
     ("bundle create", Passes("bundle create m2")),
     ("bundle inspect", Local),
+    ("bundle packages", Local),
     (
         "certs check",
         Refuses(&["certs check", "certs check --node m2"]),

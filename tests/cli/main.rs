@@ -27,6 +27,7 @@ mod manifest;
 mod manifest_vs_etcd;
 mod old_paths;
 mod openssl;
+mod packages;
 mod released;
 mod resume;
 mod root;

@@ -1,8 +1,9 @@
-//! `etcdha bundle`: a node's files for a host that can't be reached from here.
+//! `etcdha bundle`: files for hosts that can't be reached from here, or have no network.
 
 mod apply;
 mod create;
 mod inspect;
+mod packages;
 
 use clap::{Args, Subcommand};
 
@@ -10,7 +11,7 @@ use super::error::Outcome;
 use super::output::Output;
 use super::session::Session;
 
-/// Carry a node's files to a host without ssh
+/// Carry files to hosts without ssh or without a network
 #[derive(Args, Debug)]
 pub(super) struct BundleArgs {
     #[command(subcommand)]
@@ -22,6 +23,7 @@ enum BundleCommand {
     Create(create::CreateArgs),
     Inspect(inspect::InspectArgs),
     Apply(apply::ApplyArgs),
+    Packages(packages::PackagesArgs),
 }
 
 pub(super) fn run(args: &BundleArgs, session: &Session, output: &Output) -> Outcome {
@@ -29,5 +31,6 @@ pub(super) fn run(args: &BundleArgs, session: &Session, output: &Output) -> Outc
         BundleCommand::Create(args) => create::run(args, session, output),
         BundleCommand::Inspect(args) => inspect::run(args, output),
         BundleCommand::Apply(args) => apply::run(args, session, output),
+        BundleCommand::Packages(args) => packages::run(args, session, output),
     }
 }

@@ -3,16 +3,16 @@
 use clap::Args;
 use etcdha_model::NodeName;
 
-use etcdha_workflow::node;
-
 use etcdha_workflow::node::prepare::{observe, plan};
+use etcdha_workflow::{node, packages};
 
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
-use crate::cli::cluster_source::{ensure_known_nodes, load_optional, no_file};
+use crate::cli::cluster_source::{connect, ensure_known_nodes, load_optional_offline, no_file};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
+use crate::cli::packages::PackagesArgs;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
@@ -27,9 +27,13 @@ use crate::cli::session::Session;
 /// accept_ra=2 before forwarding is turned on. /etc/hosts gets only names of nodes that the host
 /// can't resolve, never extraNames.
 ///
+/// --packages also installs Kubernetes, containerd and images on the hosts that run pods. It never
+/// replaces a kubelet or a runtime that is in use. `etcdha node clean` leaves them installed.
+///
 /// Examples:
 ///   $ etcdha node prepare --dry-run
 ///   $ etcdha node prepare m2 m3
+///   $ etcdha node prepare --packages kubernetes-v1.34.3-amd64.tar.gz
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
@@ -40,29 +44,42 @@ pub(super) struct PrepareArgs {
     nodes: Vec<NodeName>,
 
     #[command(flatten)]
+    packages: PackagesArgs,
+    #[command(flatten)]
     change: ChangeArgs,
     #[command(flatten)]
     state: StateArgs,
 }
 
 pub(super) fn run(args: &PrepareArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = load_optional(session)?.ok_or_else(no_file)?;
+    let spec = load_optional_offline(session)?.ok_or_else(no_file)?;
     ensure_known_nodes(&args.nodes, &spec)?;
+    let source = args.packages.open(output)?;
+    let spec = connect(spec, session);
     let is_selected = |name: &NodeName| args.nodes.is_empty() || args.nodes.contains(name);
     let selected = spec
         .members
         .iter()
         .filter(|member| is_selected(&member.name));
-    node::identity::ensure(&spec, selected)?;
+    node::identity::ensure(&spec, selected.clone())?;
     let hosts = observe(&spec, &args.nodes).map_err(CliError::from)?;
+    let mut plan = plan(&spec, &hosts).map_err(CliError::refusal)?;
+    if let Some(source) = &source {
+        let hosts = packages::observe(source, &spec, selected)?;
+        let install = packages::plan(source, &hosts).map_err(CliError::refusal)?;
+        plan.steps.extend(install.steps);
+        plan.checked.extend(install.checked);
+        plan.notes.extend(install.notes);
+    }
     let change = Change {
-        plan: plan(&spec, &hosts).map_err(CliError::refusal)?,
+        plan,
         args: args.change,
         run: &session.run,
         scope: Scope::cluster(&spec).and("nodes"),
     };
     let notes = change.plan.notes.clone();
-    let context = spec.context_for(&change.plan);
+    let mut context = spec.context_for(&change.plan);
+    context.packages = source.map(|it| it.contents()).unwrap_or_default();
     match block_on(change.run_and_report(context, output))?? {
         Changed::DryRun => {}
         Changed::Nothing if !notes.is_empty() => notes.iter().for_each(|note| output.warn(note)),

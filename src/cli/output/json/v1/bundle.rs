@@ -38,3 +38,44 @@ pub struct BundleFile {
     /// True if `member add` writes it, not `bundle apply`.
     pub preview: bool,
 }
+
+/// An archive of programs, units and images.
+#[derive(Debug, Serialize)]
+pub struct Packages {
+    /// Its file.
+    pub file: String,
+    /// SHA-256 of the file; null in a dry run.
+    pub sha256: Option<String>,
+    /// The release of Kubernetes.
+    pub kubernetes: String,
+    /// The processor that the programs run on.
+    pub architecture: String,
+    /// The files to install.
+    pub files: Vec<PackageFile>,
+    /// The images to import.
+    pub images: Vec<ImageArchive>,
+}
+
+/// A program, a unit or a configuration file.
+#[derive(Debug, Serialize)]
+pub struct PackageFile {
+    /// Its path on a node.
+    pub path: String,
+    /// Permission bits, octal.
+    pub mode: String,
+    /// Its size in bytes.
+    pub size: u64,
+    /// Its digest.
+    pub sha256: String,
+}
+
+/// An archive of container images.
+#[derive(Debug, Serialize)]
+pub struct ImageArchive {
+    /// The names of its images.
+    pub names: Vec<String>,
+    /// Its size in bytes.
+    pub size: u64,
+    /// Its digest.
+    pub sha256: String,
+}

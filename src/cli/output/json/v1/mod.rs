@@ -23,7 +23,7 @@ mod version;
 pub use apiserver::{
     Apiserver, ApiserverRepointResult, ApiserverStatus, Leader, RepointedApiserver,
 };
-pub use bundle::{Bundle, BundleFile, BundleList};
+pub use bundle::{Bundle, BundleFile, BundleList, ImageArchive, PackageFile, Packages};
 pub use certs::{
     Certificate, CertificateCheck, CertificateFinding, CertificateIssue, CertificateItem,
     CertificateList, CertificateRequest, CheckedTree, Extensions, IssuedCa, IssuedCertificate,
