@@ -8,6 +8,7 @@ mod leftovers;
 mod life;
 mod master;
 pub(crate) mod masters;
+pub(crate) mod packages;
 mod pair;
 mod process;
 mod repoint_foreign;
