@@ -84,8 +84,11 @@ fn scalar(scalar: Scalar) -> Value {
         Scalar::Null => Value::Null,
         Scalar::Bool(value) => Value::Bool(value),
         Scalar::Int(value) => Value::Number(Number::from(value)),
-        // The text itself, marked so that it can't equal a string of the same characters.
-        Scalar::Number(text) => Value::Array(vec![Value::String(text)]),
+        Scalar::Number(text) => match text.parse().ok().and_then(Number::from_f64) {
+            Some(number) => Value::Number(number),
+            // JSON has no such number. The list keeps it apart from a string of these characters.
+            None => Value::Array(vec![Value::String(text)]),
+        },
         Scalar::Text(text) => Value::String(text),
     }
 }
