@@ -20,6 +20,7 @@ use super::exit_code::ExitCode;
 use super::member::{ExistingArgs, MAX_LAG};
 use super::output::json::v1;
 use super::output::{Output, Page, Report, Style, sanitize};
+use super::packages::PackagesArgs;
 use super::runtime::block_on;
 use super::session::Session;
 use super::status::{json_control_plane, print_control_plane};
@@ -63,6 +64,8 @@ pub(super) struct ApplyArgs {
     #[arg(long, help_heading = "Behaviour")]
     allow_quorum_risk: bool,
 
+    #[command(flatten)]
+    packages: PackagesArgs,
     #[command(flatten)]
     existing: ExistingArgs,
     #[command(flatten)]
@@ -118,7 +121,9 @@ impl ApplyReport {
 pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outcome {
     let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
     let inputs = Inputs::read(&file.checked.spec)?;
+    let packages = args.packages.open(output)?;
     let mut request = request(file, &args.etcd, args.wait, session)?;
+    request.packages = packages;
     (request.inputs, request.ignored_checks) = (inputs, args.ignore_preflight_errors.clone());
     request.add.allow_two = args.allow_two;
     request.add.replace_certificates = args.existing.replace_certificates;
@@ -194,6 +199,7 @@ pub(super) fn request(
         file: std::path::absolute(file.path)?,
         declaration: None,
         inputs: Inputs::default(),
+        packages: None,
         access: etcd::request(etcd, Some(&spec))?,
         ignored_checks: Vec::new(),
         add: MemberAddRequest {

@@ -67,7 +67,7 @@ pub(super) fn run(args: &KubeconfigArgs, session: &Session, output: &Output) -> 
     let config = block_on(Box::pin(issuing))??;
     match &args.out {
         Some(path) => {
-            store_kubeadm_config(path, &config.text, args.force).map_err(CliError::from)??
+            store_kubeadm_config(path, &config.text, args.force).map_err(CliError::from)??;
         }
         None => output.raw(&config.text)?,
     }

@@ -73,7 +73,6 @@ const SUGGESTIONS: &[(&[&str], &str)] = &[
     (&["remove"], "etcdha member remove MEMBER"),
     (&["delete"], "etcdha member remove MEMBER"),
     (&["replace"], "etcdha member replace NAME"),
-    (&["reset"], "kubeadm reset, on the node that leaves"),
     (&["upgrade"], "kubeadm upgrade plan"),
     (&["drain"], "etcdha frontend drain NODE"),
     (&["undrain"], "etcdha frontend undrain NODE"),

@@ -73,7 +73,7 @@ fn an_error_is_shown_with_its_location() {
     error: etcdha.yaml:9:1: unknown key "backup" in the cluster file
         9 | backup: daily
           | ^^^^^^
-    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, networking, apiserver, frontend, ssh
+    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, ssh
     --- stderr
     "#);
     insta::assert_snapshot!(sandbox.run("config check -o json").all(), @r#"
@@ -100,7 +100,7 @@ fn an_error_is_shown_with_its_location() {
           "line": 9,
           "column": 1,
           "message": "unknown key \"backup\" in the cluster file",
-          "expected": "apiVersion, kind, name, topology, etcd, members, pki, kubernetes, networking, apiserver, frontend, ssh",
+          "expected": "apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, ssh",
           "fix": null
         }
       ]
@@ -120,7 +120,7 @@ fn an_error_is_shown_with_its_location() {
     error: etcdha.yaml:9:1: unknown key "backup" in the cluster file
         9 | backup: daily
           | ^^^^^^
-    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, networking, apiserver, frontend, ssh
+    expected: apiVersion, kind, name, topology, etcd, members, pki, kubernetes, kubeadm, addons, networking, apiserver, frontend, ssh
     "#);
 }
 

@@ -21,7 +21,6 @@ fn commands_of_other_tools_get_a_suggestion() {
         ("config validate", "etcdha config check"),
         ("restore etcd.db", "etcdha snapshot restore"),
         ("remove m2", "etcdha member remove MEMBER"),
-        ("reset", "kubeadm reset"),
         ("del /registry/x", "etcdctl del KEY"),
         ("snapshot check s.db", "etcdha snapshot verify"),
     ] {

@@ -32,6 +32,8 @@ pub struct ProbeRequest {
     pub names: Vec<String>,
     /// Servers to connect to.
     pub servers: Vec<SocketAddr>,
+    /// True if no answer is expected, so that it is not waited for as long.
+    pub expects_silence: bool,
 }
 
 /// The results of a probe.
@@ -75,6 +77,8 @@ const WARM_UP: usize = 30;
 const WRITES: usize = 300;
 /// Time limit for the measurement; fewer writes are enough to identify a slow disk.
 const MAX_MEASURE_TIME: Duration = Duration::from_secs(4);
+/// Timeout for an address that should be free. A host nearby answers within milliseconds.
+const SILENCE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for connecting to a server.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Clock samples; the one with the shortest round trip is the most accurate.
@@ -134,7 +138,7 @@ pub(super) fn run_local(request: &ProbeRequest) -> ProbeReport {
         let servers: Vec<_> = request
             .servers
             .iter()
-            .map(|server| scope.spawn(|| try_connect(server)))
+            .map(|server| scope.spawn(|| try_connect(server, request.expects_silence)))
             .collect();
         let names = super::names::resolve_all(&request.names);
         let lost = |_| ConnectResult::Silent("the attempt was aborted".to_owned());
@@ -152,8 +156,13 @@ pub(super) fn run_local(request: &ProbeRequest) -> ProbeReport {
     }
 }
 
-fn try_connect(server: &SocketAddr) -> ConnectResult {
-    match TcpStream::connect_timeout(server, CONNECT_TIMEOUT) {
+fn try_connect(server: &SocketAddr, expects_silence: bool) -> ConnectResult {
+    let timeout = if expects_silence {
+        SILENCE_TIMEOUT
+    } else {
+        CONNECT_TIMEOUT
+    };
+    match TcpStream::connect_timeout(server, timeout) {
         Ok(_) => ConnectResult::Open,
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => ConnectResult::Refused,
         Err(error) => ConnectResult::Silent(error.to_string()),
@@ -206,6 +215,7 @@ mod tests {
                 disk: Some(dir.path().to_owned()),
                 names: Vec::new(),
                 servers: vec![open],
+                expects_silence: false,
             },
         );
         let found = found.unwrap();

@@ -1,5 +1,7 @@
 //! `etcdha frontend probe`.
 
+use std::net::{SocketAddr, TcpStream};
+
 use clap::Args;
 use etcdha_model::EtcdUrl;
 use etcdha_workflow::frontend::local::get_status;
@@ -22,12 +24,28 @@ use crate::cli::runtime::block_on;
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct ProbeArgs {
-    /// What to ask: http://ADDRESS:PORT/PATH
-    #[arg(value_name = "URL", value_parser = parse_url)]
-    url: (EtcdUrl, String),
+    /// What to ask: http://ADDRESS:PORT/PATH, or tcp://ADDRESS:PORT to only connect
+    #[arg(value_name = "URL", value_parser = parse_target)]
+    url: Target,
 
     #[command(flatten)]
     timeout: TimeoutArgs,
+}
+
+#[derive(Clone, Debug)]
+enum Target {
+    Http(EtcdUrl, String),
+    Tcp(SocketAddr),
+}
+
+fn parse_target(text: &str) -> Result<Target, String> {
+    match text.strip_prefix("tcp://") {
+        Some(address) => address
+            .parse()
+            .map(Target::Tcp)
+            .map_err(|_| "expected tcp://ADDRESS:PORT".into()),
+        None => parse_url(text).map(|(url, path)| Target::Http(url, path)),
+    }
 }
 
 fn parse_url(text: &str) -> Result<(EtcdUrl, String), String> {
@@ -43,7 +61,15 @@ fn parse_url(text: &str) -> Result<(EtcdUrl, String), String> {
 }
 
 pub(super) fn run(args: &ProbeArgs, output: &Output) -> Outcome {
-    let (url, path) = &args.url;
+    let (url, path) = match &args.url {
+        Target::Http(url, path) => (url, path),
+        Target::Tcp(address) => {
+            let connected = TcpStream::connect_timeout(address, args.timeout.timeout);
+            connected
+                .map_err(|error| CliError::failed(format!("connect to {address}")).cause(&error))?;
+            return Ok(ExitCode::Done);
+        }
+    };
     let status = block_on(get_status(url, path, args.timeout.timeout))?;
     let status = status.map_err(|error| CliError::failed("ask").cause(&error))?;
     if (200..400).contains(&status) {

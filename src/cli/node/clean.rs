@@ -29,8 +29,8 @@ use crate::cli::undo::receipt_error;
 ///
 /// If a member was removed while its host was down, or left out of a restore, its etcd is stopped,
 /// and its manifest and data are set aside. On hosts that have neither Kubernetes nor etcd, the
-/// changes of `node prepare` are reverted. Finally, the copy of etcdha that was uploaded over ssh
-/// is deleted. Receipts and backups stay.
+/// changes of `node prepare` are reverted, and the front end is removed. Finally, the copy of etcdha
+/// that was uploaded over ssh is deleted. Receipts and backups stay.
 ///
 /// Examples:
 ///   $ etcdha node clean
@@ -44,7 +44,7 @@ pub(super) struct CleanArgs {
     #[arg(value_name = "HOST")]
     hosts: Vec<String>,
 
-    /// Keep the changes of node prepare, for hosts that are yet to join
+    /// Keep the front end and the changes of node prepare, for hosts that are yet to join
     #[arg(long, help_heading = "Behaviour")]
     keep_prepared: bool,
 

@@ -177,8 +177,7 @@ impl Request {
         let response = match self {
             Self::Read(path) => {
                 let found = files::read_optional(&path)?;
-                let exists = encode(&found.is_some());
-                let found = found.unwrap_or_default();
+                let (exists, found) = (encode(&found.is_some()), found.unwrap_or_default());
                 return Ok((exists, keys::without_keys(store, &path, found)));
             }
             Self::ReadEncrypted(path, recipient) => {

@@ -5,22 +5,33 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::path::Path;
 
-use super::MARK;
-use super::setup::VrrpSetup;
+use etcdha_model::OutsideProxy;
 
-/// Renders `keepalived.conf` for a host named `name`. `etcdha` is the binary that probes haproxy on
-/// `health_port`.
+use super::MARK;
+use super::keepalived_lvs::virtual_server;
+use super::setup::{LvsSetup, VrrpSetup};
+
+/// Renders `keepalived.conf` for a host named `name`. `etcdha` is the binary that probes the proxy,
+/// by default haproxy, on `health_port`.
 pub fn render_keepalived(
     name: &str,
     instances: &[VrrpSetup],
     etcdha: &Path,
     health_port: u16,
+    proxy: Option<OutsideProxy>,
 ) -> String {
+    let (condition, url) = match proxy {
+        Some(OutsideProxy::Nginx) => ("nginx runs", format!("tcp://127.0.0.1:{health_port}")),
+        _ => (
+            "haproxy has an apiserver to offer",
+            format!("http://127.0.0.1:{health_port}/healthz"),
+        ),
+    };
     let mut text = format!(
-        "{MARK}# The owner of the virtual address is the first host whose haproxy has an apiserver to offer.\n\
+        "{MARK}# The owner of the virtual address is the first host whose {condition}.\n\
          {}\n\
          vrrp_script haproxy_serves {{\n    \
-         script \"{} frontend probe http://127.0.0.1:{health_port}/healthz\"\n    \
+         script \"{} frontend probe {url}\"\n    \
          interval 1\n    \
          timeout 1\n    \
          fall 2\n    \
@@ -32,10 +43,33 @@ pub fn render_keepalived(
         etcdha.display()
     );
     for instance in instances {
-        text += &vrrp(instance);
+        text += &vrrp(instance, TRACK);
     }
     text
 }
+
+/// Renders `keepalived.conf` for a host that balances the address in its own kernel, for clients on
+/// other hosts.
+pub fn render_keepalived_director(
+    name: &str,
+    instances: &[VrrpSetup],
+    services: &[LvsSetup],
+) -> String {
+    let mut text = format!(
+        "{MARK}# The owner of the virtual address balances it with IPVS. Answers must return through it, so\n\
+         # set net.ipv4.vs.conntrack=1, and masquerade the connections to that address.\n{}",
+        global(name)
+    );
+    text.extend(instances.iter().map(|instance| vrrp(instance, "")));
+    text.extend(services.iter().map(virtual_server));
+    text
+}
+
+const TRACK: &str = "    # Without a weight a failure is FAULT, which gives the address up whatever the priorities are.
+    track_script {
+        haproxy_serves
+    }
+";
 
 fn global(name: &str) -> String {
     format!(
@@ -51,7 +85,7 @@ fn global(name: &str) -> String {
     )
 }
 
-fn vrrp(instance: &VrrpSetup) -> String {
+fn vrrp(instance: &VrrpSetup, track: &str) -> String {
     let VrrpSetup {
         vip,
         interface,
@@ -82,12 +116,8 @@ fn vrrp(instance: &VrrpSetup) -> String {
          garp_master_refresh 60\n    \
          virtual_ipaddress {{\n        \
          {vip}/{prefix}\n    \
-         }}\n    \
-         # Without a weight a failure is FAULT, which gives the address up whatever the priorities are.\n    \
-         track_script {{\n        \
-         haproxy_serves\n    \
          }}\n\
-         }}\n",
+         {track}}}\n",
         peers(*source, &instance.peers)
     )
 }

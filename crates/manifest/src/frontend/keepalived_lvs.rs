@@ -37,25 +37,29 @@ pub fn render_keepalived_lvs(name: &str, services: &[LvsSetup]) -> String {
         );
     }
     text += "}\n";
-    for service in services {
-        let (vip, port) = (service.key.vip, service.key.port);
-        let _ = write!(
-            text,
-            "\nvirtual_server {vip} {port} {{\n    \
-             delay_loop 1\n    \
-             lvs_sched {}\n    \
-             lvs_method NAT\n    \
-             protocol TCP\n    \
-             # inhibit_on_failure is left out: a dead apiserver is removed, not kept with weight 0, where\n    \
-             # its connections would hang.\n",
-            service.scheduler
-        );
-        for server in &service.servers {
-            text += &real_server(*server, service);
-        }
-        text += "}\n";
-    }
+    text.extend(services.iter().map(virtual_server));
     text
+}
+
+pub(super) fn virtual_server(service: &LvsSetup) -> String {
+    let (vip, port) = (service.key.vip, service.key.port);
+    let mut text = format!(
+        "\nvirtual_server {vip} {port} {{\n    \
+         delay_loop 1\n    \
+         lvs_sched {}\n    \
+         lvs_method NAT\n    \
+         protocol TCP\n    \
+         # inhibit_on_failure is left out: a dead apiserver is removed, not kept with weight 0, where\n    \
+         # its connections would hang.\n",
+        service.scheduler
+    );
+    text.extend(
+        service
+            .servers
+            .iter()
+            .map(|server| real_server(*server, service)),
+    );
+    text + "}\n"
 }
 
 fn real_server(server: SocketAddr, service: &LvsSetup) -> String {

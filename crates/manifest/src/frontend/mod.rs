@@ -16,7 +16,7 @@ mod tests;
 mod unit;
 
 pub use haproxy::{Runner, render_haproxy};
-pub use keepalived::render_keepalived;
+pub use keepalived::{render_keepalived, render_keepalived_director};
 pub use keepalived_lvs::render_keepalived_lvs;
 pub use nginx::render_nginx;
 pub use setup::{LvsSetup, ProxySetup, Server, SetupError, VrrpSetup};

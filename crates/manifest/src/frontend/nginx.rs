@@ -63,10 +63,10 @@ pub fn render_nginx(setup: &ProxySetup) -> String {
          proxy_socket_keepalive on;\n    \
          }}\n\
          \n    \
-         # For the kubelet and keepalived: this proxy lives.\n    \
+         # For the kubelet: this proxy lives.\n    \
          server {{\n        \
          listen 127.0.0.1:{};\n        \
-         return \"HTTP/1.1 200 OK\\r\\nContent-Length: 0\\r\\n\\r\\n\";\n    \
+         return \"ok\\n\";\n    \
          }}\n\
          }}\n",
         setup.servers.len(),

@@ -23,6 +23,20 @@ fn cluster(masters: usize, frontend: &str) -> ClusterSpec {
 const BOTH: &str =
     "  vip: 10.0.0.100\n  secondVip: 'fd01::100'\n  port: 8443\n  proxy:\n    interface: eth0\n";
 
+/// `tests/ipvs/outside.sh` runs the commands of this snapshot.
+#[test]
+fn the_unit_of_a_director_sets_up_the_kernel() {
+    let (program, file) = (
+        crate::proxy_pod::ProxyProgram::Keepalived,
+        "/run/keepalived.conf",
+    );
+    insta::assert_snapshot!(render_proxy_unit(
+        program,
+        Path::new(file),
+        "10.0.0.100:8443".parse().ok()
+    ));
+}
+
 fn keepalived(spec: &ClusterSpec, index: usize) -> Result<String, SetupError> {
     let node = &spec.members[index];
     let instances = VrrpSetup::of(spec, node)?;
@@ -33,6 +47,7 @@ fn keepalived(spec: &ClusterSpec, index: usize) -> Result<String, SetupError> {
         &instances,
         program,
         port,
+        None,
     ))
 }
 

@@ -1,12 +1,14 @@
 //! Renders the units with which `apply` runs the distribution's haproxy, nginx and keepalived.
 
+use std::net::SocketAddr;
 use std::path::Path;
 
 use super::MARK;
 use crate::proxy_pod::ProxyProgram;
 
 /// Renders the unit of a program with its configuration in `file`, whose path needs no quoting.
-pub fn render_proxy_unit(program: ProxyProgram, file: &Path) -> String {
+/// `lvs` is the address that keepalived balances itself.
+pub fn render_proxy_unit(program: ProxyProgram, file: &Path, lvs: Option<SocketAddr>) -> String {
     let (name, file) = (program.as_str(), file.display());
     let service = match program {
         ProxyProgram::Haproxy => format!(
@@ -25,9 +27,11 @@ pub fn render_proxy_unit(program: ProxyProgram, file: &Path) -> String {
         ),
         ProxyProgram::Keepalived => format!(
             "RuntimeDirectory=etcdha-keepalived\n\
-             ExecStart=/usr/sbin/keepalived --dont-fork --vrrp -f {file} \
-             --pid /run/etcdha-keepalived/main.pid --vrrp_pid /run/etcdha-keepalived/vrrp.pid\n\
-             ExecReload=/bin/sh -c 'kill -HUP $MAINPID'\n"
+             {}\
+             ExecStart=/usr/sbin/keepalived --dont-fork -f {file} --pid /run/etcdha-keepalived/main.pid \
+             --vrrp_pid /run/etcdha-keepalived/vrrp.pid --checkers_pid /run/etcdha-keepalived/check.pid\n\
+             ExecReload=/bin/sh -c 'kill -HUP $MAINPID'\n",
+            lvs.map(kernel_setup).unwrap_or_default()
         ),
     };
     format!(
@@ -44,5 +48,26 @@ pub fn render_proxy_unit(program: ProxyProgram, file: &Path) -> String {
          \n\
          [Install]\n\
          WantedBy=multi-user.target\n"
+    )
+}
+
+/// An apiserver would answer a client directly, past the translation, unless its connection is
+/// masqueraded. Netfilter sees the connections of IPVS only with `vs.conntrack`.
+fn kernel_setup(address: SocketAddr) -> String {
+    let iptables = if address.is_ipv4() {
+        "iptables"
+    } else {
+        "ip6tables"
+    };
+    let rule = format!(
+        "POSTROUTING -p tcp -m conntrack --ctorigdst {} --ctorigdstport {} -j MASQUERADE",
+        address.ip(),
+        address.port()
+    );
+    format!(
+        "ExecStartPre=modprobe ip_vs\n\
+         ExecStartPre=sysctl -w net.ipv4.vs.conntrack=1 net.ipv4.vs.expire_nodest_conn=1\n\
+         ExecStartPre={iptables} -w -t nat -A {rule}\n\
+         ExecStopPost=-{iptables} -w -t nat -D {rule}\n"
     )
 }

@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use super::cluster::{ClusterSpec, MemberSpec};
 use super::diagnostic::Diagnostic;
+use super::kubernetes::ProxyMode;
 use super::parse::{ADDRESS, port, set};
 use super::reader::{Reader, Section};
 use super::render::{Text, scalar};
@@ -70,17 +71,20 @@ pub enum OutsideProxy {
     Haproxy,
     /// nginx, which notices only connections that fail.
     Nginx,
+    /// The kernel's IPVS, managed by keepalived.
+    Lvs,
 }
 
 impl OutsideProxy {
-    /// Both, in the order in which they are offered.
-    pub const ALL: [Self; 2] = [Self::Haproxy, Self::Nginx];
+    /// All, in the order in which they are offered.
+    pub const ALL: [Self; 3] = [Self::Haproxy, Self::Nginx, Self::Lvs];
 
-    /// The name in files, and of the program.
+    /// The name in files.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Haproxy => "haproxy",
             Self::Nginx => "nginx",
+            Self::Lvs => "lvs",
         }
     }
 }
@@ -227,6 +231,11 @@ fn check_outside(spec: &ClusterSpec) -> Option<(&'static str, String, &'static s
     } else if proxy.program.is_some() && proxy.interface.is_none() {
         let expected = "the interface that gets the address, such as eth0";
         Some(("interface", "it is missing".to_owned(), expected))
+    } else if proxy.program == Some(OutsideProxy::Lvs)
+        && spec.kubernetes.proxy_mode == Some(ProxyMode::Ipvs)
+    {
+        let message = "kube-proxy in the mode ipvs would remove its virtual service".to_owned();
+        Some(("program", message, "haproxy or nginx"))
     } else if outside.port() == spec.apiserver.port
         && spec.proxy_nodes().iter().any(|it| masters.contains(it))
     {

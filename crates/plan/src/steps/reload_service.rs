@@ -21,6 +21,8 @@ const INTERVAL: Duration = Duration::from_millis(200);
 pub struct ReloadService {
     /// Its unit.
     pub unit: String,
+    /// True if it does not run yet.
+    pub starts: bool,
     /// The file that says which configuration it has loaded, so that a later run finds a reload that
     /// is due.
     pub record: PathBuf,
@@ -30,13 +32,22 @@ pub struct ReloadService {
 
 impl fmt::Display for ReloadService {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "start or reload {}", self.unit)
+        let verb = if self.starts {
+            "enable and start"
+        } else {
+            "reload"
+        };
+        write!(f, "{verb} {}", self.unit)
     }
 }
 
 impl Operation for ReloadService {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Leaves("it keeps running")
+        if self.starts {
+            Reversibility::Exact
+        } else {
+            Reversibility::Leaves("until the next apply")
+        }
     }
 
     async fn run(
@@ -70,7 +81,11 @@ impl Operation for ReloadService {
     }
 
     async fn undo(&self, context: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
-        files::remove(context.node(on)?.path(&self.record))?;
+        let node = context.node(on)?;
+        files::remove(node.path(&self.record))?;
+        if self.starts {
+            systemctl(&node.host, &["disable", "--now", &self.unit])?;
+        }
         Ok(())
     }
 }

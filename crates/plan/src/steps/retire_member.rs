@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::Hosts;
 use etcdha_host::node::Node;
-use etcdha_host::systemd::systemctl;
+use etcdha_host::systemd::{is_stopped, property, systemctl};
 use etcdha_host::{files, stat};
 use etcdha_model::{ClusterId, MemberId, PeerUrl};
 use serde::{Deserialize, Serialize};
@@ -111,6 +111,10 @@ impl Operation for RetireMember {
                     static_pod::stop(&context.hosts, node, path, &found, progress).await?;
                 }
             }
+            // The host may have been reinstalled.
+            Supervisor::Unit { name }
+                if property(&node.host, name, "UnitFileState")?.is_empty()
+                    && is_stopped(&node.host, name)? => {}
             Supervisor::Unit { name } => {
                 systemctl(&node.host, &["stop", name])?;
                 systemctl(&node.host, &["disable", name])?;

@@ -18,6 +18,7 @@ use crate::apiserver::nodes::OBSERVE_TIMEOUT;
 use crate::config::init::apiserver_settings;
 use crate::frontend::proxy;
 use crate::node::check::{KUBELET_PORT, observe_hosts};
+use crate::packages::Packages;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// How many minor releases a kubelet may be behind the apiservers (Kubernetes' version skew policy).
@@ -29,7 +30,7 @@ pub(super) async fn check(request: &ApplyRequest, facts: &Facts) -> Result<(), O
     let is_new = |node: &&NodeFacts| !node.has_joined() || node.is_new_master();
     let new: Vec<_> = facts.nodes.iter().filter(is_new).collect();
     let cluster = facts.kubeadm.config.version();
-    let programs = parallel_map(&new, |node| versions(request, &node.member));
+    let programs = parallel_map(&new, |node| versions(request, node));
     for (node, found) in new.iter().zip(programs) {
         check_programs(&node.member, found?, cluster.as_ref())?;
         if let Some(listed) = node.listed.as_ref().filter(|_| !node.has_joined()) {
@@ -42,9 +43,13 @@ pub(super) async fn check(request: &ApplyRequest, facts: &Facts) -> Result<(), O
         }
     }
     if !new.is_empty() {
-        check_findings(spec, facts, &new)?;
+        check_findings(request, facts, &new)?;
     }
-    if !request.inputs.addons.is_empty() {
+    let packaged = request
+        .packages
+        .as_ref()
+        .and_then(|it| it.index().file("kubectl"));
+    if !request.inputs.addons.is_empty() && packaged.is_none() {
         check_kubectl(spec, facts, "apply the add-ons")?;
     }
     check_leaving(spec, facts).await?;
@@ -55,9 +60,14 @@ pub(super) async fn check(request: &ApplyRequest, facts: &Facts) -> Result<(), O
 /// The releases of kubeadm and the kubelet with which a host is going to join.
 pub(super) fn versions(
     request: &ApplyRequest,
-    member: &MemberSpec,
+    node: &NodeFacts,
 ) -> Result<[Option<KubernetesVersion>; 2], ObserveError> {
-    Ok(kubeadm::versions(&request.spec.host(member))?)
+    Ok(
+        match request.packages.as_ref().filter(|_| !node.has_joined()) {
+            Some(packages) => [(); 2].map(|()| Some(packages.kubernetes().clone())),
+            None => kubeadm::versions(&request.spec.host(&node.member))?,
+        },
+    )
 }
 
 pub(super) async fn check_leaving(spec: &Cluster, facts: &Facts) -> Result<(), ObserveError> {
@@ -108,7 +118,7 @@ pub(super) fn check_programs(
     let name = &member.name;
     let release = cluster.map_or("of the cluster".to_owned(), ToString::to_string);
     for (program, found, skew) in [("kubeadm", kubeadm, 0), ("kubelet", kubelet, KUBELET_SKEW)] {
-        let fix = format!("install {program} {release} on {name}");
+        let fix = format!("install {program} {release} on {name}, or bring it with --packages");
         let Some(found) = found else {
             let what = format!("{name} has no {program}");
             return Err(Refusal::new("kubernetes-missing", what, fix));
@@ -186,7 +196,13 @@ fn check_running_master(
 }
 
 /// Refuses the errors of `node check` that `node prepare` does not correct.
-fn check_findings(spec: &Cluster, facts: &Facts, new: &[&NodeFacts]) -> Result<(), ObserveError> {
+fn check_findings(
+    request: &ApplyRequest,
+    facts: &Facts,
+    new: &[&NodeFacts],
+) -> Result<(), ObserveError> {
+    let spec = &request.spec;
+    let gets_runtime = request.packages.as_ref().is_some_and(Packages::has_runtime);
     let mut names: Vec<_> = new.iter().map(|node| node.member.name.clone()).collect();
     // For its clock, and for its way to the new hosts.
     names.push(facts.source.clone());
@@ -197,8 +213,8 @@ fn check_findings(spec: &Cluster, facts: &Facts, new: &[&NodeFacts]) -> Result<(
     findings.retain(|it| {
         let is_final = matches!(
             it.rule,
-            Rule::PortTaken | Rule::PortClosed | Rule::ClockDiffers | Rule::NoRuntime
-        );
+            Rule::PortTaken | Rule::PortClosed | Rule::ClockDiffers
+        ) || (it.rule == Rule::NoRuntime && !gets_runtime);
         is_final && it.severity == Severity::Error
     });
     let Some(first) = findings.first() else {
@@ -218,6 +234,7 @@ fn check_vip(spec: &Cluster, facts: &Facts) -> Result<(), ObserveError> {
         servers: services
             .map(|it| SocketAddr::new(it.vip, it.port))
             .collect(),
+        expects_silence: true,
         ..ProbeRequest::default()
     };
     let is_installed = facts.nodes.iter().any(|node| !node.frontend.is_empty());

@@ -46,6 +46,7 @@ use crate::member::add::MemberAddRequest;
 use crate::member::expected::Expected;
 use crate::member::phases::MemberChange;
 use crate::member::remove::MemberRemoveRequest;
+use crate::packages::Packages;
 use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError};
 
@@ -63,6 +64,8 @@ pub struct ApplyRequest {
     pub declaration: Option<WriteFile>,
     /// The files that it names.
     pub inputs: Inputs,
+    /// Programs and images for the nodes.
+    pub packages: Option<Packages>,
     /// How to reach etcd, once there is one.
     pub access: AccessRequest,
     /// Preflight checks of kubeadm whose errors are only warnings.
@@ -80,6 +83,11 @@ impl ApplyRequest {
         let absent = self.spec.absent.iter();
         let absent = absent.filter(|it| named.contains(&(&it.name).into()));
         context.nodes.extend(self.spec.nodes(absent));
+        context.packages = self
+            .packages
+            .as_ref()
+            .map(Packages::contents)
+            .unwrap_or_default();
         context
     }
 

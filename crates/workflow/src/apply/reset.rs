@@ -11,13 +11,14 @@ use std::sync::Arc;
 use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat};
-use etcdha_model::{MemberSpec, NodeName, counted};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
 use etcdha_plan::{Events, KUBELET_CONF, Plan, Step};
 
-use super::facts::is_node;
+use super::facts::{Facts, is_node};
 use super::observe::{NODE_CA, has_other_ca};
 use super::{ApplyRequest, check_hosts, observe, order, stage, wipe};
 use crate::cluster::declared_members::is_listed_as;
+use crate::control_plane::endpoint_owner;
 use crate::member::expected::Expected;
 use crate::member::phases::MemberChange;
 use crate::node::clean::{self, Prepared};
@@ -59,6 +60,7 @@ impl Reset {
         }
         let ends = spec.control_planes().all(|it| members.contains(it));
         let leave = if ends {
+            ensure_all_members(spec, &members, has_data)?;
             ensure_all_declared(&request).await?;
             None
         } else if is_used {
@@ -110,18 +112,13 @@ impl Reset {
             let later = &self.plan.steps[leave.plan.steps.len()..];
             (run, _) = Box::pin(leave.apply_before(run, later, events)).await?;
         }
-        for is_wiped in [false, true] {
-            let planning = async {
-                Ok(match is_wiped {
-                    false => (self.wipe(&self.members)?, self.unprepare()?.steps),
-                    true => (self.unprepare()?, Vec::new()),
-                })
-            };
-            let (plan, later);
-            (run, (plan, later)) = run.plan_next(planning).await?;
-            let context = self.request.context_for(&plan);
-            run.apply(plan, later, context, events).await?;
-        }
+        let planning = async { Ok((self.wipe(&self.members)?, self.unprepare()?.steps)) };
+        let (mut run, (plan, later)) = run.plan_next(planning).await?;
+        let context = self.request.context_for(&plan);
+        run.apply(plan, later, context, events).await?;
+        let (mut run, plan) = run.plan_next(async { self.unprepare() }).await?;
+        let context = self.request.context_for(&plan);
+        run.apply(plan, Vec::new(), context, events).await?;
         run.finish(events);
         Ok(())
     }
@@ -196,6 +193,48 @@ fn ensure_one_cluster(spec: &Cluster, members: &[MemberSpec]) -> Result<(), Obse
     Ok(())
 }
 
+/// Without masters nothing takes a member out of an external etcd, which would lose its quorum.
+pub(super) fn ensure_all_members(
+    spec: &ClusterSpec,
+    members: &[MemberSpec],
+    has_data: bool,
+) -> Result<(), Refusal> {
+    let Some(other) = spec
+        .etcd_members()
+        .find(|it| has_data && !members.contains(it))
+    else {
+        return Ok(());
+    };
+    let what = format!(
+        "some of etcd's members would be reset, and {} would not",
+        other.name
+    );
+    let fix = "name all of them or none, or run etcdha member remove first";
+    Err(Refusal::new("etcd-partly-reset", what, fix))
+}
+
+/// kubeadm gives a cluster without an endpoint the first master's address.
+pub(super) fn ensure_not_endpoint(
+    spec: &ClusterSpec,
+    members: &[MemberSpec],
+    facts: &Facts,
+) -> Result<(), Refusal> {
+    let servers = facts.config_maps.iter().map(|map| &map.server);
+    let mut owners = servers.filter_map(|server| endpoint_owner(spec, server));
+    let Some(owner) = owners.find(|it| members.contains(it)) else {
+        return Ok(());
+    };
+    let what = format!(
+        "the cluster's clients use {}, and would lose the API",
+        owner.name
+    );
+    Err(Refusal::new(
+        "endpoint-in-use",
+        what,
+        "give the cluster an endpoint first: etcdha apply",
+    ))
+}
+
 /// With an outdated file, the reset would take the quorum from members that are meant to stay. A
 /// cluster that does not answer has nothing to lose that way.
 async fn ensure_all_declared(request: &ApplyRequest) -> Result<(), Refusal> {
@@ -223,12 +262,14 @@ async fn plan_leaving(
     request: &ApplyRequest,
     members: &[MemberSpec],
 ) -> Result<MemberChange, ObserveError> {
-    let (mut request, mut spec) = (request.clone(), request.spec.clone());
+    let whole = &request.spec;
+    let (mut request, mut spec) = (request.clone(), whole.clone());
     spec.members.retain(|it| !members.contains(it));
     spec.absent = members.to_vec();
     request.set_spec(spec);
     let (spec, access) = (&request.spec, request.etcd()?);
     let facts = Box::pin(observe::observe(spec)).await?;
+    ensure_not_endpoint(whole, members, &facts)?;
     check_hosts::check_leaving(spec, &facts).await?;
     let view = etcd::observe_settled(&access).await?;
     let phases = order::leaving(&Arc::new(request), &facts, &view);

@@ -10,7 +10,7 @@ use crate::frontend::files::{FrontendKind, drain_step};
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
 use crate::node::prepare;
-use crate::{Cluster, ObserveError, certs};
+use crate::{Cluster, ObserveError, certs, packages};
 
 /// Longest wait for keepalived to give the address to a proxy, in seconds.
 const PROXY_TIMEOUT: u64 = 60;
@@ -98,8 +98,15 @@ impl Stage {
     }
 }
 
-pub(super) fn packages(_request: &ApplyRequest, _facts: &Facts) -> Result<Plan, ObserveError> {
-    Ok(Plan::default())
+pub(super) fn packages(request: &ApplyRequest, facts: &Facts) -> Result<Plan, ObserveError> {
+    let Some(source) = &request.packages else {
+        return Ok(Plan::default());
+    };
+    let members = facts.nodes.iter().map(|node| &node.member);
+    Ok(packages::plan(
+        source,
+        &packages::observe(source, &request.spec, members)?,
+    )?)
 }
 
 pub(super) fn declare(request: &ApplyRequest) -> Plan {

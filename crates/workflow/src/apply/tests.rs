@@ -112,6 +112,7 @@ fn steps(facts: &Facts) -> String {
         file: PathBuf::new(),
         declaration: None,
         inputs: Inputs::default(),
+        packages: None,
         access: AccessRequest {
             endpoints: Vec::new(),
             cacert: None,
@@ -296,6 +297,30 @@ fn an_absent_master_is_no_member_and_no_endpoint() {
     assert_eq!((spec.members.len(), spec.absent.len()), (3, 1));
     let (endpoint, _) = endpoint::default_endpoint(&spec).unwrap();
     assert_eq!(endpoint.to_string(), ENDPOINT);
+}
+
+#[test]
+fn a_reset_takes_neither_the_endpoint_nor_a_part_of_etcd() {
+    let spec = spec();
+    let [m1, m2] = [0, 1].map(|index| [spec.members[index].clone()]);
+    let id = |result: Result<(), crate::Refusal>| result.err().map(|it| it.id);
+    assert_eq!(
+        id(reset::ensure_not_endpoint(&spec, &m1, &stock())),
+        Some("endpoint-in-use")
+    );
+    assert_eq!(id(reset::ensure_not_endpoint(&spec, &m2, &stock())), None);
+    assert_eq!(
+        id(reset::ensure_not_endpoint(&spec, &m1, &finished())),
+        None
+    );
+    assert_eq!(
+        id(reset::ensure_all_members(&spec, &m1, true)),
+        Some("etcd-partly-reset")
+    );
+    assert_eq!(
+        id(reset::ensure_all_members(&spec, &spec.members, true)),
+        None
+    );
 }
 
 #[test]

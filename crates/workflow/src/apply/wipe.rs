@@ -4,17 +4,17 @@ use std::path::Path;
 
 use etcdha_host::node::DataDirState;
 use etcdha_host::{files, stat};
-use etcdha_model::{ClusterId, MemberId, MemberSpec, Role, Topology};
-use etcdha_pki::{ca_paths, kinds_for};
+use etcdha_model::{ClusterId, MemberId, MemberSpec, PkiLayout, Role, Topology};
 use etcdha_plan::{
-    Action, CleanFrontend, FileExpectation, KUBELET_CONF, KubeadmReset, RetireMember, Supervisor,
+    Action, CleanFrontend, FileExpectation, KUBELET_CONF, KubeadmReset, RemoveDir, RetireMember,
+    Supervisor,
 };
 
 use super::ApplyRequest;
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
 use crate::member::files::MemberFiles;
-use crate::node::files::{MANIFEST_DIR, pair_in, removal};
+use crate::node::files::{MANIFEST_DIR, removal};
 use crate::{Cluster, ObserveError, Refusal};
 
 /// Stops the member and sets its data aside. An external one also loses its unit and certificates.
@@ -62,18 +62,13 @@ pub(super) fn etcd(
         })
     }));
     if spec.topology_of(member) == Topology::External && service.manage {
-        let (directory, ca) = (&spec.pki.host_dir, ca_paths(spec.pki.layout));
-        let pairs = kinds_for(member)
-            .into_iter()
-            .map(|kind| pair_in(directory, spec, member, kind));
-        let pairs = pairs.flat_map(|pair| [pair.cert, pair.key]);
-        let units = [service.environment_file.clone(), service.unit.clone()];
-        for path in units
-            .into_iter()
-            .chain(pairs)
-            .chain([ca.cert, ca.key].map(|it| directory.join(it)))
-        {
-            actions.extend(removal(&node, &path)?);
+        for path in [&service.environment_file, &service.unit] {
+            actions.extend(removal(&node, path)?);
+        }
+        // With cfssl's names, etcd's certificates have no directory of their own.
+        let path = spec.pki.host_dir.join("etcd");
+        if spec.pki.layout == PkiLayout::Kubeadm && stat::is_dir(node.path(&path))? {
+            actions.push(Action::RemoveDir(RemoveDir { path, whole: true }));
         }
     }
     Ok(actions)

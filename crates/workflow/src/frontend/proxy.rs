@@ -1,4 +1,5 @@
-//! Installs or removes the proxies for clients outside the cluster: haproxy or nginx, and keepalived.
+//! Installs or removes the proxies for clients outside the cluster: keepalived, with haproxy, nginx
+//! or IPVS.
 //!
 //! They run as units of their own, so the distribution's services and their files stay untouched.
 
@@ -17,6 +18,7 @@ use etcdha_plan::{
 };
 
 use super::files::{ProxyKind, ProxyRequest, proxy_configuration};
+use super::install::has_ip_vs;
 use crate::node::files::removal;
 use crate::node::program;
 use crate::{Cluster, ObserveError, Refusal};
@@ -66,6 +68,11 @@ pub(crate) fn check(spec: &Cluster, names: &[NodeName]) -> Result<(), ObserveErr
             let fix = "name masters or workers under frontend.proxy.nodes";
             return Err(Refusal::new("not-a-proxy-node", what, fix).into());
         }
+        let needs_ip_vs = proxy.program == Some(OutsideProxy::Lvs) && names.contains(name);
+        if needs_ip_vs && has_ip_vs(&spec.node(member).path("/lib/modules"))? == Some(false) {
+            let what = format!("the kernel of {name} has no module ip_vs");
+            return Err(Refusal::new("host-unfit", what, "install it, or use haproxy").into());
+        }
         let interface = proxy.interface.as_deref().unwrap_or_default();
         let settings = Path::new("/proc/sys/net/ipv4/conf").join(interface);
         if names.contains(name) && !stat::exists(spec.node(member).path(settings))? {
@@ -86,6 +93,7 @@ pub(crate) fn check(spec: &Cluster, names: &[NodeName]) -> Result<(), ObserveErr
 fn ensure_free(from: &Node, outside: SocketAddr) -> Result<(), ObserveError> {
     let request = ProbeRequest {
         servers: vec![outside],
+        expects_silence: true,
         ..ProbeRequest::default()
     };
     let results = probe::run(&from.host, &request)?.servers;
@@ -112,9 +120,10 @@ fn plan_node(spec: &Cluster, member: &MemberSpec) -> Result<ProxyPlan, ObserveEr
         is_installed: stat::exists(node.path(unit_path(ProxyKind::Keepalived)))?,
         ..ProxyPlan::default()
     };
-    let (wanted, other) = match spec.frontend.proxy.program {
-        Some(OutsideProxy::Haproxy) => (ProxyKind::Haproxy, ProxyKind::Nginx),
-        Some(OutsideProxy::Nginx) => (ProxyKind::Nginx, ProxyKind::Haproxy),
+    let wanted: &[ProxyKind] = match spec.frontend.proxy.program {
+        Some(OutsideProxy::Haproxy) => &[ProxyKind::Haproxy, ProxyKind::Keepalived],
+        Some(OutsideProxy::Nginx) => &[ProxyKind::Nginx, ProxyKind::Keepalived],
+        Some(OutsideProxy::Lvs) => &[ProxyKind::Keepalived],
         None => {
             let note = || {
                 format!(
@@ -128,10 +137,13 @@ fn plan_node(spec: &Cluster, member: &MemberSpec) -> Result<ProxyPlan, ObserveEr
     };
     let actions = if spec.proxy_nodes().contains(&member) {
         let binary = program::default_path(&node)?;
-        let mut actions = remove(&node, other)?;
+        let mut actions = Vec::new();
+        for other in KINDS.into_iter().filter(|kind| !wanted.contains(kind)) {
+            actions.extend(remove(&node, other)?);
+        }
         let install = program::observe(&node, &binary)?.step().cloned();
         actions.extend(install.map(Action::InstallProgram));
-        for kind in [wanted, ProxyKind::Keepalived] {
+        for &kind in wanted {
             let package = package(&node, kind.program())?;
             plan.packages
                 .extend(package.map(|it| Step::new(&node.name, it).independent()));
@@ -190,9 +202,16 @@ fn service(node: &Node, request: &ProxyRequest<'_>) -> Result<Vec<Action>, Obser
         Refusal::new(error.id(), error.to_string(), error.fix())
     };
     let configuration = proxy_configuration(request).map_err(refusal)?;
-    let unit = render_proxy_unit(kind.program(), &config_path(kind));
+    let proxy = &request.spec.frontend.proxy;
+    let lvs = proxy
+        .outside()
+        .filter(|_| proxy.program == Some(OutsideProxy::Lvs));
+    let unit = render_proxy_unit(kind.program(), &config_path(kind), lvs);
     let digest = hex(&Sha256::digest(format!("{unit}{configuration}").as_bytes()));
-    let mut actions = Vec::new();
+    let is_active = systemd::is_active(&node.host, &unit_name(kind))?;
+    // A reload does not run a unit's commands again.
+    let restarts = is_active && node.read(&unit_path(kind))?.as_deref() != Some(unit.as_bytes());
+    let mut actions = Vec::from_iter(restarts.then(|| stop(kind)));
     // haproxy's configuration may hold a password hash.
     for (path, contents, mode) in [
         (config_path(kind), configuration, 0o600),
@@ -233,6 +252,7 @@ fn service(node: &Node, request: &ProxyRequest<'_>) -> Result<Vec<Action>, Obser
         || !systemd::is_enabled_and_active(&node.host, "multi-user.target", &unit)?
     {
         actions.push(Action::ReloadService(ReloadService {
+            starts: restarts || !is_active,
             unit,
             record,
             digest,
@@ -246,15 +266,19 @@ fn remove(node: &Node, kind: ProxyKind) -> Result<Vec<Action>, ObserveError> {
     if !stat::exists(node.path(unit_path(kind)))? {
         return Ok(Vec::new());
     }
-    let mut actions = vec![Action::SetService(SetService {
-        unit: unit_name(kind),
-        runs: false,
-        at_boot: true,
-    })];
+    let mut actions = vec![stop(kind)];
     for path in [record_path(kind), config_path(kind), unit_path(kind)] {
         actions.extend(removal(node, &path)?);
     }
     Ok(actions)
+}
+
+fn stop(kind: ProxyKind) -> Action {
+    Action::SetService(SetService {
+        unit: unit_name(kind),
+        runs: false,
+        at_boot: true,
+    })
 }
 
 fn unit_name(kind: ProxyKind) -> String {

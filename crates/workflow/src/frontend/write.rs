@@ -123,7 +123,12 @@ pub fn rendered(request: &WriteRequest<'_>) -> Result<Vec<NodeFile>, WriteError>
 /// block is known, and it may only be printed: in a file it would be mistaken for the whole.
 fn block(request: &WriteRequest<'_>) -> Result<(Vec<u8>, Vec<HostName>), WriteError> {
     let (spec, member) = (request.spec, request.member);
-    let is_first = super::files::is_first_master(spec, member);
+    let apiserver = Path::new(MANIFEST_DIR).join("kube-apiserver.yaml");
+    // The first master runs `kubeadm init` only while no other serves. After a reset it joins.
+    let mut is_first = super::files::is_first_master(spec, member);
+    for other in node::identity::reachable(spec, spec.control_planes().filter(|_| is_first)) {
+        is_first &= !stat::is_file(other.path(&apiserver))?;
+    }
     let names = |serves| {
         names(
             spec,
@@ -134,7 +139,6 @@ fn block(request: &WriteRequest<'_>) -> Result<(Vec<u8>, Vec<HostName>), WriteEr
     match node::identity::ensure(spec, [member]) {
         Ok(()) => {
             let found = fs::read_optional(on_node(request, Path::new(HOSTS)))?;
-            let apiserver = Path::new(MANIFEST_DIR).join("kube-apiserver.yaml");
             Ok((found.unwrap_or_default(), names(has(request, &apiserver)?)))
         }
         Err(refusal) => {

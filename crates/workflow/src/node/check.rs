@@ -159,6 +159,7 @@ fn observe_host(
             .transpose()?,
         names: names.iter().map(|(name, _)| name.clone()).collect(),
         servers: servers.iter().map(|(server, ..)| *server).collect(),
+        expects_silence: false,
     };
     Ok(CheckedHost {
         facts: facts(&node, &roles, &spec.etcd.data_dir)?,

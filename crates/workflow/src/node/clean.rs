@@ -13,14 +13,14 @@ use etcdha_host::{files, parallel_map, stat, sysctl};
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostsError};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
 use etcdha_plan::{
-    Action, ChangeKernel, ClusterRecord, DependsOn, FileExpectation, Plan, Receipt, RemoveFile,
-    WriteFile,
+    Action, ChangeKernel, CleanFrontend, ClusterRecord, DependsOn, FileExpectation, Plan, Receipt,
+    RemoveFile, WriteFile,
 };
 
 use super::check::NodeCheckError;
 use super::files::{MANIFEST_DIR, etcd_manifest};
 use super::prepare::{DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave};
-use crate::frontend::files::HOSTS;
+use crate::frontend::files::{HOSTS, config_path};
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::read_all;
 use crate::{Cluster, ObserveError, Refusal, apply, node};
@@ -57,8 +57,7 @@ fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
             COMMAND | apply::reset::COMMAND if is_done && step.depends_on == DependsOn::OwnHost => {
                 prepared.remove(step.on.name());
             }
-            apply::COMMAND if !prepares(&step.action) => {}
-            node::prepare::COMMAND | apply::COMMAND if record.state.has_begun() => {
+            command if record.state.has_begun() && prepares(command, &step.action) => {
                 let known = prepared.entry(step.on.to_string()).or_default();
                 if let Action::ChangeKernel(change) = &step.action
                     && known.iter().all(|earlier| earlier.now != change.now)
@@ -71,11 +70,18 @@ fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
     }
 }
 
-/// True for an action that `node prepare` may have planned.
-fn prepares(action: &Action) -> bool {
-    match action {
-        Action::ChangeKernel(_) => true,
-        Action::WriteFile(file) => FILES.iter().any(|path| file.path == Path::new(path)),
+/// True for a step that makes a host ready to join: of `node prepare`, or of its front end.
+fn prepares(command: &str, action: &Action) -> bool {
+    match (command, action) {
+        (node::prepare::COMMAND, _) | (apply::COMMAND, Action::ChangeKernel(_)) => true,
+        (apply::COMMAND | "frontend install", Action::WriteFile(file))
+            if file.path == config_path() =>
+        {
+            true
+        }
+        (apply::COMMAND, Action::WriteFile(file)) => {
+            FILES.iter().any(|path| file.path == Path::new(path))
+        }
         _ => false,
     }
 }
@@ -85,6 +91,8 @@ fn prepares(action: &Action) -> bool {
 struct HostToClean {
     name: NodeName,
     is_in_use: bool,
+    /// True if it has a front end, which `kubeadm reset` leaves.
+    has_frontend: bool,
     kernel: Vec<ChangeKernel>,
     /// Path, permission bits and contents.
     files: Vec<(&'static str, u32, Vec<u8>)>,
@@ -129,7 +137,9 @@ pub(crate) fn plan_after_reset(spec: &Cluster, prepared: &Prepared) -> Result<Pl
         observe_host(spec, member, kernel, true)
     });
     let mut hosts = observed.into_iter().collect::<Result<Vec<_>, _>>()?;
-    hosts.iter_mut().for_each(|host| host.is_in_use = false);
+    for host in &mut hosts {
+        (host.is_in_use, host.has_frontend) = (false, false);
+    }
     Ok(plan(&hosts)?)
 }
 
@@ -145,6 +155,7 @@ fn observe_host(
     let mut host = HostToClean {
         name: member.name.clone(),
         is_in_use: has(KUBELET_CONF)?,
+        has_frontend: node.host.can_run() && stat::exists(node.path(config_path()))?,
         kernel: Vec::new(),
         files: Vec::new(),
     };
@@ -204,7 +215,14 @@ fn plan(hosts: &[HostToClean]) -> Result<Plan, Refusal> {
                 back: it.now,
             })
         });
-        stages_by_host.push((name, vec![files, kernel.collect()]));
+        // It comes after the edit of /etc/hosts, which was planned from the file as it is now.
+        let frontend = host
+            .has_frontend
+            .then_some(Action::CleanFrontend(CleanFrontend {}));
+        stages_by_host.push((
+            name,
+            vec![files, Vec::from_iter(frontend), kernel.collect()],
+        ));
     }
     Ok(Plan {
         command: COMMAND.into(),
@@ -293,6 +311,7 @@ mod tests {
         let mut host = HostToClean {
             name: "m1".parse().unwrap(),
             is_in_use: false,
+            has_frontend: false,
             kernel: prepared["m1"].clone(),
             files: files
                 .map(|(path, text)| (path, 0o644, text.into_bytes()))

@@ -146,7 +146,7 @@ fn rendered(spec: &ClusterSpec) -> Vec<LintFile> {
         let name = node.name.as_str();
         let texts = [
             render_haproxy(&setup, Runner::Service),
-            render_keepalived(name, &instances, etcdha, 8404),
+            render_keepalived(name, &instances, etcdha, 8404, None),
             render_keepalived_lvs(name, &LvsSetup::of(spec, node).unwrap()),
             render_nginx(&setup),
         ];

@@ -17,6 +17,7 @@ fn the_schema_knows_every_key_with_a_description() {
             "pki" => &schema["$defs"]["PkiSpec"]["properties"],
             "kubernetes" => &schema["$defs"]["KubernetesSpec"]["properties"],
             "networking" => &schema["$defs"]["NetworkingSpec"]["properties"],
+            "kubeadm" => &schema["$defs"]["KubeadmSpec"]["properties"],
             "apiserver" => &schema["$defs"]["ApiserverSpec"]["properties"],
             "frontend" => &schema["$defs"]["FrontendSpec"]["properties"],
             "frontend.proxy" => &schema["$defs"]["ProxySpec"]["properties"],

@@ -36,12 +36,11 @@ enum Phase {
     EtcdCertificates,
     Etcd(etcd::Part),
     Ca,
-    Frontend,
     Init,
 }
 
 /// External etcd has three phases, so that no rollback takes its files away once it has data.
-const PHASES: [Phase; 10] = [
+const PHASES: [Phase; 9] = [
     Phase::Packages,
     Phase::Prepare,
     Phase::Declare,
@@ -50,7 +49,6 @@ const PHASES: [Phase; 10] = [
     Phase::Etcd(etcd::Part::Start),
     Phase::Etcd(etcd::Part::Verify),
     Phase::Ca,
-    Phase::Frontend,
     Phase::Init,
 ];
 
@@ -145,10 +143,15 @@ impl Phase {
             }
             Self::Ca => {
                 etcd::ensure_unused(request, bare, is_prediction).await?;
-                ("make the cluster's CA", init(bare, InitPart::Ca))
+                let step = init(bare, InitPart::Ca);
+                ("make the cluster's CA", stage::of_steps(vec![step]))
             }
-            Self::Frontend => ("install the front end", stage::frontend(spec, facts, &[])?),
-            Self::Init => ("create the cluster", init(bare, InitPart::Cluster)),
+            Self::Init => {
+                // The first master needs only its own part of the front end.
+                let mut plan = stage::frontend(spec, facts, &[])?;
+                plan.steps.push(init(bare, InitPart::Cluster).independent());
+                ("install the front end and create the cluster", plan)
+            }
         };
         plan.headline = headline.to_owned();
         let context = Context {
@@ -160,7 +163,7 @@ impl Phase {
     }
 }
 
-fn init(bare: &Bare, part: InitPart) -> Plan {
+fn init(bare: &Bare, part: InitPart) -> Step {
     let files = InitFiles {
         config: bare.config.text(),
         etcd: bare.etcd_manifest.clone(),
@@ -170,10 +173,7 @@ fn init(bare: &Bare, part: InitPart) -> Plan {
         ignored_checks: Vec::new(),
         files: Transient::new(files),
     };
-    stage::of_steps(vec![Step::new(
-        &bare.facts.source,
-        Action::KubeadmInit(init),
-    )])
+    Step::new(&bare.facts.source, Action::KubeadmInit(init))
 }
 
 /// The main steps by which the other nodes join.

@@ -6,7 +6,7 @@ use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat};
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi};
 use etcdha_manifest::{ClusterState, render};
-use etcdha_model::{MemberSpec, Topology};
+use etcdha_model::{KubernetesVersion, MemberSpec, Topology};
 use etcdha_plan::{KubeadmInit, Plan};
 use serde_json::Value;
 
@@ -91,7 +91,11 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
             Refusal::new("two-voters", what, "declare one or three, or --allow-two").into(),
         );
     }
-    let (config, api, notes) = configuration(request, first)?;
+    let founder = nodes.iter().find(|node| node.member == *first);
+    let installed = founder
+        .map(|node| check_hosts::versions(request, node))
+        .transpose()?;
+    let (config, api, notes) = configuration(request, first, installed.unwrap_or_default())?;
     let facts = Facts {
         source: first.name.clone(),
         api: api_of(spec, first, &first.name),
@@ -145,9 +149,9 @@ pub(super) fn has_cluster(member: &MemberSpec, found: &str) -> Refusal {
 fn configuration(
     request: &ApplyRequest,
     first: &MemberSpec,
+    installed: [Option<KubernetesVersion>; 2],
 ) -> Result<(InitConfig, KubeadmApi, Vec<String>), ObserveError> {
     let (mut spec, user) = (request.spec.spec.clone(), &request.inputs.kubeadm);
-    let installed = check_hosts::versions(request, first)?;
     let [kubeadm, _] = installed.clone();
     let declared = spec.kubernetes.version.take().or_else(|| user.version());
     spec.kubernetes.version = declared.or(kubeadm);

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use etcdha_manifest::frontend::{
     LvsSetup, MARK, ProxySetup, Runner, SetupError, VrrpSetup, render_haproxy, render_keepalived,
-    render_keepalived_lvs, render_nginx,
+    render_keepalived_director, render_keepalived_lvs, render_nginx,
 };
 use etcdha_manifest::proxy_pod::{ProxyPod, ProxyProgram, render_proxy_pod};
-use etcdha_model::{ClusterSpec, MemberSpec};
+use etcdha_model::{ClusterSpec, MemberSpec, OutsideProxy};
 
 use super::NodeFile;
 use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE};
@@ -166,11 +166,24 @@ pub(crate) fn proxy_configuration(request: &ProxyRequest<'_>) -> Result<String, 
             render_haproxy(&setup, runner)
         }
         ProxyKind::Nginx => render_nginx(&ProxySetup::of(spec, member)?),
+        ProxyKind::Keepalived if spec.frontend.proxy.program == Some(OutsideProxy::Lvs) => {
+            render_keepalived_director(
+                name,
+                &VrrpSetup::of(spec, member)?,
+                &LvsSetup::of(spec, member)?,
+            )
+        }
         ProxyKind::Keepalived => {
             // The haproxy setup that keepalived monitors must be valid too.
             let health_port = ProxySetup::of(spec, member)?.proxy.health_port;
             let instances = VrrpSetup::of(spec, member)?;
-            render_keepalived(name, &instances, request.binary, health_port)
+            render_keepalived(
+                name,
+                &instances,
+                request.binary,
+                health_port,
+                spec.frontend.proxy.program,
+            )
         }
         ProxyKind::KeepalivedLvs => render_keepalived_lvs(name, &LvsSetup::of(spec, member)?),
     })

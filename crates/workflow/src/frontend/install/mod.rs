@@ -16,7 +16,7 @@ mod tests;
 use std::path::PathBuf;
 
 use etcdha_model::NodeName;
-pub(crate) use observe::{FoundFile, is_hosts_file};
+pub(crate) use observe::{FoundFile, has_ip_vs, is_hosts_file};
 #[cfg(test)]
 pub(crate) use observe::{KernelFacts, UnitFacts};
 pub use observe::{

@@ -353,7 +353,7 @@ fn ca(node: &Node, found: &BTreeMap<PathBuf, FoundFile>) -> Result<Option<String
 }
 
 /// Whether any kernel that is installed has the module, or has it built in.
-fn has_ip_vs(modules: &HostPath) -> Result<Option<bool>, FileError> {
+pub(crate) fn has_ip_vs(modules: &HostPath) -> Result<Option<bool>, FileError> {
     let mut known = None;
     for release in files::list(modules)? {
         for list in ["modules.dep", "modules.builtin"] {
