@@ -3,7 +3,7 @@
 # scripts/ipvs-vm boots.
 
 . /suite/lib.sh
-for topic in ${TOPICS:-once networks care faults kube-proxy}; do
+for topic in ${TOPICS:-once networks care faults kube-proxy outside}; do
     echo "== $topic"
     . "/suite/$topic.sh"
 done

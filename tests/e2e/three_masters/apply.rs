@@ -38,7 +38,6 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
     a_missing_image_changes_nothing(masters);
     a_failed_join_leaves_the_endpoint_to_undo(masters);
     let output = masters.run_expecting(0, &["apply", "--yes"]);
-    println!("{}{}", output.stdout, output.stderr);
     assert!(
         output.stdout.contains("restart its apiserver"),
         "{output:?}"
@@ -163,6 +162,7 @@ pub(super) enum Fault {
 }
 
 /// Repeats `apply`, with a fault in the first step that has had none, until it succeeds.
+#[expect(clippy::print_stdout, reason = "a failure needs the faults before it")]
 pub(super) fn interrupt_every_step(masters: &Masters, fault: Fault) {
     let (mut seen, mut last_fault) = (BTreeSet::new(), Instant::now());
     'runs: loop {

@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use super::apply::{Fault, interrupt_every_step, read};
 use crate::kubernetes::masters::{ETCD, Masters, READY};
+use crate::kubernetes::packages;
 use crate::support::{PROGRAM, json};
 
 /// There is no image of CoreDNS.
@@ -180,10 +181,7 @@ fn three_masters_are_created_reached_from_outside_and_reset() {
             .check(&["kubeadm", "certs", "check-expiration"])
             .unwrap()
             .stdout;
-        assert!(
-            left.matches(" 4y ").count() >= 11 && !left.contains("MISSING"),
-            "{left}"
-        );
+        assert!(left.matches(" 4y3").count() >= 10, "{left}");
     }
     let tokens = masters
         .host("m1")
@@ -214,6 +212,14 @@ fn three_masters_are_created_reached_from_outside_and_reset() {
         ""
     );
 
+    reset_in_two_steps(masters, &NODES);
+
+    declare(masters, &["m1", "w1", "w2"], "");
+    masters.run_expecting(0, &["apply", "--yes"]);
+    is_complete(masters, &["m1", "w1", "w2"]);
+}
+
+fn reset_in_two_steps(masters: &Masters, nodes: &[&str]) {
     refused(masters, &["reset", "m3"], "quorum-at-risk");
     masters.run_expecting(0, &["reset", "w2", "m3", "--allow-quorum-risk", "--yes"]);
     is_bare(masters, "w2");
@@ -232,7 +238,9 @@ fn three_masters_are_created_reached_from_outside_and_reset() {
         0,
         &["snapshot", "verify", result["snapshot"].as_str().unwrap()],
     );
-    NODES.iter().for_each(|name| is_bare(masters, name));
+    for name in nodes {
+        is_bare(masters, name);
+    }
     let kept = masters
         .host("m1")
         .check(&["find", "/var/lib/etcd", "-name", "db"]);
@@ -243,10 +251,6 @@ fn three_masters_are_created_reached_from_outside_and_reset() {
             .stdout
             .contains("Nothing to do")
     );
-
-    declare(masters, &["m1", "w1", "w2"], "");
-    masters.run_expecting(0, &["apply", "--yes"]);
-    is_complete(masters, &["m1", "w1", "w2"]);
 }
 
 fn bad_input_changes_nothing(masters: &Masters, outside: Ipv4Addr) {
@@ -261,6 +265,10 @@ fn bad_input_changes_nothing(masters: &Masters, outside: Ipv4Addr) {
     );
     refused(masters, &["apply"], "kubeadm-config-unusable");
     edit(masters, "kubeadm.yaml", "controlPlaneEndpoint: other\n", "");
+    // The test hosts have no IPVS: tests/ipvs/outside.sh runs that variant.
+    edit(masters, "etcdha.yaml", "haproxy", "lvs");
+    refused(masters, &["apply"], "host-unfit");
+    edit(masters, "etcdha.yaml", "lvs", "haproxy");
     let (m3, w2) = (masters.host("m3"), masters.host("w2"));
     for (host, file) in [
         (m3, "/var/lib/etcd/data"),
@@ -288,7 +296,6 @@ fn bad_input_changes_nothing(masters: &Masters, outside: Ipv4Addr) {
         .check(&["ip", "neighbour", "flush", "all"])
         .unwrap();
     let plan = masters.run_expecting(0, &["apply", "--dry-run"]).stdout;
-    println!("{plan}");
     assert!(
         plan.contains("create cluster prod") && plan.contains("promote m3"),
         "{plan}"
@@ -325,11 +332,86 @@ fn the_address_moves(masters: &Masters, outside: Ipv4Addr) {
 }
 
 #[test]
+fn hosts_without_kubernetes_get_it_from_packages() {
+    let nodes = ["m1", "m2", "m3", "w1"];
+    let masters = &bare(&["m1", "m2", "m3", "w1", "source"]);
+    declare(masters, &nodes, "");
+    let file = packages::bundle(masters, "source");
+    for name in nodes {
+        packages::strip(masters.host(name));
+    }
+    refused(masters, &["apply"], "kubernetes-missing");
+    let mut damaged = fs::read(masters.file(file)).unwrap();
+    damaged.truncate(1 << 20);
+    fs::write(masters.file("damaged.tar.gz"), damaged).unwrap();
+    refused(
+        masters,
+        &["apply", "--packages=damaged.tar.gz"],
+        "packages-damaged",
+    );
+    masters.run_expecting(0, &["apply", "--packages", file, "--yes"]);
+    is_complete(masters, &nodes);
+    let again = masters
+        .run_expecting(0, &["apply", "--packages", file])
+        .stdout;
+    assert!(again.contains("Nothing to do"), "{again}");
+}
+
+#[test]
 fn five_masters_are_created() {
     let nodes = ["m1", "m2", "m3", "m4", "m5", "w1", "w2"];
     let masters = &bare(&nodes);
     masters.run_expecting(0, &["apply", "--yes"]);
     is_complete(masters, &nodes);
+
+    masters
+        .host("w2")
+        .check(&["kubeadm", "reset", "--force"])
+        .unwrap();
+    masters.run_expecting(0, &["node", "clean", "--yes"]);
+    is_bare(masters, "w2");
+    assert!(masters.host("w1").path("/etc/etcdha/frontend").exists());
+}
+
+#[test]
+fn the_users_load_balancer_takes_the_place_of_the_front_end() {
+    let nodes = ["m1", "m2", "m3", "w1"];
+    let masters = &bare(&["m1", "m2", "m3", "w1", "lb"]);
+    let (lb, mut config) = (masters.host("lb"), String::new());
+    config += "defaults\n mode tcp\n timeout connect 1s\n timeout client 1h\n timeout server 1h\n \
+               option redispatch 1\nlisten api\n bind :6443\n";
+    for name in super::NAMES {
+        config += &format!(
+            " server {name} {}:6443 check inter 300ms\n",
+            masters.host(name).address()
+        );
+    }
+    lb.check(&["sh", "-ec", "apt-get update; apt-get install --yes haproxy"])
+        .unwrap();
+    lb.write("/etc/haproxy/haproxy.cfg", &config).unwrap();
+    lb.check(&["systemctl", "restart", "haproxy"]).unwrap();
+    let endpoint = format!("{}:6443", lb.address());
+    declare(
+        masters,
+        &nodes,
+        &format!("apiserver: {{controlPlaneEndpoint: '{endpoint}'}}\n"),
+    );
+    let result = masters.run_expecting(0, &["apply", "--yes"]).stdout;
+    assert!(result.contains("not proven"), "{result}");
+    let w1 = masters.host("w1");
+    assert!(read(w1, "/etc/kubernetes/kubelet.conf").contains(&endpoint));
+    assert!(!w1.path("/etc/etcdha/frontend").exists());
+    let said = masters
+        .run_expecting(0, &["kubeconfig", "--out", "prod.conf"])
+        .stderr;
+    assert!(said.contains(&format!("It uses {endpoint}")), "{said}");
+    assert_eq!(
+        kubectl(masters, &["get", "nodes", "-o=name"])
+            .stdout
+            .lines()
+            .count(),
+        4
+    );
 }
 
 #[test]

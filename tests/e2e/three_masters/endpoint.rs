@@ -1,5 +1,5 @@
-//! Three stock masters whose clients all use the first one. `status` says so until the steps of
-//! docs/endpoint.md are done, and then the first master dies.
+//! Three stock masters whose clients all use the first one. `status` says so until the cluster has
+//! been given an endpoint step by step, and then the first master dies.
 
 use std::fs;
 
@@ -7,7 +7,6 @@ use etcdha_testbed::{capture, wait};
 use serde_json::Value;
 
 use super::NAMES;
-use crate::guide::Guide;
 use crate::kubernetes::masters::{Masters, READY};
 use crate::support::json;
 
@@ -33,7 +32,7 @@ fn status_tells_when_any_one_master_may_die() {
         "{found}"
     );
 
-    follow_the_guide(masters);
+    give_the_endpoint_by_hand(masters);
     wait_for(masters, &[]);
     masters.wait_healthy();
     the_front_end_is_checked_from_outside(masters);
@@ -71,19 +70,34 @@ fn wait_for(masters: &Masters, expected: &[&str]) -> String {
     .unwrap()
 }
 
-fn follow_the_guide(masters: &Masters) {
-    let guide = Guide::read("endpoint.md");
+/// The steps by which an operator gives a cluster its endpoint without `apply`.
+const REISSUE: &str = r"kubectl --kubeconfig /etc/kubernetes/admin.conf -n kube-system get configmap kubeadm-config \
+    -o jsonpath='{.data.ClusterConfiguration}' >/root/cluster.yaml
+mv /etc/kubernetes/pki/apiserver.crt /etc/kubernetes/pki/apiserver.key /root/
+kubeadm init phase certs apiserver --config /root/cluster.yaml";
+const KUBECONFIGS: &str = r"cd /etc/kubernetes
+for file in kubelet.conf admin.conf super-admin.conf; do
+    [ ! -e $file ] || sed -i 's|server: https://.*|server: https://api.prod.example:6443|' $file
+done
+systemctl restart kubelet";
+const CONFIG_MAPS: &str = r#"export KUBECONFIG=/etc/kubernetes/admin.conf
+edit='s|server: https://.*|server: https://api.prod.example:6443|'
+kubectl -n kube-public get configmap cluster-info -o yaml | sed "$edit" | kubectl replace -f -
+kubectl -n kube-system get configmap kube-proxy -o yaml | sed "$edit" | kubectl replace -f -
+kubectl -n kube-system rollout restart daemonset kube-proxy"#;
+
+fn give_the_endpoint_by_hand(masters: &Masters) {
     let as_root = |names: &[&str], text: &str| {
         for name in names {
-            let script = ["bash", "-euo", "pipefail", "-c", guide.block(text)];
+            let script = ["bash", "-euo", "pipefail", "-c", text];
             masters.host(name).check(&script).unwrap();
         }
     };
     let etcdha = |command: &str| {
-        let line = guide.block(command).split_whitespace().skip(1);
+        let line = command.split_whitespace();
         masters.run_expecting(0, &line.chain(["--yes"]).collect::<Vec<_>>());
     };
-    // The keys that the page shows replace those of the file.
+    // These keys replace those of the file.
     let file = fs::read_to_string(masters.file("etcdha.yaml")).unwrap();
     let mut is_replaced = false;
     let kept = file.lines().filter(|line| {
@@ -92,7 +106,10 @@ fn follow_the_guide(masters: &Masters) {
         }
         !is_replaced
     });
-    let added = guide.block("frontend: {vip").lines().skip(1).map(str::trim);
+    let added = [
+        "apiserver: {controlPlaneEndpoint: 'api.prod.example:6443'}",
+        "frontend: {vip: 169.254.247.1}",
+    ];
     let text = kept.chain(added).collect::<Vec<_>>().join("\n");
     masters.operator().write("etcdha.yaml", &text).unwrap();
     let printed = masters.run_expecting(5, &["status"]).stdout;
@@ -106,12 +123,12 @@ fn follow_the_guide(masters: &Masters) {
         "apiserver-certificate",
     ];
     wait_for(masters, &with_name);
-    as_root(&NAMES, "phase certs apiserver");
-    etcdha("frontend install");
+    as_root(&NAMES, REISSUE);
+    etcdha("frontend install --by unit");
     wait_for(masters, &["kubeconfig", "config-map"]);
-    as_root(&NODES, "restart kubelet");
+    as_root(&NODES, KUBECONFIGS);
     wait_for(masters, &["config-map"]);
-    as_root(&["m2"], "rollout restart");
+    as_root(&["m2"], CONFIG_MAPS);
 }
 
 fn the_front_end_is_checked_from_outside(masters: &Masters) {

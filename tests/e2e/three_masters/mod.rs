@@ -8,6 +8,7 @@ mod frontend;
 mod frontend_load;
 mod repoint;
 mod restore;
+mod upgrade;
 mod worst_day;
 
 use crate::kubernetes::masters::Masters;

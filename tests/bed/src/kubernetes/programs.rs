@@ -32,6 +32,14 @@ pub struct Version {
 }
 
 impl Kubernetes {
+    /// The release before, which `scripts/kubernetes --previous` fetches.
+    #[must_use]
+    pub fn previous(&self) -> Kubernetes {
+        Kubernetes {
+            root: self.root.join("previous"),
+        }
+    }
+
     /// Finds the directory: `ETCDHA_KUBERNETES`, or `target/kubernetes` in the repository.
     pub fn find() -> Kubernetes {
         let root = env::var_os("ETCDHA_KUBERNETES").map_or_else(

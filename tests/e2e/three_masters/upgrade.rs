@@ -1,0 +1,91 @@
+//! `kubeadm upgrade` of a cluster that `apply` has created.
+
+use std::fs;
+
+use etcdha_testbed::Host;
+use etcdha_testbed::kubernetes::Kubernetes;
+
+use super::bare::{bare, edit, is_complete};
+use crate::kubernetes::masters::ETCD;
+
+const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
+
+#[test]
+fn kubeadm_upgrades_the_cluster_and_apply_has_nothing_to_do() {
+    let (new, masters) = (Kubernetes::find(), &bare(&NODES));
+    for name in NODES {
+        install(masters.host(name), &new.previous());
+    }
+    // The hosts have no image of the etcd that the new kubeadm would choose.
+    let tag = format!(
+        "etcd: {{local: {{imageTag: {}-0}}}}\nnetworking:",
+        new.etcd_tag(ETCD).unwrap()
+    );
+    edit(masters, "kubeadm.yaml", "networking:", &tag);
+    masters.run_expecting(0, &["apply", "--yes"]);
+    is_complete(masters, &NODES);
+    let old = new.previous().version().unwrap().to_string();
+    assert!(masters.manifest("m3").contains(&old));
+
+    let version = new.version().unwrap().to_string();
+    for name in NODES {
+        let host = masters.host(name);
+        host.check(&["rm", "/usr/local/bin/kubeadm"]).unwrap();
+        // The hosts have no CoreDNS, and their pause never exits, so no job of it ends.
+        let first = [
+            "apply",
+            &version,
+            "--yes",
+            "--ignore-preflight-errors=CreateJob,CoreDNSUnsupportedPlugins,CoreDNSMigration",
+        ];
+        let part: &[&str] = if name == "m1" { &first } else { &["node"] };
+        host.check(&[&["kubeadm", "upgrade"], part].concat())
+            .unwrap();
+        host.check(&["sh", "-ec", "rm /etc/systemd/system/kubelet.service.d/old.conf; systemctl daemon-reload; systemctl restart kubelet"])
+            .unwrap();
+    }
+    masters.wait_healthy();
+    is_complete(masters, &NODES);
+    assert!(masters.manifest("m3").contains(&version));
+}
+
+/// Puts that release in front of the host's own. kube-proxy stays the same program.
+fn install(host: &Host, release: &Kubernetes) {
+    for program in ["kubeadm", "kubelet"] {
+        host.install(&release.program(program).unwrap()).unwrap();
+    }
+    let unit = "[Service]\nExecStart=\nExecStart=/usr/local/bin/kubelet $KUBELET_KUBECONFIG_ARGS \
+                $KUBELET_CONFIG_ARGS $KUBELET_KUBEADM_ARGS\n";
+    host.write("/etc/systemd/system/kubelet.service.d/old.conf", unit)
+        .unwrap();
+    host.check(&["systemctl", "daemon-reload"]).unwrap();
+    let ctr = |args: &[&str]| {
+        host.check(&[&["ctr", "-n=k8s.io", "images"], args].concat())
+            .unwrap()
+            .stdout
+    };
+    for name in [
+        "kube-apiserver",
+        "kube-controller-manager",
+        "kube-scheduler",
+    ] {
+        fs::copy(release.image(name).unwrap(), host.path("/root/image.tar")).unwrap();
+        ctr(&["import", "/root/image.tar"]);
+    }
+    let version = format!("--kubernetes-version={}", release.version().unwrap());
+    let wanted = host
+        .check(&["kubeadm", "config", "images", "list", &version])
+        .unwrap()
+        .stdout;
+    let present = ctr(&["ls", "-q"]);
+    for image in wanted.lines().filter(|it| !it.contains("/etcd:")) {
+        let (name, tag) = image.rsplit_once('/').unwrap().1.split_once(':').unwrap();
+        let find = |text: &str| present.lines().find(|it| it.contains(text));
+        let source = find(&format!("{name}:{tag}"))
+            .or(find(&format!("/{name}:")))
+            .unwrap();
+        if source != image {
+            ctr(&["tag", source, image]);
+        }
+    }
+}
