@@ -250,12 +250,14 @@ mod tests {
 
     /// Resolves a path with `openat2`; `None` if it does not exist. Fails if the kernel lacks that
     /// call.
-    fn by_kernel(root: &Path, path: &str) -> Result<Option<(u64, u64)>, Errno> {
+    fn by_kernel(directory: &Path, path: &str) -> Result<Option<(u64, u64)>, Errno> {
         let flags = OFlags::PATH | OFlags::CLOEXEC;
-        let root = open(root, flags | OFlags::DIRECTORY, Mode::empty())?;
+        let root = open(directory, flags | OFlags::DIRECTORY, Mode::empty())?;
         match openat2(&root, path, flags, Mode::empty(), ResolveFlags::IN_ROOT) {
             Ok(file) => fstat(&file).map(|found| Some((found.st_dev, found.st_ino))),
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(None),
+            // Something was renamed or mounted, anywhere on the machine, while it followed `..`.
+            Err(Errno::AGAIN) => by_kernel(directory, path),
             Err(error) => Err(error),
         }
     }
