@@ -124,6 +124,14 @@ fn faults_are_recovered_from(host: &Host) {
         host.kill_all();
         host.start().unwrap();
     }
+    // The power may also fail after the last step, which leaves the next run nothing to do.
+    fs::remove_file(host.path(CA)).ok();
+    on(host, 0, APPLY);
+    let receipts = fs::read_dir(host.path("/var/lib/etcdha/receipts")).unwrap();
+    let last = receipts.map(|it| it.unwrap().path()).max().unwrap();
+    let mut receipt = crate::support::json(&fs::read_to_string(&last).unwrap());
+    receipt.as_object_mut().unwrap().remove("result").unwrap();
+    fs::write(last, receipt.to_string()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

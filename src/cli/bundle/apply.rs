@@ -61,6 +61,7 @@ impl Report for Installed {
 
 pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outcome {
     let opened = args.source.open()?;
+    session.run.attach(&opened.spec);
     let plan = plan(&opened, args.replace)?;
     let kept = plan.notes.clone();
     let change = Change {
