@@ -1,10 +1,12 @@
 //! `etcdha reset`.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
 use etcdha_model::NodeName;
+use etcdha_plan::Request;
 use etcdha_workflow::apply::reset::Reset;
 use etcdha_workflow::snapshot::save::SaveRequest;
 use serde::Serialize;
@@ -111,8 +113,11 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
             scope: scope.and("frontend").and("nodes"),
         };
         // An interrupted reset has saved its snapshot, and may have stopped etcd since.
-        let unfinished = session.run.unfinished();
-        let is_resumed = unfinished.is_some_and(|it| it.receipt.command() == change.plan.command);
+        let earlier = session
+            .run
+            .unfinished()
+            .and_then(|it| it.receipt.request.as_ref());
+        let is_resumed = earlier.is_some_and(|it| is_same_reset(it, &args.nodes));
         let saves = reset.has_data && !args.no_snapshot && !is_resumed;
         let first = || format!("First a snapshot is saved in {}.", args.snapshot.display());
         change.plan.notes.extend(saves.then(first));
@@ -142,6 +147,12 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
     })?
 }
 
+/// A reset of other nodes may have saved no snapshot, and has left the cluster running.
+fn is_same_reset(earlier: &Request, nodes: &[NodeName]) -> bool {
+    let targets: BTreeSet<_> = earlier.targets.iter().map(String::as_str).collect();
+    earlier.command == "reset" && targets == nodes.iter().map(NodeName::as_str).collect()
+}
+
 /// Saves the snapshot, and returns where it is.
 async fn save(
     reset: &Reset,
@@ -156,4 +167,23 @@ async fn save(
     };
     let fix = "nothing was changed; to reset without a snapshot: --no-snapshot";
     Ok(saved.map_err(|error| error.fix(fix))?.location.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_same_reset_goes_on_without_a_snapshot() {
+        let earlier = |command: &str, targets: &[&str]| Request {
+            command: command.to_owned(),
+            targets: targets.iter().map(ToString::to_string).collect(),
+            ..Request::default()
+        };
+        let nodes = ["w1", "m3"].map(|name| name.parse().unwrap());
+        assert!(is_same_reset(&earlier("reset", &[]), &[]));
+        assert!(is_same_reset(&earlier("reset", &["m3", "w1"]), &nodes));
+        assert!(!is_same_reset(&earlier("reset", &["w1"]), &[]));
+        assert!(!is_same_reset(&earlier("apply", &[]), &[]));
+    }
 }

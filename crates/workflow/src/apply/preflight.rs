@@ -31,13 +31,19 @@ pub(super) fn check_access(spec: &Cluster) -> Result<Vec<MemberSpec>, Refusal> {
     if spec.leaving_members().next().is_some() || !spec.all_but_workers().all(fits) {
         return Err(topology_differs("a member's entry"));
     }
-    if let Some(member) = spec.members.iter().find(|it| !spec.host(it).can_run()) {
-        let what = format!("{}: only its files are available here", member.name);
-        let fix = "set ssh: for it in the cluster file";
-        return Err(Refusal::new("host-files-only", what, fix));
-    }
+    ensure_can_run(spec, &spec.members)?;
     let skipped = spec.members.iter().filter(|it| !reachable.contains(it));
     Ok(skipped.cloned().collect())
+}
+
+/// Refuses a host of which only the root directory is mounted: kubeadm can't be run there.
+pub(super) fn ensure_can_run(spec: &Cluster, members: &[MemberSpec]) -> Result<(), Refusal> {
+    let Some(member) = members.iter().find(|it| !spec.host(it).can_run()) else {
+        return Ok(());
+    };
+    let what = format!("{}: only its files are available here", member.name);
+    let fix = "set ssh: for it in the cluster file";
+    Err(Refusal::new("host-files-only", what, fix))
 }
 
 pub(super) fn topology_differs(source: &str) -> Refusal {

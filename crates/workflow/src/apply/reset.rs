@@ -16,7 +16,7 @@ use etcdha_plan::{Events, KUBELET_CONF, Plan, Step};
 
 use super::facts::{Facts, is_node};
 use super::observe::{NODE_CA, has_other_ca};
-use super::{ApplyRequest, check_hosts, observe, order, stage, wipe};
+use super::{ApplyRequest, check_hosts, observe, order, preflight, stage, wipe};
 use crate::cluster::declared_members::is_listed_as;
 use crate::control_plane::endpoint_owner;
 use crate::member::expected::Expected;
@@ -50,6 +50,7 @@ impl Reset {
         let is_named = |it: &&MemberSpec| names.is_empty() || names.contains(&it.name);
         let members: Vec<_> = spec.members.iter().filter(is_named).cloned().collect();
         node::identity::ensure_running(spec, &members)?;
+        preflight::ensure_can_run(spec, &members)?;
         ensure_one_cluster(spec, &members)?;
         let (mut has_data, mut is_used) = (false, false);
         for member in &members {
