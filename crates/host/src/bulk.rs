@@ -57,7 +57,7 @@ fn partial(path: &Path) -> PathBuf {
     path.with_file_name(format!(".{name}{STAGED_MARKER}parts"))
 }
 
-/// Writes a part of the file that will be at `path`. The first part starts it anew.
+/// Writes a part of the file that will be at `path`. The first part truncates it.
 pub(crate) fn write_part(path: &Path, offset: u64, bytes: &[u8]) -> Result<(), FileError> {
     let partial = partial(path);
     if offset == 0 {

@@ -141,7 +141,7 @@ fn ensure_bare(spec: &Cluster, node: &NodeFacts) -> Result<(), ObserveError> {
 pub(super) fn has_cluster(member: &MemberSpec, found: &str) -> Refusal {
     let what = format!("no master has {ADMIN_CONF}, but {} {found}", member.name);
     let fix = "to keep that cluster, correct the cluster file or restore its masters; to start a new \
-               one, run etcdha reset first";
+               one, run etcdha reset, and move any other files out of etcd's data directory";
     Refusal::new("cluster-exists", what, fix)
 }
 
