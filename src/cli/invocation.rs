@@ -108,8 +108,16 @@ fn options(command: &Command, matches: &ArgMatches, source: ValueSource) -> Opti
 
 fn values(arg: &Arg, matches: &ArgMatches) -> Vec<String> {
     let raw = matches.get_raw(arg.get_id().as_str()).into_iter().flatten();
-    raw.map(|value| without_private_keys(&value.to_string_lossy()).into_owned())
+    raw.map(|value| without_secrets(&value.to_string_lossy()))
         .collect()
+}
+
+/// The query of a URL may be a signature that grants access.
+fn without_secrets(value: &str) -> String {
+    match value.split_once('?') {
+        Some((url, _)) if url.contains("://") => format!("{url}?{REDACTED}"),
+        _ => without_private_keys(value).into_owned(),
+    }
 }
 
 fn flags(options: &Options) -> Vec<String> {
@@ -148,7 +156,7 @@ pub(super) fn redacted(args: &[OsString]) -> Vec<String> {
         }
         match arg.split_once('=') {
             Some((flag, _)) if is_secret(flag) => format!("{flag}={REDACTED}"),
-            _ => without_private_keys(&arg).into_owned(),
+            _ => without_secrets(&arg),
         }
     };
     args.iter().skip(1).map(redact).collect()
@@ -185,7 +193,10 @@ mod tests {
     fn passwords_never_reach_a_receipt() {
         let recorded = arguments(&request("member remove m2 --user root:hush"));
         assert_eq!(recorded.join(" "), "member remove m2 --user=REDACTED");
+        let recorded = arguments(&request("apply --packages https://a/b?hush"));
+        assert_eq!(recorded[1], "--packages=https://a/b?REDACTED");
         for line in [
+            "etcdha --packages https://a/b?hush m2",
             "etcdha --user root:hush m2",
             "etcdha --user=root:hush m2",
             "etcdha --password hush m2",

@@ -46,6 +46,11 @@ pub(super) fn run(args: &ResumeArgs, session: &Session, output: &Output) -> Outc
     };
     let unusable =
         |what: &str| CliError::usage(what).detail(format!("receipt: {}", path.display()));
+    let mut secrets = receipt.arguments.iter();
+    if secrets.any(|it| it.ends_with(&format!("?{REDACTED}"))) {
+        return Err(unusable("the interrupted command had a URL with a query")
+            .fix("run it again yourself: receipts leave out the query"));
+    }
     if receipt.arguments.iter().any(|it| it.ends_with(REDACTED)) {
         return Err(
             unusable("the interrupted command had a password among its arguments")
