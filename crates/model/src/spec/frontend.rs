@@ -197,6 +197,28 @@ impl ClusterSpec {
         frontend
     }
 
+    /// Declares the settings of a node's front end, as far as a cluster file has them.
+    pub fn adopt_frontend(&mut self, node: &Frontend) {
+        let mut services: Vec<_> = node.services.values().collect();
+        let is_ipv4 = self.members.first().is_some_and(|it| it.address.is_ipv4());
+        services.sort_by_key(|it| it.key.vip.is_ipv4() != is_ipv4);
+        let Some(first) = services.first() else {
+            return;
+        };
+        let mut addresses = services.iter().map(|it| it.key.vip);
+        self.frontend = FrontendSpec {
+            vip: Some(first.key.vip),
+            second_vip: addresses.find(|it| it.is_ipv4() != first.key.vip.is_ipv4()),
+            port: Some(first.key.port).filter(|it| *it != self.apiserver.port),
+            plane: node.plane,
+            scheduler: first.settings.scheduler,
+            serve_remote: node.serve_remote,
+            accept: node.probe.accept.clone(),
+            fail_closed: node.fail_closed,
+            proxy: std::mem::take(&mut self.frontend.proxy),
+        };
+    }
+
     /// The apiservers' readiness endpoint for the declared Kubernetes version.
     pub fn readiness_path(&self) -> &'static str {
         let version = self.kubernetes.version.as_ref();

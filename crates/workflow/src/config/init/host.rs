@@ -18,6 +18,7 @@ use super::merge::{format_args_sorted, merge, roles, shared_etcd_settings};
 use super::overrides::Overrides;
 use super::translate::{self, Translation};
 use crate::control_plane::endpoint_owner;
+use crate::frontend;
 use crate::node::files::if_readable;
 
 /// Where the kubelet of a kubeadm host looks for static pods.
@@ -153,6 +154,9 @@ fn read_any(host: &Host, overrides: &Overrides) -> Result<HostReading, InitError
     }
     if let Some(facts) = &control_plane {
         add_control_plane(&mut reading, facts);
+        if let Some(frontend) = if_readable(frontend::files::installed(host))?.flatten() {
+            reading.spec.adopt_frontend(&frontend);
+        }
     }
     reading.certificates = count_certificates(host, &reading.spec.pki.host_dir)?;
     reading.manifests = manifests;

@@ -142,6 +142,9 @@ fn absorb(merged: &mut HostReading, reading: HostReading) {
         if into.name == DEFAULT_NAME {
             into.name = spec.name;
         }
+        if into.frontend.vip.is_none() {
+            into.frontend = spec.frontend;
+        }
         if merged.has_control_plane {
             into.apiserver.cert_sans.extend(spec.apiserver.cert_sans);
         } else {

@@ -179,12 +179,16 @@ pub(crate) fn all_paths() -> Vec<PathBuf> {
 
 /// The virtual addresses in a node's front end file; none if it has no valid one.
 pub(crate) fn installed_addresses(node: &Node) -> Result<Vec<SocketAddr>, FileError> {
-    let bytes = node.read(&config_path())?;
-    let parsed = bytes.and_then(|bytes| Frontend::parse(&decode_text(&bytes).ok()?).ok());
-    let keys = parsed
-        .into_iter()
-        .flat_map(|it| it.frontend.services.into_keys());
+    let found = installed(&node.host)?.into_iter();
+    let keys = found.flat_map(|it| it.services.into_keys());
     Ok(keys.map(|key| SocketAddr::new(key.vip, key.port)).collect())
+}
+
+/// A host's front end file, if it has a valid one.
+pub(crate) fn installed(host: &etcdha_host::Host) -> Result<Option<Frontend>, FileError> {
+    let bytes = etcdha_host::files::read_optional(host.path(config_path()))?;
+    let parsed = bytes.and_then(|bytes| Frontend::parse(&decode_text(&bytes).ok()?).ok());
+    Ok(parsed.map(|it| it.frontend))
 }
 
 /// The step that takes an apiserver out of a node's front end, or puts it back.
