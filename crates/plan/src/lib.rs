@@ -49,8 +49,8 @@ pub use steps::{
     WaitStopped, WaitTried, WriteFile,
 };
 pub use steps::{
-    ApplyAddon, CleanFrontend, InitFiles, InitPart, InstallService, KubeadmInit, PackageManager,
-    ReloadService, SetDrained, VerifyNoWrites,
+    ApplyAddon, CleanFrontend, FirstMember, InitFiles, InitPart, InstallService, KubeadmInit,
+    PackageManager, ReloadService, SetDrained, VerifyNoWrites,
 };
 pub use steps::{
     CopyFromMaster, CopySecret, DeleteNode, DeleteTokens, DrainNode, FirstSnapshot, InstallProgram,

@@ -3,8 +3,9 @@
 //! Invariant: the configuration may hold the user's tokens, so it is in no plan or receipt.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use etcdha_formats::datadir::wal::SEGMENT_NAME;
 use etcdha_host::files;
 use etcdha_host::node::Node;
 use serde::{Deserialize, Serialize};
@@ -35,8 +36,37 @@ pub struct KubeadmInit {
 pub struct InitFiles {
     /// kubeadm's configuration.
     pub config: String,
-    /// The manifest of the first member of a stacked etcd.
-    pub etcd: Option<String>,
+    /// The first member of a stacked etcd.
+    pub etcd: Option<FirstMember>,
+}
+
+/// A member that starts from a prepared log. So its manifest can forbid bootstrapping a cluster
+/// from the beginning, and needs no restart for that later.
+#[derive(Clone, Debug)]
+pub struct FirstMember {
+    /// Its manifest.
+    pub manifest: String,
+    /// Its data directory.
+    pub data_dir: PathBuf,
+    /// The first segment of its WAL.
+    pub segment: Vec<u8>,
+}
+
+impl FirstMember {
+    /// Keeps the data of a run that was interrupted.
+    fn install(&self, node: &Node) -> Result<(), StepError> {
+        let member = self.data_dir.join("member");
+        let wal = member.join("wal");
+        for directory in [&self.data_dir, &member, &wal] {
+            files::ensure_dir(node.path(directory), 0o700)?;
+        }
+        let names = files::list(node.path(&wal))?;
+        let is_segment = |name| Path::new(name).extension().is_some_and(|it| it == "wal");
+        if !names.iter().any(is_segment) {
+            files::write_new(node.path(wal.join(SEGMENT_NAME)), &self.segment, 0o600)?;
+        }
+        write(node, ETCD_MANIFEST, &self.manifest)
+    }
 }
 
 impl fmt::Debug for InitFiles {
@@ -98,9 +128,7 @@ impl Operation for KubeadmInit {
             InitPart::Ca => kubeadm(&["phase", "certs", "ca"])?,
             InitPart::Cluster => {
                 write(node, Self::UNFINISHED, "")?;
-                if let Some(manifest) = etcd {
-                    write(node, ETCD_MANIFEST, manifest)?;
-                }
+                etcd.iter().try_for_each(|member| member.install(node))?;
                 let created = kubeadm(&["--skip-token-print", "--skip-certificate-key-print"]);
                 created.map_err(|error| explain(context, [on], APISERVER, error))?;
                 files::remove(node.path(Self::UNFINISHED))?;

@@ -109,7 +109,7 @@ pub use install_ca::{CaTarget, InstallCa};
 pub use install_files::{FileToInstall, InstallFiles};
 pub use install_program::InstallProgram;
 pub use install_service::{InstallService, PackageManager};
-pub use kubeadm_init::{InitFiles, InitPart, KubeadmInit};
+pub use kubeadm_init::{FirstMember, InitFiles, InitPart, KubeadmInit};
 pub use kubeadm_join::{JoinPart, KubeadmJoin};
 pub use kubeadm_reset::KubeadmReset;
 pub use make_ca::CaIssue;

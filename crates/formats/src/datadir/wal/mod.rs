@@ -16,5 +16,5 @@ pub use identity::{WalError, WalIdentity};
 pub use reader::{LogEnd, Segment, SegmentError, SnapshotMark, log_end, read_segment};
 pub use replay::Replay;
 pub use salvage::{Damage, Effect, Fragment, Log, LoggedEntry, Salvage, used_bytes};
-pub use segment::{SEGMENT_BYTES, SEGMENT_NAME, bootstrap_segment};
+pub use segment::{SEGMENT_BYTES, SEGMENT_NAME, bootstrap_segment, empty_segment};
 pub use writes::{ClientWrites, client_writes};

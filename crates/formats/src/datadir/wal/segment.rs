@@ -1,8 +1,8 @@
-//! The one segment of a restored member's WAL.
+//! The one segment of a new or restored member's WAL.
 //!
-//! Byte for byte what etcdutl 3.5 and 3.6 write: each member joins in its own entry, and the
-//! closing snapshot record includes the configuration. 3.4 writes that record without the
-//! configuration, but accepts it with one.
+//! A restored member's is byte for byte what etcdutl 3.5 and 3.6 write: each member joins in its
+//! own entry, and the closing snapshot record includes the configuration. 3.4 writes that record
+//! without the configuration, but accepts it with one.
 
 use super::record::{Encoder, Kind};
 use crate::datadir::bootstrap::{BootstrapCluster, BootstrapMember, TERM};
@@ -22,7 +22,21 @@ pub fn bootstrap_segment(bootstrap: &BootstrapCluster, member: &BootstrapMember)
     bootstrap_records(bootstrap, member).into_bytes()
 }
 
+/// Builds the first segment of a member without data, as etcd does when it bootstraps a cluster.
+/// etcd starts from this file alone, whatever its `--initial-cluster-state`.
+pub fn empty_segment(bootstrap: &BootstrapCluster, member: &BootstrapMember) -> Vec<u8> {
+    join_records(bootstrap, member).into_bytes()
+}
+
 pub(super) fn bootstrap_records(bootstrap: &BootstrapCluster, member: &BootstrapMember) -> Encoder {
+    let mut segment = join_records(bootstrap, member);
+    let mut snapshot = numbers(&[(1, bootstrap.index()), (2, TERM)]);
+    put_bytes(&mut snapshot, 3, &bootstrap.conf_state());
+    segment.put(Kind::Snapshot, &snapshot);
+    segment
+}
+
+fn join_records(bootstrap: &BootstrapCluster, member: &BootstrapMember) -> Encoder {
     let mut segment = Encoder::default();
     segment.crc();
     segment.put(
@@ -41,9 +55,6 @@ pub(super) fn bootstrap_records(bootstrap: &BootstrapCluster, member: &Bootstrap
         Kind::HardState,
         &numbers(&[(1, TERM), (2, vote), (3, commit)]),
     );
-    let mut snapshot = numbers(&[(1, commit), (2, TERM)]);
-    put_bytes(&mut snapshot, 3, &bootstrap.conf_state());
-    segment.put(Kind::Snapshot, &snapshot);
     segment
 }
 

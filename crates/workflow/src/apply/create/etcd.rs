@@ -1,4 +1,4 @@
-//! The etcd of a new cluster: its certificates and, if it is external, its members.
+//! The etcd of a new cluster: its certificates, and its first member or all external ones.
 //!
 //! External members all start at once. There is no data to protect yet, and the first apiserver can
 //! then be given all of them.
@@ -6,14 +6,17 @@
 use std::path::Path;
 
 use etcdha_clients::etcd::connect_all;
+use etcdha_formats::datadir::BootstrapCluster;
+use etcdha_formats::datadir::wal::empty_segment;
 use etcdha_host::node::{Account, DataDirState};
 use etcdha_host::{parallel_map, stat, systemd};
-use etcdha_manifest::{ClusterState, render_unit};
+use etcdha_manifest::bootstrap::joining_pod;
+use etcdha_manifest::{ClusterState, render, render_unit};
 use etcdha_model::{MemberSpec, Topology};
 use etcdha_pki::{CertificateAuthority, Strictness};
 use etcdha_plan::{
-    Action, AddLearner, FileExpectation, JoinTarget, Plan, PrepareDataDir, Promote, SetService,
-    Step, Target, VerifyMembers, WriteFile,
+    Action, AddLearner, FileExpectation, FirstMember, JoinTarget, Plan, PrepareDataDir, Promote,
+    SetService, Step, Target, VerifyMembers, WriteFile,
 };
 use jiff::Timestamp;
 
@@ -22,8 +25,9 @@ use crate::apply::facts::Facts;
 use crate::apply::{ApplyRequest, declare, order};
 use crate::certs::generate::{self, CaState, CertsDestination, CertsRequest, Existing, GenError};
 use crate::certs::on_host::ExpiryThreshold;
+use crate::config::init::DEFAULT_TOKEN;
 use crate::member::add::{check_service_host, chown_files};
-use crate::node::files::{UNIT_MODE, unit_config};
+use crate::node::files::{UNIT_MODE, pod_config, unit_config};
 use crate::{Cluster, ObserveError, Refusal};
 
 /// The host of an external member.
@@ -100,7 +104,29 @@ fn files(spec: &Cluster, member: &MemberSpec) -> Result<[String; 3], Refusal> {
     Ok([new.unit, new.environment, existing.environment])
 }
 
-pub(super) fn unrenderable(error: impl std::fmt::Display) -> Refusal {
+/// The first member of a stacked etcd, with the ID that etcd itself would give it.
+pub(super) fn first_member(
+    spec: &Cluster,
+    first: &MemberSpec,
+) -> Result<Option<FirstMember>, Refusal> {
+    if spec.topology != Topology::Stacked {
+        return Ok(None);
+    }
+    let (name, url) = (first.etcd_name().to_owned(), spec.peer_url(first));
+    let token = spec.etcd.cluster_token.as_deref().unwrap_or(DEFAULT_TOKEN);
+    let cluster = BootstrapCluster::new([(name.clone(), vec![url.to_string()])], token);
+    let cluster = cluster.map_err(unrenderable)?;
+    // The renderer refuses a member that joins nobody, because it assumes an empty disk.
+    let config = pod_config(spec, first, vec![(name, url)], ClusterState::New);
+    let manifest = joining_pod(&render(&config).map_err(unrenderable)?).map_err(unrenderable)?;
+    Ok(cluster.members().first().map(|member| FirstMember {
+        manifest,
+        data_dir: spec.etcd.data_dir.clone(),
+        segment: empty_segment(&cluster, member),
+    }))
+}
+
+fn unrenderable(error: impl std::fmt::Display) -> Refusal {
     let fix = "correct the cluster file: etcdha config check";
     Refusal::new("manifest-impossible", error.to_string(), fix)
 }

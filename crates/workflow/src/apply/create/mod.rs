@@ -68,6 +68,11 @@ impl Creation {
         let mut steps: Vec<_> = plans().flat_map(|it| it.steps.clone()).collect();
         let mut notes: Vec<_> = plans().flat_map(|it| it.notes.clone()).collect();
         notes.extend(bare.notes.iter().cloned());
+        let parts = plans().filter(|it| !it.is_empty());
+        let parts = parts.map(|it| it.headline.as_str());
+        let mut parts: Vec<_> = parts.collect();
+        parts.dedup();
+        parts.extend((bare.facts.nodes.len() > 1).then_some("join the other nodes"));
         notes.extend((!later.is_empty()).then(|| {
             let (first, source) = (steps.len() + 1, &bare.facts.source);
             format!(
@@ -77,6 +82,7 @@ impl Creation {
         steps.extend(later.iter().cloned());
         let plan = Plan {
             command: COMMAND.to_owned(),
+            headline: parts.join("; then "),
             steps,
             notes,
             ..Plan::default()
@@ -166,7 +172,7 @@ impl Phase {
 fn init(bare: &Bare, part: InitPart) -> Step {
     let files = InitFiles {
         config: bare.config.text(),
-        etcd: bare.etcd_manifest.clone(),
+        etcd: bare.first_member.clone(),
     };
     let init = KubeadmInit {
         part,

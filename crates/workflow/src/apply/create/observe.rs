@@ -5,9 +5,8 @@ use std::path::Path;
 use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat};
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi};
-use etcdha_manifest::{ClusterState, render};
 use etcdha_model::{KubernetesVersion, MemberSpec, Topology};
-use etcdha_plan::{KubeadmInit, Plan};
+use etcdha_plan::{FirstMember, KubeadmInit, Plan};
 use serde_json::Value;
 
 use super::etcd::{self, EtcdHost};
@@ -17,7 +16,6 @@ use crate::apply::inputs::unusable_config;
 use crate::apply::observe::{NODE_CA, api_of, etcd_hosts, observe_node};
 use crate::apply::{ApplyRequest, absent, check_hosts, preflight};
 use crate::kubeadm::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
-use crate::node::files::pod_config;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// Hosts without a cluster.
@@ -25,8 +23,8 @@ pub(super) struct Bare {
     /// The facts, as if the first master served already but had not joined.
     pub(super) facts: Facts,
     pub(super) config: InitConfig,
-    /// The first member of a stacked etcd.
-    pub(super) etcd_manifest: Option<String>,
+    /// Only a stacked etcd has one.
+    pub(super) first_member: Option<FirstMember>,
     /// The hosts of an external etcd.
     pub(super) external: Vec<EtcdHost>,
     /// True if an earlier `kubeadm init` has not ended.
@@ -118,7 +116,7 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     Ok(Bare {
         facts,
         config,
-        etcd_manifest: etcd_manifest(spec, first)?,
+        first_member: etcd::first_member(spec, first)?,
         external: etcd::observe(spec)?,
         is_resumed,
         notes,
@@ -200,11 +198,4 @@ fn ensure_named_files(
         }
     }
     Ok(())
-}
-
-fn etcd_manifest(spec: &Cluster, first: &MemberSpec) -> Result<Option<String>, Refusal> {
-    let alone = vec![(first.etcd_name().to_owned(), spec.peer_url(first))];
-    let config = pod_config(spec, first, alone, ClusterState::New);
-    let manifest = (spec.topology == Topology::Stacked).then(|| render(&config));
-    manifest.transpose().map_err(etcd::unrenderable)
 }

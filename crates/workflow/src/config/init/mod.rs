@@ -22,5 +22,6 @@ pub use error::InitError;
 pub use host::{HostReading, read_host, read_hosts};
 pub use merge::Contradiction;
 pub use overrides::Overrides;
+pub(crate) use translate::DEFAULT_TOKEN;
 pub use workers::add_workers;
 pub use write::write_cluster_file;

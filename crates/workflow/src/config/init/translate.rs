@@ -17,7 +17,7 @@ use super::etcd_pod::{EtcdPodFacts, Neighbour};
 pub(super) const DEFAULT_NAME: &str = "kubernetes";
 
 /// etcd's own default, which says nothing about the cluster.
-const DEFAULT_TOKEN: &str = "etcd-cluster";
+pub(crate) const DEFAULT_TOKEN: &str = "etcd-cluster";
 
 /// A cluster, and notes for the operator about how it was derived.
 pub(super) struct Translation {
