@@ -48,16 +48,19 @@ pub(crate) fn apiservers_using(
     spec: &Cluster,
     urls: &[ClientUrl],
 ) -> Result<Vec<NodeName>, FileError> {
+    apiservers_where(spec, |used| used.iter().any(|url| urls.contains(url)))
+}
+
+/// Returns the reachable nodes whose apiservers' etcd URLs meet a condition.
+pub(super) fn apiservers_where(
+    spec: &Cluster,
+    condition: impl Fn(&[ClientUrl]) -> bool,
+) -> Result<Vec<NodeName>, FileError> {
     let mut names = Vec::new();
     for node in node::identity::reachable(spec, control_plane(spec)) {
         if let Some(member) = spec.member(&node.name)
             && let FoundManifest::One(manifest) = find_manifest(&node, member, spec)?
-            && manifest
-                .settings
-                .etcd
-                .dial
-                .iter()
-                .any(|url| urls.contains(url))
+            && condition(&manifest.settings.etcd.dial)
         {
             names.push(node.name);
         }

@@ -138,6 +138,11 @@ pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
         counted(spec.control_planes().count(), "master"),
         counted(spec.workers().count(), "worker"),
     );
+    // The table is longer than a screen, and the notes stand next to the question.
+    if plan.headline.contains("; then ") {
+        let parts = plan.headline.replace("; then ", "; ");
+        plan.notes.insert(0, format!("In short: {parts}."));
+    }
     plan.headline = if is_new {
         format!("create cluster {} ({size})", spec.name)
     } else {
@@ -146,7 +151,7 @@ pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
     Ok(Planned { plan, spec, work })
 }
 
-/// Plans for a cluster that runs. One that `is_new` has no clients yet.
+/// Plans for a cluster that runs. The hosts of one that `is_new` are prepared already.
 async fn plan_change(request: ApplyRequest, is_new: bool) -> Result<MemberChange, ObserveError> {
     let skipped = preflight::check_access(&request.spec)?;
     let facts = Box::pin(observe::observe(&request.spec)).await?;

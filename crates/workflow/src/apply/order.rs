@@ -8,13 +8,14 @@ use etcdha_model::{MemberSpec, Topology};
 use super::facts::{AbsentFacts, AbsentHost, Facts, NodeFacts};
 use super::{ApplyRequest, Stage, absent};
 use crate::Cluster;
+use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection};
 use crate::cluster::declared_members::is_listed_as;
 use crate::member::add::{MemberAddRequest, is_restart_due};
 use crate::member::phases::Phase;
 use crate::member::remove::MemberRemoveRequest;
 
-/// Dead members leave before new ones join, and healthy ones after. A cluster that `is_new` has no
-/// clients yet.
+/// Dead members leave before new ones join, and healthy ones after. The hosts of a cluster that
+/// `is_new` are prepared already.
 pub(super) fn phases(
     request: &Arc<ApplyRequest>,
     facts: &Facts,
@@ -35,7 +36,7 @@ pub(super) fn phases(
     let mut phases = Vec::from(before.map(stage));
     phases.drain(..if is_new { 2 } else { 0 });
     let (dead, healthy) = departures(request, facts, view);
-    let (growth, restart) = growth(request, facts, view, is_new);
+    let (growth, restart) = growth(request, facts, view);
     phases.extend(dead.into_iter().chain(growth));
     let after = [
         Stage::ControlPlane,
@@ -119,13 +120,12 @@ fn removal(view: &ClusterView, request: &ApplyRequest, absent: &AbsentFacts) -> 
     })
 }
 
-/// The phases after which every master's member votes, and the one that restarts those that could
-/// bootstrap a second cluster.
+/// The phases after which every declared member votes, and the one that restarts what needs it then:
+/// stacked members that could bootstrap a second cluster, or apiservers that lack an external one.
 fn growth(
     request: &ApplyRequest,
     facts: &Facts,
     view: &ClusterView,
-    is_new: bool,
 ) -> (Vec<Phase>, Option<Phase>) {
     let (spec, mut add, mut phases) = (&request.spec, request.add.clone(), Vec::new());
     add.spec = with_etcd_names(spec, facts);
@@ -155,17 +155,35 @@ fn growth(
             || !it.has_apiserver()
             || spec.apiserver.control_plane_endpoint.is_none()
     };
-    let front_ends = facts
-        .nodes
-        .iter()
-        .filter(|_| spec.frontend.vip.is_some() && !is_new);
+    let front_ends = facts.nodes.iter().filter(|_| spec.frontend.vip.is_some());
     restart.existing.front_ends = front_ends
         .filter(balances)
         .map(|it| it.member.name.clone())
         .collect();
+    // With a member down, a repoint would be refused, and with it all other phases.
+    let repoints = !add.existing.no_restart
+        && spec.topology == Topology::External
+        && (grows || view.members.iter().all(MemberView::is_healthy));
     (add.existing.no_restart, add.existing.restart_follows) = (true, restarts);
     phases.extend(grows.then_some(Phase::Add(add)));
-    (phases, restarts.then_some(Phase::Add(restart)))
+    let last = restarts.then_some(Phase::Add(restart));
+    (phases, last.or_else(|| repoints.then(|| repoint(request))))
+}
+
+fn repoint(request: &ApplyRequest) -> Phase {
+    Phase::UseAllMembers(RepointRequest {
+        spec: request.spec.clone(),
+        names: Vec::new(),
+        selection: ServerSelection::All,
+        files: EtcdTlsFiles::default(),
+        joining: Vec::new(),
+        moved: None,
+        migrate: false,
+        wait_seconds: request.add.wait_seconds,
+        kubeconfig: None,
+        receipts: request.add.existing.receipts.clone(),
+        backup_dir: request.add.backup_dir.clone(),
+    })
 }
 
 /// The cluster, with the names that kubeadm requires of each stacked member's certificates. It has

@@ -14,6 +14,7 @@ use jiff::Timestamp;
 use super::add::{self, AddSummary, MemberAddRequest};
 use super::expected::Expected;
 use super::remove::{self, MemberRemoveRequest, RemoveSummary};
+use crate::apiserver::repoint::{self, RepointRequest};
 use crate::apply::{ApplyRequest, Stage};
 use crate::node::check::NodeCheckError;
 use crate::node::clean::{self, Prepared};
@@ -31,6 +32,8 @@ pub enum Phase {
     Clean(MemberRemoveRequest),
     /// Reverts `node prepare` on hosts that have neither Kubernetes nor etcd.
     Unprepare(Box<Cluster>, Prepared),
+    /// Repoints the apiservers that use only some of the declared members.
+    UseAllMembers(RepointRequest),
     /// A phase of `apply` that changes no member.
     Apply(Arc<ApplyRequest>, Stage),
 }
@@ -46,7 +49,7 @@ pub enum Summary {
     Clean(RemoveSummary),
     /// Of [`Phase::Unprepare`]: why hosts could not be observed. They don't block the others.
     Unprepare(Vec<NodeCheckError>),
-    /// Of [`Phase::Apply`], which has no report of its own.
+    /// Of the phases that only `apply` has. They have no report of their own.
     Apply,
 }
 
@@ -126,6 +129,10 @@ impl Phase {
                     access.clone(),
                     None,
                 )
+            }
+            Self::UseAllMembers(request) => {
+                let plan = repoint::plan_incomplete(request, access, &expected.joining).await?;
+                (&request.spec, plan, Summary::Apply, access.clone(), None)
             }
             Self::Apply(request, stage) => {
                 let plan = stage.plan(request, expected.control_plane.as_ref()).await?;

@@ -17,9 +17,12 @@ mod tests;
 use std::path::PathBuf;
 
 pub(crate) use desired::label;
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::{ClientUrl, NodeName, Topology};
+use etcdha_plan::Plan;
 
-use crate::Cluster;
+use super::nodes::apiservers_where;
+use crate::{Cluster, ObserveError, apply};
 #[cfg(test)]
 pub(crate) use history::LastRepoint;
 pub(crate) use history::unverified_first;
@@ -31,6 +34,30 @@ pub(crate) use observed::{DesiredManifest, EtcdProbe, Migration, ObservedNode};
 pub use plan::plan;
 #[cfg(test)]
 pub(crate) use preflight::REFUSALS;
+
+/// Plans for the apiservers that use only some of the declared members. One that uses anything else,
+/// such as a proxy or a member that is leaving, is left alone.
+pub(crate) async fn plan_incomplete(
+    request: &RepointRequest,
+    access: &ClusterAccess,
+    joining: &[NodeName],
+) -> Result<Plan, ObserveError> {
+    let spec = &request.spec;
+    let members = spec.staying_members();
+    let all: Vec<_> = members.map(|it| spec.client_url(it)).collect();
+    let names = apiservers_where(spec, |used| {
+        used.iter().all(|it| all.contains(it)) && all.iter().any(|it| !used.contains(it))
+    })?;
+    let request = RepointRequest {
+        names: unverified_first(spec, &request.receipts, &[apply::COMMAND], names),
+        joining: joining.to_vec(),
+        ..request.clone()
+    };
+    if request.names.is_empty() {
+        return Ok(Plan::default());
+    }
+    Ok(plan(&request, &observe(&request, access).await?)?)
+}
 
 /// The operator's options.
 #[derive(Clone, Debug)]
