@@ -46,6 +46,7 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
     let verified = clients.verify(&hosts, READY).await.unwrap();
     assert_eq!(verified.failed, 0, "{verified:?}");
     is_complete(masters);
+    a_discovered_file_has_nothing_to_do(masters);
     assert_eq!(container_of(masters, "m2", "before").unwrap(), pod);
     assert_eq!(read(w1, TEMPLATE), read(w1, "/etc/hosts"));
 
@@ -119,6 +120,13 @@ fn absent_nodes_leave_whether_they_run_or_are_gone() {
     masters.wait_healthy();
 }
 
+fn a_discovered_file_has_nothing_to_do(masters: &Masters) {
+    let discover = ["-f", "again.yaml", "kubeadm", "discover", "m1", "m2", "m3"];
+    masters.run_expecting(0, &discover);
+    let output = masters.run_expecting(0, &["-f", "again.yaml", "apply"]);
+    assert!(output.stdout.contains("Nothing to do"), "{output:?}");
+}
+
 fn has_only(masters: &Masters, names: &[&str]) {
     let get = [
         "get",
@@ -142,42 +150,37 @@ fn has_only(masters: &Masters, names: &[&str]) {
 #[test]
 fn killed_in_every_step_the_same_command_finishes() {
     let masters = &stock(&["m1", "m2", "m3", "w1"]);
-    interrupt_every_step(masters, Fault::Killed);
+    interrupt_every_step(masters, "apply", Fault::Killed);
     is_complete(masters);
 }
 
 #[test]
 fn with_a_host_lost_in_every_step_the_same_command_finishes() {
     let masters = &stock(&["m1", "m2", "m3", "w1"]);
-    interrupt_every_step(masters, Fault::HostLost);
+    interrupt_every_step(masters, "apply", Fault::HostLost);
     is_complete(masters);
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// etcdha is killed, in each step of each host.
+    /// etcdha is killed.
     Killed,
-    /// A step's host loses its power and boots again, once for each kind of step.
+    /// The step's host, or else the first master, loses its power and boots again.
     HostLost,
 }
 
-/// Repeats `apply`, with a fault in the first step that has had none, until it succeeds.
+/// Repeats a command, with a fault in the first step that has had none, until it succeeds.
 #[expect(clippy::print_stdout, reason = "a failure needs the faults before it")]
-pub(super) fn interrupt_every_step(masters: &Masters, fault: Fault) {
+pub(super) fn interrupt_every_step(masters: &Masters, command: &str, fault: Fault) {
     let (mut seen, mut last_fault) = (BTreeSet::new(), Instant::now());
     'runs: loop {
-        let mut run = masters.start(&["apply", "--yes"]);
+        let mut run = masters.start(&[command, "--yes"]);
         while let Some(event) = run.next() {
             let StepEvent::Started(step) = event else {
                 continue;
             };
-            let (action, on) = step.rsplit_once(' ').unwrap();
-            let kind: String = action.chars().filter(|it| !it.is_ascii_digit()).collect();
-            if !seen.insert(if fault == Fault::Killed {
-                step.clone()
-            } else {
-                kind
-            }) {
+            let (_, on) = step.rsplit_once(' ').unwrap();
+            if !seen.insert(step.clone()) {
                 continue;
             }
             // Long enough for kubeadm or systemctl to have begun.
@@ -211,10 +214,7 @@ pub(super) fn interrupt_every_step(masters: &Masters, fault: Fault) {
         assert!(may_pass, "{text}");
         std::thread::sleep(Duration::from_secs(1));
     }
-    assert!(
-        seen.len() > if fault == Fault::Killed { 30 } else { 10 },
-        "{seen:?}"
-    );
+    assert!(seen.len() > 15, "{seen:?}");
 }
 
 /// The cluster, and the file that the first command of docs/apply.md writes.

@@ -163,7 +163,10 @@ fn three_masters_are_created_reached_from_outside_and_reset() {
     );
     bad_input_changes_nothing(masters, outside);
 
-    masters.run_expecting(0, &["apply", "--yes"]);
+    let output = masters.run_expecting(0, &["apply", "--yes"]);
+    assert!(!format!("{output:?}").contains("restart its"), "{output:?}");
+    let first = read(masters.host("m1"), "/etc/kubernetes/manifests/etcd.yaml");
+    assert!(first.contains("--initial-cluster-state=existing"));
     let result = is_complete(masters, &NODES);
     let warning = result["warnings"][0].as_str().unwrap();
     assert!(
@@ -435,6 +438,7 @@ fn a_cluster_with_external_etcd_is_created_repaired_and_reset() {
     masters.host("e3").check(&["sh", "-c", reinstall]).unwrap();
     masters.run_expecting(0, &["apply", "--yes"]);
     is_complete(masters, &["m1", "m2", "w1"]);
+    assert_eq!(masters.servers("m1"), masters.urls(&["e1", "e2", "e3"]));
 
     // A new CA would be of no use to the objects in that etcd.
     masters.run_expecting(0, &["reset", "m1", "m2", "w1", "--yes"]);
@@ -443,21 +447,26 @@ fn a_cluster_with_external_etcd_is_created_repaired_and_reset() {
     ["e1", "m1", "w1"]
         .iter()
         .for_each(|name| is_bare(masters, name));
-    masters.run_expecting(0, &["apply", "--dry-run"]);
+    masters.run_expecting(0, &["apply", "--yes"]);
+    is_complete(masters, &["m1", "m2", "w1"]);
 }
 
 #[test]
-fn killed_in_every_step_the_creation_finishes() {
+fn killed_in_every_step_the_creation_and_the_reset_finish() {
     let nodes = ["m1", "m2", "m3", "w1"];
     let masters = &bare(&nodes);
-    interrupt_every_step(masters, Fault::Killed);
+    interrupt_every_step(masters, "apply", Fault::Killed);
     is_complete(masters, &nodes);
+    interrupt_every_step(masters, "reset", Fault::Killed);
+    for name in nodes {
+        is_bare(masters, name);
+    }
 }
 
 #[test]
 fn with_a_host_lost_in_every_step_the_creation_finishes() {
     let nodes = ["m1", "m2", "m3", "w1"];
     let masters = &bare(&nodes);
-    interrupt_every_step(masters, Fault::HostLost);
+    interrupt_every_step(masters, "apply", Fault::HostLost);
     is_complete(masters, &nodes);
 }
