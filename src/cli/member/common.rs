@@ -110,6 +110,7 @@ impl ExistingArgs {
     pub(in crate::cli) fn options(&self, state: &Path) -> ExistingMembers {
         ExistingMembers {
             front_ends: Vec::new(),
+            kubelet_redirects: Vec::new(),
             ignore_lint: self.lint.ignore_lint.clone(),
             no_restart: self.no_restart,
             restart_follows: false,

@@ -37,11 +37,7 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
     let clients = ApiClients::start(Api::like_kubelet_of(m1, w1).unwrap()).unwrap();
     a_missing_image_changes_nothing(masters);
     a_failed_join_leaves_the_endpoint_to_undo(masters);
-    let output = masters.run_expecting(0, &["apply", "--yes"]);
-    assert!(
-        output.stdout.contains("restart its apiserver"),
-        "{output:?}"
-    );
+    no_write_to_the_first_master_fails_during_apply(masters);
     let hosts = NAMES.map(|name| masters.host(name));
     let verified = clients.verify(&hosts, READY).await.unwrap();
     assert_eq!(verified.failed, 0, "{verified:?}");
@@ -118,6 +114,36 @@ fn absent_nodes_leave_whether_they_run_or_are_gone() {
     has_only(masters, &["m1", "m2", "m4"]);
     assert!(apply(0, &last).contains("Nothing to do"));
     masters.wait_healthy();
+}
+
+/// Old kubeconfigs and the Service `kubernetes` lead to that master whatever the front ends do.
+#[expect(
+    clippy::print_stdout,
+    reason = "a failure needs the plan and its times"
+)]
+fn no_write_to_the_first_master_fails_during_apply(masters: &Masters) {
+    let m1 = masters.host("m1");
+    let server = format!("--server=https://{}:6443", m1.address());
+    let kubelet = read(m1, "/etc/kubernetes/kubelet.conf");
+    std::thread::scope(|scope| {
+        let apply = scope.spawn(|| masters.run_expecting(0, &["apply", "--yes"]));
+        let (mut failed, mut slowest) = (Vec::new(), Duration::ZERO);
+        for count in (0..).take_while(|_| !apply.is_finished()) {
+            let (name, start) = (format!("direct-{count}"), Instant::now());
+            let create = [&server, "create", "configmap", &name];
+            failed.extend(masters.kubectl("m1").run(&create).err());
+            slowest = slowest.max(start.elapsed());
+            std::thread::sleep(Duration::from_millis(500));
+        }
+        let output = apply.join().unwrap();
+        println!(
+            "{}{}slowest write: {slowest:?}",
+            output.stdout, output.stderr
+        );
+        assert!(failed.is_empty(), "{failed:?}");
+    });
+    assert!(read(m1, "/etc/kubernetes/manifests/etcd.yaml").contains("state=existing"));
+    assert!(read(m1, "/etc/kubernetes/kubelet.conf") == kubelet);
 }
 
 fn a_discovered_file_has_nothing_to_do(masters: &Masters) {

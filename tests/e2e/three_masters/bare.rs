@@ -164,7 +164,10 @@ fn three_masters_are_created_reached_from_outside_and_reset() {
     bad_input_changes_nothing(masters, outside);
 
     let output = masters.run_expecting(0, &["apply", "--yes"]);
-    assert!(!format!("{output:?}").contains("restart its"), "{output:?}");
+    assert!(
+        !format!("{output:?}").contains("has restarted"),
+        "{output:?}"
+    );
     let first = read(masters.host("m1"), "/etc/kubernetes/manifests/etcd.yaml");
     assert!(first.contains("--initial-cluster-state=existing"));
     let result = is_complete(masters, &NODES);

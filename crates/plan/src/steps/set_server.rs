@@ -53,7 +53,7 @@ impl fmt::Display for SetServer {
         let file = file_name(&self.path);
         match self.kubelet {
             Some(_) if self.from == self.to => write!(f, "restart the kubelet"),
-            Some(_) => write!(f, "restart the kubelet with the endpoint"),
+            Some(_) => write!(f, "restart the kubelet with {}", self.to.endpoint().host),
             None => write!(f, "put the endpoint into {file}"),
         }
     }

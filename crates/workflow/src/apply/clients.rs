@@ -1,6 +1,6 @@
 //! Points the kubeconfigs on the nodes and in ConfigMaps at the endpoint. Pure.
 
-use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint};
+use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host};
 use etcdha_plan::{
     Action, ApiClient, KUBELET_CONF, Kubelet, Plan, SetConfigMapServer, SetServer, Step, Target,
     WaitApi,
@@ -9,6 +9,7 @@ use etcdha_plan::{
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts};
 use crate::control_plane::endpoint_owner;
+use crate::member::add::KubeletRedirect;
 
 /// Longest wait for the endpoint, in seconds. An apiserver that misses the change of its
 /// certificate looks again every minute.
@@ -77,6 +78,51 @@ pub(super) fn wait(facts: &Facts, node: &NodeFacts, url: ApiserverUrl, seconds: 
         deadline_seconds: seconds,
     };
     Step::new(&node.member.name, Action::WaitApi(wait)).independent()
+}
+
+/// Lets a master's kubelet use another master, and then the server that [`plan`] leaves it with. If
+/// a run is killed in between, the next one's [`plan`] points it at the endpoint.
+pub(super) fn redirect_kubelet(
+    spec: &ClusterSpec,
+    facts: &Facts,
+    node: &NodeFacts,
+) -> Option<KubeletRedirect> {
+    let mut files = node.kubeconfigs.iter();
+    // The next run could not restore the operator's own proxy.
+    let (_, server) = files.find(|(path, it)| *path == KUBELET_CONF && !it.host.is_loopback())?;
+    let endpoint = shared_endpoint(spec)?;
+    let usual = ApiserverUrl::from(if stays(spec, node, KUBELET_CONF, server) {
+        server
+    } else {
+        &endpoint
+    });
+    let name = &node.member.name;
+    let others = facts.masters().filter(|it| it.member.name != *name);
+    let other = others.min_by_key(|it| it.member.name != facts.source)?;
+    let [own, other] = [node, other]
+        .map(|it| ApiserverUrl::https(Host::Ip(it.member.address), spec.apiserver.port));
+    let switch = |ready: &ApiserverUrl, from: &ApiserverUrl, to: &ApiserverUrl| {
+        let api = ApiClient {
+            url: ready.clone(),
+            ..facts.api.clone()
+        };
+        let step = SetServer {
+            path: KUBELET_CONF.into(),
+            from: from.clone(),
+            to: to.clone(),
+            kubelet: Some(Kubelet {
+                node: node.node_name().to_owned(),
+                api,
+            }),
+        };
+        let wait = wait(facts, node, ready.clone(), ENDPOINT_TIMEOUT);
+        [wait.action, Action::SetServer(Box::new(step))]
+    };
+    Some(KubeletRedirect {
+        node: name.clone(),
+        before: switch(&other, &usual, &other),
+        after: switch(&own, &other, &usual),
+    })
 }
 
 /// A master's kubelet may use its own apiserver, as kubeadm arranges since 1.33. A loopback address

@@ -6,7 +6,7 @@ use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_model::{MemberSpec, Topology};
 
 use super::facts::{AbsentFacts, AbsentHost, Facts, NodeFacts};
-use super::{ApplyRequest, Stage, absent};
+use super::{ApplyRequest, Stage, absent, clients};
 use crate::Cluster;
 use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection};
 use crate::cluster::declared_members::is_listed_as;
@@ -160,6 +160,8 @@ fn growth(
         .filter(balances)
         .map(|it| it.member.name.clone())
         .collect();
+    let redirect = |node| clients::redirect_kubelet(spec, facts, node);
+    restart.existing.kubelet_redirects = facts.masters().filter_map(redirect).collect();
     // With a member down, a repoint would be refused, and with it all other phases.
     let repoints = !add.existing.no_restart
         && spec.topology == Topology::External

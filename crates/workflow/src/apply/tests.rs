@@ -144,8 +144,8 @@ fn the_endpoint_is_tried_on_every_node_before_anything_uses_it() {
     m3 wait for api.prod.internal:6443 (≤ 2m)
     w1 wait for api.prod.internal:6443 (≤ 2m)
     m1 put the endpoint into admin.conf
-    m3 restart the kubelet with the endpoint
-    w1 restart the kubelet with the endpoint
+    m3 restart the kubelet with api.prod.internal
+    w1 restart the kubelet with api.prod.internal
     all put the endpoint into cluster-info
     all restart kube-proxy with the endpoint
     m2 copy 1 shared file from m1
@@ -176,6 +176,27 @@ fn what_a_killed_run_has_left_is_finished() {
     all delete the join tokens of an earlier run
     m2 kubeadm: mark it as a master
     ");
+}
+
+#[test]
+fn a_redirected_kubelet_returns_even_after_a_killed_run() {
+    let redirect = |facts: &Facts| {
+        let found = clients::redirect_kubelet(&spec(), facts, &facts.nodes[0])?;
+        let actions = found.before.iter().chain(&found.after);
+        Some(Vec::from_iter(actions.map(ToString::to_string)).join("\n"))
+    };
+    insta::assert_snapshot!(redirect(&stock()).unwrap(), @r"
+    wait for 10.0.0.12:6443 (≤ 2m)
+    restart the kubelet with 10.0.0.12
+    wait for 10.0.0.11:6443 (≤ 2m)
+    restart the kubelet with 10.0.0.11
+    ");
+    let (mut facts, back) = (finished(), "restart the kubelet with api.prod.internal");
+    join(&mut facts.nodes[0], "10.0.0.12:6443", true);
+    assert!(steps(&facts).contains(&format!("m1 {back}")));
+    assert!(redirect(&facts).unwrap().ends_with(back));
+    join(&mut facts.nodes[0], "127.0.0.1:8443", true);
+    assert_eq!(redirect(&facts), None);
 }
 
 #[test]

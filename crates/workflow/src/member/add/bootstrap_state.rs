@@ -17,9 +17,9 @@ use etcdha_plan::{
     WaitApiserver, WaitPublished,
 };
 
-use super::MemberAddRequest;
 use super::plan::Builder;
 use super::preflight::voters_at_end;
+use super::{KubeletRedirect, MemberAddRequest};
 use crate::Cluster;
 use crate::apiserver::nodes::dependent_apiserver;
 use crate::frontend::files::drain_step;
@@ -89,6 +89,10 @@ impl<'a> Builder<'a> {
                     Action::VerifyMembers(VerifyMembers { voters }),
                 );
             }
+            let redirect = self.redirect_of(config);
+            for action in redirect.iter().flat_map(|it| &it.before) {
+                self.push(on, action.clone());
+            }
             self.set_drained(config, true);
             if let Some(name) = self.another_voter(config) {
                 let lead = MoveLeader {
@@ -99,7 +103,7 @@ impl<'a> Builder<'a> {
                 self.push(Target::Cluster, Action::MoveLeader(lead));
             }
             let fault_tolerance = self.quorum.tolerates().saturating_sub(1);
-            let apiserver = self.apiserver_of(config);
+            let apiserver = self.apiserver_of(config).filter(|_| redirect.is_none());
             let restart = RestartMember {
                 id: config.id,
                 file: file.clone(),
@@ -127,6 +131,9 @@ impl<'a> Builder<'a> {
             if let Some(wait) = apiserver {
                 self.push(on, Action::WaitApiserver(wait.clone()));
             }
+            for action in redirect.iter().flat_map(|it| &it.after) {
+                self.push(on, action.clone());
+            }
             self.set_drained(config, false);
             self.push(
                 Target::Cluster,
@@ -150,6 +157,12 @@ impl<'a> Builder<'a> {
     fn apiserver_of(&self, config: &MemberConfig) -> Option<&'a WaitApiserver> {
         let mut apiservers = self.observed.dependent_apiservers.iter();
         apiservers.find(|wait| wait.target.name == config.node)
+    }
+
+    fn redirect_of(&self, config: &MemberConfig) -> Option<&'a KubeletRedirect> {
+        let mut redirects = self.request.existing.kubelet_redirects.iter();
+        self.apiserver_of(config)
+            .and(redirects.find(|it| it.node == config.node))
     }
 
     fn published_url(&self, config: &MemberConfig) -> Option<ClientUrl> {
@@ -177,6 +190,9 @@ impl<'a> Builder<'a> {
                 (Ok(_), true) if self.request.existing.restart_follows => {}
                 (Ok(_), true) if self.may_restart() => {
                     let effect = match self.apiserver_of(config) {
+                        Some(_) if self.redirect_of(config).is_some() => {
+                            "Requests to its apiserver wait meanwhile"
+                        }
                         Some(_) => "Its apiserver uses no other member, and restarts with it",
                         None => "The other members keep serving",
                     };

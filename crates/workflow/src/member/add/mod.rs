@@ -98,6 +98,18 @@ impl AddSummary {
     }
 }
 
+/// Points a master's kubelet at another apiserver for a while. A kubelet starts no static pod while
+/// its apiserver hangs, which that does without its only etcd member.
+#[derive(Clone, Debug)]
+pub struct KubeletRedirect {
+    /// The master.
+    pub node: NodeName,
+    /// What to do there before its member restarts.
+    pub before: [Action; 2],
+    /// What to do there afterwards.
+    pub after: [Action; 2],
+}
+
 /// Options for the members that are already running.
 #[derive(Clone, Debug, Default)]
 pub struct ExistingMembers {
@@ -109,6 +121,8 @@ pub struct ExistingMembers {
     pub restart_follows: bool,
     /// The nodes whose front ends stop using an apiserver while it restarts.
     pub front_ends: Vec<NodeName>,
+    /// The masters whose apiservers keep running while their members restart.
+    pub kubelet_redirects: Vec<KubeletRedirect>,
     /// The member that is about to be removed.
     pub replaced: Option<NodeName>,
     /// The directory with the receipts of earlier runs.
