@@ -160,6 +160,7 @@ check 'care: an address that was changed while nobody looked after it is gone' m
 # Restarts under load. A different binary path simulates an upgrade.
 ln "$(command -v etcdha)" /tmp/../bin/etcdha-next
 restarts() {
+    : >$CARE_LOG
     care_on n1 /tmp/four.yaml
     load n1 $VIP:6443 15 7 >/tmp/restarts &
     loading=$!
@@ -172,7 +173,9 @@ restarts() {
     sleep 0.5
     care_on n1 /tmp/four.yaml
     wait $loading
-    cat /tmp/restarts
+    # Shown on failure: tells a server that the controller removed from a reset by the guest's kernel.
+    cat /tmp/restarts $CARE_LOG
+    grep -v '"ok":true' /tmp/load
     # The controller's own probes of the virtual address occasionally take a round-robin slot.
     grep '^105 requests, 0 failed; m1 3[3-7], m2 3[3-7], m3 3[3-7];' /tmp/restarts && kill -0 $care && holds "$CARED"
 }
