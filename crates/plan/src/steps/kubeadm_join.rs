@@ -17,13 +17,13 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::Operation;
-use super::set_server::KUBELET_CONF;
+use super::set_server::{KUBELET_CONF, KUBELET_TIMEOUT};
 use super::tool::{KUBEADM_CONFIG, KUBEADM_TIMEOUT};
 use super::wait_apiserver::INTERVAL;
 use super::{static_pod, tool};
 use crate::apiserver::ApiClient;
 use crate::context::Context;
-use crate::engine::Progress;
+use crate::engine::{Progress, error_chain};
 use crate::poll::Poll;
 use crate::step::{Outcome, Reversibility, StepError};
 
@@ -33,6 +33,9 @@ use crate::step::{Outcome, Reversibility, StepError};
 pub struct KubeadmJoin {
     /// What it does.
     pub part: JoinPart,
+    /// The name of the host's Node.
+    #[serde(default)]
+    pub node: String,
     /// The apiserver that issues the token.
     pub api: ApiClient,
     /// The server that kubeadm asks, and that a new kubelet keeps using.
@@ -91,6 +94,9 @@ impl Operation for KubeadmJoin {
         let deleted = token.delete(&access).await;
         result?;
         deleted?;
+        if self.part == JoinPart::Node {
+            await_node(&access, &self.node, progress).await?;
+        }
         Ok(Outcome::Plain)
     }
 
@@ -168,6 +174,24 @@ impl KubeadmJoin {
         });
         Zeroizing::new(config.to_string())
     }
+}
+
+/// kubeadm ends when the kubelet has its certificate, which may be seconds before it registers.
+async fn await_node(
+    access: &ApiAccess,
+    name: &str,
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
+    let path = format!("/api/v1/nodes/{name}");
+    let check = async || {
+        Ok(match access.object(&path).await {
+            Ok(Some(_)) => Ok(()),
+            Ok(None) => Err("its kubelet has not registered it; see journalctl -u kubelet".into()),
+            Err(error) => Err(error_chain(&error)),
+        })
+    };
+    let poll = Poll::for_seconds(KUBELET_TIMEOUT, INTERVAL).reporting(progress);
+    poll.until(format!("the Node {name}"), check).await
 }
 
 /// An apiserver learns of a token through a watch, and kubeadm would try again only after 5 s. If

@@ -22,8 +22,8 @@ use crate::step::{Outcome, Reversibility, StepError};
 /// The file that a kubelet has once it has joined.
 pub const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
 
-/// Longest wait for a restarted kubelet, in seconds. It renews its lease every 10 s.
-const KUBELET_TIMEOUT: u64 = 120;
+/// Longest wait for a kubelet that has just started, in seconds. It renews its lease every 10 s.
+pub(super) const KUBELET_TIMEOUT: u64 = 120;
 
 /// The file and its servers. No copy is kept, because the file may hold a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

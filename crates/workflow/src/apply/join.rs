@@ -130,6 +130,7 @@ fn kubeadm(request: &ApplyRequest, facts: &Facts, node: &NodeFacts, part: JoinPa
     let endpoint = shared_endpoint(spec).filter(|_| is_node);
     let join = KubeadmJoin {
         part,
+        node: node.node_name().to_owned(),
         server: endpoint.map_or_else(|| facts.api.url.clone(), |it| (&it).into()),
         api: facts.api.clone(),
         config,
