@@ -55,6 +55,16 @@ fn pack(sandbox: &Sandbox) -> Vec<u8> {
 }
 
 #[test]
+fn apply_refuses_a_host_of_which_only_the_files_are_here() {
+    let sandbox = sandbox();
+    for line in ["apply --yes", "apply --yes --packages d", "reset --yes"] {
+        let said = expect(3, sandbox.run(line)).stderr;
+        assert!(said.contains(ACCEPTED), "{line}: {said}");
+        assert_eq!(sandbox.files_below("m1"), ["etc/hostname"]);
+    }
+}
+
+#[test]
 fn a_directory_gives_the_same_archive_each_time() {
     let sandbox = sandbox();
     let shown = expect(0, sandbox.run("bundle packages --from-dir d --dry-run"));

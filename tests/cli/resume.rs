@@ -84,3 +84,22 @@ fn a_cluster_file_that_was_replaced_is_refused() {
         assert!(!sandbox.has("pki-prod"));
     }
 }
+
+#[test]
+fn a_command_whose_secret_was_left_out_is_not_repeated() {
+    for (argument, expected) in [
+        ("--packages=https://a.example/p?", "a URL with a query"),
+        ("--user=root:", "a password"),
+    ] {
+        let sandbox = Sandbox::with_state();
+        sandbox.file("etcdha.yaml", &cluster("staging", "10.5.0.11"));
+        expect(0, sandbox.run("certs gen --yes"));
+        interrupt(&sandbox, |receipt| {
+            let arguments = receipt["arguments"].as_array_mut().unwrap();
+            arguments.push(format!("{argument}REDACTED").into());
+        });
+        let refused = expect(2, sandbox.run("resume")).stderr;
+        assert!(refused.contains(expected), "{refused}");
+        assert!(!sandbox.has("pki-staging"));
+    }
+}
