@@ -369,6 +369,17 @@ pub enum StepError {
         /// What to do about it.
         fixes: Vec<String>,
     },
+    /// A step that only checks has found a reason not to go on. If nothing has changed yet, the run
+    /// ends as a refusal.
+    #[error("{what}")]
+    Refused {
+        /// The refusal's id.
+        id: &'static str,
+        /// What was found.
+        what: String,
+        /// What to do about it.
+        fix: String,
+    },
     /// The receipt can't be written, so the step could not be undone later.
     #[error("the record of this run can't be written")]
     Record(#[from] super::receipt::ReceiptError),

@@ -76,6 +76,15 @@ fn failure(failure: Failure) -> CliError {
             .cause(&error)
             .fix("free up space or name another directory (--state-dir DIR), then run it again"),
         Failure::Step {
+            error: StepError::Refused { id, what, fix },
+            undone,
+            kept,
+            remaining,
+            ..
+        } if undone.is_empty() && kept.is_empty() && remaining.is_empty() => {
+            CliError::refused(id, what).fix(fix)
+        }
+        Failure::Step {
             number,
             what,
             error,
@@ -99,6 +108,7 @@ fn failure(failure: Failure) -> CliError {
                      crictl logs ID"
                 )),
                 StepError::Pod { fixes, .. } => fixes.iter().fold(shown, CliError::fix),
+                StepError::Refused { fix, .. } => shown.fix(fix),
                 _ => shown,
             };
             let again = match &error {

@@ -361,12 +361,13 @@ fn a_missing_image_changes_nothing(masters: &Masters) {
         .unwrap();
     images(&["tag", image, "localhost/kept:1"]).unwrap();
     images(&["rm", image]).unwrap();
-    let output = masters.run_expecting(1, &["apply", "--yes"]).stderr;
+    let output = masters.run_expecting(3, &["apply", "--yes"]).stderr;
     assert!(
-        output.contains("kubeadm on m2 exited") && output.contains(image),
+        output.contains("[image-missing]") && output.contains(image),
         "{output}"
     );
     assert_eq!(state(), before);
+    assert!(!m2.path("/etc/etcdha").exists());
     images(&["tag", "localhost/kept:1", image]).unwrap();
 }
 

@@ -355,6 +355,10 @@ fn hosts_without_kubernetes_get_it_from_packages() {
         &["apply", "--packages=damaged.tar.gz"],
         "packages-damaged",
     );
+    edit(masters, "etcdha.yaml", "version: 3.5.", "version: 3.5.1");
+    refused(masters, &["apply", "--packages", file], "image-missing");
+    assert!(!masters.host("m1").path("/usr/bin/kubeadm").exists());
+    declare(masters, &nodes, "");
     masters.run_expecting(0, &["apply", "--packages", file, "--yes"]);
     is_complete(masters, &nodes);
     let again = masters

@@ -73,6 +73,14 @@ impl ClusterConfiguration {
         self.document["kubernetesVersion"].as_str()?.parse().ok()
     }
 
+    /// The image of one of Kubernetes' own programs, such as `kube-apiserver`.
+    pub fn image(&self, program: &str) -> Option<String> {
+        let repository = self.document["imageRepository"].as_str();
+        let repository = repository.unwrap_or("registry.k8s.io");
+        let tag = self.version()?.to_string().replace('+', "_");
+        Some(format!("{repository}/{program}:{tag}"))
+    }
+
     /// The value of a flag that it gives the apiservers.
     pub fn apiserver_flag(&self, name: &str) -> Option<String> {
         let all = flags(self.document.pointer("/apiServer/extraArgs"))?;

@@ -124,7 +124,9 @@ impl Operation for KubeadmInit {
             tool::with_files(node, &[(KUBEADM_CONFIG, config.as_bytes())], call)
         };
         match self.part {
-            InitPart::Preflight => kubeadm(&["phase", "preflight"])?,
+            InitPart::Preflight => {
+                kubeadm(&["phase", "preflight"]).map_err(|error| refusal(on, error))?;
+            }
             InitPart::Ca => kubeadm(&["phase", "certs", "ca"])?,
             InitPart::Cluster => {
                 write(node, Self::UNFINISHED, "")?;
@@ -151,6 +153,24 @@ impl KubeadmInit {
     /// Marks a host on which [`InitPart::Cluster`] has begun and not ended, and may be repeated.
     /// `kubeadm reset` deletes it.
     pub const UNFINISHED: &str = "/etc/kubernetes/pki/.etcdha-init";
+}
+
+/// kubeadm reports a failed check as `[ERROR NAME]`. Any other error is not its verdict.
+fn refusal(on: &str, error: StepError) -> StepError {
+    let what = error.to_string();
+    let (id, fix) = if what.contains("[ERROR ImagePull]") {
+        let fix = format!(
+            "correct etcd.version or the image repository, let {on} reach the registry, or bring \
+             the images with --packages"
+        );
+        ("image-missing", fix)
+    } else if what.contains("[ERROR ") {
+        let fix = format!("correct that on {on}, or accept it: --ignore-preflight-errors NAME");
+        ("host-unfit", fix)
+    } else {
+        return error;
+    };
+    StepError::Refused { id, what, fix }
 }
 
 fn write(node: &Node, path: &str, text: &str) -> Result<(), StepError> {

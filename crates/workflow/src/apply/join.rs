@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use etcdha_manifest::kubeadm::{JoinConfig, render_join};
+use etcdha_model::{ClusterSpec, Topology};
 use etcdha_plan::{
     Action, CopyFromMaster, DeleteNode, DeleteTokens, InitFiles, InitPart, JoinPart, KubeadmInit,
     KubeadmJoin, Step, Target, Transient,
@@ -11,6 +12,7 @@ use etcdha_plan::{
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts};
 use super::{ApplyRequest, clients, observe};
+use crate::control_plane::ConfigMap;
 
 /// Longest wait for a new apiserver, in seconds. Its images are there by then.
 const APISERVER_TIMEOUT: u64 = 300;
@@ -24,6 +26,15 @@ const KUBELET_CHECKS: [&str; 3] = [
 
 /// The checks of an external etcd, whose certificates a new master gets later.
 const EXTERNAL_ETCD_CHECKS: [&str; 2] = ["ExternalEtcdVersion", "ExternalEtcdClientCertificates"];
+
+/// The checks that a host may fail until `node prepare` has run. kubeadm repeats them later.
+const PREPARED_CHECKS: [&str; 5] = [
+    "Swap",
+    "FileContent--proc-sys-net-ipv4-ip_forward",
+    "FileContent--proc-sys-net-ipv6-conf-default-forwarding",
+    "FileContent--proc-sys-net-bridge-bridge-nf-call-iptables",
+    "FileContent--proc-sys-net-bridge-bridge-nf-call-ip6tables",
+];
 
 /// Checks the new masters and pulls their images. This needs no cluster, so it can come first.
 pub(super) fn preflight(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
@@ -46,13 +57,37 @@ pub(super) fn preflight(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
             ignored_checks: ignored_checks(
                 request,
                 node,
-                &[&EXTERNAL_ETCD_CHECKS[..], &[&data_dir]].concat(),
+                &[&EXTERNAL_ETCD_CHECKS[..], &PREPARED_CHECKS, &[&data_dir]].concat(),
             ),
             files: Transient::new(InitFiles { config, etcd: None }),
         };
         Step::new(&node.member.name, Action::KubeadmInit(init)).independent()
     };
     facts.nodes.iter().filter(is_due).map(step).collect()
+}
+
+/// The images without which a node that joins would not work. kubeadm alone knows the tags of the
+/// pause image and of CoreDNS, so they are not among them.
+pub(super) fn images(spec: &ClusterSpec, facts: &Facts, node: &NodeFacts) -> Vec<String> {
+    let mut programs = Vec::new();
+    if node.is_new_master() {
+        programs.extend([
+            "kube-apiserver",
+            "kube-controller-manager",
+            "kube-scheduler",
+        ]);
+    }
+    let mut maps = facts.config_maps.iter();
+    if !node.has_joined() && maps.any(|it| it.map == ConfigMap::KubeProxy) {
+        programs.push("kube-proxy");
+    }
+    let has_etcd = node.is_new_master() && spec.topology == Topology::Stacked;
+    let images = programs
+        .iter()
+        .filter_map(|it| facts.kubeadm.config.image(it));
+    images
+        .chain(has_etcd.then(|| spec.etcd.image.clone()))
+        .collect()
 }
 
 fn ignored_checks(request: &ApplyRequest, node: &NodeFacts, own: &[&str]) -> Vec<String> {

@@ -25,6 +25,7 @@ pub(super) fn phases(
     let stage = |stage| Phase::Apply(Arc::clone(request), stage);
     let before = [
         Stage::Packages,
+        Stage::Preflight,
         Stage::Prepare,
         Stage::Declare,
         Stage::DeleteNodes,
@@ -34,7 +35,7 @@ pub(super) fn phases(
         Stage::Join,
     ];
     let mut phases = Vec::from(before.map(stage));
-    phases.drain(..if is_new { 2 } else { 0 });
+    phases.drain(..if is_new { 3 } else { 0 });
     let (dead, healthy) = departures(request, facts, view);
     let (growth, restart) = growth(request, facts, view);
     phases.extend(dead.into_iter().chain(growth));

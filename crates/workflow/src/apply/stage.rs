@@ -24,7 +24,9 @@ pub enum Stage {
     Declare,
     /// Deletes the Nodes of absent hosts that are gone.
     DeleteNodes,
-    /// Prepares the hosts that have not joined, and pulls the new masters' images.
+    /// Runs kubeadm's checks on the new masters, and pulls their images.
+    Preflight,
+    /// Prepares the hosts that have not joined.
     Prepare,
     /// Puts the endpoint into kubeadm's configuration and the apiservers' certificates.
     Configure,
@@ -74,7 +76,11 @@ impl Stage {
                 of_steps(Vec::from_iter(absent::drain(request, facts, name))),
             ),
             Self::Reset(name) => ("reset a node", of_steps(absent::reset(spec, facts, name)?)),
-            Self::Prepare => ("prepare the new hosts", prepare(request, facts, true)?),
+            Self::Preflight => (
+                "check the new masters",
+                of_steps(join::preflight(request, facts)),
+            ),
+            Self::Prepare => ("prepare the new hosts", prepare(spec, facts)?),
             Self::Configure => ("give the masters the endpoint", configure(spec, facts)?),
             Self::Frontend => ("install the front end", frontend(spec, facts, &[])?),
             Self::Clients => ("let clients use the endpoint", clients::plan(spec, facts)),
@@ -103,10 +109,12 @@ pub(super) fn packages(request: &ApplyRequest, facts: &Facts) -> Result<Plan, Ob
         return Ok(Plan::default());
     };
     let members = facts.nodes.iter().map(|node| &node.member);
-    Ok(packages::plan(
-        source,
-        &packages::observe(source, &request.spec, members)?,
-    )?)
+    let hosts = packages::observe(source, &request.spec, members)?;
+    let plan = packages::plan(source, &hosts)?;
+    for (node, host) in facts.nodes.iter().zip(&hosts) {
+        packages::ensure_images(source, host, &join::images(&request.spec, facts, node))?;
+    }
+    Ok(plan)
 }
 
 pub(super) fn declare(request: &ApplyRequest) -> Plan {
@@ -155,21 +163,12 @@ fn sets_own_name(step: &Step, new: &[&NodeName]) -> bool {
         && new.iter().any(|name| step.on == (*name).into())
 }
 
-/// Whatever is most likely to fail on a new host does so here, and the rollback leaves all as it was.
-pub(super) fn prepare(
-    request: &ApplyRequest,
-    facts: &Facts,
-    has_preflight: bool,
-) -> Result<Plan, ObserveError> {
-    let spec = &request.spec;
+pub(super) fn prepare(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
     let bare = facts.nodes.iter().filter(|node| !node.has_joined());
     let bare: Vec<_> = bare.map(|node| node.member.name.clone()).collect();
     let mut plan = Plan::default();
     if !bare.is_empty() {
         plan = prepare::plan(spec, &prepare::observe(spec, &bare)?)?;
-    }
-    if has_preflight {
-        plan.steps.extend(join::preflight(request, facts));
     }
     plan.steps
         .extend(proxy::plan(spec, &facts.names())?.packages);

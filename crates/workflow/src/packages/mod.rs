@@ -29,6 +29,7 @@ use etcdha_model::KubernetesVersion;
 use etcdha_plan::Progress;
 pub use observe::{ObservedHost, observe};
 pub use open::{Source, open};
+pub(crate) use plan::ensure_images;
 pub use plan::plan;
 pub use store::{ensure_absent, store};
 

@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::path::Path;
 
-use etcdha_formats::packages::{ImageArchive, Index};
+use etcdha_formats::packages::{ImageArchive, Index, image_name};
 use etcdha_model::{bytes, counted};
 use etcdha_plan::{Action, EnableUnit, FileToInstall, ImportImages, InstallFiles, Plan};
 
@@ -102,6 +102,31 @@ pub fn plan(packages: &Packages, hosts: &[ObservedHost]) -> Result<Plan, Refusal
         )],
         notes,
     })
+}
+
+/// Refuses images that neither the packages nor the host have. Packages without any image are taken
+/// to be for hosts that reach a registry.
+pub(crate) fn ensure_images(
+    packages: &Packages,
+    host: &ObservedHost,
+    needed: &[String],
+) -> Result<(), Refusal> {
+    let host_may_have = |name: &String| match &host.runtime {
+        Runtime::Missing => false,
+        Runtime::Running(images) => images.contains(name),
+        Runtime::Stopped | Runtime::Other(_) => true,
+    };
+    let is_there = |name: &String| host_may_have(name) || packages.images().any(|it| it == name);
+    let needed = needed.iter().filter_map(|it| image_name(it));
+    let missing: Vec<_> = needed.filter(|name| !is_there(name)).collect();
+    if missing.is_empty() || packages.index.images.is_empty() {
+        return Ok(());
+    }
+    let (name, missing) = (&host.name, missing.join("\n"));
+    let what = format!("neither {name} nor the packages have these images:\n{missing}");
+    let fix = "correct the versions in the cluster file, or add each to the packages: etcdha \
+               bundle packages --image NAME";
+    Err(Refusal::new("image-missing", what, fix))
 }
 
 fn ensure_fit(packages: &Packages, host: &ObservedHost) -> Result<(), Refusal> {

@@ -94,6 +94,27 @@ fn a_bare_host_gets_everything_and_a_complete_one_nothing() {
 }
 
 #[test]
+fn an_image_must_be_in_the_packages_or_on_the_host() {
+    let (mut packages, mut host) = (packages(), bare());
+    packages.index.images[0].names = vec!["docker.io/own/etcd:1".into()];
+    let needed = ["own/etcd:1".to_owned(), "a.io/kube-proxy:2".to_owned()];
+    let refusal = ensure_images(&packages, &host, &needed).unwrap_err();
+    assert_eq!(
+        refusal.what,
+        "neither m1 nor the packages have these images:\na.io/kube-proxy:2"
+    );
+    for runtime in [
+        Runtime::Running([needed[1].clone()].into()),
+        Runtime::Stopped,
+    ] {
+        host.runtime = runtime;
+        ensure_images(&packages, &host, &needed).unwrap();
+    }
+    packages.index.images.clear();
+    ensure_images(&packages, &bare(), &needed).unwrap();
+}
+
+#[test]
 fn what_is_in_use_is_never_replaced() {
     let mut host = installed("old");
     host.files.remove(Path::new("/usr/bin/kubectl"));

@@ -31,6 +31,7 @@ pub(super) struct Creation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Packages,
+    Preflight,
     Prepare,
     Declare,
     EtcdCertificates,
@@ -40,8 +41,9 @@ enum Phase {
 }
 
 /// External etcd has three phases, so that no rollback takes its files away once it has data.
-const PHASES: [Phase; 9] = [
+const PHASES: [Phase; 10] = [
     Phase::Packages,
+    Phase::Preflight,
     Phase::Prepare,
     Phase::Declare,
     Phase::EtcdCertificates,
@@ -131,10 +133,12 @@ impl Phase {
         let (mut authority, mut access) = (None, None);
         let (headline, mut plan) = match self {
             Self::Packages => ("install the packages", stage::packages(request, facts)?),
-            Self::Prepare => {
-                let plan = stage::prepare(request, facts, !bare.is_resumed)?;
-                ("prepare the hosts", plan)
+            Self::Preflight => {
+                let mut steps = join::preflight(request, facts);
+                steps.retain(|_| !bare.is_resumed);
+                ("check the masters", stage::of_steps(steps))
             }
+            Self::Prepare => ("prepare the hosts", stage::prepare(spec, facts)?),
             Self::Declare => ("complete the cluster file", stage::declare(request)),
             Self::EtcdCertificates => {
                 let plan;
