@@ -119,7 +119,9 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
             .and_then(|it| it.receipt.request.as_ref());
         let is_resumed = earlier.is_some_and(|it| is_same_reset(it, &args.nodes));
         let saves = reset.has_data && !args.no_snapshot && !is_resumed;
-        let first = || format!("First a snapshot is saved in {}.", args.snapshot.display());
+        // The default, ".", would read as ".." at the end of the sentence.
+        let place = std::path::absolute(&args.snapshot)?;
+        let first = || format!("First a snapshot is saved in {}.", place.display());
         change.plan.notes.extend(saves.then(first));
         let mut result = v1::ResetResult {
             result: "unchanged",
