@@ -49,12 +49,14 @@ struct Shared {
 }
 
 /// The result of verifying the API's history.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiVerification {
     /// Objects whose creation an apiserver acknowledged. Each is listed and was seen by the watch.
     pub acked: usize,
     /// Creations that were not acknowledged; these may have happened or not.
     pub failed: usize,
+    /// The time, the server and the error of the first of those.
+    pub first_failure: Option<String>,
     /// How often the watch was opened, each time from the last event seen.
     pub watches: usize,
     /// How often the watcher relisted, if it is allowed to.
@@ -164,6 +166,7 @@ impl ApiClients {
         Ok(ApiVerification {
             acked: acked.len(),
             failed: history.failed.len(),
+            first_failure: history.failed.first().cloned(),
             watches: history.watches,
             lists: history.lists,
         })
@@ -225,7 +228,8 @@ fn write(api: &Api, shared: &Shared) {
         match created {
             Ok(()) => history.record(name),
             Err(error) => {
-                history.failed.push(format!("{server}: {error:#}"));
+                let now = jiff::Timestamp::now();
+                history.failed.push(format!("{now} {server}: {error:#}"));
                 turn += 1;
             }
         }
