@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use etcdha_host::lock::RunLock;
 use etcdha_host::locked;
 use etcdha_plan::{
-    Context, Events, Failure, Journal, Outcome, Plan, Receipt, Request, Reversibility, RunResult,
-    Step, apply_phase,
+    Context, Events, Failure, Journal, Outcome, Plan, Receipt, Request, RunResult, Step,
+    apply_phase,
 };
 use jiff::Timestamp;
 
@@ -18,7 +18,7 @@ use crate::receipts::store;
 pub struct ActiveRun<'a> {
     run: &'a Run,
     journal: Journal,
-    /// The headlines of the phases that have changed something.
+    /// The headlines of the phases that are done.
     done: Vec<String>,
     _locks: Vec<RunLock>,
 }
@@ -80,8 +80,7 @@ impl ActiveRun<'_> {
         events: &dyn Events,
     ) -> Result<Vec<Outcome>, RunError> {
         context.backup_dir = self.run.backups();
-        let changes = |step: &Step| step.action.reversibility() != Reversibility::NotNeeded;
-        let is_change = phase.steps.iter().any(changes);
+        let is_change = !phase.is_empty();
         let applied = apply_phase(&mut self.journal, phase.steps, later, &mut context, events);
         let outcomes = applied.await.map_err(Box::new)?;
         self.done.extend(is_change.then_some(phase.headline));
