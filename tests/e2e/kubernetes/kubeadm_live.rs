@@ -84,9 +84,10 @@ async fn kubeadm_joins_a_master_to_a_grown_cluster_and_upgrades_it() {
     let verified = clients.verify(&[m1, m2], READY).await.unwrap();
     println!(
         "replaced and moved: {} requests served, {} failed, longest gap {gap:.1?}",
-        verified.acked, verified.failed
+        verified.acked,
+        verified.failed.len()
     );
-    assert!(verified.failed * 5 < verified.acked, "{verified:?}");
+    assert!(verified.failed.len() * 5 < verified.acked, "{verified:?}");
 
     let version = Kubernetes::find().version().unwrap().to_string();
     let plan = ensure_kubeadm(&masters, "m1", &["upgrade", "plan", &version, IGNORE]);

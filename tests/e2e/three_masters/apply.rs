@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
-use etcdha_testbed::kubernetes::{Api, ApiClients};
+use etcdha_testbed::kubernetes::{Api, ApiClients, FailedWrite, outside_leader_moves};
 use etcdha_testbed::{BedConfig, Host, wait};
 
 use super::NAMES;
@@ -40,7 +40,7 @@ async fn one_master_becomes_three_and_the_first_is_replaced() {
     no_write_to_the_first_master_fails_during_apply(masters);
     let hosts = NAMES.map(|name| masters.host(name));
     let verified = clients.verify(&hosts, READY).await.unwrap();
-    assert_eq!(verified.failed, 0, "{verified:?}");
+    assert_eq!(outside_leader_moves(&verified.failed, m1).unwrap(), []);
     is_complete(masters);
     a_discovered_file_has_nothing_to_do(masters);
     assert_eq!(container_of(masters, "m2", "before").unwrap(), pod);
@@ -131,7 +131,9 @@ fn no_write_to_the_first_master_fails_during_apply(masters: &Masters) {
         for count in (0..).take_while(|_| !apply.is_finished()) {
             let (name, start) = (format!("direct-{count}"), Instant::now());
             let create = [&server, "create", "configmap", &name];
-            failed.extend(masters.kubectl("m1").run(&create).err());
+            let started = jiff::Timestamp::now();
+            let error = masters.kubectl("m1").run(&create).err();
+            failed.extend(error.map(|it| FailedWrite::since(started, format!("{it:#}"))));
             slowest = slowest.max(start.elapsed());
             std::thread::sleep(Duration::from_millis(500));
         }
@@ -140,7 +142,7 @@ fn no_write_to_the_first_master_fails_during_apply(masters: &Masters) {
             "{}{}slowest write: {slowest:?}",
             output.stdout, output.stderr
         );
-        assert!(failed.is_empty(), "{failed:?}");
+        assert_eq!(outside_leader_moves(&failed, m1).unwrap(), []);
     });
     assert!(read(m1, "/etc/kubernetes/manifests/etcd.yaml").contains("state=existing"));
     assert!(read(m1, "/etc/kubernetes/kubelet.conf") == kubelet);

@@ -173,7 +173,7 @@ impl Fixture {
     fn inject_fault(&mut self, name: &str, fault: &str, load: &Load, clients: &ApiClients) {
         let host = self.masters.host(name);
         let pid = apiserver(host);
-        let (failed, from) = (clients.failed(), Moment::now());
+        let (failed, from) = (clients.failed().len(), Moment::now());
         match fault {
             "killed" => signal(host, "-KILL", &pid),
             "frozen" => signal(host, "-STOP", &pid),
@@ -186,7 +186,7 @@ impl Fixture {
             _ => host.heal().unwrap(),
         }
         wait_in_use(&self.masters, 3);
-        let lost = clients.failed() - failed;
+        let lost = clients.failed().len() - failed;
         let since = self.record(format!("{name} {fault}"), load, from, lost);
         let (limit, most) = match fault {
             "killed" => (Duration::from_millis(300), 12),
@@ -252,7 +252,7 @@ async fn a_worker_is_unaffected_by_failures_of_the_masters() {
 /// etcd grows from one member to three, two apiservers are added, m1 restarts, and all are pointed
 /// at every member.
 fn grow(fixture: &mut Fixture, load: &Load, clients: &ApiClients) {
-    let (failed, from) = (clients.failed(), Moment::now());
+    let (failed, from) = (clients.failed().len(), Moment::now());
     fixture.masters.grow(&["m2", "m3"]);
     fixture
         .masters
@@ -261,7 +261,7 @@ fn grow(fixture: &mut Fixture, load: &Load, clients: &ApiClients) {
     let hosts = std::fs::read_to_string(fixture.masters.host("m2").path("/etc/hosts")).unwrap();
     let own = format!("{} {NAME}", fixture.masters.host("m2").address());
     assert!(hosts.contains(&own), "{hosts}");
-    let lost = clients.failed() - failed;
+    let lost = clients.failed().len() - failed;
     let since = fixture.record("grown to three".into(), load, from, lost);
     // None should fail, unless starved of CPU.
     assert!(since.failed <= 3, "{since:?}");
@@ -270,10 +270,10 @@ fn grow(fixture: &mut Fixture, load: &Load, clients: &ApiClients) {
         ("m1 restarted", &["member", "add", "m1", "--yes"][..]),
         ("repointed", &["apiserver", "repoint", "--yes"]),
     ] {
-        let (failed, from) = (clients.failed(), Moment::now());
+        let (failed, from) = (clients.failed().len(), Moment::now());
         fixture.masters.run_expecting(0, command);
         wait_in_use(&fixture.masters, 3);
-        let lost = clients.failed() - failed;
+        let lost = clients.failed().len() - failed;
         let since = fixture.record(what.into(), load, from, lost);
         assert!(since.failed <= 12, "{what}: {since:?}");
     }

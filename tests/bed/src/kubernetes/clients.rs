@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 
 use super::api::{Api, url};
+use super::failed_writes::FailedWrite;
 use crate::host::Host;
 use crate::wait;
 
@@ -27,7 +28,7 @@ const REFUSALS: u32 = 10;
 #[derive(Debug, Default)]
 struct History {
     acked: BTreeSet<String>,
-    failed: Vec<String>,
+    failed: Vec<FailedWrite>,
     watched: BTreeSet<String>,
     watches: usize,
     lists: usize,
@@ -54,9 +55,7 @@ pub struct ApiVerification {
     /// Objects whose creation an apiserver acknowledged. Each is listed and was seen by the watch.
     pub acked: usize,
     /// Creations that were not acknowledged; these may have happened or not.
-    pub failed: usize,
-    /// The time, the server and the error of the first of those.
-    pub first_failure: Option<String>,
+    pub failed: Vec<FailedWrite>,
     /// How often the watch was opened, each time from the last event seen.
     pub watches: usize,
     /// How often the watcher relisted, if it is allowed to.
@@ -116,7 +115,7 @@ impl ApiClients {
         let goal = self.acked() + more;
         wait::until_async("more acknowledged objects", deadline, async || {
             let history = lock(&self.shared.history);
-            let last = history.failed.last().cloned().unwrap_or_default();
+            let last = history.failed.last().map_or("", |it| &it.error);
             let found = history.acked.len();
             ensure!(found >= goal, "{found} of {goal}: {last}");
             Ok(())
@@ -129,9 +128,9 @@ impl ApiClients {
         lock(&self.shared.history).acked.len()
     }
 
-    /// Returns how many creations were not acknowledged.
-    pub fn failed(&self) -> usize {
-        lock(&self.shared.history).failed.len()
+    /// Returns the creations that were not acknowledged.
+    pub fn failed(&self) -> Vec<FailedWrite> {
+        lock(&self.shared.history).failed.clone()
     }
 
     /// Returns the longest time between two acknowledged objects since the last call, or between
@@ -165,8 +164,7 @@ impl ApiClients {
         );
         Ok(ApiVerification {
             acked: acked.len(),
-            failed: history.failed.len(),
-            first_failure: history.failed.first().cloned(),
+            failed: history.failed.clone(),
             watches: history.watches,
             lists: history.lists,
         })
@@ -223,13 +221,14 @@ fn write(api: &Api, shared: &Shared) {
             return;
         }
         let (server, name) = (api.server(turn), format!("written-{number:05}"));
+        let started = jiff::Timestamp::now();
         let created = api.create(&server, &name);
         let mut history = lock(&shared.history);
         match created {
             Ok(()) => history.record(name),
             Err(error) => {
-                let now = jiff::Timestamp::now();
-                history.failed.push(format!("{now} {server}: {error:#}"));
+                let error = format!("{server}: {error:#}");
+                history.failed.push(FailedWrite::since(started, error));
                 turn += 1;
             }
         }

@@ -28,6 +28,7 @@ mod api;
 mod clients;
 mod cluster;
 mod containerd;
+mod failed_writes;
 mod image_cache;
 mod kubeadm;
 mod kubectl;
@@ -42,6 +43,7 @@ pub use cluster::{
     JoinCommand, KUBEADM_CONFIG, SHARED_MACHINE, kubeadm_init, write_kubeadm_config,
 };
 pub(crate) use containerd::{configuration as containerd_configuration, import};
+pub use failed_writes::{FailedWrite, outside_leader_moves};
 pub(crate) use image_cache::seed_images;
 pub use kubeadm::Kubeadm;
 pub use kubectl::Kubectl;

@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 
 use super::history::{Fixture, MORE_WRITES};
 use crate::demo::show;
+use crate::kubernetes::outside_leader_moves;
 
 pub(super) async fn grow(fixture: &mut Fixture) -> Result<()> {
     fixture.show.headline("One master becomes three");
@@ -14,17 +15,20 @@ pub(super) async fn grow(fixture: &mut Fixture) -> Result<()> {
     let gap = fixture.record_gap("apply", MORE_WRITES).await?;
     fixture.kubectl("m3", "get nodes").await?;
     let clients = fixture.clients()?;
-    ensure!(
-        clients.failed() == 0,
-        "{} requests failed",
-        clients.failed()
-    );
+    let failed = clients.failed();
+    let unexplained = outside_leader_moves(&failed, fixture.hosts()[0])?;
+    ensure!(unexplained.is_empty(), "requests failed: {unexplained:?}");
+    let exception = match failed.len() {
+        0 => "",
+        _ => " but the one that etcd dropped as its leader changed",
+    };
     ensure!(
         fixture.run_pod("m2", "before").await? == container,
         "a pod has restarted"
     );
     fixture.show.verified(format!(
-        "{} objects written meanwhile, at most {} apart; no request failed, no pod restarted",
+        "{} objects written meanwhile, at most {} apart; no request failed{exception}, no pod \
+         restarted",
         clients.acked() - before,
         show::duration_text(gap)
     ));

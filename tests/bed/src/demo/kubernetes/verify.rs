@@ -32,7 +32,10 @@ pub(super) async fn verify(fixture: &mut Fixture, start: Instant) -> Result<()> 
             show::duration_text(*gap),
         ));
     }
-    rows.push(row("writes that failed", show::count(verified.failed)));
+    rows.push(row(
+        "writes that failed",
+        show::count(verified.failed.len()),
+    ));
     rows.push(row("time", show::duration_text(start.elapsed())));
     fixture.show.table(["WHAT", "RESULT"], &rows);
     Ok(())
