@@ -25,6 +25,7 @@ mod snapshot_location;
 mod spec;
 mod ssh_destination;
 mod subnets;
+pub mod systemd;
 mod text;
 mod urls;
 mod version;
