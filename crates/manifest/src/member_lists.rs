@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::ops::Range;
 
-use super::yaml::{NodeId, Style, Tree, parse, quote_like};
+use super::yaml::{NodeId, NodeKind, Style, Tree, parse, quote_like};
 
 /// `etcd.external.endpoints` of a ClusterConfiguration; empty if etcd is local.
 pub fn external_endpoints(text: &str) -> Vec<String> {
@@ -25,83 +25,131 @@ pub fn external_endpoints(text: &str) -> Vec<String> {
 /// Returns the ClusterConfiguration with these external endpoints.
 pub fn with_external_endpoints(text: &str, urls: &[String]) -> Option<String> {
     let tree = parse(text.as_bytes()).ok()?;
-    let range = list_range(&tree, external(&tree)?, "endpoints")?;
-    let edited = replaced(&tree, range, &format!(": {}", flow(urls)))?;
+    let edited = with_list(&tree, external(&tree)?, "endpoints", urls)?;
     (external_endpoints(&edited) == urls).then_some(edited)
 }
 
 /// Returns the cluster file with new addresses for a member.
 pub fn with_addresses(text: &str, name: &str, address: IpAddr, extra: &[IpAddr]) -> Option<String> {
     let tree = parse(text.as_bytes()).ok()?;
-    let member = member(&tree, name)?;
-    let old = tree.node(unshared(&tree, member, "address")?).span.clone();
-    let new = quote_like(Style::Plain, &address.to_string(), true);
-    let extra: Vec<_> = extra.iter().map(ToString::to_string).collect();
-    let extra = format!(": {}", flow(&extra));
-    let (range, list) = match tree.get(member, "extraAddresses") {
-        Some(_) => (list_range(&tree, member, "extraAddresses")?, extra),
-        None if tree.is_flow(member) => (old.end..old.end, format!(", extraAddresses{extra}")),
-        None => {
-            let indent = tree.position(key(&tree, member, "address")?).column;
-            let indent = " ".repeat(indent.saturating_sub(1));
-            let rest = tree.text().get(old.end..)?;
-            let end = old.end + rest.find(['\r', '\n']).unwrap_or(rest.len());
-            let line_break = if text.contains("\r\n") { "\r\n" } else { "\n" };
-            (
-                end..end,
-                format!("{line_break}{indent}extraAddresses{extra}"),
-            )
-        }
+    let entry = member(&tree, name)?;
+    let old = unshared(&tree, entry, "address")?;
+    let NodeKind::Scalar { style, .. } = tree.node(old).kind else {
+        return None;
     };
-    let mut edits = [(old, new), (range, list)];
-    edits.sort_by_key(|(range, _)| range.start);
-    let [(first, first_text), (second, second_text)] = edits;
-    let between = tree.text().get(first.end..second.start)?;
-    replaced(
-        &tree,
-        first.start..second.end,
-        &format!("{first_text}{between}{second_text}"),
-    )
+    let (span, new) = (tree.node(old).span.clone(), address.to_string());
+    let mut new = quote_like(style, &new, true);
+    let extra: Vec<_> = extra.iter().map(ToString::to_string).collect();
+    if tree.get(entry, "extraAddresses").is_some() {
+        let tree = parse(replaced(&tree, span, &new)?.as_bytes()).ok()?;
+        return with_list(&tree, member(&tree, name)?, "extraAddresses", &extra);
+    }
+    let list = format!("{}: {}", word(&tree, "extraAddresses"), flow(&tree, &extra));
+    if tree.is_flow(entry) {
+        return replaced(&tree, span, &format!("{new}, {list}"));
+    }
+    let end = line_end(&tree, span.end);
+    new += tree.text().get(span.end..end)?;
+    new += &new_line(&tree, indent_of(&tree, key(&tree, entry, "address")?));
+    replaced(&tree, span.start..end, &(new + &list))
 }
 
 /// Returns the cluster file with `name` set in a top-level section, which may be missing or empty.
 pub fn with_setting(text: &str, section: &str, name: &str, value: &str) -> Option<String> {
-    with_entry(text, section, name, &quote_like(Style::Plain, value, true))
+    let tree = parse(text.as_bytes()).ok()?;
+    with_entry(&tree, section, name, &word(&tree, value))
 }
 
 /// Returns the cluster file with `pki.ca` set.
 pub fn with_ca(text: &str, cert: &str, key: &str) -> Option<String> {
-    let [cert, key] = [cert, key].map(|path| quote_like(Style::Plain, path, true));
-    with_entry(text, "pki", "ca", &format!("{{cert: {cert}, key: {key}}}"))
+    let tree = parse(text.as_bytes()).ok()?;
+    let entries = [("cert", cert), ("key", key)];
+    let entries = entries.map(|(key, path)| format!("{}: {}", word(&tree, key), word(&tree, path)));
+    with_entry(&tree, "pki", "ca", &format!("{{{}}}", entries.join(", ")))
 }
 
-fn with_entry(text: &str, section: &str, name: &str, yaml: &str) -> Option<String> {
-    let tree = parse(text.as_bytes()).ok()?;
-    let line_break = if text.contains("\r\n") { "\r\n" } else { "\n" };
-    let entry = format!("{name}: {yaml}");
-    let Some(heading) = key(&tree, tree.root(), section) else {
-        let end = if text.ends_with('\n') { "" } else { line_break };
+fn with_entry(tree: &Tree, section: &str, name: &str, yaml: &str) -> Option<String> {
+    let (text, root) = (tree.text(), tree.root());
+    let entry = format!("{}: {yaml}", word(tree, name));
+    let Some(heading) = key(tree, root, section) else {
+        if tree.is_flow(root) {
+            return prepended(tree, root, &format!("{}: {{{entry}}}", word(tree, section)));
+        }
+        let (line_break, first) = (new_line(tree, 0), tree.entries(root).first()?.0);
+        let indent = " ".repeat(indent_of(tree, first));
+        let end = if text.ends_with('\n') {
+            ""
+        } else {
+            &line_break
+        };
         return Some(format!(
-            "{text}{end}{section}:{line_break}  {entry}{line_break}"
+            "{text}{end}{indent}{section}:{line_break}{indent}  {entry}{line_break}"
         ));
     };
-    let mapping = unshared(&tree, tree.root(), section)?;
-    if let Some(old) = key(&tree, mapping, name) {
-        let end = tree.node(unshared(&tree, mapping, name)?).span.end;
-        return replaced(&tree, tree.node(old).span.start..end, &entry);
+    let mapping = unshared(tree, root, section)?;
+    if let Some(old) = key(tree, mapping, name) {
+        let end = tree.node(unshared(tree, mapping, name)?).span.end;
+        return replaced(tree, tree.node(old).span.start..end, &entry);
     }
-    let first = tree.entries(mapping).first().map(|(key, _)| *key);
-    let (at, new) = if tree.is_flow(mapping) {
-        let comma = if first.is_some() { ", " } else { "" };
-        (tree.node(mapping).span.start + 1, entry + comma)
+    if tree.is_flow(mapping) {
+        return prepended(tree, mapping, &entry);
+    }
+    let first = tree.entries(mapping).first();
+    let indent = first.map_or(indent_of(tree, heading) + 2, |it| indent_of(tree, it.0));
+    let at = line_end(tree, tree.node(heading).span.end);
+    replaced(tree, at..at, &(new_line(tree, indent) + &entry))
+}
+
+/// Adds the first entry to a mapping in braces.
+fn prepended(tree: &Tree, mapping: NodeId, entry: &str) -> Option<String> {
+    let comma = if tree.entries(mapping).is_empty() {
+        ""
     } else {
-        let indent = first.map_or(2, |key| tree.position(key).column.saturating_sub(1));
-        let start = tree.node(heading).span.end;
-        let rest = tree.text().get(start..)?;
-        let end = start + rest.find(['\r', '\n']).unwrap_or(rest.len());
-        (end, format!("{line_break}{}{entry}", " ".repeat(indent)))
+        ", "
     };
-    replaced(&tree, at..at, &new)
+    let at = tree.node(mapping).span.start + 1;
+    replaced(tree, at..at, &format!("{entry}{comma}"))
+}
+
+/// Gives a list new items and keeps its comments, or returns `None` if that is not possible.
+fn with_list(tree: &Tree, mapping: NodeId, name: &str, items: &[String]) -> Option<String> {
+    let (text, list) = (tree.text(), unshared(tree, mapping, name)?);
+    let Some(last) = tree.items(list).last().filter(|_| !tree.is_flow(list)) else {
+        let mut span = tree.node(list).span.clone();
+        let mut new = flow(tree, items);
+        if span.is_empty() {
+            let after_key = tree.node(key(tree, mapping, name)?).span.end;
+            let at = after_key + text.get(after_key..)?.find(':')? + 1;
+            (span, new) = (at..at, format!(" {new}"));
+        }
+        let has_comment = text.get(span.clone())?.contains('#');
+        return replaced(tree, span, &new).filter(|_| !has_comment);
+    };
+    let (mut wanted, mut out, mut copied) = (items.iter().peekable(), String::new(), 0);
+    let mut indent = 0;
+    for item in tree.items(list) {
+        let span = tree.node(*item).span.clone();
+        let before = text.get(..span.start)?.trim_end_matches(' ');
+        let dash = before.strip_suffix('-')?;
+        let line = dash.trim_end_matches(' ');
+        indent = dash.len() - line.len();
+        if wanted.next_if(|it| *it == tree.key(*item)).is_some() {
+            continue;
+        }
+        let end = line_end(tree, span.end);
+        let comment = text.get(span.end..end)?.trim_start();
+        let line = line.strip_suffix('\n')?;
+        let kept = match comment {
+            "" => line.strip_suffix('\r').unwrap_or(line),
+            _ => dash,
+        };
+        out.extend([text.get(copied..kept.len())?, comment]);
+        copied = end;
+    }
+    let end = line_end(tree, tree.node(*last).span.end);
+    out += text.get(copied..end)?;
+    out.extend(wanted.map(|it| format!("{}- {}", new_line(tree, indent), word(tree, it))));
+    Some(out + text.get(end..)?)
 }
 
 fn external(tree: &Tree) -> Option<NodeId> {
@@ -130,23 +178,36 @@ fn key(tree: &Tree, mapping: NodeId, name: &str) -> Option<NodeId> {
     keys.find(|key| tree.key(*key) == name)
 }
 
-/// The byte range from the colon to the end of the list.
-fn list_range(tree: &Tree, mapping: NodeId, name: &str) -> Option<Range<usize>> {
-    let list = unshared(tree, mapping, name)?;
-    let last = if tree.is_flow(list) {
-        list
+/// Writes a key or a value. A file in JSON stays JSON, for the programs that wrote it.
+fn word(tree: &Tree, text: &str) -> String {
+    let is_json = tree.is_flow(tree.root());
+    let style = if is_json {
+        Style::DoubleQuoted
     } else {
-        *tree.items(list).last()?
+        Style::Plain
     };
-    Some(tree.node(key(tree, mapping, name)?).span.end..tree.node(last).span.end)
+    quote_like(style, text, true)
 }
 
-fn flow(items: &[String]) -> String {
-    let items: Vec<_> = items
-        .iter()
-        .map(|it| quote_like(Style::Plain, it, true))
-        .collect();
+fn flow(tree: &Tree, items: &[String]) -> String {
+    let items: Vec<_> = items.iter().map(|it| word(tree, it)).collect();
     format!("[{}]", items.join(", "))
+}
+
+fn indent_of(tree: &Tree, key: NodeId) -> usize {
+    let (text, start) = (tree.text(), tree.node(key).span.start);
+    let line = text.get(..start).and_then(|it| it.rsplit('\n').next());
+    line.map_or(0, |it| it.trim_start_matches('\u{feff}').chars().count())
+}
+
+fn line_end(tree: &Tree, offset: usize) -> usize {
+    let rest = tree.text().get(offset..).unwrap_or_default();
+    offset + rest.find(['\r', '\n']).unwrap_or(rest.len())
+}
+
+fn new_line(tree: &Tree, indent: usize) -> String {
+    let is_crlf = tree.text().contains("\r\n");
+    (if is_crlf { "\r\n" } else { "\n" }).to_owned() + &" ".repeat(indent)
 }
 
 fn replaced(tree: &Tree, range: Range<usize>, new: &str) -> Option<String> {
@@ -167,7 +228,8 @@ mod tests {
         );
         let urls = ["https://[fd00::1]:2379".to_owned()];
         let edited = with_external_endpoints(text, &urls).unwrap();
-        assert!(edited.ends_with("]\n    keyFile: /k\n"), "{edited}");
+        let end = "endpoints:\n    - \"https://[fd00::1]:2379\"\n    keyFile: /k\n";
+        assert!(edited.ends_with(end), "{edited}");
         assert_eq!(with_external_endpoints(&edited, &urls), Some(edited));
         assert_eq!(with_external_endpoints("etcd: {local: {}}", &urls), None);
     }
@@ -182,6 +244,9 @@ mod tests {
             ),
             ("b:\r\n    d: 1\r\n", "b:\r\n    c: x\r\n    d: 1\r\n"),
             ("b:\n  c: 'y' # z\n", "b:\n  c: x # z\n"),
+            ("  a: 1\n", "  a: 1\n  b:\n    c: x\n"),
+            (r#"{"a": 1}"#, r#"{"b": {"c": "x"}, "a": 1}"#),
+            (r#"{"b": {"d": 1}}"#, r#"{"b": {"c": "x", "d": 1}}"#),
             ("b: {}\n", "b: {c: x}\n"),
             ("b: {d: 1}\n", "b: {c: x, d: 1}\n"),
         ] {
@@ -205,11 +270,19 @@ mod tests {
             ),
             (
                 "- address: '10.0.0.2' # ü\r\n  name: m2\r\n",
-                "- address: 10.0.0.9 # ü\r\n  extraAddresses: [10.0.0.2]\r\n  name: m2\r\n",
+                "- address: '10.0.0.9' # ü\r\n  extraAddresses: [10.0.0.2]\r\n  name: m2\r\n",
             ),
             (
                 "- name: m2\n  extraAddresses:\n  - 10.0.0.9\n  address: 10.0.0.2",
-                "- name: m2\n  extraAddresses: [10.0.0.2]\n  address: 10.0.0.9",
+                "- name: m2\n  extraAddresses:\n  - 10.0.0.2\n  address: 10.0.0.9",
+            ),
+            (
+                "- name: m2\n  address: 10.0.0.2\n  extraAddresses:\n    # a\n    - 10.0.0.9  # b\n",
+                "- name: m2\n  address: 10.0.0.9\n  extraAddresses:\n    # a\n    # b\n    - 10.0.0.2\n",
+            ),
+            (
+                "- name: m2\n  extraAddresses: # a\n  address: 10.0.0.2",
+                "- name: m2\n  extraAddresses: [10.0.0.2] # a\n  address: 10.0.0.9",
             ),
             (
                 "- {name: m2, address: 10.0.0.2, extraAddresses: [] }",
@@ -219,5 +292,21 @@ mod tests {
             assert_eq!(moved(before).as_deref(), Some(after));
         }
         assert_eq!(moved("- {name: m2, address: &a 10.0.0.2, ssh: *a}"), None);
+        let comment = "- {name: m2, address: 10.0.0.2, extraAddresses: [ # a\n  10.0.0.9]}";
+        assert_eq!(moved(comment), None);
+    }
+
+    #[test]
+    fn a_file_in_json_stays_json() {
+        let [new, old] = ["10.0.0.9", "10.0.0.2"].map(|it| it.parse().unwrap());
+        let text = r#"{"members": [{"name": "m2", "address": "10.0.0.2"}]}"#;
+        let text = with_addresses(text, "m2", new, &[old]).unwrap();
+        let text = with_addresses(&text, "m2", old, &[new]).unwrap();
+        let text = with_ca(&text, "/c", "/k").unwrap();
+        let expected = serde_json::json!({
+            "pki": {"ca": {"cert": "/c", "key": "/k"}},
+            "members": [{"name": "m2", "address": "10.0.0.2", "extraAddresses": ["10.0.0.9"]}],
+        });
+        assert_eq!(serde_json::from_str(&text).ok(), Some(expected), "{text}");
     }
 }

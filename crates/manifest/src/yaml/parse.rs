@@ -26,6 +26,13 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Tree, ManifestError> {
         ));
     }
     let tree = yaml::parse(&text(bytes)?).map_err(describe)?;
+    if tree.expanded_size() > MAX_BYTES {
+        let (at, found) = (
+            tree.position(tree.root()),
+            "aliases that expand to more than 10 MiB",
+        );
+        return Err(ManifestError::new(at, found, "fewer aliases"));
+    }
     match tree.first_tag() {
         Some((at, tag)) => Err(ManifestError::new(
             at,
@@ -93,6 +100,19 @@ mod tests {
             parse(b"a: b\nc: \xff").unwrap_err().to_string(),
             "2:4: the byte 0xff; expected text in UTF-8"
         );
+    }
+
+    #[test]
+    fn aliases_count_towards_the_limit() {
+        let text = |count| {
+            let (value, aliases) = ("x".repeat(10_000), "*b,".repeat(count));
+            format!("a: &a {value}\nb: &b [*a, *a]\nc: [{aliases}]\n")
+        };
+        let level = |n| format!("a{n}: &a{n} [*a{0}, *a{0}]\n", n - 1);
+        let exponential = "a0: &a0 x\n".to_owned() + &String::from_iter((1..80).map(level));
+        assert!(error(&exponential).contains("aliases that expand"));
+        parse(text(500).as_bytes()).unwrap();
+        assert!(error(&text(600)).contains("aliases that expand to more than 10 MiB"));
     }
 
     #[test]

@@ -118,7 +118,7 @@ mod tests {
     #[test]
     fn exponential_aliases_are_refused() {
         let mut text = String::from("a0: &a0 [x, x]\n");
-        for level in 1..40 {
+        for level in 1..19 {
             let below = level - 1;
             text.push_str(&format!("a{level}: &a{level} [*a{below}, *a{below}]\n"));
         }

@@ -63,6 +63,7 @@ pub fn parse(text: &str) -> Result<Tree, YamlError> {
         nodes,
         root,
         first_tag,
+        sizes,
         ..
     } = builder;
     let at = Position { line: 1, column: 1 };
@@ -71,6 +72,7 @@ pub fn parse(text: &str) -> Result<Tree, YamlError> {
         problem: YamlProblem::Empty,
     })?;
     Ok(Tree {
+        expanded_size: sizes[root.0],
         first_tag,
         text: text.to_owned(),
         lines,
@@ -98,6 +100,8 @@ struct Builder<'a> {
     text: &'a str,
     lines: &'a LineIndex,
     nodes: Vec<Node>,
+    /// The size of each node, with its aliases expanded.
+    sizes: Vec<usize>,
     open: Vec<Open>,
     anchors: HashMap<usize, NodeId>,
     root: Option<NodeId>,
@@ -111,6 +115,7 @@ impl<'a> Builder<'a> {
             text,
             lines,
             nodes,
+            sizes: Vec::new(),
             open,
             anchors,
             root: None,
@@ -192,6 +197,11 @@ impl<'a> Builder<'a> {
     fn add(&mut self, kind: NodeKind, span: &Span, anchor: usize, tagged: bool) -> NodeId {
         let id = NodeId(self.nodes.len());
         let span = span.byte_range().unwrap_or(0..0);
+        self.sizes.push(match &kind {
+            NodeKind::Scalar { text, .. } => text.len().max(1),
+            NodeKind::Alias(target) => self.sizes[target.0],
+            _ => 1,
+        });
         self.nodes.push(Node {
             span,
             kind,
@@ -206,6 +216,11 @@ impl<'a> Builder<'a> {
 
     /// Adds a finished node to its parent collection, or makes it the root.
     fn attach(&mut self, id: NodeId) -> Result<(), YamlError> {
+        if let Some(Open::Sequence { id: parent, .. } | Open::Mapping { id: parent, .. }) =
+            self.open.last()
+        {
+            self.sizes[parent.0] = self.sizes[parent.0].saturating_add(self.sizes[id.0]);
+        }
         match self.open.last_mut() {
             Some(Open::Sequence { items, .. }) => items.push(id),
             Some(Open::Mapping { entries, key, .. }) => match key.take() {

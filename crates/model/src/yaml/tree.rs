@@ -74,6 +74,7 @@ pub struct Tree {
     pub(super) nodes: Vec<Node>,
     pub(super) root: NodeId,
     pub(super) first_tag: Option<(Position, String)>,
+    pub(super) expanded_size: usize,
 }
 
 /// A value found under a key.
@@ -109,6 +110,11 @@ impl Tree {
     /// The first tag other than `!!str` on a scalar. Such tags have no effect on the tree.
     pub fn first_tag(&self) -> Option<(Position, &str)> {
         self.first_tag.as_ref().map(|(at, tag)| (*at, tag.as_str()))
+    }
+
+    /// Roughly how many bytes its values would take if each alias were replaced by a copy.
+    pub fn expanded_size(&self) -> usize {
+        self.expanded_size
     }
 
     /// Where a node starts.

@@ -52,7 +52,7 @@ pub fn declare(
         (ClusterSpec::parse(&edited).ok()?.spec == wanted).then_some(Some(edited))
     };
     let contents = edit().ok_or_else(|| {
-        let what = format!("{} can't be edited: expected UTF-8, and no alias at {name}", path.display());
+        let what = format!("{} can't be edited: expected UTF-8, and at {name} neither an alias nor a comment within [ ]", path.display());
         let fix = format!("write address: {address} there, and the old one under extraAddresses:; then leave out --address");
         Refusal::new("update-by-hand", what, fix)
     })?;
