@@ -43,6 +43,28 @@ fn a_ca_on_a_node_that_has_left_the_file_is_reported() {
 }
 
 #[test]
+fn a_front_ends_file_is_recognised_however_its_kind_is_written() {
+    let services = r#"[{"vip": "169.254.247.1", "servers": [{"address": "10.0.0.11"}]}]"#;
+    let yaml =
+        |kind| format!("apiVersion: etcdha.dev/v1alpha1\nkind: {kind}\nservices: {services}");
+    let json = format!(
+        r#"{{"apiVersion": "etcdha.dev/v1alpha1", "kind": "Frontend", "services": {services}}}"#
+    );
+    for text in [yaml("'Frontend'  # of this node"), json] {
+        let run = sandbox(&text).run("config check");
+        assert_eq!(run.code, 0, "{}", run.all());
+        assert!(run.stdout.contains("front end, 1 service. No errors"));
+    }
+    let run = sandbox(&yaml("frontend")).run("config check");
+    assert_eq!(run.stdout.matches("error:").count(), 1, "{}", run.all());
+    assert!(
+        run.stdout.contains("etcdha.yaml:2:7: kind"),
+        "{}",
+        run.all()
+    );
+}
+
+#[test]
 fn warnings_are_not_a_failure() {
     insta::assert_snapshot!(sandbox(GOOD).run("config check").all(), @r"
     exit 0

@@ -3,8 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use etcdha_model::{ClusterSpec, Diagnostic};
+use etcdha_model::{ClusterSpec, Diagnostic, counted};
 use etcdha_workflow::config::file::{ClusterFileError, load_cluster_file, release_diagnostics};
+use etcdha_workflow::frontend;
 use serde::Serialize;
 
 use crate::cli::cluster_source::{diagnostic_error, file_error, no_file};
@@ -19,7 +20,8 @@ use crate::cli::session::Session;
 /// Example:
 ///   $ etcdha config check etcdha.yaml
 ///
-/// Reports all errors at once, each with line, column, the wrong value and what is expected.
+/// Reports all errors at once, each with line, column, the wrong value and what is expected. A
+/// file of the kind Frontend is checked as such.
 ///
 /// Exit codes: 0 no errors (there may be warnings), 5 errors, 2 no file
 #[derive(Args, Debug)]
@@ -32,7 +34,9 @@ pub(super) struct CheckArgs {
 
 struct ConfigCheck {
     path: PathBuf,
-    spec: Option<ClusterSpec>,
+    cluster: Option<String>,
+    /// What the file declares, if it has no errors.
+    summary: Option<String>,
     diagnostics: Vec<Diagnostic>,
 }
 
@@ -42,7 +46,7 @@ impl Report for ConfigCheck {
     fn document(&self) -> impl Serialize {
         v1::ConfigCheck {
             file: self.path.display().to_string(),
-            cluster: self.spec.as_ref().map(|spec| spec.name.clone()),
+            cluster: self.cluster.clone(),
             findings: self.diagnostics.iter().map(finding).collect(),
         }
     }
@@ -53,9 +57,14 @@ impl Report for ConfigCheck {
         if let Some(errors) = CliError::all(errors) {
             page.line(errors.render());
         }
-        if let Some(spec) = &self.spec {
+        if let Some(summary) = &self.summary {
+            let verdict = match self.diagnostics.len() {
+                0 => "No errors.".to_owned(),
+                count => format!("No errors, {}.", counted(count, "warning")),
+            };
+            let path = self.path.display().to_string();
             page.blank();
-            page.line(summary(&self.path, spec, self.diagnostics.len()));
+            page.line(format!("{}: {summary}. {verdict}", sanitize(&path)));
         }
     }
 }
@@ -72,7 +81,7 @@ fn finding(diagnostic: &Diagnostic) -> v1::ConfigFinding {
     }
 }
 
-fn summary(path: &Path, spec: &ClusterSpec, warnings: usize) -> String {
+fn summary(spec: &ClusterSpec) -> String {
     let workers = spec.workers().count();
     let mut members = match spec.members.len() - workers {
         1 => "1 member".to_owned(),
@@ -83,19 +92,31 @@ fn summary(path: &Path, spec: &ClusterSpec, warnings: usize) -> String {
         1 => members += ", 1 worker",
         count => members += &format!(", {count} workers"),
     }
-    let verdict = match warnings {
-        0 => "No errors.".to_owned(),
-        1 => "No errors, 1 warning.".to_owned(),
-        count => format!("No errors, {count} warnings."),
-    };
-    let path = path.display().to_string();
     format!(
-        "{}: cluster {}, {members}, etcd {}, {}. {verdict}",
-        sanitize(&path),
+        "cluster {}, {members}, etcd {}, {}",
         spec.name,
         spec.etcd.version,
         spec.topology.as_str()
     )
+}
+
+/// A file that is not a valid cluster file may be a front end's.
+fn check_either_kind(path: &Path) -> Result<ConfigCheck, CliError> {
+    let (summary, diagnostics) = match frontend::local::load(Some(path)) {
+        Ok(Some(file)) => {
+            let services = counted(file.frontend.services.len(), "service");
+            (Some(format!("front end, {services}")), file.warnings)
+        }
+        Ok(None) => return Err(no_file()),
+        Err(ClusterFileError::Invalid { error, .. }) => (None, error.mistakes),
+        Err(error) => return Err(file_error(error)),
+    };
+    Ok(ConfigCheck {
+        path: path.to_owned(),
+        cluster: None,
+        summary,
+        diagnostics,
+    })
 }
 
 pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outcome {
@@ -107,20 +128,17 @@ pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outco
             diagnostics.extend(file.checked.warnings);
             ConfigCheck {
                 path: file.path,
-                spec,
+                summary: spec.as_ref().map(summary),
+                cluster: spec.map(|spec| spec.name),
                 diagnostics,
             }
         }
         Ok(None) => return Err(no_file()),
-        Err(ClusterFileError::Invalid { path, error }) => ConfigCheck {
-            path,
-            spec: None,
-            diagnostics: error.mistakes,
-        },
+        Err(ClusterFileError::Invalid { path, .. }) => check_either_kind(&path)?,
         Err(error) => return Err(file_error(error)),
     };
     output.emit(&report)?;
-    match report.spec {
+    match report.summary {
         Some(_) => Ok(ExitCode::Done),
         None => Ok(ExitCode::Problems),
     }

@@ -91,9 +91,11 @@ async fn ensure_no_controller() -> Result<(), Refusal> {
         .is_some()
     {
         if Instant::now() >= end {
-            return Err(manual_controller_refusal(
-                &operator_node().processes("etcdha").unwrap_or_default(),
-            ));
+            // Containers on this machine may be other nodes, with controllers of their own.
+            let network = |pid: &str| std::fs::read_link(format!("/proc/{pid}/ns/net")).ok();
+            let mut processes = operator_node().processes("etcdha").unwrap_or_default();
+            processes.retain(|it| network(&it.pid.to_string()) == network("self"));
+            return Err(manual_controller_refusal(&processes));
         }
         sleep(PAUSE).await;
     }

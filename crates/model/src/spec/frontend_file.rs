@@ -102,12 +102,14 @@ impl Frontend {
         })
     }
 
-    /// True if `text` declares `kind: Frontend`.
+    /// True if `text` is meant to declare `kind: Frontend`, even if it has errors.
     pub fn is_frontend_file(text: &str) -> bool {
-        text.lines().any(|line| {
-            let kind = line.trim_end().strip_prefix("kind:");
-            kind.is_some_and(|kind| kind.trim() == KIND)
-        })
+        let declares = |text: &str| {
+            let tree = crate::yaml::parse(text).ok()?;
+            let kind = tree.get(tree.root(), "kind");
+            Some(kind.is_some_and(|it| tree.key(it.value).eq_ignore_ascii_case(KIND)))
+        };
+        declares(text).unwrap_or_else(|| text.lines().any(|line| declares(line) == Some(true)))
     }
 }
 
