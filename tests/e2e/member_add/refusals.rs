@@ -118,6 +118,15 @@ async fn a_host_that_can_not_take_a_member_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_new_host_with_a_wrong_clock_is_refused() {
+    let cluster = cluster().await.by_ssh();
+    cluster.host("m3").skew_clock(-3600).unwrap();
+    let output = cluster.run_expecting(3, &GROW).stderr;
+    assert!(output.contains("[clock-skew]"), "{output}");
+    assert!(output.contains("the clock of m3 is 3"), "{output}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_plan_that_does_not_fit_the_cluster_is_refused() {
     let cluster = cluster().await;
     let (m1, m2) = (cluster.host("m1"), cluster.host("m2"));

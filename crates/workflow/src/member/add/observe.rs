@@ -13,7 +13,7 @@ use etcdha_host::http::request::HttpTls;
 use etcdha_host::node::Node;
 use etcdha_host::systemd;
 use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_host::{Hosts, parallel_map, stat};
+use etcdha_host::{Hosts, parallel_map, probe, stat};
 use etcdha_manifest::{attempt_of, holds_etcd_pod};
 use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, Topology};
 use etcdha_pki::inspect::{self, CertificateFacts};
@@ -80,7 +80,6 @@ pub(crate) async fn observe(
             why: "the cluster has no quorum".to_owned(),
         })
     };
-    let clocks = clocks(&view, &access).await;
     let trusted = trusted(&access);
     let templates = load_templates(&spec.pki, Strictness::Lenient)?.value;
     let passphrase = request.passphrase.as_deref().map(String::as_str);
@@ -90,6 +89,7 @@ pub(crate) async fn observe(
         .filter(|member| !is_voter(&view, request, member))
         .collect();
     node::identity::ensure_running(spec, new_members.iter().copied())?;
+    let clocks = clocks(spec, &view, &access, &new_members).await?;
     let standard = PairCriteria {
         spec,
         trusted: &trusted,
@@ -162,14 +162,41 @@ fn lowest_version(view: &ClusterView) -> Option<EtcdVersion> {
         .min()
 }
 
-/// Reads each member's clock from the `Date` its HTTP server sends.
-async fn clocks(view: &ClusterView, access: &ClusterAccess) -> Vec<(String, i64)> {
+/// The seconds by which a new host's clock is certainly ahead, if programs can be run there.
+fn host_clock(spec: &Cluster, member: &MemberSpec) -> Result<Option<(String, i64)>, FileError> {
+    let host = spec.host(member);
+    let clock = host.can_run().then(|| probe::clock(&host)).transpose()?;
+    Ok(clock.map(|clock| {
+        let uncertainty = i64::try_from(clock.uncertainty.as_millis()).unwrap_or(i64::MAX);
+        let certain = clock
+            .ahead
+            .saturating_abs()
+            .saturating_sub(uncertainty)
+            .max(0);
+        (
+            member.name.to_string(),
+            certain * clock.ahead.signum() / 1000,
+        )
+    }))
+}
+
+/// Reads the clocks of the new hosts, and each member's from the `Date` that its HTTP server sends.
+async fn clocks(
+    spec: &Cluster,
+    view: &ClusterView,
+    access: &ClusterAccess,
+    new: &[&MemberSpec],
+) -> Result<Vec<(String, i64)>, FileError> {
     let mut requests = JoinSet::new();
     for member in view.members.iter().filter(|member| member.status.is_ok()) {
         let (member, access) = (member.clone(), access.clone());
         requests.spawn(async move { clock(&member, &access).await });
     }
-    requests.join_all().await.into_iter().flatten().collect()
+    let mut clocks = requests.join_all().await;
+    for clock in parallel_map(new, |member| host_clock(spec, member)) {
+        clocks.push(clock?);
+    }
+    Ok(clocks.into_iter().flatten().collect())
 }
 
 async fn clock(member: &MemberView, access: &ClusterAccess) -> Option<(String, i64)> {

@@ -24,8 +24,8 @@ pub struct Observed {
     pub foreign_members: Vec<(NodeName, ClusterId)>,
     /// The cluster's lowest server release.
     pub version: Option<EtcdVersion>,
-    /// Seconds by which each member's clock is ahead of ours, where it could be read. The
-    /// resolution is one second.
+    /// Seconds by which the clock of each member and new host is ahead of ours, where it could be
+    /// read. The resolution is one second.
     pub clocks: Vec<(String, i64)>,
     /// The subject of the CA that signs, or why none can.
     pub ca: Result<String, String>,

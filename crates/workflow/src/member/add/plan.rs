@@ -374,7 +374,14 @@ fn checked(request: &MemberAddRequest, observed: &Observed) -> Vec<String> {
         });
     }
     if let Some(skew) = observed.clocks.iter().map(|(_, skew)| skew.abs()).max() {
-        checked.push(format!("clocks within {} s", skew.max(1)));
+        let mut unread = Vec::from_iter(observed.targets.iter().map(|it| it.name.as_str()));
+        unread.retain(|name| observed.clocks.iter().all(|(read, _)| read != name));
+        let whose = if unread.is_empty() {
+            ""
+        } else {
+            "the members' "
+        };
+        checked.push(format!("{whose}clocks within {} s", skew.max(1)));
     }
     let mut targets = observed.targets.iter();
     if targets.len() > 0 && targets.all(|target| target.data_dir == DataDirState::Empty) {

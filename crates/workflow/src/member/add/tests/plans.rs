@@ -87,7 +87,7 @@ fn from_one_to_three_everything_is_planned_before_the_first_step() {
     1 of 1 healthy
     no alarms
     etcd 3.5.16
-    clocks within 1 s
+    the members' clocks within 1 s
     ports free, data directories empty
     disk 40 GiB free (data 20 MiB)
     ");
