@@ -102,8 +102,12 @@ impl Report for InitReport {
             page.line(read_line(host));
         }
         page.line(wrote_line(&self.file, &self.checked.spec));
-        let next = match self.checked.spec.all_but_workers().count() {
+        let spec = &self.checked.spec;
+        let is_for_apply =
+            spec.kubernetes.version.is_some() && spec.members.iter().all(|it| it.ssh.is_some());
+        let next = match spec.all_but_workers().count() {
             1 => "add the other control plane nodes under members:, then etcdha config check",
+            _ if is_for_apply => "etcdha apply",
             _ => "etcdha config check",
         };
         page.hint(format!("Next: {next}"));

@@ -79,7 +79,7 @@ fn a_file_that_is_there_is_kept() {
     --- stderr
     refused [file-exists]: nothing was changed
       etcdha.yaml exists already
-    fix: etcdha init --force replaces it; -c FILE writes elsewhere; --dry-run only shows
+    fix: --force replaces it; -c FILE writes elsewhere; --dry-run only shows
     ");
     assert_eq!(sandbox.read("etcdha.yaml"), "mine\n");
     assert_eq!(sandbox.run("init --from-host --root host --force").code, 0);

@@ -168,9 +168,11 @@ fn facts(contents: &VerifiedContents) -> String {
         // Writing to a string does not fail.
         let _ = write!(
             text,
-            "revision {}, {} keys, HashKV {}, ",
+            "revision {}, {}, HashKV {}, ",
             hash_kv.current_revision,
-            hash_kv.live_keys.map_or_else(|| "?".to_owned(), count),
+            hash_kv
+                .live_keys
+                .map_or_else(|| "? keys".to_owned(), |it| counted(it, "key")),
             hash_kv.hash
         );
     }

@@ -270,7 +270,8 @@ fn stock(names: &[&str]) -> Masters {
         line = line.replace(&format!("10.0.0.{number}"), &address);
     }
     let line = line.replace("root@", "admin@");
-    masters.run_expecting(0, &line.split(' ').collect::<Vec<_>>());
+    let output = masters.run_expecting(0, &line.split(' ').collect::<Vec<_>>());
+    assert!(output.stdout.contains("Next: etcdha apply"), "{output:?}");
     masters
 }
 

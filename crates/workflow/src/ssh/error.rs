@@ -1,6 +1,6 @@
 //! Why a host can't be reached by ssh, and what to do about it.
 
-use etcdha_model::SshDestination;
+use etcdha_model::{SshDestination, shell_word};
 
 use super::password::SUDO_VARIABLE;
 
@@ -109,7 +109,9 @@ impl SshError {
                 "raise the hard limit of open files (ulimit -Hn), or name fewer hosts".to_owned()
             }
             Self::Local(_) => "correct that on this machine".to_owned(),
-            Self::Failed { destination, .. } => format!("try it by hand: ssh {destination}"),
+            Self::Failed { destination, .. } => {
+                format!("try it by hand: ssh {}", shell_word(destination))
+            }
             Self::NotStarted { fix, .. } => fix.clone(),
             Self::NotRoot { destination, why } => {
                 let as_root = SshDestination::parse(destination).map(|it| {

@@ -25,8 +25,7 @@ pub fn write_cluster_file(
     match files::write_new(path, text.as_bytes(), MODE) {
         Err(error) if error.source.kind() == io::ErrorKind::AlreadyExists => {
             let what = format!("{} exists already", path.display());
-            let fix =
-                "etcdha init --force replaces it; -c FILE writes elsewhere; --dry-run only shows";
+            let fix = "--force replaces it; -c FILE writes elsewhere; --dry-run only shows";
             Ok(Err(Refusal::new("file-exists", what, fix)))
         }
         written => written.map(Ok),
