@@ -53,6 +53,7 @@ targets! {
     snap_file
     snapshot
     snapshot_record
+    unit_file
     wal_identity
     wal_segment
 }

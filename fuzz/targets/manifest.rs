@@ -1,6 +1,6 @@
 //! Checks that a manifest edit either has the requested effect or is rejected.
 
-use etcdha_manifest::bootstrap::{Bootstrap, joining_environment, joining_pod};
+use etcdha_manifest::bootstrap::{Bootstrap, joining_pod};
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::patch::{Edit, HostMount, patch};
 use etcdha_manifest::pod::StaticPod;
@@ -42,9 +42,6 @@ pub(crate) fn run(bytes: &[u8]) {
 fn assert_cannot_bootstrap(text: &str) {
     if let Ok(after) = joining_pod(text) {
         assert_ne!(Bootstrap::of_pod(&after), Bootstrap::Founds);
-    }
-    if let Ok(after) = joining_environment("", text) {
-        assert_eq!(Bootstrap::of_unit("", &after), Bootstrap::NeedsOthers);
     }
 }
 

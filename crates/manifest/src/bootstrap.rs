@@ -5,6 +5,9 @@
 //! the flag. `--initial-cluster` stays as it is: with other members in it, an emptied member would
 //! come back under its old ID, without the log that its votes have promised.
 
+use etcdha_model::systemd::EnvironmentFile;
+
+use super::EtcdService;
 use super::flags::{Flags, Form, Program, parse_bool};
 use super::patch::{Edit, patch};
 use super::pod::StaticPod;
@@ -45,15 +48,12 @@ impl Bootstrap {
         read.unwrap_or_else(Self::Unknown)
     }
 
-    /// Reads a unit, including its drop-ins, and its environment file.
-    pub fn of_unit(unit: &str, environment: &str) -> Self {
-        match require_plain_variables(unit, environment) {
-            Ok(()) => Self::of(
-                variable(environment, STATE_VARIABLE),
-                variable(environment, "ETCD_INITIAL_CLUSTER"),
-            ),
-            Err(why) => Self::Unknown(why),
-        }
+    /// Reads a systemd service.
+    pub fn of_service(etcd: &EtcdService) -> Self {
+        etcd.settings().map_or_else(Self::Unknown, |settings| {
+            let value = |flag| settings.get(flag).map(String::as_str);
+            Self::of(value(STATE_FLAG), value("initial-cluster"))
+        })
     }
 
     fn of(state: Option<&str>, members: Option<&str>) -> Self {
@@ -104,33 +104,24 @@ pub fn joining_pod(text: &str) -> Result<String, String> {
     patch(text, &edits).map_err(|error| error.to_string())
 }
 
-/// Returns the unit's environment file with the state `existing` and without
+/// Returns the service's environment file, and its text with the state `existing` and without
 /// `ETCD_FORCE_NEW_CLUSTER`.
 ///
 /// # Errors
-/// Why the environment file does not control these settings.
-pub fn joining_environment(unit: &str, environment: &str) -> Result<String, String> {
-    require_plain_variables(unit, environment)?;
-    let has_state = variable(environment, STATE_VARIABLE) == Some(EXISTING);
-    let is_forced = forces_new_cluster(environment);
-    let is_dropped = |line: &str| {
-        (!has_state && variable(line, STATE_VARIABLE).is_some())
-            || (is_forced && variable(line, FORCE_VARIABLE).is_some())
-    };
-    let lines = environment.split_inclusive('\n');
-    let mut text: String = lines.filter(|line| !is_dropped(line)).collect();
-    if !has_state {
-        let separator = if text.ends_with('\n') { "" } else { "\n" };
-        text.extend([separator, STATE_VARIABLE, "=", EXISTING, "\n"]);
+/// Why no environment file controls these settings.
+pub fn joining_service(etcd: &EtcdService) -> Result<(&EnvironmentFile, String), String> {
+    let mut changes = Vec::new();
+    if etcd.settings()?.get(STATE_FLAG).map(String::as_str) != Some(EXISTING) {
+        changes.push((STATE_FLAG, Some(EXISTING.to_owned())));
     }
-    Ok(text)
+    changes.extend(forces_new_cluster(etcd).then_some((FORCE_FLAG, None)));
+    etcd.edit(&changes)
 }
 
-const FORCE_VARIABLE: &str = "ETCD_FORCE_NEW_CLUSTER";
-
-/// True if a unit's environment file makes every start drop the other members.
-pub fn forces_new_cluster(environment: &str) -> bool {
-    variable(environment, FORCE_VARIABLE).and_then(parse_bool) == Some(true)
+/// True if every start of the service drops the other members.
+pub fn forces_new_cluster(etcd: &EtcdService) -> bool {
+    let settings = etcd.settings().unwrap_or_default();
+    settings.get(FORCE_FLAG).and_then(|it| parse_bool(it)) == Some(true)
 }
 
 fn with_flags<T>(
@@ -150,43 +141,12 @@ fn with_flags<T>(
     read(&container.name.value, &flags)
 }
 
-/// etcd exits if a flag is set both on the command line and by a variable, so the environment file
-/// may only be trusted, and edited, if the unit leaves these settings to it.
-fn require_plain_variables(unit: &str, environment: &str) -> Result<(), String> {
-    let settings = unit
-        .lines()
-        .filter(|line| !line.trim_start().starts_with(['#', ';']));
-    let mut settings = settings.map(|line| line.to_ascii_lowercase().replace('_', "-"));
-    if settings.any(|line| line.contains("initial-cluster") || line.contains("config-file")) {
-        return Err("its unit sets the initial cluster or a configuration file".to_owned());
-    }
-    let continues = |line: &str| line.trim_end_matches('\r').ends_with('\\');
-    let mut lines = environment
-        .lines()
-        .filter(|line| !line.starts_with('#') || continues(line));
-    // Debian's unit passes `DAEMON_ARGS` on as arguments.
-    let has_flag = |line: &str| line.contains("-initial-cluster") || line.contains("-config-file");
-    let is_plain = !lines.any(|line| continues(line) || has_flag(line));
-    let has = |name| variable(environment, name).is_some();
-    if is_plain && has("ETCD_NAME") && !has("ETCD_CONFIG_FILE") {
-        return Ok(());
-    }
-    Err("its environment file does not configure etcd, one variable per line".to_owned())
-}
-
-/// The value of a variable. If it is assigned several times, systemd uses the last value.
-fn variable<'a>(environment: &'a str, name: &str) -> Option<&'a str> {
-    environment.lines().rev().find_map(|line| {
-        let (key, value) = line.split_once('=')?;
-        (key.trim() == name).then(|| value.trim().trim_matches(['"', '\'']))
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::etcd_service::tests::etcd;
 
     const KUBEADM: &str = include_str!("../../../tests/data/manifests/etcd-kubeadm-1.20.yaml");
 
@@ -236,24 +196,34 @@ mod tests {
         joining_pod(&hidden).unwrap_err();
     }
 
+    fn joining(settings: &str, file: &str) -> Result<String, String> {
+        joining_service(&etcd(settings, file)).map(|(_, text)| text)
+    }
+
     #[test]
     fn an_environment_file_is_edited_only_if_the_unit_has_no_such_flag() {
         let file =
             "ETCD_NAME=e1\nETCD_INITIAL_CLUSTER_STATE=\"new\"\nETCD_FORCE_NEW_CLUSTER=1\n# x";
-        assert_eq!(Bootstrap::of_unit("", file), Bootstrap::Founds);
+        assert_eq!(Bootstrap::of_service(&etcd("", file)), Bootstrap::Founds);
         assert_eq!(
-            joining_environment("# --initial-cluster", file).unwrap(),
-            "ETCD_NAME=e1\n# x\nETCD_INITIAL_CLUSTER_STATE=existing\n"
+            joining("# --initial-cluster", file).unwrap(),
+            "ETCD_NAME=e1\nETCD_INITIAL_CLUSTER_STATE=\"existing\"\n# x"
         );
-        let unit = "ExecStart=/usr/bin/etcd --initial-cluster-state=new";
-        joining_environment(unit, file).unwrap_err();
-        joining_environment("", "DAEMON_ARGS=--name=e1\n").unwrap_err();
-        joining_environment("", "ETCD_NAME=e1\nETCD_INITIAL_CLUSTER=\\\r").unwrap_err();
-        joining_environment(
-            "",
-            "ETCD_NAME=e1\nDAEMON_ARGS=--initial-cluster-state=new\n",
-        )
-        .unwrap_err();
+        joining("ExecStart=/usr/bin/etcd --initial-cluster-state=new", file).unwrap_err();
+        joining("", "DAEMON_ARGS=--name=e1\n").unwrap_err();
+        joining("", "ETCD_NAME=e1\nETCD_INITIAL_CLUSTER=\\").unwrap_err();
+        let argument = "ETCD_NAME=e1\nDAEMON_ARGS=--initial-cluster-state=new\n";
+        joining("", argument).unwrap_err();
+    }
+
+    #[test]
+    fn flags_in_the_unit_count() {
+        let start = |flags: &str| etcd(&format!("ExecStart=/bin/etcd \\\n {flags}"), "");
+        let three = start("--initial-cluster a=https://a:2380,b=https://b:2380");
+        assert_eq!(Bootstrap::of_service(&three), Bootstrap::NeedsOthers);
+        let forced = start("--force-new-cluster");
+        assert_eq!(Bootstrap::of_service(&forced), Bootstrap::Founds);
+        assert!(forces_new_cluster(&forced));
     }
 
     proptest! {
@@ -261,10 +231,10 @@ mod tests {
         fn an_edited_environment_file_never_bootstraps(
             rest in "((ETCD_INITIAL_CLUSTER(_STATE)?|ETCD_FORCE_NEW_CLUSTER|#) ?=(new|existing|true|\\PC{0,4})\r?\n?){0,5}",
         ) {
-            if let Ok(edited) = joining_environment("", &format!("ETCD_NAME=e1\n{rest}")) {
-                prop_assert_eq!(Bootstrap::of_unit("", &edited), Bootstrap::NeedsOthers);
-                prop_assert!(!forces_new_cluster(&edited));
-                prop_assert_eq!(joining_environment("", &edited), Ok(edited));
+            if let Ok(edited) = joining("", &format!("ETCD_NAME=e1\n{rest}")) {
+                prop_assert_eq!(Bootstrap::of_service(&etcd("", &edited)), Bootstrap::NeedsOthers);
+                prop_assert!(!forces_new_cluster(&etcd("", &edited)));
+                prop_assert_eq!(joining("", &edited), Ok(edited));
             }
         }
     }

@@ -1,11 +1,12 @@
 //! Changes the addresses in a member's static pod or unit, and leaves everything else as it is.
 
+use etcdha_model::systemd::EnvironmentFile;
 use etcdha_model::{ClientUrl, PeerUrl};
 
-use super::ManifestError;
 use super::flags::{Flags, Program};
 use super::patch::{Edit, PatchError, patch};
 use super::pod::StaticPod;
+use super::{EtcdService, ManifestError};
 
 /// Where kubeadm looks up a member's address.
 const ANNOTATION: &str = "kubeadm.kubernetes.io/etcd.advertise-client-urls";
@@ -32,9 +33,9 @@ pub enum AddressError {
     /// No container runs etcd.
     #[error("none of its containers runs etcd")]
     NoEtcd,
-    /// The unit's addresses are not in its environment file.
-    #[error("its environment file does not set the addresses, one variable per line")]
-    NoVariables,
+    /// Why a service's addresses can't be changed in an environment file.
+    #[error("{0}")]
+    Service(String),
     /// It is written in a way that can't be edited.
     #[error(transparent)]
     Patch(#[from] PatchError),
@@ -80,47 +81,29 @@ pub fn dropped_client_urls(text: &str, to: &EtcdAddresses) -> Result<Vec<ClientU
     Ok(dropped(&flags.list("listen-client-urls").join(","), to))
 }
 
-/// What [`readdress`] and [`dropped_client_urls`] return, for the environment file of a unit.
+/// What [`readdress`] and [`dropped_client_urls`] return, for a service. The text is that of the
+/// environment file.
 ///
 /// # Errors
 /// The addresses are not set there.
-pub fn readdress_environment(
-    text: &str,
+pub fn readdress_service<'a>(
+    etcd: &'a EtcdService,
     to: &EtcdAddresses,
-) -> Result<(String, Vec<ClientUrl>), AddressError> {
-    let variable = |flag: &str| format!("ETCD_{}=", flag.to_ascii_uppercase().replace('-', "_"));
-    let value = |flag: &str| {
-        // If a variable is assigned several times, systemd uses the last value.
-        let mut lines = text.lines().rev();
-        let found = lines.find_map(|line| line.trim().strip_prefix(&variable(flag)));
-        found
-            .unwrap_or_default()
-            .trim_matches(['"', '\''])
-            .to_owned()
-    };
+) -> Result<(&'a EnvironmentFile, String, Vec<ClientUrl>), AddressError> {
+    let settings = etcd.settings().map_err(AddressError::Service)?;
+    let value = |flag: &str| settings.get(flag).cloned().unwrap_or_default();
     let needed = [
         "listen-client-urls",
         "listen-peer-urls",
         "advertise-client-urls",
     ];
-    if needed.into_iter().any(|flag| value(flag).is_empty())
-        || text.lines().any(|line| line.ends_with('\\'))
-    {
-        return Err(AddressError::NoVariables);
+    if let Some(flag) = needed.into_iter().find(|flag| value(flag).is_empty()) {
+        return Err(AddressError::Service(format!("nothing sets its --{flag}")));
     }
-    let changes = changes(&value, to);
-    let lines = text.split_inclusive('\n').map(|line| {
-        let mut changes = changes.iter();
-        match changes.find(|(flag, _)| line.trim_start().starts_with(&variable(flag))) {
-            Some((flag, value)) => format!(
-                "{}{value}{}",
-                variable(flag),
-                &line[line.trim_end().len()..]
-            ),
-            None => line.to_owned(),
-        }
-    });
-    Ok((lines.collect(), dropped(&value("listen-client-urls"), to)))
+    let changes = changes(&value, to).into_iter();
+    let changes: Vec<_> = changes.map(|(flag, value)| (flag, Some(value))).collect();
+    let (file, text) = etcd.edit(&changes).map_err(AddressError::Service)?;
+    Ok((file, text, dropped(&value("listen-client-urls"), to)))
 }
 
 /// The flags whose value changes. `value` returns the current value, or an empty string if unset.
@@ -172,6 +155,7 @@ fn join_urls(urls: &[impl ToString]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::etcd_service::tests::etcd;
 
     const MANIFEST: &str = include_str!("../../../tests/data/manifests/etcd-kubeadm-1.20.yaml");
 
@@ -195,17 +179,19 @@ mod tests {
         let file = |client: &str, host: &str| {
             format!(
                 "# ours\nETCD_NAME=m1\nETCD_LISTEN_PEER_URLS=\"https://0.0.0.0:2380\"\n\
-                 ETCD_LISTEN_CLIENT_URLS={client}\r\nETCD_ADVERTISE_CLIENT_URLS=https://{host}:2379"
+                 ETCD_LISTEN_CLIENT_URLS={client}\r\nETCD_ADVERTISE_CLIENT_URLS = https://{host}:2379"
             )
         };
         let (old, to) = (
             file("'https://10.9.0.9:2379'", "10.9.0.9"),
             at(&["10.9.0.1"]),
         );
-        let (new, gone) = readdress_environment(&old, &to).unwrap();
-        assert_eq!(new, file(&join_urls(&to.listen_client), "10.9.0.1"));
+        let old = etcd("", &old);
+        let (_, new, gone) = readdress_service(&old, &to).unwrap();
+        let listens = format!("'{}'", join_urls(&to.listen_client));
+        assert_eq!(new, file(&listens, "10.9.0.1"));
         assert_eq!(join_urls(&gone), "https://10.9.0.9:2379");
-        assert!(readdress_environment("ETCD_NAME=m1\n", &to).is_err());
+        assert!(readdress_service(&etcd("", "ETCD_NAME=m1\n"), &to).is_err());
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod etcd_address;
 mod etcd_flags;
 mod etcd_health;
 mod etcd_pod;
+mod etcd_service;
 pub mod flags;
 pub mod frontend;
 pub mod frontend_job;
@@ -27,12 +28,13 @@ mod yaml;
 pub use attempt::{another_attempt, is_attempt_of};
 pub use error::ManifestError;
 pub use etcd_address::{
-    AddressError, EtcdAddresses, dropped_client_urls, readdress, readdress_environment,
+    AddressError, EtcdAddresses, dropped_client_urls, readdress, readdress_service,
 };
 pub use etcd_flags::names_a_file;
 pub use etcd_pod::{
     ATTEMPT_ANNOTATION, ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts,
     RenderError, attempt_of, check_release, holds_etcd_pod, render,
 };
+pub use etcd_service::{EtcdService, EtcdSettings};
 pub use systemd::{UnitConfig, UnitError, UnitFiles, is_unit_of, render_unit};
 pub use yaml::Position;

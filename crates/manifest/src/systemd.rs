@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use etcdha_model::NodeName;
+use etcdha_model::systemd::{Unit, quoted_value};
 
 use super::etcd_pod::{EtcdConfig, FlagSet, RenderError};
 
@@ -79,7 +80,7 @@ pub fn render_unit(config: &UnitConfig) -> Result<UnitFiles, UnitError> {
     // would create an empty data directory beneath the mount point.
     let unit = format!(
         "[Unit]\n\
-         {description}\n\
+         Description={description}\n\
          Documentation=https://etcd.io/docs/\n\
          Wants=network-online.target\n\
          After=network-online.target time-sync.target\n\
@@ -113,12 +114,11 @@ pub fn render_unit(config: &UnitConfig) -> Result<UnitFiles, UnitError> {
 
 /// True when a unit is one that etcdha rendered for that member.
 pub fn is_unit_of(unit: &str, name: &NodeName) -> bool {
-    let description = description(name);
-    unit.lines().any(|line| line == description)
+    Unit::parse([unit]).value("Unit", "Description") == Some(&description(name))
 }
 
 fn description(name: &NodeName) -> String {
-    format!("Description=etcd member {name}")
+    format!("etcd member {name}")
 }
 
 /// Splits the flags into variables and arguments.
@@ -196,24 +196,6 @@ fn quoted(text: String) -> String {
 
 fn escape_specifiers(text: &str) -> String {
     text.replace('%', "%%")
-}
-
-/// A value of an environment file (systemd.exec(5), EnvironmentFile): shell-like quotes, nothing is
-/// expanded.
-fn quoted_value(value: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:=,[]%@+".contains(c);
-    if value.chars().all(is_plain) {
-        return value.to_owned();
-    }
-    let mut out = String::from("\"");
-    for character in value.chars() {
-        if "\"\\`$".contains(character) {
-            out.push('\\');
-        }
-        out.push(character);
-    }
-    out.push('"');
-    out
 }
 
 #[cfg(test)]

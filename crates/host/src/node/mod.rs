@@ -6,6 +6,7 @@ mod data_owner;
 mod host_file;
 mod managed;
 pub mod pod_log;
+mod service;
 mod user_path;
 
 pub use account::{Account, find_account};
@@ -13,6 +14,7 @@ pub use host_file::HostFile;
 pub use managed::{
     ClientWrites, DataDirState, HOST_STATE, Node, backup_name, read_client_writes, receipts_on,
 };
+pub use service::{FoundService, environment_file, find_service};
 pub use user_path::{TypedPath, link_resolver, resolve_user_path};
 
 pub use crate::processes::Process;

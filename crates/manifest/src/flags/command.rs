@@ -39,7 +39,7 @@ pub(crate) struct CommandLine<'a> {
     pub(crate) in_shell: bool,
 }
 
-const SHELLS: [&str; 5] = ["sh", "bash", "ash", "dash", "busybox"];
+pub(crate) const SHELLS: [&str; 5] = ["sh", "bash", "ash", "dash", "busybox"];
 
 impl<'a> CommandLine<'a> {
     pub(crate) fn of(container: &'a Container) -> Self {

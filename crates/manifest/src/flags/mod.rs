@@ -9,7 +9,7 @@ mod programs;
 mod script;
 
 pub use command::{Argument, ArgumentList};
-pub(crate) use command::{command_program, escaped, is_plain};
+pub(crate) use command::{SHELLS, command_program, escaped, file_name, is_plain};
 pub(crate) use parse::parse_bool;
 pub use parse::{Dialect, Flag, Flags, Form};
 pub use programs::Program;

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use etcdha_model::systemd::{Service, Specifiers, Unit};
+
 use super::{FrontendJob, FrontendJobError, MARK, command, is_ours, path};
 use crate::systemd::quoted_word;
 
@@ -68,8 +70,6 @@ pub fn render_unit(job: &FrontendJob) -> Result<String, FrontendJobError> {
 /// Returns the program of a unit that was rendered here.
 pub fn program_in(unit: &[u8]) -> Option<PathBuf> {
     let text = std::str::from_utf8(unit).ok().filter(|_| is_ours(unit))?;
-    let command = text.lines().find_map(|it| it.strip_prefix("ExecStart="))?;
-    // Its path has no spaces or quotes.
-    let word = command.split(' ').next()?.trim_matches('"');
-    Some(word.replace("%%", "%").replace("$$", "$").into())
+    let service = Service::of(&Unit::parse([text]), &Specifiers::default());
+    service.command().first().map(PathBuf::from)
 }

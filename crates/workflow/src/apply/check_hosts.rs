@@ -17,7 +17,7 @@ use super::{ApplyRequest, shared_files};
 use crate::apiserver::nodes::OBSERVE_TIMEOUT;
 use crate::config::init::apiserver_settings;
 use crate::frontend::proxy;
-use crate::node::check::{KUBELET_PORT, observe_hosts};
+use crate::node::check::{KUBELET_PORT, SlowProbes, observe_hosts};
 use crate::packages::Packages;
 use crate::{Cluster, ObserveError, Refusal};
 
@@ -209,7 +209,7 @@ fn check_findings(
     // So that their ports are not taken for closed.
     let (all, reachable) = (spec.members.iter().map(|it| &it.name), facts.names());
     names.extend(all.filter(|name| !reachable.contains(name)).cloned());
-    let mut findings = evaluate(&observe_hosts(spec, &names, false)?.checked);
+    let mut findings = evaluate(&observe_hosts(spec, &names, SlowProbes::None)?.checked);
     findings.retain(|it| {
         let is_final = matches!(
             it.rule,

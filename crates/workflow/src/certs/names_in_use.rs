@@ -12,8 +12,8 @@ use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec};
 use etcdha_pki::inspect::{CertificateFacts, covers};
 
+use crate::node::etcd_service;
 use crate::node::files::MANIFEST_DIR;
-use crate::node::identity::service_flag;
 
 /// The etcd flags that hold its addresses. The last one is a name that peer certificates must have.
 const ETCD_FLAGS: [&str; 5] = [
@@ -52,12 +52,9 @@ impl NamesInUse {
                 }
             }
         }
-        let service = &spec.etcd.service;
-        for path in [&service.environment_file, &service.unit] {
-            let bytes = node.read(path)?.unwrap_or_default();
-            let text = String::from_utf8_lossy(&bytes);
-            let values = ETCD_FLAGS.map(|flag| service_flag(&text, flag));
-            found.add(values.iter().flatten().map(String::as_str));
+        if let Some((_, settings)) = etcd_service::settings(node, &spec.etcd.service)? {
+            let values = ETCD_FLAGS.iter().filter_map(|flag| settings.get(*flag));
+            found.add(values.map(String::as_str));
         }
         Ok(found)
     }

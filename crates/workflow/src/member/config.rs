@@ -7,17 +7,15 @@ use std::path::Path;
 use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_host::files::FileError;
 use etcdha_host::parallel_map;
-use etcdha_manifest::bootstrap::{Bootstrap, forces_new_cluster, joining_environment, joining_pod};
+use etcdha_manifest::bootstrap::{Bootstrap, forces_new_cluster, joining_pod, joining_service};
 use etcdha_manifest::lint::errors_of_running;
 use etcdha_manifest::pod::StaticPod;
-use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, Topology, counted};
+use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, Topology};
 use etcdha_plan::{FileExpectation, WriteFile};
 
 use crate::Cluster;
 use crate::cluster::declared_members::is_listed_as;
-use crate::cluster::restore::{
-    EnvironmentFile, EtcdPod, EtcdUnit, FoundEtcd, find_etcd_pod, find_etcd_unit,
-};
+use crate::cluster::restore::{EtcdPod, EtcdUnit, FoundEtcd, find_etcd_pod, find_etcd_unit};
 
 use crate::{Refusal, node};
 
@@ -99,7 +97,8 @@ impl MemberConfig {
         let unreadable = |error: FileError| format!("{error}: {}", error.source);
         if spec.topology_of(member) == Topology::External {
             let unit = find_etcd_unit(&node, &spec.etcd.service.unit).map_err(unreadable)?;
-            return self.read_unit(&unit.ok_or("its unit was not found")?);
+            self.read_unit(&unit.ok_or("its unit was not found")?);
+            return Ok(());
         }
         match find_etcd_pod(&node, backup_dir).map_err(unreadable)? {
             FoundEtcd::One(pod) if !pod.is_set_aside => self.read_pod(&pod),
@@ -128,22 +127,24 @@ impl MemberConfig {
         self.errors = errors.collect();
     }
 
-    fn read_unit(&mut self, unit: &EtcdUnit) -> Result<(), String> {
-        let file = environment_of(unit)?;
-        let (path, environment) = (&file.path, &file.text);
-        self.bootstrap = Bootstrap::of_unit(&unit.text, environment);
+    fn read_unit(&mut self, unit: &EtcdUnit) {
+        self.bootstrap = Bootstrap::of_service(&unit.etcd);
         self.join_edit = joining_unit(unit);
-        if forces_new_cluster(environment) {
+        if forces_new_cluster(&unit.etcd) {
+            let (path, setting) = match (&self.join_edit, unit.etcd.config_path()) {
+                (Ok(file), _) => (file.path.clone(), "ETCD_FORCE_NEW_CLUSTER"),
+                (_, Some(config)) => (config, "force-new-cluster"),
+                _ => (unit.path.clone(), "--force-new-cluster"),
+            };
             self.errors.push(ConfigError {
                 rule: FORCE_NEW_CLUSTER,
                 message: format!(
-                    "{}: with ETCD_FORCE_NEW_CLUSTER, each start removes all other members",
+                    "{}: with {setting}, each start removes all other members",
                     path.display()
                 ),
-                fix: "remove ETCD_FORCE_NEW_CLUSTER".to_owned(),
+                fix: format!("remove {setting}"),
             });
         }
-        Ok(())
     }
 
     /// The warning for a member that would bootstrap a second cluster.
@@ -174,19 +175,8 @@ impl MemberConfig {
 
 /// Returns the edit that stops a member's unit from bootstrapping a cluster, or why there is none.
 pub(crate) fn joining_unit(unit: &EtcdUnit) -> Result<WriteFile, String> {
-    let file = environment_of(unit)?;
-    let new = joining_environment(&unit.text, &file.text)?;
+    let (file, new) = joining_service(&unit.etcd)?;
     Ok(edit(&file.path, file.mode, &file.text, new))
-}
-
-fn environment_of(unit: &EtcdUnit) -> Result<&EnvironmentFile, String> {
-    match &unit.environment[..] {
-        [file] => Ok(file),
-        files => Err(format!(
-            "its unit reads {}",
-            counted(files.len(), "environment file")
-        )),
-    }
 }
 
 fn edit(path: &Path, mode: u32, old: &str, contents: String) -> WriteFile {

@@ -4,9 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
-use etcdha_host::node::check::{CheckedHost, Finding, Roles, Rule, evaluate, facts};
-
-use etcdha_host::probe::{self, ProbeRequest, SyncLatency};
+use etcdha_host::node::check::{CheckedHost, Finding, Roles, Rule, evaluate, facts, listeners};
+use etcdha_host::probe::{self, ConnectResult, ProbeRequest, SyncLatency};
 use etcdha_host::{Host, parallel_map, stat};
 use etcdha_model::{
     ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Severity, Topology,
@@ -62,12 +61,26 @@ pub struct HostObservations {
     pub unreachable_hosts: Vec<Finding>,
 }
 
+/// Which of the slow probes are run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SlowProbes {
+    None,
+    /// Names take seconds if a name server is silent.
+    Names,
+    /// A disk takes a second.
+    NamesAndDisk,
+}
+
 /// Checks these members of the cluster file, or all.
 ///
 /// # Errors
 /// As `observe_hosts`.
 pub fn check(spec: &Cluster, only: &[NodeName]) -> Result<NodeCheckReport, NodeCheckError> {
-    let observations = observe_hosts(spec, only, true)?;
+    let mut observations = observe_hosts(spec, only, SlowProbes::NamesAndDisk)?;
+    let hosts = observations.checked.iter_mut();
+    parallel_map(hosts, |host| mark_rejections(spec, host))
+        .into_iter()
+        .collect::<Result<(), _>>()?;
     let mut findings = observations.unreachable_hosts;
     findings.extend(evaluate(&observations.checked));
     let nodes = observations.checked.into_iter().map(|node| CheckedNode {
@@ -82,15 +95,45 @@ pub fn check(spec: &Cluster, only: &[NodeName]) -> Result<NodeCheckReport, NodeC
     })
 }
 
-/// Observes the hosts in `only`, or all if that is empty, in parallel. Measures their disks only on
-/// request, because that takes a second.
+/// A firewall that rejects looks like a port on which nothing listens yet, unless something does.
+fn mark_rejections(spec: &Cluster, host: &mut CheckedHost) -> Result<(), FileError> {
+    for ((owner, port, _), result) in host.servers.iter().zip(&mut host.probe.servers) {
+        let (Some(from), Some(to)) = (spec.member(&host.name), spec.member(owner)) else {
+            continue;
+        };
+        if *result != ConnectResult::Refused
+            || node::identity::ensure_running(spec, [to]).is_err()
+            || !spec.host(to).can_run()
+        {
+            continue;
+        }
+        let server = SocketAddr::new(to.address, *port);
+        let serves = |it: &SocketAddr| {
+            let is_wildcard = it.ip().is_unspecified() && (it.is_ipv6() || server.is_ipv4());
+            *it == server || (is_wildcard && it.port() == *port)
+        };
+        // The server may have started since the first attempt.
+        let again = ProbeRequest {
+            servers: vec![server],
+            ..ProbeRequest::default()
+        };
+        if listeners(&spec.node(to))?.iter().any(serves)
+            && probe::run(&spec.host(from), &again)?.servers == [ConnectResult::Refused]
+        {
+            *result = ConnectResult::Silent(format!("refused, although {owner} listens there"));
+        }
+    }
+    Ok(())
+}
+
+/// Observes the hosts in `only`, or all if that is empty, in parallel.
 ///
 /// # Errors
 /// [`NodeCheckError`]. An unreachable host is a finding, not an error.
 pub(crate) fn observe_hosts(
     spec: &Cluster,
     only: &[NodeName],
-    measure_disk: bool,
+    probes: SlowProbes,
 ) -> Result<HostObservations, NodeCheckError> {
     let is_selected = |member: &&MemberSpec| only.is_empty() || only.contains(&member.name);
     let (mut observations, mut to_probe) = (HostObservations::default(), Vec::new());
@@ -115,9 +158,7 @@ pub(crate) fn observe_hosts(
     }
     let down = observations.unreachable_hosts.iter();
     let down: Vec<_> = down.map(|finding| finding.location.clone()).collect();
-    let checked = parallel_map(to_probe, |member| {
-        observe_host(spec, member, &down, measure_disk)
-    });
+    let checked = parallel_map(to_probe, |member| observe_host(spec, member, &down, probes));
     observations.checked = checked.into_iter().collect::<Result<_, _>>()?;
     Ok(observations)
 }
@@ -147,14 +188,15 @@ fn observe_host(
     spec: &Cluster,
     member: &MemberSpec,
     down: &[NodeName],
-    measure_disk: bool,
+    probes: SlowProbes,
 ) -> Result<CheckedHost, FileError> {
     let (node, roles) = (spec.node(member), host_roles(spec, member));
-    let names = names(spec);
+    let mut names = names(spec);
+    names.retain(|_| probes != SlowProbes::None);
     let mut servers = servers(spec, member);
     servers.retain(|(_, owner, _)| !down.contains(owner));
     let probe_request = ProbeRequest {
-        disk: (measure_disk && !roles.etcd_ports.is_empty())
+        disk: (probes == SlowProbes::NamesAndDisk && !roles.etcd_ports.is_empty())
             .then(|| nearest_existing(&node.host, &spec.etcd.data_dir))
             .transpose()?,
         names: names.iter().map(|(name, _)| name.clone()).collect(),
@@ -166,7 +208,9 @@ fn observe_host(
         clock: probe::clock(&node.host)?,
         probe: probe::run(&node.host, &probe_request)?,
         name: member.name.clone(),
-        addresses: member.addresses().collect(),
+        addresses: (spec.members.iter())
+            .map(|it| (it.name.clone(), it.addresses().collect()))
+            .collect(),
         roles,
         names,
         servers: servers

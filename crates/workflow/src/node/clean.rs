@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use etcdha_host::kernel::KernelChange;
-use etcdha_host::node::check::{MODULES_FILE, SETTINGS_FILE};
+use etcdha_host::node::check::{MODULES_FILE, SETTINGS_FILE, swap_drop_ins};
 use etcdha_host::{files, parallel_map, stat, sysctl};
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostsError};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
@@ -80,7 +80,8 @@ fn prepares(command: &str, action: &Action) -> bool {
             true
         }
         (apply::COMMAND, Action::WriteFile(file)) => {
-            FILES.iter().any(|path| file.path == Path::new(path))
+            file.contents.starts_with(FILE_HEADER)
+                || FILES.iter().any(|path| file.path == Path::new(path))
         }
         _ => false,
     }
@@ -95,7 +96,7 @@ struct HostToClean {
     has_frontend: bool,
     kernel: Vec<ChangeKernel>,
     /// Path, permission bits and contents.
-    files: Vec<(&'static str, u32, Vec<u8>)>,
+    files: Vec<(String, u32, Vec<u8>)>,
 }
 
 /// Observes the prepared hosts of the cluster file in parallel, and plans for those that respond.
@@ -177,9 +178,11 @@ fn observe_host(
         };
         host.kernel.extend(is_possible.then(|| change.clone()));
     }
-    for path in FILES {
-        if let Some(found) = node.read(Path::new(path))? {
-            let mode = stat::require(node.path(path))?.mode;
+    let drop_ins = swap_drop_ins(&node)?.into_iter();
+    let drop_ins = drop_ins.map(|path| path.to_string_lossy().into_owned());
+    for path in FILES.map(str::to_owned).into_iter().chain(drop_ins) {
+        if let Some(found) = node.read(Path::new(&path))? {
+            let mode = stat::require(node.path(&path))?.mode;
             host.files.push((path, mode, found));
         }
     }
@@ -305,7 +308,8 @@ mod tests {
                 Action::WriteFile(file) => Some(format!("{}# later\n", file.contents)),
                 _ => None,
             });
-        let files = [MODULES_FILE, SETTINGS_FILE, FSTAB, HOSTS]
+        let drop_in = "/etc/systemd/system/dev-zram0.swap.d/90-etcdha-node.conf";
+        let files = [MODULES_FILE, SETTINGS_FILE, FSTAB, drop_in, HOSTS]
             .into_iter()
             .zip(written);
         let mut host = HostToClean {
@@ -314,7 +318,7 @@ mod tests {
             has_frontend: false,
             kernel: prepared["m1"].clone(),
             files: files
-                .map(|(path, text)| (path, 0o644, text.into_bytes()))
+                .map(|(path, text)| (path.to_owned(), 0o644, text.into_bytes()))
                 .collect(),
         };
         let cleanup = plan(&[host.clone()]).unwrap();
@@ -325,6 +329,7 @@ mod tests {
         /dev/sda1 / ext4 defaults 0 1
         /swap.img none swap sw 0 0
         # later
+        remove /etc/systemd/system/dev-zram0.swap.d/90-etcdha-node.conf
         /etc/hosts
         127.0.1.1 m1
         # later

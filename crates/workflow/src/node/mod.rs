@@ -2,6 +2,7 @@
 
 pub mod check;
 pub mod clean;
+pub(crate) mod etcd_service;
 pub mod files;
 pub mod identity;
 pub mod prepare;

@@ -8,14 +8,15 @@ use std::path::{Path, PathBuf};
 use etcdha_host::kernel::KernelChange;
 use etcdha_host::node::Node;
 use etcdha_host::node::check::{
-    CheckedHost, MODULES_FILE, Rule, SETTINGS_FILE, SwapPolicy, evaluate,
+    CheckedHost, MODULES_FILE, Rule, SETTINGS_FILE, SwapPolicy, evaluate, is_swap_line,
+    swap_drop_in,
 };
 use etcdha_host::{parallel_map, stat};
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostName};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
 use etcdha_plan::{Action, ChangeKernel, FileExpectation, Plan, Step, WriteFile};
 
-use super::check::{HostObservations, NodeCheckError, observe_hosts};
+use super::check::{HostObservations, NodeCheckError, SlowProbes, observe_hosts};
 use crate::frontend::files::{HOSTS, name_conflict};
 use crate::{Cluster, Refusal};
 
@@ -53,7 +54,7 @@ pub fn observe(spec: &Cluster, only: &[NodeName]) -> Result<Vec<HostToPrepare>, 
         checked,
         not_checked,
         ..
-    } = observe_hosts(spec, only, false)?;
+    } = observe_hosts(spec, only, SlowProbes::Names)?;
     if let Some(name) = not_checked.first() {
         let what =
             format!("{name}: only its files are available here, so its kernel can't be changed");
@@ -115,7 +116,7 @@ pub fn plan(spec: &ClusterSpec, hosts: &[HostToPrepare]) -> Result<Plan, Refusal
         checked: Vec::new(),
         notes: hosts
             .iter()
-            .flat_map(|host| name_notes(spec, host))
+            .flat_map(|host| name_notes(spec, host).into_iter().chain(swap_note(host)))
             .collect(),
     })
 }
@@ -246,7 +247,8 @@ fn settings(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
 
 fn swap(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
     let facts = &host.checked.facts;
-    let has_swap = !facts.swaps.is_empty() || !facts.fstab_swaps.is_empty();
+    let sources = [&facts.swaps, &facts.fstab_swaps, &facts.swap_units];
+    let has_swap = sources.iter().any(|it| !it.is_empty());
     if !host.checked.roles.pods || !has_swap || facts.swap_policy == SwapPolicy::Allowed {
         return Ok(Vec::new());
     }
@@ -266,11 +268,7 @@ fn swap(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
             Refusal::new("fstab-no-text", what, "repair that line")
         })?;
         let lines = text.split_inclusive('\n').map(|line| {
-            let is_swap = facts
-                .fstab_swaps
-                .iter()
-                .any(|it| it == line.trim_end_matches('\n'));
-            if is_swap {
+            if is_swap_line(line) {
                 format!("{DISABLED_PREFIX}{line}")
             } else {
                 line.to_owned()
@@ -278,6 +276,20 @@ fn swap(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
         });
         let what = "/etc/fstab without swap";
         actions.push(write(host, what, FSTAB, Some(&host.fstab), lines.collect()));
+    }
+    for unit in &facts.swap_units {
+        let (path, settings) = swap_drop_in(unit);
+        let (what, path) = (
+            format!("a drop-in that disables {unit}"),
+            path.to_string_lossy(),
+        );
+        actions.push(write(
+            host,
+            &what,
+            &path,
+            None,
+            format!("{FILE_HEADER}{settings}"),
+        ));
     }
     actions.extend(facts.swaps.iter().map(|place| {
         let place = place.clone();
@@ -289,6 +301,20 @@ fn swap(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
         })
     }));
     Ok(actions)
+}
+
+fn swap_note(host: &HostToPrepare) -> Option<String> {
+    let CheckedHost {
+        name, roles, facts, ..
+    } = &host.checked;
+    let is_turned_off = roles.pods && facts.swap_policy == SwapPolicy::Fails;
+    let has_no_source = facts.fstab_swaps.is_empty() && facts.swap_units.is_empty();
+    (is_turned_off && has_no_source && !facts.swaps.is_empty()).then(|| {
+        format!(
+            "On {name}, neither /etc/fstab nor a known unit turns its swap on. If a script does, \
+             it comes back: run etcdha node check after the next boot."
+        )
+    })
 }
 
 /// Lists the other nodes whose names a host resolves to none of their addresses.
@@ -407,7 +433,7 @@ pub(crate) mod tests {
         HostToPrepare {
             checked: CheckedHost {
                 name: "m1".parse().unwrap(),
-                addresses: vec!["10.0.0.11".parse().unwrap()],
+                addresses: BTreeMap::new(),
                 roles: Roles {
                     pods: true,
                     ..Roles::default()
@@ -415,6 +441,7 @@ pub(crate) mod tests {
                 facts: NodeFacts {
                     swaps: vec!["/swap.img".into()],
                     fstab_swaps: vec!["/swap.img none swap sw 0 0".into()],
+                    swap_units: vec!["dev-zram0.swap".into()],
                     modules: vec![Module {
                         name: "br_netfilter",
                         is_loaded: false,
@@ -476,6 +503,10 @@ pub(crate) mod tests {
         /etc/fstab
         /dev/sda1 / ext4 defaults 0 1
         # switched off by etcdha: /swap.img none swap sw 0 0
+        /etc/systemd/system/dev-zram0.swap.d/90-etcdha-node.conf
+        # Written by etcdha node prepare.
+        [Unit]
+        ConditionPathExists=!/
         turn off swap at /swap.img
         /etc/hosts
         127.0.1.1 m1
@@ -549,6 +580,17 @@ pub(crate) mod tests {
         // An outdated line of our own is corrected.
         host.hosts = Some(before.replace("10.0.0.12", "10.9.9.9").into_bytes());
         assert_eq!(render_host(&host), format!("/etc/hosts\n{before}"));
+    }
+
+    #[test]
+    fn swap_is_disabled_whatever_the_line_ends_with_and_an_unknown_source_is_noted() {
+        let mut host = fresh();
+        host.fstab = b"/swap.img none swap sw\r\n".to_vec();
+        assert!(render_host(&host).contains("etcdha: /swap.img none swap sw\r\n"));
+        assert_eq!(swap_note(&host), None);
+        host.checked.facts.fstab_swaps.clear();
+        host.checked.facts.swap_units.clear();
+        assert!(swap_note(&host).unwrap().contains("after the next boot"));
     }
 
     #[test]

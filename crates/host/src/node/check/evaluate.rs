@@ -1,5 +1,6 @@
 //! Evaluates the rules for each host, on its own and against the others. Pure.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -15,8 +16,8 @@ use crate::probe::{Clock, ConnectResult, ProbeReport, SyncLatency};
 pub struct CheckedHost {
     /// Its name.
     pub name: NodeName,
-    /// Its addresses.
-    pub addresses: Vec<IpAddr>,
+    /// The addresses of all nodes, also of those that were not checked.
+    pub addresses: BTreeMap<NodeName, Vec<IpAddr>>,
     /// What it is meant to run.
     pub roles: Roles,
     /// The facts from its files.
@@ -63,7 +64,7 @@ pub fn evaluate(nodes: &[CheckedHost]) -> Vec<Finding> {
             found.warn(
                 Rule::SameMachineId,
                 format!("/etc/machine-id is the same as on {}", twin.name),
-                "rm /etc/machine-id; systemd-machine-id-setup; then restart it",
+                "rm -f /etc/machine-id /var/lib/dbus/machine-id; systemd-machine-id-setup; then restart it",
             );
         }
     }
@@ -115,6 +116,10 @@ impl Findings<'_> {
                 let what = format!("/etc/fstab turns swap on at the next boot: {line}");
                 self.warn(Rule::SwapReturns, what, PREPARE);
             }
+            for unit in &facts.swap_units {
+                let what = format!("{unit} turns swap on at the next boot");
+                self.warn(Rule::SwapReturns, what, PREPARE);
+            }
         }
         for module in &facts.modules {
             let name = module.name;
@@ -132,14 +137,18 @@ impl Findings<'_> {
         }
         for setting in &facts.settings {
             let (name, wanted) = (&setting.name, setting.required);
+            let fix = match &setting.overridden_by {
+                Some(file) => format!("remove its line from {file}; then {PREPARE}"),
+                None => PREPARE.to_owned(),
+            };
             match &setting.found {
                 Some(found) if found != wanted => {
                     let what = format!("{name} is {found}, expected {wanted}");
-                    self.error(Rule::SettingWrong, what, PREPARE);
+                    self.error(Rule::SettingWrong, what, fix);
                 }
                 Some(_) if !setting.is_persistent => {
                     let what = format!("{name} is {wanted}, but will not be after a reboot");
-                    self.warn(Rule::SettingNotKept, what, PREPARE);
+                    self.warn(Rule::SettingNotKept, what, fix);
                 }
                 _ => {}
             }
@@ -250,7 +259,7 @@ impl Findings<'_> {
         self.error(
             Rule::ClockDiffers,
             what,
-            "set it, and keep it: systemctl enable --now chrony",
+            "set it, and keep it: systemctl enable --now chrony (chronyd on RHEL)",
         );
     }
 
@@ -274,21 +283,24 @@ impl Findings<'_> {
                         join_names(&others)
                     );
                     self.warn(Rule::NameDiffers, what, fix);
+                } else if nodes.iter().all(|other| other.name != *owner) {
+                    // A host that was not checked nearly always resolves its own name.
+                    let what = format!("the name {name} does not resolve");
+                    self.warn(Rule::NameDiffers, what, fix);
                 }
                 continue;
             }
-            let Some(host) = nodes.iter().find(|other| other.name == *owner) else {
+            let Some(addresses) = node.addresses.get(owner) else {
                 continue;
             };
-            let is_right = |address: &IpAddr| {
-                host.addresses.contains(address) || (is_own && address.is_loopback())
-            };
+            let is_right =
+                |address: &IpAddr| addresses.contains(address) || (is_own && address.is_loopback());
             if !found.iter().any(is_right) {
                 let found: Vec<_> = found.iter().map(ToString::to_string).collect();
                 let what = format!(
                     "the name {name} resolves to {}, expected {}",
                     found.join(", "),
-                    host.addresses
+                    addresses
                         .first()
                         .map(ToString::to_string)
                         .unwrap_or_default()
@@ -317,7 +329,7 @@ mod tests {
         let address = |number| IpAddr::from([10, 0, 0, number]);
         CheckedHost {
             name: name(number),
-            addresses: vec![address(number)],
+            addresses: (1..=3).map(|it| (name(it), vec![address(it)])).collect(),
             roles: Roles {
                 etcd_ports: vec![2379, 2380],
                 pods: true,
@@ -407,7 +419,10 @@ mod tests {
     fn each_rule_reports_its_problem() {
         use Severity::{Error, Warning};
         type Case = (&'static str, Severity, &'static str, fn(&mut CheckedHost));
-        let cases: [Case; 17] = [
+        let cases: [Case; 18] = [
+            ("N003", Warning, "dev-zram0.swap", |it| {
+                it.facts.swap_units = vec!["dev-zram0.swap".into()];
+            }),
             ("N002", Error, "/dev/sda2", |it| {
                 it.facts.swaps = vec!["/dev/sda2".into()];
             }),
@@ -473,6 +488,16 @@ mod tests {
             let (id, found, message) = one(change);
             assert_eq!((id.as_str(), found), (rule, severity), "{message}");
             assert!(message.contains(words), "{message}");
+        }
+    }
+
+    #[test]
+    fn names_are_checked_whichever_hosts_are() {
+        for found in [vec![[10, 9, 9, 9].into()], Vec::new()] {
+            let mut alone = good(2);
+            alone.probe.names[0] = found;
+            let rules = Vec::from_iter(evaluate(&[alone]).iter().map(|it| it.rule));
+            assert_eq!(rules, [Rule::NameDiffers]);
         }
     }
 

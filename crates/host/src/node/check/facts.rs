@@ -1,14 +1,17 @@
 //! Collects facts about a host from its files. Changes nothing.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::path::Path;
 
 use etcdha_model::NodeName;
+use etcdha_model::systemd::variables;
 
 use super::kubelet::{self, SwapPolicy};
 use super::settings::{
     CONFIG_ROOTS, is_swap_line, listening, persistent_modules, persistent_settings,
 };
+use super::swap::swap_units;
 use crate::files::{self, FileError};
 use crate::kernel::swaps;
 use crate::node::{DataDirState, Node};
@@ -60,6 +63,8 @@ pub struct NodeFacts {
     pub swaps: Vec<String>,
     /// Lines of `/etc/fstab` that enable swap at boot.
     pub fstab_swaps: Vec<String>,
+    /// Other units of systemd that do.
+    pub swap_units: Vec<String>,
     /// Whether the kubelet allows swap.
     pub swap_policy: SwapPolicy,
     /// The required modules.
@@ -84,8 +89,6 @@ pub struct NodeFacts {
 pub const SETTINGS_FILE: &str = "/etc/sysctl.d/90-etcdha-node.conf";
 /// The file in which etcdha lists the modules to load at boot.
 pub const MODULES_FILE: &str = "/etc/modules-load.d/90-etcdha-node.conf";
-/// The settings file that is applied last.
-const LAST_SETTINGS: &str = "/etc/sysctl.conf";
 
 /// Programs that run containers for a kubelet.
 const RUNTIMES: [&str; 4] = ["containerd", "crio", "dockerd", "cri-dockerd"];
@@ -97,8 +100,7 @@ const RUNTIMES: [&str; 4] = ["containerd", "crio", "dockerd", "cri-dockerd"];
 pub fn facts(node: &Node, roles: &Roles, data_dir: &Path) -> Result<NodeFacts, FileError> {
     let text = |path: &str| text(node, path);
     let has_etcd = node.runs("etcd")?;
-    let listeners = [text("/proc/net/tcp")?, text("/proc/net/tcp6")?].concat();
-    let listeners = listening(&listeners);
+    let listeners = Vec::from_iter(listeners(node)?.iter().map(SocketAddr::port));
     let taken_ports = roles.etcd_ports.iter().copied();
     let kubelet = text(kubelet::CONFIG)?;
     let fstab = text("/etc/fstab")?;
@@ -117,6 +119,11 @@ pub fn facts(node: &Node, roles: &Roles, data_dir: &Path) -> Result<NodeFacts, F
             .filter(|line| is_swap_line(line))
             .map(str::to_owned)
             .collect(),
+        swap_units: if roles.pods {
+            swap_units(node)?
+        } else {
+            Vec::new()
+        },
         swap_policy: kubelet::swap_policy(node)?,
         modules: modules(node, roles)?,
         settings: settings(node, roles)?,
@@ -129,6 +136,15 @@ pub fn facts(node: &Node, roles: &Roles, data_dir: &Path) -> Result<NodeFacts, F
         leftovers,
         machine_id: Some(text("/etc/machine-id")?.trim().to_owned()).filter(|id| !id.is_empty()),
     })
+}
+
+/// Lists the TCP sockets on which a host listens.
+///
+/// # Errors
+/// The kernel's tables can't be read.
+pub fn listeners(node: &Node) -> Result<Vec<SocketAddr>, FileError> {
+    let tables = [text(node, "/proc/net/tcp")?, text(node, "/proc/net/tcp6")?];
+    Ok(listening(&tables.concat()))
 }
 
 /// Reads a text file; empty if it does not exist.
@@ -196,15 +212,16 @@ fn settings(node: &Node, roles: &Roles) -> Result<Vec<Setting>, FileError> {
         ]);
     }
     required.extend(on.into_iter().map(|name| (name.to_owned(), "1")));
-    let last = text(node, LAST_SETTINGS)?;
+    // systemd reads /etc/sysctl.conf only through a link in sysctl.d, which not all hosts have.
+    let (last_path, last) = ufw_settings(node)?.unwrap_or_default();
     let mut files = read_all(node, "sysctl.d")?;
-    let persistent = persistent_settings(&files, (LAST_SETTINGS, &last));
+    let persistent = persistent_settings(&files, (&last_path, &last));
     let own = SETTINGS_FILE.rsplit('/').next().unwrap_or_default();
     let all = required
         .iter()
         .map(|(name, value)| format!("{name}={value}\n"));
     files.insert(own.to_owned(), all.collect());
-    let with_ours = persistent_settings(&files, (LAST_SETTINGS, &last));
+    let with_ours = persistent_settings(&files, (&last_path, &last));
     let setting = |(name, required): (String, &'static str)| {
         let found = files::read_optional(node.path(sysctl::path(&name)))?;
         let key = name.replace('/', ".");
@@ -230,9 +247,23 @@ fn settings(node: &Node, roles: &Roles) -> Result<Vec<Setting>, FileError> {
     required.into_iter().map(setting).collect()
 }
 
+/// The path and the text of the settings that ufw applies when it starts, which is after systemd's.
+fn ufw_settings(node: &Node) -> Result<Option<(String, String)>, FileError> {
+    let variable = |path, name| Ok::<_, FileError>(variables(&text(node, path)?).remove(name));
+    if !variable("/etc/ufw/ufw.conf", "ENABLED")?.is_some_and(|it| it.eq_ignore_ascii_case("yes")) {
+        return Ok(None);
+    }
+    let path = variable("/etc/default/ufw", "IPT_SYSCTL")?.filter(|it| it.starts_with('/'));
+    path.map(|path| Ok((path.clone(), text(node, &path)?)))
+        .transpose()
+}
+
 /// Reads the `.conf` files of a drop-in directory, by name. A file hides those of the same name in
 /// lower-priority locations.
-fn read_all(node: &Node, directory: &str) -> Result<BTreeMap<String, String>, FileError> {
+pub(super) fn read_all(
+    node: &Node,
+    directory: &str,
+) -> Result<BTreeMap<String, String>, FileError> {
     let mut found = BTreeMap::new();
     for place in CONFIG_ROOTS {
         let place = Path::new(place).join(directory);
@@ -265,6 +296,34 @@ pub(super) fn join_names(names: &[&NodeName]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    use crate::node::service::tests::host_with;
+
+    #[test]
+    fn a_setting_persists_only_if_what_runs_at_boot_leaves_it() {
+        let forwarding = |contents: &[(&str, &str)]| {
+            let own = [("/etc/sysctl.conf", "net.ipv4.ip_forward=1\n")];
+            let (_root, node) = host_with(&[&own, contents].concat());
+            let roles = Roles {
+                pods: true,
+                ..Roles::default()
+            };
+            let found = settings(&node, &roles).unwrap().remove(0);
+            (found.is_persistent, found.overridden_by)
+        };
+        assert_eq!(forwarding(&[]), (false, None));
+        let with_ufw = |state| {
+            forwarding(&[
+                ("/etc/sysctl.d/99-sysctl.conf", "->../sysctl.conf"),
+                ("/etc/ufw/ufw.conf", state),
+                ("/etc/default/ufw", "IPT_SYSCTL=/etc/ufw/sysctl.conf\n"),
+                ("/etc/ufw/sysctl.conf", "net/ipv4/ip_forward=0\n"),
+            ])
+        };
+        assert_eq!(with_ufw("ENABLED=no\n"), (true, None));
+        let file = Some("/etc/ufw/sysctl.conf".to_owned());
+        assert_eq!(with_ufw("ENABLED=yes\n"), (false, file));
+    }
 
     fn write(root: &Path, path: &str, text: &str) {
         let path = root.join(path);
@@ -318,6 +377,7 @@ mod tests {
         let expected = NodeFacts {
             swaps: vec!["/swap.img".into()],
             fstab_swaps: vec!["/swap.img none swap sw 0 0".into()],
+            swap_units: Vec::new(),
             swap_policy: SwapPolicy::Fails,
             modules: vec![
                 module("overlay", true, true),

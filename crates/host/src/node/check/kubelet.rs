@@ -2,18 +2,17 @@
 
 use std::path::Path;
 
+use etcdha_model::systemd::{split_words, variables};
 use serde::Deserialize;
 
 use super::facts::text;
 use crate::files::{self, FileError};
-use crate::node::Node;
+use crate::node::{Node, find_service};
 
 /// The kubelet's configuration, as kubeadm writes it.
 pub(super) const CONFIG: &str = "/var/lib/kubelet/config.yaml";
 
-const DROP_INS: &str = "/etc/systemd/system/kubelet.service.d";
-
-/// Files from which the kubelet's unit takes flags. The last one wins.
+/// Files from which kubeadm's unit takes flags. The last one wins.
 const FLAG_FILES: [&str; 3] = [
     "/var/lib/kubelet/kubeadm-flags.env",
     "/etc/default/kubelet",
@@ -40,13 +39,7 @@ struct Config {
 
 /// Reads the policy from the running kubelet's flags and from the files of its next start.
 pub(super) fn swap_policy(node: &Node) -> Result<SwapPolicy, FileError> {
-    let mut sources = conf_files(node, DROP_INS)?;
-    sources.insert(0, "/etc/systemd/system/kubelet.service".to_owned());
-    sources.extend(FLAG_FILES.map(str::to_owned));
-    let mut stored = Vec::new();
-    for path in sources {
-        stored.extend(words(&text(node, &path)?));
-    }
+    let stored = stored_arguments(node)?;
     let running = node.processes("kubelet")?.into_iter();
     let running: Vec<_> = running.flat_map(|process| process.argv).collect();
     // Pods of a kubelet that runs with swap may need it, whatever its next start will be like.
@@ -79,17 +72,20 @@ fn conf_files(node: &Node, directory: &str) -> Result<Vec<String>, FileError> {
     Ok(names.map(|name| format!("{directory}/{name}")).collect())
 }
 
-/// Splits a unit or an environment file into words, without the variable in front of a first flag.
-fn words(text: &str) -> Vec<String> {
-    let lines = text.lines().map(str::trim);
-    let lines = lines.filter(|line| !line.starts_with(['#', ';']));
-    let words = lines.flat_map(str::split_whitespace).map(|word| {
-        let word = word.replace(['"', '\''], "");
-        word.find("=--")
-            .map_or(word.as_str(), |at| &word[at + 1..])
-            .to_owned()
-    });
-    words.collect()
+/// The arguments of the kubelet's next start. Its flags may be there before its unit is.
+fn stored_arguments(node: &Node) -> Result<Vec<String>, FileError> {
+    if let Some(found) = find_service(node, Path::new("kubelet.service"))? {
+        return Ok(found.service.command());
+    }
+    let mut words = Vec::new();
+    for path in FLAG_FILES {
+        words.extend(
+            variables(&text(node, path)?)
+                .values()
+                .flat_map(|it| split_words(it)),
+        );
+    }
+    Ok(words)
 }
 
 /// Returns the last value of a flag: `--name=value` or `--name value`.
@@ -119,24 +115,15 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::node::service::tests::host_with;
 
     fn policy(contents: &[(&str, &str)]) -> SwapPolicy {
-        let root = tempfile::tempdir().unwrap();
-        let node = Node {
-            name: "m1".parse().unwrap(),
-            host: crate::Host::at(root.path()),
-        };
-        for (path, text) in [("/proc/1/cmdline", "init\0")].iter().chain(contents) {
-            let path = node.path(Path::new(path));
-            files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
-            files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();
-        }
+        let (_root, node) = host_with(&[&[("/proc/1/cmdline", "init\0")], contents].concat());
         swap_policy(&node).unwrap()
     }
 
     #[test]
     fn every_way_to_allow_swap_is_understood() {
-        let drop_in = format!("{DROP_INS}/20-swap.conf");
         for file in [
             (
                 CONFIG,
@@ -151,8 +138,8 @@ mod tests {
                 "KUBELET_EXTRA_ARGS=\"-v=2 --fail-swap-on=false\"\n",
             ),
             (
-                drop_in.as_str(),
-                "Environment=\"KUBELET_EXTRA_ARGS=--fail-swap-on=false\"\n",
+                "/lib/systemd/system/kubelet.service",
+                "[Service]\nEnvironment=\"ARGS=--fail-swap-on=false\"\nExecStart=/bin/kubelet $ARGS",
             ),
             (
                 "/proc/7/cmdline",
@@ -189,7 +176,7 @@ mod tests {
     proptest! {
         #[test]
         fn the_last_flag_counts_after_any_text(text in "(.|\n|=--)*") {
-            let words = words(&format!("{text}\nARGS='--fail-swap-on=0 --config=/k'"));
+            let words = [split_words(&text), split_words("-v --fail-swap-on=0 --config=/k")].concat();
             prop_assert_eq!(fail_swap_on(&words), Some(false));
             prop_assert_eq!(value(&words, "--config"), Some("/k"));
         }

@@ -8,8 +8,11 @@ mod facts;
 mod kubelet;
 mod rule;
 mod settings;
+mod swap;
 
 pub use evaluate::{CheckedHost, Finding, evaluate};
-pub use facts::{MODULES_FILE, Module, NodeFacts, Roles, SETTINGS_FILE, Setting, facts};
+pub use facts::{MODULES_FILE, Module, NodeFacts, Roles, SETTINGS_FILE, Setting, facts, listeners};
 pub use kubelet::SwapPolicy;
 pub use rule::Rule;
+pub use settings::is_swap_line;
+pub use swap::{swap_drop_in, swap_drop_ins};

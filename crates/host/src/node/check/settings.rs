@@ -2,29 +2,37 @@
 //! reboots.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 
 /// Parents of the `sysctl.d(5)` and `modules-load.d(5)` directories, highest priority first: a file
 /// hides those of the same name in later ones.
 pub(super) const CONFIG_ROOTS: [&str; 4] = ["/etc", "/run", "/usr/local/lib", "/usr/lib"];
 
 /// True for a line of `fstab(5)` that enables swap at boot.
-pub(super) fn is_swap_line(line: &str) -> bool {
+pub fn is_swap_line(line: &str) -> bool {
     let mut fields = line.split_whitespace();
     let (device, kind, options) = (fields.next(), fields.nth(1), fields.next());
     let is_wanted = !options.is_some_and(|all| all.split(',').any(|one| one == "noauto"));
     device.is_some_and(|device| !device.starts_with('#')) && kind == Some("swap") && is_wanted
 }
 
-/// Returns the listening ports in `/proc/net/tcp` or `tcp6`.
-pub(super) fn listening(text: &str) -> Vec<u16> {
-    let port = |row: &str| {
+/// Returns the listening sockets in `/proc/net/tcp` or `tcp6`, which print an address as 32-bit
+/// little-endian words.
+pub(super) fn listening(text: &str) -> Vec<SocketAddr> {
+    let socket = |row: &str| {
         let mut fields = row.split_whitespace().skip(1);
-        let local = fields.next()?;
+        let (address, port) = fields.next()?.split_once(':')?;
         // TCP_LISTEN.
         (fields.nth(1)? == "0A").then_some(())?;
-        u16::from_str_radix(local.rsplit(':').next()?, 16).ok()
+        let word = |at| u32::from_str_radix(address.get(at..at + 8)?, 16).ok();
+        let words: Option<Vec<_>> = (0..address.len()).step_by(8).map(word).collect();
+        let bytes = Vec::from_iter(words?.into_iter().flat_map(u32::to_le_bytes));
+        let ipv4 = <[u8; 4]>::try_from(&*bytes).map(IpAddr::from);
+        let ip = ipv4.or(<[u8; 16]>::try_from(&*bytes).map(IpAddr::from));
+        let port = u16::from_str_radix(port, 16).ok()?;
+        Some(SocketAddr::new(ip.ok()?.to_canonical(), port))
     };
-    text.lines().skip(1).filter_map(port).collect()
+    text.lines().skip(1).filter_map(socket).collect()
 }
 
 /// Returns each setting's effective value and the file that sets it. Files apply in name order,
@@ -44,6 +52,8 @@ pub(super) fn persistent_settings(
     lines
         .map(|(file, (name, value))| {
             let name = name.trim().trim_start_matches('-').replace('/', ".");
+            // The kernel has two names for this setting.
+            let name = name.replace("net.ipv4.conf.all.forwarding", "net.ipv4.ip_forward");
             (name, (value.trim().to_owned(), file.to_owned()))
         })
         .collect()
@@ -94,7 +104,8 @@ mod tests {
                     1: 0B00000A:094C 0C00000A:C001 01 00000000\n   \
                     2: 00000000000000000000000000000000:1A0B 00000000000000000000000000000000:0000 0A 0\n\
                     torn";
-        assert_eq!(listening(text), [2379, 6667]);
+        let expected = ["127.0.0.1:2379", "[::]:6667"].map(|it| it.parse().unwrap());
+        assert_eq!(listening(text), expected);
     }
 
     #[test]
@@ -106,7 +117,7 @@ mod tests {
             ),
             (
                 "90-b.conf".to_owned(),
-                "net.ipv4.ip_forward=1\nvm.swappiness=10".to_owned(),
+                "net.ipv4.conf.all.forwarding=1\nvm.swappiness=10".to_owned(),
             ),
         ]);
         let kept = persistent_settings(&files, ("sysctl.conf", "vm.swappiness = 0"));

@@ -32,7 +32,7 @@ pub(crate) use etcd_unit::{find as find_etcd_unit, flag_in_file, program as unit
 use etcdha_model::{MemberSpec, NodeName};
 pub use late_writes::{LastWrites, last_writes};
 pub use observe::{ObserveError, observe, observe_snapshot, supervisor_of};
-pub(crate) use observed::{EnvironmentFile, EtcdPod, EtcdUnit, FoundEtcd};
+pub(crate) use observed::{EtcdPod, EtcdUnit, FoundEtcd};
 #[cfg(test)]
 pub(crate) use observed::{
     InspectedSnapshot, ObservedApiserver, ObservedData, ObservedMember, RunningMember,

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use etcdha_formats::snapshot::HashKv;
 use etcdha_host::Host;
+use etcdha_manifest::EtcdService;
 use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, NodeName, Revision};
 use etcdha_plan::{ApiserverTarget, OwnerIds, RestoreMark};
 
@@ -110,7 +111,7 @@ impl MemberSupervisor {
     }
 }
 
-/// A member's systemd unit. Settings that its files don't give as literals are left empty.
+/// A member's systemd unit. Settings that its files don't determine are left empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EtcdUnit {
     /// The unit file.
@@ -131,21 +132,8 @@ pub struct EtcdUnit {
     pub release: Option<EtcdVersion>,
     /// Settings that name a file which is not there.
     pub missing: Vec<String>,
-    /// Its text, followed by that of its drop-ins.
-    pub text: String,
-    /// The environment files that it reads.
-    pub environment: Vec<EnvironmentFile>,
-}
-
-/// A file of variables that a unit reads.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EnvironmentFile {
-    /// Where it is.
-    pub path: PathBuf,
-    /// Its permission bits.
-    pub mode: u32,
-    /// Its text.
-    pub text: String,
+    /// Its whole configuration.
+    pub etcd: EtcdService,
 }
 
 /// What was found of etcd's static pod.

@@ -5,10 +5,9 @@ use std::path::Path;
 
 use etcdha_clients::etcd::{self, ClusterAccess, ClusterView, MemberView};
 use etcdha_host::files::FileError;
-use etcdha_host::stat;
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_manifest::{
-    AddressError, EtcdAddresses, dropped_client_urls, readdress, readdress_environment,
+    AddressError, EtcdAddresses, dropped_client_urls, readdress, readdress_service,
 };
 use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, PeerUrl};
 use etcdha_pki::inspect::first_certificate;
@@ -26,8 +25,8 @@ use crate::certs::on_host::{PairCriteria, PairState, check_pair};
 use crate::certs::signer::{signer, trusted};
 use crate::member::files::MemberFiles;
 use crate::member::kubernetes_view::KubernetesView;
-use crate::node;
 use crate::node::files::{kinds_for, pair_in};
+use crate::node::{self, etcd_service};
 use crate::{apiserver, certs};
 
 /// The facts, with the CA and the cluster access needed to apply the plan.
@@ -234,40 +233,45 @@ fn restart(
         Ok(files) => files,
         Err(why) => return Ok(Err(why)),
     };
-    let (node, path) = (
-        request.spec.node(member),
-        &request.spec.etcd.service.environment_file,
-    );
+    let (node, declared) = (request.spec.node(member), &request.spec.etcd.service);
     let restart = match (files.pod.filter(|pod| !pod.is_set_aside), files.unit) {
-        (Some(pod), _) => Restart::of(request, member, (&pod.path, pod.mode, &pod.text), None),
+        (Some(pod), _) => Restart::of_pod(request, member, (&pod.path, pod.mode, &pod.text)),
         (None, None) => return Ok(Err("it has no manifest".to_owned())),
         (None, unit) => {
-            let Some(Ok(text)) = node.read(path)?.map(String::from_utf8) else {
-                return Ok(Err(format!(
-                    "{} is missing, or is not text",
-                    path.display()
-                )));
+            let etcd = match etcd_service::find(&node, &declared.unit)? {
+                Some(found) => Some(found.etcd),
+                None => etcd_service::of_declared_file(&node, declared)?,
             };
-            let mode = stat::require(node.path(path))?.mode;
-            Restart::of(request, member, (path, mode, &text), unit)
+            let Some(etcd) = etcd else {
+                return Ok(Err("its unit was not found".to_owned()));
+            };
+            readdress_service(&etcd, &addresses(request, member)).map(|(file, new, dropped)| {
+                let old = (file.path.as_path(), file.mode, file.text.as_str());
+                Restart::new(member, old, (new, dropped), unit)
+            })
         }
     };
     Ok(restart.map_err(|error| error.to_string()))
 }
 
 impl Restart {
-    /// Builds it by editing the file that currently holds the member's addresses.
-    pub(super) fn of(
+    /// Builds it by editing the member's manifest.
+    pub(super) fn of_pod(
         request: &MemberUpdateRequest,
         member: &MemberSpec,
-        (path, mode, text): (&Path, u32, &str),
-        unit: Option<(String, bool)>,
+        old @ (_, _, text): (&Path, u32, &str),
     ) -> Result<Self, AddressError> {
         let to = addresses(request, member);
-        let (contents, dropped_urls) = match unit {
-            Some(_) => readdress_environment(text, &to)?,
-            None => (readdress(text, &to)?, dropped_client_urls(text, &to)?),
-        };
+        let edited = (readdress(text, &to)?, dropped_client_urls(text, &to)?);
+        Ok(Self::new(member, old, edited, None))
+    }
+
+    fn new(
+        member: &MemberSpec,
+        (path, mode, text): (&Path, u32, &str),
+        (contents, dropped_urls): (String, Vec<ClientUrl>),
+        unit: Option<(String, bool)>,
+    ) -> Self {
         let file = WriteFile {
             what: format!(
                 "{} ({})",
@@ -280,11 +284,11 @@ impl Restart {
             expect: FileExpectation::of(text.as_bytes()),
             starts: None,
         };
-        Ok(Self {
+        Self {
             file,
             dropped_urls,
             unit,
-        })
+        }
     }
 }
 

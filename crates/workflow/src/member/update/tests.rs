@@ -65,12 +65,7 @@ pub(crate) fn observed(
         0o600,
         text.as_str(),
     );
-    let restart = Restart::of(
-        request,
-        request.spec.member(&request.name).unwrap(),
-        file,
-        None,
-    );
+    let restart = Restart::of_pod(request, request.spec.member(&request.name).unwrap(), file);
     Observed {
         view,
         listed,

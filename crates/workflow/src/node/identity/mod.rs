@@ -18,7 +18,6 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{Host, files, machine, parallel_map, stat};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
-pub(crate) use observe::flag_value as service_flag;
 
 use crate::{Cluster, Refusal};
 

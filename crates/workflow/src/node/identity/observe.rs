@@ -10,6 +10,7 @@ use etcdha_balancer::dataplane::route::Routes;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{Host, machine};
+use etcdha_manifest::EtcdSettings;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, MemberSpec, PkiLayout};
@@ -18,6 +19,7 @@ use etcdha_pki::{CertificateKind, inspect};
 use super::RootId;
 use super::claims::{Claim, Source};
 use super::evaluate::HostFacts;
+use crate::node::etcd_service;
 use crate::node::files::{MANIFEST_DIR, if_readable, pair_in};
 
 /// Inspects the machine that would be treated as the member.
@@ -109,57 +111,21 @@ fn pod_claim(pod: &StaticPod, path: PathBuf) -> Option<Claim> {
     Some(Claim::new(Source::Apiserver, path, [], address))
 }
 
-/// Returns the claims in etcd's systemd unit and environment file.
-fn service(node: &Node, spec: &ClusterSpec) -> Result<Vec<Claim>, FileError> {
-    let (service, mut claims) = (&spec.etcd.service, Vec::new());
-    for path in [&service.environment_file, &service.unit] {
-        let bytes = read(node, path)?;
-        claims.extend(service_claim(&String::from_utf8_lossy(&bytes), path));
-    }
-    Ok(claims)
+/// Returns the claim in the configuration of etcd's systemd unit.
+fn service(node: &Node, spec: &ClusterSpec) -> Result<Option<Claim>, FileError> {
+    let found = if_readable(etcd_service::settings(node, &spec.etcd.service))?.flatten();
+    Ok(found.and_then(|(path, settings)| service_claim(&settings, path)))
 }
 
-pub(super) fn service_claim(text: &str, path: &Path) -> Option<Claim> {
-    let name = flag_value(text, "name");
+pub(super) fn service_claim(settings: &EtcdSettings, path: PathBuf) -> Option<Claim> {
+    let name = settings.get("name").map(String::as_str);
     let urls = ["initial-advertise-peer-urls", "advertise-client-urls"];
-    let urls: Vec<_> = urls
-        .iter()
-        .filter_map(|flag| flag_value(text, flag))
-        .collect();
+    let urls: Vec<_> = urls.iter().filter_map(|flag| settings.get(*flag)).collect();
     if name.is_none() && urls.is_empty() {
         return None;
     }
     let urls = urls.iter().flat_map(|list| list.split(','));
-    Some(Claim::of_member(
-        Source::EtcdConfig,
-        path.to_owned(),
-        name.as_deref(),
-        urls,
-    ))
-}
-
-/// Returns the value of an etcd flag in a unit or an environment file: `--name m1`, `--name=m1` or
-/// `ETCD_NAME=m1`.
-pub(crate) fn flag_value(text: &str, flag: &str) -> Option<String> {
-    let long = format!("--{flag}");
-    let variable = format!("ETCD_{}", flag.replace('-', "_").to_uppercase());
-    let is_quote = |c: char| c == '"' || c == '\'';
-    let lines = text.lines().map(str::trim);
-    let lines = lines.filter(|line| !line.starts_with(['#', ';']));
-    let mut words = lines.flat_map(str::split_whitespace).peekable();
-    let mut found = None;
-    while let Some(word) = words.next() {
-        let word = word
-            .trim_start_matches("Environment=")
-            .trim_matches(is_quote);
-        let value = match word.split_once('=') {
-            Some((key, value)) if key == long || key == variable => Some(value.to_owned()),
-            None if word == long => words.peek().map(|&value| value.to_owned()),
-            _ => None,
-        };
-        found = value.or(found);
-    }
-    found.map(|value| value.trim_matches(is_quote).to_owned())
+    Some(Claim::of_member(Source::EtcdConfig, path, name, urls))
 }
 
 fn data(node: &Node, spec: &ClusterSpec) -> Result<Option<Claim>, FileError> {

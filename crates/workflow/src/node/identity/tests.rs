@@ -347,7 +347,21 @@ fn two_names_are_never_one_machine() {
 #[test]
 fn units_and_their_variables_say_who_they_start() {
     let names = |text: &str| {
-        let claim = service_claim(text, Path::new("/x"))?;
+        let root = tempfile::tempdir().unwrap();
+        let (name, host) = ("m1".parse().unwrap(), Host::at(root.path()));
+        let (node, declared) = (
+            etcdha_host::node::Node { name, host },
+            spec("").etcd.service.clone(),
+        );
+        let path = if text.starts_with("[Service]") {
+            node.path(&declared.unit)
+        } else {
+            node.path(&declared.environment_file)
+        };
+        etcdha_host::files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+        etcdha_host::files::write_new(path, text.as_bytes(), 0o644).unwrap();
+        let (path, settings) = crate::node::etcd_service::settings(&node, &declared).unwrap()?;
+        let claim = service_claim(&settings, path)?;
         Some(format!("{:?} {:?}", claim.names, claim.addresses))
     };
     let expected = Some(r#"["e1"] [10.1.0.1]"#.to_owned());
@@ -357,7 +371,7 @@ fn units_and_their_variables_say_who_they_start() {
     assert_eq!(names(&again), expected, "the last one counts");
     let words = "[Service]\nExecStart=/usr/bin/etcd --name e1 \\\n  --advertise-client-urls=https://10.1.0.1:2379,https://127.0.0.1:2379\n";
     assert_eq!(names(words), expected);
-    let inline = "Environment=\"ETCD_NAME=e1\" ETCD_ADVERTISE_CLIENT_URLS=https://10.1.0.1:2379\n";
+    let inline = "[Service]\nExecStart=/usr/bin/etcd\nEnvironment=\"ETCD_NAME=e1\" ETCD_ADVERTISE_CLIENT_URLS=https://10.1.0.1:2379\n";
     assert_eq!(names(inline), expected);
     assert_eq!(
         names("[Service]\nEnvironmentFile=/etc/etcd/etcd.env\nExecStart=/usr/bin/etcd\n"),

@@ -1,8 +1,18 @@
 //! No restored member can bootstrap a cluster, not even after `kubeadm upgrade`.
 
+use etcdha_manifest::EtcdService;
 use etcdha_manifest::bootstrap::Bootstrap;
+use etcdha_model::systemd::EnvironmentFile;
 
 use super::*;
+
+fn service(variables: &str) -> EtcdService {
+    EtcdService::of_variables(EnvironmentFile {
+        path: "/etc/etcd.env".into(),
+        mode: 0o600,
+        text: variables.into(),
+    })
+}
 
 fn with_manifest(observed: &mut Observed, flag: &str) {
     if let Some(MemberSupervisor::Pod(FoundEtcd::One(pod))) = &mut observed.members[0].supervisor {
@@ -19,11 +29,7 @@ fn members_start_with_the_state_existing_and_without_a_rescue_flag() {
         unit: "etcd".into(),
         is_managed: true,
         found: Some(Box::new(EtcdUnit {
-            environment: vec![EnvironmentFile {
-                path: "/etc/etcd.env".into(),
-                mode: 0o600,
-                text: "ETCD_NAME=m3\nETCD_FORCE_NEW_CLUSTER=true\n".into(),
-            }],
+            etcd: service("ETCD_NAME=m3\nETCD_FORCE_NEW_CLUSTER=true\n"),
             ..EtcdUnit::default()
         })),
     });
@@ -33,7 +39,10 @@ fn members_start_with_the_state_existing_and_without_a_rescue_flag() {
             Action::StartPod(pod) if pod.member.is_some() => {
                 (Bootstrap::of_pod(&pod.contents), pod.contents)
             }
-            Action::WriteFile(file) => (Bootstrap::of_unit("", &file.contents), file.contents),
+            Action::WriteFile(file) => (
+                Bootstrap::of_service(&service(&file.contents)),
+                file.contents,
+            ),
             _ => continue,
         };
         assert_eq!(bootstrap, Bootstrap::NeedsOthers, "{text}");

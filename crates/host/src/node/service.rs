@@ -1,0 +1,235 @@
+//! Finds a service's unit, drop-ins and environment files on a host, as systemd does
+//! (systemd.unit(5)). Only files are read, so this also works on a host that is only mounted.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use etcdha_model::systemd::{EnvironmentFile, Service, Specifiers, Unit};
+
+use super::Node;
+use crate::files::{self, FileError};
+use crate::stat;
+
+/// Where systemd looks for units, highest precedence first.
+pub(super) const UNIT_DIRS: [&str; 5] = [
+    "/etc/systemd/system",
+    "/run/systemd/system",
+    "/usr/local/lib/systemd/system",
+    "/usr/lib/systemd/system",
+    "/lib/systemd/system",
+];
+
+/// A service that a host has.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FoundService {
+    /// Its unit file.
+    pub path: PathBuf,
+    /// What it runs.
+    pub service: Service,
+    /// The required environment files that do not exist.
+    pub missing_files: Vec<String>,
+}
+
+/// Reads the service with the file name of `declared`, which is also looked for there. Returns
+/// `None` if the host does not have it, or it is masked.
+///
+/// # Errors
+/// A file can't be read.
+pub fn find_service(node: &Node, declared: &Path) -> Result<Option<FoundService>, FileError> {
+    let name = declared.file_name().unwrap_or_default().to_string_lossy();
+    let mut directories = UNIT_DIRS.map(Path::new).to_vec();
+    if let Some(own) = declared.parent().filter(|it| it.is_absolute()) {
+        directories.retain(|it| *it != own);
+        directories.insert(0, own);
+    }
+    let Some((path, texts)) = unit_files(node, &name, &directories)? else {
+        return Ok(None);
+    };
+    let uses = |specifier: &str| texts.iter().any(|text| text.contains(specifier));
+    let first_line = |path: &str, is_used: bool| {
+        let text = if is_used {
+            read(node, Path::new(path))?
+        } else {
+            None
+        };
+        let mut lines = text.iter().flat_map(|it| it.lines()).map(str::trim);
+        let line = lines.find(|it| !it.is_empty() && !it.starts_with('#'));
+        Ok::<_, FileError>(line.map(str::to_owned))
+    };
+    let host_name = if node.host.can_run() {
+        "/proc/sys/kernel/hostname"
+    } else {
+        "/etc/hostname"
+    };
+    let specifiers = Specifiers {
+        unit: name.into_owned(),
+        host_name: first_line(host_name, uses("%H") || uses("%l"))?,
+        machine_id: first_line("/etc/machine-id", uses("%m"))?,
+    };
+    let unit = Unit::parse(texts.iter().map(String::as_str));
+    let (mut service, mut missing_files) = (Service::of(&unit, &specifiers), Vec::new());
+    for pattern in service.file_patterns.clone() {
+        let before = service.files.len();
+        for path in matching(node, Path::new(pattern.trim_start_matches('-')))? {
+            service.files.extend(environment_file(node, &path)?);
+        }
+        if service.files.len() == before && !pattern.starts_with('-') {
+            missing_files.push(pattern);
+        }
+    }
+    Ok(Some(FoundService {
+        path,
+        service,
+        missing_files,
+    }))
+}
+
+/// Reads an environment file, if it exists.
+///
+/// # Errors
+/// It can't be read.
+pub fn environment_file(node: &Node, path: &Path) -> Result<Option<EnvironmentFile>, FileError> {
+    let Some(text) = read(node, path)? else {
+        return Ok(None);
+    };
+    let (path, mode) = (path.to_owned(), node.mode(path)?.unwrap_or(0o600));
+    Ok(Some(EnvironmentFile { path, mode, text }))
+}
+
+/// Returns a unit's file, and its text followed by those of its drop-ins; `None` if there is no
+/// such unit or it is masked.
+pub(super) fn unit_files(
+    node: &Node,
+    name: &str,
+    directories: &[&Path],
+) -> Result<Option<(PathBuf, Vec<String>)>, FileError> {
+    let (stem, kind) = name.rsplit_once('.').unwrap_or((name, ""));
+    let template = stem.split_once('@').map(|it| format!("{}@.{kind}", it.0));
+    let mut names: Vec<_> = std::iter::once(name.to_owned()).chain(template).collect();
+    let in_all = |name| directories.iter().map(move |it| it.join(name));
+    let mut unit = None;
+    for path in names.iter().flat_map(in_all) {
+        if let Some(text) = read(node, &path)? {
+            unit = Some((path, text));
+            break;
+        }
+    }
+    let Some((path, text)) = unit.filter(|(_, text)| !text.is_empty()) else {
+        return Ok(None);
+    };
+    let prefixes = stem.rmatch_indices('-');
+    names.extend(prefixes.map(|(at, _)| format!("{}.{kind}", &stem[..=at])));
+    let of_unit = |directory| names.iter().map(move |name| (directory, name.as_str()));
+    let of_kind = directories.iter().map(|directory| (directory, kind));
+    let mut drop_ins = BTreeMap::new();
+    for (directory, name) in directories.iter().flat_map(of_unit).chain(of_kind) {
+        let directory = directory.join(format!("{name}.d"));
+        for file in files::list(node.path(&directory))? {
+            if file.ends_with(".conf") && !file.starts_with('.') {
+                drop_ins.entry(file.clone()).or_insert(directory.join(file));
+            }
+        }
+    }
+    let mut texts = vec![text];
+    for drop_in in drop_ins.values() {
+        texts.extend(read(node, drop_in)?);
+    }
+    Ok(Some((path, texts)))
+}
+
+/// The paths that match a pattern with `*` or `?` in its file name.
+fn matching(node: &Node, pattern: &Path) -> Result<Vec<PathBuf>, FileError> {
+    let name = pattern.file_name().unwrap_or_default().to_string_lossy();
+    let Some(directory) = pattern.parent().filter(|_| name.contains(['*', '?'])) else {
+        return Ok(vec![pattern.to_owned()]);
+    };
+    let mut names = files::list(node.path(directory))?;
+    names.retain(|it| it.starts_with('.') == name.starts_with('.') && is_match(&name, it));
+    Ok(names.iter().map(|name| directory.join(name)).collect())
+}
+
+fn is_match(pattern: &str, name: &str) -> bool {
+    let name: Vec<_> = name.chars().collect();
+    // The lengths of the name's prefixes that match so far, ascending.
+    let mut ends = vec![0];
+    for wanted in pattern.chars() {
+        let fits = |at: &usize| name.get(*at).is_some_and(|c| wanted == '?' || wanted == *c);
+        ends = match (wanted, ends.first().copied()) {
+            ('*', Some(first)) => (first..=name.len()).collect(),
+            _ => ends.into_iter().filter(fits).map(|at| at + 1).collect(),
+        };
+    }
+    ends.contains(&name.len())
+}
+
+/// Reads a text file. A link to `/dev/null`, which masks a file, reads as empty.
+pub(super) fn read(node: &Node, path: &Path) -> Result<Option<String>, FileError> {
+    // Most candidates do not exist, and this saves a round trip for each.
+    if node.host.remote().is_some() && stat::link_at(node.path(path))?.is_none() {
+        return Ok(None);
+    }
+    if node.follow(path)? == Path::new("/dev/null") {
+        return Ok(Some(String::new()));
+    }
+    let bytes = node.read(path)?;
+    Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// A host with these files. A text that starts with `->` makes a link.
+    pub(in crate::node) fn host_with(contents: &[(&str, &str)]) -> (tempfile::TempDir, Node) {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in contents {
+            let path = root.path().join(path.trim_start_matches('/'));
+            files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+            match text.strip_prefix("->") {
+                Some(target) => std::os::unix::fs::symlink(target, path).unwrap(),
+                None => files::write_atomic(&path, text.as_bytes(), 0o644).unwrap(),
+            }
+        }
+        let (name, host) = ("m1".parse().unwrap(), crate::Host::at(root.path()));
+        (root, Node { name, host })
+    }
+
+    #[test]
+    fn a_link_to_dev_null_masks_the_packaged_unit() {
+        let (_root, node) = host_with(&[
+            ("/lib/systemd/system/etcd.service", "[Service]"),
+            ("/etc/systemd/system/etcd.service", "->/dev/null"),
+        ]);
+        let found = find_service(&node, Path::new("etcd.service"));
+        assert_eq!(found.unwrap(), None);
+    }
+
+    #[test]
+    fn a_template_is_read_with_its_drop_ins_and_files() {
+        let sets = |name: &str| format!("[Service]\nEnvironment={name}=%l\n");
+        let (_root, node) = host_with(&[
+            (
+                "/lib/systemd/system/my-etcd@.service",
+                "[Service]\nExecStart=/bin/etcd %i\nEnvironmentFile=/etc/e/*.env\n\
+                 EnvironmentFile=/none\nEnvironmentFile=-/optional\n",
+            ),
+            ("/etc/hostname", "# ours\nm1.lab\n"),
+            ("/etc/systemd/system/my-.service.d/a.conf", &sets("PREFIX")),
+            ("/lib/systemd/system/service.d/b.conf", &sets("KIND")),
+            ("/lib/systemd/system/service.d/c.conf", &sets("MASKED")),
+            (
+                "/etc/systemd/system/my-etcd@.service.d/c.conf",
+                "->/dev/null",
+            ),
+            ("/etc/e/1.env", "FILE=1"),
+            ("/etc/e/2.env", "FILE=m1"),
+            ("/etc/e/3.env.old", "FILE=3"),
+        ]);
+        let found = find_service(&node, Path::new("my-etcd@a.service"));
+        let found = found.unwrap().unwrap();
+        assert_eq!(found.service.command(), ["/bin/etcd", "a"]);
+        let expected = ["FILE", "KIND", "PREFIX"].map(|it| (it.to_owned(), "m1".to_owned()));
+        assert_eq!(found.service.environment(), expected.into());
+        assert_eq!(found.missing_files, ["/none"]);
+    }
+}
