@@ -197,10 +197,15 @@ fn owner(request: &RestoreRequest, observed: &Observed) -> Result<Option<OwnerId
         )
     })?;
     let OwnerIds { uid, gid } = *owner;
-    if *owner == observed.self_ids {
+    // Over ssh the agent writes the files, and it is root whoever the operator is.
+    let writer = match request.node.host.remote() {
+        Some(_) => OwnerIds { uid: 0, gid: 0 },
+        None => observed.self_ids,
+    };
+    if *owner == writer {
         return Ok(None);
     }
-    if observed.self_ids.uid == 0 {
+    if writer.uid == 0 {
         return Ok(Some(*owner));
     }
     // Another user's directory that we can write to is only a problem if an owner was requested.
