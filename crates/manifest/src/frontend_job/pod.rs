@@ -36,7 +36,8 @@ pub fn image_in(manifest: &[u8]) -> Option<(String, bool)> {
     let pod = StaticPod::parse(manifest)
         .ok()
         .filter(|_| is_ours(manifest))?;
-    let is_privileged = pod.text().lines().any(|it| it.trim() == "privileged: true");
+    let value = crate::yaml::to_value(&pod.tree).ok()?;
+    let is_privileged = value["spec"]["containers"][0]["securityContext"]["privileged"] == true;
     Some((pod.containers.first()?.image.clone()?.value, is_privileged))
 }
 

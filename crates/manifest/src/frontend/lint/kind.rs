@@ -84,9 +84,7 @@ impl Kind {
             return Some(Self::Script);
         }
         if text.contains("KubeProxyConfiguration")
-            && text
-                .lines()
-                .any(|line| line.trim().ends_with("KubeProxyConfiguration"))
+            && !super::kube_proxy::configurations(text).is_empty()
         {
             return Some(Self::KubeProxy);
         }

@@ -1,7 +1,4 @@
 //! Lints a KubeProxyConfiguration, whether in a kubeadm file, in a ConfigMap or on its own.
-//!
-//! The two relevant keys are found by scanning lines instead of parsing YAML, because the
-//! configuration may be a string inside another document.
 
 use std::net::IpAddr;
 
@@ -10,6 +7,7 @@ use ipnet::IpNet;
 use super::rule::EXCLUDE_CIDRS;
 use super::sink::{Location, Sink};
 use super::{Expected, NEEDS_CLUSTER};
+use crate::yaml::{self, Tree};
 
 /// Checks only the file's kube-proxy documents, because a kubelet's also has a `mode`.
 pub(super) fn check(index: usize, sink: &mut Sink<'_>) {
@@ -17,54 +15,86 @@ pub(super) fn check(index: usize, sink: &mut Sink<'_>) {
         return sink.mark_unchecked(index, NEEDS_CLUSTER);
     };
     sink.mark_checked(index);
-    let lines: Vec<_> = sink.files[index].text.lines().collect();
-    let mut before = 0;
-    for document in lines.split(|line| line.starts_with("---")) {
-        if document
-            .iter()
-            .any(|line| line.contains("KubeProxyConfiguration"))
-        {
-            self::document(document, Location::new(index, before + 1), expected, sink);
-        }
-        before += document.len() + 1;
+    for (first_line, tree) in configurations(&sink.files[index].text) {
+        check_one(&tree, Location::new(index, first_line), expected, sink);
     }
 }
 
-/// Checks one document, whose first line is `begin`.
-fn document(lines: &[&str], begin: Location, expected: &Expected, sink: &mut Sink<'_>) {
-    let value = |line: &str, key: &str| -> Option<String> {
-        let rest = line
-            .trim()
-            .strip_prefix(key)?
-            .trim_start()
-            .strip_prefix(':')?;
-        Some(rest.trim().trim_matches(['"', '\'']).to_owned())
-    };
-    let mode = lines.iter().find_map(|line| value(line, "mode"));
-    if mode.as_deref() != Some("ipvs") {
+/// Finds the configurations among a file's documents and in its ConfigMaps, with their first lines.
+pub(super) fn configurations(text: &str) -> Vec<(usize, Tree)> {
+    let lines: Vec<_> = text.lines().collect();
+    let (mut found, mut first_line) = (Vec::new(), 1);
+    for document in lines.split(|line| line.starts_with("---")) {
+        if let Ok(tree) = yaml::parse(document.join("\n").as_bytes()) {
+            let data = tree.get(tree.root(), "data").into_iter();
+            for (key, value) in data.flat_map(|it| tree.entries(it.value)) {
+                let inner = yaml::parse(tree.key(*value).as_bytes()).ok();
+                found.extend(inner.map(|it| (first_line + tree.position(*key).line, it)));
+            }
+            found.push((first_line, tree));
+        }
+        first_line += document.len() + 1;
+    }
+    found.retain(|(_, tree)| has(tree, "kind", "KubeProxyConfiguration"));
+    found
+}
+
+fn has(tree: &Tree, key: &str, value: &str) -> bool {
+    tree.get(tree.root(), key)
+        .is_some_and(|it| tree.key(it.value) == value)
+}
+
+fn check_one(tree: &Tree, begin: Location, expected: &Expected, sink: &mut Sink<'_>) {
+    if !has(tree, "mode", "ipvs") {
         return;
     }
-    let find = |key: &str| lines.iter().position(|line| line.trim().starts_with(key));
-    let at = find("excludeCIDRs:");
-    let excluded = at.map(|at| networks(&lines[at..])).unwrap_or_default();
-    let line = at.or_else(|| find("ipvs:"));
+    let entry = |mapping, name| {
+        tree.entries(mapping)
+            .iter()
+            .find(|(key, _)| tree.key(*key) == name)
+    };
+    let ipvs = entry(tree.root(), "ipvs");
+    let list = ipvs.and_then(|(_, ipvs)| entry(*ipvs, "excludeCIDRs"));
+    let items = list.iter().flat_map(|(_, list)| tree.items(*list));
+    let excluded: Vec<IpNet> = items.filter_map(|it| tree.key(*it).parse().ok()).collect();
+    let line = list
+        .or(ipvs)
+        .map_or(0, |(key, _)| tree.position(*key).line - 1);
     let missing = |vip: &&IpAddr| !excluded.iter().any(|net| net.contains(*vip));
     for vip in expected.vips.iter().filter(missing) {
         let prefix = if vip.is_ipv4() { 32 } else { 128 };
         let what = format!("excludeCIDRs lacks {vip}/{prefix}");
-        let at = Location::new(begin.file, begin.line + line.unwrap_or(0));
-        sink.report(EXCLUDE_CIDRS, at, what);
+        sink.report(
+            EXCLUDE_CIDRS,
+            Location::new(begin.file, begin.line + line),
+            what,
+        );
     }
 }
 
-/// The networks under `excludeCIDRs:`, as a flow or block sequence.
-fn networks(lines: &[&str]) -> Vec<IpNet> {
-    let mut lines = lines.iter();
-    let first = lines.next().copied().unwrap_or_default();
-    let rest = first.split_once(':').map_or("", |(_, rest)| rest);
-    let inline = rest.trim().trim_matches(['[', ']']).split(',');
-    let listed = lines.map_while(|line| line.trim().strip_prefix("- "));
-    let texts = inline.chain(listed);
-    let texts = texts.map(|text| text.trim().trim_matches(['"', '\'']));
-    texts.filter_map(|text| text.parse().ok()).collect()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_configuration_is_found_however_it_is_written() {
+        for (text, line) in [
+            (
+                "\u{feff}kind: 'KubeProxyConfiguration' # ours\r\nmode: ipvs # fast\r\n",
+                1,
+            ),
+            (r#"{"kind": "KubeProxyConfiguration", "mode": "ipvs"}"#, 1),
+            (
+                "a: b\n---\ndata:\n  config.conf: |\n    {kind: KubeProxyConfiguration, mode: ipvs}",
+                5,
+            ),
+        ] {
+            let found = configurations(text);
+            assert!(
+                matches!(&found[..], [(at, tree)] if *at == line && has(tree, "mode", "ipvs")),
+                "{text}"
+            );
+        }
+        assert!(configurations("# KubeProxyConfiguration\nmode: ipvs").is_empty());
+    }
 }

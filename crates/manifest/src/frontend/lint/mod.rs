@@ -37,6 +37,9 @@ use self::kind::{Kind, is_apiserver_command};
 use self::proxies::Proxies;
 use self::sink::{Location, Sink};
 
+use crate::flags::{Flags, Program};
+use crate::pod::StaticPod;
+
 /// kubeadm's default port for kube-apiserver.
 const APISERVER_PORT: u16 = 6443;
 /// A shorter timeout cuts idle watches; those of client-go last up to ten minutes.
@@ -256,7 +259,16 @@ fn apiserver(index: usize, sink: &mut Sink<'_>) {
         return sink.mark_unchecked(index, NEEDS_CLUSTER);
     };
     sink.mark_checked(index);
-    if count > 1 && !text.contains("--goaway-chance") {
+    let in_pod = StaticPod::parse(text.as_bytes()).ok().and_then(|pod| {
+        let flags = Flags::with_script(
+            Program::Apiserver.container(&pod)?,
+            Program::Apiserver.dialect(),
+            "kube-apiserver",
+        );
+        Some(flags.get("goaway-chance").is_some())
+    });
+    // The file may be only a part of a manifest.
+    if count > 1 && !in_pod.unwrap_or_else(|| text.contains("--goaway-chance")) {
         let command = text.lines().position(is_apiserver_command);
         let what = format!("one of {count} apiservers has no --goaway-chance");
         let at = Location::new(index, command.unwrap_or(0) + 1);
