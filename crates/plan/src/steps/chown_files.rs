@@ -48,6 +48,10 @@ impl Operation for ChownFiles {
         let node = context.node(on)?;
         for path in &self.entered {
             let local = node.path(path);
+            // Other programs may depend on a directory that is open to all, such as /etc/ssl.
+            if stat::require(&local)?.mode & 0o001 != 0 {
+                continue;
+            }
             files::chown(&local, None, Some(self.gid))?;
             files::change_mode(&local, GROUP_DIR_MODE)?;
         }
