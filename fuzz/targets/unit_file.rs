@@ -2,21 +2,23 @@
 
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::bootstrap::{Bootstrap, joining_service};
-use etcdha_model::systemd::{EnvironmentFile, Service, Specifiers, Unit};
+use etcdha_model::systemd::{Service, ServiceFile, Specifiers};
 
 pub(crate) fn run(bytes: &[u8]) {
-    let text = crate::text(bytes);
-    let (unit, file) = text.split_once("\n---\n").unwrap_or((text, ""));
-    let mut etcd = EtcdService {
-        service: Service::of(&Unit::parse([unit]), &Specifiers::default()),
-        config: Some(file.into()),
-    };
-    etcd.service.files.push(EnvironmentFile {
-        text: file.to_owned(),
-        ..EnvironmentFile::default()
-    });
-    if let Ok((_, after)) = joining_service(&etcd) {
-        etcd.service.files[0].text = after;
-        assert_eq!(Bootstrap::of_service(&etcd), Bootstrap::NeedsOthers);
-    }
+let text = crate::text(bytes);
+let (unit, file) = text.split_once("\n---\n").unwrap_or((text, ""));
+let files = [("unit", unit), ("variables", file), ("config", file)];
+let mut files = files.map(|(path, text)| ServiceFile { path: path.into(), mode: 0, text: text.to_owned() });
+let etcd = service(files.clone());
+drop(etcd.as_pod());
+if let Ok((edited, after)) = joining_service(&etcd) {
+for file in files.iter_mut().filter(|it| it.path == edited.path) { file.text.clone_from(&after); }
+assert_eq!(Bootstrap::of_service(&service(files)), Bootstrap::NeedsOthers);
+}
+}
+
+fn service([unit, variables, config]: [ServiceFile; 3]) -> EtcdService {
+let mut service = Service::of_files(vec![unit], &Specifiers::default());
+service.files.push(variables);
+EtcdService { service, config: Some(config) }
 }

@@ -18,6 +18,7 @@ use super::certs::{self, CertsArgs};
 use super::cluster::{self, ClusterCommandArgs};
 use super::completions::{self, CompletionsArgs};
 use super::config::{self, ConfigArgs};
+use super::discover::{self, DiscoverArgs};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::frontend::{self, FrontendArgs};
@@ -69,6 +70,7 @@ enum Command {
     Cluster(ClusterCommandArgs),
     Completions(CompletionsArgs),
     Config(Box<ConfigArgs>),
+    Discover(Box<DiscoverArgs>),
     Frontend(FrontendArgs),
     Init(Box<InitArgs>),
     #[command(hide = true)]
@@ -146,6 +148,7 @@ fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
         Command::Cluster(args) => cluster::run(&args, session, output),
         Command::Completions(args) => completions::run(&args, output),
         Command::Config(args) => config::run(&args, session, output),
+        Command::Discover(args) => discover::run(&args, session, output),
         Command::Frontend(args) => frontend::run(&args, session, output),
         Command::Init(args) => init::run(&args, session, output),
         Command::KeptProgram(args) => supervised_child::run(&args),

@@ -1,6 +1,6 @@
 //! Builds the etcd connection settings from flags and the cluster file.
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterError};
+use etcdha_clients::etcd::{ClusterAccess, ClusterError, NO_CLIENT_CERTIFICATE};
 use etcdha_model::{ClientUrl, ClusterId};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::ObserveError;
@@ -56,6 +56,17 @@ fn with_etcdctl_hint(error: CliError) -> CliError {
 /// Explains why etcd is unreachable, one line per endpoint, or refuses endpoints that belong to
 /// different clusters.
 pub(super) fn cluster_error(error: &ClusterError) -> CliError {
+    let shown = unanswered(error);
+    match error {
+        ClusterError::NoEndpointAnswers { .. } => {
+            shown.fix("with a cluster file, etcdha status looks for the cause on the hosts")
+        }
+        _ => shown,
+    }
+}
+
+/// The same for `status` itself.
+pub(super) fn unanswered(error: &ClusterError) -> CliError {
     if let ClusterError::SeveralClusters { found } = error {
         return several_clusters(found);
     }
@@ -64,6 +75,14 @@ pub(super) fn cluster_error(error: &ClusterError) -> CliError {
     };
     let shown = CliError::failed("no member of the cluster answers");
     let shown = tried.iter().fold(shown, CliError::detail);
+    let mentions = |text| tried.iter().any(|why| why.contains(text));
+    if mentions(NO_CLIENT_CERTIFICATE) {
+        let fix = "etcd wants a client certificate: name one with --cert FILE --key FILE, or issue one: etcdha certs gen --hosts";
+        return with_etcdctl_hint(shown.fix(fix));
+    }
+    if mentions("certificate expired") {
+        return shown.fix("if this machine's clock is right: etcdha certs renew");
+    }
     let about_certificates = |why: &String| why.to_lowercase().contains("certificate");
     if tried.iter().any(about_certificates) {
         let fix = "name the CA that signed etcd's certificates, and a pair that etcd accepts: \

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::Host;
-use etcdha_model::{CheckedSpec, ClusterSpec, counted};
+use etcdha_model::{CheckedSpec, ClusterSpec, ServiceSpec, counted};
 use etcdha_workflow::Refusal;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::config::init::{
@@ -106,6 +106,7 @@ impl Report for InitReport {
         let is_for_apply =
             spec.kubernetes.version.is_some() && spec.members.iter().all(|it| it.ssh.is_some());
         let next = match spec.all_but_workers().count() {
+            _ if spec.etcd.service != ServiceSpec::default() => "etcdha status",
             1 => "add the other control plane nodes under members:, then etcdha config check",
             _ if is_for_apply => "etcdha apply",
             _ => "etcdha config check",
@@ -118,7 +119,7 @@ fn read_line(host: &HostReading) -> String {
     let hosts = host.hosts.len();
     if hosts > 1 {
         let names = host.hosts.join(", ");
-        let manifests = counted(host.manifests.len(), "manifest");
+        let manifests = counted(host.manifests.len(), "file");
         let certificates = counted(host.certificates, "certificate");
         return format!("Read {manifests} and {certificates} of {hosts} hosts: {names}.");
     }
@@ -294,10 +295,10 @@ pub(super) fn host_error(error: InitError) -> CliError {
         ),
         InitError::Removed { .. } => CliError::refused("member-removed", error.to_string())
             .fix("read a host that is a member; this one joins again with etcdha member add"),
-        InitError::NoPods { .. } => usage.fix("name the root of a control plane node: --root DIR"),
-        InitError::NoEtcd => usage
-            .fix("add the root of an etcd host: --root DIR")
-            .fix("etcd under systemd is not read: etcdha init --topology external --member e1=…"),
+        InitError::NoPods { .. } => {
+            usage.fix("name a host that runs etcd or a control plane, or its root: --root DIR")
+        }
+        InitError::NoEtcd => usage.fix("add an etcd host to this command, or its root: --root DIR"),
         InitError::NoName { address, .. } => {
             let address = address.map_or_else(|| "10.0.0.11".to_owned(), |ip| ip.to_string());
             usage.fix(format!(

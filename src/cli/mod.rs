@@ -16,6 +16,7 @@ mod cluster_source;
 mod command;
 mod completions;
 mod config;
+mod discover;
 mod error;
 mod etcd;
 mod etcdctl;

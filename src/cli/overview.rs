@@ -11,6 +11,7 @@ const GROUPS: [(&str, &[&str]); 6] = [
     (
         "Set up",
         &[
+            "discover",
             "init",
             "config",
             "certs",

@@ -1,12 +1,14 @@
 //! `etcdha status`.
 
 use clap::Args;
+use etcdha_clients::etcd::ClusterError;
 use etcdha_model::counted;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::apiserver;
 use etcdha_workflow::apiserver::leases::LeaseRow;
 use etcdha_workflow::apiserver::status::{ApiserverRow, ApiserverStatus};
 use etcdha_workflow::cluster::declared_members::OtherMembers;
+use etcdha_workflow::cluster::diagnose::diagnose;
 use etcdha_workflow::cluster::inspect::observe_status;
 use etcdha_workflow::cluster::status::{ClusterStatus, LiveMember, MemberRow, WARN_DAYS};
 use etcdha_workflow::control_plane::{self, ControlPlaneStatus};
@@ -19,7 +21,7 @@ use super::apiserver::{apiserver_tables, json_apiserver, json_lease};
 use super::args::{EtcdArgs, KubeconfigArgs};
 use super::change::{ways_out, with_ways_out};
 use super::cluster_source;
-use super::error::Outcome;
+use super::error::{CliError, Outcome};
 use super::etcd;
 use super::exit_code::ExitCode;
 use super::member::{address, json_member};
@@ -175,8 +177,8 @@ fn headline(status: &ClusterStatus) -> [String; 6] {
 fn cells(row: &MemberRow) -> [String; 13] {
     let live = |show: fn(&LiveMember) -> String| row.live.as_ref().map(show).unwrap_or_default();
     let role = match &row.unhealthy_reason {
-        Some(_) => Style::Bad.paint("down"),
-        None => row.role.as_str().to_owned(),
+        Some(_) if !row.has_only_alarms => Style::Bad.paint("down"),
+        _ => row.role.as_str().to_owned(),
     };
     let days = row.certificate_days.map(|days| {
         if days < WARN_DAYS {
@@ -260,7 +262,15 @@ fn report(
         let observing = observe_status(&access, spec, kubeconfig, &receipts, Some(&backups), now);
         tokio::join!(apiservers, observing)
     })?;
-    let mut cluster = cluster.map_err(|error| etcd::cluster_error(&error))?;
+    // A run that is under way stops members on purpose, and --endpoints may name other ones.
+    let hosts = spec.filter(|_| args.etcd.endpoints.is_empty());
+    let hosts = || hosts.filter(|_| session.run.unfinished().is_none());
+    let mut cluster = cluster.map_err(|error| no_answer(&error, hosts(), now))?;
+    if cluster.members.iter().any(|it| it.live.is_none())
+        && let Some(spec) = hosts()
+    {
+        cluster.add_diagnoses(spec, now);
+    }
     cluster.notes.splice(0..0, unfinished_note(&session.run));
     let control_plane = match spec.zip(apiservers.as_ref()) {
         Some((spec, found)) => {
@@ -281,6 +291,36 @@ fn report(
     } else {
         ExitCode::Problems
     })
+}
+
+/// Adds what the hosts show to the error that no member answers.
+fn no_answer(error: &ClusterError, spec: Option<&Cluster>, now: Timestamp) -> CliError {
+    let shown = etcd::unanswered(error);
+    let Some(spec) = spec.filter(|_| matches!(error, ClusterError::NoEndpointAnswers { .. }))
+    else {
+        return shown;
+    };
+    let found = diagnose(spec, spec.etcd_members(), false, now);
+    let shown = found
+        .iter()
+        .map(ToString::to_string)
+        .fold(shown, CliError::detail);
+    let mut fixes = Vec::from_iter(found.into_iter().filter_map(|it| it.fix));
+    fixes.dedup();
+    if fixes.is_empty() {
+        return shown;
+    }
+    let shown = fixes.into_iter().fold(shown.without_fixes(), CliError::fix);
+    let away = spec
+        .etcd_members()
+        .filter(|it| spec.host(it).login_error().is_some());
+    away.map(|it| {
+        format!(
+            "start the host of {}, or correct its ssh: in the cluster file",
+            it.name
+        )
+    })
+    .fold(shown, CliError::fix)
 }
 
 /// Adds the apiservers that are known to exist. Other nodes of the file may have none yet;

@@ -51,6 +51,11 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("bundle create", Passes("bundle create m2")),
     ("bundle inspect", Local),
     ("bundle packages", Local),
+    ("discover", Local),
+    (
+        "certs enable-tls",
+        Passes("certs enable-tls --yes --endpoints URL --timeout 1s"),
+    ),
     (
         "certs check",
         Refuses(&["certs check", "certs check --node m2"]),

@@ -118,7 +118,7 @@ fn what_decides_how_a_member_runs_is_never_guessed() {
     exit 2
     --- stdout
     --- stderr
-    error: host/etc/kubernetes/manifests/etcd.yaml does not exist: this host runs no etcd as a static pod
+    error: host/etc/kubernetes/manifests/etcd.yaml does not exist: this host runs no etcd as a static pod or a service
     fix: run it on a control plane node, name its root (--root DIR), or name the members: --member m1=10.0.0.11
     ");
     let manifest = "host/etc/kubernetes/manifests/etcd.yaml";

@@ -224,15 +224,17 @@ fn a_separate_wal_dir_is_refused() {
 }
 
 #[test]
-fn names_that_become_addresses_are_reported() {
+fn a_name_in_a_url_stays() {
     let sandbox = host(&[(
         "advertise-client-urls=https://10.0.0.11",
         "advertise-client-urls=https://m1.example.com",
     )]);
-    let run = expect(0, sandbox.run(READ));
-    let warning = "--advertise-client-urls is https://m1.example.com:2379, but a cluster file advertises \
-                   addresses: a new manifest would say https://10.0.0.11:2379";
-    assert!(run.stderr.contains(warning), "{}", run.stderr);
+    expect(0, sandbox.run(READ));
+    assert!(
+        sandbox
+            .read("etcdha.yaml")
+            .contains("clientHost: m1.example.com\n")
+    );
     // The next certificate must stay valid for clients that still use the name.
     assert!(
         sandbox

@@ -132,6 +132,45 @@ pub fn can_listen(host: &Host, address: IpAddr) -> Result<bool, FileError> {
     })
 }
 
+/// The address that the host of a URL has for programs on `on`. Debian resolves a machine's own name
+/// to a loopback address, which is skipped. A host that is only mounted resolves no names.
+///
+/// # Errors
+/// The host can't be reached any more.
+pub fn resolve(on: &Host, host: &etcdha_model::Host) -> Result<Option<IpAddr>, FileError> {
+    let names = match host {
+        etcdha_model::Host::Ip(ip) => return Ok(Some(*ip)),
+        etcdha_model::Host::Dns(_) if !on.can_run() => return Ok(None),
+        etcdha_model::Host::Dns(name) => vec![name.clone()],
+    };
+    let found = run(
+        on,
+        &ProbeRequest {
+            names,
+            ..ProbeRequest::default()
+        },
+    )?
+    .names;
+    Ok(found.into_iter().flatten().find(|it| !it.is_loopback()))
+}
+
+/// The address from which the host's kernel sends to `server`; `None` if it has no route.
+///
+/// # Errors
+/// The host can't be reached any more.
+pub fn source_address(host: &Host, server: SocketAddr) -> Result<Option<IpAddr>, FileError> {
+    host.dispatch(Request::SourceAddress(server), |_| {
+        // Connecting a UDP socket chooses the route, and sends nothing.
+        let socket = std::net::UdpSocket::bind(if server.is_ipv4() {
+            "0.0.0.0:0"
+        } else {
+            "[::]:0"
+        });
+        let source = socket.and_then(|it| it.connect(server).and_then(|()| it.local_addr()));
+        Ok(source.ok().map(|it| it.ip()))
+    })
+}
+
 /// Runs a probe on this machine.
 pub(super) fn run_local(request: &ProbeRequest) -> ProbeReport {
     let (names, servers) = thread::scope(|scope| {

@@ -134,6 +134,17 @@ pub fn recent_log(host: &Host, unit: &str, seconds: u64) -> Result<String, FileE
     Ok(lines[lines.len().saturating_sub(8)..].join("\n"))
 }
 
+/// Starts or restarts a unit with its present files, and does not wait for it.
+///
+/// # Errors
+/// As [`systemctl`].
+pub fn launch(host: &Host, verb: &str, unit: &str) -> Result<(), FileError> {
+    systemctl(host, &["daemon-reload"])?;
+    // systemd refuses to start a unit that has failed too often. This fails if it is not loaded.
+    host.run("systemctl", &["reset-failed", unit], TIMEOUT)?;
+    systemctl(host, &[verb, "--no-block", unit])
+}
+
 /// Runs `systemctl` on the host. Stopping an unknown unit succeeds.
 ///
 /// # Errors

@@ -5,7 +5,7 @@
 //! the flag. `--initial-cluster` stays as it is: with other members in it, an emptied member would
 //! come back under its old ID, without the log that its votes have promised.
 
-use etcdha_model::systemd::EnvironmentFile;
+use etcdha_model::systemd::ServiceFile;
 
 use super::EtcdService;
 use super::flags::{Flags, Form, Program, parse_bool};
@@ -50,6 +50,14 @@ impl Bootstrap {
 
     /// Reads a systemd service.
     pub fn of_service(etcd: &EtcdService) -> Self {
+        let is_relevant = |flag: &String| flag == STATE_FLAG || flag == "initial-cluster";
+        if let Some(flag) = etcd.unresolved().into_iter().find(is_relevant)
+            && etcd
+                .settings()
+                .is_ok_and(|it| it.get(STATE_FLAG).is_none_or(|state| state != EXISTING))
+        {
+            return Self::Unknown(format!("the value of --{flag} is not in its files"));
+        }
         etcd.settings().map_or_else(Self::Unknown, |settings| {
             let value = |flag| settings.get(flag).map(String::as_str);
             Self::of(value(STATE_FLAG), value("initial-cluster"))
@@ -104,12 +112,12 @@ pub fn joining_pod(text: &str) -> Result<String, String> {
     patch(text, &edits).map_err(|error| error.to_string())
 }
 
-/// Returns the service's environment file, and its text with the state `existing` and without
-/// `ETCD_FORCE_NEW_CLUSTER`.
+/// Returns a file of the service, and its text with the state `existing` and without
+/// `--force-new-cluster`.
 ///
 /// # Errors
-/// Why no environment file controls these settings.
-pub fn joining_service(etcd: &EtcdService) -> Result<(&EnvironmentFile, String), String> {
+/// Why no single file controls these settings.
+pub fn joining_service(etcd: &EtcdService) -> Result<(&ServiceFile, String), String> {
     let mut changes = Vec::new();
     if etcd.settings()?.get(STATE_FLAG).map(String::as_str) != Some(EXISTING) {
         changes.push((STATE_FLAG, Some(EXISTING.to_owned())));
@@ -201,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn an_environment_file_is_edited_only_if_the_unit_has_no_such_flag() {
+    fn the_state_is_edited_where_the_service_has_it() {
         let file =
             "ETCD_NAME=e1\nETCD_INITIAL_CLUSTER_STATE=\"new\"\nETCD_FORCE_NEW_CLUSTER=1\n# x";
         assert_eq!(Bootstrap::of_service(&etcd("", file)), Bootstrap::Founds);
@@ -210,10 +218,18 @@ mod tests {
             "ETCD_NAME=e1\nETCD_INITIAL_CLUSTER_STATE=\"existing\"\n# x"
         );
         joining("ExecStart=/usr/bin/etcd --initial-cluster-state=new", file).unwrap_err();
-        joining("", "DAEMON_ARGS=--name=e1\n").unwrap_err();
-        joining("", "ETCD_NAME=e1\nETCD_INITIAL_CLUSTER=\\").unwrap_err();
+        assert!(
+            joining("", "DAEMON_ARGS=--name=e1\n")
+                .unwrap()
+                .ends_with("STATE=existing\n")
+        );
+        let unit = joining("", "ETCD_NAME=e1\nETCD_INITIAL_CLUSTER=\\").unwrap();
+        assert!(unit.contains("\nEnvironment=ETCD_INITIAL_CLUSTER_STATE=existing\n"));
         let argument = "ETCD_NAME=e1\nDAEMON_ARGS=--initial-cluster-state=new\n";
-        joining("", argument).unwrap_err();
+        assert_eq!(
+            joining("", argument).unwrap(),
+            argument.replace("new", "existing")
+        );
     }
 
     #[test]
@@ -231,7 +247,8 @@ mod tests {
         fn an_edited_environment_file_never_bootstraps(
             rest in "((ETCD_INITIAL_CLUSTER(_STATE)?|ETCD_FORCE_NEW_CLUSTER|#) ?=(new|existing|true|\\PC{0,4})\r?\n?){0,5}",
         ) {
-            if let Ok(edited) = joining("", &format!("ETCD_NAME=e1\n{rest}")) {
+            let edited = joining("", &format!("ETCD_NAME=e1\n{rest}")).ok();
+            if let Some(edited) = edited.filter(|it| !it.starts_with("[Service]")) {
                 prop_assert_eq!(Bootstrap::of_service(&etcd("", &edited)), Bootstrap::NeedsOthers);
                 prop_assert!(!forces_new_cluster(&etcd("", &edited)));
                 prop_assert_eq!(joining("", &edited), Ok(edited));

@@ -1,6 +1,6 @@
 //! Changes the addresses in a member's static pod or unit, and leaves everything else as it is.
 
-use etcdha_model::systemd::EnvironmentFile;
+use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClientUrl, PeerUrl};
 
 use super::flags::{Flags, Program};
@@ -33,7 +33,7 @@ pub enum AddressError {
     /// No container runs etcd.
     #[error("none of its containers runs etcd")]
     NoEtcd,
-    /// Why a service's addresses can't be changed in an environment file.
+    /// Why a service's addresses can't be changed .
     #[error("{0}")]
     Service(String),
     /// It is written in a way that can't be edited.
@@ -82,14 +82,14 @@ pub fn dropped_client_urls(text: &str, to: &EtcdAddresses) -> Result<Vec<ClientU
 }
 
 /// What [`readdress`] and [`dropped_client_urls`] return, for a service. The text is that of the
-/// environment file.
+/// file that has the addresses.
 ///
 /// # Errors
 /// The addresses are not set there.
 pub fn readdress_service<'a>(
     etcd: &'a EtcdService,
     to: &EtcdAddresses,
-) -> Result<(&'a EnvironmentFile, String, Vec<ClientUrl>), AddressError> {
+) -> Result<(&'a ServiceFile, String, Vec<ClientUrl>), AddressError> {
     let settings = etcd.settings().map_err(AddressError::Service)?;
     let value = |flag: &str| settings.get(flag).cloned().unwrap_or_default();
     let needed = [
@@ -116,7 +116,10 @@ fn changes(value: &dyn Fn(&str) -> String, to: &EtcdAddresses) -> Vec<(&'static 
             _ => member.to_owned(),
         });
     let mut wanted = vec![
-        ("listen-client-urls", join_urls(&to.listen_client)),
+        (
+            "listen-client-urls",
+            client_listeners(&value("listen-client-urls"), to),
+        ),
         ("listen-peer-urls", join_urls(&to.listen_peer)),
         ("advertise-client-urls", to.client.to_string()),
         ("initial-advertise-peer-urls", to.peer.to_string()),
@@ -132,6 +135,27 @@ fn changes(value: &dyn Fn(&str) -> String, to: &EtcdAddresses) -> Vec<(&'static 
         !(found.is_empty() || listens_on_all(&found) || is_same)
     });
     wanted
+}
+
+/// Listeners on loopback stay as they are: local tools may rely on one without TLS.
+fn client_listeners(found: &str, to: &EtcdAddresses) -> String {
+    let is_local = |url: &ClientUrl| url.0.host.is_loopback();
+    let mut urls: Vec<_> = found
+        .split(',')
+        .filter_map(|it| it.parse().ok())
+        .filter(is_local)
+        .collect();
+    let has_local = !urls.is_empty();
+    let wanted = to
+        .listen_client
+        .iter()
+        .filter(|it| !has_local || !is_local(it) || **it == to.client);
+    for url in wanted {
+        if !urls.contains(url) {
+            urls.push(url.clone());
+        }
+    }
+    join_urls(&urls)
 }
 
 fn listens_on_all(urls: &str) -> bool {

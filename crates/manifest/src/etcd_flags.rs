@@ -64,7 +64,7 @@ pub fn names_a_file(name: &str) -> bool {
 }
 
 /// True when `version` accepts the flag.
-pub(crate) fn knows(version: &EtcdVersion, name: &str) -> bool {
+pub fn knows(version: &EtcdVersion, name: &str) -> bool {
     find(name).is_some_and(|flag| flag.is_in(version))
 }
 

@@ -11,6 +11,7 @@ mod etcd_flags;
 mod etcd_health;
 mod etcd_pod;
 mod etcd_service;
+pub mod etcd_tls;
 pub mod flags;
 pub mod frontend;
 pub mod frontend_job;
@@ -30,11 +31,11 @@ pub use error::ManifestError;
 pub use etcd_address::{
     AddressError, EtcdAddresses, dropped_client_urls, readdress, readdress_service,
 };
-pub use etcd_flags::names_a_file;
+pub use etcd_flags::{knows as is_etcd_flag, names_a_file};
 pub use etcd_pod::{
     ATTEMPT_ANNOTATION, ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts,
-    RenderError, attempt_of, check_release, holds_etcd_pod, render,
+    RenderError, UrlForms, attempt_of, check_release, holds_etcd_pod, render,
 };
-pub use etcd_service::{EtcdService, EtcdSettings};
+pub use etcd_service::{EtcdService, EtcdSettings, settings_of_process};
 pub use systemd::{UnitConfig, UnitError, UnitFiles, is_unit_of, render_unit};
 pub use yaml::Position;

@@ -1,5 +1,5 @@
 //! Edits the addresses that are stored outside their hosts: in kubeadm's
-//! ClusterConfiguration and in the cluster file.
+//! ClusterConfiguration and in the cluster file. Also sets single values in etcd's own file.
 //!
 //! Invariant: no other byte changes. Values with anchors or aliases are not edited.
 
@@ -66,6 +66,47 @@ pub fn with_ca(text: &str, cert: &str, key: &str) -> Option<String> {
     let entries = [("cert", cert), ("key", key)];
     let entries = entries.map(|(key, path)| format!("{}: {}", word(&tree, key), word(&tree, path)));
     with_entry(&tree, "pki", "ca", &format!("{{{}}}", entries.join(", ")))
+}
+
+/// Returns the document with a scalar set, at the top level or in a section; without a value, to null.
+pub fn with_scalar(
+    text: &str,
+    section: Option<&str>,
+    name: &str,
+    value: Option<&str>,
+) -> Option<String> {
+    let (tree, value) = (parse(text.as_bytes()).ok()?, value.unwrap_or("null"));
+    let is_typed = ["null", "true", "false"].contains(&value) || value.parse::<u64>().is_ok();
+    let value = if is_typed {
+        value.to_owned()
+    } else {
+        word(&tree, value)
+    };
+    let (root, entry) = (tree.root(), format!("{}: {value}", word(&tree, name)));
+    if let Some(mapping) = section.map_or(Some(root), |it| unshared(&tree, root, it))
+        && let Some(old) = key(&tree, mapping, name)
+    {
+        let (old, value) = (
+            &tree.node(old).span,
+            &tree.node(unshared(&tree, mapping, name)?).span,
+        );
+        let colon = old.end + tree.text().get(old.end..)?.find(':')?;
+        let end = if value.is_empty() {
+            colon + 1
+        } else {
+            value.end
+        };
+        return replaced(&tree, old.start..end, &entry);
+    }
+    if let Some(section) = section {
+        return with_entry(&tree, section, name, &value);
+    }
+    if tree.is_flow(root) {
+        return prepended(&tree, root, &entry);
+    }
+    let indent = indent_of(&tree, tree.entries(root).first()?.0);
+    let end = tree.text().trim_end().len();
+    replaced(&tree, end..end, &(new_line(&tree, indent) + &entry))
 }
 
 fn with_entry(tree: &Tree, section: &str, name: &str, yaml: &str) -> Option<String> {

@@ -225,6 +225,7 @@ mod tests {
                     peer_trusted_ca: pki("ca.pem"),
                 },
                 ports: EtcdPorts::default(),
+                urls: crate::UrlForms::default(),
                 initial_cluster: vec![
                     ("e1".into(), url("https://10.1.0.1:2380")),
                     ("e2".into(), url("https://10.1.0.2:2380")),

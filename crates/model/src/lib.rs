@@ -63,13 +63,13 @@ pub use snapshot_location::{LocationError, ObjectLocation, SnapshotLocation};
 pub use spec::{
     ApiserverSpec, CaFiles, CheckedFrontend, CheckedSpec, ClusterSpec, DEFAULT_VIP, DEFAULT_VIP6,
     Diagnostic, EtcdSpec, ExtraArg, Frontend, FrontendSpec, KubeadmSpec, KubernetesSpec,
-    MemberSpec, MemberState, NetworkingSpec, OutsideProxy, PkiLayout, PkiSpec, Probe, ProbeTrust,
-    ProxyMode, ProxySpec, ResourceList, Resources, Role, ServiceSpec, SpecError, SshSpec, Topology,
-    node_path, tagged_release,
+    MemberSpec, MemberState, NetworkingSpec, OutsideProxy, PairFiles, PkiFiles, PkiLayout, PkiSpec,
+    Probe, ProbeTrust, ProxyMode, ProxySpec, ResourceList, Resources, Role, ServiceSpec, SpecError,
+    SshSpec, Topology, node_path, tagged_release,
 };
 pub use ssh_destination::{SSH_DESTINATION_FORMS, SshDestination, is_ssh_destination};
 pub use subnets::{Subnets, SubnetsError};
-pub use text::{InvalidText, decode_text};
+pub use text::{InvalidText, decode_text, replace_word};
 pub use urls::{
     ApiserverUrl, ClientUrl, EtcdUrl, Host, PeerUrl, Scheme, UrlError, without_password,
 };

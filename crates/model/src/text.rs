@@ -46,6 +46,22 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, InvalidText> 
     }
 }
 
+/// Replaces an address or a path, unless it is a part of a longer one, as 10.0.0.1 is of 10.0.0.12,
+/// or of a name such as `etcd-10.0.0.1`.
+pub fn replace_word(text: &str, old: &str, new: &str) -> String {
+    let continues =
+        |c: char| c.is_ascii_alphanumeric() || ".-_".contains(c) || c == ':' && old.contains(':');
+    let (mut out, mut copied) = (String::new(), 0);
+    for (at, _) in text.match_indices(old) {
+        let end = at + old.len();
+        if !text[..at].ends_with(continues) && !text[end..].starts_with(continues) {
+            out.extend([&text[copied..at], new]);
+            copied = end;
+        }
+    }
+    out + &text[copied..]
+}
+
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
@@ -55,6 +71,16 @@ mod tests {
     fn utf16_bytes(text: &str, mark: [u8; 2], bytes: fn(u16) -> [u8; 2]) -> Vec<u8> {
         let units = text.encode_utf16().flat_map(bytes);
         mark.into_iter().chain(units).collect()
+    }
+
+    #[test]
+    fn only_whole_addresses_are_replaced() {
+        let text = "10.0.0.1:80,10.0.0.12 e-10.0.0.1 110.0.0.1 [fd::1]:80 fd::1:2 afd::1";
+        let text = replace_word(&replace_word(text, "10.0.0.1", "A"), "fd::1", "B");
+        assert_eq!(
+            text,
+            "A:80,10.0.0.12 e-10.0.0.1 110.0.0.1 [B]:80 fd::1:2 afd::1"
+        );
     }
 
     proptest! {

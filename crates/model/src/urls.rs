@@ -45,6 +45,16 @@ pub struct EtcdUrl {
     pub port: u16,
 }
 
+impl EtcdUrl {
+    /// An `https` URL, or without `tls` an `http` one.
+    pub fn new(tls: bool, host: Host, port: u16) -> Self {
+        let scheme = if tls { Scheme::Https } else { Scheme::Http };
+        Self { scheme, host, port }
+    }
+}
+
+super::serde_as_text!(Host);
+
 /// An error parsing an etcd URL.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

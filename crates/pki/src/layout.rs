@@ -1,8 +1,9 @@
 //! File names of certificates and keys, relative to a node's certificate directory.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use etcdha_model::{ClusterSpec, MemberSpec, PkiLayout, Role};
+use etcdha_model::{ClusterSpec, MemberSpec, PkiFiles, PkiLayout, PkiSpec, Role};
 
 use super::kind::CertificateKind;
 
@@ -67,12 +68,90 @@ pub fn kinds_for(member: &MemberSpec) -> Vec<CertificateKind> {
     CertificateKind::ALL.into_iter().filter(is_needed).collect()
 }
 
-/// Returns the paths of a member's leaf in its cluster's layout.
+/// The kinds for which a member needs files: a pair with several uses counts once, for the first.
+pub fn kinds_of(cluster: &ClusterSpec, member: &MemberSpec) -> Vec<CertificateKind> {
+    let (mut kinds, mut seen) = (kinds_for(member), BTreeSet::new());
+    kinds.retain(|kind| {
+        let is_used = match kind {
+            CertificateKind::Peer => cluster.etcd.peer_tls,
+            _ => cluster.etcd.client_tls,
+        };
+        is_used
+            && seen.insert(
+                cluster
+                    .pki
+                    .host_dir
+                    .join(leaf_paths_of(cluster, member, *kind).cert),
+            )
+    });
+    kinds
+}
+
+/// The CA's files on a host. They are absolute if they lie outside the certificate directory.
+pub fn ca_paths_of(pki: &PkiSpec) -> PairPaths {
+    match &pki.files.ca {
+        Some(cert) => PairPaths {
+            cert: cert.clone(),
+            key: key_beside(cert),
+        },
+        None => ca_paths(pki.layout),
+    }
+}
+
+/// The usual path of a certificate's key: cfssl's for a `.pem`, else kubeadm's.
+pub fn key_beside(cert: &Path) -> PathBuf {
+    if cert.extension().is_some_and(|it| it == "pem") {
+        let stem = cert.file_stem().unwrap_or_default().display();
+        cert.with_file_name(format!("{stem}-key.pem"))
+    } else {
+        cert.with_extension("key")
+    }
+}
+
+/// The paths of a member's leaf, if they are not those of the layout.
+pub fn custom_leaf_paths(
+    pki: &PkiSpec,
+    member: &MemberSpec,
+    kind: CertificateKind,
+) -> Option<PairPaths> {
+    let pair = [&*member.files_in_use, &pki.files]
+        .into_iter()
+        .find_map(|files| match kind {
+            CertificateKind::Server => files.server.as_ref(),
+            CertificateKind::Peer => files.peer.as_ref(),
+            CertificateKind::HealthcheckClient => files.client.as_ref(),
+            CertificateKind::ApiserverEtcdClient => files.apiserver.as_ref(),
+        })?;
+    let expand = |path: &Path| {
+        path.to_string_lossy()
+            .replace(PkiFiles::NODE, member.name.as_str())
+    };
+    Some(PairPaths {
+        cert: expand(&pair.cert).into(),
+        key: expand(&pair.key).into(),
+    })
+}
+
+/// Joins a path from this module to a host's certificate directory, or to a copy of that. A copy
+/// also holds the files that the host has elsewhere.
+pub fn file_in(directory: &Path, pki: &PkiSpec, file: &Path) -> PathBuf {
+    let file = file.strip_prefix(&pki.host_dir).unwrap_or(file);
+    match file.strip_prefix("/") {
+        Ok(outside) if directory != pki.host_dir => directory.join(outside),
+        _ => directory.join(file),
+    }
+}
+
+/// Returns the paths of a member's leaf. They are absolute if they lie outside the certificate
+/// directory.
 pub fn leaf_paths_of(
     cluster: &ClusterSpec,
     member: &MemberSpec,
     kind: CertificateKind,
 ) -> PairPaths {
+    if let Some(paths) = custom_leaf_paths(&cluster.pki, member, kind) {
+        return paths;
+    }
     // Workers are not numbered, wherever they are in the file.
     let index = cluster
         .all_but_workers()

@@ -49,8 +49,9 @@ pub use issue::{
 pub use key::{KeyError, PrivateKey};
 pub use kind::CertificateKind;
 pub use layout::{
-    PairPaths, ca_of_request, ca_paths, kind_of_request, kinds_for, leaf_paths, leaf_paths_of,
-    pairs_of_request, request_path,
+    PairPaths, ca_of_request, ca_paths, ca_paths_of, custom_leaf_paths, file_in, key_beside,
+    kind_of_request, kinds_for, kinds_of, leaf_paths, leaf_paths_of, pairs_of_request,
+    request_path,
 };
 pub use lifetime::{ParsedLifetime, format_lifetime, parse_lifetime};
 pub use names::{Name, NameAttribute, NameError, Subject, SubjectEntry};

@@ -57,6 +57,8 @@ pub use steps::{
     JoinPart, KUBELET_CONF, KubeadmJoin, KubeadmReset, Kubelet, SetConfigMapServer, SetServer,
     WaitApi, WaitFrontend,
 };
-pub use steps::{EnableUnit, FileToInstall, ImportImages, InstallFiles};
+pub use steps::{
+    EnableUnit, FileToInstall, ImportImages, InstallFiles, ReplaceAddress, WaitTls, etcd_failure,
+};
 pub use target::Target;
 pub use transient::Transient;

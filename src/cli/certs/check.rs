@@ -10,6 +10,7 @@ use etcdha_workflow::certs::check::{
     CheckError, CheckOptions, CheckReport, CheckedTree, check_cluster, check_directory,
     check_member,
 };
+use etcdha_workflow::certs::files_in_use::with_files_in_use;
 use etcdha_workflow::cluster::status::WARN_DAYS;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -238,6 +239,7 @@ fn check(
     let Some(dir) = &args.dir else {
         let cluster = load(session, &args.cluster)
             .map_err(|error| error.fix("or name a directory: etcdha certs check DIR"))?;
+        let cluster = with_files_in_use(cluster);
         let only = args.node.as_ref().map(|node| member(&cluster, node));
         let only = only.transpose()?;
         return check_cluster(&cluster, only, options).map_err(check_error);

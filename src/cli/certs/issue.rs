@@ -8,7 +8,7 @@ use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_plan::{Action, Applied, Context, MakeLeaves, Outcome as StepOutcome, Plan};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::certs::generate::{
-    CertsObservation, CertsRequest, GenError, NodeCerts, observe, plan,
+    CertsDestination, CertsObservation, CertsRequest, GenError, NodeCerts, observe, plan,
 };
 use etcdha_workflow::certs::issuing::IssuingError;
 use etcdha_workflow::certs::on_host::PairState;
@@ -246,6 +246,8 @@ pub(super) fn run(issue: &Issue, session: &Session, output: &Output) -> Outcome 
         output.warn(warning);
     }
     let results = results(&observation, &plan);
+    let mut leaves = observation.observed.nodes.iter().flat_map(|it| &it.leaves);
+    let has_certificates = !plan.is_empty() || leaves.any(|it| it.state != PairState::Missing);
     let made_ca = plan
         .steps
         .iter()
@@ -267,7 +269,12 @@ pub(super) fn run(issue: &Issue, session: &Session, output: &Output) -> Outcome 
             Changed::DryRun | Changed::Nothing => error,
         })?;
     output.emit(&report)?;
-    Ok(if report.is_valid() {
+    let request = &issue.request;
+    let expects_some = request.destination == CertsDestination::Hosts
+        && request.kinds.is_empty()
+        && request.spec.etcd.has_tls();
+    let found_none = expects_some && !has_certificates;
+    Ok(if report.is_valid() && !found_none {
         ExitCode::Done
     } else {
         ExitCode::Problems
@@ -386,10 +393,10 @@ fn report(
         }
     }
     let place = match &request.destination {
-        etcdha_workflow::certs::generate::CertsDestination::Operator { directory } => {
+        CertsDestination::Operator { directory } => {
             format!("in {}", directory.join("nodes/NAME").display())
         }
-        etcdha_workflow::certs::generate::CertsDestination::Hosts => {
+        CertsDestination::Hosts => {
             format!("in {} on each host", request.spec.pki.host_dir.display())
         }
     };

@@ -3,6 +3,7 @@
 mod check;
 mod csr;
 mod details;
+mod enable_tls;
 mod expiring;
 mod facts;
 mod r#gen;
@@ -29,6 +30,7 @@ pub(super) struct CertsArgs {
 enum CertsCommand {
     Check(Box<check::CheckArgs>),
     Csr(Box<csr::CsrArgs>),
+    EnableTls(Box<enable_tls::EnableTlsArgs>),
     Gen(Box<r#gen::GenArgs>),
     Renew(Box<renew::RenewArgs>),
     Revoke(Box<revoke::RevokeArgs>),
@@ -40,6 +42,7 @@ pub(super) fn run(args: &CertsArgs, session: &Session, output: &Output) -> Outco
     match &args.command {
         CertsCommand::Check(args) => check::run(args, session, output),
         CertsCommand::Csr(args) => csr::run(args, session, output),
+        CertsCommand::EnableTls(args) => enable_tls::run(args, session, output),
         CertsCommand::Gen(args) => r#gen::run(args, session, output),
         CertsCommand::Renew(args) => renew::run(args, session, output),
         CertsCommand::Revoke(args) => revoke::run(args, session, output),

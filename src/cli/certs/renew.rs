@@ -3,6 +3,7 @@
 use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_pki::{CertificateKind, Strictness};
+use etcdha_workflow::certs::files_in_use::with_files_in_use;
 use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest, Existing};
 use etcdha_workflow::certs::on_host::ExpiryThreshold;
 
@@ -21,7 +22,8 @@ use crate::cli::{cluster_source, secrets};
 /// restarted: etcd and kube-apiserver read certificate and key for each new connection.
 ///
 /// On hosts, a certificate also keeps the names and addresses that the host's etcd or apiserver
-/// uses, even if the cluster file lacks them.
+/// uses, even if the cluster file lacks them. The files are those that the member's manifest or unit
+/// names; one with another installer's file name keeps its subject and all of its names.
 ///
 /// Private keys are kept, so a running member never sees a certificate without its key. A key that
 /// can't be kept (encrypted, damaged, of a type that etcd can't use, or readable by others) is
@@ -35,7 +37,7 @@ use crate::cli::{cluster_source, secrets};
 ///   $ etcdha certs renew m1 --kind server
 ///   $ etcdha certs renew --within 90
 ///
-/// Exit codes: 0 renewed, 3 refused
+/// Exit codes: 0 renewed, 3 refused, 5 the hosts have no certificates, or invalid ones
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RenewArgs {
@@ -91,7 +93,11 @@ pub(super) fn run(args: &RenewArgs, session: &Session, output: &Output) -> Outco
         CertsDestination::Hosts
     };
     let request = CertsRequest {
-        spec,
+        spec: if args.operator {
+            spec
+        } else {
+            with_files_in_use(spec)
+        },
         destination: place,
         nodes: args.nodes.clone(),
         kinds: args.kind.clone(),

@@ -197,9 +197,10 @@ pub(super) async fn report(
         None => {
             let verified = verify_consistency(access, &summary.endpoints).await;
             let explain = |error| {
-                etcd::cluster_error(&error)
+                etcd::unanswered(&error)
                     .detail("no member has to be added, but the members' data is not verified")
                     .fix("etcdha status shows the state of each member, and what to do")
+                    .fix("a member that has lost its data needs etcdha member replace NAME")
             };
             Some(verified.map_err(explain)?.to_string())
         }

@@ -69,6 +69,7 @@ mod tests {
             unhealthy_reason: None,
             node: None,
             remark: None,
+            has_only_alarms: false,
         };
         assert_eq!(address(&row("https://10.0.0.1:2380")), "10.0.0.1");
         assert_eq!(address(&row("https://[fd00::1]:2380")), "fd00::1");

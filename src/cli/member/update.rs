@@ -4,10 +4,15 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::NodeName;
-use etcdha_plan::Context;
-use etcdha_workflow::member;
-use etcdha_workflow::member::update::{MemberUpdateRequest, declare, moved, observe, plan};
+use etcdha_pki::CertificateAuthority;
+use etcdha_plan::{Context, Plan};
+use etcdha_workflow::certs::files_in_use::with_files_in_use;
+use etcdha_workflow::member::update::{
+    MemberUpdateRequest, address_gone, declare, moved, observe, plan,
+};
+use etcdha_workflow::{Cluster, member};
 
 use super::add::etcd_member;
 use super::common::{CommonArgs, LintArgs};
@@ -28,11 +33,16 @@ use crate::cli::{cluster_source, etcd, secrets};
 /// drop the old one, delete it from extraAddresses: in the file, and run this without --address.
 /// With fewer than five members the restart needs --allow-quorum-risk.
 ///
+/// If the old address is gone already, write the new one into the cluster file, also under ssh:, and
+/// run this without --address. Then the apiserver, the kubelets and the kubeconfigs move too, and so
+/// does every other member whose address is gone.
+///
 /// Examples:
 ///   $ etcdha member update m2 --address 10.0.0.22
 ///   $ etcdha member update m2
 ///
-/// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
+/// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied,
+/// 5 all members have moved, and cluster recover comes next
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct UpdateArgs {
@@ -60,20 +70,83 @@ pub(super) struct UpdateArgs {
 }
 
 pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outcome {
-    let mut spec = cluster_source::load(session, &args.common.cluster)?;
+    let spec = with_files_in_use(cluster_source::load(session, &args.common.cluster)?);
     etcd_member(&spec, &args.node)?;
     session.run.fetch_receipts().map_err(receipt_error)?;
-    let mut declaration = None;
+    let (both, only_new) = (
+        request(args, &spec, true, session)?,
+        request(args, &spec, false, session)?,
+    );
+    let access = etcd::access(&args.common.etcd, Some(&both.spec))?;
+    block_on(async {
+        let checking = output.progress("checking the cluster and the host");
+        let member = etcd_member(&only_new.spec, &args.node)?;
+        let gone = address_gone::observe(&only_new, member, &access)
+            .await
+            .map_err(etcd::observe_error)?;
+        let needs_recovery = gone
+            .as_ref()
+            .is_some_and(address_gone::Observed::needs_recovery);
+        let (plan, access, authority) = match gone {
+            Some(gone) => (
+                address_gone::plan(&only_new, &gone).map_err(CliError::refusal)?,
+                access,
+                gone.authority,
+            ),
+            None => planned_move(args, &both, &access).await?,
+        };
+        checking.done();
+        let context = Context {
+            access: Some(access),
+            authority,
+            ..both.spec.context_for(&plan)
+        };
+        let change = Change {
+            plan,
+            args: args.common.change,
+            run: &session.run,
+            scope: Scope::cluster(&both.spec),
+        };
+        match change.run_and_report(context, output).await? {
+            Changed::DryRun => {}
+            Changed::Nothing => output.note("Nothing to do: the member has these addresses."),
+            Changed::Applied(_) if needs_recovery => {
+                output.warn(
+                    "the cluster is still down, because no member knows where the others are",
+                );
+                output.note(format!(
+                    "Next: etcdha cluster recover rescued.db, then etcdha member update {}",
+                    args.node
+                ));
+                return Ok(ExitCode::Problems);
+            }
+            Changed::Applied(_) => output.note("Next: etcdha status"),
+        }
+        Ok(ExitCode::Done)
+    })?
+}
+
+/// With `keeps_old`, the member has its old address beside that of `--address`.
+fn request(
+    args: &UpdateArgs,
+    spec: &Cluster,
+    keeps_old: bool,
+    session: &Session,
+) -> Result<MemberUpdateRequest, CliError> {
+    let (mut spec, mut declaration) = (spec.clone(), None);
     if let Some(address) = args.address {
         let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
-        let checked = moved(file.checked.spec, &args.node, address).checked();
+        let checked = moved(file.checked.spec, &args.node, address, keeps_old).checked();
         checked.map_err(|error| cluster_source::spec_error(None, &error))?;
-        declaration = declare(&std::path::absolute(file.path)?, &args.node, address)?;
-        spec.spec = moved(spec.spec, &args.node, address);
+        declaration = declare(
+            &std::path::absolute(file.path)?,
+            &args.node,
+            address,
+            keeps_old,
+        )?;
+        spec.spec = moved(spec.spec, &args.node, address, keeps_old);
     }
-    let member = etcd_member(&spec, &args.node)?.clone();
-    let access = etcd::access(&args.common.etcd, Some(&spec))?;
-    let request = MemberUpdateRequest {
+    Ok(MemberUpdateRequest {
         name: args.node.clone(),
         wait_seconds: args.wait.as_secs(),
         declaration,
@@ -83,38 +156,25 @@ pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outc
         passphrase: secrets::ca_passphrase(),
         backup_dir: backups(&args.common.state.dir()),
         spec,
-    };
-    block_on(async {
-        let checking = output.progress("checking the cluster and the host");
-        let observation = observe(&request, &member, &access).await;
-        let observation = observation.map_err(etcd::observe_error)?;
-        checking.done();
-        let plan = plan(&request, &member, &observation.observed).map_err(CliError::refusal)?;
-        if !plan.is_empty() {
-            let configs = member::config::observe(
-                &request.spec,
-                &observation.observed.view,
-                &request.backup_dir,
-            );
-            member::config::ensure_no_lint_errors(&configs, &args.lint.ignore_lint)
-                .map_err(CliError::refusal)?;
-        }
-        let context = Context {
-            access: Some(observation.access),
-            authority: observation.authority,
-            ..request.spec.context_for(&plan)
-        };
-        let change = Change {
-            plan,
-            args: args.common.change,
-            run: &session.run,
-            scope: Scope::cluster(&request.spec),
-        };
-        match change.run_and_report(context, output).await? {
-            Changed::DryRun => {}
-            Changed::Nothing => output.note("Nothing to do: the member has these addresses."),
-            Changed::Applied(_) => output.note("Next: etcdha status"),
-        }
-        Ok(ExitCode::Done)
-    })?
+    })
+}
+
+/// Plans the move of a member whose host has both addresses.
+async fn planned_move(
+    args: &UpdateArgs,
+    request: &MemberUpdateRequest,
+    access: &ClusterAccess,
+) -> Result<(Plan, ClusterAccess, Option<CertificateAuthority>), CliError> {
+    let member = etcd_member(&request.spec, &args.node)?;
+    let found = observe(request, member, access)
+        .await
+        .map_err(etcd::observe_error)?;
+    let plan = plan(request, member, &found.observed).map_err(CliError::refusal)?;
+    if !plan.is_empty() {
+        let configs =
+            member::config::observe(&request.spec, &found.observed.view, &request.backup_dir);
+        member::config::ensure_no_lint_errors(&configs, &args.lint.ignore_lint)
+            .map_err(CliError::refusal)?;
+    }
+    Ok((plan, found.access, found.authority))
 }

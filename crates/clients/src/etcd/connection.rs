@@ -4,11 +4,11 @@ use std::future::Future;
 use std::time::Duration;
 
 use etcd_client::Client;
-use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
+use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision, Scheme};
 
 use super::access::ClusterAccess;
 use super::channel::{AuthChannel, connect};
-use super::error::{ClusterError, innermost};
+use super::error::{ClusterError, NO_CLIENT_CERTIFICATE, innermost};
 use super::member_list::{self, MemberInfo};
 use super::token::{Token, token};
 
@@ -34,6 +34,8 @@ pub struct Connection {
     pub(super) timeout: Duration,
     /// Why there is no token, if requesting one failed.
     no_token: Option<String>,
+    /// True for TLS without a client certificate.
+    is_anonymous: bool,
 }
 
 /// What a member says about itself: `etcdctl endpoint status`.
@@ -93,6 +95,11 @@ impl Connection {
             client,
             channel,
             timeout: access.timeout,
+            is_anonymous: endpoint.0.scheme == Scheme::Https
+                && access
+                    .tls
+                    .as_ref()
+                    .is_some_and(|tls| tls.identity.is_none()),
             no_token: match &token {
                 Token::Missing(why) => Some(why.clone()),
                 _ => None,
@@ -171,11 +178,17 @@ impl Connection {
     }
 
     fn status_error(&self, call: &'static str, status: &tonic::Status) -> ClusterError {
+        let mut message = explained(status_message(status), self.no_token.as_deref());
+        // In TLS 1.3 a server rejects a client after the handshake, so only the first call fails. A
+        // status that the server itself has sent has no source.
+        if self.is_anonymous && std::error::Error::source(status).is_some() {
+            message = format!("{message} ({NO_CLIENT_CERTIFICATE})");
+        }
         ClusterError::Call {
             endpoint: self.endpoint.clone(),
             call,
             code: status.code(),
-            message: explained(status_message(status), self.no_token.as_deref()),
+            message,
         }
     }
 

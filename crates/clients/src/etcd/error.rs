@@ -4,6 +4,9 @@ use etcdha_model::{ClientUrl, ClusterId};
 
 use super::token;
 
+/// Ends the message of a call whose connection broke, if that is the likely reason.
+pub const NO_CLIENT_CERTIFICATE: &str = "no client certificate was given";
+
 /// An error from talking to etcd.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {

@@ -31,7 +31,7 @@ pub use changes::Changes;
 pub use connect::connect_all;
 pub use connection::{Connection, MemberStatus};
 pub use consistency::{Consistency, verify_consistency};
-pub use error::ClusterError;
+pub use error::{ClusterError, NO_CLIENT_CERTIFICATE};
 pub use inventory::KeyAt;
 pub use lag::{Lag, LagLimit};
 pub use member::{LEARNER_NOT_READY, Membership};

@@ -14,7 +14,7 @@ pub use host_file::HostFile;
 pub use managed::{
     ClientWrites, DataDirState, HOST_STATE, Node, backup_name, read_client_writes, receipts_on,
 };
-pub use service::{FoundService, environment_file, find_service};
+pub use service::{FoundService, find_service, service_file, services_named, specifiers};
 pub use user_path::{TypedPath, link_resolver, resolve_user_path};
 
 pub use crate::processes::Process;

@@ -47,6 +47,24 @@ pub fn reason(log: &str) -> Option<Reason> {
     last
 }
 
+/// The newest message with which a service exited. `journal` has the newest line first.
+pub fn service_failure(journal: &str) -> Option<String> {
+    // What came before a successful start is no reason any more.
+    let lines = journal
+        .lines()
+        .take_while(|line| !line.contains("ready to serve client requests"));
+    let mut fatal = lines
+        .filter_map(parse_problem)
+        .filter(|it| it.is_fatal)
+        .map(|it| it.text);
+    let last = fatal.next()?;
+    // Go repeats the message of a panic that etcd has logged, but without its cause.
+    let logged = last
+        .strip_prefix("panic: ")
+        .and_then(|message| fatal.next().filter(|it| it.starts_with(message)));
+    Some(logged.unwrap_or(last))
+}
+
 fn parse_problem(line: &str) -> Option<Reason> {
     const FATAL: [&str; 6] = [
         "panic: ",
@@ -136,6 +154,19 @@ mod tests {
     fn log(lines: &[&str]) -> String {
         let line = |text| format!("2026-01-02T03:04:05.678901234Z stderr F {text}\n");
         lines.iter().map(line).collect()
+    }
+
+    #[test]
+    fn a_service_has_failed_with_its_newest_message_since_it_served() {
+        let failed = concat!(
+            "panic: no db\n",
+            r#"{"level":"panic","msg":"no db","error":"invalid database"}"#
+        );
+        assert_eq!(service_failure(failed).unwrap(), "no db: invalid database");
+        assert_eq!(
+            service_failure(&format!("ready to serve client requests\n{failed}")),
+            None
+        );
     }
 
     #[test]

@@ -1,10 +1,10 @@
 //! Finds a service's unit, drop-ins and environment files on a host, as systemd does
 //! (systemd.unit(5)). Only files are read, so this also works on a host that is only mounted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use etcdha_model::systemd::{EnvironmentFile, Service, Specifiers, Unit};
+use etcdha_model::systemd::{Service, ServiceFile, Specifiers};
 
 use super::Node;
 use crate::files::{self, FileError};
@@ -42,10 +42,34 @@ pub fn find_service(node: &Node, declared: &Path) -> Result<Option<FoundService>
         directories.retain(|it| *it != own);
         directories.insert(0, own);
     }
-    let Some((path, texts)) = unit_files(node, &name, &directories)? else {
+    let unit_files = unit_files(node, &name, &directories)?;
+    let Some(path) = unit_files.first().map(|file| file.path.clone()) else {
         return Ok(None);
     };
-    let uses = |specifier: &str| texts.iter().any(|text| text.contains(specifier));
+    let specifiers = specifiers(node, &name, &unit_files)?;
+    let (mut service, mut missing_files) = (Service::of_files(unit_files, &specifiers), Vec::new());
+    for pattern in service.file_patterns.clone() {
+        let before = service.files.len();
+        for path in matching(node, Path::new(pattern.trim_start_matches('-')))? {
+            service.files.extend(service_file(node, &path)?);
+        }
+        if service.files.len() == before && !pattern.starts_with('-') {
+            missing_files.push(pattern);
+        }
+    }
+    Ok(Some(FoundService {
+        path,
+        service,
+        missing_files,
+    }))
+}
+
+/// Reads what the specifiers in a unit's files stand for on this host.
+///
+/// # Errors
+/// A file can't be read.
+pub fn specifiers(node: &Node, unit: &str, files: &[ServiceFile]) -> Result<Specifiers, FileError> {
+    let uses = |specifier: &str| files.iter().any(|file| file.text.contains(specifier));
     let first_line = |path: &str, is_used: bool| {
         let text = if is_used {
             read(node, Path::new(path))?
@@ -61,61 +85,66 @@ pub fn find_service(node: &Node, declared: &Path) -> Result<Option<FoundService>
     } else {
         "/etc/hostname"
     };
-    let specifiers = Specifiers {
-        unit: name.into_owned(),
+    Ok(Specifiers {
+        unit: unit.to_owned(),
         host_name: first_line(host_name, uses("%H") || uses("%l"))?,
         machine_id: first_line("/etc/machine-id", uses("%m"))?,
-    };
-    let unit = Unit::parse(texts.iter().map(String::as_str));
-    let (mut service, mut missing_files) = (Service::of(&unit, &specifiers), Vec::new());
-    for pattern in service.file_patterns.clone() {
-        let before = service.files.len();
-        for path in matching(node, Path::new(pattern.trim_start_matches('-')))? {
-            service.files.extend(environment_file(node, &path)?);
-        }
-        if service.files.len() == before && !pattern.starts_with('-') {
-            missing_files.push(pattern);
-        }
-    }
-    Ok(Some(FoundService {
-        path,
-        service,
-        missing_files,
-    }))
+    })
 }
 
-/// Reads an environment file, if it exists.
+/// The names of the services that have `word` in their name, other than templates and aliases.
+///
+/// # Errors
+/// A directory can't be listed.
+pub fn services_named(node: &Node, word: &str) -> Result<BTreeSet<String>, FileError> {
+    let mut found = BTreeSet::new();
+    // Only this directory shows the instances of a template.
+    let enabled = "/etc/systemd/system/multi-user.target.wants";
+    for directory in UNIT_DIRS.iter().chain([&enabled]).map(Path::new) {
+        for name in files::list(node.path(directory))? {
+            if name.contains(word)
+                && name.ends_with(".service")
+                && !name.ends_with("@.service")
+                && (name.contains('@') || node.follow(&directory.join(&name))?.ends_with(&name))
+            {
+                found.insert(name);
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// Reads a file of a service, if it exists.
 ///
 /// # Errors
 /// It can't be read.
-pub fn environment_file(node: &Node, path: &Path) -> Result<Option<EnvironmentFile>, FileError> {
+pub fn service_file(node: &Node, path: &Path) -> Result<Option<ServiceFile>, FileError> {
     let Some(text) = read(node, path)? else {
         return Ok(None);
     };
     let (path, mode) = (path.to_owned(), node.mode(path)?.unwrap_or(0o600));
-    Ok(Some(EnvironmentFile { path, mode, text }))
+    Ok(Some(ServiceFile { path, mode, text }))
 }
 
-/// Returns a unit's file, and its text followed by those of its drop-ins; `None` if there is no
-/// such unit or it is masked.
+/// Returns a unit's file and its drop-ins; nothing if there is no such unit or it is masked.
 pub(super) fn unit_files(
     node: &Node,
     name: &str,
     directories: &[&Path],
-) -> Result<Option<(PathBuf, Vec<String>)>, FileError> {
+) -> Result<Vec<ServiceFile>, FileError> {
     let (stem, kind) = name.rsplit_once('.').unwrap_or((name, ""));
     let template = stem.split_once('@').map(|it| format!("{}@.{kind}", it.0));
     let mut names: Vec<_> = std::iter::once(name.to_owned()).chain(template).collect();
     let in_all = |name| directories.iter().map(move |it| it.join(name));
     let mut unit = None;
     for path in names.iter().flat_map(in_all) {
-        if let Some(text) = read(node, &path)? {
-            unit = Some((path, text));
+        unit = service_file(node, &path)?;
+        if unit.is_some() {
             break;
         }
     }
-    let Some((path, text)) = unit.filter(|(_, text)| !text.is_empty()) else {
-        return Ok(None);
+    let Some(unit) = unit.filter(|file| !file.text.is_empty()) else {
+        return Ok(Vec::new());
     };
     let prefixes = stem.rmatch_indices('-');
     names.extend(prefixes.map(|(at, _)| format!("{}.{kind}", &stem[..=at])));
@@ -130,11 +159,11 @@ pub(super) fn unit_files(
             }
         }
     }
-    let mut texts = vec![text];
+    let mut found = vec![unit];
     for drop_in in drop_ins.values() {
-        texts.extend(read(node, drop_in)?);
+        found.extend(service_file(node, drop_in)?);
     }
-    Ok(Some((path, texts)))
+    Ok(found)
 }
 
 /// The paths that match a pattern with `*` or `?` in its file name.

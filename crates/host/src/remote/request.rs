@@ -88,6 +88,7 @@ pub(crate) enum Request {
     CopyLabel(PathBuf, PathBuf),
     /// [`probe::can_listen`].
     CanListen(std::net::IpAddr),
+    SourceAddress(std::net::SocketAddr),
     /// [`files::sweep`].
     Sweep(PathBuf),
     /// [`files::remove`].
@@ -224,15 +225,14 @@ impl Request {
             }
             Self::Digest(path) => encode(&program::digest(&path)?),
             Self::Version(path) => encode(&program::version(&path)?),
-            Self::CopyProgram(from, to, mode) => {
-                encode(&program::copy_with_mode(&from, &to, mode)?)
-            }
+            Self::CopyProgram(src, to, mode) => encode(&program::copy_with_mode(&src, &to, mode)?),
             Self::WritePart(path, offset) => encode(&bulk::write_part(&path, offset, &bytes)?),
             Self::CommitParts(path, mode, sha256) => encode(&bulk::commit(&path, mode, &sha256)?),
             Self::EnsureDir(path, mode) => encode(&files::ensure_dir(&path, mode)?),
             Self::Chown(path, uid, gid) => encode(&files::chown(&path, uid, gid)?),
             Self::ChangeMode(path, mode) => encode(&files::change_mode(&path, mode)?),
             Self::CopyLabel(model, tree) => encode(&crate::selinux::copy_label(&model, &tree)?),
+            Self::SourceAddress(server) => encode(&probe::source_address(&Host::Local, server)?),
             Self::CanListen(address) => encode(&probe::can_listen(&Host::Local, address)?),
             Self::Sweep(path) => encode(&files::sweep(&path)),
             Self::Remove(path) => encode(&files::remove(&path)?),

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
-use etcdha_model::{EtcdVersion, ExtraArg, NodeName, PeerUrl, Resources};
+use etcdha_model::{EtcdUrl, EtcdVersion, ExtraArg, Host, NodeName, PeerUrl, Resources};
 
 /// The settings of one etcd member, whether it runs as a static pod or as a unit.
 #[derive(Clone, Debug)]
@@ -24,6 +24,8 @@ pub struct EtcdConfig {
     pub pki: EtcdPkiPaths,
     /// Ports.
     pub ports: EtcdPorts,
+    /// How its URLs differ from `https://ADDRESS:PORT`.
+    pub urls: UrlForms,
     /// Every member, including this one, with a peer URL. A member with several URLs appears once
     /// per URL, and a member without a name appears under its ID in hex.
     pub initial_cluster: Vec<(String, PeerUrl)>,
@@ -37,6 +39,33 @@ pub struct EtcdConfig {
     pub snapshot_count: u64,
     /// Extra flags. They override those that etcdha sets, and a name may appear several times.
     pub extra_args: Vec<ExtraArg>,
+}
+
+/// How a member's URLs differ from `https://ADDRESS:PORT`.
+#[derive(Clone, Debug, Default)]
+pub struct UrlForms {
+    /// Clients use no TLS.
+    pub plain_clients: bool,
+    /// Peers use no TLS.
+    pub plain_peers: bool,
+    /// What it advertises to clients in place of its address.
+    pub client_host: Option<Host>,
+    /// What it advertises to peers in place of its address.
+    pub peer_host: Option<Host>,
+}
+
+impl EtcdConfig {
+    /// Its client URL at `host`, or else at its address.
+    pub(super) fn client_url(&self, host: Option<Host>) -> EtcdUrl {
+        let host = host.unwrap_or(Host::Ip(self.advertise_address));
+        EtcdUrl::new(!self.urls.plain_clients, host, self.ports.client)
+    }
+
+    /// Its peer URL at `host`, or else at its address.
+    pub(super) fn peer_url(&self, host: Option<Host>) -> EtcdUrl {
+        let host = host.unwrap_or(Host::Ip(self.advertise_address));
+        EtcdUrl::new(!self.urls.plain_peers, host, self.ports.peer)
+    }
 }
 
 /// An etcd member as a static pod.

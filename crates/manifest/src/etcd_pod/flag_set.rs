@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::Path;
 
-use etcdha_model::{ClientUrl, EtcdUrl, EtcdVersion, ExtraArg, Host, PeerUrl, Scheme};
+use etcdha_model::{EtcdUrl, EtcdVersion, ExtraArg, Host, PeerUrl, Scheme};
 
 use super::config::{ClusterState, EtcdConfig, RenderError};
 use crate::etcd_flags::{self, Kind};
@@ -87,18 +87,19 @@ impl FlagSet {
 type Pair = (&'static str, String);
 
 fn address_flags(config: &EtcdConfig) -> Vec<Pair> {
-    let host = Host::Ip(config.advertise_address);
-    let client = ClientUrl::https(host.clone(), config.ports.client).to_string();
-    let peer = PeerUrl::https(host, config.ports.peer).to_string();
+    let client = config
+        .client_url(config.urls.client_host.clone())
+        .to_string();
+    let peer = config.peer_url(config.urls.peer_host.clone()).to_string();
     let extra = || config.extra_listen_addresses.iter().map(|ip| Host::Ip(*ip));
     let loopback = loopback(config.advertise_address);
     let clients = std::iter::once(Host::Ip(loopback))
         .chain(std::iter::once(Host::Ip(config.advertise_address)))
         .chain(extra())
-        .map(|host| ClientUrl::https(host, config.ports.client).to_string());
+        .map(|host| config.client_url(Some(host)).to_string());
     let peers = std::iter::once(Host::Ip(config.advertise_address))
         .chain(extra())
-        .map(|host| PeerUrl::https(host, config.ports.peer).to_string());
+        .map(|host| config.peer_url(Some(host)).to_string());
     let host = Host::Ip(loopback);
     let metrics = EtcdUrl {
         scheme: Scheme::Http,
@@ -161,17 +162,24 @@ fn format_initial_cluster(members: &[(String, PeerUrl)]) -> String {
 fn path_flags(config: &EtcdConfig) -> Vec<Pair> {
     let path = |path: &Path| path.to_string_lossy().into_owned();
     let pki = &config.pki;
-    vec![
-        ("cert-file", path(&pki.server_cert)),
-        ("client-cert-auth", "true".into()),
-        ("data-dir", path(&config.data_dir)),
-        ("key-file", path(&pki.server_key)),
-        ("peer-cert-file", path(&pki.peer_cert)),
-        ("peer-client-cert-auth", "true".into()),
-        ("peer-key-file", path(&pki.peer_key)),
-        ("peer-trusted-ca-file", path(&pki.peer_trusted_ca)),
-        ("trusted-ca-file", path(&pki.trusted_ca)),
-    ]
+    let mut flags = vec![("data-dir", path(&config.data_dir))];
+    if !config.urls.plain_clients {
+        flags.extend([
+            ("cert-file", path(&pki.server_cert)),
+            ("client-cert-auth", "true".into()),
+            ("key-file", path(&pki.server_key)),
+            ("trusted-ca-file", path(&pki.trusted_ca)),
+        ]);
+    }
+    if !config.urls.plain_peers {
+        flags.extend([
+            ("peer-cert-file", path(&pki.peer_cert)),
+            ("peer-client-cert-auth", "true".into()),
+            ("peer-key-file", path(&pki.peer_key)),
+            ("peer-trusted-ca-file", path(&pki.peer_trusted_ca)),
+        ]);
+    }
+    flags
 }
 
 /// The flags whose name depends on the release.
@@ -200,7 +208,7 @@ fn check_initial_cluster(config: &EtcdConfig) -> Result<(), RenderError> {
             });
         }
     }
-    let own_url = PeerUrl::https(Host::Ip(config.advertise_address), config.ports.peer);
+    let own_url = PeerUrl(config.peer_url(config.urls.peer_host.clone()));
     let listed = |(name, url): &(String, PeerUrl)| {
         *name == config.member && (overridden("initial-advertise-peer-urls") || *url == own_url)
     };

@@ -11,7 +11,9 @@ mod render;
 #[cfg(test)]
 mod tests;
 
-pub use config::{ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, RenderError};
+pub use config::{
+    ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, RenderError, UrlForms,
+};
 pub use flag_set::check_release;
 pub(super) use flag_set::{DEFAULT_GATES, FlagSet, loopback};
 pub(super) use render::ADVERTISE_ANNOTATION;

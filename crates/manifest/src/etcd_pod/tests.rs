@@ -35,6 +35,7 @@ fn first(version: &str) -> EtcdPodConfig {
             data_dir: "/var/lib/etcd".into(),
             pki: pki("/etc/kubernetes/pki/etcd"),
             ports: EtcdPorts::default(),
+            urls: UrlForms::default(),
             initial_cluster: vec![("m1".into(), url("https://10.0.0.11:2380"))],
             state: ClusterState::New,
             cluster_token: None,

@@ -48,6 +48,7 @@ fn config(name: &str, members: &[&str], version: &str) -> EtcdPodConfig {
                 peer_trusted_ca: path("ca.crt"),
             },
             ports: EtcdPorts::default(),
+            urls: crate::UrlForms::default(),
             initial_cluster: members.iter().map(url).collect(),
             state,
             cluster_token: None,

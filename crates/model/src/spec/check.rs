@@ -261,6 +261,7 @@ fn pki(spec: &ClusterSpec, found: &mut Vec<Diagnostic>) {
     for (index, name) in spec.pki.extra_names.iter().enumerate() {
         found.extend(certificate_name(&format!("pki.extraNames[{index}]"), name));
     }
+    pki_files(spec, found);
     if spec.pki.include_vip && spec.frontend.vip.is_none() {
         let message = "pki.includeVip is true, but there is no frontend.vip";
         let fix = "set frontend.vip, or leave pki.includeVip out";
@@ -280,6 +281,36 @@ fn pki(spec: &ClusterSpec, found: &mut Vec<Diagnostic>) {
             let message = format!("{path} is on {node}, which is not a node of this file");
             let fix = "name a node that has a copy of the CA, or a file of this machine";
             found.push(Diagnostic::warning(path, message).fix(fix));
+        }
+    }
+}
+
+/// A file with two purposes would be overwritten with the wrong contents.
+fn pki_files(spec: &ClusterSpec, found: &mut Vec<Diagnostic>) {
+    let files = &spec.pki.files;
+    let mut all = Vec::from_iter(files.ca.iter().map(|ca| ("pki.files.ca".to_owned(), ca)));
+    let mut pairs = Vec::new();
+    for (name, pair) in files.pairs() {
+        if !pairs.contains(&pair) {
+            pairs.push(pair);
+            all.push((format!("pki.files.{name}.cert"), &pair.cert));
+            all.push((format!("pki.files.{name}.key"), &pair.key));
+        }
+    }
+    let on_host = |file| spec.pki.host_dir.join(file);
+    for (index, (path, file)) in all.iter().enumerate() {
+        if file.file_name().is_none() || file.components().any(|it| it == Component::ParentDir) {
+            let diagnostic =
+                Diagnostic::error(path, format!("{path}: {file:?} is not a file's path"));
+            found.push(
+                diagnostic.expected("a path without .., absolute or relative to pki.hostDir"),
+            );
+        } else if let Some((other, _)) = all[..index]
+            .iter()
+            .find(|it| on_host(it.1) == on_host(file))
+        {
+            let diagnostic = Diagnostic::error(path, format!("{path} is the same file as {other}"));
+            found.push(diagnostic.fix("name a file of its own, or repeat the whole pair"));
         }
     }
 }

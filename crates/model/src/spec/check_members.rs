@@ -79,6 +79,14 @@ fn unique_values(spec: &ClusterSpec) -> Vec<Unique> {
                 address.to_string(),
             );
         }
+        for (key, host) in [
+            ("clientHost", &member.client_host),
+            ("peerHost", &member.peer_host),
+        ] {
+            if let Some(host) = host {
+                add(key.into(), key, host.bare());
+            }
+        }
         if let Some(root) = &member.root {
             add("root".into(), "root", root.display().to_string());
         }
@@ -179,6 +187,8 @@ fn roles(spec: &ClusterSpec, member: &MemberSpec, path: &str, found: &mut Vec<Di
     } else if spec.topology_of(member) == Topology::External
         && has_etcd
         && member.roles.contains(&Role::ControlPlane)
+// Installers such as kubespray run their units on the masters.
+&& spec.etcd.service == crate::ServiceSpec::default()
     {
         let message = format!("{name}: etcd and control plane share a host in an external cluster");
         found.push(

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::etcd::EtcdSpec;
 use super::frontend::FrontendSpec;
 use super::kubernetes::{ApiserverSpec, KubeadmSpec, KubernetesSpec, NetworkingSpec};
-use super::pki::PkiSpec;
+use super::pki::{PkiFiles, PkiSpec};
 use super::{API_VERSION, KIND};
 use crate::{ClientUrl, Endpoint, Host, NodeName, PeerUrl};
 
@@ -120,6 +120,17 @@ pub struct MemberSpec {
     /// The member's `--name` in etcd, if it differs from the node's name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd_name: Option<String>,
+    /// The DNS name or other address in its client URL. Default: its address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub client_host: Option<Host>,
+    /// The DNS name or other address in its peer URL. Default: its address.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub peer_host: Option<Host>,
+    /// The pairs that its host was seen to use in place of the declared ones.
+    #[serde(skip)]
+    pub files_in_use: Box<PkiFiles>,
     /// What runs on it. Default: etcd and control-plane when stacked, etcd when external. A worker
     /// runs neither, so it has no other role.
     #[schemars(with = "Option<BTreeSet<Role>>")]
@@ -306,12 +317,15 @@ impl ClusterSpec {
 
     /// The URL at which clients reach `member`.
     pub fn client_url(&self, member: &MemberSpec) -> ClientUrl {
-        ClientUrl::https(Host::Ip(member.address), self.etcd.client_port)
+        let host = member.client_host.clone();
+        self.etcd
+            .client_url(host.unwrap_or(Host::Ip(member.address)))
     }
 
     /// The URL at which peers reach `member`.
     pub fn peer_url(&self, member: &MemberSpec) -> PeerUrl {
-        PeerUrl::https(Host::Ip(member.address), self.etcd.peer_port)
+        let host = member.peer_host.clone();
+        self.etcd.peer_url(host.unwrap_or(Host::Ip(member.address)))
     }
 
     /// Resolves relative local paths against `base`, the directory of the cluster file.
@@ -351,6 +365,9 @@ impl MemberSpec {
             extra_addresses: Vec::new(),
             extra_names: Vec::new(),
             etcd_name: None,
+            client_host: None,
+            peer_host: None,
+            files_in_use: Box::default(),
             roles: topology.default_roles(),
             topology: None,
             root: None,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::EtcdVersion;
+use crate::{ClientUrl, EtcdUrl, EtcdVersion, Host, PeerUrl};
 
 /// The default etcd release for a new cluster.
 const DEFAULT_VERSION: (u64, u64, u64) = (3, 5, 24);
@@ -35,6 +35,12 @@ pub struct EtcdSpec {
     /// Port of peer URLs.
     #[schemars(default = "default_peer_port", range(min = 1))]
     pub peer_port: u16,
+    /// Whether client URLs are https.
+    #[schemars(default = "default_tls")]
+    pub client_tls: bool,
+    /// Whether peer URLs are https.
+    #[schemars(default = "default_tls")]
+    pub peer_tls: bool,
     /// Port on loopback that serves metrics and health without TLS.
     #[schemars(default = "default_metrics_port", range(min = 1))]
     pub metrics_port: u16,
@@ -142,6 +148,8 @@ impl EtcdSpec {
             data_dir: default_data_dir(),
             client_port: default_client_port(),
             peer_port: default_peer_port(),
+            client_tls: default_tls(),
+            peer_tls: default_tls(),
             metrics_port: default_metrics_port(),
             cluster_token: None,
             quota_backend_bytes: None,
@@ -150,6 +158,21 @@ impl EtcdSpec {
             resources: Resources::default(),
             service: ServiceSpec::default(),
         }
+    }
+
+    /// True if clients or peers use TLS.
+    pub fn has_tls(&self) -> bool {
+        self.client_tls || self.peer_tls
+    }
+
+    /// The client URL of a member at `host`.
+    pub fn client_url(&self, host: Host) -> ClientUrl {
+        ClientUrl(EtcdUrl::new(self.client_tls, host, self.client_port))
+    }
+
+    /// The peer URL of a member at `host`.
+    pub fn peer_url(&self, host: Host) -> PeerUrl {
+        PeerUrl(EtcdUrl::new(self.peer_tls, host, self.peer_port))
     }
 
     /// The image kubeadm uses for a release.
@@ -175,6 +198,10 @@ fn default_client_port() -> u16 {
 
 fn default_peer_port() -> u16 {
     2380
+}
+
+fn default_tls() -> bool {
+    true
 }
 
 fn default_metrics_port() -> u16 {

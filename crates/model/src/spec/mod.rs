@@ -40,7 +40,7 @@ pub use frontend::{
 };
 pub use image::tagged_release;
 pub use kubernetes::{ApiserverSpec, KubeadmSpec, KubernetesSpec, NetworkingSpec, ProxyMode};
-pub use pki::{CaFiles, PkiLayout, PkiSpec};
+pub use pki::{CaFiles, PairFiles, PkiFiles, PkiLayout, PkiSpec};
 pub use proxy::{OutsideProxy, ProxySpec};
 
 /// `apiVersion` of the cluster file.

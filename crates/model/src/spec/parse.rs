@@ -9,7 +9,7 @@ use super::diagnostic::{CheckedSpec, Diagnostic, SpecError};
 use super::etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
 use super::parse_frontend::{self, FRONTEND, boolean};
 use super::parse_kubernetes::{self, APISERVER, KUBEADM, KUBERNETES, NETWORKING};
-use super::pki::{CaFiles, PkiLayout, PkiSpec};
+use super::pki::{CaFiles, PairFiles, PkiFiles, PkiLayout, PkiSpec};
 use super::proxy::PROXY;
 use super::reader::{self, Reader, Section};
 use super::yaml::{self, Item};
@@ -55,6 +55,8 @@ const ETCD: &[&str] = &[
     "dataDir",
     "clientPort",
     "peerPort",
+    "clientTls",
+    "peerTls",
     "metricsPort",
     "clusterToken",
     "quotaBackendBytes",
@@ -70,6 +72,8 @@ const MEMBER: &[&str] = &[
     "extraAddresses",
     "extraNames",
     "etcdName",
+    "clientHost",
+    "peerHost",
     "roles",
     "topology",
     "root",
@@ -80,6 +84,7 @@ const PKI: &[&str] = &[
     "dir",
     "hostDir",
     "layout",
+    "files",
     "ca",
     "templates",
     "keyAlgorithm",
@@ -90,6 +95,7 @@ const PKI: &[&str] = &[
 ];
 
 pub(super) const ADDRESS: &str = "an IPv4 or IPv6 address, such as 10.0.0.12 or fd00::12";
+const URL_HOST: &str = "a DNS name or an address, without a scheme or a port";
 const PORT: &str = "a port from 1 to 65535";
 
 impl ClusterSpec {
@@ -213,6 +219,8 @@ fn etcd(reader: &mut Reader<'_>, root: &Section<'_>) -> EtcdSpec {
         &mut etcd.metrics_port,
         port(reader, &section, "metricsPort"),
     );
+    set(&mut etcd.client_tls, boolean(reader, &section, "clientTls"));
+    set(&mut etcd.peer_tls, boolean(reader, &section, "peerTls"));
     etcd.cluster_token = section.text(reader, "clusterToken");
     etcd.quota_backend_bytes = quota(reader, &section);
     set(
@@ -322,6 +330,8 @@ fn read_member(
     let root = section.text(reader, "root").map(PathBuf::from);
     Some(MemberSpec {
         etcd_name: section.text(reader, "etcdName"),
+        client_host: section.parsed(reader, "clientHost", URL_HOST),
+        peer_host: section.parsed(reader, "peerHost", URL_HOST),
         extra_addresses,
         extra_names,
         roles,
@@ -355,6 +365,7 @@ fn pki(reader: &mut Reader<'_>, root: &Section<'_>) -> PkiSpec {
         section.text(reader, "hostDir").map(PathBuf::from),
     );
     set(&mut pki.layout, section.choice(reader, "layout", &layouts));
+    pki.files = pki_files(reader, &section);
     pki.ca = section.get("ca").and_then(|item| ca_files(reader, item));
     pki.templates = section.text(reader, "templates").map(PathBuf::from);
     pki.key_algorithm = section.choice(reader, "keyAlgorithm", &algorithms);
@@ -367,6 +378,28 @@ fn pki(reader: &mut Reader<'_>, root: &Section<'_>) -> PkiSpec {
         section.choice(reader, "includeVip", &booleans),
     );
     pki
+}
+
+fn pki_files(reader: &mut Reader<'_>, pki: &Section<'_>) -> PkiFiles {
+    let keys = &["ca", "server", "peer", "client", "apiserver"];
+    let files = reader.section("pki.files", pki.get("files"), keys);
+    let ca = files.text(reader, "ca").map(PathBuf::from);
+    let mut pair = |key| {
+        let section = reader.section(&files.path_of(key), Some(files.get(key)?), &["cert", "key"]);
+        section.require(reader, "cert", "etcd.pem");
+        section.require(reader, "key", "etcd-key.pem");
+        Some(PairFiles {
+            cert: section.text(reader, "cert")?.into(),
+            key: section.text(reader, "key")?.into(),
+        })
+    };
+    PkiFiles {
+        ca,
+        server: pair("server"),
+        peer: pair("peer"),
+        client: pair("client"),
+        apiserver: pair("apiserver"),
+    }
 }
 
 fn ca_files(reader: &mut Reader<'_>, item: Item<'_>) -> Option<CaFiles> {

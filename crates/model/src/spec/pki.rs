@@ -18,6 +18,9 @@ pub struct PkiSpec {
     pub host_dir: PathBuf,
     /// File names.
     pub layout: PkiLayout,
+    /// Files whose names differ from the layout's.
+    #[serde(skip_serializing_if = "PkiFiles::is_empty")]
+    pub files: PkiFiles,
     /// An existing CA elsewhere, to adopt.
     pub ca: Option<CaFiles>,
     /// Directory with cfssl templates that replace the embedded ones. Relative to the cluster file.
@@ -38,6 +41,55 @@ pub struct PkiSpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CaFiles {
+    /// The certificate, PEM.
+    pub cert: PathBuf,
+    /// The private key, PEM.
+    pub key: PathBuf,
+}
+
+/// Files on each host, relative to hostDir or absolute. In a pair, {node} stands for the node's name.
+/// The server's pair may be named again for other uses.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[schemars(deny_unknown_fields, default)]
+pub struct PkiFiles {
+    /// The CA's certificate.
+    pub ca: Option<PathBuf>,
+    /// What a member presents to its clients.
+    pub server: Option<PairFiles>,
+    /// What members present to each other.
+    pub peer: Option<PairFiles>,
+    /// What tools on a member's host present to etcd.
+    pub client: Option<PairFiles>,
+    /// What kube-apiserver presents to etcd.
+    pub apiserver: Option<PairFiles>,
+}
+
+impl PkiFiles {
+    /// Stands for the node's name in the paths of a pair.
+    pub const NODE: &str = "{node}";
+
+    /// True if all files have the layout's names.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// The pairs that are named, by their keys in the cluster file.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = (&'static str, &PairFiles)> {
+        let all = [
+            ("server", &self.server),
+            ("peer", &self.peer),
+            ("client", &self.client),
+            ("apiserver", &self.apiserver),
+        ];
+        all.into_iter()
+            .filter_map(|(key, pair)| Some((key, pair.as_ref()?)))
+    }
+}
+
+/// A certificate and its key on a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub struct PairFiles {
     /// The certificate, PEM.
     pub cert: PathBuf,
     /// The private key, PEM.
@@ -76,6 +128,7 @@ impl Default for PkiSpec {
             dir: PathBuf::from("pki"),
             host_dir: PathBuf::from("/etc/kubernetes/pki"),
             layout: PkiLayout::default(),
+            files: PkiFiles::default(),
             ca: None,
             templates: None,
             key_algorithm: None,

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::cluster::{ClusterSpec, MemberSpec};
 use super::etcd::{EtcdSpec, ExtraArg, ResourceList, Resources, ServiceSpec};
-use super::pki::PkiSpec;
+use super::pki::{PkiFiles, PkiSpec};
 use super::{API_VERSION, KIND, render_frontend, render_kubernetes};
 
 impl ClusterSpec {
@@ -106,6 +106,11 @@ fn etcd(text: &mut Text, etcd: &EtcdSpec) {
         etcd.peer_port,
         etcd.peer_port == defaults.peer_port,
     );
+    for (key, is_on) in [("clientTls", etcd.client_tls), ("peerTls", etcd.peer_tls)] {
+        if !is_on {
+            text.field(key, false, false);
+        }
+    }
     text.field(
         "metricsPort",
         etcd.metrics_port,
@@ -235,6 +240,14 @@ fn member(text: &mut Text, spec: &ClusterSpec, member: &MemberSpec) {
     if let Some(name) = &member.etcd_name {
         text.line(format_args!("    etcdName: {}", scalar(name)));
     }
+    for (key, host) in [
+        ("clientHost", &member.client_host),
+        ("peerHost", &member.peer_host),
+    ] {
+        if let Some(host) = host {
+            text.line(format_args!("    {key}: {}", scalar(&host.bare())));
+        }
+    }
     if let Some(topology) = member.topology {
         text.line(format_args!("    topology: {}", topology.as_str()));
     }
@@ -267,6 +280,7 @@ fn pki(text: &mut Text, pki: &PkiSpec) {
     );
     text.note("File names: kubeadm (etcd/server.crt) or cfssl (server.pem).");
     text.field("layout", pki.layout.as_str(), pki.layout == defaults.layout);
+    pki_files(text, &pki.files);
     text.note("An existing CA to adopt. Without one, etcdha makes it.");
     let ca = pki.ca.as_ref();
     let ca = ca.map(|ca| format!("{{cert: {}, key: {}}}", path(&ca.cert), path(&ca.key)));
@@ -289,6 +303,21 @@ fn pki(text: &mut Text, pki: &PkiSpec) {
     let names = (!pki.extra_names.is_empty()).then(|| list(&pki.extra_names));
     text.optional("extraNames", names, "[etcd.example.com]");
     text.field("includeVip", pki.include_vip, !pki.include_vip);
+}
+
+fn pki_files(text: &mut Text, files: &PkiFiles) {
+    if files.is_empty() {
+        return;
+    }
+    text.note("Files with other names, relative to hostDir. {node} is the node's name.");
+    text.line("  files:");
+    if let Some(ca) = &files.ca {
+        text.line(format_args!("    ca: {}", path(ca)));
+    }
+    for (name, pair) in files.pairs() {
+        let (cert, key) = (path(&pair.cert), path(&pair.key));
+        text.line(format_args!("    {name}: {{cert: {cert}, key: {key}}}"));
+    }
 }
 
 fn remaining_sections(text: &mut Text, spec: &ClusterSpec) {

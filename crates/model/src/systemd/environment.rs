@@ -14,9 +14,9 @@ use super::{is_line_break, is_space, is_variable_name};
 /// The characters that a backslash escapes within double quotes.
 const ESCAPED: &str = "\"\\`$";
 
-/// A file of variables that a unit reads.
+/// A file of a service. The methods are for a file of variables.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EnvironmentFile {
+pub struct ServiceFile {
     /// Where it is.
     pub path: PathBuf,
     /// Its permission bits.
@@ -25,7 +25,7 @@ pub struct EnvironmentFile {
     pub text: String,
 }
 
-impl EnvironmentFile {
+impl ServiceFile {
     /// True if systemd reads it differently before and after release 254, since which a backslash
     /// no longer continues a comment.
     pub fn depends_on_release(&self) -> bool {
@@ -171,10 +171,10 @@ mod tests {
 
     use super::*;
 
-    fn file(text: &str) -> EnvironmentFile {
-        EnvironmentFile {
+    fn file(text: &str) -> ServiceFile {
+        ServiceFile {
             text: text.to_owned(),
-            ..EnvironmentFile::default()
+            ..ServiceFile::default()
         }
     }
 

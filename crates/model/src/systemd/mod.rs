@@ -8,7 +8,7 @@ mod service;
 mod unit;
 mod words;
 
-pub use environment::{EnvironmentFile, quoted_value, variables};
+pub use environment::{ServiceFile, quoted_value, variables};
 pub use service::{Service, Specifiers};
 pub use unit::Unit;
 pub use words::split_words;

@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::environment::{EnvironmentFile, variables};
+use super::environment::{ServiceFile, variables};
 use super::is_variable_name;
 use super::unit::Unit;
 use super::words::{split_setting, split_words};
 
 /// What the specifiers that depend on the unit and its host stand for (systemd.unit(5)).
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Specifiers {
     /// The unit's name, such as `etcd@main.service`.
     pub unit: String,
@@ -62,6 +62,10 @@ impl Specifiers {
 /// A service, with its specifiers resolved.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Service {
+    /// The unit's file and its drop-ins, if it was read from files.
+    pub unit_files: Vec<ServiceFile>,
+    /// What its specifiers stand for.
+    pub specifiers: Specifiers,
     /// The words of `ExecStart=`, with the program first and before variables are expanded.
     words: Vec<String>,
     /// False if the command has the prefix `:`.
@@ -71,7 +75,7 @@ pub struct Service {
     /// The values of `EnvironmentFile=`: paths with wildcards, and `-` in front of optional ones.
     pub file_patterns: Vec<String>,
     /// The files that these name, in order. The caller reads them.
-    pub files: Vec<EnvironmentFile>,
+    pub files: Vec<ServiceFile>,
     /// `User=`.
     pub user: Option<String>,
     /// The directory to which relative paths refer.
@@ -108,9 +112,20 @@ impl Service {
             variables,
             file_patterns: patterns.map(&mut expand).collect(),
             files: Vec::new(),
+            unit_files: Vec::new(),
+            specifiers: specifiers.clone(),
             user: value("User").map(&mut expand),
             working_directory: expand(directory).into(),
             unknown_specifier: unknown,
+        }
+    }
+
+    /// Reads a unit's file and its drop-ins.
+    pub fn of_files(unit_files: Vec<ServiceFile>, specifiers: &Specifiers) -> Self {
+        let unit = Unit::parse(unit_files.iter().map(|file| file.text.as_str()));
+        Self {
+            unit_files,
+            ..Self::of(&unit, specifiers)
         }
     }
 
@@ -173,9 +188,9 @@ mod tests {
         };
         let unit = Unit::parse([format!("[Service]\n{settings}").as_str()]);
         let mut service = Service::of(&unit, &specifiers);
-        service.files.push(EnvironmentFile {
+        service.files.push(ServiceFile {
             text: file.to_owned(),
-            ..EnvironmentFile::default()
+            ..ServiceFile::default()
         });
         service
     }

@@ -9,36 +9,31 @@ use std::path::{Path, PathBuf};
 use etcdha_model::{ClusterSpec, MemberSpec};
 
 use super::tree::{ExpectedPair, NodeTree, PairUse};
-use crate::{CertificateKind, PairPaths, ca_paths, kinds_for, leaf_paths_of};
+use crate::{CertificateKind, PairPaths, ca_paths_of, file_in, kinds_of, leaf_paths_of};
 
 /// Derives from the cluster file what a member's certificate directory `dir` should contain: the
 /// pairs for its roles under the layout's file names, and the names they must include. The caller
 /// adds the actual files.
 pub fn member_tree(cluster: &ClusterSpec, member: &MemberSpec, dir: &Path) -> NodeTree {
-    let leaves = kinds_for(member).into_iter().map(|kind| {
+    let expected = |used_as, paths: PairPaths, extra_names| ExpectedPair {
+        used_as,
+        cert: file_in(dir, &cluster.pki, &paths.cert),
+        key: file_in(dir, &cluster.pki, &paths.key),
+        extra_names,
+    };
+    let leaves = kinds_of(cluster, member).into_iter().map(|kind| {
         let paths = leaf_paths_of(cluster, member, kind);
-        expected(kind.into(), &paths, dir, extra_names(cluster, member, kind))
+        expected(kind.into(), paths, extra_names(cluster, member, kind))
     });
-    let ca = expected(PairUse::Ca, &ca_paths(cluster.pki.layout), dir, Vec::new());
+    let ca = cluster
+        .etcd
+        .has_tls()
+        .then(|| expected(PairUse::Ca, ca_paths_of(&cluster.pki), Vec::new()));
     NodeTree {
         node: Some(member.name.clone()),
-        expected: std::iter::once(ca).chain(leaves).collect(),
+        expected: ca.into_iter().chain(leaves).collect(),
         addresses: member.addresses().collect(),
         ..NodeTree::default()
-    }
-}
-
-fn expected(
-    used_as: PairUse,
-    paths: &PairPaths,
-    dir: &Path,
-    extra_names: Vec<String>,
-) -> ExpectedPair {
-    ExpectedPair {
-        used_as,
-        cert: dir.join(&paths.cert),
-        key: dir.join(&paths.key),
-        extra_names,
     }
 }
 
@@ -54,8 +49,17 @@ pub fn extra_names(
     let vip = cluster.frontend.vip.filter(|_| cluster.pki.include_vip);
     let vip = vip.filter(|_| kind == CertificateKind::Server);
     let names = member.extra_names.iter().chain(&cluster.pki.extra_names);
+    let paths = |kind| leaf_paths_of(cluster, member, kind);
+    let hosts = [
+        (CertificateKind::Server, &member.client_host),
+        (CertificateKind::Peer, &member.peer_host),
+    ];
+    let hosts = hosts
+        .into_iter()
+        .filter(|(used_as, _)| paths(*used_as) == paths(kind));
     names
         .cloned()
+        .chain(hosts.filter_map(|(_, host)| Some(host.as_ref()?.bare())))
         .chain(vip.map(|vip| vip.to_string()))
         .collect()
 }

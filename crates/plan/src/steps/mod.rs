@@ -44,6 +44,7 @@ mod remove_file;
 mod remove_member;
 mod remove_snapshot;
 mod remove_upload;
+mod replace_address;
 mod repoint_apiserver;
 mod restart_member;
 pub(super) mod restore_data_dir;
@@ -79,6 +80,7 @@ mod wait_published;
 mod wait_restored;
 mod wait_started;
 mod wait_stopped;
+mod wait_tls;
 mod wait_tried;
 mod write_crl;
 mod write_file;
@@ -126,6 +128,7 @@ pub use remove_file::RemoveFile;
 pub use remove_member::RemoveMember;
 pub use remove_snapshot::RemoveSnapshot;
 pub use remove_upload::RemoveUpload;
+pub use replace_address::ReplaceAddress;
 pub use repoint_apiserver::Repoint;
 pub use restart_member::RestartMember;
 pub use restore_data_dir::{EmptyDir, InitialPeer, OwnerIds, RestoreDataDir, TargetDir};
@@ -142,7 +145,7 @@ pub use sign_request::{RequestSign, SignParams};
 pub use stage_data::StageData;
 pub use start_pod::StartPod;
 pub use start_service::StartService;
-pub(super) use static_pod::etcd_failure;
+pub use static_pod::etcd_failure;
 pub use stop_pod::StopPod;
 pub use stop_service::StopService;
 pub use swap_data::{DataSwap, SwapPaths};
@@ -160,6 +163,7 @@ pub use wait_published::WaitPublished;
 pub use wait_restored::{RestoredCluster, RestoredMember, WaitRestored};
 pub use wait_started::WaitStarted;
 pub use wait_stopped::WaitStopped;
+pub use wait_tls::WaitTls;
 pub use wait_tried::WaitTried;
 pub use write_crl::{CrlParams, CrlWrite};
 pub use write_file::WriteFile;
@@ -393,6 +397,10 @@ actions! {
     SetServer(Box<SetServer>),
     /// Changes the server of a kubeconfig in a ConfigMap.
     SetConfigMapServer(Box<SetConfigMapServer>),
+/// Replaces a node's former address in kubeadm's ConfigMaps.
+ReplaceAddress(Box<ReplaceAddress>),
+/// Waits until a port speaks TLS.
+WaitTls(WaitTls),
     /// Copies the files that all masters share to a new one.
     CopyFromMaster(CopyFromMaster),
     /// Runs `kubeadm init`, or some of its phases.

@@ -4,17 +4,22 @@ use std::fmt;
 use std::path::PathBuf;
 
 use etcdha_clients::etcd::{ClusterView, observe_settled};
-use etcdha_host::systemd::systemctl;
+use etcdha_host::systemd::{launch, property};
 use etcdha_model::MemberId;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
 use super::expectation::{FileExpectation, expect};
+use super::wait_apiserver::INTERVAL;
 use super::write_file::{WriteFile, restore, write};
 use super::{backup, static_pod};
 use crate::context::Context;
 use crate::engine::Progress;
+use crate::poll::Poll;
 use crate::step::{Outcome, Reversibility, StepError};
+
+/// systemd kills a service that has not stopped after 90 s.
+const STOP_SECONDS: u64 = 120;
 
 /// A member and its new configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,7 +27,7 @@ use crate::step::{Outcome, Reversibility, StepError};
 pub struct RestartMember {
     /// The member.
     pub id: MemberId,
-    /// Its manifest, or the environment file of its unit.
+    /// Its manifest, or a file of its service.
     pub file: WriteFile,
     /// The unit, if etcdha restarts one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -163,7 +168,21 @@ impl RestartMember {
     ) -> Result<(), StepError> {
         let node = context.node(on)?;
         match &self.unit {
-            Some(unit) => Ok(systemctl(&node.host, &["restart", "--no-block", unit])?),
+            Some(unit) => {
+                // The next step must not take an answer of the old process for one of the new.
+                let main_pid = || property(&node.host, unit, "MainPID");
+                let old = main_pid()?;
+                launch(&node.host, "restart", unit)?;
+                let is_replaced = async || {
+                    Ok((old == ["0"] || main_pid()? != old)
+                        .then_some(())
+                        .ok_or_else(|| "the old process still runs".to_owned()))
+                };
+                Poll::for_seconds(STOP_SECONDS, INTERVAL)
+                    .reporting(progress)
+                    .until(format!("the restart of {unit}"), is_replaced)
+                    .await
+            }
             None => static_pod::start(&context.hosts, node, &self.file.path, progress).await,
         }
     }

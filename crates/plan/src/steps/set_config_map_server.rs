@@ -125,7 +125,7 @@ impl SetConfigMapServer {
 }
 
 /// Does what `kubectl rollout restart` does, and waits until as many pods run as before.
-async fn restart_kube_proxy(
+pub(super) async fn restart_kube_proxy(
     access: &ApiAccess,
     progress: &dyn Fn(Progress),
 ) -> Result<(), StepError> {

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use etcdha_host::systemd::{is_stopped, systemctl};
+use etcdha_host::systemd::{is_stopped, launch, systemctl};
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -82,16 +82,17 @@ impl Operation for SetService {
 fn set(context: &Context, on: &str, wanted: &SetService) -> Result<Outcome, StepError> {
     let host = &context.node(on)?.host;
     let unit = wanted.unit.as_str();
-    // Its files may have changed.
-    systemctl(host, &["daemon-reload"])?;
+
     match (wanted.runs, wanted.at_boot) {
         (true, at_boot) => {
             if at_boot {
                 systemctl(host, &["enable", unit])?;
             }
-            systemctl(host, &["start", "--no-block", unit])?;
+            launch(host, "start", unit)?;
         }
         (false, at_boot) => {
+            // Its files may have changed.
+            systemctl(host, &["daemon-reload"])?;
             systemctl(host, &["stop", unit])?;
             if at_boot {
                 systemctl(host, &["disable", unit])?;

@@ -9,8 +9,11 @@ use etcdha_model::{Host, MemberId, PeerUrl};
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
+use super::static_pod::{ETCD, explain};
+use super::wait_apiserver::INTERVAL;
 use crate::context::Context;
-use crate::engine::Progress;
+use crate::engine::{Progress, error_chain};
+use crate::poll::Poll;
 use crate::step::{Outcome, Reversibility, StepError};
 
 /// A member's new peer URL.
@@ -27,6 +30,9 @@ pub struct UpdateMember {
     pub after: PeerUrl,
     /// The other members' nodes.
     pub others: Vec<String>,
+    /// Set if the old URL is gone: the longest wait for the member and a quorum, in seconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deadline_seconds: Option<u64>,
 }
 
 impl fmt::Display for UpdateMember {
@@ -41,17 +47,50 @@ impl fmt::Display for UpdateMember {
 
 impl Operation for UpdateMember {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Exact
+        match self.deadline_seconds {
+            Some(_) => Reversibility::Irreversible("the old URL is gone"),
+            None => Reversibility::Exact,
+        }
     }
 
-    /// etcd accepts any URL, and an unreachable one costs the cluster a member. So each of the
-    /// other nodes tries to connect first.
     async fn run(
         &self,
         context: &mut Context,
         _on: &str,
-        _progress: &dyn Fn(Progress),
+        progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
+        let Some(seconds) = self.deadline_seconds else {
+            return self.update(context).await;
+        };
+        let attempt = async || {
+            Ok(self
+                .update(context)
+                .await
+                .map_err(|error| error_chain(&error)))
+        };
+        let poll = Poll::for_seconds(seconds, INTERVAL).reporting(progress);
+        let updated = poll
+            .until(format!("{} at {}", self.name, self.after), attempt)
+            .await;
+        updated.map_err(|error| explain(context, [self.name.as_str()], ETCD, error))
+    }
+
+    async fn undo(
+        &self,
+        context: &Context,
+        _on: &str,
+        _outcome: &Outcome,
+    ) -> Result<(), StepError> {
+        Ok(Membership::new(context.access()?)
+            .update(self.id, &self.before)
+            .await?)
+    }
+}
+
+impl UpdateMember {
+    /// etcd accepts any URL, and an unreachable one costs the cluster a member. So each of the
+    /// other nodes tries to connect first.
+    async fn update(&self, context: &Context) -> Result<Outcome, StepError> {
         if let Host::Ip(ip) = self.after.0.host {
             let request = ProbeRequest {
                 servers: vec![SocketAddr::new(ip, self.after.0.port)],
@@ -78,16 +117,5 @@ impl Operation for UpdateMember {
             .update(self.id, &self.after)
             .await?;
         Ok(Outcome::Plain)
-    }
-
-    async fn undo(
-        &self,
-        context: &Context,
-        _on: &str,
-        _outcome: &Outcome,
-    ) -> Result<(), StepError> {
-        Ok(Membership::new(context.access()?)
-            .update(self.id, &self.before)
-            .await?)
     }
 }

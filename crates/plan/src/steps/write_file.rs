@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use etcdha_host::files;
+use etcdha_host::{Host, files, systemd};
 use etcdha_model::is_recorded_as;
 use serde::{Deserialize, Serialize};
 
@@ -56,14 +56,10 @@ impl Operation for WriteFile {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let edit = || write(context, on, self);
-        static_pod::change(
-            &context.hosts,
-            context.node(on)?,
-            &self.path,
-            progress,
-            edit,
-        )
-        .await
+        let node = context.node(on)?;
+        let outcome = static_pod::change(&context.hosts, node, &self.path, progress, edit).await?;
+        self.reload_if_edited_unit(&node.host)?;
+        Ok(outcome)
     }
 
     async fn undo(&self, context: &Context, on: &str, outcome: &Outcome) -> Result<(), StepError> {
@@ -71,9 +67,25 @@ impl Operation for WriteFile {
             Some(member) => remove_joining_manifest(context, on, self, member).await,
             None => {
                 let edit = || restore(context, on, self, outcome);
-                static_pod::change(&context.hosts, context.node(on)?, &self.path, &drop, edit).await
+                static_pod::change(&context.hosts, context.node(on)?, &self.path, &drop, edit)
+                    .await?;
+                self.reload_if_edited_unit(&context.node(on)?.host)
             }
         }
+    }
+}
+
+impl WriteFile {
+    /// Otherwise systemd would restart the service with the old text.
+    fn reload_if_edited_unit(&self, host: &Host) -> Result<(), StepError> {
+        let is_unit = self
+            .path
+            .ancestors()
+            .any(|it| it.ends_with("systemd/system"));
+        if is_unit && self.expect != FileExpectation::Absent && systemd::is_controllable(host)? {
+            systemd::systemctl(host, &["daemon-reload"])?;
+        }
+        Ok(())
     }
 }
 

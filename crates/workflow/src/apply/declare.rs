@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use etcdha_host::{files, stat};
 use etcdha_manifest::member_lists::{with_ca, with_setting};
 use etcdha_model::{CaFiles, ClusterSpec, Endpoint, MemberSpec};
-use etcdha_pki::ca_paths;
+use etcdha_pki::ca_paths_of;
 use etcdha_plan::{FileExpectation, WriteFile};
 
 use super::endpoint::default_endpoint;
@@ -88,7 +88,7 @@ pub(super) fn ca_of(spec: &Cluster, member: &MemberSpec) -> CaFiles {
 }
 
 fn ca_on_host(spec: &ClusterSpec, name: impl Fn(PathBuf) -> PathBuf) -> CaFiles {
-    let names = ca_paths(spec.pki.layout);
+    let names = ca_paths_of(&spec.pki);
     CaFiles {
         cert: name(spec.pki.host_dir.join(names.cert)),
         key: name(spec.pki.host_dir.join(names.key)),

@@ -15,7 +15,7 @@ use super::open::{OpenedBundle, public_paths};
 use super::{BundlingError, trusted};
 use crate::certs::names_in_use::NamesInUse;
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
-use crate::node::files::{ca_in, kinds_for, pair_in};
+use crate::node::files::{ca_in, kinds_of, pair_in};
 use crate::{Refusal, node};
 
 /// Plans the installation. Without `replace`, valid certificates are kept, and any other file that
@@ -128,7 +128,7 @@ fn certificates(
         warn_days: 0,
     };
     let in_use = NamesInUse::read(spec, node)?;
-    for kind in kinds_for(member) {
+    for kind in kinds_of(spec, member) {
         let paths = pair_in(&spec.pki.host_dir, spec, member, kind);
         let (Some(cert), Some(key)) = (bundle.file(&paths.cert), bundle.file(&paths.key)) else {
             continue;

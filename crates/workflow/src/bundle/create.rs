@@ -15,7 +15,7 @@ use crate::config::file::DEFAULT_PATHS;
 use crate::frontend::files::{BINARY_ON_HOST, FrontendKind};
 use crate::frontend::write::{WriteError, WriteKind, WriteRequest, rendered};
 use crate::manifest::render::{MemberRequest, UnitRequest, render_pod, render_service};
-use crate::node::files::{MANIFEST_MODE, UNIT_MODE, ca_in, etcd_manifest, kinds_for, pair_in};
+use crate::node::files::{MANIFEST_MODE, UNIT_MODE, ca_in, etcd_manifest, kinds_of, pair_in};
 
 /// The operator's options.
 #[derive(Clone, Debug)]
@@ -112,7 +112,7 @@ fn certificates(
 ) -> Result<(), BundlingError> {
     let (here, name) = (Path::new(""), &member.name);
     let ca = (!member.is_worker()).then(|| (ca_in(here, spec), 0o644));
-    let pairs = kinds_for(member)
+    let pairs = kinds_of(spec, member)
         .into_iter()
         .map(|kind| pair_in(here, spec, member, kind));
     for (path, mode) in ca

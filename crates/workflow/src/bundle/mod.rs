@@ -26,7 +26,7 @@ use super::Refusal;
 use super::certs::on_host::{PairCriteria, PairState, check_pair_files};
 use super::config::operator_file::SecretFileError;
 use super::frontend::write::WriteError;
-use super::node::files::{ca_in, kinds_for, pair_in};
+use super::node::files::{ca_in, kinds_of, pair_in};
 
 /// Why a bundle could not be created or used.
 #[derive(Debug, thiserror::Error)]
@@ -66,7 +66,7 @@ fn ensure_valid(bundle: &Bundle, spec: &ClusterSpec, member: &MemberSpec) -> Res
         now: Timestamp::now(),
         warn_days: 0,
     };
-    for kind in kinds_for(member) {
+    for kind in kinds_of(spec, member) {
         let paths = pair_in(&spec.pki.host_dir, spec, member, kind);
         let files = [&paths.cert, &paths.key]
             .into_iter()

@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use super::{BundlingError, ensure_valid};
 use crate::config::file::DEFAULT_PATHS;
 use crate::config::operator_file::read_secret;
-use crate::node::files::{ca_in, kinds_for, pair_in};
+use crate::node::files::{ca_in, kinds_of, pair_in};
 use crate::{Cluster, Refusal, frontend};
 
 /// A validated bundle.
@@ -45,13 +45,30 @@ pub fn open(
     };
     let mut bytes = Zeroizing::new(Vec::new());
     let read = files::open_regular(path)?
-        .take(MAX_BYTES)
+        .take(MAX_BYTES + 1)
         .read_to_end(&mut bytes);
     read.map_err(|source| FileError {
         action: "read",
         path: path.to_owned(),
         source,
     })?;
+    if bytes.len() as u64 > MAX_BYTES {
+        return Err(damaged(&format!(
+            "a bundle has at most {}",
+            etcdha_model::bytes(MAX_BYTES)
+        ))
+        .into());
+    }
+    let expected = expected.map(|it| it.trim_start_matches("sha256:"));
+    if let Some(typed) = expected.filter(|it| it.len() != 64) {
+        let what = format!("--sha256 has {} characters, expected 64", typed.len());
+        return Err(Refusal::new(
+            "bundle-damaged",
+            what,
+            "copy the whole digest that bundle create printed",
+        )
+        .into());
+    }
     let sha256 = hex(&Sha256::digest(&bytes));
     if let Some(expected) = expected.filter(|expected| !expected.eq_ignore_ascii_case(&sha256)) {
         return Err(damaged(&format!("its SHA-256 is {sha256}, expected {expected}")).into());
@@ -76,7 +93,7 @@ pub fn open(
         declared(&bundle).ok_or_else(|| damaged(&"it has no cluster file for its node"))?;
     let mut allowed_paths = public_paths();
     allowed_paths.push(ca_in(&spec.pki.host_dir, &spec));
-    for kind in kinds_for(&member) {
+    for kind in kinds_of(&spec, &member) {
         let pair = pair_in(&spec.pki.host_dir, &spec, &member, kind);
         allowed_paths.extend([pair.cert, pair.key]);
     }

@@ -10,6 +10,7 @@ use etcdha_host::node::{link_resolver, resolve_user_path};
 use etcdha_host::walk::{WalkedFile, read_one, walk};
 use etcdha_host::{HostPath, parallel_map, stat};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PkiLayout, Role, Topology};
+use etcdha_pki::ca_paths_of;
 use etcdha_pki::check::{
     self, CheckRequest, ExpectedPair, Finding, NodeTree, PairUse, Severity, TreeFile, guess_pairs,
     member_tree,
@@ -168,6 +169,9 @@ pub fn check_cluster(
         if stat::is_dir(&dir)? {
             tree.files = read(&dir, member.root.as_deref())?;
         }
+        if dir == cluster.node(member).path(&cluster.pki.host_dir) {
+            add_outside_files(cluster, member, &dir, &mut tree)?;
+        }
         Ok((dir.shown(), tree))
     });
     trees.extend(found.into_iter().collect::<Result<Vec<_>, CheckError>>()?);
@@ -180,6 +184,28 @@ pub fn check_cluster(
         not_checked,
         ..run_checks(trees, trusted, options)
     })
+}
+
+/// Adds the expected files that a host has outside its certificate directory.
+fn add_outside_files(
+    cluster: &Cluster,
+    member: &MemberSpec,
+    dir: &HostPath,
+    tree: &mut NodeTree,
+) -> Result<(), FileError> {
+    let on_host = member_tree(cluster, member, &cluster.pki.host_dir).expected;
+    for (pair, on_host) in tree.expected.iter_mut().zip(on_host) {
+        for (shown, path) in [(&mut pair.cert, on_host.cert), (&mut pair.key, on_host.key)] {
+            if !path.starts_with(&cluster.pki.host_dir) {
+                let path = cluster.node(member).path(path);
+                *shown = path.shown();
+                if path.strip_prefix(dir).is_none() && stat::exists(&path)? {
+                    tree.files.push(tree_file(read_one(path)?));
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Reads the CA, if certificates are issued here. Only its two files are read, because the nodes'
@@ -212,6 +238,7 @@ fn tree_of(cluster: &Cluster, member: &MemberSpec, dir: &HostPath) -> Result<Nod
     Ok(NodeTree {
         keeps_ca_key: is_single_host(cluster)
             || ca_key.strip_prefix(dir).is_some()
+            || ca_key == cluster.node(member).path(ca_paths_of(&cluster.pki).key)
             || is_kubeadm_signer(cluster, member, dir)?,
         inaccessible: unreadable_by_etcd(cluster, member, dir)?,
         ..member_tree(cluster, member, &dir.shown())

@@ -95,8 +95,9 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CsrObservation,
         let Some(host) = host else { continue };
         for leaf in &node_certs.leaves {
             let templates = &observation.observed.templates;
-            let member = super::names_in_use::with_names(member, &leaf.names_in_use);
-            let desired = leaf_request(&request.spec, templates, &member, leaf.kind)?;
+
+            let desired =
+                leaf_request(&request.spec, templates, member, leaf.kind, &leaf.retained)?;
             let request_path = request_path(&leaf.paths);
             let state = state(request, host, leaf, &request_path, &desired)?;
             pairs.push(ObservedPair {

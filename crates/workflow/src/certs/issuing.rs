@@ -9,6 +9,7 @@ use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::{HostPath, Hosts};
 use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, PkiSpec};
+use etcdha_pki::check::extra_names;
 use etcdha_pki::{
     CaRequest, CertificateAuthority, CertificateKind, IssueError, LeafRequest, NameError, Parsed,
     ProfileError, San, SanError, Strictness, Subject, TemplateDefaults, TemplateFinding,
@@ -16,6 +17,7 @@ use etcdha_pki::{
 };
 use etcdha_plan::{CaIssue, LeafIssue, LeafParams, Transient, parse_key};
 
+use super::names_in_use::Retained;
 use crate::node::files::pair_in;
 
 /// Why certificates can't be requested.
@@ -188,9 +190,10 @@ pub(crate) fn leaf_issue(
     member: &MemberSpec,
     kind: CertificateKind,
     destination: LeafDestination<'_>,
+    retained: &Retained,
 ) -> Result<LeafIssue, IssuingError> {
     let template = templates.leaf(kind);
-    let request = leaf_request(spec, templates, member, kind)?;
+    let request = leaf_request(spec, templates, member, kind, retained)?;
     let paths = pair_in(destination.directory, spec, member, kind);
     let profile = templates.config.profile_for(kind)?;
     check_leaf(&profile, &request)?;
@@ -224,17 +227,43 @@ pub(crate) fn leaf_request(
     templates: &TemplateSet,
     member: &MemberSpec,
     kind: CertificateKind,
+    retained: &Retained,
 ) -> Result<LeafRequest, IssuingError> {
+    let mut with_names = member.clone();
+    with_names.extra_names.extend_from_slice(&retained.names);
     let template = templates.leaf(kind);
     let subject = Subject {
-        common_name: Some(common_name(templates, member, kind)),
+        common_name: Some(
+            allowed_peer_name(spec, member, kind)
+                .unwrap_or_else(|| common_name(templates, member, kind)),
+        ),
         ..template.subject.clone()
     };
     Ok(LeafRequest {
-        subject: subject.to_name()?,
-        sans: names_of(spec, templates, member, kind)?,
+        subject: retained
+            .subject
+            .clone()
+            .map_or_else(|| subject.to_name(), Ok)?,
+        sans: names_of(spec, templates, &with_names, kind)?,
         crl_url: template.crl_url.clone(),
     })
+}
+
+/// The common name that peers require of this certificate, if any.
+fn allowed_peer_name(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    kind: CertificateKind,
+) -> Option<String> {
+    let flag = spec
+        .etcd
+        .extra_args
+        .iter()
+        .rfind(|it| it.name == "peer-cert-allowed-cn")?;
+    let pair = |kind| pair_in(&spec.pki.host_dir, spec, member, kind);
+    let names = flag.value.split(',').filter(|it| !it.is_empty());
+    let name = names.min_by_key(|it| *it != member.name.as_str())?;
+    (pair(kind) == pair(CertificateKind::Peer)).then(|| name.to_owned())
 }
 
 fn common_name(templates: &TemplateSet, member: &MemberSpec, kind: CertificateKind) -> String {
@@ -262,17 +291,7 @@ pub(crate) fn names_of(
         let addresses = member.addresses().map(|address| address.to_string());
         let loopbacks = ["127.0.0.1".to_owned(), "::1".to_owned()];
         let named = own.into_iter().chain(addresses).chain(loopbacks);
-        let extra = member
-            .extra_names
-            .iter()
-            .chain(&spec.pki.extra_names)
-            .cloned();
-        let vip = spec
-            .frontend
-            .vip
-            .filter(|_| spec.pki.include_vip && kind == CertificateKind::Server)
-            .map(|vip| vip.to_string());
-        for name in named.chain(extra).chain(vip) {
+        for name in named.chain(extra_names(spec, member, kind)) {
             let place = || format!("{}: extra name", member.name);
             let san = name.parse();
             sans.push(san.map_err(|source| IssuingError::San {

@@ -3,9 +3,11 @@
 pub(crate) mod apiserver;
 pub mod check;
 pub mod csr;
+pub mod enable_tls;
+pub mod files_in_use;
 pub mod generate;
 pub mod issuing;
-pub(crate) mod names_in_use;
+pub mod names_in_use;
 pub mod on_host;
 pub(crate) mod paths;
 pub mod revoke;

@@ -11,6 +11,7 @@ use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec};
 use etcdha_pki::inspect::{CertificateFacts, covers};
+use etcdha_pki::{CertificateKind, Name, San, custom_leaf_paths};
 
 use crate::node::etcd_service;
 use crate::node::files::MANIFEST_DIR;
@@ -78,11 +79,39 @@ impl NamesInUse {
         };
         covered.map(text).collect()
     }
+
+    /// Who else relies on another installer's certificate is unknown, so it keeps its subject and all
+    /// of its names.
+    pub(crate) fn retained(
+        &self,
+        spec: &ClusterSpec,
+        member: &MemberSpec,
+        kind: CertificateKind,
+        old: &CertificateFacts,
+    ) -> Retained {
+        let is_foreign = custom_leaf_paths(&spec.pki, member, kind).is_some();
+        let names = match (kind.is_dialled(), is_foreign) {
+            (false, _) => Vec::new(),
+            (true, false) => self.covered_by(old),
+            (true, true) => old
+                .extensions
+                .names
+                .iter()
+                .filter(|it| it.parse::<San>().is_ok())
+                .collect(),
+        };
+        Retained {
+            names,
+            subject: Name::from_der(&old.subject.der).ok().filter(|_| is_foreign),
+        }
+    }
 }
 
-/// Returns the member with more names for its certificate.
-pub(crate) fn with_names(member: &MemberSpec, names: &[String]) -> MemberSpec {
-    let mut member = member.clone();
-    member.extra_names.extend_from_slice(names);
-    member
+/// What a new certificate keeps of the one that it replaces.
+#[derive(Clone, Debug, Default)]
+pub struct Retained {
+    /// Names and addresses.
+    pub names: Vec<String>,
+    /// The subject.
+    pub subject: Option<Name>,
 }

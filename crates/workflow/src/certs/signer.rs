@@ -9,7 +9,7 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_host::stat;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, node_path};
 use etcdha_pki::inspect::{self, CertificateFacts};
-use etcdha_pki::{CertificateAuthority, ca_paths};
+use etcdha_pki::{CertificateAuthority, ca_paths_of};
 
 use super::issuing::{ca_files, load_authority, load_declared_authority};
 use crate::{Cluster, node};
@@ -82,7 +82,7 @@ pub(crate) fn signer(
     let Some(ca_key_holder) = ca_key_holder(spec).filter(|_| !is_wrong) else {
         return Err(why);
     };
-    let names = ca_paths(spec.pki.layout);
+    let names = ca_paths_of(&spec.pki);
     let others = spec
         .all_but_workers()
         .filter(|it| it.name != ca_key_holder.name);

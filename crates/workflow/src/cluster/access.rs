@@ -5,7 +5,7 @@
 //! skipped.
 
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Credentials, TlsMaterial};
@@ -13,12 +13,19 @@ use etcdha_host::HostPath;
 use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
 use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, Scheme};
+use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths};
 
 use crate::Cluster;
+use crate::certs::files_in_use::with_files_in_use;
 use crate::node;
+use crate::node::files::{ca_in, pair_in};
 
 /// Where kubeadm keeps certificates.
 const KUBEADM_PKI: &str = "/etc/kubernetes/pki";
+
+/// The client pair, then the server pair as a last resort: it is also a client certificate.
+pub(crate) const CLIENT_KINDS: [CertificateKind; 2] =
+    [CertificateKind::HealthcheckClient, CertificateKind::Server];
 
 /// The operator's etcd connection options; empty and absent fields are looked up.
 #[derive(Clone, Debug)]
@@ -60,7 +67,11 @@ pub fn cluster_access(
     let endpoints = endpoints(request.endpoints, spec);
     let needs_tls = endpoints.iter().any(|url| url.0.scheme == Scheme::Https);
     let tls = if needs_tls {
-        Some(tls(request.cacert, request.identity, spec)?)
+        Some(tls(
+            request.cacert.as_ref(),
+            request.identity.as_ref(),
+            spec,
+        )?)
     } else {
         None
     };
@@ -90,26 +101,35 @@ fn endpoints(named: Vec<ClientUrl>, spec: Option<&Cluster>) -> Vec<ClientUrl> {
 }
 
 fn tls(
-    cacert: Option<PathBuf>,
-    identity: Option<(PathBuf, PathBuf)>,
+    cacert: Option<&PathBuf>,
+    identity: Option<&(PathBuf, PathBuf)>,
     spec: Option<&Cluster>,
 ) -> Result<TlsMaterial, AccessError> {
-    let search_paths = SearchPaths::of(spec);
-    let ca = match cacert {
-        Some(path) => files::read(&path)?,
-        None => search_paths.first_ca()?,
+    let search = |spec: Option<&Cluster>| {
+        let search_paths = SearchPaths::of(spec);
+        let ca = match cacert {
+            Some(path) => files::read(path)?,
+            None => search_paths.first_ca()?,
+        };
+        let identity = match identity {
+            Some((cert, key)) => Some((files::read(cert)?, KeyFile::read(key)?)),
+            None => search_paths.first_identity()?,
+        };
+        Ok(TlsMaterial { ca, identity })
     };
-    let identity = match identity {
-        Some((cert, key)) => Some((files::read(&cert)?, KeyFile::read(&key)?)),
-        None => search_paths.first_identity()?,
-    };
-    Ok(TlsMaterial { ca, identity })
+    match (search(spec), spec) {
+        (Err(AccessError::NoCa { .. }) | Ok(TlsMaterial { identity: None, .. }), Some(spec)) => {
+            search(Some(&with_files_in_use(spec.clone())))
+        }
+        (found, _) => found,
+    }
 }
 
 /// A client certificate and its key, PEM.
 type Identity = (Vec<u8>, KeyFile);
 
 /// The search path for certificates, best first.
+#[derive(Default)]
 struct SearchPaths {
     cas: Vec<HostPath>,
     identities: Vec<(HostPath, HostPath)>,
@@ -117,36 +137,43 @@ struct SearchPaths {
 
 impl SearchPaths {
     fn of(spec: Option<&Cluster>) -> Self {
-        let mut cas = Vec::new();
-        let mut directories = Vec::new();
-        let mut layout = PkiLayout::Kubeadm;
+        let mut paths = Self::default();
+        let layout = spec.map_or(PkiLayout::Kubeadm, |spec| spec.pki.layout);
         if let Some(spec) = spec {
-            layout = spec.pki.layout;
-            cas.extend(spec.pki.ca.as_ref().map(|ca| spec.hosts.resolve(&ca.cert)));
-            cas.push(ca_path(&spec.pki.dir, layout).into());
+            paths
+                .cas
+                .extend(spec.pki.ca.as_ref().map(|ca| spec.hosts.resolve(&ca.cert)));
+            paths
+                .cas
+                .push(spec.pki.dir.join(ca_paths(layout).cert).into());
             for member in spec.etcd_members() {
-                directories.push(spec.pki.dir.join("nodes").join(member.name.as_str()).into());
+                let directory = spec.pki.dir.join("nodes").join(member.name.as_str());
+                let pairs = CLIENT_KINDS.map(|kind| pair_in(&directory, spec, member, kind));
+                paths.add(HostPath::from, ca_in(&directory, spec), pairs);
             }
             // With another host's CA, every server would be rejected, or another cluster's trusted.
             let is_its_own = |member: &&MemberSpec| {
                 !member.is_elsewhere() || node::identity::ensure(spec, [*member]).is_ok()
             };
             for member in spec.etcd_members().filter(is_its_own) {
-                directories.push(spec.host(member).path(&spec.pki.host_dir));
+                let (host, directory) = (spec.host(member), &spec.pki.host_dir);
+                let pairs = CLIENT_KINDS.map(|kind| pair_in(directory, spec, member, kind));
+                paths.add(|file| host.path(file), ca_in(directory, spec), pairs);
             }
         }
-        directories.push(HostPath::from(KUBEADM_PKI));
-        let relative = Path::new("");
-        let (ca, pairs) = (ca_path(relative, layout), identities(relative, layout));
-        cas.extend(directories.iter().map(|directory| directory.join(&ca)));
-        let identities = directories.iter().flat_map(|directory| {
-            let pairs = pairs.iter();
-            pairs.map(|(cert, key)| (directory.join(cert), directory.join(key)))
-        });
-        Self {
-            identities: identities.collect(),
-            cas,
-        }
+        let pairs = CLIENT_KINDS.map(|kind| leaf_paths(layout, kind, 1));
+        paths.add(
+            |file| HostPath::from(KUBEADM_PKI).join(file),
+            ca_paths(layout).cert,
+            pairs,
+        );
+        paths
+    }
+
+    fn add(&mut self, locate: impl Fn(PathBuf) -> HostPath, ca: PathBuf, pairs: [PairPaths; 2]) {
+        self.cas.push(locate(ca));
+        self.identities
+            .extend(pairs.map(|pair| (locate(pair.cert), locate(pair.key))));
     }
 
     fn first_ca(&self) -> Result<Vec<u8>, AccessError> {
@@ -175,33 +202,6 @@ fn read_if_available(path: &HostPath) -> Result<Option<Vec<u8>>, FileError> {
     match files::read_optional(path) {
         Err(error) if error.source.kind() == ErrorKind::NotConnected => Ok(None),
         read => read,
-    }
-}
-
-pub(crate) fn ca_path(directory: &Path, layout: PkiLayout) -> PathBuf {
-    match layout {
-        PkiLayout::Kubeadm => directory.join("etcd/ca.crt"),
-        PkiLayout::Cfssl => directory.join("ca.pem"),
-    }
-}
-
-/// Returns the client pair, then the server pair as a last resort: it is also a client certificate.
-pub(crate) fn identities(directory: &Path, layout: PkiLayout) -> Vec<(PathBuf, PathBuf)> {
-    match layout {
-        PkiLayout::Kubeadm => ["etcd/healthcheck-client", "etcd/server"]
-            .map(|stem| {
-                let file = |extension| directory.join(format!("{stem}.{extension}"));
-                (file("crt"), file("key"))
-            })
-            .into(),
-        PkiLayout::Cfssl => ["client", "server"]
-            .map(|stem| {
-                (
-                    directory.join(format!("{stem}.pem")),
-                    directory.join(format!("{stem}-key.pem")),
-                )
-            })
-            .into(),
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, observe_all};
-use etcdha_host::tls_probe;
+use etcdha_host::{parallel_map, tls_probe};
 use etcdha_model::{ClientUrl, MemberId, Scheme};
 use etcdha_pki::inspect::CertificateFacts;
 use jiff::Timestamp;
@@ -59,6 +59,16 @@ pub async fn observe_status(
             let (problems, notes) = member::config::warnings(spec, &view, &configs);
             status.problems.extend(problems);
             status.notes.extend(notes);
+            let reachable = configs.iter().filter(|it| it.is_reachable);
+            let drift = parallel_map(reachable.filter_map(|it| spec.member(&it.node)), |it| {
+                member::drift::notes(spec, it).unwrap_or_else(|error| {
+                    vec![format!(
+                        "{} was not compared with the cluster file: {error}",
+                        it.name
+                    )]
+                })
+            });
+            status.notes.extend(drift.concat());
             status.notes.extend(kubernetes.upgrade_hazard(spec, &view));
         }
     }

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod declared_members;
+pub mod diagnose;
 pub(crate) mod hosts;
 pub mod inspect;
 pub mod recover;

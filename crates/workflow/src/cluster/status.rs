@@ -5,11 +5,15 @@ use std::time::Duration;
 
 use etcdha_clients::apiserver::NodeState;
 use etcdha_clients::etcd::{ClusterView, MemberView, Quorum};
-use etcdha_model::{ClusterId, ClusterSpec, MemberId, Revision, counted, shell_word};
+use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, Revision, counted, shell_word};
+use jiff::Timestamp;
 
 use super::declared_members::{MemberDiff, OtherMembers};
+use super::diagnose::diagnose;
 use super::release_notes::{downgrade_problem, outdated_file, pending_downgrade, release_notes};
 use super::second_cluster::{self, Stray};
+use crate::Cluster;
+use crate::member::health::{ensure_no_alarm, ensure_no_loopback_peer};
 use crate::member::pending_removals::PendingRemovals;
 use crate::member::remarks::Remark;
 
@@ -59,17 +63,36 @@ pub struct ClusterStatus {
 }
 
 impl ClusterStatus {
+    /// Adds to the problems what the hosts of the voters that don't answer show.
+    pub fn add_diagnoses(&mut self, spec: &Cluster, now: Timestamp) {
+        let (down, has_quorum) = self.voters_down();
+        let is_down = |member: &&MemberSpec| {
+            down.iter().any(|row| row.name == member.etcd_name())
+                && self.strays.iter().all(|it| it.node != member.name)
+        };
+        let found = diagnose(spec, spec.etcd_members().filter(is_down), has_quorum, now);
+        self.problems.extend(found.iter().map(|it| match &it.fix {
+            Some(fix) => format!("{it}; fix: {fix}"),
+            None => it.to_string(),
+        }));
+    }
+
+    /// The voters that don't answer, and whether the others are a quorum.
+    fn voters_down(&self) -> (Vec<&MemberRow>, bool) {
+        let voters = self
+            .members
+            .iter()
+            .filter(|it| it.role != MemberRole::Learner);
+        let (up, down): (Vec<_>, Vec<_>) = voters.partition(|it| it.live.is_some());
+        let quorum = Quorum {
+            voters: up.len() + down.len(),
+        };
+        (down, quorum.holds_with(up.len()))
+    }
+
     /// The command for hosts that run a second cluster, or for voting members that don't answer.
     pub fn advice(&self) -> Option<String> {
-        let members = self.members.iter();
-        let voters: Vec<_> = members
-            .filter(|it| it.role != MemberRole::Learner)
-            .collect();
-        let down: Vec<_> = voters.iter().filter(|it| it.live.is_none()).collect();
-        let quorum = Quorum {
-            voters: voters.len(),
-        };
-        let has_quorum = quorum.holds_with(voters.len() - down.len());
+        let (down, has_quorum) = self.voters_down();
         if !self.strays.is_empty() {
             return second_cluster::advice(&self.strays, has_quorum);
         }
@@ -77,6 +100,9 @@ impl ClusterStatus {
         Some(match (has_quorum, down.len()) {
             (true, 1) => format!("If {name} does not come back: etcdha member replace {name}"),
             (true, _) => format!("If {name} does not come back: etcdha member remove {name}"),
+            (false, 1) if !down[0].started => format!(
+                "If {name} never starts: etcdha cluster recover rescued.db --without {name}"
+            ),
             (false, _) => {
                 "If the members that are down have lost their data: etcdha cluster recover".into()
             }
@@ -109,6 +135,8 @@ pub struct MemberRow {
     pub certificate_days: Option<i64>,
     /// Why it is not healthy.
     pub unhealthy_reason: Option<String>,
+    /// True if it answers, and reports nothing but the alarms of the cluster.
+    pub has_only_alarms: bool,
     /// The state of its Node, if Kubernetes was queried.
     pub node: Option<NodeState>,
     /// What is unusual about it.
@@ -225,6 +253,10 @@ pub(crate) fn cluster_status(
         .notes
         .extend(view.members.iter().filter_map(seen_elsewhere));
     status.problems = problems(view, &status);
+    let loopback = spec.and_then(|spec| ensure_no_loopback_peer(spec, view).err());
+    status
+        .problems
+        .extend(loopback.map(|it| format!("{}; fix: {}", it.what, it.fix)));
     status
 }
 
@@ -279,6 +311,9 @@ fn row(
         alarms,
         certificate_days,
         unhealthy_reason: member.problem(),
+        has_only_alarms: member.status.as_ref().is_ok_and(|status| {
+            !status.errors.is_empty() && status.errors.iter().all(|it| it.contains("alarm:"))
+        }),
         node: None,
         remark: None,
     }
@@ -298,8 +333,13 @@ fn problems(view: &ClusterView, status: &ClusterStatus) -> Vec<String> {
         problems.push("no leader".to_owned());
     }
     for row in &status.members {
-        problems.extend(member_problems(row));
+        problems.extend(member_problems(row, !view.alarms.is_empty()));
     }
+    problems.extend(
+        ensure_no_alarm(view)
+            .err()
+            .map(|it| format!("the alarm stops all writes; fix: {}", it.fix)),
+    );
     if status.versions.len() > 1 {
         problems.push(format!(
             "members run different releases: {}",
@@ -317,10 +357,14 @@ fn problems(view: &ClusterView, status: &ClusterStatus) -> Vec<String> {
     problems
 }
 
-fn member_problems(row: &MemberRow) -> Vec<String> {
+fn member_problems(row: &MemberRow, lists_alarms: bool) -> Vec<String> {
     let mut problems = Vec::new();
     let name = &row.name;
-    if let Some(why) = &row.unhealthy_reason {
+    if let Some(why) = row
+        .unhealthy_reason
+        .as_ref()
+        .filter(|_| !(row.has_only_alarms && lists_alarms))
+    {
         problems.push(format!("{name} is not healthy: {why}"));
     }
     if row.role == MemberRole::Learner {
@@ -346,7 +390,9 @@ fn member_problems(row: &MemberRow) -> Vec<String> {
         }
         Some(days) if days < WARN_DAYS => {
             let days = counted(days, "day");
-            problems.push(format!("the certificate of {name} expires in {days}"));
+            problems.push(format!(
+                "the certificate of {name} expires in {days}: etcdha certs renew"
+            ));
         }
         _ => {}
     }
@@ -462,11 +508,12 @@ mod tests {
             found,
             [
                 "m1 has raised NOSPACE",
-                "the certificate of m1 expires in 12 days",
+                "the certificate of m1 expires in 12 days: etcdha certs renew",
                 "m2 is not healthy: connect to https://10.0.0.2:2379: connection refused",
                 "m3 is a learner: it does not vote yet; if no run is adding it: etcdha member promote m3",
                 "the certificate of m4 expired 3 days ago",
                 "m4 is 9990 raft entries behind the leader",
+                "the alarm stops all writes; fix: compact, defragment, then `etcdctl alarm disarm`",
             ]
         );
         let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());

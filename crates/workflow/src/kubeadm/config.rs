@@ -9,7 +9,7 @@ use etcdha_manifest::kubeadm::{
 use etcdha_manifest::{ClusterState, RenderError, render};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Role, Topology};
 use etcdha_pki::check::extra_names;
-use etcdha_pki::{CertificateKind, leaf_paths};
+use etcdha_pki::{CertificateKind, custom_leaf_paths, leaf_paths};
 
 use crate::Refusal;
 use crate::manifest::render::store_document;
@@ -177,7 +177,11 @@ fn names_of_all(spec: &ClusterSpec, kind: CertificateKind) -> Vec<String> {
 fn external(spec: &ClusterSpec) -> KubeadmEtcd {
     let directory = &spec.pki.host_dir;
     // Only peer certificates are numbered.
-    let pair = leaf_paths(spec.pki.layout, CertificateKind::ApiserverEtcdClient, 1);
+    let kind = CertificateKind::ApiserverEtcdClient;
+    let custom = spec
+        .control_planes()
+        .find_map(|it| custom_leaf_paths(&spec.pki, it, kind));
+    let pair = custom.unwrap_or_else(|| leaf_paths(spec.pki.layout, kind, 1));
     KubeadmEtcd::External {
         ca: ca_in(directory, spec),
         cert: directory.join(pair.cert),

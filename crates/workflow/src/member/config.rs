@@ -22,6 +22,8 @@ use crate::{Refusal, node};
 /// The lint rule about `--force-new-cluster`.
 const FORCE_NEW_CLUSTER: &str = "M068";
 
+const FORCE_VARIABLE: &str = "ETCD_FORCE_NEW_CLUSTER";
+
 /// The configuration of a running member.
 #[derive(Clone, Debug)]
 pub struct MemberConfig {
@@ -35,8 +37,8 @@ pub struct MemberConfig {
     pub bootstrap: Bootstrap,
     /// The edit that stops it from bootstrapping a cluster, or why there is none.
     pub join_edit: Result<WriteFile, String>,
-    /// True for a static pod, which restarts when its file changes. systemd reads an environment
-    /// file at the next start.
+    /// True for a static pod, which restarts when its file changes. A service reads its files
+    /// at the next start.
     pub is_pod: bool,
     /// The errors that `manifest lint` finds.
     pub errors: Vec<ConfigError>,
@@ -132,8 +134,11 @@ impl MemberConfig {
         self.join_edit = joining_unit(unit);
         if forces_new_cluster(&unit.etcd) {
             let (path, setting) = match (&self.join_edit, unit.etcd.config_path()) {
-                (Ok(file), _) => (file.path.clone(), "ETCD_FORCE_NEW_CLUSTER"),
                 (_, Some(config)) => (config, "force-new-cluster"),
+                (Ok(file), _) if unit.etcd.service.environment().contains_key(FORCE_VARIABLE) => {
+                    (file.path.clone(), FORCE_VARIABLE)
+                }
+                (Ok(file), _) => (file.path.clone(), "--force-new-cluster"),
                 _ => (unit.path.clone(), "--force-new-cluster"),
             };
             self.errors.push(ConfigError {

@@ -1,7 +1,7 @@
 //! Health checks shared by the commands that change members. Pure.
 
 use etcdha_clients::etcd::{Alarm, ClusterView, MemberView, QuorumStatus};
-use etcdha_model::NO_ADDITION_WITH_ONE_DOWN;
+use etcdha_model::{ClusterSpec, NO_ADDITION_WITH_ONE_DOWN};
 
 use crate::Refusal;
 use crate::cluster::release_notes::{fault_of, require_supported};
@@ -53,6 +53,41 @@ pub(crate) fn ensure_no_alarm(view: &ClusterView) -> Result<(), Refusal> {
     let name = name.unwrap_or_else(|| member.to_string());
     let what = format!("member {name} has raised the alarm {kind}");
     Err(Refusal::new("alarm-raised", what, fix))
+}
+
+/// The cluster's only member, if it is listed at a loopback address, as after a restore by hand
+/// without `--initial-cluster`.
+pub(crate) fn loopback_peer(view: &ClusterView) -> Option<&MemberView> {
+    let only = view.members.first().filter(|_| view.members.len() == 1)?;
+    only.info
+        .peer_urls
+        .iter()
+        .all(|url| url.0.host.is_loopback())
+        .then_some(only)
+}
+
+/// Refuses if the member list hides the address that a member has for its peers.
+///
+/// # Errors
+/// `peer-url-loopback`.
+pub(crate) fn ensure_no_loopback_peer(
+    spec: &ClusterSpec,
+    view: &ClusterView,
+) -> Result<(), Refusal> {
+    let found = loopback_peer(view).and_then(|listed| {
+        let member = spec
+            .etcd_members()
+            .find(|it| it.etcd_name() == listed.info.name && !it.address.is_loopback())?;
+        Some((&member.name, listed.info.peer_urls.first()?))
+    });
+    found.map_or(Ok(()), |(name, url)| {
+        let what = format!("{name} is listed at {url}, where no other host can reach it");
+        Err(Refusal::new(
+            "peer-url-loopback",
+            what,
+            format!("etcdha member update {name}"),
+        ))
+    })
 }
 
 /// Checks that a member can join: there is no learner, and all voters are healthy. `is_exempt`

@@ -2,6 +2,7 @@
 
 pub mod add;
 pub mod config;
+pub(crate) mod drift;
 pub(crate) mod expected;
 pub(crate) mod files;
 pub(crate) mod health;

@@ -1,11 +1,12 @@
-//! Reads the configuration of a host's etcd under systemd. Every workflow gets it from here.
+//! Reads the configuration of a host's etcd under systemd.
 
 use std::path::{Path, PathBuf};
 
-use etcdha_host::files::FileError;
-use etcdha_host::node::{FoundService, Node, environment_file, find_service};
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::{FoundService, Node, find_service, service_file};
+use etcdha_host::program;
 use etcdha_manifest::{EtcdService, EtcdSettings};
-use etcdha_model::ServiceSpec;
+use etcdha_model::{EtcdVersion, ServiceSpec};
 
 /// An etcd that a host is set up to run.
 pub(crate) struct FoundEtcdService {
@@ -14,6 +15,15 @@ pub(crate) struct FoundEtcdService {
     pub(crate) etcd: EtcdService,
     /// The required environment files that do not exist.
     pub(crate) missing_files: Vec<String>,
+}
+
+impl FoundEtcdService {
+    /// False for a package's unit that nobody has configured.
+    pub(crate) fn is_configured(&self) -> bool {
+        let flag = "advertise-client-urls".to_owned();
+        self.etcd.settings().is_ok_and(|it| it.contains_key(&flag))
+            || self.etcd.unresolved().contains(&flag)
+    }
 }
 
 /// Reads the unit with the name of `declared`; none if the host does not have it, or it is masked.
@@ -31,7 +41,7 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<FoundEtcdServi
         config: None,
     };
     if let Some(config) = etcd.config_path() {
-        etcd.config = node.read(&config)?;
+        etcd.config = service_file(node, &config)?;
     }
     Ok(Some(FoundEtcdService {
         path,
@@ -45,7 +55,7 @@ pub(crate) fn of_declared_file(
     node: &Node,
     declared: &ServiceSpec,
 ) -> Result<Option<EtcdService>, FileError> {
-    let file = environment_file(node, &declared.environment_file)?;
+    let file = service_file(node, &declared.environment_file)?;
     Ok(file.map(EtcdService::of_variables))
 }
 
@@ -58,7 +68,7 @@ pub(crate) fn settings(
     if let Some(found) = find(node, &declared.unit)?
         && let Ok(settings) = found.etcd.settings()
         // A package's unit that nobody has configured says nothing about the host.
-        && (found.path == declared.unit || settings.contains_key("advertise-client-urls"))
+        && (found.path == declared.unit || found.is_configured())
     {
         let file = found.etcd.service.files.last().map(|it| it.path.clone());
         let path = found.etcd.config_path().or(file).unwrap_or(found.path);
@@ -66,4 +76,20 @@ pub(crate) fn settings(
     }
     let settings = of_declared_file(node, declared)?.and_then(|it| it.settings().ok());
     Ok(settings.map(|it| (declared.environment_file.clone(), it)))
+}
+
+/// The release of a unit's program; none if that is not etcd itself, as with a container.
+pub(crate) fn release(node: &Node, program: &Path) -> Option<EtcdVersion> {
+    if !node.host.can_run() || program.file_name()? != "etcd" {
+        return None;
+    }
+    // A script may ignore the flag and start a member.
+    files::read_part(node.path(program), 0, 4)
+        .ok()
+        .filter(|it| **it == *b"\x7fELF")?;
+    let text = program::version(node.path(program)).ok()??;
+    let version = text
+        .lines()
+        .find_map(|line| line.strip_prefix("etcd Version:"))?;
+    version.trim().parse().ok()
 }

@@ -7,13 +7,14 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_manifest::kubeadm::{KubeconfigServerError, server_of};
 use etcdha_manifest::{
-    ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, UnitConfig,
+    ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, UnitConfig, UrlForms,
 };
+use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, Topology};
 use etcdha_model::{Endpoint, Sha256, hex};
-pub use etcdha_pki::kinds_for;
-use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths_of};
-use etcdha_plan::{Action, RemoveFile, Target};
+pub use etcdha_pki::kinds_of;
+use etcdha_pki::{CertificateKind, PairPaths, ca_paths_of, file_in, leaf_paths_of};
+use etcdha_plan::{Action, FileExpectation, RemoveFile, Target, WriteFile};
 use zeroize::Zeroizing;
 
 /// Where the kubelet looks for static pods.
@@ -72,6 +73,23 @@ pub(crate) fn removal(node: &Node, path: &Path) -> Result<Option<Action>, FileEr
     }))
 }
 
+/// Returns the step that gives a file, as it was read, new contents.
+pub(crate) fn rewrite(file: &ServiceFile, contents: String) -> WriteFile {
+    WriteFile {
+        what: file
+            .path
+            .file_name()
+            .unwrap_or_default()
+            .display()
+            .to_string(),
+        path: file.path.clone(),
+        mode: file.mode,
+        contents,
+        expect: FileExpectation::of(file.text.as_bytes()),
+        starts: None,
+    }
+}
+
 /// For files that may be left out if they can't be read. A lost connection stays an error, because
 /// it says nothing about the file.
 pub(crate) fn if_readable<T>(result: Result<T, FileError>) -> Result<Option<T>, FileError> {
@@ -90,14 +108,14 @@ pub(crate) fn pair_in(
 ) -> PairPaths {
     let paths = leaf_paths_of(spec, member, kind);
     PairPaths {
-        cert: directory.join(paths.cert),
-        key: directory.join(paths.key),
+        cert: file_in(directory, &spec.pki, &paths.cert),
+        key: file_in(directory, &spec.pki, &paths.key),
     }
 }
 
 /// The CA's certificate below a certificate directory.
 pub(crate) fn ca_in(directory: &Path, spec: &ClusterSpec) -> PathBuf {
-    directory.join(ca_paths(spec.pki.layout).cert)
+    file_in(directory, &spec.pki, &ca_paths_of(&spec.pki).cert)
 }
 
 /// The static pod configuration of a member. The caller supplies what depends on the running
@@ -161,6 +179,12 @@ fn etcd_config(
             client: spec.etcd.client_port,
             peer: spec.etcd.peer_port,
             metrics: spec.etcd.metrics_port,
+        },
+        urls: UrlForms {
+            plain_clients: !spec.etcd.client_tls,
+            plain_peers: !spec.etcd.peer_tls,
+            client_host: member.client_host.clone(),
+            peer_host: member.peer_host.clone(),
         },
         initial_cluster,
         state,

@@ -3,6 +3,7 @@
 pub mod check;
 pub mod clean;
 pub(crate) mod etcd_service;
+pub(crate) mod etcd_setup;
 pub mod files;
 pub mod identity;
 pub mod prepare;

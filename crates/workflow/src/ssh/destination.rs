@@ -32,6 +32,8 @@ pub(crate) fn servers_of(member: &MemberSpec) -> Vec<Host> {
     let addresses = member.addresses().map(Host::Ip);
     addresses
         .chain([Host::Dns(member.name.to_string())])
+        .chain(member.client_host.clone())
+        .chain(member.peer_host.clone())
         .collect()
 }
 
@@ -42,13 +44,18 @@ pub fn complete_destinations(spec: &mut ClusterSpec) {
         return;
     };
     for member in spec.members.iter_mut().filter(|it| !it.is_elsewhere()) {
-        member.ssh = derive_destination(&known, member);
+        member.ssh = derive_destination(&known, member, true);
     }
 }
 
-fn derive_destination(known: &MemberSpec, member: &MemberSpec) -> Option<String> {
+/// With `by_name`, the member's name is used if `known` is reached by its own.
+pub(crate) fn derive_destination(
+    known: &MemberSpec,
+    member: &MemberSpec,
+    by_name: bool,
+) -> Option<String> {
     let destination = SshDestination::parse(known.ssh.as_deref()?)?;
-    let host = if destination.host == known.name.as_str() {
+    let host = if by_name && destination.host == known.name.as_str() {
         member.name.to_string()
     } else {
         member.address.to_string()
@@ -91,7 +98,7 @@ mod tests {
             ),
         ] {
             let known = member("m1", "10.0.0.11", Some(known));
-            let derived = derive_destination(&known, &member("m2", address, None));
+            let derived = derive_destination(&known, &member("m2", address, None), true);
             assert_eq!(derived.unwrap(), expected);
         }
     }

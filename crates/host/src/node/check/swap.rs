@@ -79,13 +79,15 @@ pub(super) fn swap_units(node: &Node) -> Result<Vec<String>, FileError> {
     }
     let mut found = Vec::new();
     for name in names {
-        let texts = match unit_files(node, &name, &directories)? {
-            Some((_, texts)) => texts,
+        let files = unit_files(node, &name, &directories)?.into_iter();
+        let mut texts: Vec<_> = files.map(|file| file.text).collect();
+        if texts.is_empty() {
             // It is masked, unless its generator has not run yet.
-            None if !zram.contains(&name) => continue,
-            None if read(node, &directories[0].join(&name))?.is_some() => continue,
-            None => vec![text(node, &swap_drop_in(&name).0.to_string_lossy())?],
-        };
+            if !zram.contains(&name) || read(node, &directories[0].join(&name))?.is_some() {
+                continue;
+            }
+            texts.push(text(node, &swap_drop_in(&name).0.to_string_lossy())?);
+        }
         let unit = Unit::parse(texts.iter().map(String::as_str));
         if !unit.values("Unit", "ConditionPathExists").contains(&NEVER)
             && unit.value("Unit", "SourcePath") != Some("/etc/fstab")

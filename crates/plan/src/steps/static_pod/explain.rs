@@ -3,6 +3,7 @@
 //! This runs before the rollback, because the kubelet deletes the logs of a removed pod.
 
 use std::path::Path;
+use std::time::{Duration, SystemTime};
 
 use etcdha_host::node::{Node, pod_log};
 use etcdha_host::{files, stat, systemd};
@@ -15,6 +16,9 @@ use crate::step::StepError;
 /// How much of the end of a log is searched. The stack traces of a panic fit.
 const TAIL_BYTES: usize = 128 * 1024;
 
+/// How far back a service's journal is searched: longer than the default waits.
+const JOURNAL_AGE: Duration = Duration::from_secs(15 * 60);
+
 /// Adds to a timeout error what these hosts show about the pod that has this name, or else runs a
 /// program of this name.
 pub(in crate::steps) fn explain<'a>(
@@ -23,11 +27,14 @@ pub(in crate::steps) fn explain<'a>(
     name: &str,
     error: StepError,
 ) -> StepError {
-    with_findings(context, hosts, error, |node| diagnose(&find(node, name)?))
+    with_findings(context, hosts, error, |node| match find(node, name) {
+        Some(pod) => diagnose(&pod),
+        None => diagnose_service(node, name),
+    })
 }
 
 /// Returns the fatal message with which a host's etcd pod exited, if any.
-pub(crate) fn etcd_failure(node: &Node) -> Option<String> {
+pub fn etcd_failure(node: &Node) -> Option<String> {
     let reason = logged(&find(node, ETCD)?)?;
     reason.is_fatal.then_some(reason.text)
 }
@@ -113,6 +120,21 @@ fn diagnose(pod: &Pod<'_>) -> Option<Diagnosis> {
              apiserver since it started replaces no pod"
         ),
         fix: format!("while this step waits, run on {on} as root: systemctl restart kubelet"),
+    })
+}
+
+fn diagnose_service(node: &Node, name: &str) -> Option<Diagnosis> {
+    if !systemd::is_controllable(&node.host).ok()? {
+        return None;
+    }
+    let journal = systemd::journal(&node.host, name, SystemTime::now() - JOURNAL_AGE).ok()?;
+    let on = &node.name;
+    Some(Diagnosis {
+        reason: format!(
+            "{name} on {on} logged: {}",
+            pod_log::service_failure(&journal)?
+        ),
+        fix: format!("on {on}, correct what {name} reports: journalctl -u {name}"),
     })
 }
 

@@ -36,7 +36,7 @@ use etcdha_host::processes::{self, Stop};
 use etcdha_host::tcp::{TcpProbeResult, probe};
 use etcdha_host::{files, systemd};
 use etcdha_manifest::another_attempt;
-pub(crate) use explain::etcd_failure;
+pub use explain::etcd_failure;
 pub(super) use explain::{explain, explain_running};
 pub(super) use pod::{APISERVER, ETCD};
 use pod::{Pod, manifest_at};

@@ -201,10 +201,9 @@ pub(super) fn plan(spec: &Cluster, bare: &Bare, part: Part) -> Result<Vec<Step>,
                     let (path, member) = (spec.etcd.data_dir.clone(), target(spec, &host.member));
                     Action::PrepareDataDir(PrepareDataDir { path, member })
                 }));
-                actions.extend(
-                    host.account
-                        .and_then(|it| chown_files(spec, &host.member, it)),
-                );
+                actions.extend(host.account.and_then(|it| {
+                    chown_files(spec, &host.member, it, vec![spec.etcd.data_dir.clone()])
+                }));
                 let absent = || FileExpectation::Absent;
                 actions.extend(
                     host.unit

@@ -5,7 +5,7 @@ use std::thread;
 
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
-use etcdha_host::{HostPath, pairs, stat};
+use etcdha_host::{HostPath, pairs, parallel_map, stat};
 use etcdha_model::{CaFiles, MemberSpec, NodeName};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{
@@ -17,11 +17,13 @@ use jiff::Timestamp;
 use super::keys::{self, KeyState};
 use super::{CertsDestination, CertsRequest, Existing};
 use crate::Refusal;
+use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::{IssuingError, ca_files, load_declared_authority, load_templates};
-use crate::certs::names_in_use::NamesInUse;
+use crate::certs::names_in_use::{NamesInUse, Retained};
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
+use crate::certs::signer::{Signer, signer};
 use crate::node;
-use crate::node::files::{ca_in, kinds_for, operator_node, pair_in};
+use crate::node::files::{ca_in, if_readable, kinds_of, operator_node, pair_in};
 
 /// What was found.
 #[derive(Debug)]
@@ -30,6 +32,8 @@ pub struct Observed {
     pub ca_files: CaFiles,
     /// The state of the CA.
     pub ca: CaState,
+    /// The node whose copy of the CA signs, if the configured one is unavailable.
+    pub ca_fallback_node: Option<NodeName>,
     /// Whether the CA's certificate was found, even if the CA can't sign.
     pub has_ca_certificate: bool,
     /// What certificates are made from.
@@ -94,8 +98,8 @@ pub struct LeafState {
     pub key: KeyState,
     /// The names in the existing certificate.
     pub names: Vec<String>,
-    /// The names that it covers and its host uses; the new certificate keeps them.
-    pub names_in_use: Vec<String>,
+    /// What a new certificate keeps of it.
+    pub retained: Retained,
 }
 
 /// Why observation failed.
@@ -120,7 +124,9 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
     let spec = &request.spec;
     let templates = load_templates(&spec.pki, request.strictness)?;
     let files = ca_files(&spec.pki);
-    let (ca, authority) = ca_state(&files, request, now)?;
+    let copy = ca_copy(request, &files)?;
+    let ca_fallback_node = copy.as_ref().and_then(|it| it.fallback_node.clone());
+    let (ca, authority) = ca_state(&files, copy.map(|it| it.authority), request, now)?;
     let trusted = trusted(&spec.hosts.resolve(&files.cert), authority.as_ref())?;
     let criteria = PairCriteria {
         spec,
@@ -135,6 +141,13 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
         .collect();
     if request.destination == CertsDestination::Hosts {
         node::identity::ensure(spec, selected.iter().map(|(_, member)| *member))?;
+        if request.kinds.is_empty() || request.kinds.contains(&CertificateKind::Peer) {
+            for checked in parallel_map(&selected, |(_, member)| {
+                ensure_one_ca(spec, member, &trusted)
+            }) {
+                checked??;
+            }
+        }
     }
     let nodes = inspect_nodes(request, criteria, &selected)?;
     let mut context_nodes = vec![operator_node()];
@@ -144,6 +157,7 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
     let observed = Observed {
         ca_files: files,
         ca,
+        ca_fallback_node,
         has_ca_certificate: !trusted.is_empty(),
         templates: templates.value,
         warnings: templates.warnings,
@@ -163,8 +177,41 @@ fn node_of(request: &CertsRequest, member: &MemberSpec) -> Node {
     }
 }
 
+/// Finds another node's copy of the CA if the host that `pki.ca` names is down.
+fn ca_copy(request: &CertsRequest, files: &CaFiles) -> Result<Option<Signer>, GenError> {
+    let spec = &request.spec;
+    let Err(down) = if_readable(stat::is_file(spec.hosts.resolve(&files.key))) else {
+        return Ok(None);
+    };
+    let mut trusted = Vec::new();
+    for node in node::identity::reachable(spec, spec.etcd_members()) {
+        let bytes = node
+            .read(&ca_in(&spec.pki.host_dir, spec))?
+            .unwrap_or_default();
+        trusted.extend(inspect::certificates(&bytes).unwrap_or_default());
+    }
+    let found = signer(
+        spec,
+        request.passphrase.as_deref().map(String::as_str),
+        &trusted,
+    );
+    let refusal = |_| {
+        let what = format!(
+            "the CA's host can't be reached ({}), and no other node has its key",
+            down.source
+        );
+        Refusal::new(
+            "ca-unusable",
+            what,
+            "wait for that host, or point pki.ca at a copy of the CA",
+        )
+    };
+    Ok(Some(found.map_err(refusal)?))
+}
+
 fn ca_state(
     files: &CaFiles,
+    copy: Option<CertificateAuthority>,
     request: &CertsRequest,
     now: Timestamp,
 ) -> Result<(CaState, Option<CertificateAuthority>), FileError> {
@@ -177,7 +224,10 @@ fn ca_state(
         return Ok((CaState::Absent, None));
     }
     let passphrase = request.passphrase.as_deref().map(String::as_str);
-    let authority = load_declared_authority(&request.spec.hosts, files, passphrase);
+    let authority = copy.map_or_else(
+        || load_declared_authority(&request.spec.hosts, files, passphrase),
+        Ok,
+    );
     let authority = authority.and_then(|authority| {
         let validity = check_issuer(&authority, now);
         validity.map_err(|error| format!("{}: {error}", files.cert.display()))?;
@@ -245,17 +295,22 @@ fn inspect_node(
         }
         CertsDestination::Hosts => spec.pki.host_dir.clone(),
     };
-    let kinds = kinds_for(member);
-    let selected = kinds
-        .into_iter()
-        .filter(|kind| request.kinds.is_empty() || request.kinds.contains(kind));
+    let paths_of = |kind| pair_in(&directory, spec, member, kind);
+    let kinds = kinds_of(spec, member);
+    let selected = kinds.into_iter().filter(|kind| {
+        request.kinds.is_empty()
+            || request
+                .kinds
+                .iter()
+                .any(|it| paths_of(*it) == paths_of(*kind))
+    });
     let in_use = match request.destination {
         CertsDestination::Hosts => NamesInUse::read(spec, node)?,
         CertsDestination::Operator { .. } => NamesInUse::default(),
     };
     let mut leaves = Vec::new();
     for kind in selected {
-        let paths = pair_in(&directory, spec, member, kind);
+        let paths = paths_of(kind);
         let bytes = node.read(&paths.cert)?;
         let found = bytes.as_deref().map(inspect::first_certificate);
         let found = found.and_then(Result::ok);
@@ -271,7 +326,10 @@ fn inspect_node(
                 .iter()
                 .flat_map(|it| it.extensions.names.iter())
                 .collect(),
-            names_in_use: served.map(|it| in_use.covered_by(it)).unwrap_or_default(),
+            retained: found
+                .as_ref()
+                .map(|it| in_use.retained(spec, member, kind, it))
+                .unwrap_or_default(),
             certificate: bytes
                 .filter(|_| replaces)
                 .map(|bytes| FileExpectation::of(&bytes)),

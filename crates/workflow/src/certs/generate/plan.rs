@@ -9,8 +9,8 @@ use super::observe::{CaState, LeafState, NodeCerts, Observed};
 use super::{CertsRequest, Existing};
 use crate::Refusal;
 use crate::certs::issuing::{LeafDestination, ca_issue, leaf_issue, names_of};
-use crate::certs::names_in_use::with_names;
 use crate::certs::on_host::PairState;
+use crate::certs::signer::ca_fallback_note;
 
 /// Plans what is missing, or refuses.
 ///
@@ -77,6 +77,7 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
     let warnings = observed.warnings.iter().map(ToString::to_string);
     name_notes.dedup();
     let notes = warnings.chain(keys.into_lines()).chain(name_notes);
+    let notes = notes.chain(observed.ca_fallback_node.as_ref().map(ca_fallback_note));
     let notes = notes.chain(missing_notes(request, observed)).collect();
     let command = if request.existing.only_renews() {
         "certs renew"
@@ -180,11 +181,11 @@ fn changed_names(
             .iter()
             .any(|san| san.to_string().eq_ignore_ascii_case(name))
     };
-    let (mut kept, mut dropped) = (leaf.names_in_use.clone(), leaf.names.clone());
+    let (mut kept, mut dropped) = (leaf.retained.names.clone(), leaf.names.clone());
     kept.retain(|name| !is_declared(name));
     dropped.retain(|name| !name.is_empty() && !is_declared(name) && !kept.contains(name));
     let mut note = Vec::new();
-    if !kept.is_empty() {
+    if !kept.is_empty() && leaf.retained.subject.is_none() {
         let kept = kept.join(", ");
         note.push(format!(
             "{node} keeps {kept}: in use there, but missing in the cluster file."
@@ -232,13 +233,13 @@ fn issue(
         directory: &node.directory,
         replace,
     };
-    let member = with_names(member, &leaf.names_in_use);
     leaf_issue(
         &request.spec,
         &observed.templates,
-        &member,
+        member,
         leaf.kind,
         place,
+        &leaf.retained,
     )
     .map_err(unusable)
 }

@@ -18,7 +18,7 @@ pub(super) fn manifest(pod: &EtcdPod) -> String {
     joining_pod(&pod.text).unwrap_or_else(|_| pod.text.clone())
 }
 
-/// Edits the environment files of units.
+/// Edits the files of services.
 pub(super) fn unit_steps(observed: &Observed) -> impl Iterator<Item = Step> {
     observed.members.iter().filter_map(|member| {
         let Some(MemberSupervisor::Service { found, .. }) = &member.supervisor else {

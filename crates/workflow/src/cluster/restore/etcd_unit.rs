@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_host::{program, stat};
+use etcdha_host::stat;
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::StaticPod;
-use etcdha_model::EtcdVersion;
-use etcdha_model::systemd::EnvironmentFile;
+
+use etcdha_model::systemd::ServiceFile;
 
 use super::etcd_pod::REQUIRED_FILE_FLAGS;
 use super::observed::EtcdUnit;
@@ -32,7 +32,9 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<EtcdUnit>, Fil
     };
     // A mount may show only a part of the host.
     let program = program_of(&etcd).filter(|_| node.host.can_run());
-    let release = program.as_ref().and_then(|it| release(node, it));
+    let release = program
+        .as_ref()
+        .and_then(|it| etcd_service::release(node, it));
     if let Some(path) = program
         && is_missing(&path)?
     {
@@ -68,17 +70,6 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<EtcdUnit>, Fil
     }))
 }
 
-/// The release of the unit's program; none if that is not etcd itself, as with a container.
-fn release(node: &Node, program: &Path) -> Option<EtcdVersion> {
-    if program.file_name()? != "etcd" {
-        return None;
-    }
-    let text = program::version(node.path(program)).ok()??;
-    let mut lines = text.lines();
-    let version = lines.find_map(|line| line.strip_prefix("etcd Version:"))?;
-    version.trim().parse().ok()
-}
-
 /// The program that the unit starts, if it names it by its path.
 pub(crate) fn program(node: &Node, declared: &Path) -> Option<PathBuf> {
     program_of(&etcd_service::find(node, declared).ok()??.etcd)
@@ -89,17 +80,14 @@ fn program_of(etcd: &EtcdService) -> Option<PathBuf> {
     (program.starts_with('/') && !program.contains('%')).then(|| program.into())
 }
 
-/// The value of one of etcd's flags in a manifest or an environment file.
+/// The value of one of etcd's flags in a manifest, or in any one file of a service.
 pub(crate) fn flag_in_file(text: &str, flag: &str) -> Option<String> {
     let Ok(pod) = StaticPod::parse(text.as_bytes()) else {
-        let file = EnvironmentFile {
+        let file = ServiceFile {
             text: text.to_owned(),
-            ..EnvironmentFile::default()
+            ..ServiceFile::default()
         };
-        return EtcdService::of_variables(file)
-            .settings()
-            .ok()?
-            .remove(flag);
+        return EtcdService::flag_in(file, flag);
     };
     let flags = Flags::of(Program::Etcd.container(&pod)?, Program::Etcd.dialect());
     flags.value(flag).map(str::to_owned)

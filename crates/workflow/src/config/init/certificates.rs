@@ -1,16 +1,22 @@
-//! Reads the extra SANs from a host's certificates.
+//! Reads a host's CA, and the extra SANs in its certificates.
 
 use std::net::IpAddr;
+use std::path::Path;
 
-use etcdha_model::MemberSpec;
+use etcdha_host::{Host, HostPath, files};
+use etcdha_model::{CaFiles, ClusterSpec, MemberSpec};
 use etcdha_pki::inspect::first_certificate;
+use etcdha_pki::key_beside;
+
+use super::error::InitError;
+use super::etcd_pod::EtcdPodFacts;
 
 /// Adds the SANs of a server or peer certificate to the member, so that its next certificate covers
 /// them too.
 ///
 /// # Errors
 /// Why the file holds no certificate.
-pub(super) fn adopt_names(member: &mut MemberSpec, pem: &[u8]) -> Result<(), String> {
+fn adopt_names(member: &mut MemberSpec, pem: &[u8]) -> Result<(), String> {
     let certificate = first_certificate(pem).map_err(|error| error.to_string())?;
     let names = &certificate.extensions.names;
     let addresses = names.ip.iter().filter(|ip| {
@@ -27,4 +33,117 @@ pub(super) fn adopt_names(member: &mut MemberSpec, pem: &[u8]) -> Result<(), Str
         }
     }
     Ok(())
+}
+
+/// Some installers put the names of all members into each certificate. They don't identify its host.
+pub(super) fn drop_names_of_others(spec: &mut ClusterSpec) {
+    let names = |member: &MemberSpec| {
+        let hosts = member
+            .client_host
+            .iter()
+            .chain(&member.peer_host)
+            .map(etcdha_model::Host::bare);
+        let names = [member.name.as_str(), member.etcd_name()].map(str::to_owned);
+        Vec::from_iter(
+            hosts
+                .chain(names)
+                .chain(member.addresses().map(|it| it.to_string())),
+        )
+    };
+    let all: Vec<_> = spec.members.iter().flat_map(names).collect();
+    for member in &mut spec.members {
+        let own = names(member);
+        member
+            .extra_names
+            .retain(|name| own.contains(name) || !all.contains(name));
+    }
+}
+
+/// The CA that a host's etcd trusts.
+#[derive(Default)]
+pub(super) struct AdoptedCa {
+    /// The fingerprint of its certificate.
+    pub(super) fingerprint: Option<String>,
+    pub(super) key_is_missing: bool,
+    pub(super) notes: Vec<String>,
+}
+
+/// Adopts the CA that the host's etcd trusts.
+pub(super) fn adopt_ca(
+    host: &Host,
+    facts: &EtcdPodFacts,
+    spec: &mut ClusterSpec,
+) -> Result<AdoptedCa, InitError> {
+    let mut adopted = AdoptedCa::default();
+    let Some(trusted) = &facts.trusted_ca else {
+        let note = "--trusted-ca-file is not set: etcdha will make a CA of its own";
+        adopted
+            .notes
+            .extend(spec.etcd.has_tls().then(|| note.to_owned()));
+        return Ok(adopted);
+    };
+    let cert = host.path(trusted);
+    let key = host.path(key_beside(trusted));
+    match files::read_optional(&cert)? {
+        None => adopted.notes.push(format!("{cert} does not exist")),
+        Some(pem) => {
+            let certificate = first_certificate(&pem).ok();
+            let shown = |fingerprint| format!("the certificate {fingerprint}");
+            adopted.fingerprint = certificate.map(|facts| shown(facts.fingerprint.to_string()));
+        }
+    }
+    if files::read_optional(&key)?.is_none() {
+        adopted.key_is_missing = true;
+        adopted.notes.push(format!(
+            "{key} does not exist: bring the CA's key there, or correct pki.ca.key"
+        ));
+    }
+    // The cluster file names a host by its member, not by its ssh destination.
+    let [cert, key] = [cert, key].map(|path: HostPath| match path.remote() {
+        Some((_, on_host)) => format!("{}:{}", facts.name, on_host.display()).into(),
+        None => path.shown(),
+    });
+    spec.pki.ca = Some(CaFiles { cert, key });
+    Ok(adopted)
+}
+
+/// Adopts the SANs of the host's server and peer certificates.
+pub(super) fn adopt_leaves(
+    host: &Host,
+    facts: &EtcdPodFacts,
+    member: &mut MemberSpec,
+    notes: &mut Vec<String>,
+) -> Result<(), InitError> {
+    for path in [&facts.cert_file, &facts.peer_cert_file]
+        .into_iter()
+        .flatten()
+    {
+        let seen = host.path(path);
+        match files::read_optional(&seen)? {
+            None => notes.push(format!("{seen} does not exist")),
+            Some(pem) => {
+                if let Err(why) = adopt_names(member, &pem) {
+                    notes.push(format!("{seen}: {why}"));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Counts the files with a certificate in the certificate directory and its `etcd` folder.
+pub(super) fn count_certificates(host: &Host, dir: &Path) -> Result<usize, InitError> {
+    let mut count = 0;
+    for dir in [dir.to_owned(), dir.join("etcd")] {
+        for name in files::list(host.path(&dir))? {
+            let is_certificate = name.ends_with(".crt") || name.ends_with(".pem");
+            if is_certificate && !name.ends_with("-key.pem") {
+                // A dangling symlink does not count.
+                let bytes = files::read_optional(host.path(dir.join(name)))?;
+                let bytes = bytes.unwrap_or_default();
+                count += usize::from(first_certificate(&bytes).is_ok());
+            }
+        }
+    }
+    Ok(count)
 }

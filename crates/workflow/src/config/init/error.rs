@@ -12,7 +12,7 @@ use super::merge::Contradiction;
 #[derive(Debug, thiserror::Error)]
 pub enum InitError {
     /// There is no etcd static pod here.
-    #[error("{} does not exist: this host runs no etcd as a static pod", path.display())]
+    #[error("{} does not exist: this host runs no etcd as a static pod or a service", path.display())]
     NoManifest {
         /// Where it was looked for.
         path: PathBuf,
@@ -45,13 +45,13 @@ pub enum InitError {
         fixes: Vec<String>,
     },
     /// The host runs neither etcd nor an apiserver.
-    #[error("{} holds neither etcd.yaml nor kube-apiserver.yaml", path.display())]
+    #[error("{} holds neither etcd.yaml nor kube-apiserver.yaml, and no service runs etcd", path.display())]
     NoPods {
         /// The manifest directory.
         path: PathBuf,
     },
     /// No host runs etcd.
-    #[error("no host that was read runs etcd as a static pod")]
+    #[error("no host that was read runs etcd")]
     NoEtcd,
     /// The name of a control plane node without etcd can't be determined.
     #[error("{} does not identify the node", path.display())]

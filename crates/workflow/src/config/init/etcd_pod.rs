@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 use std::path::PathBuf;
 
+use etcdha_host::probe::resolve;
 use etcdha_manifest::flags::{Flags, Program};
-use etcdha_manifest::names_a_file;
 use etcdha_manifest::pod::{Container, StaticPod};
-use etcdha_model::{EtcdVersion, ExtraArg, NodeName, Scheme, tagged_release};
+use etcdha_manifest::{is_etcd_flag, names_a_file};
+use etcdha_model::{EtcdUrl, EtcdVersion, ExtraArg, Host, NodeName, Scheme, tagged_release};
 
 use super::identity::{
     HostHints, Identity, Undetermined, identity, is_own_entry, node_of, other_name,
@@ -59,6 +60,10 @@ pub(super) struct EtcdPodFacts {
     pub(super) extra_addresses: Vec<IpAddr>,
     /// Names under which it is advertised.
     pub(super) names: Vec<String>,
+    pub(super) client_host: Option<Host>,
+    pub(super) peer_host: Option<Host>,
+    pub(super) client_tls: bool,
+    pub(super) peer_tls: bool,
     pub(super) image: Option<String>,
     pub(super) version: Option<EtcdVersion>,
     /// The path on the host, not in the pod.
@@ -105,7 +110,7 @@ pub(super) fn read(pod: &StaticPod, hints: &HostHints<'_>) -> Result<EtcdPodFact
     let file = |flag: &str| Some(PathBuf::from(host_path(pod, container, flags.value(flag)?)));
     let number = |flag: &str| flags.value(flag).and_then(|text| text.parse().ok());
     let (before, after) = others(&flags, &own, hints, &mut notes);
-    note_insecure_flags(&flags, &mut notes);
+    note_insecure_flags(&flags, hints.is_service, &mut notes);
     if flags.is_true("force-new-cluster") == Some(true) {
         notes.push(
             "etcd runs with --force-new-cluster, so each start removes all other members: take the \
@@ -113,9 +118,19 @@ pub(super) fn read(pod: &StaticPod, hints: &HostHints<'_>) -> Result<EtcdPodFact
                 .to_owned(),
         );
     }
-    urls::note_dropped_urls(&flags, &own, &mut notes);
+    urls::note_dropped_urls(&flags, &mut notes);
+    let mut extra_args = extra_args(pod, container, &flags, &mut notes);
+    if let Some(version) = version.as_ref().filter(|_| hints.is_service) {
+        // etcd ignores variables and keys that it does not know.
+        extra_args.retain(|it| is_etcd_flag(version, &it.name));
+    }
+    let other_host = |flag| urls::other_host(urls::urls(&flags, flag).iter(), own.address);
     Ok(EtcdPodFacts {
-        extra_args: extra_args(pod, container, &flags, &mut notes),
+        extra_args,
+        client_host: other_host("advertise-client-urls"),
+        peer_host: other_host("initial-advertise-peer-urls"),
+        client_tls: urls::has_tls(&flags, "advertise-client-urls"),
+        peer_tls: urls::has_tls(&flags, "initial-advertise-peer-urls"),
         version,
         data_dir,
         client_port: urls::port(&flags, "advertise-client-urls"),
@@ -126,7 +141,7 @@ pub(super) fn read(pod: &StaticPod, hints: &HostHints<'_>) -> Result<EtcdPodFact
         snapshot_count: number("snapshot-count").filter(|count| *count > 0),
         cert_file: file("cert-file"),
         peer_cert_file: file("peer-cert-file"),
-        trusted_ca: file("trusted-ca-file"),
+        trusted_ca: file("trusted-ca-file").or_else(|| file("peer-trusted-ca-file")),
         names: urls::names(&flags),
         name: own.name,
         etcd_name: own.etcd_name,
@@ -177,11 +192,18 @@ fn version(
                        with Kubernetes 1.17";
             Err(Undetermined::new(what, fix))
         }
-        _ => match overrides.or(known) {
+        _ => match overrides.or(known).or_else(|| hints.version.clone()) {
             Some(version) => Ok(Some(version)),
             None => {
-                let image = image.unwrap_or("none");
-                let what = format!("the image {image} does not name a release of etcd");
+                let what = if hints.is_service {
+                    "its program can't be asked for its release, or is older than etcd 3.4"
+                        .to_owned()
+                } else {
+                    format!(
+                        "the image {} does not name a release of etcd",
+                        image.unwrap_or("none")
+                    )
+                };
                 let fix =
                     "name the release that runs (etcd --version shows it): --etcd-version 3.5.24";
                 Err(Undetermined::new(what, fix))
@@ -197,6 +219,7 @@ pub(super) struct Neighbour {
     /// Its etcd member name, if that differs from its node name.
     pub(super) etcd_name: Option<String>,
     pub(super) address: IpAddr,
+    pub(super) peer_host: Option<Host>,
 }
 
 type Members = Vec<Neighbour>;
@@ -231,11 +254,14 @@ fn others(
         let node = node_of(name, address.as_slice(), overrides, notes).ok();
         let address =
             address.or_else(|| overrides.addresses(Some(node.as_ref()?)).first().copied());
+        let url = url.parse::<EtcdUrl>().ok();
+        let address = address.or_else(|| resolve(hints.host?, &url.as_ref()?.host).ok()?);
         match (node, address) {
             (Some(node), Some(address)) => list.push(Neighbour {
                 etcd_name: other_name(Some(name), &node),
                 name: node,
                 address,
+                peer_host: urls::other_host(url.iter(), address),
             }),
             _ => notes.push(format!(
                 "--initial-cluster names {entry}, which has no address: add that member yourself"
@@ -245,21 +271,32 @@ fn others(
     (before, after)
 }
 
-fn note_insecure_flags(flags: &Flags<'_>, notes: &mut Vec<String>) {
-    for flag in ["advertise-client-urls", "initial-advertise-peer-urls"] {
+fn note_insecure_flags(flags: &Flags<'_>, is_service: bool, notes: &mut Vec<String>) {
+    for (flag, prefix) in [
+        ("advertise-client-urls", ""),
+        ("initial-advertise-peer-urls", "peer-"),
+    ] {
+        if !urls::has_tls(flags, flag) {
+            notes.push(format!(
+                "--{flag} is http: whoever reaches the port is let in; etcdha certs enable-tls ends that"
+            ));
+            continue;
+        }
         if urls::urls(flags, flag)
             .iter()
             .any(|url| url.scheme == Scheme::Http)
         {
-            notes.push(format!(
-                "--{flag} is http: etcdha sets up members with TLS only"
-            ));
+            notes.push(format!("--{flag} is http: the cluster file has TLS there"));
         }
-    }
-    for flag in ["client-cert-auth", "peer-client-cert-auth"] {
-        if flags.is_true(flag) == Some(false) {
+        let flag = format!("{prefix}client-cert-auth");
+        let is_open = flags.is_true(&flag) == Some(false);
+        if is_open && !is_service {
             notes.push(format!(
                 "--{flag} is off here: whoever reaches the port is let in; etcdha switches it on"
+            ));
+        } else if is_open && flags.get(&format!("{prefix}trusted-ca-file")).is_none() {
+            notes.push(format!(
+                "--{flag} is off here: whoever reaches the port is let in"
             ));
         }
     }

@@ -1,15 +1,15 @@
-//! Reads a host that was set up by kubeadm or by hand.
+//! Reads a host that was set up by an installer or by hand.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use etcdha_host::{Host, HostPath, files};
+use etcdha_host::{Host, files};
 use etcdha_manifest::pod::StaticPod;
-use etcdha_model::{CaFiles, ClusterSpec, Endpoint, MemberSpec, NodeName};
-use etcdha_pki::inspect;
+use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, NodeName, PairFiles};
+use etcdha_pki::CertificateKind;
 use etcdha_plan::REMOVED;
 
-use super::certificates::adopt_names;
+use super::certificates::{adopt_ca, adopt_leaves, count_certificates, drop_names_of_others};
 use super::control_plane::{self, ControlPlaneFacts, ControlPlaneFiles, drop_default_sans};
 use super::error::InitError;
 use super::etcd_pod::{self, EtcdPodFacts};
@@ -17,8 +17,10 @@ use super::identity::HostHints;
 use super::merge::{format_args_sorted, merge, roles, shared_etcd_settings};
 use super::overrides::Overrides;
 use super::translate::{self, Translation};
+use super::{pki, service};
 use crate::control_plane::endpoint_owner;
 use crate::frontend;
+use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::if_readable;
 
 /// Where the kubelet of a kubeadm host looks for static pods.
@@ -45,6 +47,10 @@ pub struct HostReading {
     pub(super) label: String,
     pub(super) host: Host,
     pub(super) has_etcd: bool,
+    /// True if its etcd runs under systemd.
+    pub(super) is_service: bool,
+    /// The first control plane node, and the pair with which its apiserver reaches etcd.
+    pub(super) apiserver_pair: Option<(NodeName, PairFiles)>,
     pub(super) has_control_plane: bool,
     /// The other members that `--initial-cluster` names.
     pub(super) neighbours: Vec<NodeName>,
@@ -65,19 +71,21 @@ pub struct HostReading {
 /// [`InitError`]; nothing is guessed that decides how a member runs.
 pub fn read_host(host: &Host, overrides: &Overrides) -> Result<HostReading, InitError> {
     let etcd = host.path(Path::new(MANIFESTS).join("etcd.yaml"));
-    if files::read_optional(&etcd)?.is_none() {
+    if files::read_optional(&etcd)?.is_none() && service::find(host)?.is_none() {
         ensure_not_removed(host, Path::new("/var/lib/etcd"))?;
         return Err(InitError::NoManifest { path: etcd.shown() });
     }
     let mut reading = read_any(host, overrides)?;
     let topology_note =
         "no kube-apiserver runs on this host: read as external where --topology is not given";
-    let topology_note = (!reading.has_control_plane).then_some(topology_note);
+    let topology_note =
+        (!reading.has_control_plane && !reading.is_service).then_some(topology_note);
     drop_default_sans(&mut reading.spec);
-    Ok(add_general_notes(reading, topology_note))
+    Ok(finish(reading, topology_note))
 }
 
 /// Like [`read_host`], for several hosts of one cluster. A control plane node need not run etcd.
+/// The caller ends with [`finish`].
 ///
 /// # Errors
 /// [`InitError`], for example if two hosts contradict each other.
@@ -99,13 +107,24 @@ pub fn read_hosts(hosts: &[Host], overrides: &Overrides) -> Result<HostReading, 
         }
         reading
     });
-    merge(labelled.collect())
-        .map(|reading| add_general_notes(reading, None))
-        .map_err(InitError::Disagree)
+    merge(labelled.collect()).map_err(InitError::Disagree)
 }
 
-/// Adds the notes that apply to all hosts together.
-fn add_general_notes(mut reading: HostReading, topology: Option<&str>) -> HostReading {
+/// Adds the settings and the notes that take all hosts together.
+#[must_use]
+pub fn finish(mut reading: HostReading, topology: Option<&str>) -> HostReading {
+    let spec = &mut reading.spec;
+    drop_names_of_others(spec);
+    if let Some((name, pair)) = &reading.apiserver_pair
+        && let Some(member) = spec.member(name)
+    {
+        spec.pki.files.apiserver = pki::unusual(
+            spec,
+            member,
+            CertificateKind::ApiserverEtcdClient,
+            Some(pair),
+        );
+    }
     let names: Vec<_> = reading.neighbours.iter().map(NodeName::as_str).collect();
     let neighbours = (!names.is_empty()).then(|| {
         format!(
@@ -132,7 +151,7 @@ fn add_general_notes(mut reading: HostReading, topology: Option<&str>) -> HostRe
 }
 
 /// Reads a host with etcd, with a control plane, or with both.
-fn read_any(host: &Host, overrides: &Overrides) -> Result<HostReading, InitError> {
+pub(super) fn read_any(host: &Host, overrides: &Overrides) -> Result<HostReading, InitError> {
     let mut manifests = Vec::new();
     let etcd = read_manifest(host, "etcd.yaml", &mut manifests)?;
     let apiserver = read_manifest(host, "kube-apiserver.yaml", &mut manifests)?;
@@ -140,15 +159,41 @@ fn read_any(host: &Host, overrides: &Overrides) -> Result<HostReading, InitError
         Some(apiserver) => Some(control_plane(host, apiserver, &mut manifests)?),
         None => None,
     };
-    let hints = collect_hints(host, overrides, control_plane.as_ref())?;
-    let mut reading = match (etcd, &control_plane) {
-        (Some(etcd), _) => with_etcd(host, &etcd, &hints, control_plane.is_some())?,
-        (None, Some(facts)) => without_etcd(host, facts, &hints)?,
-        (None, None) => {
+    let mut hints = collect_hints(host, overrides, control_plane.as_ref())?;
+    let service = if etcd.is_none() {
+        service::find(host)?
+    } else {
+        None
+    };
+    let mut reading = match (etcd, service, &control_plane) {
+        (Some(etcd), ..) => with_etcd(host, &etcd, &hints, control_plane.is_some())?,
+        (None, Some(service), _) => {
+            manifests.splice(0..0, service.files);
+            (hints.is_service, hints.version) = (true, service.version);
+            let shown = host.path(&service.spec.unit).shown();
+            let manifest = Manifest {
+                shown,
+                bytes: Vec::new(),
+                pod: service.pod,
+            };
+            let mut reading = with_etcd(host, &manifest, &hints, false)?;
+            reading.spec.etcd.service = service.spec;
+            reading.notes.extend(
+                service
+                    .others
+                    .iter()
+                    .map(|it| format!("{it} is another etcd, which the cluster file leaves out")),
+            );
+            reading
+        }
+        (None, None, Some(facts)) => without_etcd(host, facts, &hints)?,
+        (None, None, None) => {
             let path = host.path(MANIFESTS).shown();
             return Err(InitError::NoPods { path });
         }
     };
+    let pair = apiserver.and_then(|it| pki::apiserver_pair(&it.pod));
+    reading.apiserver_pair = pair.map(|pair| (reading.own.clone(), pair));
     if reading.has_etcd {
         ensure_not_removed(host, &reading.spec.etcd.data_dir)?;
     }
@@ -178,7 +223,7 @@ fn ensure_not_removed(host: &Host, data_dir: &Path) -> Result<(), InitError> {
 
 /// Collects what is known about the host apart from its etcd manifest.
 fn collect_hints<'a>(
-    host: &Host,
+    host: &'a Host,
     overrides: &'a Overrides,
     control_plane: Option<&ControlPlaneFacts>,
 ) -> Result<HostHints<'a>, InitError> {
@@ -193,6 +238,8 @@ fn collect_hints<'a>(
         is_certified: certified.is_some(),
         node: certified.or_else(own),
         address: control_plane.and_then(|facts| facts.address),
+        host: Some(host),
+        ..HostHints::default()
     })
 }
 
@@ -265,6 +312,10 @@ fn with_etcd(
         mut notes,
     } = translate::of_etcd(&facts, with_control_plane);
     spec.etcd.resources = translate::resources(&manifest.bytes).unwrap_or_default();
+    let setup = EtcdSetup::of_pod(manifest.shown.clone(), &manifest.pod);
+    if let Some((setup, member)) = setup.zip(spec.member(&facts.name).cloned()) {
+        pki::adopt_files(host, &setup, &member, &mut spec)?;
+    }
     let mut shared_settings = shared_etcd_settings(&spec);
     let ca = adopt_ca(host, &facts, &mut spec)?;
     shared_settings.extend(ca.fingerprint.map(|fingerprint| ("pki.ca", fingerprint)));
@@ -282,6 +333,8 @@ fn with_etcd(
         own: facts.name.clone(),
         host: host.clone(),
         has_etcd: true,
+        is_service: hints.is_service,
+        apiserver_pair: None,
         has_control_plane: false,
         admin_server: None,
         etcd_servers: Vec::new(),
@@ -331,6 +384,8 @@ fn without_etcd(
         own: name,
         host: host.clone(),
         has_etcd: false,
+        is_service: false,
+        apiserver_pair: None,
         has_control_plane: false,
         admin_server: None,
         neighbours: Vec::new(),
@@ -396,52 +451,6 @@ fn etcd_facts(manifest: &Manifest, hints: &HostHints<'_>) -> Result<EtcdPodFacts
     })
 }
 
-/// The CA that a host's etcd trusts.
-#[derive(Default)]
-struct AdoptedCa {
-    /// The fingerprint of its certificate.
-    fingerprint: Option<String>,
-    key_is_missing: bool,
-    notes: Vec<String>,
-}
-
-/// Adopts the CA that the host's etcd trusts.
-fn adopt_ca(
-    host: &Host,
-    facts: &EtcdPodFacts,
-    spec: &mut ClusterSpec,
-) -> Result<AdoptedCa, InitError> {
-    let mut adopted = AdoptedCa::default();
-    let Some(trusted) = &facts.trusted_ca else {
-        let note = "--trusted-ca-file is not set: etcdha will make a CA of its own";
-        adopted.notes.push(note.to_owned());
-        return Ok(adopted);
-    };
-    let cert = host.path(trusted);
-    let key = translate::ca_key(&cert, spec.pki.layout);
-    match files::read_optional(&cert)? {
-        None => adopted.notes.push(format!("{cert} does not exist")),
-        Some(pem) => {
-            let certificate = inspect::first_certificate(&pem).ok();
-            let shown = |fingerprint| format!("the certificate {fingerprint}");
-            adopted.fingerprint = certificate.map(|facts| shown(facts.fingerprint.to_string()));
-        }
-    }
-    if files::read_optional(&key)?.is_none() {
-        adopted.key_is_missing = true;
-        adopted.notes.push(format!(
-            "{key} does not exist: bring the CA's key there, or correct pki.ca.key"
-        ));
-    }
-    // The cluster file names a host by its member, not by its ssh destination.
-    let [cert, key] = [cert, key].map(|path: HostPath| match path.remote() {
-        Some((_, on_host)) => format!("{}:{}", facts.name, on_host.display()).into(),
-        None => path.shown(),
-    });
-    spec.pki.ca = Some(CaFiles { cert, key });
-    Ok(adopted)
-}
-
 /// Records in the cluster file how the member's host is reached.
 fn locate(member: &mut MemberSpec, host: &Host) {
     match host {
@@ -449,45 +458,4 @@ fn locate(member: &mut MemberSpec, host: &Host) {
         Host::Mounted(root) => member.root = Some(root.clone()),
         Host::Ssh(remote) => member.ssh = Some(remote.target().destination.clone()),
     }
-}
-
-/// Adopts the SANs of the host's server and peer certificates.
-fn adopt_leaves(
-    host: &Host,
-    facts: &EtcdPodFacts,
-    member: &mut MemberSpec,
-    notes: &mut Vec<String>,
-) -> Result<(), InitError> {
-    for path in [&facts.cert_file, &facts.peer_cert_file]
-        .into_iter()
-        .flatten()
-    {
-        let seen = host.path(path);
-        match files::read_optional(&seen)? {
-            None => notes.push(format!("{seen} does not exist")),
-            Some(pem) => {
-                if let Err(why) = adopt_names(member, &pem) {
-                    notes.push(format!("{seen}: {why}"));
-                }
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Counts the files with a certificate in the certificate directory and its `etcd` folder.
-fn count_certificates(host: &Host, dir: &Path) -> Result<usize, InitError> {
-    let mut count = 0;
-    for dir in [dir.to_owned(), dir.join("etcd")] {
-        for name in files::list(host.path(&dir))? {
-            let is_certificate = name.ends_with(".crt") || name.ends_with(".pem");
-            if is_certificate && !name.ends_with("-key.pem") {
-                // A dangling symlink does not count.
-                let bytes = files::read_optional(host.path(dir.join(name)))?;
-                let bytes = bytes.unwrap_or_default();
-                count += usize::from(inspect::first_certificate(&bytes).is_ok());
-            }
-        }
-    }
-    Ok(count)
 }

@@ -5,8 +5,10 @@
 
 use std::net::IpAddr;
 
+use etcdha_host::Host;
+use etcdha_host::probe::resolve;
 use etcdha_manifest::flags::Flags;
-use etcdha_model::NodeName;
+use etcdha_model::{EtcdVersion, NodeName};
 
 use super::overrides::Overrides;
 use super::urls::{addresses, in_initial_cluster, names};
@@ -21,6 +23,12 @@ pub(super) struct HostHints<'a> {
     pub(super) is_certified: bool,
     /// The address that its apiserver advertises.
     pub(super) address: Option<IpAddr>,
+    /// The host, on which names are resolved.
+    pub(super) host: Option<&'a Host>,
+    /// True if the manifest stands for a systemd service.
+    pub(super) is_service: bool,
+    /// The release of the service's program.
+    pub(super) version: Option<EtcdVersion>,
 }
 
 /// A setting that can't be determined from a manifest, and what to do about it.
@@ -75,6 +83,13 @@ pub(super) fn identity(
         found = overrides.addresses(name.as_ref().ok());
         found.extend(hints.address.filter(|_| found.is_empty()));
     }
+    if found.is_empty() {
+        found.extend(
+            names(flags)
+                .iter()
+                .find_map(|it| resolve(hints.host?, &it.parse().ok()?).ok()?),
+        );
+    }
     let name = name.map_err(|what| {
         let address = found
             .first()
@@ -114,6 +129,15 @@ fn name(
     overrides: &Overrides,
     notes: &mut Vec<String>,
 ) -> Result<NodeName, String> {
+    // Installers number their members, and name the certificates after the hosts.
+    if let Some(node) = hints
+        .node
+        .as_ref()
+        .filter(|it| hints.is_service && !it.as_str().starts_with("localhost"))
+    {
+        let named = overrides.name(addresses).filter(|_| !addresses.is_empty());
+        return Ok(named.unwrap_or(node).clone());
+    }
     let Some(flag) = flags.get("name") else {
         if let Some(name) = overrides.name(addresses) {
             return Ok(name.clone());

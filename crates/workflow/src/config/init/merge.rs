@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use etcdha_host::Host;
-use etcdha_model::{ClusterSpec, EtcdSpec, ExtraArg, NodeName, Role, Topology};
+use etcdha_model::{ClusterSpec, EtcdSpec, ExtraArg, MemberSpec, NodeName, Role, Topology};
 
 use super::control_plane::drop_default_sans;
 use super::host::HostReading;
@@ -77,7 +77,9 @@ pub(super) fn merge(mut readings: Vec<HostReading>) -> Result<HostReading, Vec<C
             member.roles = topology.default_roles();
         }
     }
-    merged.neighbours.retain(|name| !names.contains(name));
+    merged
+        .neighbours
+        .retain(|name| !names.contains(name) && spec.member(name).is_some());
     unknown_endpoints(&mut merged);
     drop_default_sans(&mut merged.spec);
     Ok(merged)
@@ -103,12 +105,40 @@ fn share_endpoint(readings: &mut [HostReading]) {
 
 /// The topology is stacked if every host that was read runs both etcd and a control plane.
 fn topology(readings: &[HostReading]) -> Topology {
-    let both = |reading: &HostReading| reading.has_etcd && reading.has_control_plane;
+    let both = |reading: &HostReading| {
+        reading.has_etcd && reading.has_control_plane && !reading.is_service
+    };
     if readings.iter().all(both) {
         Topology::Stacked
     } else {
         Topology::External
     }
+}
+
+/// Its neighbours know only a member's name in etcd, and not that of its node.
+fn is_same_member(one: &MemberSpec, other: &MemberSpec) -> bool {
+    (one.etcd_name(), one.address) == (other.etcd_name(), other.address)
+}
+
+/// Merges in the host of the member at `index`, which the operator did not name. So a contradiction
+/// is only noted.
+pub(super) fn absorb_member(merged: &mut HostReading, index: usize, mut reading: HostReading) {
+    let mut both = [merged.clone(), reading.clone()];
+    both[0].label = "the cluster file".to_owned();
+    let mut seen = BTreeSet::new();
+    both[0]
+        .shared_settings
+        .retain(|(field, _)| seen.insert(*field));
+    reading.notes = contradictions(&both)
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    reading.neighbours.clear();
+    reading.spec.members.retain(|it| it.name == reading.own);
+    let guessed = std::mem::replace(&mut merged.spec.members[index].name, reading.own.clone());
+    merged.neighbours.retain(|it| *it != guessed);
+    absorb(merged, reading);
+    drop_default_sans(&mut merged.spec);
 }
 
 /// Merges in what another host adds.
@@ -119,7 +149,7 @@ fn absorb(merged: &mut HostReading, reading: HostReading) {
         let known = into
             .members
             .iter_mut()
-            .find(|known| known.name == member.name);
+            .find(|known| known.name == member.name || is_same_member(known, &member));
         match known {
             // A host knows itself better than its neighbours do.
             Some(known) if member.name == reading.own => *known = member,
@@ -154,6 +184,7 @@ fn absorb(merged: &mut HostReading, reading: HostReading) {
         }
     }
     merged.has_etcd |= reading.has_etcd;
+    merged.apiserver_pair = merged.apiserver_pair.take().or(reading.apiserver_pair);
     merged.has_control_plane |= reading.has_control_plane;
     merged.shared_settings.extend(reading.shared_settings);
     merged.etcd_servers.extend(reading.etcd_servers);
@@ -225,6 +256,8 @@ pub(super) fn shared_etcd_settings(spec: &ClusterSpec) -> Vec<(&'static str, Str
         data_dir,
         client_port,
         peer_port,
+        client_tls,
+        peer_tls,
         metrics_port,
         cluster_token,
         quota_backend_bytes,
@@ -240,6 +273,8 @@ pub(super) fn shared_etcd_settings(spec: &ClusterSpec) -> Vec<(&'static str, Str
         ("etcd.dataDir", data_dir.display().to_string()),
         ("etcd.clientPort", client_port.to_string()),
         ("etcd.peerPort", peer_port.to_string()),
+        ("etcd.clientTls", client_tls.to_string()),
+        ("etcd.peerTls", peer_tls.to_string()),
         ("etcd.metricsPort", metrics_port.to_string()),
         ("etcd.clusterToken", or_default(cluster_token.clone())),
         (

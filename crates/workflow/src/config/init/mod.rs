@@ -1,5 +1,5 @@
-//! `init` and `kubeadm discover`: generates a cluster file from flags, or from the files of hosts
-//! that kubeadm set up.
+//! `init` and `discover`: generates a cluster file from flags, or from the files of hosts
+//! that run etcd or a control plane.
 //!
 //! Invariant: only the cluster file is written, and an existing one is replaced only on request.
 
@@ -10,7 +10,10 @@ mod etcd_pod;
 mod host;
 mod identity;
 mod merge;
+mod other_members;
 mod overrides;
+mod pki;
+mod service;
 mod storage;
 mod translate;
 mod urls;
@@ -19,8 +22,9 @@ mod write;
 
 pub(crate) use control_plane::apiserver_settings;
 pub use error::InitError;
-pub use host::{HostReading, read_host, read_hosts};
+pub use host::{HostReading, finish, read_host, read_hosts};
 pub use merge::Contradiction;
+pub use other_members::add_other_members;
 pub use overrides::Overrides;
 pub(crate) use translate::DEFAULT_TOKEN;
 pub use workers::add_workers;

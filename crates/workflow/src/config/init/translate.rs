@@ -1,12 +1,9 @@
 //! Translates the settings in manifests into a cluster file. Pure.
 
 use std::net::IpAddr;
-use std::path::Path;
 
-use etcdha_host::HostPath;
 use etcdha_model::{
-    ClusterSpec, EtcdSpec, MemberSpec, NodeName, PkiLayout, PkiSpec, ResourceList, Resources,
-    Topology,
+    ClusterSpec, EtcdSpec, MemberSpec, NodeName, ResourceList, Resources, Topology,
 };
 use serde::Deserialize;
 
@@ -28,7 +25,7 @@ pub(super) struct Translation {
 /// Returns the cluster that a host's etcd describes. `with_control_plane` is true if an apiserver
 /// runs beside it.
 pub(super) fn of_etcd(facts: &EtcdPodFacts, with_control_plane: bool) -> Translation {
-    let mut notes = facts.notes.clone();
+    let notes = facts.notes.clone();
     let topology = if with_control_plane {
         Topology::Stacked
     } else {
@@ -39,15 +36,21 @@ pub(super) fn of_etcd(facts: &EtcdPodFacts, with_control_plane: bool) -> Transla
     own.extra_addresses.clone_from(&facts.extra_addresses);
     own.extra_names.clone_from(&facts.names);
     own.etcd_name.clone_from(&facts.etcd_name);
+    own.client_host.clone_from(&facts.client_host);
+    own.peer_host.clone_from(&facts.peer_host);
     let member = |other: &Neighbour| {
         let mut member = MemberSpec::new(other.name.clone(), other.address, topology);
         member.etcd_name.clone_from(&other.etcd_name);
+        member.peer_host.clone_from(&other.peer_host);
+        if facts.client_host == facts.peer_host {
+            member.client_host.clone_from(&other.peer_host);
+        }
         member
     };
     spec.members.extend(facts.before.iter().map(member));
     spec.members.push(own);
     spec.members.extend(facts.after.iter().map(member));
-    spec.pki = pki(facts, &mut notes);
+
     Translation { spec, notes }
 }
 
@@ -91,48 +94,12 @@ fn etcd(facts: &EtcdPodFacts) -> EtcdSpec {
     set(&mut etcd.peer_port, facts.peer_port);
     set(&mut etcd.metrics_port, facts.metrics_port);
     set(&mut etcd.snapshot_count, facts.snapshot_count);
+    (etcd.client_tls, etcd.peer_tls) = (facts.client_tls, facts.peer_tls);
     etcd.quota_backend_bytes = facts.quota;
     let token = facts.cluster_token.clone();
     etcd.cluster_token = token.filter(|token| token != DEFAULT_TOKEN);
     etcd.extra_args.clone_from(&facts.extra_args);
     etcd
-}
-
-/// Which layout the host's certificates have, and where.
-fn pki(facts: &EtcdPodFacts, notes: &mut Vec<String>) -> PkiSpec {
-    let mut pki = PkiSpec::default();
-    let Some(cert) = &facts.cert_file else {
-        return pki;
-    };
-    let above = |path: &Path, levels: usize| path.ancestors().nth(levels).map(Path::to_owned);
-    let found = if cert.ends_with("etcd/server.crt") {
-        above(cert, 2).map(|dir| (PkiLayout::Kubeadm, dir))
-    } else if cert.extension().is_some_and(|extension| extension == "pem") {
-        above(cert, 1).map(|dir| (PkiLayout::Cfssl, dir))
-    } else {
-        None
-    };
-    if let Some((layout, dir)) = found {
-        (pki.layout, pki.host_dir) = (layout, dir);
-    } else {
-        notes.push(format!(
-            "certificates have names of their own ({}): new members get kubeadm's names below {}",
-            cert.display(),
-            pki.host_dir.display()
-        ));
-    }
-    pki
-}
-
-/// Returns the path of a CA's key, which is beside its certificate.
-pub(super) fn ca_key(cert: &HostPath, layout: PkiLayout) -> HostPath {
-    let name = Path::new(cert.file_name().unwrap_or_default());
-    let stem = name.file_stem().unwrap_or_default().to_string_lossy();
-    let key = match layout {
-        PkiLayout::Kubeadm => format!("{stem}.key"),
-        PkiLayout::Cfssl => format!("{stem}-key.pem"),
-    };
-    cert.with_file_name(key)
 }
 
 #[derive(Deserialize)]

@@ -5,8 +5,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use etcdha_manifest::flags::Flags;
 use etcdha_model::{EtcdUrl, ExtraArg, Host, Scheme};
 
-use super::identity::Identity;
-
 /// The flag whose URLs serve metrics.
 const METRICS: &str = "listen-metrics-urls";
 
@@ -73,6 +71,28 @@ pub(super) fn metrics_port(flags: &Flags<'_>) -> Option<u16> {
     local.or(urls.first()).map(|url| url.port)
 }
 
+/// The host in a member's advertised URLs, unless one of them has its address.
+pub(super) fn other_host<'a>(
+    urls: impl Iterator<Item = &'a EtcdUrl>,
+    address: IpAddr,
+) -> Option<Host> {
+    let hosts = urls
+        .map(|url| &url.host)
+        .filter(|it| !it.is_loopback() && !is_unspecified(it));
+    let own = Host::Ip(address);
+    hosts
+        .min_by_key(|it| **it != own)
+        .filter(|it| **it != own)
+        .cloned()
+}
+
+/// False if other hosts can reach the member only without TLS.
+pub(super) fn has_tls(flags: &Flags<'_>, advertised: &str) -> bool {
+    let mut urls = urls(flags, advertised);
+    urls.retain(|url| !url.host.is_loopback());
+    urls.is_empty() || urls.iter().any(|url| url.scheme == Scheme::Https)
+}
+
 /// Names under which the member is advertised: its next certificates must carry them.
 pub(super) fn names(flags: &Flags<'_>) -> Vec<String> {
     let mut names = Vec::new();
@@ -90,24 +110,9 @@ pub(super) fn names(flags: &Flags<'_>) -> Vec<String> {
 }
 
 /// Adds notes about URLs that a manifest rendered from the cluster file will not have.
-pub(super) fn note_dropped_urls(flags: &Flags<'_>, own: &Identity, notes: &mut Vec<String>) {
+pub(super) fn note_dropped_urls(flags: &Flags<'_>, notes: &mut Vec<String>) {
     for (advertised, listened) in PAIRS {
         let port = port(flags, advertised);
-        for url in urls(flags, advertised) {
-            if let Host::Dns(name) = &url.host
-                && name != "localhost"
-            {
-                let written = EtcdUrl {
-                    scheme: Scheme::Https,
-                    host: Host::Ip(own.address),
-                    port: url.port,
-                };
-                notes.push(format!(
-                    "--{advertised} is {url}, but a cluster file advertises addresses: a new manifest \
-                     would say {written}"
-                ));
-            }
-        }
         for url in urls(flags, listened) {
             if Some(url.port) != port && !listens_everywhere(flags, listened) {
                 notes.push(format!(

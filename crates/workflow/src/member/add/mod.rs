@@ -6,7 +6,9 @@
 
 mod bootstrap_state;
 mod foreign_members;
+mod inherit;
 mod kubeadm;
+mod links;
 mod observe;
 mod observed;
 mod plan;

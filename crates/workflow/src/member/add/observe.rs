@@ -14,8 +14,8 @@ use etcdha_host::node::Node;
 use etcdha_host::systemd;
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{Hosts, parallel_map, probe, stat};
-use etcdha_manifest::{attempt_of, holds_etcd_pod};
-use etcdha_model::{ClusterSpec, EtcdVersion, MemberSpec, Topology};
+use etcdha_manifest::{EtcdService, attempt_of, holds_etcd_pod};
+use etcdha_model::{EtcdVersion, MemberSpec, Topology};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{CertificateAuthority, Strictness};
 use futures_util::future::join_all;
@@ -25,18 +25,21 @@ use tokio::task::JoinSet;
 use super::MemberAddRequest;
 use super::bootstrap_state::{await_interrupted_restart, dependent_apiservers};
 use super::foreign_members::foreign_members;
+use super::inherit;
+use super::links::Links;
 use super::observed::{
     CaFileState, ConsistencyError, Observed, ObservedService, ObservedTarget, PortState,
 };
 use crate::Cluster;
 use crate::ObserveError;
+use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::load_templates;
 use crate::certs::on_host::{PairCriteria, check_pair};
 use crate::certs::signer::{signer, trusted};
 use crate::member;
 use crate::member::expected::Expected;
 use crate::node;
-use crate::node::files::{MANIFEST_DIR, ca_in, etcd_manifest, kinds_for, pair_in, supervisor_file};
+use crate::node::files::{MANIFEST_DIR, ca_in, etcd_manifest, kinds_of, pair_in, supervisor_file};
 
 /// How long a host may take to answer or refuse a connection.
 const PORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -96,22 +99,11 @@ pub(crate) async fn observe(
         now,
         warn_days: 0,
     };
-    let ports = join_all(new_members.iter().map(|member| ports(spec, member))).await;
-    let targets = parallel_map(new_members.into_iter().zip(ports), |(member, ports)| {
-        let mut target = target(request, member, standard, ports)?;
-        if let Some(retire) = expected.retired.get(member.name.as_str()) {
-            target.expect_retired(retire, &spec.etcd.data_dir);
-        }
-        if let Some(facts) = &expected.control_plane {
-            target.is_kubelet_down &= !facts.is_to_join(&member.name);
-            // It is among the files that all masters share.
-            if target.ca_file == CaFileState::Missing {
-                target.ca_file = CaFileState::Trusted;
-            }
-        }
-        Ok::<_, ObserveError>(target)
-    });
-    let targets = targets.into_iter().collect::<Result<_, _>>()?;
+    let mut configs = member::config::observe(spec, &view, &request.backup_dir);
+    configs.retain(|config| !expected.joining.contains(&config.node));
+    let reachable = configs.iter().filter(|it| it.is_reachable);
+    let running: Vec<_> = reachable.filter_map(|it| spec.member(&it.node)).collect();
+    let targets = targets(request, (&running, &new_members), standard, expected).await?;
     let joining = request.names.iter().filter_map(|name| spec.member(name));
     access
         .endpoints
@@ -120,11 +112,14 @@ pub(crate) async fn observe(
         Ok(signer) => Ok(signer.authority.subject().to_string()),
         Err(why) => Err(why.clone()),
     };
-    let mut configs = member::config::observe(spec, &view, &request.backup_dir);
-    configs.retain(|config| !expected.joining.contains(&config.node));
+
     let mut foreign_members = foreign_members(request, &view)?;
     foreign_members.retain(|(name, _)| !expected.retired.contains_key(name.as_str()));
+    // The cluster file may have an outdated address of a member that runs.
+    let is_current = |it: &&MemberSpec| is_voter(&view, request, it);
+    let current: Vec<_> = running.into_iter().filter(is_current).collect();
     let observed = Observed {
+        links: Links::observe(spec, &current, &new_members)?,
         version: lowest_version(&view),
         consistency: consistency.map_err(ConsistencyError::from),
         foreign_members,
@@ -142,6 +137,37 @@ pub(crate) async fn observe(
         authority: signer.ok().map(|it| it.authority),
         access,
     })
+}
+
+async fn targets(
+    request: &MemberAddRequest,
+    (running, new): (&[&MemberSpec], &[&MemberSpec]),
+    standard: PairCriteria<'_>,
+    expected: &Expected,
+) -> Result<Vec<ObservedTarget>, ObserveError> {
+    let spec = &request.spec;
+    if let Some(peer) = running.first().filter(|_| !new.is_empty()) {
+        ensure_one_ca(spec, peer, standard.trusted)??;
+    }
+    let model = inherit::model(spec, running)?;
+    let ports = join_all(new.iter().map(|member| ports(spec, member))).await;
+    let targets = parallel_map(new.iter().zip(ports), |(member, ports)| {
+        let service = service(spec, member, model.as_ref())?;
+        let mut target = target(request, member, standard, ports, service)?;
+        if let Some(retire) = expected.retired.get(member.name.as_str()) {
+            let data_dir = spec.node(member).follow(target.data_path(spec))?;
+            target.expect_retired(retire, &data_dir);
+        }
+        if let Some(facts) = &expected.control_plane {
+            target.is_kubelet_down &= !facts.is_to_join(&member.name);
+            // It is among the files that all masters share.
+            if target.ca_file == CaFileState::Missing {
+                target.ca_file = CaFileState::Trusted;
+            }
+        }
+        Ok(target)
+    });
+    targets.into_iter().collect()
 }
 
 /// Whether the member already votes, so that there is nothing to observe or do for it.
@@ -235,47 +261,53 @@ fn target(
     member: &MemberSpec,
     standard: PairCriteria<'_>,
     ports: Vec<(u16, PortState)>,
+    service: Option<ObservedService>,
 ) -> Result<ObservedTarget, ObserveError> {
     let spec = &request.spec;
     let node = spec.node(member);
     let manifest = node.read(&supervisor_file(spec, member))?;
     let mut certificates = Vec::new();
-    for kind in kinds_for(member) {
+    for kind in kinds_of(spec, member) {
         let paths = pair_in(&spec.pki.host_dir, spec, member, kind);
         certificates.push((kind, check_pair(standard, &node, member, kind, &paths)?));
     }
+    let inherited = service.as_ref().and_then(|it| it.inherited.as_ref());
+    let data_path = inherited
+        .map_or(&spec.etcd.data_dir, |it| &it.data_dir)
+        .clone();
     Ok(ObservedTarget {
         name: member.name.clone(),
-        data_dir: node.data_dir(&spec.etcd.data_dir)?,
+        data_dir: node.data_dir(&data_path)?,
         manifest: manifest.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
-        service: service(spec, member, &node)?,
+        service,
         is_kubelet_down: spec.topology_of(member) == Topology::Stacked
             && systemd::is_controllable(&node.host)?
             && !systemd::is_active(&node.host, "kubelet")?,
         earlier_attempts: earlier_attempts(&node, node.backups(&request.backup_dir))?,
         other_etcd_manifests: other_etcd_manifests(&node)?,
         ports,
-        free_bytes: node.free_bytes(&spec.etcd.data_dir)?,
+        free_bytes: node.free_bytes(&data_path)?,
         certificates,
         ca_file: ca_file(&node, request, standard.trusted)?,
     })
 }
 
 fn service(
-    spec: &ClusterSpec,
+    spec: &Cluster,
     member: &MemberSpec,
-    node: &Node,
+    model: Option<&(&MemberSpec, EtcdService)>,
 ) -> Result<Option<ObservedService>, FileError> {
     if spec.topology_of(member) == Topology::Stacked {
         return Ok(None);
     }
-    let service = &spec.etcd.service;
+    let (node, service) = (spec.node(member), &spec.etcd.service);
     let environment = node.read(&service.environment_file)?;
     Ok(Some(ObservedService {
         environment: environment.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
         binary_exists: stat::is_file(node.path(&service.binary))?,
         is_managed: service.manage && systemd::is_controllable(&node.host)?,
         account: node.account(&service.user)?,
+        inherited: inherit::inherited(spec, member, model)?,
     }))
 }
 
@@ -325,6 +357,9 @@ fn ca_file(
     request: &MemberAddRequest,
     trusted: &[CertificateFacts],
 ) -> Result<CaFileState, FileError> {
+    if !request.spec.etcd.has_tls() {
+        return Ok(CaFileState::Trusted);
+    }
     let path = ca_in(&request.spec.pki.host_dir, &request.spec);
     let Some(bytes) = node.read(&path)? else {
         return Ok(CaFileState::Missing);

@@ -4,11 +4,13 @@ use std::path::Path;
 
 use etcdha_clients::etcd::{ClusterError, ClusterView, Consistency};
 use etcdha_host::node::{Account, DataDirState};
-use etcdha_model::{ClusterId, EtcdVersion, NodeName};
+use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, NodeName};
 use etcdha_pki::{CertificateKind, TemplateSet};
 use etcdha_plan::WaitApiserver;
 use etcdha_plan::{RetireMember, Supervisor};
 
+use super::inherit::Inherited;
+use super::links::Links;
 use crate::certs::on_host::PairState;
 use crate::member::config::MemberConfig;
 
@@ -39,6 +41,8 @@ pub struct Observed {
     pub dependent_apiservers: Vec<WaitApiserver>,
     /// The hosts that join.
     pub targets: Vec<ObservedTarget>,
+    /// The connections between them and the members.
+    pub links: Links,
 }
 
 /// Why the members are not known to hold the same data.
@@ -88,6 +92,17 @@ pub struct ObservedTarget {
 }
 
 impl ObservedTarget {
+    /// Another installer's service, if the member gets one.
+    pub(super) fn inherited(&self) -> Option<&Inherited> {
+        self.service.as_ref()?.inherited.as_ref()
+    }
+
+    /// Where the member will keep its data.
+    pub(super) fn data_path<'a>(&'a self, spec: &'a ClusterSpec) -> &'a Path {
+        self.inherited()
+            .map_or(&spec.etcd.data_dir, |it| &it.data_dir)
+    }
+
     /// Changes the facts to those after a step that stops its etcd and sets its files aside.
     pub(super) fn expect_retired(&mut self, retire: &RetireMember, data_dir: &Path) {
         if retire.data_dir == data_dir {
@@ -101,6 +116,9 @@ impl ObservedTarget {
             } else {
                 DataDirState::Occupied(left)
             };
+        }
+        if let Some(inherited) = self.service.as_mut().and_then(|it| it.inherited.as_mut()) {
+            inherited.runs_other = false;
         }
         if let Supervisor::Manifest { path, .. } = &retire.starter {
             self.manifest.take_if(|_| {
@@ -130,6 +148,8 @@ pub struct ObservedService {
     pub is_managed: bool,
     /// The account that runs it.
     pub account: Option<Account>,
+    /// Another installer's service, which takes the place of ours.
+    pub inherited: Option<Inherited>,
 }
 
 /// The result of a TCP connection attempt.

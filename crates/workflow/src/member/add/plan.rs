@@ -23,6 +23,7 @@ use super::preflight::{self, Membership};
 use super::releases;
 use crate::Refusal;
 use crate::certs::issuing::{LeafDestination, leaf_issue};
+use crate::certs::names_in_use::Retained;
 use crate::certs::on_host::PairState;
 use crate::certs::signer::ca_fallback_note;
 use crate::node::files::{MANIFEST_MODE, ca_in, etcd_manifest, pod_config};
@@ -105,7 +106,7 @@ impl<'a> Builder<'a> {
         self.request.spec.member(&target.name)
     }
 
-    fn membership_of(&self, target: &ObservedTarget) -> Membership {
+    pub(super) fn membership_of(&self, target: &ObservedTarget) -> Membership {
         let url = self
             .spec(target)
             .map(|spec| self.request.spec.peer_url(spec));
@@ -159,7 +160,11 @@ impl<'a> Builder<'a> {
                 replace,
             };
             let templates = &self.observed.templates;
-            let leaf = leaf_issue(&self.request.spec, templates, spec, *kind, index);
+            let more = Retained {
+                names: self.observed.links.sources_of(&target.name),
+                subject: None,
+            };
+            let leaf = leaf_issue(&self.request.spec, templates, spec, *kind, index, &more);
             leaves.push(leaf.map_err(|error| {
                 let fix = "correct the template or the cluster file";
                 Refusal::new("template-unusable", error.to_string(), fix)
@@ -171,9 +176,9 @@ impl<'a> Builder<'a> {
         Ok(())
     }
 
-    pub(super) fn data_dir(&self, member: &JoinTarget) -> Action {
+    pub(super) fn data_dir(&self, target: &ObservedTarget, member: &JoinTarget) -> Action {
         Action::PrepareDataDir(PrepareDataDir {
-            path: self.request.spec.etcd.data_dir.clone(),
+            path: target.data_path(&self.request.spec).to_owned(),
             member: member.clone(),
         })
     }
@@ -190,7 +195,7 @@ impl<'a> Builder<'a> {
         let is_service = target.service.is_some();
         if !is_service {
             // This follows the previous member's promotion, so that a rollback can still undo it.
-            let data_dir = self.data_dir(&member);
+            let data_dir = self.data_dir(target, &member);
             self.push(on, data_dir);
         }
         let via = self
@@ -207,6 +212,9 @@ impl<'a> Builder<'a> {
         if !is_service {
             let manifest = self.manifest(target, spec, &member)?;
             self.push(on, manifest);
+        }
+        if let Some(start) = self.start_inherited(target, &member) {
+            self.push(on, start);
         }
         let deadline_seconds = self.request.wait_seconds;
         self.push(
@@ -382,6 +390,9 @@ fn checked(request: &MemberAddRequest, observed: &Observed) -> Vec<String> {
             "the members' "
         };
         checked.push(format!("{whose}clocks within {} s", skew.max(1)));
+    }
+    if let links @ 1.. = observed.links.count() {
+        checked.push(counted(links, "peer connection"));
     }
     let mut targets = observed.targets.iter();
     if targets.len() > 0 && targets.all(|target| target.data_dir == DataDirState::Empty) {

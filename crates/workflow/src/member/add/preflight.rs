@@ -3,7 +3,7 @@
 use etcdha_clients::etcd::MemberView;
 use etcdha_host::node::DataDirState;
 use etcdha_manifest::is_unit_of;
-use etcdha_model::{MemberSpec, PeerUrl, bytes};
+use etcdha_model::{MemberSpec, PeerUrl, bytes, shell_word};
 
 use super::MemberAddRequest;
 use super::observed::{CaFileState, ConsistencyError, Observed, ObservedTarget, PortState};
@@ -11,11 +11,13 @@ use super::releases;
 use crate::Refusal;
 use crate::certs::on_host::PairState;
 use crate::member::config::ensure_no_lint_errors;
-use crate::member::health::{ensure_can_add_member, ensure_no_alarm, no_quorum};
+use crate::member::health::{
+    ensure_can_add_member, ensure_no_alarm, ensure_no_loopback_peer, no_quorum,
+};
 
 /// Every refusal of this command; `docs/refusals.md` explains each.
 #[cfg(test)]
-pub(crate) const REFUSALS: [&str; 27] = [
+pub(crate) const REFUSALS: [&str; 29] = [
     "no-quorum",
     "member-unhealthy",
     "alarm-raised",
@@ -43,6 +45,8 @@ pub(crate) const REFUSALS: [&str; 27] = [
     "program-missing",
     "lint-error",
     "kubelet-down",
+    "peer-url-loopback",
+    "source-address",
 ];
 
 /// The maximum clock skew, in seconds. The measurement is accurate to one second. With more skew,
@@ -102,6 +106,7 @@ pub(super) fn check(request: &MemberAddRequest, observed: &Observed) -> Result<(
         }
         check_host(request, spec, target, observed)?;
     }
+    observed.links.check()?;
     check_final_voter_count(request, observed)
 }
 
@@ -135,6 +140,8 @@ fn check_cluster_health(request: &MemberAddRequest, observed: &Observed) -> Resu
     if !view.has_quorum {
         return Err(no_quorum(view.quorum_status()));
     }
+    ensure_no_loopback_peer(&request.spec, view)?;
+
     let joining = joining_urls(request);
     ensure_can_add_member(view, |member| {
         let mut urls = member.info.peer_urls.iter();
@@ -228,6 +235,7 @@ fn check_host(
 ) -> Result<(), Refusal> {
     let listed = find(observed, &request.spec.peer_url(spec));
     let resuming = listed.is_some();
+    check_service_is_unused(request, target)?;
     check_data_dir(request, target, listed, observed)?;
     for (port, state) in &target.ports {
         // systemd keeps restarting a staged service until its member is listed.
@@ -267,7 +275,7 @@ fn check_data_dir(
         }
         DataDirState::Occupied(names) => format!("is not empty: {}", names.join(", ")),
     };
-    let directory = request.spec.etcd.data_dir.display();
+    let directory = target.data_path(&request.spec).display();
     let what = format!("the data directory {directory} of {} {found}", target.name);
     let mut fix =
         "etcd would start with that data instead of joining: move it away first".to_owned();
@@ -337,6 +345,9 @@ fn check_manifest(
             let fix = format!("on {name}: systemctl unmask {unit}");
             return Err(Refusal::new("manifest-present", what, fix));
         }
+        if service.inherited.is_some() {
+            return Ok(());
+        }
         let environment = service.environment.as_ref();
         let found = unit.or(environment.map(|_| &spec.environment_file));
         let Some(found) = found else { return Ok(()) };
@@ -359,6 +370,30 @@ fn is_staged(target: &ObservedTarget) -> bool {
         .as_deref()
         .filter(|_| target.service.is_some());
     unit.is_some_and(|unit| is_unit_of(unit, &target.name))
+        || target.inherited().is_some_and(|it| it.is_own)
+}
+
+fn check_service_is_unused(
+    request: &MemberAddRequest,
+    target: &ObservedTarget,
+) -> Result<(), Refusal> {
+    let Some(inherited) = target.inherited().filter(|it| it.runs_other) else {
+        return Ok(());
+    };
+    let (name, unit) = (&target.name, &inherited.etcd.service.specifiers.unit);
+    let what = format!(
+        "{unit} runs on {name}, which is not a member; a package starts it when it is installed"
+    );
+    let mut fix = format!(
+        "if nothing uses it, on {name}: systemctl stop {}",
+        shell_word(unit)
+    );
+    if target.data_dir != DataDirState::Empty {
+        let data = target.data_path(&request.spec);
+        let [old, new] = ["member", ".etcdha-unused"].map(|it| shell_word(data.join(it)));
+        fix += &format!(" && mv {old} {new}");
+    }
+    Err(Refusal::new("manifest-present", what, fix))
 }
 
 fn check_kubelet(target: &ObservedTarget) -> Result<(), Refusal> {
@@ -471,7 +506,7 @@ fn check_disk_space(
         "{} has {} free at {}, and {} are needed",
         target.name,
         bytes(target.free_bytes),
-        request.spec.etcd.data_dir.display(),
+        target.data_path(&request.spec).display(),
         bytes(needed)
     );
     Err(Refusal::new(

@@ -3,21 +3,26 @@
 //! If etcdha does not manage the services, an operator starts them, which may take long. Until a
 //! member is listed, its etcd exits and systemd restarts it; its data directory shows that it is
 //! trying. The first learner is added once all of them are trying.
+//!
+//! Another installer's unit may restart late or never. So it is stopped after its first try, and
+//! started once its learner is listed.
 
 use std::path::{Path, PathBuf};
 
 use etcdha_host::node::{Account, DataDirState};
 use etcdha_manifest as manifest;
 use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl};
-use etcdha_pki::CertificateKind;
+
 use etcdha_plan::{
     Action, ChownFiles, FileExpectation, JoinTarget, SetService, StartService, WaitTried, WriteFile,
 };
 
+use super::inherit::Inherited;
 use super::observed::ObservedTarget;
 use super::plan::Builder;
+use super::preflight::Membership;
 use crate::Refusal;
-use crate::node::files::{UNIT_MODE, ca_in, pair_in, unit_config};
+use crate::node::files::{UNIT_MODE, ca_in, kinds_of, pair_in, unit_config};
 
 impl Builder<'_> {
     /// Prepares and starts the services on all hosts before the first member is added, so that the
@@ -36,115 +41,185 @@ impl Builder<'_> {
             listed.push((spec.etcd_name().to_owned(), member.peer_url.clone()));
             let is_empty = target.data_dir == DataDirState::Empty;
             if is_empty {
-                let data_dir = self.data_dir(&member);
+                let data_dir = self.data_dir(target, &member);
                 self.push(on, data_dir);
             }
+            let files = self.service_files(target, spec, &member, listed.clone())?;
+            let data_dir = target.data_path(&self.request.spec);
+            // etcd reads this file itself, unlike the others.
+            let config = target.inherited().and_then(|it| it.etcd.config.as_ref());
+            let config = config
+                .filter(|it| it.mode & 0o004 == 0)
+                .map(|it| it.path.clone());
+            let more = Vec::from_iter(std::iter::once(data_dir.to_owned()).chain(config));
             let account = target.service.as_ref().and_then(|it| it.account);
-            if let Some(chown) = account.and_then(|it| chown_files(&self.request.spec, spec, it)) {
-                self.push(on, chown);
-            }
-            let mut unit = None;
-            for action in self.service(target, spec, &member, listed.clone())? {
-                if let Action::SetService(service) = &action {
-                    unit = Some(service.unit.clone());
-                }
+            let chown = account.and_then(|it| chown_files(&self.request.spec, spec, it, more));
+            for action in files.into_iter().map(Action::WriteFile).chain(chown) {
                 self.push(on, action);
+            }
+            let is_managed = is_managed(target);
+            if !self.is_running(&member.peer_url) {
+                self.push(on, self.start(is_managed, true));
             }
             if is_empty {
                 let wait = Action::WaitTried(WaitTried {
-                    path: self.request.spec.etcd.data_dir.clone(),
-                    unit,
+                    path: data_dir.to_owned(),
+                    unit: is_managed.then(|| self.unit_name()),
                     deadline_seconds: self.request.wait_seconds,
                 });
                 self.push(on, wait);
+            }
+            if is_managed
+                && target.inherited().is_some()
+                && self.membership_of(target) == Membership::NotListed
+            {
+                let stop = SetService {
+                    unit: self.unit_name(),
+                    runs: false,
+                    at_boot: false,
+                };
+                self.push(on, Action::SetService(stop));
             }
         }
         Ok(())
     }
 
-    /// The steps that write the unit and its environment file and, unless the member is running,
-    /// start it or ask the operator to.
-    fn service(
+    /// The step that starts another installer's service once its learner is listed.
+    pub(super) fn start_inherited(
+        &self,
+        target: &ObservedTarget,
+        member: &JoinTarget,
+    ) -> Option<Action> {
+        let is_due = target.inherited().is_some() && !self.is_running(&member.peer_url);
+        is_due.then(|| self.start(is_managed(target), false))
+    }
+
+    /// Starts the service, or asks the operator to.
+    fn start(&self, is_managed: bool, at_boot: bool) -> Action {
+        let unit = self.unit_name();
+        if is_managed {
+            return Action::SetService(SetService {
+                unit,
+                runs: true,
+                at_boot,
+            });
+        }
+        let commands = if at_boot {
+            vec![
+                "systemctl daemon-reload".to_owned(),
+                format!("systemctl enable --now {unit}"),
+            ]
+        } else {
+            vec![format!("systemctl start {unit}")]
+        };
+        Action::StartService(StartService { commands })
+    }
+
+    fn unit_name(&self) -> String {
+        let name = self.request.spec.etcd.service.unit.file_stem();
+        name.unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    fn service_files(
         &self,
         target: &ObservedTarget,
         spec: &MemberSpec,
         member: &JoinTarget,
         members: Vec<(String, PeerUrl)>,
-    ) -> Result<Vec<Action>, Refusal> {
+    ) -> Result<Vec<WriteFile>, Refusal> {
         let cluster = &self.request.spec;
         let listed = members.len();
-        let state = manifest::ClusterState::Existing;
-        let config = unit_config(cluster, spec, members, state);
+        let config = unit_config(cluster, spec, members, manifest::ClusterState::Existing);
         let files = manifest::render_unit(&config).map_err(|error| {
             let fix = "correct the cluster file: etcdha config check";
             Refusal::new("manifest-impossible", error.to_string(), fix)
         })?;
-        let write = |path: &Path, contents: String, old: Option<&String>, what: String| {
-            Action::WriteFile(WriteFile {
-                what,
-                path: path.to_owned(),
-                mode: UNIT_MODE,
-                contents,
-                expect: old.map_or(FileExpectation::Absent, |text| {
-                    FileExpectation::of(text.as_bytes())
-                }),
-                starts: Some(member.clone()),
-            })
-        };
-        let service = &cluster.etcd.service;
-        let (unit, environment) = (&service.unit, &service.environment_file);
-        let found = target.service.as_ref();
-        let found = found.and_then(|found| found.environment.as_ref());
-        let what = format!("{} (existing, {listed} members)", file_name(environment));
-        // The unit comes first: a later run uses it to recognize the environment file as ours.
-        let mut actions = vec![
-            write(unit, files.unit, target.manifest.as_ref(), file_name(unit)),
-            write(environment, files.environment, found, what),
-        ];
-        if !self.is_running(&member.peer_url) {
-            let name = unit.file_stem().unwrap_or_default().to_string_lossy();
-            if target
-                .service
-                .as_ref()
-                .is_some_and(|found| found.is_managed)
-            {
-                actions.push(Action::SetService(SetService {
-                    unit: name.into_owned(),
-                    runs: true,
-                    at_boot: true,
-                }));
-                return Ok(actions);
-            }
-            let commands = vec![
-                "systemctl daemon-reload".to_owned(),
-                format!("systemctl enable --now {name}"),
-            ];
-            actions.push(Action::StartService(StartService { commands }));
+        if let Some(inherited) = target.inherited() {
+            return inherited_files(inherited, config.etcd, member);
         }
-        Ok(actions)
+        let service = &cluster.etcd.service;
+        let found = target
+            .service
+            .as_ref()
+            .and_then(|it| it.environment.as_ref());
+        let mut environment = write(&service.environment_file, files.environment, found, member);
+        environment.what += &format!(" (existing, {listed} members)");
+        // The unit comes first: a later run uses it to recognize the environment file as ours.
+        Ok(vec![
+            write(&service.unit, files.unit, target.manifest.as_ref(), member),
+            environment,
+        ])
     }
 }
 
-/// The step that lets the service's user read its keys, or `None` if that user is root.
+fn is_managed(target: &ObservedTarget) -> bool {
+    target.service.as_ref().is_some_and(|it| it.is_managed)
+}
+
+fn inherited_files(
+    inherited: &Inherited,
+    mut config: manifest::EtcdConfig,
+    member: &JoinTarget,
+) -> Result<Vec<WriteFile>, Refusal> {
+    config.data_dir.clone_from(&inherited.data_dir);
+    let etcd = inherited.etcd.for_member(&config).map_err(|why| {
+let name = &member.name;
+let what = format!("the service for {name} can't be set up: {why}");
+let fix = format!("give {name} a unit that sets --name={} and its URLs as plain flags or variables, and don't start it", config.member);
+Refusal::new("manifest-impossible", what, fix)
+})?;
+    let files = etcd.files().filter_map(|file| {
+        let old = inherited.present.iter().find(|it| it.path == file.path);
+        let text = old.map(|it| &it.text);
+        (text != Some(&file.text)).then(|| WriteFile {
+            mode: old.unwrap_or(file).mode,
+            // A rollback restores the host's own files.
+            starts: old.is_none().then(|| member.clone()),
+            ..write(&file.path, file.text.clone(), text, member)
+        })
+    });
+    // The unit comes last, so that a killed run leaves none without the files that it names.
+    Ok(Vec::from_iter(files).into_iter().rev().collect())
+}
+
+fn write(path: &Path, contents: String, old: Option<&String>, member: &JoinTarget) -> WriteFile {
+    WriteFile {
+        what: file_name(path),
+        path: path.to_owned(),
+        mode: UNIT_MODE,
+        contents,
+        expect: old.map_or(FileExpectation::Absent, |text| {
+            FileExpectation::of(text.as_bytes())
+        }),
+        starts: Some(member.clone()),
+    }
+}
+
+/// The step that lets the service's user read its keys and own `more`, or `None` for root.
 pub(crate) fn chown_files(
     cluster: &ClusterSpec,
     spec: &MemberSpec,
     account: Account,
+    more: Vec<PathBuf>,
 ) -> Option<Action> {
     if account.uid == 0 {
         return None;
     }
     let directory = &cluster.pki.host_dir;
-    let mut owned = vec![cluster.etcd.data_dir.clone(), ca_in(directory, cluster)];
+    let mut owned = Vec::from_iter(cluster.etcd.has_tls().then(|| ca_in(directory, cluster)));
     // The other key pairs belong to etcd's clients.
-    for kind in [CertificateKind::Server, CertificateKind::Peer] {
+    for kind in kinds_of(cluster, spec)
+        .into_iter()
+        .filter(|it| it.is_dialled())
+    {
         let pair = pair_in(directory, cluster, spec, kind);
         owned.extend([pair.cert, pair.key]);
     }
     let mut traversable: Vec<PathBuf> = Vec::new();
-    for file in &owned[1..] {
+    for file in &owned {
         let parents = file.ancestors().skip(1);
-        let inside = parents.take_while(|parent| parent.starts_with(directory));
+        let inside = parents
+            .take_while(|parent| parent.starts_with(directory) || file.parent() == Some(parent));
         for parent in inside {
             if !traversable.iter().any(|known| known == parent) {
                 traversable.push(parent.to_owned());
@@ -155,7 +230,7 @@ pub(crate) fn chown_files(
         user: cluster.etcd.service.user.clone(),
         uid: account.uid,
         gid: account.gid,
-        owned,
+        owned: [more, owned].concat(),
         entered: traversable,
     }))
 }

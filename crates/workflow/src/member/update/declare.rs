@@ -5,21 +5,39 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use etcdha_host::{files, stat};
-use etcdha_manifest::member_lists::with_addresses;
-use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_manifest::member_lists::{with_addresses, with_setting};
+use etcdha_model::{ClusterSpec, Host, NodeName};
 use etcdha_plan::{FileExpectation, WriteFile};
 
 use crate::ObserveError;
 use crate::Refusal;
 
-/// Returns `spec` with the member moved to `address`.
-pub fn moved(mut spec: ClusterSpec, name: &NodeName, address: IpAddr) -> ClusterSpec {
+/// Returns `spec` with the member moved to `address`. With `keeps_old`, it has both.
+pub fn moved(
+    mut spec: ClusterSpec,
+    name: &NodeName,
+    address: IpAddr,
+    keeps_old: bool,
+) -> ClusterSpec {
+    let gone = spec
+        .member(name)
+        .filter(|_| !keeps_old)
+        .map(|it| Host::Ip(it.address));
+    if let Some(endpoint) = &mut spec.apiserver.control_plane_endpoint
+        && Some(&endpoint.host) == gone.as_ref()
+    {
+        endpoint.host = Host::Ip(address);
+    }
     for member in spec
         .members
         .iter_mut()
         .filter(|member| member.name == *name)
     {
-        member.extra_addresses = member.addresses().filter(|old| *old != address).collect();
+        member.extra_addresses = member
+            .addresses()
+            .skip(usize::from(!keeps_old))
+            .filter(|old| *old != address)
+            .collect();
         member.address = address;
     }
     spec
@@ -34,21 +52,30 @@ pub fn declare(
     path: &Path,
     name: &NodeName,
     address: IpAddr,
+    keeps_old: bool,
 ) -> Result<Option<WriteFile>, ObserveError> {
     let bytes = files::read(path)?;
     let edit = || {
         let text = std::str::from_utf8(&bytes).ok()?;
         let before = ClusterSpec::parse(text).ok()?.spec;
-        let wanted = moved(before.clone(), name, address);
+        let wanted = moved(before.clone(), name, address, keeps_old);
         if wanted == before {
             return Some(None);
         }
-        let edited = with_addresses(
+        let mut edited = with_addresses(
             text,
             name.as_str(),
             address,
             &wanted.member(name)?.extra_addresses,
         )?;
+        if wanted.apiserver != before.apiserver {
+            let endpoint = wanted
+                .apiserver
+                .control_plane_endpoint
+                .as_ref()?
+                .to_string();
+            edited = with_setting(&edited, "apiserver", "controlPlaneEndpoint", &endpoint)?;
+        }
         (ClusterSpec::parse(&edited).ok()?.spec == wanted).then_some(Some(edited))
     };
     let contents = edit().ok_or_else(|| {

@@ -4,7 +4,11 @@
 //! listens on both addresses, the others test the new one, and only then is the member list
 //! updated. Apiservers, kubeadm and the cluster file follow. An old address is dropped once it is
 //! no longer in the cluster file and nothing uses it.
+//!
+//! If the old address is gone already, [`address_gone`] takes over.
 
+pub mod address_gone;
+mod certificates;
 mod declare;
 mod kubeadm_node;
 mod observe;

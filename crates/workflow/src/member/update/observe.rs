@@ -9,23 +9,18 @@ use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_manifest::{
     AddressError, EtcdAddresses, dropped_client_urls, readdress, readdress_service,
 };
-use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, PeerUrl};
-use etcdha_pki::inspect::first_certificate;
-use etcdha_pki::{CertificateAuthority, CertificateKind, Strictness, TemplateSet};
+use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName};
+use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{FileExpectation, LeafIssue, WaitApiserver, WriteFile};
-use jiff::Timestamp;
 
-use super::{MemberUpdateRequest, kubeadm_node};
+use super::{MemberUpdateRequest, certificates, kubeadm_node};
 use crate::ObserveError;
 use crate::apiserver::nodes::{apiservers_using, dependent_apiserver};
 use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection, unverified_first};
-use crate::certs::issuing::load_templates;
-use crate::certs::names_in_use::NamesInUse;
-use crate::certs::on_host::{PairCriteria, PairState, check_pair};
 use crate::certs::signer::{signer, trusted};
 use crate::member::files::MemberFiles;
+use crate::member::health::loopback_peer;
 use crate::member::kubernetes_view::KubernetesView;
-use crate::node::files::{kinds_for, pair_in};
 use crate::node::{self, etcd_service};
 use crate::{apiserver, certs};
 
@@ -53,14 +48,10 @@ pub struct Observed {
     pub dependent_apiserver: Option<WaitApiserver>,
     /// The connection error, if no host responds at its address.
     pub address_error: Option<String>,
-    /// Its certificates.
-    pub certificates: Vec<(CertificateKind, PairState)>,
-    /// Names in its certificates that its host uses: new certificates keep them.
-    pub names_in_use: Vec<String>,
+    /// The certificates that it needs.
+    pub certificates: Vec<LeafIssue>,
     /// The certificate that the node's apiserver needs.
     pub apiserver_certificate: Option<LeafIssue>,
-    /// Templates for new ones.
-    pub templates: TemplateSet,
     /// Why no certificate can be issued.
     pub no_ca: Option<String>,
     /// The node whose copy of the CA signs, if the configured one is unavailable.
@@ -98,25 +89,9 @@ pub async fn observe(
     let known = [access.endpoints.clone(), former_urls(spec, member)].concat();
     let view = etcd::observe_settled(&access.with_endpoints(known)).await?;
     node::identity::ensure_running(spec, [member])?;
-    let node = spec.node(member);
-    let trusted = trusted(access);
-    let standard = PairCriteria {
-        spec,
-        trusted: &trusted,
-        now: Timestamp::now(),
-        warn_days: 0,
-    };
-    let (mut certificates, mut names_in_use) = (Vec::new(), Vec::new());
-    let in_use = NamesInUse::read(spec, &node)?;
-    for kind in kinds_for(member) {
-        let paths = pair_in(&spec.pki.host_dir, spec, member, kind);
-        certificates.push((kind, check_pair(standard, &node, member, kind, &paths)?));
-        if let Ok(found) = first_certificate(&node.read(&paths.cert)?.unwrap_or_default()) {
-            names_in_use.extend(in_use.covered_by(&found));
-        }
-    }
+    let certificates = certificates::needed(spec, member, access)?;
     let passphrase = request.passphrase.as_deref().map(String::as_str);
-    let signer = signer(spec, passphrase, &trusted);
+    let signer = signer(spec, passphrase, &trusted(access));
     let restart = restart(request, member)?;
     let stranded = match &restart {
         Ok(restart) if !restart.dropped_urls.is_empty() => {
@@ -156,8 +131,6 @@ pub async fn observe(
             address_error,
             stranded,
             certificates,
-            names_in_use,
-            templates: load_templates(&spec.pki, Strictness::Lenient)?.value,
             no_ca: signer.as_ref().err().cloned(),
             ca_fallback_node: signer.as_ref().ok().and_then(|it| it.fallback_node.clone()),
             apiservers: apiservers(request, member, kubeadm_address_moves, &live).await?,
@@ -183,14 +156,16 @@ fn listed(
     let urls: Vec<_> = member.addresses().map(at).collect();
     let mut members = view.members.iter();
     let found = members.find(|known| known.info.peer_urls.iter().any(|url| urls.contains(url)));
-    found.cloned()
+    found
+        .or(loopback_peer(view).filter(|it| it.info.name == member.etcd_name()))
+        .cloned()
 }
 
 /// The member's client URLs at its former addresses.
 pub(super) fn former_urls(spec: &ClusterSpec, member: &MemberSpec) -> Vec<ClientUrl> {
     let addresses = member.extra_addresses.iter();
     addresses
-        .map(|ip| ClientUrl::https(Host::Ip(*ip), spec.etcd.client_port))
+        .map(|ip| spec.etcd.client_url(Host::Ip(*ip)))
         .collect()
 }
 
@@ -293,16 +268,16 @@ impl Restart {
 }
 
 fn addresses(request: &MemberUpdateRequest, member: &MemberSpec) -> EtcdAddresses {
-    let ports = &request.spec.etcd;
-    let client = |ip| ClientUrl::https(Host::Ip(ip), ports.client_port);
-    let peer = |ip| PeerUrl::https(Host::Ip(ip), ports.peer_port);
+    let spec = &request.spec;
+    let client = |ip| spec.etcd.client_url(Host::Ip(ip));
+    let peer = |ip| spec.etcd.peer_url(Host::Ip(ip));
     let loopback = match member.address {
         IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::LOCALHOST),
         IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::LOCALHOST),
     };
     EtcdAddresses {
-        client: client(member.address),
-        peer: peer(member.address),
+        client: spec.client_url(member),
+        peer: spec.peer_url(member),
         listen_client: std::iter::once(loopback)
             .chain(member.addresses())
             .map(client)

@@ -7,10 +7,9 @@ use etcdha_plan::{
     VerifyMembers, WaitPublished,
 };
 
+use super::certificates::no_ca;
 use super::observe::former_urls;
 use super::{MemberUpdateRequest, Observed};
-use crate::certs::issuing::{LeafDestination, leaf_issue};
-use crate::certs::on_host::PairState;
 use crate::certs::signer::ca_fallback_note;
 use crate::cluster::release_notes::{fault_of, require_supported};
 use crate::member::health::ensure_no_alarm;
@@ -42,8 +41,13 @@ pub fn plan(
         notes: Vec::new(),
     };
     let step = |on: Target, action| with_voters(quorum_status, on, action);
-    if let Some(leaves) = leaves(request, member, observed)? {
-        plan.steps.push(step(on.into(), leaves));
+    if !observed.certificates.is_empty() {
+        if let Some(why) = &observed.no_ca {
+            return Err(no_ca(member, why));
+        }
+        let leaves = observed.certificates.clone();
+        plan.steps
+            .push(step(on.into(), Action::MakeLeaves(MakeLeaves { leaves })));
         plan.notes
             .extend(observed.ca_fallback_node.as_ref().map(ca_fallback_note));
     }
@@ -55,7 +59,7 @@ pub fn plan(
     restart(request, member, observed, listed, &mut plan)?;
     if let Some(update) = update(request, member, observed, listed) {
         plan.steps.push(step(Target::Cluster, update));
-        if member.roles.contains(&Role::ControlPlane) {
+        if member.roles.contains(&Role::ControlPlane) && !member.extra_addresses.is_empty() {
             plan.notes.push(format!(
                 "Leave the old address on {on}: its kube-apiserver and kubelet still use it."
             ));
@@ -217,6 +221,7 @@ fn update(
         name: member.name.to_string(),
         before: listed.info.peer_urls.first()?.clone(),
         after,
+        deadline_seconds: None,
         others: others.map(|other| other.name.to_string()).collect(),
     }))
 }
@@ -252,37 +257,4 @@ fn check<'o>(member: &MemberSpec, observed: &'o Observed) -> Result<&'o MemberVi
         return Err(Refusal::new("member-unhealthy", what, fix));
     }
     Ok(listed)
-}
-
-fn leaves(
-    request: &MemberUpdateRequest,
-    member: &MemberSpec,
-    observed: &Observed,
-) -> Result<Option<Action>, Refusal> {
-    let mut leaves = Vec::new();
-    for (kind, state) in &observed.certificates {
-        if *state == PairState::Valid {
-            continue;
-        }
-        if let Some(why) = &observed.no_ca {
-            let what = format!("{} needs a certificate for its address: {why}", member.name);
-            return Err(Refusal::new(
-                "ca-unusable",
-                what,
-                "name the CA's files: pki.ca",
-            ));
-        }
-        let place = LeafDestination {
-            on: member.name.as_str(),
-            directory: &request.spec.pki.host_dir,
-            replace: *state != PairState::Missing,
-        };
-        let member = crate::certs::names_in_use::with_names(member, &observed.names_in_use);
-        let leaf = leaf_issue(&request.spec, &observed.templates, &member, *kind, place);
-        leaves.push(leaf.map_err(|error| {
-            let fix = "correct the template or the cluster file";
-            Refusal::new("template-unusable", error.to_string(), fix)
-        })?);
-    }
-    Ok((!leaves.is_empty()).then_some(Action::MakeLeaves(MakeLeaves { leaves })))
 }

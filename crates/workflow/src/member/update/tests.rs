@@ -6,11 +6,12 @@ use etcdha_clients::apiserver::NodeState;
 use etcdha_manifest::{EtcdAddresses, readdress};
 use etcdha_model::{ClusterSpec, PkiSpec};
 use etcdha_pki::{CertificateKind, Strictness};
-use etcdha_plan::Step;
+use etcdha_plan::{LeafIssue, Step};
 
 use super::*;
-use crate::certs::issuing::load_templates;
-use crate::certs::on_host::PairState;
+use crate::certs::issuing::{LeafDestination, leaf_issue, load_templates};
+use crate::certs::names_in_use::Retained;
+
 use crate::member::kubernetes_view::KubernetesView;
 use crate::member::remove::tests::view;
 
@@ -35,6 +36,27 @@ pub(crate) fn request(extra: &str) -> MemberUpdateRequest {
         receipts: "/state/receipts".into(),
         backup_dir: PathBuf::from("/state/backups"),
     }
+}
+
+fn server_certificate(request: &MemberUpdateRequest) -> LeafIssue {
+    let templates = load_templates(&PkiSpec::default(), Strictness::Lenient)
+        .unwrap()
+        .value;
+    let spec = &request.spec;
+    let destination = LeafDestination {
+        on: "m2",
+        directory: &spec.pki.host_dir,
+        replace: false,
+    };
+    leaf_issue(
+        spec,
+        &templates,
+        &spec.members[1],
+        CertificateKind::Server,
+        destination,
+        &Retained::default(),
+    )
+    .unwrap()
 }
 
 /// The facts for a host whose manifest has the addresses in `listens`.
@@ -74,11 +96,7 @@ pub(crate) fn observed(
         address_error: None,
         stranded: Vec::new(),
         kubernetes: KubernetesView::default(),
-        certificates: vec![(CertificateKind::Server, PairState::Missing)],
-        templates: load_templates(&PkiSpec::default(), Strictness::Lenient)
-            .unwrap()
-            .value,
-        names_in_use: Vec::new(),
+        certificates: vec![server_certificate(request)],
         no_ca: None,
         ca_fallback_node: None,
         apiserver_certificate: None,
@@ -116,7 +134,7 @@ fn the_old_address_goes_when_nobody_uses_it() {
     let both = ["10.0.0.22", "10.0.0.12"];
     let kept = observed(&request("10.0.0.12"), &ALL, &both).restart;
     let mut observed = observed(&request(""), &ALL, &both);
-    observed.certificates[0].1 = PairState::Valid;
+    observed.certificates.clear();
     let info = &mut observed.listed.as_mut().unwrap().info;
     info.peer_urls = vec!["https://10.0.0.22:2380".parse().unwrap()];
     info.client_urls = vec!["https://10.0.0.22:2379".parse().unwrap()];
@@ -143,7 +161,7 @@ fn the_old_address_goes_when_nobody_uses_it() {
 #[test]
 fn a_killed_run_is_resumed() {
     let mut observed = observed(&request("10.0.0.12"), &ALL, &["10.0.0.22", "10.0.0.12"]);
-    observed.certificates[0].1 = PairState::Valid;
+    observed.certificates.clear();
     insta::assert_snapshot!(render(&request("10.0.0.12"), &observed), @r"
     m2: wait until it serves at 10.0.0.22 (≤ 3m)
     all: tell the members that m2 is at https://10.0.0.22:2380

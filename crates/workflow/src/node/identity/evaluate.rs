@@ -45,7 +45,11 @@ pub(super) fn evaluate(
         .any(|address| member.addresses().any(|own| own == *address));
     let mut is_verified = is_on_link || (facts.is_here && member.address.is_loopback());
     let starts_it = facts.claims.iter().any(|claim| {
-        claim.source == Source::EtcdConfig && claim.matches_member(member) == ClaimMatch::Same
+        claim.source == Source::EtcdConfig
+            && matches!(
+                claim.matches_member(member),
+                ClaimMatch::Same | ClaimMatch::Moved
+            )
     });
     // etcd's own files weigh most: they are what would be overwritten.
     for claim in facts.claims.iter().filter(|claim| claim.is_from_etcd()) {

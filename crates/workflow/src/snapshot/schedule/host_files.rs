@@ -12,7 +12,8 @@ use etcdha_plan::CopySecret;
 use zeroize::Zeroizing;
 
 use crate::Refusal;
-use crate::cluster::access::{ca_path, identities};
+use crate::cluster::access::CLIENT_KINDS;
+use crate::node::files::{ca_in, pair_in};
 
 /// The directory on the host for copied files.
 const COPIES: &str = "/etc/etcdha/snapshot";
@@ -58,9 +59,17 @@ impl<'a> HostFiles<'a> {
         ca: Option<PathBuf>,
         pair: Option<(PathBuf, PathBuf)>,
     ) -> Result<[PathBuf; 3], HostFilesError> {
-        let (directory, layout) = (&spec.pki.host_dir, spec.pki.layout);
-        let ca = ca.unwrap_or_else(|| ca_path(directory, layout));
-        let pairs = pair.map_or_else(|| identities(directory, layout), |pair| vec![pair]);
+        let directory = &spec.pki.host_dir;
+        let ca = ca.unwrap_or_else(|| ca_in(directory, spec));
+        let member = spec
+            .member(&self.node.name)
+            .or(spec.members.first())
+            .into_iter();
+        let own = member.flat_map(|it| CLIENT_KINDS.map(|kind| pair_in(directory, spec, it, kind)));
+        let pairs = pair.map_or_else(
+            || own.map(|it| (it.cert, it.key)).collect(),
+            |pair| vec![pair],
+        );
         let mut missing = None;
         for (cert, key) in pairs {
             let paths = [ca.clone(), cert, key];

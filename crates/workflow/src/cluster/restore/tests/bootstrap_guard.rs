@@ -2,12 +2,12 @@
 
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::bootstrap::Bootstrap;
-use etcdha_model::systemd::EnvironmentFile;
+use etcdha_model::systemd::ServiceFile;
 
 use super::*;
 
 fn service(variables: &str) -> EtcdService {
-    EtcdService::of_variables(EnvironmentFile {
+    EtcdService::of_variables(ServiceFile {
         path: "/etc/etcd.env".into(),
         mode: 0o600,
         text: variables.into(),

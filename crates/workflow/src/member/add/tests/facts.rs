@@ -12,7 +12,6 @@ use crate::certs::on_host::PairState;
 use crate::member::add::{
     CaFileState, ExistingMembers, MemberAddRequest, Observed, ObservedTarget, PortState,
 };
-use crate::node::files::kinds_for;
 
 const FILE: &str = "\
 apiVersion: etcdha.dev/v1alpha1
@@ -90,7 +89,7 @@ pub(super) fn unstarted(number: u64) -> MemberView {
 pub(crate) fn host(request: &MemberAddRequest, name: &str) -> ObservedTarget {
     let name = name.parse().unwrap();
     let spec = request.spec.member(&name).unwrap();
-    let kinds = kinds_for(spec).into_iter();
+    let kinds = etcdha_pki::kinds_for(spec).into_iter();
     ObservedTarget {
         name,
         data_dir: DataDirState::Empty,
@@ -126,6 +125,7 @@ pub(crate) fn observed(request: &MemberAddRequest) -> Observed {
         clocks: vec![("m1".into(), 0)],
         ca: Ok("CN=etcd-ca".into()),
         ca_fallback_node: None,
+        links: crate::member::add::links::Links::default(),
         templates: templates.value,
         targets: vec![host(request, "m2"), host(request, "m3")],
         foreign_members: vec![],

@@ -247,6 +247,7 @@ fn external() -> (MemberAddRequest, Observed) {
             .certificates
             .retain(|(kind, _)| *kind != CertificateKind::ApiserverEtcdClient);
         target.service = Some(ObservedService {
+            inherited: None,
             environment: None,
             binary_exists: true,
             is_managed: false,

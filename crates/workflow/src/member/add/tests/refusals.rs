@@ -9,6 +9,7 @@ use etcdha_model::{ClusterId, MemberId, Topology};
 use super::facts::{CLUSTER, member, observed, request, unstarted};
 use crate::Refusal;
 use crate::certs::on_host::PairState;
+use crate::member::add::links::Link;
 use crate::member::add::{
     CaFileState, ConsistencyError, MemberAddRequest, Observed, ObservedService, PortState,
     REFUSALS, plan,
@@ -22,6 +23,7 @@ fn under_systemd<'a>(
     request.spec.topology = Topology::External;
     for target in &mut observed.targets {
         target.service = Some(ObservedService {
+            inherited: None,
             environment: None,
             binary_exists: true,
             is_managed: false,
@@ -34,12 +36,24 @@ fn under_systemd<'a>(
 /// The expected refusal ID, and the change to the fixtures that causes it.
 type Case = (&'static str, fn(&mut MemberAddRequest, &mut Observed));
 
-const CASES: [Case; 46] = [
+const CASES: [Case; 48] = [
     ("lint-error", |_, o| {
         o.configs = vec![crate::member::config::tests::first_member(
             11,
             "force-new-cluster",
         )];
+    }),
+    ("peer-url-loopback", |_, o| {
+        o.view.members[0].info.peer_urls = vec!["http://localhost:2380".parse().unwrap()];
+    }),
+    ("source-address", |r, o| {
+        o.links.0.push(Link {
+            from: r.names[0].clone(),
+            to: r.names[1].clone(),
+            failure: None,
+            uncertified: "10.0.0.200".parse().ok(),
+            has_certificate: true,
+        });
     }),
     ("kubelet-down", |_, o| o.targets[0].is_kubelet_down = true),
     ("program-missing", |r, o| {

@@ -1,0 +1,140 @@
+//! Collects the facts for `certs enable-tls`. Read-only.
+
+use etcdha_clients::etcd::{self, ClusterAccess, ClusterView, MemberView};
+use etcdha_host::node::{Account, service_file};
+use etcdha_host::{systemd, tls_probe};
+use etcdha_model::systemd::ServiceFile;
+use etcdha_model::{EtcdUrl, EtcdVersion, MemberSpec, NodeName, Scheme};
+
+use super::EnableTlsRequest;
+use crate::apiserver::nodes::{FoundManifest, find_manifest};
+use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::release_notes::releases;
+use crate::node::etcd_setup::EtcdSetup;
+use crate::node::files::operator_node;
+use crate::{Cluster, ObserveError, Refusal, node};
+
+/// The input of the planner.
+#[derive(Debug)]
+pub struct Observed {
+    /// The nodes that need certificates: members, and those with an apiserver.
+    pub nodes: Vec<NodeName>,
+    pub(super) view: ClusterView,
+    pub(super) members: Vec<ObservedMember>,
+    /// The nodes whose apiservers reach etcd without TLS.
+    pub(super) plain_apiservers: Vec<NodeName>,
+    pub(super) cluster_file: ServiceFile,
+}
+
+impl Observed {
+    /// Whether clients can use TLS before the last round. If etcd 3.4.23 is to serve both ways on one
+    /// port, some of its starts leave the plain side broken. 3.5.16 is the oldest release that was seen
+    /// to work.
+    pub fn can_serve_both(&self) -> bool {
+        let is_recent = releases(&self.view)
+            .first()
+            .is_some_and(|it| *it >= EtcdVersion::new(3, 5, 16));
+        is_recent || self.members.iter().all(|it| it.has_client_tls)
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct ObservedMember {
+    pub(super) spec: MemberSpec,
+    pub(super) listed: MemberView,
+    pub(super) setup: EtcdSetup,
+    /// Its manifest or unit.
+    pub(super) file: ServiceFile,
+    /// The user of its service.
+    pub(super) account: Option<Account>,
+    pub(super) has_client_tls: bool,
+    pub(super) has_peer_tls: bool,
+}
+
+/// Observes the cluster, each member's files, and which of its ports speak TLS.
+///
+/// # Errors
+/// [`ObserveError`].
+pub async fn observe(
+    request: &EnableTlsRequest,
+    access: &ClusterAccess,
+) -> Result<Observed, ObserveError> {
+    let (spec, view) = (&request.spec, etcd::observe_settled(access).await?);
+    let mut members = Vec::new();
+    for listed in &view.members {
+        members.push(member(spec, listed, access).await?);
+    }
+    let mut nodes: Vec<_> = members.iter().map(|it| it.spec.name.clone()).collect();
+    let mut plain_apiservers = Vec::new();
+    node::identity::ensure(spec, spec.control_planes())?;
+    for master in spec.control_planes() {
+        if let FoundManifest::One(manifest) = find_manifest(&spec.node(master), master, spec)? {
+            nodes.push(master.name.clone());
+            let is_plain = manifest
+                .settings
+                .etcd
+                .dial
+                .iter()
+                .any(|it| it.0.scheme == Scheme::Http);
+            plain_apiservers.extend(is_plain.then(|| master.name.clone()));
+        }
+    }
+    let cluster_file = service_file(&operator_node(), &request.file)?.unwrap_or_default();
+    Ok(Observed {
+        nodes,
+        view,
+        members,
+        plain_apiservers,
+        cluster_file,
+    })
+}
+
+async fn member(
+    spec: &Cluster,
+    listed: &MemberView,
+    access: &ClusterAccess,
+) -> Result<ObservedMember, ObserveError> {
+    let name = listed.info.display_name();
+    let member = spec
+        .etcd_members()
+        .find(|it| is_listed_as(spec, it, listed))
+        .ok_or_else(|| {
+            Refusal::new(
+                "unknown-member",
+                format!("{name} is not in the cluster file"),
+                "add it under members:, or remove it",
+            )
+        })?;
+    node::identity::ensure_running(spec, [member])?;
+    let node = spec.node(member);
+    let can_restart_unit = spec.etcd.service.manage && systemd::is_controllable(&node.host)?;
+    let setup = EtcdSetup::read(spec, member, &node)?;
+    let setup = setup
+        .filter(|it| it.service.is_none() || can_restart_unit)
+        .ok_or_else(|| {
+            let what = format!("{name} has no static pod, and no service that etcdha may restart");
+            Refusal::new(
+                "update-by-hand",
+                what,
+                "check ssh: and etcd.service in the cluster file",
+            )
+        })?;
+    let has_tls = async |url: EtcdUrl| {
+        tls_probe::probe(&spec.hosts, &url.host, url.port, access.timeout)
+            .await
+            .is_ok()
+    };
+    let user = setup
+        .service
+        .as_ref()
+        .and_then(|it| it.service.user.as_ref());
+    Ok(ObservedMember {
+        spec: member.clone(),
+        listed: listed.clone(),
+        file: service_file(&node, &setup.path)?.unwrap_or_default(),
+        account: user.map(|it| node.account(it)).transpose()?.flatten(),
+        has_client_tls: has_tls(spec.client_url(member).0).await,
+        has_peer_tls: has_tls(spec.peer_url(member).0).await,
+        setup,
+    })
+}

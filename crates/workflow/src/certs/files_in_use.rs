@@ -1,0 +1,96 @@
+//! Finds the certificates that members really use, whatever the cluster file says.
+
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_host::parallel_map;
+use etcdha_model::{MemberSpec, PairFiles, Role};
+use etcdha_pki::CertificateKind;
+use etcdha_pki::inspect::{self, CertificateFacts};
+
+use crate::node::etcd_setup::EtcdSetup;
+use crate::node::files::{ca_in, pair_in};
+use crate::{Cluster, Refusal};
+
+/// Returns the cluster with the files that its members' manifests and units name. A host that can't
+/// be read keeps the declared ones; whoever goes on to use it gets the error.
+#[must_use]
+pub fn with_files_in_use(mut spec: Cluster) -> Cluster {
+    let read = |member: &MemberSpec| {
+        let node = member
+            .roles
+            .contains(&Role::Etcd)
+            .then(|| spec.node(member))?;
+        let setup = EtcdSetup::read(&spec, member, &node).ok()??;
+        // Every member without `ssh:` and `root:` leads to this machine.
+        let is_own = setup
+            .settings
+            .get("name")
+            .is_some_and(|it| it == member.etcd_name());
+        (is_own || member.is_elsewhere()).then_some(setup)
+    };
+    let setups = parallel_map(&spec.members, read);
+    let (declared, directory) = (spec.spec.clone(), spec.pki.host_dir.clone());
+    for (member, setup) in spec.members.iter_mut().zip(&setups) {
+        let other = |prefix, kind| {
+            let usual = pair_in(&directory, &declared, member, kind);
+            setup.as_ref()?.pair(prefix).filter(|it| {
+                *it != PairFiles {
+                    cert: usual.cert,
+                    key: usual.key,
+                }
+            })
+        };
+        (member.files_in_use.server, member.files_in_use.peer) = (
+            other("", CertificateKind::Server),
+            other("peer-", CertificateKind::Peer),
+        );
+    }
+    let cas: Vec<_> = setups.iter().flatten().filter_map(EtcdSetup::ca).collect();
+    if let Some(ca) = cas
+        .first()
+        .filter(|_| !cas.contains(&&*ca_in(&directory, &declared)))
+    {
+        spec.pki.files.ca = Some(ca.to_path_buf());
+    }
+    spec
+}
+
+/// Says why a member's peers would reject the certificates that `signers` issue, if they would.
+fn separate_peer_ca(
+    node: &Node,
+    setup: &EtcdSetup,
+    signers: &[CertificateFacts],
+) -> Result<Option<String>, FileError> {
+    let Some(path) = setup
+        .file("peer-trusted-ca-file")
+        .filter(|it| setup.ca() != Some(it))
+    else {
+        return Ok(None);
+    };
+    let held = inspect::certificates(&node.read(path)?.unwrap_or_default()).unwrap_or_default();
+    let is_trusted = signers
+        .iter()
+        .all(|ca| held.iter().any(|it| it.public_key.same_key(&ca.public_key)));
+    Ok((!is_trusted).then(|| {
+        format!(
+            "{} has a separate CA for peers, {}, and etcdha signs with one CA",
+            node.name,
+            path.display()
+        )
+    }))
+}
+
+/// Refuses to issue a peer certificate that this member would reject.
+pub(crate) fn ensure_one_ca(
+    spec: &Cluster,
+    member: &MemberSpec,
+    signers: &[CertificateFacts],
+) -> Result<Result<(), Refusal>, FileError> {
+    let node = spec.node(member);
+    let Some(setup) = EtcdSetup::read(spec, member, &node)? else {
+        return Ok(Ok(()));
+    };
+    let fix = "append the clients' CA to that file on every member, and restart them one at a time";
+    let found = separate_peer_ca(&node, &setup, signers)?;
+    Ok(found.map_or(Ok(()), |what| Err(Refusal::new("foreign-ca", what, fix))))
+}

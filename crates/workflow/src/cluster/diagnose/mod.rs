@@ -1,0 +1,68 @@
+//! Finds out on a member's host why it does not answer.
+//!
+//! Invariant: a cause is named only if the host shows it. A host that can't be read has no diagnosis.
+
+mod evaluate;
+mod observe;
+
+use std::fmt;
+
+use etcdha_host::parallel_map;
+use etcdha_model::{MemberSpec, NodeName};
+use evaluate::{Remedy, evaluate};
+use jiff::Timestamp;
+
+use crate::{Cluster, node};
+
+/// Why a member does not answer, and what to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Diagnosis {
+    /// Its node.
+    pub node: NodeName,
+    /// What its host shows.
+    pub cause: String,
+    /// What to do; `None` if the cause lies elsewhere.
+    pub fix: Option<String>,
+}
+
+impl fmt::Display for Diagnosis {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.node, self.cause)
+    }
+}
+
+/// Looks at the hosts of members that do not answer. `has_quorum` is about the rest of the cluster.
+pub fn diagnose<'m>(
+    spec: &Cluster,
+    members: impl IntoIterator<Item = &'m MemberSpec>,
+    has_quorum: bool,
+    now: Timestamp,
+) -> Vec<Diagnosis> {
+    let found = parallel_map(members, |member| {
+        node::identity::ensure(spec, [member]).ok()?;
+        let facts = observe::observe(spec, member, now).ok()?;
+        // Without a member list, a host with neither files nor data may be a spare one.
+        let is_member = has_quorum || facts.is_set_up || facts.has_data;
+        let (cause, remedy) = evaluate(member, &facts).filter(|_| is_member)?;
+        Some((member.name.clone(), cause, remedy))
+    });
+    // Other members may only have to be started, and then nothing needs to be recovered.
+    let is_last_resort = !has_quorum
+        && found
+            .iter()
+            .flatten()
+            .all(|it| !matches!(it.2, Remedy::Run(_)));
+    let found = found.into_iter().flatten().map(|(node, cause, remedy)| {
+        let fix = match remedy {
+            Remedy::Run(fix) => Some(fix),
+            Remedy::Rebuild if has_quorum => Some(format!("etcdha member replace {node}")),
+            Remedy::Rebuild => is_last_resort.then(|| {
+                "if no majority of the members comes back: etcdha cluster recover rescued.db"
+                    .to_owned()
+            }),
+            Remedy::Unknown => None,
+        };
+        Diagnosis { node, cause, fix }
+    });
+    found.collect()
+}

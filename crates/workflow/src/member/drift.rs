@@ -1,0 +1,141 @@
+//! Where a member's files differ from the cluster file, or from its running process.
+//!
+//! Invariant: of a process only the names of flags are shown, because a value may be a secret.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_host::probe;
+use etcdha_manifest::{EtcdService, EtcdSettings};
+use etcdha_model::{ClusterSpec, MemberSpec, Topology};
+use etcdha_pki::CertificateKind;
+use jiff::{SignedDuration, Timestamp};
+
+use crate::Cluster;
+use crate::node::etcd_setup::EtcdSetup;
+use crate::node::files::pair_in;
+
+/// A process's age is known only in whole seconds, and takes a while to arrive.
+const AGE_TOLERANCE: Duration = Duration::from_secs(3);
+
+/// Returns the notes for `status`.
+pub(crate) fn notes(spec: &Cluster, member: &MemberSpec) -> Result<Vec<String>, FileError> {
+    let (node, name) = (spec.node(member), &member.name);
+    let Some(setup) = EtcdSetup::read(spec, member, &node)? else {
+        return Ok(Vec::new());
+    };
+    let mut notes = Vec::new();
+    let differences = differences(spec, member, &setup).join("; ");
+    if !differences.is_empty() {
+        notes.push(format!(
+            "{name} differs from the cluster file: {differences}"
+        ));
+    }
+    let unresolved = setup
+        .service
+        .as_ref()
+        .map(EtcdService::unresolved)
+        .unwrap_or_default();
+    if !unresolved.is_empty() {
+        let flags = unresolved.join(", --");
+        notes.push(format!(
+            "the files of {name} do not determine --{flags}, so the cluster file counts"
+        ));
+    }
+    // The kubelet restarts a pod by itself.
+    if setup.service.is_some() && node.host.can_run() {
+        let changed = changed_since_start(&node, &setup, &unresolved)?;
+        notes.extend(
+            changed.map(|what| format!("{name} has not restarted since a change of {what}")),
+        );
+    }
+    Ok(notes)
+}
+
+fn differences(spec: &ClusterSpec, member: &MemberSpec, setup: &EtcdSetup) -> Vec<String> {
+    let mut found = Vec::new();
+    match (spec.topology_of(member), &setup.service) {
+        (Topology::Stacked, Some(_)) => found.push("it is a service, not a static pod".to_owned()),
+        (Topology::External, None) => found.push("it is a static pod, not a service".to_owned()),
+        _ => {}
+    }
+    for (flag, declared) in [
+        ("name", member.etcd_name().to_owned()),
+        ("advertise-client-urls", spec.client_url(member).to_string()),
+        (
+            "initial-advertise-peer-urls",
+            spec.peer_url(member).to_string(),
+        ),
+    ] {
+        let value = setup.settings.get(flag);
+        let value = value.filter(|list| list.split(',').all(|it| it.trim() != declared));
+        found.extend(value.map(|value| format!("--{flag} is {value}, not {declared}")));
+    }
+    let cert = |kind| pair_in(&spec.pki.host_dir, spec, member, kind).cert;
+    for (flag, declared) in [
+        ("data-dir", spec.etcd.data_dir.clone()),
+        ("cert-file", cert(CertificateKind::Server)),
+        ("peer-cert-file", cert(CertificateKind::Peer)),
+    ] {
+        let path = setup
+            .file(flag)
+            .filter(|it| *it != declared)
+            .map(Path::display);
+        found.extend(path.map(|path| format!("--{flag} is {path}, not {}", declared.display())));
+    }
+    let extra = spec
+        .etcd
+        .extra_args
+        .iter()
+        .filter(|_| !setup.settings.is_empty());
+    let lacking = extra.filter(|it| !setup.settings.contains_key(&it.name));
+    found.extend(lacking.map(|it| format!("it lacks --{}", it.name)));
+    found
+}
+
+fn changed_since_start(
+    node: &Node,
+    setup: &EtcdSetup,
+    unresolved: &[String],
+) -> Result<Option<String>, FileError> {
+    let Some((process, started)) = setup.process(node)? else {
+        return Ok(None);
+    };
+    let Some(config) = setup.service.as_ref().and_then(EtcdService::config_path) else {
+        let flags = changed_flags(&setup.settings, &started, unresolved);
+        return Ok((!flags.is_empty()).then(|| format!("--{}", flags.join(", --"))));
+    };
+    let now = Timestamp::now();
+    let ahead = SignedDuration::from_millis(probe::clock(&node.host)?.ahead);
+    let written = node
+        .modified(&config)?
+        .and_then(|it| Timestamp::try_from(it).ok());
+    let is_newer = written
+        .zip(process.age_seconds)
+        .is_some_and(|(written, age)| {
+            now.duration_since(written)
+                .saturating_add(ahead)
+                .unsigned_abs()
+                + AGE_TOLERANCE
+                < Duration::from_secs(age)
+        });
+    Ok(is_newer.then(|| config.display().to_string()))
+}
+
+fn changed_flags<'a>(
+    files: &'a EtcdSettings,
+    started: &'a EtcdSettings,
+    unresolved: &[String],
+) -> Vec<&'a str> {
+    let flags: BTreeSet<_> = files.keys().chain(started.keys()).collect();
+    // A member with data ignores the flags for its first start.
+    let changed = flags.into_iter().filter(|flag| {
+        !flag.starts_with("initial-cluster")
+            && !unresolved.contains(flag)
+            && files.get(*flag) != started.get(*flag)
+    });
+    changed.map(String::as_str).collect()
+}

@@ -1,0 +1,245 @@
+//! Finds the members whose addresses are gone, and the files that name those. Read-only.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use etcdha_clients::etcd::{self, ClusterAccess, ClusterError, ClusterView};
+use etcdha_host::files::FileError;
+use etcdha_host::node::{Node, service_file};
+use etcdha_host::tcp::{self, TcpProbeResult};
+use etcdha_host::{probe, systemd};
+use etcdha_manifest::EtcdService;
+use etcdha_model::systemd::ServiceFile;
+use etcdha_model::{Endpoint, Host, MemberId, MemberSpec, NodeName};
+use etcdha_pki::CertificateAuthority;
+use etcdha_plan::LeafIssue;
+
+use super::MARKER;
+use crate::certs::signer::{signer, trusted};
+use crate::frontend::files::{CONFIG_DIR, CONFIG_FILE};
+use crate::member::update::{MemberUpdateRequest, certificates};
+use crate::node::etcd_setup::EtcdSetup;
+use crate::node::files::{MANIFEST_DIR, kubeconfig_server};
+use crate::{Cluster, ObserveError, Refusal, certs, node};
+
+const KUBECONFIGS: [&str; 5] = [
+    "admin",
+    "super-admin",
+    "controller-manager",
+    "scheduler",
+    "kubelet",
+];
+
+/// Names of hosts, and the places of the kubelet's `--node-ip`.
+const SETTINGS: [&str; 4] = [
+    "/etc/hosts",
+    "/var/lib/kubelet/kubeadm-flags.env",
+    "/etc/default/kubelet",
+    "/etc/sysconfig/kubelet",
+];
+
+/// The input of the planner.
+#[derive(Debug)]
+pub struct Observed {
+    /// The CA, if its key can be used.
+    pub authority: Option<CertificateAuthority>,
+    pub(super) moves: Vec<Move>,
+    /// The cluster, if a member answers.
+    pub(super) view: Option<ClusterView>,
+    /// Whether a member may still be where the others look for it.
+    pub(super) has_unmoved: bool,
+    pub(super) nodes: Vec<NodeFiles>,
+    pub(super) unreachable: Vec<NodeName>,
+}
+
+/// A member whose address is gone.
+#[derive(Debug)]
+pub(super) struct Move {
+    /// The member, with its new address.
+    pub(super) member: MemberSpec,
+    pub(super) old: IpAddr,
+    pub(super) id: MemberId,
+    /// Its manifest, or the files of its service.
+    pub(super) files: Vec<ServiceFile>,
+    pub(super) service: Option<EtcdService>,
+    pub(super) certificates: Vec<LeafIssue>,
+}
+
+/// The files of Kubernetes on a node.
+#[derive(Debug)]
+pub(super) struct NodeFiles {
+    pub(super) member: MemberSpec,
+    pub(super) has_systemd: bool,
+    pub(super) can_run: bool,
+    pub(super) settings: Vec<ServiceFile>,
+    pub(super) kubeconfigs: Vec<(PathBuf, Endpoint)>,
+    pub(super) apiserver: Option<ServiceFile>,
+    /// The controller manager and the scheduler, which read their kubeconfigs once.
+    pub(super) controllers: Vec<ServiceFile>,
+}
+
+impl Observed {
+    /// True if no member can find another, so that only a recovery gives them a new member list.
+    pub fn needs_recovery(&self) -> bool {
+        let is_listed_by_address = self.moves.iter().all(|it| it.member.peer_host.is_none());
+        self.moves.len() > 1
+            && is_listed_by_address
+            && !self.has_unmoved
+            && !self.view.as_ref().is_some_and(|it| it.has_quorum)
+    }
+}
+
+/// Returns `None` unless the old address of `member` is gone. Other members whose addresses are gone
+/// move with it, because there may be no quorum without them.
+///
+/// # Errors
+/// [`ObserveError`].
+pub async fn observe(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    access: &ClusterAccess,
+) -> Result<Option<Observed>, ObserveError> {
+    let spec = &request.spec;
+    // While the old address may be there, the other workflow checks the host by both addresses.
+    match (
+        find_move(spec, member, access).await,
+        node::identity::ensure_running(spec, [member]),
+    ) {
+        (Ok(None), _) | (Err(_), Err(_)) => return Ok(None),
+        (Ok(Some(_)), identity) => identity?,
+        (Err(error), Ok(())) => return Err(error),
+    }
+    let view = match etcd::observe(access).await {
+        Err(ClusterError::NoEndpointAnswers { .. }) => None,
+        view => Some(view?),
+    };
+    let signer = signer(
+        spec,
+        request.passphrase.as_deref().map(String::as_str),
+        &trusted(access),
+    );
+    let mut found = Observed {
+        authority: None,
+        moves: Vec::new(),
+        has_unmoved: false,
+        nodes: Vec::new(),
+        unreachable: Vec::new(),
+        view,
+    };
+    let reachable = node::identity::reachable(spec, &spec.members);
+    for member in &spec.members {
+        let has_etcd = spec.etcd_members().any(|it| it.name == member.name);
+        let Some(node) = reachable.iter().find(|it| it.name == member.name) else {
+            found.unreachable.push(member.name.clone());
+            continue;
+        };
+        let files = node_files(node, member)?;
+        if has_etcd && let Some(mut moved) = find_move(spec, member, access).await? {
+            moved.certificates = certificates::needed(spec, member, access)?;
+            if let (Err(why), [_, ..]) = (&signer, &moved.certificates[..]) {
+                return Err(certificates::no_ca(member, why).into());
+            }
+            if files.apiserver.is_some() {
+                moved.certificates.extend(certs::apiserver::with_host(
+                    spec,
+                    member,
+                    &Host::Ip(member.address),
+                    &[],
+                )?);
+            }
+            found.moves.push(moved);
+        } else if has_etcd {
+            found.has_unmoved |= EtcdSetup::read(spec, member, node)?
+                .map_or(Ok(None), |it| member_id(spec, node, &it))?
+                .is_some();
+        }
+        found.nodes.push(files);
+    }
+    found.authority = signer.ok().map(|it| it.authority);
+    Ok(Some(found))
+}
+
+async fn find_move(
+    spec: &Cluster,
+    member: &MemberSpec,
+    access: &ClusterAccess,
+) -> Result<Option<Move>, ObserveError> {
+    let (node, name) = (spec.node(member), &member.name);
+    let Some(setup) = EtcdSetup::read(spec, member, &node)? else {
+        return Ok(None);
+    };
+    let has = async |address| {
+        if node.host.can_run() {
+            return probe::can_listen(&node.host, address);
+        }
+        let found = tcp::probe(&spec.hosts, address, spec.etcd.peer_port, access.timeout).await;
+        Ok(!matches!(found, TcpProbeResult::NoResponse(_)))
+    };
+    let addresses = setup.peer_addresses();
+    let old = if addresses.contains(&member.address) {
+        service_file(&node, Path::new(MARKER))?.and_then(|it| it.text.trim().parse().ok())
+    } else {
+        addresses
+            .into_iter()
+            .find(|it| it.is_ipv4() == member.address.is_ipv4())
+    };
+    let Some((old, id)) = old.zip(member_id(spec, &node, &setup)?) else {
+        return Ok(None);
+    };
+    if has(old).await? {
+        return Ok(None);
+    }
+    if !has(member.address).await? {
+        let what = format!("{name} has neither {old} nor {}", member.address);
+        let fix = format!(
+            "write its present address into the cluster file: ip address on {name} shows it"
+        );
+        return Err(Refusal::new("host-unreachable", what, fix).into());
+    }
+    let files = match &setup.service {
+        Some(service) => service.files().cloned().collect(),
+        None => Vec::from_iter(service_file(&node, &setup.path)?),
+    };
+    Ok(Some(Move {
+        member: member.clone(),
+        service: setup.service,
+        certificates: Vec::new(),
+        old,
+        id,
+        files,
+    }))
+}
+
+fn member_id(
+    spec: &Cluster,
+    node: &Node,
+    setup: &EtcdSetup,
+) -> Result<Option<MemberId>, FileError> {
+    Ok(node.log_identity(&setup.log_dir(spec))?.map(|(id, _)| id))
+}
+
+fn node_files(node: &Node, member: &MemberSpec) -> Result<NodeFiles, FileError> {
+    let read_all = |paths: Vec<PathBuf>| {
+        paths
+            .iter()
+            .filter_map(|path| service_file(node, path).transpose())
+            .collect::<Result<Vec<_>, _>>()
+    };
+    let manifest = |name| Path::new(MANIFEST_DIR).join(format!("kube-{name}.yaml"));
+    let mut settings = SETTINGS.map(PathBuf::from).to_vec();
+    settings.push(Path::new(CONFIG_DIR).join(CONFIG_FILE));
+    let mut kubeconfigs = Vec::new();
+    for path in KUBECONFIGS.map(|name| format!("/etc/kubernetes/{name}.conf")) {
+        let server = kubeconfig_server(node, &path)?.and_then(Result::ok);
+        kubeconfigs.extend(server.map(|server| (path.into(), server)));
+    }
+    Ok(NodeFiles {
+        member: member.clone(),
+        has_systemd: systemd::is_controllable(&node.host)?,
+        can_run: node.host.can_run(),
+        settings: read_all(settings)?,
+        kubeconfigs,
+        apiserver: service_file(node, &manifest("apiserver"))?,
+        controllers: read_all(["controller-manager", "scheduler"].map(manifest).to_vec())?,
+    })
+}

@@ -1,0 +1,62 @@
+//! Reissues the certificates that are not valid for a member's new address.
+
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_model::MemberSpec;
+use etcdha_pki::Strictness;
+use etcdha_pki::inspect::first_certificate;
+use etcdha_plan::LeafIssue;
+use jiff::Timestamp;
+
+use crate::certs::files_in_use::ensure_one_ca;
+use crate::certs::issuing::{LeafDestination, leaf_issue, load_templates};
+use crate::certs::names_in_use::NamesInUse;
+use crate::certs::on_host::{PairCriteria, PairState, check_pair};
+use crate::certs::signer::trusted;
+use crate::node::files::{kinds_of, pair_in};
+use crate::{Cluster, ObserveError, Refusal};
+
+/// Describes the new certificates of a member.
+pub(super) fn needed(
+    spec: &Cluster,
+    member: &MemberSpec,
+    access: &ClusterAccess,
+) -> Result<Vec<LeafIssue>, ObserveError> {
+    let (node, trusted) = (spec.node(member), trusted(access));
+    ensure_one_ca(spec, member, &trusted)??;
+    let criteria = PairCriteria {
+        spec,
+        trusted: &trusted,
+        now: Timestamp::now(),
+        warn_days: 0,
+    };
+    let templates = load_templates(&spec.pki, Strictness::Lenient)?.value;
+    let (in_use, mut leaves) = (NamesInUse::read(spec, &node)?, Vec::new());
+    for kind in kinds_of(spec, member) {
+        let directory = &spec.pki.host_dir;
+        let paths = pair_in(directory, spec, member, kind);
+        let replace = match check_pair(criteria, &node, member, kind, &paths)? {
+            PairState::Valid => continue,
+            state => state != PairState::Missing,
+        };
+        let old = first_certificate(&node.read(&paths.cert)?.unwrap_or_default());
+        let retained = old
+            .map(|it| in_use.retained(spec, member, kind, &it))
+            .unwrap_or_default();
+        let destination = LeafDestination {
+            on: member.name.as_str(),
+            directory,
+            replace,
+        };
+        let leaf = leaf_issue(spec, &templates, member, kind, destination, &retained);
+        leaves.push(leaf.map_err(|error| {
+            let fix = "correct the template or the cluster file";
+            Refusal::new("template-unusable", error.to_string(), fix)
+        })?);
+    }
+    Ok(leaves)
+}
+
+pub(super) fn no_ca(member: &MemberSpec, why: &str) -> Refusal {
+    let what = format!("{} needs a certificate for its address: {why}", member.name);
+    Refusal::new("ca-unusable", what, "name the CA's files: pki.ca")
+}

@@ -1,0 +1,132 @@
+//! `etcdha certs enable-tls`.
+
+use std::time::Duration;
+
+use clap::Args;
+use etcdha_pki::Strictness;
+use etcdha_plan::Context;
+use etcdha_workflow::certs::enable_tls::{EnableTlsRequest, observe, plan};
+use etcdha_workflow::certs::files_in_use::with_files_in_use;
+use etcdha_workflow::certs::generate::{self, CertsDestination, CertsRequest, Existing};
+use etcdha_workflow::certs::on_host::ExpiryThreshold;
+use jiff::Timestamp;
+
+use super::issue::{absolute, observe_error};
+use crate::cli::apiserver::parse_wait;
+use crate::cli::args::{ChangeArgs, EtcdArgs};
+use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::error::{CliError, Outcome};
+use crate::cli::exit_code::ExitCode;
+use crate::cli::output::Output;
+use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
+use crate::cli::{cluster_source, etcd, secrets};
+
+/// Switch a running cluster from plain HTTP to mutual TLS
+///
+/// Issues the missing certificates, and restarts each member twice, one at a time. Then the members
+/// use TLS among themselves, and serve clients both ways on the same port. When all clients have
+/// certificates, --close-plain ends plain HTTP with one more restart. Before etcd 3.5.16, clients
+/// can use TLS only after that.
+///
+/// Examples:
+///   $ etcdha certs enable-tls
+///   $ etcdha certs enable-tls --close-plain
+///
+/// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(super) struct EnableTlsArgs {
+    /// Stop serving clients without TLS
+    #[arg(long, help_heading = "Behaviour")]
+    close_plain: bool,
+
+    /// Restart one or two members, although writes stop meanwhile
+    #[arg(long, help_heading = "Behaviour")]
+    allow_quorum_risk: bool,
+
+    /// How long to wait until a member serves again
+    #[arg(long, value_name = "DURATION", default_value = "3m", value_parser = parse_wait,
+        help_heading = "Behaviour")]
+    wait: Duration,
+
+    #[command(flatten)]
+    change: ChangeArgs,
+    #[command(flatten)]
+    state: StateArgs,
+    #[command(flatten)]
+    etcd: EtcdArgs,
+}
+
+pub(super) fn run(args: &EnableTlsArgs, session: &Session, output: &Output) -> Outcome {
+    let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
+    if args.close_plain && !file.checked.spec.etcd.peer_tls {
+        return Err(CliError::usage(
+            "--close-plain is the second step, and etcd.peerTls is still false",
+        )
+        .fix("first: etcdha certs enable-tls"));
+    }
+    let mut spec = absolute(with_files_in_use(cluster_source::connect(
+        file.checked.spec,
+        session,
+    )));
+    let mut access = etcd::access(&args.etcd, Some(&spec))?;
+    (spec.etcd.client_tls, spec.etcd.peer_tls) = (true, true);
+    if args.close_plain {
+        // During this round, a member may answer only one way or the other.
+        let before = std::mem::replace(&mut access, etcd::access(&args.etcd, Some(&spec))?);
+        if before.endpoints != access.endpoints {
+            access.endpoints.extend(before.endpoints);
+        }
+    }
+    let request = EnableTlsRequest {
+        spec: spec.clone(),
+        file: std::path::absolute(file.path)?,
+        close_plain: args.close_plain,
+        allow_quorum_risk: args.allow_quorum_risk,
+        wait_seconds: args.wait.as_secs(),
+    };
+    block_on(async {
+        let observed = observe(&request, &access)
+            .await
+            .map_err(etcd::observe_error)?;
+        let certificates = CertsRequest {
+            spec,
+            destination: CertsDestination::Hosts,
+            nodes: observed.nodes.clone(),
+            kinds: Vec::new(),
+            existing: Existing::ReplaceInvalid,
+            new_keys: false,
+            expiry_threshold: ExpiryThreshold::Days(0),
+            strictness: Strictness::Lenient,
+            passphrase: secrets::ca_passphrase(),
+        };
+        let found = generate::observe(&certificates, Timestamp::now()).map_err(observe_error)?;
+        let plan = generate::plan(&certificates, &found.observed)
+            .and_then(|it| plan(&request, &observed, it))
+            .map_err(CliError::refusal)?;
+        let context = Context {
+            access: Some(access),
+            authority: found.authority,
+            ..request.spec.context_for(&plan)
+        };
+        let change = Change {
+            plan,
+            args: args.change,
+            run: &session.run,
+            scope: Scope::cluster(&request.spec).and("certs"),
+        };
+        match change.run_and_report(context, output).await? {
+            Changed::DryRun => {}
+            Changed::Nothing => output.note("Nothing to do: the members have TLS."),
+            Changed::Applied(_) if args.close_plain => output.note("Next: etcdha status"),
+            Changed::Applied(_) if !observed.can_serve_both() => output.note(
+                "Next: etcdha certs enable-tls --close-plain, and then move the clients to https",
+            ),
+            Changed::Applied(_) => output.note(
+                "Next: move the clients to https, then etcdha certs enable-tls --close-plain",
+            ),
+        }
+        Ok(ExitCode::Done)
+    })?
+}

@@ -1,0 +1,123 @@
+//! `etcdha discover`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use etcdha_host::Host;
+use etcdha_model::{SSH_DESTINATION_FORMS, is_ssh_destination};
+use etcdha_workflow::Cluster;
+use etcdha_workflow::config::file::DEFAULT_PATHS;
+use etcdha_workflow::config::init::{add_other_members, add_workers, finish, read_hosts};
+
+use crate::cli::cluster_args::ClusterArgs;
+use crate::cli::cluster_source::connect_hosts;
+use crate::cli::error::Outcome;
+use crate::cli::init::{host_error, overrides, paths_for, write};
+use crate::cli::output::Output;
+use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
+
+/// Read a running cluster into a cluster file, whoever has set it up
+///
+/// Reads etcd's static pod or systemd service, its certificates and the control plane's manifests.
+/// One host is enough: etcd names the other members, and they are read by ssh as the same user. A
+/// host that does not answer is noted. Flags override what was read. An existing file is not
+/// replaced.
+///
+/// Examples:
+///   $ etcdha discover root@10.0.0.11
+///   $ etcdha discover node1 --member node4=10.0.0.14 --dry-run
+///
+/// Exit codes: 0 written, 2 too little is known, 3 hosts contradict each other, or the file exists
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(super) struct DiscoverArgs {
+    #[command(flatten)]
+    read: ReadArgs,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct ReadArgs {
+    /// Hosts to read by ssh, as ssh knows them, such as m1 or root@10.0.0.11
+    #[arg(value_name = "HOST", conflicts_with = "root", value_parser = destination)]
+    hosts: Vec<String>,
+
+    /// Root directory of a host to read; may be repeated [default: /]
+    #[arg(long, value_name = "DIR", help_heading = "Target")]
+    root: Vec<PathBuf>,
+
+    /// Leave the workers out of the file
+    #[arg(long, help_heading = "Behaviour")]
+    no_workers: bool,
+
+    /// Overwrite an existing file
+    #[arg(long, help_heading = "Behaviour")]
+    force: bool,
+
+    /// Print the file and write nothing
+    #[arg(long, help_heading = "Behaviour")]
+    dry_run: bool,
+
+    #[command(flatten)]
+    cluster: ClusterArgs,
+}
+
+fn destination(text: &str) -> Result<String, String> {
+    if is_ssh_destination(text) {
+        Ok(text.to_owned())
+    } else {
+        Err(format!("expected {SSH_DESTINATION_FORMS}"))
+    }
+}
+
+pub(super) fn run(args: &DiscoverArgs, session: &Session, output: &Output) -> Outcome {
+    read(&args.read, true, session, output)
+}
+
+/// Reads the named hosts, and with `all_members` those of the other members too.
+pub(super) fn read(
+    args: &ReadArgs,
+    all_members: bool,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    let file = session
+        .config
+        .clone()
+        .unwrap_or_else(|| DEFAULT_PATHS[0].into());
+    let hosts = match (args.hosts.as_slice(), args.root.as_slice()) {
+        ([], []) => vec![Host::Local],
+        ([], roots) => roots.iter().map(Host::at).collect(),
+        (hosts, _) => connect_hosts(hosts, session)?,
+    };
+    let (cluster, hosts) = paths_for(&file, &args.cluster, &hosts)?;
+    let mut reading = read_hosts(&hosts, &overrides(&cluster)).map_err(host_error)?;
+    if all_members {
+        block_on(add_other_members(
+            &mut reading,
+            &session.hosts(),
+            &overrides(&cluster),
+        ))?;
+    }
+    let mut reading = finish(reading, None);
+    let mut spec = cluster.apply_to(reading.spec.clone());
+    // Without ssh there is no telling how a worker is reached, and commands that work on all nodes
+    // would refuse the file.
+    if let Ok(spec) = &mut spec
+        && !args.hosts.is_empty()
+        && !args.no_workers
+    {
+        let found = Cluster {
+            spec: reading.spec.clone(),
+            hosts: session.hosts(),
+        };
+        reading.notes.extend(block_on(add_workers(&found, spec))?);
+    }
+    write(
+        file,
+        spec,
+        Some(reading),
+        (args.force, args.dry_run),
+        output,
+    )
+}
