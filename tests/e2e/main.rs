@@ -42,6 +42,7 @@ mod over_ssh;
 mod snapshot;
 mod static_pods;
 mod support;
+mod takeover;
 mod three_masters;
 mod tunnel;
 mod undo;

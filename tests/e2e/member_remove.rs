@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::process::Command;
 
 use etcd_client::{AlarmAction, AlarmOptions, AlarmType};
 use etcdha_testbed::etcd::connect;
@@ -33,9 +34,14 @@ pub(crate) fn assert_retired(host: &Host) {
 
 /// Kills a command as each step begins, until a run finishes. Returns the steps.
 pub(crate) fn killed_at_every_step(cluster: &Cluster, words: &[&str]) -> BTreeSet<String> {
+    run_with_kills(|| cluster.etcdha(words))
+}
+
+/// The same for any way to start etcdha.
+pub(crate) fn run_with_kills(etcdha: impl Fn() -> Command) -> BTreeSet<String> {
     let mut killed_at = BTreeSet::new();
     loop {
-        let mut run = Run::of(cluster.etcdha(words), TIMEOUT);
+        let mut run = Run::of(etcdha(), TIMEOUT);
         let mut is_killed = false;
         while let Some(event) = run.next() {
             if let StepEvent::Started(step) = event

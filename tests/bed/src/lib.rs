@@ -51,7 +51,7 @@ pub use logins::set_up_ssh;
 pub use offline::go_offline;
 pub use operator::Operator;
 pub use paced::PacedLines;
-pub use pki::KubeadmPki;
+pub use pki::{KubeadmPki, Leaf};
 pub use program::{Program, entry};
 pub use registers::{Registers, RegistersReport};
 pub use registry::sweep;

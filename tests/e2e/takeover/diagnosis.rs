@@ -1,0 +1,182 @@
+//! `status` and `member add` name the cause of a fault, and their advice works.
+
+use std::fs;
+
+use etcdha_testbed::{capture, wait};
+
+use super::fixture::{Installed, assert_has, edit, etcdha, shell};
+use super::layouts::Layout;
+use crate::support::TIMEOUT;
+
+const CERTIFICATES: &str = "/etc/ssl/etcd/ssl";
+
+/// Waits until `status` names the cause, and the advice after it.
+fn diagnosed(cluster: &Installed, cause: &str, advice: &str) {
+    wait::until(cause, TIMEOUT, || {
+        let output = capture(&mut cluster.hosts.etcdha(&["status"]))?;
+        let text = Vec::from_iter((output.stdout + &output.stderr).split_whitespace()).join(" ");
+        anyhow::ensure!(
+            text.split_once(cause)
+                .is_some_and(|it| it.1.contains(advice)),
+            "{text}"
+        );
+        Ok(())
+    })
+    .unwrap();
+}
+
+fn follow(cluster: &Installed, cause: &str, command: &str) {
+    diagnosed(cluster, cause, &format!("fix: etcdha {command}"));
+    etcdha(&cluster.hosts, 0, &format!("{command} --yes"));
+    cluster.hosts.wait_healthy();
+}
+
+#[test]
+fn each_fault_is_named_and_its_advice_works() {
+    let cluster = Installed::new(Layout::Kubespray, 1);
+    let hosts = &cluster.hosts;
+    let [e1, e2, e3] = ["e1", "e2", "e3"].map(|name| hosts.host(name));
+    etcdha(
+        hosts,
+        0,
+        &format!(
+            "discover e1 --member e2={} --member e3={}",
+            e2.address(),
+            e3.address()
+        ),
+    );
+    faults_of_certificates(&cluster);
+    an_alarm_leaves_the_roles(&cluster);
+    a_member_at_localhost_is_corrected(&cluster);
+    connections_are_tried_before_a_join(&cluster);
+
+    shell(e3, "echo ETCD_LOG_LEVEL=info >>/etc/etcd.env");
+    diagnosed(&cluster, "e3 has not restarted", "--log-level");
+    shell(e3, "systemctl stop etcd");
+    diagnosed(
+        &cluster,
+        "e3: etcd.service is stopped",
+        "on e3: systemctl start --no-block etcd.service",
+    );
+    assert_has(
+        &etcdha(hosts, 1, "member add e3 --yes"),
+        "etcdha member replace",
+    );
+    shell(e3, "systemctl start --no-block etcd.service");
+    hosts.wait_healthy();
+
+    shell(
+        e3,
+        "systemctl stop etcd; head -c 9000 /dev/zero >/var/lib/etcd/member/snap/db; systemctl start --no-block etcd",
+    );
+    follow(&cluster, "e3: etcd has exited with", "member replace e3");
+    cluster.assert_word("first");
+
+    let key = format!("{CERTIFICATES}/ca-key.pem");
+    fs::copy(e1.path(&key), e2.path(&key)).unwrap();
+    e1.kill_all();
+    assert_has(
+        &etcdha(hosts, 0, "certs renew e3 --yes"),
+        "the copy on e2 signs",
+    );
+}
+
+fn faults_of_certificates(cluster: &Installed) {
+    let (hosts, e1) = (&cluster.hosts, cluster.hosts.host("e1"));
+    let ca = fs::read_to_string(e1.path(format!("{CERTIFICATES}/ca.pem"))).unwrap();
+    hosts.operator().write("ca.pem", &ca).unwrap();
+    fs::rename(hosts.file("etcdha.yaml"), hosts.file("away")).unwrap();
+    let anonymous = format!(
+        "status --cacert ca.pem --endpoints https://{}:2379",
+        e1.address()
+    );
+    assert_has(
+        &etcdha(hosts, 1, &anonymous),
+        "etcd wants a client certificate",
+    );
+    fs::rename(hosts.file("away"), hosts.file("etcdha.yaml")).unwrap();
+
+    let script =
+        "openssl x509 -x509toreq -copy_extensions copy -in member-e1.pem -key member-e1-key.pem |
+        openssl x509 -req -copy_extensions copy -CA ca.pem -CAkey ca-key.pem -days 0 -out expired";
+    let mut expire = std::process::Command::new("sh");
+    expire.args(["-ec", script]);
+    assert!(
+        capture(expire.current_dir(e1.path(CERTIFICATES)))
+            .unwrap()
+            .status
+            .success()
+    );
+    shell(e1, &format!("cd {CERTIFICATES}; mv expired member-e1.pem"));
+    // The unit counts, also if the cluster file names other files.
+    edit(hosts, "etcdha.yaml", "member-{node}", "other-{node}");
+    follow(cluster, "member-e1.pem expired", "certs renew e1");
+    diagnosed(cluster, "e1 differs from the cluster file", "--cert-file");
+    edit(hosts, "etcdha.yaml", "other-{node}", "member-{node}");
+
+    shell(e1, &format!("rm {CERTIFICATES}/member-e1.pem"));
+    follow(
+        cluster,
+        "member-e1.pem does not exist",
+        "certs gen e1 --hosts --replace",
+    );
+}
+
+fn an_alarm_leaves_the_roles(cluster: &Installed) {
+    let e1 = cluster.hosts.host("e1");
+    shell(
+        e1,
+        "echo ETCD_QUOTA_BACKEND_BYTES=1000 >>/etc/etcd.env; systemctl restart etcd",
+    );
+    let put = "/usr/local/bin/etcdctl --endpoints https://127.0.0.1:2379 --cacert ca.pem --cert admin-e1.pem --key admin-e1-key.pem put a b";
+    shell(e1, &format!("cd {CERTIFICATES}; ! {put}"));
+    diagnosed(cluster, " leader ", "etcdctl alarm disarm");
+    shell(e1, "sed -i /QUOTA/d /etc/etcd.env; systemctl restart etcd");
+    cluster.etcdctl("e1", "alarm disarm");
+}
+
+fn a_member_at_localhost_is_corrected(cluster: &Installed) {
+    cluster.etcdctl("e1", "snapshot save /root/a.db");
+    cluster.lose_data("e1");
+    shell(
+        cluster.hosts.host("e1"),
+        "/usr/local/bin/etcdctl snapshot restore /root/a.db --data-dir /var/lib/etcd; systemctl start etcd",
+    );
+    assert_has(
+        &etcdha(&cluster.hosts, 3, "member add --yes"),
+        "[peer-url-loopback]",
+    );
+    follow(
+        cluster,
+        "e1 is listed at http://localhost:2380",
+        "member update e1",
+    );
+}
+
+fn connections_are_tried_before_a_join(cluster: &Installed) {
+    let hosts = &cluster.hosts;
+    let [e1, e2, e3] = ["e1", "e2", "e3"].map(|name| hosts.host(name));
+    e2.partition(e3).unwrap();
+    assert_has(&etcdha(hosts, 3, "member add --yes"), "e2 can't reach e3");
+    e2.heal_partition(e3).unwrap();
+    let [source, _] = [e1, e2].map(|host| {
+        let source = host.add_address().unwrap();
+        shell(
+            host,
+            &format!("ip route add {} dev eth0 src {source}", e3.address()),
+        );
+        source
+    });
+    let refused = etcdha(hosts, 3, "member add --yes");
+    assert_has(&refused, &format!("add {source} to extraNames of e1"));
+    edit(
+        hosts,
+        "etcdha.yaml",
+        "extraNames: [e1.lab",
+        &format!("extraNames: [{source}, e1.lab"),
+    );
+    etcdha(hosts, 0, "certs renew e1 --yes");
+    etcdha(hosts, 0, "member add --yes");
+    let log = e3.check(&["journalctl", "-u", "etcd"]).unwrap().stdout;
+    assert!(!log.contains("does not match any of DNSNames"), "{log}");
+}

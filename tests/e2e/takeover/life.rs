@@ -1,0 +1,143 @@
+//! Every command in the life of a cluster works from the file that `discover` writes.
+
+use std::fs;
+
+use etcdha_pki::inspect::first_certificate;
+
+use super::fixture::{Installed, NAMES, assert_has, etcdha, shell};
+use super::layouts::{Layout, UNIT};
+use crate::guide::Guide;
+use crate::kubernetes::masters::Masters;
+use crate::member_remove::run_with_kills;
+
+/// Runs a command as docs/existing-clusters.md prints it.
+fn documented(hosts: &Masters, command: &str) -> String {
+    let line = Guide::read("existing-clusters.md")
+        .commands(command)
+        .remove(0);
+    let asks = !["status", "certs check", "snapshot save"].contains(&command);
+    etcdha(hosts, 0, &if asks { line + " --yes" } else { line })
+}
+
+fn live_through(layout: Layout) {
+    let cluster = Installed::new(layout, 2);
+    let hosts = &cluster.hosts;
+    let read = etcdha(
+        hosts,
+        0,
+        &format!(
+            "discover e1 --member e3={}",
+            layout.address(hosts.host("e3"))
+        ),
+    );
+    assert_has(&read, "2 hosts: e1, e2");
+    a_host_joins_like_its_peers(&cluster);
+    let status = documented(hosts, "status");
+    assert!(
+        !status.contains("differs") && !status.contains("has not restarted"),
+        "{status}"
+    );
+    certificates_are_renewed_in_place(&cluster);
+
+    let (e2, file) = (hosts.host("e2"), layout.settings_file());
+    shell(e2, &format!("echo '# Only here.' >>{file}"));
+    cluster.lose_data("e2");
+    assert_has(
+        &etcdha(hosts, 5, "status"),
+        "holds no member's data; fix: etcdha member replace e2",
+    );
+    documented(hosts, "member replace");
+    assert_has(&fs::read_to_string(e2.path(file)).unwrap(), "# Only here.");
+
+    documented(hosts, "snapshot save");
+    cluster.etcdctl("e3", "put word second");
+    documented(hosts, "snapshot restore");
+    cluster.assert_word("first");
+
+    cluster.etcdctl("e3", "put word third");
+    cluster.lose_data("e1");
+    cluster.lose_data("e2");
+    documented(hosts, "cluster recover");
+    hosts.host("e3").reboot().unwrap();
+    cluster.assert_word("third");
+}
+
+fn a_host_joins_like_its_peers(cluster: &Installed) {
+    let (hosts, layout) = (&cluster.hosts, cluster.layout);
+    let e3 = hosts.host("e3");
+    if layout == Layout::Debian {
+        // The package starts a cluster of its own when it is installed.
+        shell(e3, "systemctl enable --now etcd");
+        let refused = hosts
+            .run_expecting(3, &["member", "add", "e3", "--yes"])
+            .stderr;
+        let advice = refused.split_once("on e3:").unwrap().1;
+        shell(e3, &Vec::from_iter(advice.split_whitespace()).join(" "));
+    }
+    if matches!(layout, Layout::Debian | Layout::Kubeasz) {
+        let killed_at = run_with_kills(|| hosts.etcdha(&["member", "add", "e3", "--yes"]));
+        assert!(killed_at.len() > 6, "{killed_at:?}");
+    } else {
+        assert_has(&documented(hosts, "member add"), "4 peer connections");
+    }
+    cluster.assert_word("first");
+    let settings = fs::read_to_string(e3.path(layout.settings_file())).unwrap();
+    assert_has(&settings, "# By the installer.");
+    assert!(
+        !settings.contains("-e1") && !settings.contains("/e1.crt"),
+        "{settings}"
+    );
+    let units = ["e1", "e3"].map(|name| fs::read_to_string(hosts.host(name).path(UNIT)).ok());
+    assert!(
+        layout == Layout::Kubeasz || units[0] == units[1],
+        "{units:?}"
+    );
+}
+
+fn certificates_are_renewed_in_place(cluster: &Installed) {
+    let read = || {
+        let hosts = NAMES.map(|name| cluster.hosts.host(name)).into_iter();
+        let paths = hosts.flat_map(|host| {
+            cluster
+                .layout
+                .certificates(host)
+                .into_iter()
+                .flatten()
+                .skip(1)
+                .map(|it| host.path(it))
+        });
+        Vec::from_iter(paths.map(|path| first_certificate(&fs::read(path).unwrap()).unwrap()))
+    };
+    let before = read();
+    documented(&cluster.hosts, "certs renew");
+    for (old, new) in before.iter().zip(read()) {
+        assert_ne!(old.serial, new.serial);
+        assert_eq!(old.subject, new.subject);
+    }
+    documented(&cluster.hosts, "certs check");
+}
+
+#[test]
+fn of_kubespray() {
+    live_through(Layout::Kubespray);
+}
+
+#[test]
+fn of_kubeasz() {
+    live_through(Layout::Kubeasz);
+}
+
+#[test]
+fn of_etcdadm() {
+    live_through(Layout::Etcdadm);
+}
+
+#[test]
+fn of_debian() {
+    live_through(Layout::Debian);
+}
+
+#[test]
+fn of_a_configuration_file() {
+    live_through(Layout::ConfigFile);
+}

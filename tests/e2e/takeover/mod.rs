@@ -1,0 +1,9 @@
+//! Clusters that other installers have set up, on hosts with systemd.
+
+mod address_gone;
+mod diagnosis;
+mod enable_tls;
+mod fixture;
+mod how_to;
+mod layouts;
+mod life;
