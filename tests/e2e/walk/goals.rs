@@ -70,7 +70,12 @@ impl Walk<'_> {
             ["cluster", "grow", _, to, ..] => voters.len() >= to.parse().unwrap(),
             ["cluster", "shrink", _, to, ..] => voters.len() <= to.parse().unwrap(),
             ["snapshot", "restore", ..] | ["cluster", "recover", ..] => {
+                // A restore that was undone and is repeated makes the cluster that was last seen.
+                let has_made_it = outcome
+                    .text
+                    .contains(&format!("etcdha-before-{:x}", view.cluster_id));
                 view.cluster_id != before.cluster_id
+                    || has_made_it
                     || outcome.text.contains("runs from this snapshot")
             }
             ["node", "clean", ..] => {
