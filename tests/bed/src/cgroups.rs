@@ -35,6 +35,23 @@ pub(crate) fn remove(owned: impl Fn(&str) -> bool) -> Result<()> {
     Ok(())
 }
 
+/// Thaws the cgroups whose names match `owned`. runc freezes a container for a moment while it starts
+/// it. If the host is killed then, cgroup v1 keeps that process from ever exiting.
+pub(crate) fn thaw(owned: impl Fn(&str) -> bool) {
+    let mut groups = subdirectories(&Path::new(ROOT).join("freezer"));
+    groups.retain(|group| {
+        group
+            .file_name()
+            .and_then(|name| name.to_str())
+            .is_some_and(&owned)
+    });
+    while let Some(group) = groups.pop() {
+        // The group may be gone by now.
+        let _ = fs::write(group.join("freezer.state"), "THAWED");
+        groups.extend(subdirectories(&group));
+    }
+}
+
 fn remove_tree(group: &Path) -> Result<()> {
     for below in subdirectories(group) {
         remove_tree(&below)?;

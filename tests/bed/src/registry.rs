@@ -205,6 +205,7 @@ fn kill_processes(names: Names) -> Result<()> {
         for pid in &left {
             proc::signal(*pid, Signal::KILL);
         }
+        cgroups::thaw(|group| names.owns_cgroup(group));
         ensure!(left.is_empty(), "still running: {left:?}");
         Ok(())
     })

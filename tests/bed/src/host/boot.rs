@@ -100,12 +100,13 @@ impl Host {
 
 impl Boot {
     /// Kills PID 1; the kernel kills the others, and `unshare` exits after the last of them.
-    pub(super) fn kill(mut self) {
+    pub(super) fn kill(mut self, cgroup: &str) {
         // List them first: dead processes can't be found by their namespaces.
         let processes = proc::host_processes(self.init);
         proc::signal(self.init, Signal::KILL);
         while let Ok(None) = self.unshare.try_wait() {
             proc::wake_parents(&processes);
+            crate::cgroups::thaw(|name| name == cgroup);
             std::thread::sleep(wait::POLL_INTERVAL);
         }
     }

@@ -23,7 +23,7 @@ impl Host {
     pub fn kill_all(&self) {
         let mut state = self.state();
         if let Some(boot) = state.boot.take() {
-            boot.kill();
+            boot.kill(&self.names.cgroup(self.name()));
         }
         if let Some(agent) = &mut state.agent {
             agent.reap();
