@@ -165,22 +165,7 @@ fn turn(
             })
         }));
     }
-    let mut plain = info
-        .peer_urls
-        .into_iter()
-        .filter(|it| it.0.scheme == Scheme::Http);
-    if let Some(before) = plain.next().filter(|_| round == Round::Peers) {
-        let mut after = before.clone();
-        after.0.scheme = Scheme::Https;
-        actions.push(Action::UpdateMember(UpdateMember {
-            id: info.id,
-            name: name.clone(),
-            before,
-            after,
-            others: Vec::new(),
-            deadline_seconds: Some(deadline_seconds),
-        }));
-    }
+    actions.extend(list_with_tls(member, deadline_seconds).filter(|_| round == Round::Peers));
     let verify = (!actions.is_empty()).then(|| {
         Step::new(
             Target::Cluster,
@@ -192,6 +177,26 @@ fn turn(
         .map(|it| Step::new(&member.spec.name, it))
         .chain(verify)
         .collect())
+}
+
+/// The step that makes its peer URL in the member list https, unless it is.
+fn list_with_tls(member: &ObservedMember, deadline_seconds: u64) -> Option<Action> {
+    let info = &member.listed.info;
+    let before = info
+        .peer_urls
+        .iter()
+        .find(|it| it.0.scheme == Scheme::Http)?
+        .clone();
+    let mut after = before.clone();
+    after.0.scheme = Scheme::Https;
+    Some(Action::UpdateMember(UpdateMember {
+        id: info.id,
+        name: member.spec.name.to_string(),
+        before,
+        after,
+        others: Vec::new(),
+        deadline_seconds: Some(deadline_seconds),
+    }))
 }
 
 /// Returns the edit, and changes the facts to those after it.
