@@ -261,6 +261,7 @@ impl ClusterArgs {
             }
         }
         spec.topology = topology;
+        spec.etcd.static_pod &= topology == Topology::External;
     }
 
     fn apply_etcd(&self, etcd: &mut EtcdSpec) {

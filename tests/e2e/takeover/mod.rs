@@ -5,5 +5,6 @@ mod diagnosis;
 mod enable_tls;
 mod fixture;
 mod how_to;
+mod kubeadm_external;
 mod layouts;
 mod life;

@@ -127,7 +127,7 @@ fn version(spec: &ClusterSpec, found: &mut Vec<Diagnostic>) {
         let message = format!("{too_new}: it can be shown and backed up, but not changed");
         found.push(Diagnostic::warning("etcd.version", message).fix("upgrade etcdha"));
     }
-    let has_pods = spec.topology == Topology::Stacked;
+    let has_pods = spec.topology == Topology::Stacked || etcd.static_pod;
     if has_pods
         && etcd.image == EtcdSpec::default_image(&etcd.version)
         && is_not_in_registry(&etcd.version)

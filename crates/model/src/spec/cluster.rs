@@ -276,6 +276,11 @@ impl ClusterSpec {
         member.topology.unwrap_or(self.topology)
     }
 
+    /// True if the member's etcd is to be a static pod, and false for a systemd unit.
+    pub fn is_static_pod(&self, member: &MemberSpec) -> bool {
+        self.etcd.static_pod || self.topology_of(member) == Topology::Stacked
+    }
+
     /// True for an etcd member whose topology differs from the cluster's.
     pub fn is_leaving(&self, member: &MemberSpec) -> bool {
         member.roles.contains(&Role::Etcd) && self.topology_of(member) != self.topology

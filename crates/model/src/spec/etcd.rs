@@ -59,6 +59,10 @@ pub struct EtcdSpec {
     /// Requests and limits of the static pod's container.
     #[schemars(default)]
     pub resources: Resources,
+    /// Whether the members of an external topology are static pods, each under a kubelet of its
+    /// own. Otherwise they are systemd units.
+    #[schemars(default)]
+    pub static_pod: bool,
     /// The systemd unit of each member in an external topology.
     #[schemars(default)]
     pub service: ServiceSpec,
@@ -156,6 +160,7 @@ impl EtcdSpec {
             snapshot_count: default_snapshot_count(),
             extra_args: Vec::new(),
             resources: Resources::default(),
+            static_pod: false,
             service: ServiceSpec::default(),
         }
     }

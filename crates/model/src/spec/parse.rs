@@ -63,6 +63,7 @@ const ETCD: &[&str] = &[
     "snapshotCount",
     "extraArgs",
     "resources",
+    "staticPod",
     "service",
 ];
 const SERVICE: &[&str] = &["unit", "environmentFile", "binary", "user", "manage"];
@@ -231,6 +232,7 @@ fn etcd(reader: &mut Reader<'_>, root: &Section<'_>) -> EtcdSpec {
         etcd.extra_args.extend(extra_arg(reader, &path, item));
     }
     etcd.resources = resources(reader, &section);
+    set(&mut etcd.static_pod, boolean(reader, &section, "staticPod"));
     etcd.service = service(reader, &section);
     etcd
 }

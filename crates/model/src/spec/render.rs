@@ -139,6 +139,9 @@ fn etcd(text: &mut Text, etcd: &EtcdSpec) {
         "[{name: auto-compaction-retention, value: \"8\"}]",
     );
     resources(text, &etcd.resources);
+    if etcd.static_pod {
+        text.field("staticPod", true, false);
+    }
     service(text, &etcd.service);
 }
 

@@ -62,8 +62,10 @@ pub(super) fn etcd(
         })
     }));
     if spec.topology_of(member) == Topology::External && service.manage {
-        for path in [&service.environment_file, &service.unit] {
-            actions.extend(removal(&node, path)?);
+        if !spec.is_static_pod(member) {
+            for path in [&service.environment_file, &service.unit] {
+                actions.extend(removal(&node, path)?);
+            }
         }
         // With cfssl's names, etcd's certificates have no directory of their own.
         let path = spec.pki.host_dir.join("etcd");

@@ -7,7 +7,7 @@ use etcdha_formats::bundle::{Bundle, BundleFile};
 use etcdha_formats::snapshot::packing::{PackOptions, pack};
 use etcdha_host::files;
 use etcdha_manifest::ClusterState;
-use etcdha_model::{ClusterSpec, MemberSpec, SshSpec, Topology, hex, shell_word};
+use etcdha_model::{ClusterSpec, MemberSpec, SshSpec, hex, shell_word};
 
 use super::{BundlingError, ensure_valid};
 use crate::Refusal;
@@ -199,22 +199,19 @@ fn etcd(spec: &ClusterSpec, member: &MemberSpec, bundle: &mut Bundle) -> Result<
         state,
         listed,
     };
-    let files = match spec.topology_of(member) {
-        Topology::Stacked => {
-            let pod = render_pod(&request, None).map_err(|error| error.to_string())?;
-            vec![BundleFile::new(etcd_manifest(), MANIFEST_MODE, pod)]
-        }
-        Topology::External => {
-            let files = render_service(&UnitRequest {
-                member: request,
-                service,
-            })
-            .map_err(|error| error.to_string())?;
-            vec![
-                BundleFile::new(&service.unit, UNIT_MODE, files.unit),
-                BundleFile::new(&service.environment_file, UNIT_MODE, files.environment),
-            ]
-        }
+    let files = if spec.is_static_pod(member) {
+        let pod = render_pod(&request, None).map_err(|error| error.to_string())?;
+        vec![BundleFile::new(etcd_manifest(), MANIFEST_MODE, pod)]
+    } else {
+        let files = render_service(&UnitRequest {
+            member: request,
+            service,
+        })
+        .map_err(|error| error.to_string())?;
+        vec![
+            BundleFile::new(&service.unit, UNIT_MODE, files.unit),
+            BundleFile::new(&service.environment_file, UNIT_MODE, files.environment),
+        ]
     };
     bundle
         .files

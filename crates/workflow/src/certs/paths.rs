@@ -8,7 +8,7 @@ use etcdha_host::access::{Blocker, Reader};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, stat};
-use etcdha_model::{MemberSpec, Topology, shell_word};
+use etcdha_model::{MemberSpec, shell_word};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::check::InaccessibleFile;
 
@@ -84,7 +84,7 @@ pub(crate) fn unreadable_by_etcd(
         *directory == node.path(&cluster.pki.host_dir)
             && node::identity::ensure(cluster, [member]).is_ok()
     };
-    if cluster.topology_of(member) != Topology::External || !is_on_host() {
+    if cluster.is_static_pod(member) || !is_on_host() {
         return Ok(Vec::new());
     }
     let user = &cluster.etcd.service.user;

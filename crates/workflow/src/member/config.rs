@@ -10,7 +10,7 @@ use etcdha_host::parallel_map;
 use etcdha_manifest::bootstrap::{Bootstrap, forces_new_cluster, joining_pod, joining_service};
 use etcdha_manifest::lint::errors_of_running;
 use etcdha_manifest::pod::StaticPod;
-use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, Topology};
+use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName};
 use etcdha_plan::{FileExpectation, WriteFile};
 
 use crate::Cluster;
@@ -97,7 +97,7 @@ impl MemberConfig {
     ) -> Result<(), String> {
         let node = spec.node(member);
         let unreadable = |error: FileError| format!("{error}: {}", error.source);
-        if spec.topology_of(member) == Topology::External {
+        if !spec.is_static_pod(member) {
             let unit = find_etcd_unit(&node, &spec.etcd.service.unit).map_err(unreadable)?;
             self.read_unit(&unit.ok_or("its unit was not found")?);
             return Ok(());

@@ -10,7 +10,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::probe;
 use etcdha_manifest::{EtcdService, EtcdSettings};
-use etcdha_model::{ClusterSpec, MemberSpec, Topology};
+use etcdha_model::{ClusterSpec, MemberSpec};
 use etcdha_pki::CertificateKind;
 use jiff::{SignedDuration, Timestamp};
 
@@ -57,9 +57,9 @@ pub(crate) fn notes(spec: &Cluster, member: &MemberSpec) -> Result<Vec<String>, 
 
 fn differences(spec: &ClusterSpec, member: &MemberSpec, setup: &EtcdSetup) -> Vec<String> {
     let mut found = Vec::new();
-    match (spec.topology_of(member), &setup.service) {
-        (Topology::Stacked, Some(_)) => found.push("it is a service, not a static pod".to_owned()),
-        (Topology::External, None) => found.push("it is a static pod, not a service".to_owned()),
+    match (spec.is_static_pod(member), &setup.service) {
+        (true, Some(_)) => found.push("it is a service, not a static pod".to_owned()),
+        (false, None) => found.push("it is a static pod: set etcd.staticPod to true".to_owned()),
         _ => {}
     }
     for (flag, declared) in [

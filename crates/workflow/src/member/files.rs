@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_host::systemd;
-use etcdha_model::{ClusterId, MemberId, MemberSpec, Topology};
+use etcdha_model::{ClusterId, MemberId, MemberSpec};
 
 use crate::Cluster;
 use crate::cluster::restore::{EtcdPod, FoundEtcd, find_etcd_pod, find_etcd_unit};
@@ -37,8 +37,8 @@ impl MemberFiles {
         let (node, service) = (spec.node(member), &spec.etcd.service);
         let (mut pod, mut unit) = (None, None);
         let (mut data_dir, mut wal_dir) = (None, None);
-        match spec.topology_of(member) {
-            Topology::Stacked => match find_etcd_pod(&node, backup_dir)? {
+        if spec.is_static_pod(member) {
+            match find_etcd_pod(&node, backup_dir)? {
                 FoundEtcd::None => {}
                 FoundEtcd::One(found) => {
                     (data_dir, wal_dir) = (found.data_dir.clone(), found.wal_dir.clone());
@@ -50,19 +50,18 @@ impl MemberFiles {
                 FoundEtcd::Unreadable(path, why) => {
                     return Ok(Err(format!("{}: {why}", path.display())));
                 }
-            },
-            Topology::External => {
-                let name = service.unit.file_stem().unwrap_or_default();
-                let is_managed = service.manage && systemd::is_controllable(&node.host)?;
-                unit = Some((name.to_string_lossy().into_owned(), is_managed));
-                let mut arguments = spec.etcd.extra_args.iter();
-                let wal = arguments.find(|argument| argument.name == "wal-dir");
-                let stated = find_etcd_unit(&node, &service.unit)?.unwrap_or_default();
-                // A unit that names its data directory would also name its WAL directory.
-                let wal = wal.filter(|_| stated.data_dir.is_none());
-                wal_dir = stated.wal_dir.or(wal.map(|wal| PathBuf::from(&wal.value)));
-                data_dir = stated.data_dir;
             }
+        } else {
+            let name = service.unit.file_stem().unwrap_or_default();
+            let is_managed = service.manage && systemd::is_controllable(&node.host)?;
+            unit = Some((name.to_string_lossy().into_owned(), is_managed));
+            let mut arguments = spec.etcd.extra_args.iter();
+            let wal = arguments.find(|argument| argument.name == "wal-dir");
+            let stated = find_etcd_unit(&node, &service.unit)?.unwrap_or_default();
+            // A unit that names its data directory would also name its WAL directory.
+            let wal = wal.filter(|_| stated.data_dir.is_none());
+            wal_dir = stated.wal_dir.or(wal.map(|wal| PathBuf::from(&wal.value)));
+            data_dir = stated.data_dir;
         }
         let data_dir = node.follow(data_dir.as_deref().unwrap_or(&spec.etcd.data_dir))?;
         let wal_dir = wal_dir.map(|wal| node.follow(&wal)).transpose()?;

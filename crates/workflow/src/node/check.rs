@@ -7,9 +7,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::check::{CheckedHost, Finding, Roles, Rule, evaluate, facts, listeners};
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest, SyncLatency};
 use etcdha_host::{Host, parallel_map, stat};
-use etcdha_model::{
-    ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Severity, Topology,
-};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Severity};
 
 use super::files::if_readable;
 use crate::{Cluster, Refusal, node};
@@ -168,7 +166,7 @@ pub(crate) fn host_roles(spec: &ClusterSpec, member: &MemberSpec) -> Roles {
     let has_etcd = member.roles.contains(&Role::Etcd);
     let has_pods = member.is_worker()
         || member.roles.contains(&Role::ControlPlane)
-        || (has_etcd && spec.topology_of(member) == Topology::Stacked);
+        || (has_etcd && spec.is_static_pod(member));
     let balances = spec.frontend.vip.is_some() && spec.frontend.plane == PlaneChoice::Ipvs;
     Roles {
         etcd_ports: if has_etcd {

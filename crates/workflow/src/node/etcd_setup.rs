@@ -10,7 +10,7 @@ use etcdha_host::processes::Process;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod};
 use etcdha_manifest::{EtcdService, EtcdSettings, settings_of_process};
-use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec, PairFiles, Topology};
+use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec, PairFiles};
 use zeroize::Zeroizing;
 
 use super::etcd_service;
@@ -38,9 +38,10 @@ impl EtcdSetup {
     ) -> Result<Option<Self>, FileError> {
         let of_service = || Self::read_service(node, &spec.etcd.service.unit);
         let found = |setup| Ok(Some(setup));
-        match spec.topology_of(member) {
-            Topology::Stacked => Self::read_pod(node)?.map_or_else(of_service, found),
-            Topology::External => of_service()?.map_or_else(|| Self::read_pod(node), found),
+        if spec.is_static_pod(member) {
+            Self::read_pod(node)?.map_or_else(of_service, found)
+        } else {
+            of_service()?.map_or_else(|| Self::read_pod(node), found)
         }
     }
 

@@ -10,7 +10,7 @@ use etcdha_manifest::{
     ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, UnitConfig, UrlForms,
 };
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, Topology};
+use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl};
 use etcdha_model::{Endpoint, Sha256, hex};
 pub use etcdha_pki::kinds_of;
 use etcdha_pki::{CertificateKind, PairPaths, ca_paths_of, file_in, leaf_paths_of};
@@ -28,9 +28,10 @@ pub(crate) const UNIT_MODE: u32 = 0o644;
 
 /// The file that defines how the member runs: its static pod manifest or its unit.
 pub(crate) fn supervisor_file(spec: &ClusterSpec, member: &MemberSpec) -> PathBuf {
-    match spec.topology_of(member) {
-        Topology::Stacked => etcd_manifest(),
-        Topology::External => spec.etcd.service.unit.clone(),
+    if spec.is_static_pod(member) {
+        etcd_manifest()
+    } else {
+        spec.etcd.service.unit.clone()
     }
 }
 

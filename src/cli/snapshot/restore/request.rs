@@ -210,10 +210,12 @@ impl RestoreArgs {
             });
         }
         Ok(match spec {
-            Some(spec) if spec.topology == Topology::External => RequestedOwner::Named {
-                user: spec.etcd.service.user.clone(),
-                group: None,
-            },
+            Some(spec) if spec.topology == Topology::External && !spec.etcd.static_pod => {
+                RequestedOwner::Named {
+                    user: spec.etcd.service.user.clone(),
+                    group: None,
+                }
+            }
             _ => RequestedOwner::AsFound,
         })
     }

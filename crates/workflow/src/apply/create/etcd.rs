@@ -58,7 +58,8 @@ pub(super) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, ObserveError> {
         );
         let has_data = node.data_dir(&spec.etcd.data_dir)? != DataDirState::Empty;
         let [own_unit, new, existing] = files(spec, member)?.map(String::into_bytes);
-        let is_ours = unit.as_ref().is_none_or(|it| *it == own_unit)
+        let is_ours = !spec.etcd.static_pod
+            && unit.as_ref().is_none_or(|it| *it == own_unit)
             && environment
                 .as_ref()
                 .map_or(!has_data, |it| *it == new || *it == existing);
@@ -76,6 +77,11 @@ pub(super) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, ObserveError> {
         .collect::<Result<Vec<_>, ObserveError>>()?;
     let foreign = hosts.iter().find(|it| !it.is_ours);
     if let Some(host) = foreign.filter(|_| hosts.iter().all(|it| !it.has_data)) {
+        if spec.etcd.static_pod {
+            let what = "etcd.staticPod is set, and a new external etcd is only created as units";
+            let fix = "start etcd yourself first, or remove etcd.staticPod";
+            return Err(Refusal::new("host-unfit", what, fix).into());
+        }
         let (unit, environment) = (service.unit.display(), service.environment_file.display());
         let what = format!("{} has another {unit} or {environment}", host.member.name);
         return Err(Refusal::new("host-unexpected", what, "move it away").into());

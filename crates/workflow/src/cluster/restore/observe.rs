@@ -16,7 +16,7 @@ use etcdha_host::staged_dir::is_same_mount;
 use etcdha_host::stat;
 use etcdha_host::systemd;
 use etcdha_host::tcp::{TcpProbeResult, probe};
-use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, Topology};
+use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName};
 use etcdha_plan::{MARK, SET_ASIDE, client_writes};
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
@@ -173,7 +173,7 @@ pub(super) fn locate(
     backup_dir: &Path,
 ) -> Result<Located, FileError> {
     let node = spec.node(member);
-    if spec.topology_of(member) == Topology::Stacked {
+    if spec.is_static_pod(member) {
         let found = etcd_pod::find(&node, backup_dir)?;
         let (data_dir, wal_dir) = match &found {
             FoundEtcd::One(pod) => (pod.data_dir.clone(), pod.wal_dir.clone()),

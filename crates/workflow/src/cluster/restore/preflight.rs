@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use etcdha_host::Host;
-use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, Topology, bytes};
+use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, bytes};
 
 use super::observed::{
     EtcdPod, FoundEtcd, MemberSupervisor, Observed, ObservedApiserver, ObservedMember,
@@ -432,5 +432,5 @@ pub(super) fn describe_free_space(member: &ObservedMember) -> Option<String> {
 /// True if the member runs as a service rather than as a static pod.
 pub(super) fn is_service(request: &ClusterRestoreRequest, name: &NodeName) -> bool {
     let member = request.spec.member(name);
-    member.is_some_and(|member| request.spec.topology_of(member) == Topology::External)
+    member.is_some_and(|member| !request.spec.is_static_pod(member))
 }

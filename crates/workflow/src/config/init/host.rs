@@ -311,6 +311,7 @@ fn with_etcd(
         mut spec,
         mut notes,
     } = translate::of_etcd(&facts, with_control_plane);
+    spec.etcd.static_pod = !with_control_plane && !hints.is_service;
     spec.etcd.resources = translate::resources(&manifest.bytes).unwrap_or_default();
     let setup = EtcdSetup::of_pod(manifest.shown.clone(), &manifest.pod);
     if let Some((setup, member)) = setup.zip(spec.member(&facts.name).cloned()) {

@@ -61,6 +61,7 @@ pub(super) fn merge(mut readings: Vec<HostReading>) -> Result<HostReading, Vec<C
         return Err(contradictions);
     }
     let topology = topology(&readings);
+    let has_pods = readings.iter().all(|it| !it.is_service);
     let names: Vec<_> = readings.iter().map(|reading| reading.own.clone()).collect();
     let mut readings = readings.into_iter();
     // There is always one: the caller names at least one host.
@@ -72,6 +73,7 @@ pub(super) fn merge(mut readings: Vec<HostReading>) -> Result<HostReading, Vec<C
     }
     let spec = &mut merged.spec;
     spec.topology = topology;
+    spec.etcd.static_pod = has_pods && topology == Topology::External;
     for member in &mut spec.members {
         if !names.contains(&member.name) {
             member.roles = topology.default_roles();
@@ -264,6 +266,7 @@ pub(super) fn shared_etcd_settings(spec: &ClusterSpec) -> Vec<(&'static str, Str
         snapshot_count,
         extra_args,
         resources: _,
+        static_pod: _,
         service: _,
     } = &spec.etcd;
     let or_default = |text: Option<String>| text.unwrap_or_else(|| "etcd's default".to_owned());

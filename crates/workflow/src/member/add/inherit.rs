@@ -7,8 +7,8 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, service_file, specifiers};
 use etcdha_host::systemd;
 use etcdha_manifest::{EtcdService, is_unit_of};
+use etcdha_model::MemberSpec;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{MemberSpec, Topology};
 use etcdha_pki::CertificateKind;
 
 use crate::Cluster;
@@ -35,10 +35,7 @@ pub(super) fn model<'m>(
     spec: &Cluster,
     running: &[&'m MemberSpec],
 ) -> Result<Option<(&'m MemberSpec, EtcdService)>, FileError> {
-    for member in running
-        .iter()
-        .filter(|it| spec.topology_of(it) == Topology::External)
-    {
+    for member in running.iter().filter(|it| !spec.is_static_pod(it)) {
         let found = etcd_service::find(&spec.node(member), &spec.etcd.service.unit)?;
         if let Some(found) = found.filter(|it| it.is_configured() && !is_rendered(it, member)) {
             return Ok(Some((member, found.etcd)));

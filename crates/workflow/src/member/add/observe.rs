@@ -15,7 +15,7 @@ use etcdha_host::systemd;
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{Hosts, parallel_map, probe, stat};
 use etcdha_manifest::{EtcdService, attempt_of, holds_etcd_pod};
-use etcdha_model::{EtcdVersion, MemberSpec, Topology};
+use etcdha_model::{EtcdVersion, MemberSpec};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{CertificateAuthority, Strictness};
 use futures_util::future::join_all;
@@ -280,7 +280,7 @@ fn target(
         data_dir: node.data_dir(&data_path)?,
         manifest: manifest.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
         service,
-        is_kubelet_down: spec.topology_of(member) == Topology::Stacked
+        is_kubelet_down: spec.is_static_pod(member)
             && systemd::is_controllable(&node.host)?
             && !systemd::is_active(&node.host, "kubelet")?,
         earlier_attempts: earlier_attempts(&node, node.backups(&request.backup_dir))?,
@@ -297,7 +297,7 @@ fn service(
     member: &MemberSpec,
     model: Option<&(&MemberSpec, EtcdService)>,
 ) -> Result<Option<ObservedService>, FileError> {
-    if spec.topology_of(member) == Topology::Stacked {
+    if spec.is_static_pod(member) {
         return Ok(None);
     }
     let (node, service) = (spec.node(member), &spec.etcd.service);

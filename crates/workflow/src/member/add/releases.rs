@@ -2,7 +2,7 @@
 
 use etcdha_clients::etcd::ClusterView;
 use etcdha_manifest::{ClusterState, render, render_unit};
-use etcdha_model::{ClusterSpec, EtcdVersion, FORGOTTEN_PROMOTIONS, MemberSpec, Topology};
+use etcdha_model::{ClusterSpec, EtcdVersion, FORGOTTEN_PROMOTIONS, MemberSpec};
 
 use super::MemberAddRequest;
 use super::observed::Observed;
@@ -25,13 +25,12 @@ pub(crate) fn check_can_join(
     compatible(spec, view, releases(view).first())?;
     let alone = vec![(member.etcd_name().to_owned(), spec.peer_url(member))];
     let state = ClusterState::New;
-    let error = match spec.topology_of(member) {
-        Topology::Stacked => render(&pod_config(spec, member, alone, state))
-            .err()
-            .map(|it| it.to_string()),
-        Topology::External => render_unit(&unit_config(spec, member, alone, state))
-            .err()
-            .map(|it| it.to_string()),
+    let error = if spec.is_static_pod(member) {
+        let rendered = render(&pod_config(spec, member, alone, state));
+        rendered.err().map(|it| it.to_string())
+    } else {
+        let rendered = render_unit(&unit_config(spec, member, alone, state));
+        rendered.err().map(|it| it.to_string())
     };
     let fix = "correct the cluster file: etcdha config check";
     error.map_or(Ok(()), |what| {
