@@ -1,5 +1,7 @@
 //! `node check` and `node prepare` on hosts with systemd, where a reboot shows what lasts.
 
+use std::fs;
+
 use etcdha_testbed::{BedConfig, Host, wait};
 
 use crate::kubernetes::masters::Masters;
@@ -8,6 +10,10 @@ use crate::support::{PROGRAM, TIMEOUT, json};
 /// Stands for a distribution's service. The swap of a test host would be the machine's.
 const SWAP_SERVICE: &str = "[Service]\nType=oneshot\nExecStart=/bin/touch /run/swap-is-on\n\
                             [Install]\nWantedBy=multi-user.target\n";
+
+/// Files with a comment in Latin-1.
+const HOSTS: &[u8] = b"# B\xfcro\n127.0.0.1 localhost m2\n";
+const FSTAB: &[u8] = b"# B\xfcro\n/no.img none swap nofail 0 0\n";
 
 fn findings(masters: &Masters, rule: &str) -> Vec<String> {
     // No kubelet runs before a join, which is a finding.
@@ -69,10 +75,22 @@ fn what_prepare_sets_survives_a_reboot_and_a_firewall_that_rejects_is_found() {
     );
 
     m2.check(&["sysctl", "net.ipv4.ip_forward=1"]).unwrap();
+    let read = |path| fs::read(m2.path(path)).unwrap();
+    fs::write(m2.path("/etc/hosts"), HOSTS).unwrap();
+    m2.check(&["mount", "--bind", "/etc/hosts", "/etc/hosts"])
+        .unwrap();
+    let failed = masters.run_expecting(1, &["node", "prepare", "m2", "--yes"]);
+    assert!(failed.stderr.contains("it is a mount point"), "{failed:?}");
+    m2.check(&["umount", "/etc/hosts"]).unwrap();
+    fs::write(m2.path("/etc/fstab"), FSTAB).unwrap();
     masters.run_expecting(0, &["node", "prepare", "m2", "--yes"]);
+    assert!(read("/etc/hosts").starts_with(HOSTS) && read("/etc/hosts") != HOSTS);
+    let disabled = b"# B\xfcro\n# switched off by etcdha: /no.img none swap nofail 0 0\n";
+    assert_eq!(read("/etc/fstab"), disabled);
     assert_eq!(after_reboot(m2), (false, true));
     // With anything left to do, it would ask for confirmation.
     masters.run_expecting(0, &["node", "prepare", "m2"]);
     masters.run_expecting(0, &["node", "clean", "m2", "--yes"]);
+    assert_eq!([read("/etc/hosts"), read("/etc/fstab")], [HOSTS, FSTAB]);
     assert_eq!(after_reboot(m2), (true, false));
 }

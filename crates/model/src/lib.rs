@@ -69,7 +69,7 @@ pub use spec::{
 };
 pub use ssh_destination::{SSH_DESTINATION_FORMS, SshDestination, is_ssh_destination};
 pub use subnets::{Subnets, SubnetsError};
-pub use text::{InvalidText, decode_text, replace_word};
+pub use text::{InvalidText, decode_text, file_bytes, file_text, replace_word};
 pub use urls::{
     ApiserverUrl, ClientUrl, EtcdUrl, Host, PeerUrl, Scheme, UrlError, without_password,
 };

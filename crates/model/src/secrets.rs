@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use regex::Regex;
 use serde::Serializer;
 
-use super::{Sha256, hex};
+use super::{Sha256, file_bytes, hex};
 
 /// What a receipt holds in place of a text, followed by the text's SHA-256.
 const WITHHELD: &str = "withheld by etcdha, sha256 ";
@@ -66,7 +66,7 @@ pub fn without_credentials(text: &str) -> String {
 /// Returns what a plan or a receipt may show of a file: its text, or only its digest.
 pub fn recorded_text(text: &str) -> Cow<'_, str> {
     if !is_withheld(text.as_bytes()) && may_hold_secret(text) {
-        Cow::Owned(withheld(text.as_bytes()))
+        Cow::Owned(withheld(&file_bytes(text)))
     } else {
         Cow::Borrowed(text)
     }
@@ -82,7 +82,7 @@ pub fn serialize_recorded<S: Serializer>(text: &str, serializer: S) -> Result<S:
 
 /// Returns whether a file has the contents that a step recorded, in full or as a digest.
 pub fn is_recorded_as(found: &[u8], recorded: &str) -> bool {
-    found == recorded.as_bytes()
+    *found == *file_bytes(recorded)
         || (is_withheld(recorded.as_bytes()) && withheld(found) == recorded)
 }
 
@@ -90,7 +90,7 @@ pub fn is_recorded_as(found: &[u8], recorded: &str) -> bool {
 pub fn recorded_sha256(recorded: &str) -> String {
     match recorded.strip_prefix(WITHHELD) {
         Some(digest) => digest.to_owned(),
-        None => hex(&Sha256::digest(recorded.as_bytes())),
+        None => hex(&Sha256::digest(file_bytes(recorded))),
     }
 }
 

@@ -46,6 +46,47 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, InvalidText> 
     }
 }
 
+/// The characters from here on, which are for private use, stand for the bytes from 0x80.
+const ESCAPED_BYTES: u32 = 0x10_ff00;
+
+fn escaped_byte(character: char) -> Option<u8> {
+    let byte = u8::try_from(u32::from(character).checked_sub(ESCAPED_BYTES)?).ok()?;
+    (!byte.is_ascii()).then_some(byte)
+}
+
+/// Reads a file that is to be edited and has no fixed encoding, such as `/etc/hosts` with a comment
+/// in Latin-1. A byte that is not UTF-8 becomes a character that [`file_bytes`] turns back.
+pub fn file_text(bytes: &[u8]) -> String {
+    let escape = |byte: &u8| char::from_u32(ESCAPED_BYTES + u32::from(*byte));
+    let mut text = String::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            if escaped_byte(character).is_some() {
+                text.extend(character.to_string().as_bytes().iter().filter_map(escape));
+            } else {
+                text.push(character);
+            }
+        }
+        text.extend(chunk.invalid().iter().filter_map(escape));
+    }
+    text
+}
+
+/// Returns the bytes to write for a text: the inverse of [`file_text`].
+pub fn file_bytes(text: &str) -> Cow<'_, [u8]> {
+    if text.chars().all(|it| escaped_byte(it).is_none()) {
+        return Cow::Borrowed(text.as_bytes());
+    }
+    let mut bytes = Vec::with_capacity(text.len());
+    for character in text.chars() {
+        match escaped_byte(character) {
+            Some(byte) => bytes.push(byte),
+            None => bytes.extend(character.encode_utf8(&mut [0; 4]).as_bytes()),
+        }
+    }
+    Cow::Owned(bytes)
+}
+
 /// Replaces an address or a path, unless it is a part of a longer one, as 10.0.0.1 is of 10.0.0.12,
 /// or of a name such as `etcd-10.0.0.1`.
 pub fn replace_word(text: &str, old: &str, new: &str) -> String {
@@ -94,6 +135,18 @@ mod tests {
             ] {
                 prop_assert_eq!(decode_text(&bytes).unwrap(), text.as_str());
             }
+        }
+
+        #[test]
+        fn an_edit_keeps_all_other_bytes(
+            parts in proptest::collection::vec(prop_oneof![
+                any::<u8>().prop_map(|byte| vec![byte]),
+                "[\u{10ff00}-\u{10ffff}é]".prop_map(String::into_bytes),
+            ], 0..20)
+        ) {
+            let bytes = parts.concat();
+            let edited = file_text(&bytes) + "é\n";
+            prop_assert_eq!(file_bytes(&edited), [&bytes, "é\n".as_bytes()].concat());
         }
 
         #[test]

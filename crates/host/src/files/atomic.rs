@@ -43,9 +43,15 @@ pub fn write_atomic(
     }
     let path = &links::write_target(path.path());
     let staged = stage(path, contents, mode, SyncMode::PerFile)?;
-    staged
-        .persist(path)
-        .map_err(|error| failed("write", path)(error.error))?;
+    staged.persist(path).map_err(|error| {
+        // Writing in place would not be atomic, and a container's runtime would overwrite it.
+        let reason = "it is a mount point, as in a container, and can't be replaced; unmount it, or \
+                      make this change where it is mounted from";
+        failed("write", path)(match error.error.kind() {
+            io::ErrorKind::ResourceBusy => io::Error::other(reason),
+            _ => error.error,
+        })
+    })?;
     sync_parent(path)
 }
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use etcdha_model::file_text;
 use etcdha_model::systemd::{Service, ServiceFile, Specifiers};
 
 use super::Node;
@@ -201,7 +202,7 @@ pub(super) fn read(node: &Node, path: &Path) -> Result<Option<String>, FileError
         return Ok(Some(String::new()));
     }
     let bytes = node.read(path)?;
-    Ok(bytes.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()))
+    Ok(bytes.as_deref().map(file_text))
 }
 
 #[cfg(test)]

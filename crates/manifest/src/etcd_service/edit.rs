@@ -123,12 +123,7 @@ impl EtcdService {
 
     fn with(&self, (index, text): Proposal) -> Option<Self> {
         let mut edited = self.clone();
-        let file = edited.files_mut().nth(index)?;
-        // Bytes that are not UTF-8 were replaced when the file was read.
-        if file.text.contains(char::REPLACEMENT_CHARACTER) {
-            return None;
-        }
-        file.text = text;
+        edited.files_mut().nth(index)?.text = text;
         edited.reload();
         Some(edited)
     }

@@ -122,7 +122,12 @@ fn an_edit_goes_to_the_file_that_counts_or_is_refused() {
     });
     let (file, text) = two.edit(&rename).unwrap();
     assert_eq!((file, &*text), (&two.service.files[0], "ETCD_NAME=e2\n"));
-    assert!(etcd("", "ETCD_NAME=e1\n# \u{fffd}").edit(&rename).is_err());
+    let latin1 = etcd("", &etcdha_model::file_text(b"ETCD_NAME=e1\n# B\xfcro"));
+    let (_, text) = latin1.edit(&rename).unwrap();
+    assert_eq!(
+        *etcdha_model::file_bytes(&text),
+        *b"ETCD_NAME=e2\n# B\xfcro"
+    );
     let spread = etcd("ExecStart=/bin/etcd --data-dir=/d", "ETCD_NAME=e1");
     let why = spread
         .edit(&[rename[0].clone(), ("data-dir", None)])

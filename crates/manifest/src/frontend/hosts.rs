@@ -76,12 +76,6 @@ pub enum HostsError {
         /// The marker.
         found: &'static str,
     },
-    /// The file is not valid UTF-8, so a plan could not display it.
-    #[error("line {line}: bytes that are not UTF-8")]
-    NotUtf8 {
-        /// The line number, starting at 1.
-        line: usize,
-    },
 }
 
 /// Returns the entries of the block, or `None` if there is no block.
@@ -179,16 +173,11 @@ pub fn conflicts(
     Ok(found)
 }
 
-/// Converts the bytes to a string.
-///
-/// # Errors
-/// They are not valid UTF-8.
-pub fn text(bytes: Vec<u8>) -> Result<String, HostsError> {
-    String::from_utf8(bytes).map_err(|error| {
-        let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = good.iter().filter(|byte| **byte == b'\n').count() + 1;
-        HostsError::NotUtf8 { line }
-    })
+/// Returns the names that any line maps to an address.
+pub fn names_of(text: &[u8], address: IpAddr) -> impl Iterator<Item = String> {
+    let all = lines(text).flat_map(|(_, line)| parse(line));
+    all.filter(move |it| it.address == address)
+        .map(|it| it.name)
 }
 
 /// The location of a block in the text.

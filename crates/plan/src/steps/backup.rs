@@ -182,7 +182,7 @@ mod tests {
             path: "/etc/etcd.conf".into(),
             mode: 0o644,
             contents: "new".into(),
-            expect: FileExpectation::of(old.as_bytes()),
+            expect: FileExpectation::of_text(old),
             starts: None,
         }
     }

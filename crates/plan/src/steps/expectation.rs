@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use etcdha_model::{RemoteKey, Sha256, recorded_sha256};
+use etcdha_model::{RemoteKey, Sha256, file_bytes, recorded_sha256};
 use serde::{Deserialize, Serialize};
 
 use crate::step::StepError;
@@ -26,6 +26,11 @@ impl FileExpectation {
         Self::Sha256 {
             hash: sha256(contents),
         }
+    }
+
+    /// Expects the file that was read as this text.
+    pub fn of_text(text: &str) -> Self {
+        Self::of(&file_bytes(text))
     }
 
     /// Tells whether this is the text that a step has recorded, in full or as a digest.

@@ -205,7 +205,7 @@ mod tests {
                 path: "/kube-apiserver.yaml".into(),
                 mode: 0o600,
                 contents: new.into(),
-                expect: FileExpectation::of(old.as_bytes()),
+                expect: FileExpectation::of_text(old),
                 starts: None,
             },
             target: ApiserverTarget {

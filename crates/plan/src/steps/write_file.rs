@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use etcdha_host::{Host, files, systemd};
-use etcdha_model::is_recorded_as;
+use etcdha_model::{file_bytes, is_recorded_as};
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -27,7 +27,8 @@ pub struct WriteFile {
     pub path: PathBuf,
     /// Permission bits.
     pub mode: u32,
-    /// The whole text. In a step from a receipt it may be a digest: see [`is_recorded_as`].
+    /// The whole text, which is written as [`file_bytes`]. In a step from a receipt it may be a
+    /// digest: see [`is_recorded_as`].
     #[serde(serialize_with = "etcdha_model::serialize_recorded")]
     pub contents: String,
     /// What must be there now.
@@ -92,8 +93,8 @@ impl WriteFile {
 pub(crate) fn write(context: &Context, on: &str, file: &WriteFile) -> Result<Outcome, StepError> {
     let node = context.node(on)?;
     let path = context.path_on(node, &file.path);
-    let found = files::read_optional(&path)?;
-    if found.as_deref() == Some(file.contents.as_bytes()) {
+    let (found, bytes) = (files::read_optional(&path)?, file_bytes(&file.contents));
+    if found.as_deref() == Some(&bytes) {
         return Ok(Outcome::Unchanged);
     }
     expect(&file.path, &file.expect, found.as_deref())?;
@@ -102,11 +103,11 @@ pub(crate) fn write(context: &Context, on: &str, file: &WriteFile) -> Result<Out
     }
     let before = back_up(context, on, &file.path)?;
     match before {
-        None => files::write_new(&path, file.contents.as_bytes(), file.mode)?,
-        Some(_) => files::write_atomic(&path, file.contents.as_bytes(), file.mode)?,
+        None => files::write_new(&path, &bytes, file.mode)?,
+        Some(_) => files::write_atomic(&path, &bytes, file.mode)?,
     }
     let mut written = Written::default();
-    written.add(on, &file.path, file.contents.as_bytes(), before);
+    written.add(on, &file.path, &bytes, before);
     Ok(written.outcome(Vec::new()))
 }
 

@@ -7,7 +7,7 @@ use etcdha_host::files::{self as fs, FileError};
 use etcdha_host::{HostPath, stat};
 use etcdha_manifest::frontend::hosts::{BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend_job::{self, FrontendJobError};
-use etcdha_model::MemberSpec;
+use etcdha_model::{MemberSpec, file_bytes};
 use etcdha_plan::{Action, FileExpectation, Plan, Step, Target, WriteFile};
 
 use super::files::{
@@ -202,7 +202,7 @@ pub fn plan(request: &WriteRequest<'_>, rendered: Vec<NodeFile>) -> Result<Plan,
     for file in rendered {
         let path = destination(request, &file.path)?;
         let found = fs::read_optional(&path)?;
-        if found.as_deref() == Some(file.contents.as_bytes()) {
+        if found.as_deref() == Some(&file_bytes(&file.contents)) {
             continue;
         }
         let expect = match &found {

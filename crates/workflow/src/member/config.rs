@@ -191,7 +191,7 @@ fn edit(path: &Path, mode: u32, old: &str, contents: String) -> WriteFile {
         path: path.to_owned(),
         mode,
         contents,
-        expect: FileExpectation::of(old.as_bytes()),
+        expect: FileExpectation::of_text(old),
         starts: None,
     }
 }

@@ -11,7 +11,7 @@ use etcdha_host::kernel::KernelChange;
 use etcdha_host::node::check::{MODULES_FILE, SETTINGS_FILE, swap_drop_ins};
 use etcdha_host::{files, parallel_map, stat, sysctl};
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostsError};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, file_text};
 use etcdha_plan::{
     Action, ChangeKernel, CleanFrontend, ClusterRecord, DependsOn, FileExpectation, Plan, Receipt,
     RemoveFile, WriteFile,
@@ -104,7 +104,7 @@ struct HostToClean {
 /// aside by then.
 ///
 /// # Errors
-/// A [`Refusal`]: `hosts-block-torn`, `fstab-no-text`.
+/// A [`Refusal`]: `hosts-block-torn`.
 pub fn observe_and_plan(
     spec: &Cluster,
     prepared: &Prepared,
@@ -203,12 +203,11 @@ fn plan(hosts: &[HostToClean]) -> Result<Plan, Refusal> {
         let mut files = Vec::new();
         for (path, mode, found) in &host.files {
             files.extend(revert_file(path, *mode, found).map_err(|error| {
-                let id = if *path == FSTAB {
-                    "fstab-no-text"
-                } else {
-                    "hosts-block-torn"
-                };
-                Refusal::new(id, format!("{name}: {path}: {error}"), "repair that line")
+                Refusal::new(
+                    "hosts-block-torn",
+                    format!("{name}: {path}: {error}"),
+                    "repair that line",
+                )
             })?);
         }
         let kernel = host.kernel.iter().rev().cloned();
@@ -272,7 +271,7 @@ fn revert_file(path: &str, mode: u32, found: &[u8]) -> Result<Option<Action>, Ho
         what: format!("{path} {how}"),
         path: path.into(),
         mode,
-        contents: hosts::text(left)?,
+        contents: file_text(&left),
         expect,
         starts: None,
     })))

@@ -86,7 +86,7 @@ pub(crate) fn rewrite(file: &ServiceFile, contents: String) -> WriteFile {
         path: file.path.clone(),
         mode: file.mode,
         contents,
-        expect: FileExpectation::of(file.text.as_bytes()),
+        expect: FileExpectation::of_text(&file.text),
         starts: None,
     }
 }

@@ -13,7 +13,7 @@ use etcdha_host::node::check::{
 };
 use etcdha_host::{parallel_map, stat};
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostName};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, file_text};
 use etcdha_plan::{Action, ChangeKernel, FileExpectation, Plan, Step, WriteFile};
 
 use super::check::{HostObservations, NodeCheckError, SlowProbes, observe_hosts};
@@ -263,10 +263,7 @@ fn swap(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
     }
     let mut actions = Vec::new();
     if !facts.fstab_swaps.is_empty() {
-        let text = hosts::text(host.fstab.clone()).map_err(|error| {
-            let what = format!("{}: {FSTAB}: {error}", host.checked.name);
-            Refusal::new("fstab-no-text", what, "repair that line")
-        })?;
+        let text = file_text(&host.fstab);
         let lines = text.split_inclusive('\n').map(|line| {
             if is_swap_line(line) {
                 format!("{DISABLED_PREFIX}{line}")
@@ -393,7 +390,7 @@ fn names(spec: &ClusterSpec, host: &HostToPrepare) -> Result<Option<Action>, Ref
         // The host prefers DNS to `/etc/hosts`, so there is nothing to do here.
         return Ok(None);
     }
-    let text = hosts::text(text).map_err(broken_block)?;
+    let text = file_text(&text);
     let what = format!(
         "/etc/hosts with the names of {}",
         counted(all.len(), "node")
@@ -558,9 +555,6 @@ pub(crate) mod tests {
         let mut broken_block = fresh();
         broken_block.hosts = Some(b"# END etcdha nodes\n".to_vec());
         assert_eq!(refused(broken_block), "hosts-block-torn");
-        let mut odd = fresh();
-        odd.fstab = b"\xff\n/swap.img none swap sw 0 0\n".to_vec();
-        assert_eq!(refused(odd), "fstab-no-text");
         let mut masked = fresh();
         masked.masked = vec![SETTINGS_FILE];
         assert_eq!(refused(masked), "file-masked");

@@ -93,7 +93,7 @@ impl LastRepoint {
 
     /// True if `text` is the previous manifest.
     pub(super) fn is_old(&self, text: &str) -> bool {
-        FileExpectation::of(text.as_bytes())
+        FileExpectation::of_text(text)
             == FileExpectation::Sha256 {
                 hash: self.old_sha256.clone(),
             }

@@ -134,7 +134,7 @@ fn expectation(
                 hash: last.old_sha256.clone(),
             }
         }
-        _ => FileExpectation::of(current.text.as_bytes()),
+        _ => FileExpectation::of_text(&current.text),
     }
 }
 
@@ -167,7 +167,7 @@ fn with_attempt_number(
 }
 
 fn has_crashed(node: &ObservedNode, text: &str) -> bool {
-    match FileExpectation::of(text.as_bytes()) {
+    match FileExpectation::of_text(text) {
         FileExpectation::Sha256 { hash } => node.crashed.contains(&hash[..16.min(hash.len())]),
         FileExpectation::Absent => false,
     }

@@ -277,7 +277,7 @@ fn a_text_that_crashed_is_numbered_as_another_attempt() {
     let Some(Ok(desired)) = &node.desired else {
         panic!("it is known")
     };
-    let FileExpectation::Sha256 { hash } = FileExpectation::of(desired.text.as_bytes()) else {
+    let FileExpectation::Sha256 { hash } = FileExpectation::of_text(&desired.text) else {
         panic!("a hash");
     };
     node.crashed.insert(hash[..16].to_owned());

@@ -231,7 +231,7 @@ pub(super) fn plan(spec: &Cluster, bare: &Bare, part: Part) -> Result<Vec<Step>,
             })),
             // Otherwise members with empty disks could bootstrap a second cluster.
             Part::Verify if host.environment.as_deref() != Some(existing.as_bytes()) => {
-                let before = FileExpectation::of(new.as_bytes());
+                let before = FileExpectation::of_text(&new);
                 actions.push(write(
                     &service.environment_file,
                     " (existing)",

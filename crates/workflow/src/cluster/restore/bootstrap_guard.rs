@@ -25,7 +25,7 @@ pub(super) fn unit_steps(observed: &Observed) -> impl Iterator<Item = Step> {
             return None;
         };
         let file = joining_unit(found.as_ref()?).ok()?;
-        (file.expect != FileExpectation::of(file.contents.as_bytes()))
+        (file.expect != FileExpectation::of_text(&file.contents))
             .then(|| Step::new(&member.name, Action::WriteFile(file)))
     })
 }

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostName, HostsError};
-use etcdha_model::{ClusterSpec, Host, MemberSpec, NodeName, Role};
+use etcdha_model::{ClusterSpec, Host, MemberSpec, NodeName, Role, file_text};
 
 use super::NodeFile;
 use crate::Refusal;
@@ -109,7 +109,7 @@ pub(crate) fn name_conflict(
 /// Returns the hosts file with `names` in its block, or without the block if `names` is empty.
 ///
 /// # Errors
-/// If a block marker lacks its counterpart, or the file is not text.
+/// If a block marker lacks its counterpart.
 pub(crate) fn hosts(found: &[u8], names: &[HostName]) -> Result<NodeFile, HostsError> {
     let bytes = match names {
         [] => hosts::without_block(BlockKind::Frontend, found)?,
@@ -122,7 +122,7 @@ pub(crate) fn hosts(found: &[u8], names: &[HostName]) -> Result<NodeFile, HostsE
     Ok(NodeFile {
         path: PathBuf::from(HOSTS),
         mode: 0o644,
-        contents: hosts::text(bytes)?,
+        contents: file_text(&bytes),
         what,
     })
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use etcdha_manifest::frontend::hosts;
 use etcdha_manifest::frontend_job;
-use etcdha_model::{Frontend, Host, MemberSpec, Role, counted};
+use etcdha_model::{Frontend, Host, MemberSpec, Role, counted, file_bytes};
 use etcdha_pki::inspect;
 use etcdha_plan::{
     Action, FileExpectation, Plan, RemoveFile, SetKernel, SetService, StartService, Step,
@@ -278,7 +278,7 @@ impl NodePlanner<'_> {
 
     fn write(&self, file: &NodeFile) -> Result<Option<Step>, Refusal> {
         let found = self.node.files.get(&file.path);
-        if found.is_some_and(|found| found.bytes == file.contents.as_bytes()) {
+        if found.is_some_and(|found| found.bytes == *file_bytes(&file.contents)) {
             return Ok(None);
         }
         let expect = match found {

@@ -9,6 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use etcdha_host::{Hosts, files, tls_probe};
+use etcdha_manifest::frontend::hosts::names_of;
 use etcdha_model::{Frontend, Host, ServiceKey, Severity};
 use etcdha_pki::inspect::{AlternativeNames, CertificateFacts};
 use tokio::task::JoinSet;
@@ -37,8 +38,10 @@ pub(super) async fn check_certificates(
     }
     let seen: BTreeMap<_, _> = probes.join_all().await.into_iter().flatten().collect();
     // A name that only DNS resolves to the address is known only if the front end's file has it.
-    let hosts = files::read_optional(HOSTS).ok().flatten();
-    let hosts = String::from_utf8_lossy(&hosts.unwrap_or_default()).into_owned();
+    let hosts = files::read_optional(HOSTS)
+        .ok()
+        .flatten()
+        .unwrap_or_default();
     let services = frontend.services.values();
     let findings = services.flat_map(|service| {
         let own = seen
@@ -50,20 +53,12 @@ pub(super) async fn check_certificates(
 }
 
 /// Returns the names by which clients on this node know a virtual address.
-fn names(frontend: &Frontend, hosts: &str, vip: IpAddr) -> BTreeSet<String> {
-    let lines = hosts
-        .lines()
-        .map(|line| line.split('#').next().unwrap_or_default());
-    let named = lines.flat_map(|line| {
-        let mut words = line.split_whitespace();
-        let is_vip = words.next().and_then(|it| it.parse().ok()) == Some(vip);
-        words.filter(move |_| is_vip)
-    });
+fn names(frontend: &Frontend, hosts: &[u8], vip: IpAddr) -> BTreeSet<String> {
     let declared = match &frontend.probe.trust.server_name {
         Some(Host::Dns(name)) if name.split('.').next() != Some(IN_CLUSTER) => Some(name.clone()),
         _ => None,
     };
-    let all = named.map(str::to_owned).chain(declared);
+    let all = names_of(hosts, vip).chain(declared);
     all.map(|name| name.to_lowercase()).collect()
 }
 
@@ -156,8 +151,11 @@ mod tests {
         let vip = "169.254.247.1".parse().unwrap();
         let hosts = "127.0.0.1 localhost\n169.254.247.1\tAPI.test api # two\n# 169.254.247.1 old\n";
         let mut frontend = Frontend::default();
-        let asked =
-            |frontend: &Frontend| names(frontend, hosts, vip).into_iter().collect::<Vec<_>>();
+        let asked = |frontend: &Frontend| {
+            names(frontend, hosts.as_bytes(), vip)
+                .into_iter()
+                .collect::<Vec<_>>()
+        };
         frontend.probe.trust.server_name = Some(Host::Dns("kubernetes.default".into()));
         assert_eq!(asked(&frontend), ["api", "api.test"]);
         frontend.probe.trust.server_name = Some(Host::Dns("lb.test".into()));

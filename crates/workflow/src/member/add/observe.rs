@@ -15,7 +15,7 @@ use etcdha_host::systemd;
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{Hosts, parallel_map, probe, stat};
 use etcdha_manifest::{EtcdService, attempt_of, holds_etcd_pod};
-use etcdha_model::{EtcdVersion, MemberSpec};
+use etcdha_model::{EtcdVersion, MemberSpec, file_text};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{CertificateAuthority, Strictness};
 use futures_util::future::join_all;
@@ -303,7 +303,7 @@ fn service(
     let (node, service) = (spec.node(member), &spec.etcd.service);
     let environment = node.read(&service.environment_file)?;
     Ok(Some(ObservedService {
-        environment: environment.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()),
+        environment: environment.as_deref().map(file_text),
         binary_exists: stat::is_file(node.path(&service.binary))?,
         is_managed: service.manage && systemd::is_controllable(&node.host)?,
         account: node.account(&service.user)?,

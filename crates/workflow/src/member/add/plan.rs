@@ -269,7 +269,7 @@ impl<'a> Builder<'a> {
         }
         let expect = match old {
             None => FileExpectation::Absent,
-            Some(text) => FileExpectation::of(text.as_bytes()),
+            Some(text) => FileExpectation::of_text(text),
         };
         Ok(Action::WriteFile(WriteFile {
             what: format!("etcd.yaml (existing, {} members)", self.members.len()),

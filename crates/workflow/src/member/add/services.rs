@@ -189,7 +189,7 @@ fn write(path: &Path, contents: String, old: Option<&String>, member: &JoinTarge
         mode: UNIT_MODE,
         contents,
         expect: old.map_or(FileExpectation::Absent, |text| {
-            FileExpectation::of(text.as_bytes())
+            FileExpectation::of_text(text)
         }),
         starts: Some(member.clone()),
     }

@@ -195,7 +195,7 @@ fn host(request: &MemberRemoveRequest, member: &MemberSpec) -> Result<Host, File
     let pod = files.pod.filter(|pod| !pod.is_set_aside);
     let (supervisor, unmanaged_unit) = match (pod, files.unit) {
         (Some(pod), _) => {
-            let expect = FileExpectation::of(pod.text.as_bytes());
+            let expect = FileExpectation::of_text(&pod.text);
             let path = pod.path;
             (Supervisor::Manifest { path, expect }, None)
         }

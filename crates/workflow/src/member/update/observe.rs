@@ -256,7 +256,7 @@ impl Restart {
             path: path.to_owned(),
             mode,
             contents,
-            expect: FileExpectation::of(text.as_bytes()),
+            expect: FileExpectation::of_text(text),
             starts: None,
         };
         Self {

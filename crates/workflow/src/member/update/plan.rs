@@ -105,7 +105,7 @@ fn restart(
         Refusal::new("update-by-hand", what, fix)
     })?;
     let client_url = request.spec.client_url(member);
-    let is_written = restart.file.expect == FileExpectation::of(restart.file.contents.as_bytes());
+    let is_written = restart.file.expect == FileExpectation::of_text(&restart.file.contents);
     if is_written && listed.info.client_urls.contains(&client_url) {
         return Ok(());
     }

@@ -35,10 +35,10 @@ pub fn plan(request: &MemberUpdateRequest, observed: &Observed) -> Result<Plan, 
         builder.prepare(moved);
     }
     for node in &observed.nodes {
-        builder.settings(node)?;
+        builder.settings(node);
     }
     for moved in &observed.moves {
-        builder.restart_member(moved)?;
+        builder.restart_member(moved);
     }
     let serves = !observed.needs_recovery();
     if serves {
@@ -174,10 +174,10 @@ impl Builder<'_> {
 
     /// Corrects names, kubeconfigs and the kubelet. The kubelet comes first, because it starts static
     /// pods late while its requests go unanswered.
-    fn settings(&mut self, node: &NodeFiles) -> Result<(), Refusal> {
+    fn settings(&mut self, node: &NodeFiles) {
         let name = &node.member.name;
         for file in &node.settings {
-            self.write(node, file, self.replaced(&file.text))?;
+            self.write(node, file, self.replaced(&file.text));
         }
         for (path, server) in &node.kubeconfigs {
             if let Some(moved) = self
@@ -203,16 +203,15 @@ impl Builder<'_> {
         if kubelet.is_some_and(|(_, server)| self.has_moved(node) || self.is_moved_server(server)) {
             self.restart(node, "kubelet", node.has_systemd);
         }
-        Ok(())
     }
 
-    fn restart_member(&mut self, moved: &Move) -> Result<(), Refusal> {
+    fn restart_member(&mut self, moved: &Move) {
         let mut nodes = self.observed.nodes.iter();
         let Some(node) = nodes.find(|it| it.member.name == moved.member.name) else {
-            return Ok(());
+            return;
         };
         for file in &moved.files {
-            self.write(node, file, self.replaced(&file.text))?;
+            self.write(node, file, self.replaced(&file.text));
         }
         let mut listed = self.observed.view.iter().flat_map(|it| &it.members);
         let url = self.request.spec.client_url(&moved.member);
@@ -226,7 +225,6 @@ impl Builder<'_> {
                 node.has_systemd && self.request.spec.etcd.service.manage,
             );
         }
-        Ok(())
     }
 
     fn member_list(&mut self) {
@@ -281,7 +279,7 @@ impl Builder<'_> {
         let Some(apiserver) = &node.apiserver else {
             return Ok(());
         };
-        self.write(node, apiserver, self.replaced(&apiserver.text))?;
+        self.write(node, apiserver, self.replaced(&apiserver.text));
         if !serves {
             return Ok(());
         }
@@ -306,7 +304,7 @@ impl Builder<'_> {
                     node,
                     file,
                     text.map_err(|error| by_hand(node, file, &error.to_string()))?,
-                )?;
+                );
             }
         }
         Ok(())
@@ -379,23 +377,11 @@ impl Builder<'_> {
             })
     }
 
-    fn write(
-        &mut self,
-        node: &NodeFiles,
-        file: &ServiceFile,
-        contents: String,
-    ) -> Result<(), Refusal> {
-        if contents == file.text {
-            return Ok(());
+    fn write(&mut self, node: &NodeFiles, file: &ServiceFile, contents: String) {
+        if contents != file.text {
+            let step = Action::WriteFile(rewrite(file, contents));
+            self.push(&node.member.name, step);
         }
-        if contents.contains(char::REPLACEMENT_CHARACTER) {
-            return Err(by_hand(node, file, "it is not UTF-8"));
-        }
-        self.push(
-            &node.member.name,
-            Action::WriteFile(rewrite(file, contents)),
-        );
-        Ok(())
     }
 
     fn restart(&mut self, node: &NodeFiles, unit: &str, is_managed: bool) {
