@@ -3,6 +3,7 @@
 mod recover;
 
 use clap::{Args, Subcommand};
+pub(super) use recover::recover_all;
 
 use super::error::Outcome;
 use super::member::{self, GrowArgs, ShrinkArgs};

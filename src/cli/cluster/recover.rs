@@ -16,7 +16,7 @@ use etcdha_workflow::cluster::recover::{
 use etcdha_workflow::cluster::restore::{
     ClusterRestoreRequest, DEFAULT_BUMP, LastWrites, last_writes,
 };
-use etcdha_workflow::snapshot::drill::find_program;
+use etcdha_workflow::snapshot::drill::{EtcdProgram, find_program};
 use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
 
 use crate::cli::apiserver::parse_wait;
@@ -25,12 +25,16 @@ use crate::cli::change::{PlanReport, StateArgs, nothing_to_do};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
+use crate::cli::member::CommonArgs;
 use crate::cli::output::{Output, elapsed, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::snapshot::{ClusterRestore, SavedReport, ensure_members_remain, save_unreported};
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
+
+const SCRATCH: &str = "/var/tmp";
+const BACKUPS: &str = "/var/backups/etcd";
 
 /// Bring a cluster back from the disks that are left when its quorum is lost for good
 ///
@@ -62,7 +66,7 @@ pub(super) struct RecoverArgs {
     #[arg(
         long,
         value_name = "DIR",
-        default_value = "/var/tmp",
+        default_value = SCRATCH,
         help_heading = "Target"
     )]
     scratch: PathBuf,
@@ -71,7 +75,7 @@ pub(super) struct RecoverArgs {
     #[arg(
         long,
         value_name = "DIR",
-        default_value = "/var/backups/etcd",
+        default_value = BACKUPS,
         help_heading = "Target"
     )]
     backups: PathBuf,
@@ -121,6 +125,42 @@ pub(super) fn run(args: &RecoverArgs, session: &Session, output: &Output) -> Out
         .map(|path| find_program(Some(path), None))
         .transpose()?;
     let spec = cluster_source::load(session, &args.cluster)?;
+    recover(args, spec, program.as_ref(), session, output)
+}
+
+/// Recovers all members as a part of another command. The snapshot goes to the state directory.
+pub(in crate::cli) fn recover_all(
+    spec: Cluster,
+    common: &CommonArgs,
+    wait: Duration,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    let args = RecoverArgs {
+        file: session.run.state().join("rescued.db"),
+        program: None,
+        scratch: SCRATCH.into(),
+        backups: BACKUPS.into(),
+        without: Vec::new(),
+        started_empty: Vec::new(),
+        save_only: false,
+        wait,
+        kubernetes: common.kubernetes.clone(),
+        change: common.change,
+        state: common.state.clone(),
+        etcd: common.etcd.clone(),
+        cluster: common.cluster.clone(),
+    };
+    recover(&args, spec, None, session, output)
+}
+
+fn recover(
+    args: &RecoverArgs,
+    spec: Cluster,
+    program: Option<&EtcdProgram>,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
     cluster_source::ensure_known_nodes(&args.started_empty, &spec)?;
     let access = etcd::access(&args.etcd, Some(&spec))?;
     let (run, backups) = (&session.run, session.run.backups());
@@ -168,7 +208,7 @@ pub(super) fn run(args: &RecoverArgs, session: &Session, output: &Output) -> Out
                 past: past.map_err(receipt_error)?,
                 backup: backup.as_ref(),
                 backups: &args.backups,
-                program: program.as_ref(),
+                program,
                 file: recovery.destination(&copies)?,
                 wait: args.wait,
             };

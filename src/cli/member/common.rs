@@ -24,9 +24,9 @@ pub(in crate::cli) struct CommonArgs {
     #[command(flatten)]
     pub(in crate::cli) state: StateArgs,
     #[command(flatten)]
-    pub(super) etcd: EtcdArgs,
+    pub(in crate::cli) etcd: EtcdArgs,
     #[command(flatten)]
-    pub(super) kubernetes: KubeconfigArgs,
+    pub(in crate::cli) kubernetes: KubeconfigArgs,
     #[command(flatten)]
     pub(in crate::cli) cluster: ClusterArgs,
 }

@@ -1,6 +1,7 @@
 //! `etcdha member update`.
 
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
@@ -9,8 +10,9 @@ use etcdha_model::NodeName;
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{Context, Plan};
 use etcdha_workflow::certs::files_in_use::with_files_in_use;
+use etcdha_workflow::cluster::recover;
 use etcdha_workflow::member::update::{
-    MemberUpdateRequest, address_gone, declare, moved, observe, plan,
+    COMMAND, MemberUpdateRequest, address_gone, declare, moved, observe, plan,
 };
 use etcdha_workflow::{Cluster, member};
 
@@ -18,6 +20,7 @@ use super::add::etcd_member;
 use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::change::{Change, Changed, Scope, backups, receipts};
+use crate::cli::cluster::recover_all;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -35,14 +38,14 @@ use crate::cli::{cluster_source, etcd, secrets};
 ///
 /// If the old address is gone already, write the new one into the cluster file, also under ssh:, and
 /// run this without --address. Then the apiserver, the kubelets and the kubeconfigs move too, and so
-/// does every other member whose address is gone.
+/// does every other member whose address is gone. If that is all of them, the cluster is rebuilt from
+/// their disks, as by `cluster recover`.
 ///
 /// Examples:
 ///   $ etcdha member update m2 --address 10.0.0.22
 ///   $ etcdha member update m2
 ///
-/// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied,
-/// 5 all members have moved, and cluster recover comes next
+/// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct UpdateArgs {
@@ -73,9 +76,54 @@ pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outc
     let spec = with_files_in_use(cluster_source::load(session, &args.common.cluster)?);
     etcd_member(&spec, &args.node)?;
     session.run.fetch_receipts().map_err(receipt_error)?;
+    // A recovery sets the members' files aside, so nothing else can be planned until it is done.
+    let receipt = match interrupted_recovery(session) {
+        Some(receipt) => receipt,
+        None => match update(args, &spec, session, output)? {
+            Some(receipt) => receipt,
+            None => return Ok(ExitCode::Done),
+        },
+    };
+    let after = |error: CliError| error.after("correct the members' files", &receipt);
+    let moved = request(args, &spec, false, session)?.spec;
+    recover_all(moved, &args.common, args.wait, session, output).map_err(|error| {
+        let error = error.fix("for the flags of a recovery, run it by itself first: etcdha cluster recover rescued.db");
+        if args.common.change.dry_run { error } else { after(error) }
+    })?;
+    if !args.common.change.dry_run
+        && update(args, &spec, session, output)
+            .map_err(after)?
+            .is_some()
+    {
+        return Err(after(CliError::failed(
+            "the recovered cluster has no quorum",
+        )));
+    }
+    Ok(ExitCode::Done)
+}
+
+/// The receipt of the recovery that an earlier run of this command has begun.
+fn interrupted_recovery(session: &Session) -> Option<PathBuf> {
+    let unfinished = session.run.unfinished()?;
+    let (plan, request) = (
+        &unfinished.receipt.plan,
+        unfinished.receipt.request.as_ref()?,
+    );
+    (plan.command == recover::COMMAND && request.command == COMMAND)
+        .then(|| unfinished.path.shown())
+}
+
+/// Plans and applies the move. Returns its receipt if the members now need a recovery to find each
+/// other.
+fn update(
+    args: &UpdateArgs,
+    spec: &Cluster,
+    session: &Session,
+    output: &Output,
+) -> Outcome<Option<PathBuf>> {
     let (both, only_new) = (
-        request(args, &spec, true, session)?,
-        request(args, &spec, false, session)?,
+        request(args, spec, true, session)?,
+        request(args, spec, false, session)?,
     );
     let access = etcd::access(&args.common.etcd, Some(&both.spec))?;
     block_on(async {
@@ -110,19 +158,10 @@ pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outc
         match change.run_and_report(context, output).await? {
             Changed::DryRun => {}
             Changed::Nothing => output.note("Nothing to do: the member has these addresses."),
-            Changed::Applied(_) if needs_recovery => {
-                output.warn(
-                    "the cluster is still down, because no member knows where the others are",
-                );
-                output.note(format!(
-                    "Next: etcdha cluster recover rescued.db, then etcdha member update {}",
-                    args.node
-                ));
-                return Ok(ExitCode::Problems);
-            }
+            Changed::Applied(applied) if needs_recovery => return Ok(Some(applied.receipt_path)),
             Changed::Applied(_) => output.note("Next: etcdha status"),
         }
-        Ok(ExitCode::Done)
+        Ok(None)
     })?
 }
 

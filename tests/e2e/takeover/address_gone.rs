@@ -61,19 +61,34 @@ fn one_member_of_three_moves_although_etcdha_is_killed_and_then_two() {
 }
 
 #[test]
-fn all_members_move_by_way_of_a_recovery() {
+fn all_members_move_in_one_command_although_etcdha_is_killed() {
     let cluster = Installed::new(Layout::Kubeasz, 3);
     let hosts = &cluster.hosts;
     etcdha(hosts, 0, "discover e1 e2 e3");
     for name in NAMES {
         renumber_and_declare(hosts, name);
     }
-    let advice = "Next: etcdha cluster recover rescued.db, then etcdha member update e1";
-    assert_has(&etcdha(hosts, 5, "member update e1 --yes"), advice);
-    etcdha(hosts, 0, "cluster recover rescued.db --yes");
-    etcdha(hosts, 0, "member update e1 --yes");
+    let killed_at = run_with_kills(|| hosts.etcdha(&["member", "update", "e1", "--yes"]));
+    assert!(
+        killed_at.iter().any(|it| it.contains("new data")),
+        "{killed_at:?}"
+    );
+    assert_has(&etcdha(hosts, 0, "member update e1"), "Nothing to do");
     etcdha(hosts, 0, "status");
     cluster.assert_word("first");
+}
+
+#[test]
+fn kubeadm_with_three_masters_that_have_all_moved_is_back_after_one_command() {
+    let names = ["m1", "m2", "m3"];
+    let masters = Masters::stock(&names);
+    etcdha(&masters, 0, "discover m1 --force");
+    for name in names {
+        renumber_and_declare(&masters, name);
+    }
+    etcdha(&masters, 0, "member update m1 --yes");
+    assert_has(&etcdha(&masters, 0, "status"), "tolerates 1 failure");
+    assert_kubernetes_is_back(&masters, &masters.host("m1").address().to_string());
 }
 
 #[test]

@@ -52,3 +52,6 @@ pub struct MemberUpdateRequest {
     /// The backup directory on each host, with the manifests that earlier runs replaced.
     pub backup_dir: PathBuf,
 }
+
+/// The command name in plans and receipts.
+pub const COMMAND: &str = "member update";

@@ -31,7 +31,7 @@ pub fn plan(
     let quorum_status = observed.view.quorum_status();
     let (spec, on) = (&request.spec, member.name.as_str());
     let mut plan = Plan {
-        command: "member update".into(),
+        command: super::COMMAND.into(),
         headline: format!("move {on} of cluster {} to {}", spec.name, member.address),
         steps: Vec::new(),
         checked: vec![format!(

@@ -15,7 +15,7 @@ use super::MARKER;
 use super::observe::{Move, NodeFiles, Observed};
 use crate::Refusal;
 use crate::cluster::release_notes::require_supported;
-use crate::member::update::MemberUpdateRequest;
+use crate::member::update::{COMMAND, MemberUpdateRequest};
 use crate::node::files::rewrite;
 
 const MARKER_MODE: u32 = 0o644;
@@ -53,7 +53,10 @@ pub fn plan(request: &MemberUpdateRequest, observed: &Observed) -> Result<Plan, 
     if let Some(file) = request.declaration.clone() {
         builder.push(Target::Operator, Action::WriteFile(file));
     }
-    for moved in observed.moves.iter().filter(|_| serves) {
+    // The named member's marker goes last, because a repeated run looks for that one.
+    let mut finished = Vec::from_iter(observed.moves.iter().filter(|_| serves));
+    finished.sort_by_key(|it| it.member.name == request.name);
+    for moved in finished {
         let WriteFile {
             what,
             path,
@@ -76,7 +79,7 @@ pub fn plan(request: &MemberUpdateRequest, observed: &Observed) -> Result<Plan, 
     let targets =
         Vec::from_iter(moves().map(|it| format!("{} to {}", it.member.name, it.member.address)));
     Ok(Plan {
-        command: "member update".into(),
+        command: COMMAND.into(),
         headline: format!(
             "move {} in cluster {}",
             targets.join(", "),
@@ -134,7 +137,7 @@ fn notes(observed: &Observed) -> Vec<String> {
     notes
         .push("Correct DNS, load balancers and the clients on other machines yourself.".to_owned());
     if observed.needs_recovery() {
-        notes.push("All members have moved, so none finds another. This corrects their files; etcdha cluster recover comes next.".to_owned());
+        notes.push("All members have moved, so none finds another. This plan corrects their files. Two more follow: the cluster is rebuilt from their disks, as by etcdha cluster recover, and Kubernetes gets the new addresses.".to_owned());
     }
     notes
 }
