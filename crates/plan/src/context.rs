@@ -46,6 +46,8 @@ pub struct Context {
     pub restore_failed: bool,
     /// Since when the most recently started learner is known to be connected to its peers.
     pub connected_since: Option<tokio::time::Instant>,
+    /// When this run has started that learner.
+    pub learner_started: Option<std::time::SystemTime>,
     /// The identity of each node's root directory when a step first used it.
     pub roots: Arc<Mutex<BTreeMap<Host, Directory>>>,
 }

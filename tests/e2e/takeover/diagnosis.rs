@@ -1,6 +1,7 @@
 //! `status` and `member add` name the cause of a fault, and their advice works.
 
 use std::fs;
+use std::net::Ipv4Addr;
 
 use etcdha_testbed::{capture, wait};
 
@@ -64,6 +65,7 @@ fn each_fault_is_named_and_its_advice_works() {
     );
     shell(e3, "systemctl start --no-block etcd.service");
     hosts.wait_healthy();
+    a_full_disk_is_named(&cluster);
 
     shell(
         e3,
@@ -79,6 +81,20 @@ fn each_fault_is_named_and_its_advice_works() {
         &etcdha(hosts, 0, "certs renew e3 --yes"),
         "the copy on e2 signs",
     );
+}
+
+fn a_full_disk_is_named(cluster: &Installed) {
+    let e2 = cluster.hosts.host("e2");
+    shell(
+        e2,
+        "systemctl stop etcd; cd /var/lib; mv etcd/member .; mount -t tmpfs -o size=300M,mode=700 disk etcd
+        mv member etcd; ! cat /dev/zero >etcd/filler",
+    );
+    let start = "systemctl start --no-block etcd.service";
+    let advice = format!("fix: free up space on e2, then on e2: {start}");
+    diagnosed(cluster, "e2: the disk of /var/lib/etcd is full", &advice);
+    shell(e2, &format!("rm /var/lib/etcd/filler; {start}"));
+    cluster.hosts.wait_healthy();
 }
 
 fn faults_of_certificates(cluster: &Installed) {
@@ -176,6 +192,31 @@ fn connections_are_tried_before_a_join(cluster: &Installed) {
         &format!("extraNames: [{source}, e1.lab"),
     );
     etcdha(hosts, 0, "certs renew e1 --yes");
+
+    // The kernel of e1 knows nothing of this address when it picks one.
+    let translated = Ipv4Addr::from_bits(source.to_bits() + 100);
+    shell(
+        e1,
+        &format!(
+            "ip address add {translated}/24 dev eth0
+            iptables -t nat -A POSTROUTING -d {} -p tcp --dport 2380 -j SNAT --to {translated}",
+            e2.address()
+        ),
+    );
+    let failed = etcdha(hosts, 1, "member add --yes");
+    assert_has(
+        &failed,
+        &format!("add {translated} to that member's extraNames"),
+    );
+    assert_eq!(cluster.etcdctl("e1", "member list").lines().count(), 1);
+    let names = format!("extraNames: [{source}");
+    edit(
+        hosts,
+        "etcdha.yaml",
+        &names,
+        &format!("{names}, {translated}"),
+    );
+    etcdha(hosts, 0, "certs renew --yes");
     etcdha(hosts, 0, "member add --yes");
     let log = e3.check(&["journalctl", "-u", "etcd"]).unwrap().stdout;
     assert!(!log.contains("does not match any of DNSNames"), "{log}");

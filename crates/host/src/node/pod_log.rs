@@ -3,6 +3,7 @@
 //! A line of a container's log is `TIME STREAM TAG TEXT` (the CRI's format). etcd writes JSON, or
 //! `DATE TIME LEVEL | TEXT` before 3.5; Kubernetes writes klog's `LEVELmmdd TIME PID FILE] TEXT`.
 
+use std::net::IpAddr;
 use std::time::SystemTime;
 
 use etcdha_model::without_credentials;
@@ -63,6 +64,21 @@ pub fn service_failure(journal: &str) -> Option<String> {
         .strip_prefix("panic: ")
         .and_then(|message| fatal.next().filter(|it| it.starts_with(message)));
     Some(logged.unwrap_or(last))
+}
+
+/// The source address of a peer that etcd has rejected because the peer's certificate lacks it
+/// (`checkCertSAN` in etcd's `listener_tls.go`).
+pub fn rejected_peer(log: &str) -> Option<IpAddr> {
+    let mut rejections = log
+        .lines()
+        .filter(|line| line.contains("rejected connection"));
+    rejections.find_map(|line| {
+        let address = match line.split_once(r#"\" does not match any of DNSNames"#) {
+            Some((before, _)) => before.rsplit('"').next()?,
+            None => line.split_once(", not ")?.1.split('"').next()?,
+        };
+        address.parse().ok()
+    })
 }
 
 fn parse_problem(line: &str) -> Option<Reason> {
@@ -167,6 +183,27 @@ mod tests {
             service_failure(&format!("ready to serve client requests\n{failed}")),
             None
         );
+    }
+
+    #[test]
+    fn a_peer_is_rejected_only_for_its_address() {
+        let rejected = |error: &str| {
+            format!(
+                r#"{{"msg":"rejected connection","remote-addr":"1.1.1.1:2","error":"{error}"}}"#
+            )
+        };
+        let by_name = rejected(r#"tls: \"10.0.0.9\" does not match any of DNSNames [\"m1\"]"#);
+        for (journal, expected) in [
+            (by_name, Some("10.0.0.9")),
+            (
+                rejected("x509: certificate is valid for ::1, not fd00::9"),
+                Some("fd00::9"),
+            ),
+            (rejected("EOF"), None),
+        ] {
+            let expected = expected.map(|it| it.parse().unwrap());
+            assert_eq!(rejected_peer(&journal), expected, "{journal}");
+        }
     }
 
     #[test]

@@ -10,6 +10,7 @@ use tokio::time::{Instant, sleep};
 use super::Operation;
 use super::display::duration;
 use super::member_list::{JoinTarget, while_listed};
+use super::static_pod::rejected_peer;
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
@@ -55,17 +56,17 @@ impl Operation for WaitCaughtUp {
     async fn run(
         &self,
         context: &mut Context,
-        _on: &str,
+        on: &str,
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let connected = context.connected_since.take().unwrap_or_else(Instant::now);
+        let started = context.learner_started.take();
         let access = context.access()?;
-        while_listed(
-            access,
-            &self.member,
-            caught_up(access, self, connected, progress),
-        )
-        .await
+        let wait = caught_up(access, self, connected, progress);
+        let outcome = while_listed(access, &self.member, wait).await?;
+        // A learner that needs no snapshot also catches up if only its own connections work.
+        let rejected = started.and_then(|since| rejected_peer(context.node(on).ok()?, since));
+        rejected.map_or(Ok(outcome), Err)
     }
 }
 

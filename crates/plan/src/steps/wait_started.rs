@@ -1,7 +1,7 @@
 //! Waits until the new member has started.
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use etcdha_clients::etcd::{ClusterAccess, Connection, MemberInfo, Membership};
 use etcdha_host::Hosts;
@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::Operation;
 use super::display::duration;
 use super::member_list::{JoinTarget, while_listed};
-use super::static_pod::{ETCD, explain};
+use super::static_pod::{ETCD, explain, rejected_peer};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
@@ -45,16 +45,38 @@ impl Operation for WaitStarted {
         on: &str,
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        let access = context.access()?;
-        let wait = started(access, &self.member, self.deadline_seconds, progress);
+        let (access, began) = (context.access()?, SystemTime::now());
+        let wait = async {
+            tokio::select! {
+                outcome = started(access, &self.member, self.deadline_seconds, progress) => outcome,
+                error = rejection(context, on, began) => Err(error),
+            }
+        };
         let mut wait = Box::pin(while_listed(access, &self.member, wait));
         let (since, outcome) = tokio::select! {
             outcome = &mut wait => (None, outcome),
             since = connected(&access.hosts, &self.member) => (Some(since), (&mut wait).await),
         };
         drop(wait);
-        context.connected_since = since;
+        (context.connected_since, context.learner_started) = (since, Some(began));
         outcome.map_err(|error| explain(context, [on], ETCD, error))
+    }
+}
+
+/// Pause between two searches of the learner's log.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Completes once the learner has rejected a member, whose snapshot would then never arrive.
+async fn rejection(context: &Context, on: &str, since: SystemTime) -> StepError {
+    loop {
+        sleep(LOG_INTERVAL).await;
+        if let Some(error) = context
+            .node(on)
+            .ok()
+            .and_then(|it| rejected_peer(it, since))
+        {
+            return error;
+        }
     }
 }
 

@@ -39,6 +39,29 @@ pub fn etcd_failure(node: &Node) -> Option<String> {
     reason.is_fatal.then_some(reason.text)
 }
 
+/// Returns the error for a learner whose log shows that it has rejected a member since that time.
+/// Address translation on the way shows nowhere else. A log that can't be read shows nothing.
+pub(in crate::steps) fn rejected_peer(node: &Node, since: SystemTime) -> Option<StepError> {
+    let log = if let Some(pod) = find(node, ETCD) {
+        let path = pod.logs().ok()?.into_iter().next()?;
+        node.modified(&path).ok()?.filter(|it| *it >= since)?;
+        tail(node, &path)?
+    } else {
+        systemd::is_controllable(&node.host).ok()?.then_some(())?;
+        systemd::journal(&node.host, "*etcd*", since).ok()?
+    };
+    let (on, source) = (&node.name, pod_log::rejected_peer(&log)?);
+    Some(StepError::Refused {
+        id: "source-address",
+        what: format!(
+            "{on} rejects a member that connects from {source}, which its peer certificate lacks"
+        ),
+        fix: format!(
+            "add {source} to that member's extraNames in the cluster file, then: etcdha certs renew"
+        ),
+    })
+}
+
 fn find<'a>(node: &'a Node, name: &str) -> Option<Pod<'a>> {
     let files = node.manifests(Path::new(MANIFESTS)).ok()?;
     let read = |file| Pod::read(node, &Path::new(MANIFESTS).join(file)).ok()?;

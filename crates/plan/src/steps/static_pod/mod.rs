@@ -37,7 +37,7 @@ use etcdha_host::tcp::{TcpProbeResult, probe};
 use etcdha_host::{files, systemd};
 use etcdha_manifest::another_attempt;
 pub use explain::etcd_failure;
-pub(super) use explain::{explain, explain_running};
+pub(super) use explain::{explain, explain_running, rejected_peer};
 pub(super) use pod::{APISERVER, ETCD};
 use pod::{Pod, manifest_at};
 use tokio::time::{Instant, sleep};
