@@ -42,7 +42,9 @@ pub enum UnitError {
     #[error(transparent)]
     Member(#[from] RenderError),
     /// A path that systemd does not accept.
-    #[error("{what} {found:?} is not an absolute path of printable characters")]
+    #[error(
+        "{what} {found:?} is not an absolute path without blanks, quotes and control characters"
+    )]
     Path {
         /// Which path.
         what: &'static str,
@@ -344,8 +346,8 @@ mod tests {
             ]
             .join("\n"),
             @r#"
-            binary "etcd" is not an absolute path of printable characters
-            environment file "/etc/etcd env" is not an absolute path of printable characters
+            binary "etcd" is not an absolute path without blanks, quotes and control characters
+            environment file "/etc/etcd env" is not an absolute path without blanks, quotes and control characters
             "etcd user" is not a valid user name: expected letters, digits, '-', '_' or a number
             --data-dir: "x" is not an absolute path of printable characters
             "#

@@ -194,7 +194,7 @@ fn absolute(path: &Path) -> Result<&Path, CliError> {
         Ok(path)
     } else {
         Err(CliError::usage(format!(
-            "{text:?} is not an absolute path of printable characters"
+            "{text:?} is not an absolute path in ASCII without blanks and quotes"
         ))
         .fix("name the program's path on the node, such as /usr/local/bin/etcdha"))
     }

@@ -12,6 +12,9 @@ use super::{API_VERSION, Bundle, BundleFile, INDEX, Index, KIND};
 /// Maximum size of a bundle in bytes, compressed or not. A typical one has about 30,000.
 pub const MAX_BYTES: u64 = 4 << 20;
 
+/// The offset of the magic number in a tar header.
+const TAR_MAGIC_AT: usize = 257;
+
 /// An error decoding a bundle.
 #[derive(Debug, thiserror::Error)]
 pub enum BundleError {
@@ -19,6 +22,9 @@ pub enum BundleError {
     /// it may quote a private key.
     #[error("it is not a complete tar.gz")]
     Damaged,
+    /// A browser has decompressed the archive, so its checksum is gone.
+    #[error("it is a plain tar, as a browser may leave it, and not the tar.gz that was created")]
+    Decompressed,
     /// The archive is far larger than any real bundle.
     #[error("it holds more than {MAX_BYTES} bytes")]
     TooBig,
@@ -87,6 +93,12 @@ impl Bundle {
 
 /// Returns the archive's files, with their entry names as paths.
 fn entries(bytes: &[u8]) -> Result<Vec<BundleFile>, BundleError> {
+    if bytes
+        .get(TAR_MAGIC_AT..)
+        .is_some_and(|it| it.starts_with(b"ustar"))
+    {
+        return Err(BundleError::Decompressed);
+    }
     // Decompress everything first, because gzip's checksum is at the end.
     let mut decompressed = Zeroizing::new(Vec::new());
     if MultiGzDecoder::new(bytes)

@@ -84,6 +84,16 @@ fn the_first_format_is_read() {
     assert!(first.file(Path::new("/etc/etcdha/etcdha.yaml")).is_some());
 }
 
+#[test]
+fn a_bundle_that_was_decompressed_is_named_so() {
+    let (bytes, mut tar) = (bundle(b"a").encode().unwrap(), Vec::new());
+    std::io::copy(&mut flate2::read::GzDecoder::new(&bytes[..]), &mut tar).unwrap();
+    assert!(matches!(
+        Bundle::decode(&tar),
+        Err(BundleError::Decompressed)
+    ));
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 

@@ -45,7 +45,7 @@ pub struct FrontendJob {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrontendJobError {
     /// A path that can't be mounted, or that systemd does not accept.
-    #[error("{0:?} is not an absolute path of printable characters")]
+    #[error("{0:?} is not an absolute path without blanks, quotes and control characters")]
     Path(String),
     /// An invalid image reference.
     #[error("{0:?} is not a valid image: expected such as registry.example/etcdha:0.1.0")]

@@ -54,7 +54,7 @@ pub(super) fn data_dir(
         ));
     }
     if let Some(directory) = given.or(directory) {
-        ensure_no_separate_wal(pod, container, flags, &directory)?;
+        ensure_no_separate_wal(pod, container, flags, &directory, hints.is_service)?;
         return Ok(Some(directory));
     }
     let shown = flag.unwrap_or("a directory that --data-dir does not name");
@@ -71,6 +71,7 @@ fn ensure_no_separate_wal(
     container: &Container,
     flags: &Flags<'_>,
     data: &Path,
+    is_service: bool,
 ) -> Result<(), Undetermined> {
     let Some(flag) = flags.get("wal-dir") else {
         return Ok(());
@@ -88,9 +89,17 @@ fn ensure_no_separate_wal(
         "etcd keeps its log apart from its data, in {log} (--wal-dir): etcdha manages members that have \
          both in one directory"
     );
+    let (stop, start) = if is_service {
+        ("systemctl stop", "its unit's files and start it")
+    } else {
+        (
+            "take its manifest out of the directory",
+            "the manifest and put it back",
+        )
+    };
     let fix = format!(
-        "move the log: stop etcd (take its manifest out of the directory), mkdir {usual}, move the files \
-         of {log} there, remove --wal-dir from the manifest and put it back",
+        "move the log: stop etcd ({stop}), mkdir {usual}, move the files of {log} there, remove \
+         --wal-dir from {start}",
         usual = default_wal.display()
     );
     Err(Undetermined::new(what, fix))
