@@ -96,9 +96,14 @@ fn certify(layout: Layout, pki: &KubeadmPki, host: &Host, all: &[Host]) {
     if host.name() == "e1" {
         copy("etcd/ca.key", &key_of(&ca));
     }
-    let names = all
-        .iter()
-        .map(|it| format!("DNS:{0},DNS:{0}.lab,IP:{1}", it.name(), layout.address(it)));
+    let names = all.iter().map(|it| {
+        format!(
+            "DNS:{0},DNS:{0}.lab,IP:{1},IP:{2}",
+            it.name(),
+            it.address(),
+            it.address6()
+        )
+    });
     let leaf = Leaf {
         common_name: "installer",
         organization: None,

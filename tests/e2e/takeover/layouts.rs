@@ -13,7 +13,7 @@ pub(super) const UNIT: &str = "/etc/systemd/system/etcd.service";
 pub(super) enum Layout {
     /// Variables; members are numbered, and certificates are named after the hosts.
     Kubespray,
-    /// Flags in the unit; one pair for everything, and the CA in another directory.
+    /// Flags in the unit; one pair for everything, and the CA in another directory. Here with dual stack.
     Kubeasz,
     /// Variables, and kubeadm's names in one directory. Here with IPv6 and a required common name.
     Etcdadm,
@@ -31,6 +31,14 @@ impl Layout {
             "/var/lib/etcd/default"
         } else {
             "/var/lib/etcd"
+        }
+    }
+
+    pub(super) fn release(self) -> EtcdRelease {
+        if self == Debian {
+            EtcdRelease::V3_4
+        } else {
+            EtcdRelease::V3_5
         }
     }
 
@@ -119,7 +127,7 @@ impl Layout {
             host.install(&binaries.etcd(release).unwrap()).unwrap();
             return;
         }
-        let program = binaries.debian_etcd(EtcdRelease::V3_4).unwrap();
+        let program = binaries.debian_etcd(self.release()).unwrap();
         host.install(&program).unwrap();
         shell(host, "mv /usr/local/bin/etcd /usr/bin");
         let package = program.ancestors().nth(3).unwrap();
@@ -139,6 +147,13 @@ impl Layout {
         let (client, peer) = (self.url(host, 2379), self.url(host, 2380));
         let listeners = match self {
             ConfigFile => ["https://0.0.0.0:12379", "https://0.0.0.0:12380"].map(str::to_owned),
+            Kubeasz => {
+                let second = format!("https://[{}]", host.address6());
+                [
+                    format!("{client},{second}:2379,{}", self.local_url()),
+                    format!("{peer},{second}:2380"),
+                ]
+            }
             _ => [format!("{client},{}", self.local_url()), peer.clone()],
         };
         let mut settings = vec![
@@ -189,11 +204,13 @@ impl Layout {
             Kubespray => (
                 format!("EnvironmentFile={file}\n{start}\nRestart=always\nRestartSec=10s"),
                 format!(
-                    "{variables}ETCD_PROXY=off\nETCD_INITIAL_CLUSTER_STATE=new\nETCDCTL_CERT={client}\n"
+                    "{variables}ETCD_PROXY=off\nETCD_METRICS=basic\nETCD_PEER_CLIENT_CERT_AUTH=True\n\
+                     ETCD_INITIAL_CLUSTER_TOKEN=k8s_etcd\nETCD_INITIAL_CLUSTER_STATE=new\nETCDCTL_CERT={client}\n"
                 ),
             ),
             Kubeasz => {
                 let flags = lines(|flag, value| format!(" \\\n  --{flag}={value}"));
+                let flags = flags + " --wal-dir= --quota-backend-bytes=8589934592";
                 (
                     format!(
                         "WorkingDirectory=/var/lib/etcd\n{start}{flags}\nRestart=always\nRestartSec=15"

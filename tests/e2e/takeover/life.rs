@@ -3,6 +3,7 @@
 use std::fs;
 
 use etcdha_pki::inspect::first_certificate;
+use etcdha_testbed::Binaries;
 
 use super::fixture::{Installed, NAMES, assert_has, etcdha, shell};
 use super::layouts::{Layout, UNIT};
@@ -50,6 +51,7 @@ fn live_through(layout: Layout) {
     assert_has(&fs::read_to_string(e2.path(file)).unwrap(), "# Only here.");
 
     documented(hosts, "snapshot save");
+    the_other_commands_work(&cluster);
     cluster.etcdctl("e3", "put word second");
     documented(hosts, "snapshot restore");
     cluster.assert_word("first");
@@ -60,6 +62,7 @@ fn live_through(layout: Layout) {
     documented(hosts, "cluster recover");
     hosts.host("e3").reboot().unwrap();
     cluster.assert_word("third");
+    a_member_gets_another_address(&cluster);
 }
 
 fn a_host_joins_like_its_peers(cluster: &Installed) {
@@ -92,6 +95,49 @@ fn a_host_joins_like_its_peers(cluster: &Installed) {
         layout == Layout::Kubeasz || units[0] == units[1],
         "{units:?}"
     );
+}
+
+fn the_other_commands_work(cluster: &Installed) {
+    let hosts = &cluster.hosts;
+    for line in [
+        "config check",
+        "node check",
+        "member list",
+        "member move-leader e3 --yes",
+        "member remove e3 --allow-quorum-risk --yes",
+        "member add e3 --yes",
+        "snapshot schedule install --as systemd /var/backups/etcd --yes",
+    ] {
+        etcdha(hosts, 0, line);
+    }
+    let etcd = Binaries::find().etcd(cluster.layout.release()).unwrap();
+    let etcd = hosts.host("op").install(&etcd).unwrap();
+    etcdha(
+        hosts,
+        0,
+        &format!("snapshot drill backups/ --etcd {}", etcd.display()),
+    );
+}
+
+/// This comes last, because the new address would not survive a reboot.
+fn a_member_gets_another_address(cluster: &Installed) {
+    let (hosts, e3) = (&cluster.hosts, cluster.hosts.host("e3"));
+    let address = if cluster.layout == Layout::Etcdadm {
+        let address = format!("{}1", e3.address6());
+        shell(
+            e3,
+            &format!("ip address add {address}/64 dev eth0 nodad preferred_lft 0"),
+        );
+        address
+    } else {
+        e3.add_address().unwrap().to_string()
+    };
+    etcdha(
+        hosts,
+        0,
+        &format!("member update e3 --address {address} --allow-quorum-risk --yes"),
+    );
+    etcdha(hosts, 0, "status");
 }
 
 fn certificates_are_renewed_in_place(cluster: &Installed) {
