@@ -102,6 +102,8 @@ async fn members_leave_and_a_lost_cluster_is_recovered_whatever_fails() {
     lead("m2");
     kill_at(&fixture, "member remove m2 --yes", "move leadership");
     assert_eq!(cluster.members()[1]["remark"], "leaving");
+    // The run may have recorded its next step before the kill, which leaves it unfinished.
+    cluster.run_expecting(0, &["abandon", "--yes"]);
     lead("m2");
     let steps = ["move leadership", "remove member", "data aside"];
     fixture.run_with_faults("member remove m2", "m2", &steps);
