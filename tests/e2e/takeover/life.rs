@@ -3,13 +3,14 @@
 use std::fs;
 
 use etcdha_pki::inspect::first_certificate;
-use etcdha_testbed::Binaries;
+use etcdha_testbed::{Binaries, capture};
 
 use super::fixture::{Installed, NAMES, assert_has, etcdha, shell};
 use super::layouts::{Layout, UNIT};
 use crate::guide::Guide;
 use crate::kubernetes::masters::Masters;
 use crate::member_remove::run_with_kills;
+use crate::support::json;
 
 /// Runs a command as docs/existing-clusters.md prints it.
 fn documented(hosts: &Masters, command: &str) -> String {
@@ -99,9 +100,17 @@ fn a_host_joins_like_its_peers(cluster: &Installed) {
 
 fn the_other_commands_work(cluster: &Installed) {
     let hosts = &cluster.hosts;
+    let checked = capture(&mut hosts.etcdha(&["node", "check", "-o", "json"])).unwrap();
+    for finding in json(&checked.stdout)["findings"].as_array().unwrap() {
+        // The speed of the disk depends on the other tests.
+        let is_slow_disk = finding["rule"] == "N010";
+        assert!(
+            is_slow_disk || finding["severity"] == "warning",
+            "{finding}"
+        );
+    }
     for line in [
         "config check",
-        "node check",
         "member list",
         "member move-leader e3 --yes",
         "member remove e3 --allow-quorum-risk --yes",
