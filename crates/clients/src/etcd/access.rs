@@ -61,11 +61,7 @@ impl fmt::Debug for TlsMaterial {
 impl TlsMaterial {
     /// Builds the TLS configuration for connecting to any member.
     pub(super) fn config(&self) -> Result<ClientConfig, String> {
-        let identity = self.identity.as_ref();
-        let mut config = http::request::config(&HttpTls {
-            ca: &self.ca,
-            identity: identity.map(|(certificate, key)| (certificate.as_slice(), key)),
-        })?;
+        let mut config = http::request::config(&self.into())?;
         // Servers require ALPN.
         config.alpn_protocols = vec![b"h2".to_vec()];
         Ok(config)
@@ -78,6 +74,16 @@ impl ClusterAccess {
         Self {
             endpoints,
             ..self.clone()
+        }
+    }
+}
+
+impl<'a> From<&'a TlsMaterial> for HttpTls<'a> {
+    fn from(tls: &'a TlsMaterial) -> Self {
+        let identity = tls.identity.as_ref();
+        Self {
+            ca: &tls.ca,
+            identity: identity.map(|(certificate, key)| (certificate.as_slice(), key)),
         }
     }
 }

@@ -111,6 +111,21 @@ impl Connection {
         Ok(connection)
     }
 
+    /// Connects to the first of these URLs that answers.
+    ///
+    /// # Errors
+    /// [`ClusterError::NoEndpointAnswers`].
+    pub async fn to_any(urls: &[ClientUrl], access: &ClusterAccess) -> Result<Self, ClusterError> {
+        let mut tried = Vec::new();
+        for url in urls {
+            match Self::open(url, access).await {
+                Ok(connection) => return Ok(connection),
+                Err(error) => tried.push(error.to_string()),
+            }
+        }
+        Err(ClusterError::NoEndpointAnswers { tried })
+    }
+
     /// Waits until a learner knows a token issued by another member. One that is far behind may
     /// take longer than this waits; its next response then says so.
     async fn wait_until_known(&self) {

@@ -17,7 +17,7 @@ const CALL: &str = "HashKV";
 /// The slowest rate at which a member is expected to read its database. etcd maps the file with
 /// `MADV_RANDOM`, so whatever has left the page cache costs one disk read per 4 KiB. This allows
 /// for 500 reads a second.
-const MIN_BYTES_PER_SECOND: u64 = 2 << 20;
+pub(super) const MIN_BYTES_PER_SECOND: u64 = 2 << 20;
 
 /// The error for a compacted revision, which old releases also give for the compaction revision.
 pub(super) const COMPACTED: &str = "required revision has been compacted";

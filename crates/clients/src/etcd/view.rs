@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
+use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, Revision};
 
 use super::access::ClusterAccess;
 use super::connection::MemberStatus;
@@ -25,6 +25,9 @@ pub struct ClusterView {
     /// Endpoints that belong to other clusters.
     pub others: Vec<OtherCluster>,
 }
+
+/// The alarm of a database that has reached its quota.
+pub const NOSPACE: &str = "NOSPACE";
 
 /// A raised alarm.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +52,11 @@ pub struct MemberView {
 }
 
 impl MemberView {
+    /// The release that it runs, if it answers.
+    pub fn release(&self) -> Option<EtcdVersion> {
+        self.status.as_ref().ok()?.version.parse().ok()
+    }
+
     /// Returns true if the member answers and, as a voter, reaches a quorum.
     pub fn is_healthy(&self) -> bool {
         self.status
@@ -69,6 +77,30 @@ impl MemberView {
 }
 
 impl ClusterView {
+    /// The same view without [`NOSPACE`]. Every member reports that alarm as its own error, although
+    /// all of them vote and read.
+    #[must_use]
+    pub fn ignoring_nospace(mut self) -> Self {
+        self.alarms.retain(|alarm| alarm.kind != NOSPACE);
+        for status in self.members.iter_mut().flat_map(|it| &mut it.status) {
+            status.errors.retain(|error| !error.contains(NOSPACE));
+        }
+        self
+    }
+
+    /// True if a member reports [`NOSPACE`].
+    pub fn is_full(&self) -> bool {
+        let statuses = self.members.iter().flat_map(|it| &it.status);
+        statuses
+            .flat_map(|it| &it.errors)
+            .any(|error| error.contains(NOSPACE))
+    }
+
+    /// The member with this ID.
+    pub fn member(&self, id: MemberId) -> Option<&MemberView> {
+        self.members.iter().find(|member| member.info.id == id)
+    }
+
     /// The members that vote.
     pub fn voters(&self) -> impl Iterator<Item = &MemberView> {
         self.members.iter().filter(|member| !member.info.is_learner)

@@ -130,10 +130,7 @@ impl WaitPublished {
         access: &ClusterAccess,
         node: &Node,
     ) -> Result<(), String> {
-        let tls = access.tls.as_ref().map(|tls| HttpTls {
-            ca: &tls.ca,
-            identity: (tls.identity.as_ref()).map(|(cert, key)| (cert.as_slice(), key)),
-        });
+        let tls = access.tls.as_ref().map(HttpTls::from);
         let url = &self.client_url.0;
         let vars = http::request::get(
             &access.hosts,

@@ -1,6 +1,6 @@
 //! What an operator should know about the releases that a cluster runs. Pure.
 
-use etcdha_clients::etcd::ClusterView;
+use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_model::{
     ClusterSpec, EtcdSpec, EtcdVersion, FORGOTTEN_PROMOTIONS, FaultScope, PROMOTION_REPAIR_RELEASE,
 };
@@ -9,8 +9,7 @@ use crate::Refusal;
 
 /// The releases of the members that respond, lowest first.
 pub(crate) fn releases(view: &ClusterView) -> Vec<EtcdVersion> {
-    let statuses = view.members.iter().filter_map(|m| m.status.as_ref().ok());
-    let mut releases: Vec<EtcdVersion> = statuses.filter_map(|s| s.version.parse().ok()).collect();
+    let mut releases = Vec::from_iter(view.members.iter().filter_map(MemberView::release));
     releases.sort();
     releases.dedup();
     releases
@@ -44,7 +43,7 @@ pub(crate) fn pending_downgrade(view: &ClusterView) -> Option<&str> {
 
 /// The two ways out of a pending downgrade.
 pub(crate) const END_DOWNGRADE: &str =
-    "restart every member with that release, or run `etcdctl downgrade cancel`";
+    "finish it with `etcdha downgrade --to VERSION`, or run `etcdctl downgrade cancel`";
 
 /// The problem for `status` while a downgrade is pending.
 pub(crate) fn downgrade_problem(view: &ClusterView) -> Option<String> {
@@ -66,9 +65,14 @@ pub(crate) fn outdated_file(spec: &ClusterSpec, view: &ClusterView) -> Option<St
     } else {
         ""
     };
+    let upgrade = if declared > newest {
+        format!("; or upgrade them: etcdha upgrade --to {declared}")
+    } else {
+        String::new()
+    };
     Some(format!(
         "the cluster file says etcd {declared}, but members run {newest}: set etcd.version{image} \
-         to {newest} before you add a member"
+         to {newest} before you add a member{upgrade}"
     ))
 }
 
