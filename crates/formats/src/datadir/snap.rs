@@ -43,6 +43,26 @@ pub struct SnapFile {
     pub store: Vec<u8>,
 }
 
+impl SnapFile {
+    /// The paths of what clients have stored through the v2 API. etcd's own entries are below `/0`.
+    ///
+    /// # Errors
+    /// The payload is not a v2 store.
+    pub fn v2_keys(&self) -> Result<Vec<String>, SnapError> {
+        if self.store.is_empty() {
+            return Ok(Vec::new());
+        }
+        let store: serde_json::Value = serde_json::from_slice(&self.store)
+            .map_err(|_| SnapError("its v2 store is not JSON"))?;
+        let keys = store["Root"]["Children"]["1"]["Children"].as_object();
+        Ok(keys
+            .into_iter()
+            .flatten()
+            .map(|(name, _)| format!("/{name}"))
+            .collect())
+    }
+}
+
 /// Why a `.snap` file is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("damaged .snap file: {0}")]
