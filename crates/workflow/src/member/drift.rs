@@ -45,9 +45,8 @@ pub(crate) fn notes(spec: &Cluster, member: &MemberSpec) -> Result<Vec<String>, 
             "the files of {name} do not determine --{flags}, so the cluster file counts"
         ));
     }
-    // The kubelet restarts a pod by itself.
-    if setup.service.is_some() && node.host.can_run() {
-        let changed = changed_since_start(&node, &setup, &unresolved)?;
+    if node.host.can_run() {
+        let changed = changed_since_start(&node, &setup)?;
         notes.extend(
             changed.map(|what| format!("{name} has not restarted since a change of {what}")),
         );
@@ -96,16 +95,29 @@ fn differences(spec: &ClusterSpec, member: &MemberSpec, setup: &EtcdSetup) -> Ve
     found
 }
 
-fn changed_since_start(
+/// Names what has changed in the files since the process started.
+pub(crate) fn changed_since_start(
     node: &Node,
     setup: &EtcdSetup,
-    unresolved: &[String],
 ) -> Result<Option<String>, FileError> {
     let Some((process, started)) = setup.process(node)? else {
         return Ok(None);
     };
     let Some(config) = setup.service.as_ref().and_then(EtcdService::config_path) else {
-        let flags = changed_flags(&setup.settings, &started, unresolved);
+        let unresolved = match &setup.service {
+            Some(service) => service.unresolved(),
+            // A pod's image, the kubelet and a shell add values that its manifest does not show.
+            None => {
+                let is_hidden = |flag: &&String| {
+                    setup
+                        .settings
+                        .get(*flag)
+                        .is_none_or(|it| it.contains(['$', '`']))
+                };
+                started.keys().filter(is_hidden).cloned().collect()
+            }
+        };
+        let flags = changed_flags(&setup.settings, &started, &unresolved);
         return Ok((!flags.is_empty()).then(|| format!("--{}", flags.join(", --"))));
     };
     let now = Timestamp::now();
