@@ -34,7 +34,7 @@ pub(crate) fn run(bytes: &[u8]) {
             assert_flag_value(&pod, container, &name, Some(VALUE));
         }
         Edit::RemoveFlag { name, .. } => assert_flag_value(&pod, container, &name, None),
-        Edit::SetAnnotation { .. } | Edit::AddMount { .. } => {}
+        Edit::SetAnnotation { .. } | Edit::AddMount { .. } | Edit::SetImage { .. } => {}
     }
 }
 

@@ -95,7 +95,7 @@ pub(crate) fn replacement(name: &str, version: &EtcdVersion) -> Option<String> {
 }
 
 /// The feature gate that replaces an experimental flag.
-fn gate_of(name: &str) -> Option<&'static str> {
+pub(crate) fn gate_of(name: &str) -> Option<&'static str> {
     let found = FEATURE_GATES.iter().find(|(flag, _)| *flag == name);
     found.map(|(_, gate)| *gate)
 }
@@ -186,7 +186,7 @@ impl KnownFlag {
 }
 
 /// Experimental booleans of 3.5 that became feature gates in 3.6 (`server/features`).
-const FEATURE_GATES: [(&str, &str); 6] = [
+pub(crate) const FEATURE_GATES: [(&str, &str); 6] = [
     ("experimental-initial-corrupt-check", "InitialCorruptCheck"),
     (
         "experimental-compact-hash-check-enabled",

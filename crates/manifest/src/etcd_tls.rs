@@ -1,14 +1,9 @@
 //! The changes of a member's flags that take it from plain HTTP to mutual TLS.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use etcdha_model::{EtcdUrl, Scheme};
-
-use crate::flags::{Flags, Program};
-use crate::patch::{Edit, HostMount, patch};
-use crate::pod::{PathInPod, ProbeAction, ProbePort, StaticPod};
-use crate::{EtcdPkiPaths, EtcdSettings, names_a_file};
+use crate::{EtcdPkiPaths, EtcdSettings};
 
 /// One restart of every member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,86 +97,10 @@ fn with_https(list: &str, keeps_plain: bool) -> String {
     Vec::from_iter(all.map(str::trim).filter(|it| seen.insert(*it))).join(",")
 }
 
-/// Returns the static pod with these flags, and with mounts for the files that they name.
-///
-/// # Errors
-/// Why it can't be edited, or would fail its probes.
-pub fn pod_with(text: &str, changes: &Changes) -> Result<String, String> {
-    let pod = StaticPod::parse(text.as_bytes()).map_err(|error| error.to_string())?;
-    let etcd = Program::Etcd
-        .container(&pod)
-        .ok_or("no container of its manifest runs etcd")?;
-    let flags = Flags::of(etcd, Program::Etcd.dialect());
-    let (mut edits, mut directories) = (Vec::new(), BTreeSet::new());
-    for (flag, value) in changes {
-        if *flag == "listen-client-urls"
-            && [&etcd.liveness, &etcd.startup]
-                .into_iter()
-                .flatten()
-                .any(|it| needs_plain(&it.action, value))
-        {
-            return Err(
-                "a probe uses the client port without TLS; point it at --listen-metrics-urls"
-                    .to_owned(),
-            );
-        }
-        if names_a_file(flag)
-            && !matches!(pod.locate(etcd, value), PathInPod::Host { path, .. } if path == *value)
-        {
-            directories.extend(Path::new(value).parent().map(|it| it.display().to_string()));
-        }
-        let (container, name, value) = (etcd.name.value.clone(), (*flag).to_owned(), value.clone());
-        edits.push(match flags.get(flag) {
-            Some(_) => Edit::SetFlag {
-                container,
-                name,
-                value,
-            },
-            None => Edit::AddFlag {
-                container,
-                name,
-                value,
-                after: None,
-            },
-        });
-    }
-    edits.extend(
-        directories
-            .into_iter()
-            .zip(1..)
-            .map(|(path, number)| Edit::AddMount {
-                container: etcd.name.value.clone(),
-                mount: HostMount {
-                    volume: format!("etcd-tls-{number}"),
-                    host_path: path.clone(),
-                    host_type: None,
-                    mount_path: path,
-                    read_only: true,
-                },
-            }),
-    );
-    patch(text, &edits).map_err(|error| error.to_string())
-}
-
-/// True if a probe fails once etcd has only these client listeners.
-fn needs_plain(probe: &ProbeAction, listeners: &str) -> bool {
-    let urls: Vec<EtcdUrl> = listeners
-        .split(',')
-        .filter_map(|it| it.parse().ok())
-        .collect();
-    urls.iter().all(|it| it.scheme == Scheme::Https)
-        && match probe {
-            ProbeAction::HttpGet(get) => {
-                matches!(get.port.value, ProbePort::Number(port) if urls.iter().any(|it| it.port == port))
-            }
-            ProbeAction::Exec(words) => !words.iter().any(|it| it.contains("https://")),
-            _ => false,
-        }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::etcd_edit::pod_with;
 
     #[test]
     fn a_pod_gets_a_mount_and_keeps_the_listener_that_its_probe_needs() {
@@ -189,13 +108,17 @@ mod tests {
                    command: [etcd, --name=a]\n    livenessProbe: {httpGet: {port: 2379}}\n";
         let listeners = |keeps_plain| {
             (
-                "listen-client-urls",
-                with_https("http://0.0.0.0:2379", keeps_plain),
+                "listen-client-urls".to_owned(),
+                Some(with_https("http://0.0.0.0:2379", keeps_plain)),
             )
         };
         let both = pod_with(
             pod,
-            &vec![listeners(true), ("cert-file", "/pki/s.crt".into())],
+            &[
+                listeners(true),
+                ("cert-file".into(), Some("/pki/s.crt".into())),
+            ]
+            .into(),
         )
         .unwrap();
         assert!(
@@ -204,7 +127,7 @@ mod tests {
             "{both}"
         );
         assert!(
-            pod_with(&both, &vec![listeners(false)])
+            pod_with(&both, &[listeners(false)].into())
                 .unwrap_err()
                 .contains("a probe")
         );

@@ -6,6 +6,8 @@
 use std::net::IpAddr;
 use std::ops::Range;
 
+use super::EtcdSettings;
+use super::patch::content_end;
 use super::yaml::{NodeId, NodeKind, Style, Tree, parse, quote_like};
 
 /// `etcd.external.endpoints` of a ClusterConfiguration; empty if etcd is local.
@@ -58,6 +60,61 @@ pub fn with_addresses(text: &str, name: &str, address: IpAddr, extra: &[IpAddr])
 pub fn with_setting(text: &str, section: &str, name: &str, value: &str) -> Option<String> {
     let tree = parse(text.as_bytes()).ok()?;
     with_entry(&tree, section, name, &word(&tree, value))
+}
+
+/// Returns the cluster file with `etcd.service.binary` set.
+pub fn with_binary(text: &str, path: &str) -> Option<String> {
+    let tree = parse(text.as_bytes()).ok()?;
+    let entry = format!("{}: {}", word(&tree, "binary"), word(&tree, path));
+    let service =
+        unshared(&tree, tree.root(), "etcd").and_then(|it| unshared(&tree, it, "service"));
+    let Some(service) = service.filter(|it| !tree.entries(*it).is_empty()) else {
+        return with_entry(&tree, "etcd", "service", &format!("{{{entry}}}"));
+    };
+    if let Some(old) = unshared(&tree, service, "binary") {
+        return replaced(&tree, tree.node(old).span.clone(), &word(&tree, path));
+    }
+    if tree.is_flow(service) {
+        return prepended(&tree, service, &entry);
+    }
+    let first = tree.entries(service).first()?.0;
+    let at = tree.node(first).span.start;
+    replaced(
+        &tree,
+        at..at,
+        &(entry + &new_line(&tree, indent_of(&tree, first))),
+    )
+}
+
+/// Returns the cluster file with another list in place of `etcd.extraArgs`.
+pub fn with_extra_args(text: &str, settings: &EtcdSettings) -> Option<String> {
+    let tree = parse(text.as_bytes()).ok()?;
+    let etcd = unshared(&tree, tree.root(), "etcd")?;
+    let (name, list) = (
+        key(&tree, etcd, "extraArgs")?,
+        unshared(&tree, etcd, "extraArgs")?,
+    );
+    let item = |(name, value): (&String, &String)| {
+        let value = serde_json::Value::from(value.as_str());
+        format!(
+            "{{{}: {}, {}: {value}}}",
+            word(&tree, "name"),
+            word(&tree, name),
+            word(&tree, "value")
+        )
+    };
+    let items = Vec::from_iter(settings.iter().map(item));
+    let new = if items.is_empty() || tree.is_flow(list) {
+        format!(": [{}]", items.join(", "))
+    } else {
+        let dash = new_line(&tree, indent_of(&tree, name) + 2) + "- ";
+        format!(":{dash}{}", items.join(&dash))
+    };
+    replaced(
+        &tree,
+        tree.node(name).span.end..content_end(&tree, list),
+        &new,
+    )
 }
 
 /// Returns the cluster file with `pki.ca` set.

@@ -58,6 +58,9 @@ const fn range(minor: u64, from: u64, fixed: u64) -> PatchRange {
 /// Promotions are not recorded in the database, which etcd 3.6 starts from.
 pub const FORGOTTEN_PROMOTIONS: &str = "forgotten-promotions";
 
+/// A member that stops during a defragmentation applies entries twice.
+pub const KILLED_WHILE_DEFRAGMENTING: &str = "killed-while-defragmenting";
+
 /// A dead member has to be removed before another one can be added.
 pub const NO_ADDITION_WITH_ONE_DOWN: &str = "no-addition-with-one-down";
 
@@ -91,7 +94,7 @@ pub const ETCD_FAULTS: [EtcdFault; 14] = [
         source: "https://github.com/etcd-io/etcd/pull/20995",
     },
     EtcdFault {
-        id: "killed-while-defragmenting",
+        id: KILLED_WHILE_DEFRAGMENTING,
         what: "may end up at another revision than the others if it stops while it is defragmented",
         scope: FaultScope::Defragmentation,
         releases: &[range(5, 0, 6)],

@@ -38,8 +38,8 @@ pub use drains::{Drains, DrainsError};
 pub use duration::{DurationError, parse_duration};
 pub use endpoint::{Endpoint, EndpointError};
 pub use etcd_faults::{
-    ETCD_FAULTS, EtcdFault, FORGOTTEN_PROMOTIONS, FaultScope, NO_ADDITION_WITH_ONE_DOWN,
-    PROMOTION_REPAIR_RELEASE, PatchRange, UPDATE_PROMOTES,
+    ETCD_FAULTS, EtcdFault, FORGOTTEN_PROMOTIONS, FaultScope, KILLED_WHILE_DEFRAGMENTING,
+    NO_ADDITION_WITH_ONE_DOWN, PROMOTION_REPAIR_RELEASE, PatchRange, UPDATE_PROMOTES,
 };
 pub use finding::{Finding, Severity};
 pub use hex::hex;

@@ -53,12 +53,14 @@ pub use steps::{
     PackageManager, ReloadService, SetDrained, VerifyNoWrites,
 };
 pub use steps::{
+    Compact, Defragment, Disarm, EnableDowngrade, EnableUnit, FileToInstall, ForceRaftSnapshot,
+    ImportImages, InstallFiles, PullImage, ReplaceAddress, WaitClusterVersion, WaitRestarted,
+    WaitTls, etcd_failure,
+};
+pub use steps::{
     CopyFromMaster, CopySecret, DeleteNode, DeleteTokens, DrainNode, FirstSnapshot, InstallProgram,
     JoinPart, KUBELET_CONF, KubeadmJoin, KubeadmReset, Kubelet, SetConfigMapServer, SetServer,
     WaitApi, WaitFrontend,
-};
-pub use steps::{
-    EnableUnit, FileToInstall, ImportImages, InstallFiles, ReplaceAddress, WaitTls, etcd_failure,
 };
 pub use target::Target;
 pub use transient::Transient;

@@ -87,6 +87,15 @@ pub struct Request {
     pub options: Option<Options>,
 }
 
+impl Request {
+    /// True if the command was given this flag.
+    pub fn has_option(&self, name: &str) -> bool {
+        self.options
+            .as_ref()
+            .is_some_and(|it| it.contains_key(name))
+    }
+}
+
 /// How a run has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

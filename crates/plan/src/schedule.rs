@@ -142,7 +142,7 @@ mod tests {
     /// A host in capitals stands for a step that runs alone. States are done, started or pending.
     fn ready_steps(hosts: &str, states: &str) -> Vec<usize> {
         let steps = hosts.chars().map(|host| {
-            let action = Action::VerifyMembers(VerifyMembers { voters: 1 });
+            let action = Action::VerifyMembers(VerifyMembers::of(1));
             let step = Step::new(host.to_lowercase().to_string(), action);
             if host.is_uppercase() {
                 step

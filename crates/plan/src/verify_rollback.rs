@@ -7,7 +7,7 @@ use std::fmt;
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, Connection};
-use etcdha_model::{ClientUrl, ClusterId};
+use etcdha_model::{ClientUrl, ClusterId, MemberId};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
@@ -105,6 +105,16 @@ fn expected(receipt: &Receipt, undone: &[usize]) -> Vec<Expected> {
         match &step.action {
             Action::WaitRestored(wait) => expected.extend(after_restore(receipt, undone, wait)),
             Action::WaitPublished(wait) => expected.extend(after_restart(receipt, undone, wait)),
+            Action::WaitRestarted(wait) if was_restarted(receipt, undone, wait.id) => {
+                expected.extend(wait.client_urls.first().map(|url| Expected {
+                    node: step.on.to_string(),
+                    url: url.clone(),
+                    left_cluster: None,
+                    left_url: None,
+                    served_before: wait.old_process.is_some(),
+                    seconds: wait.deadline_seconds,
+                }));
+            }
             _ => {}
         }
     }
@@ -152,9 +162,9 @@ fn after_restore(receipt: &Receipt, undone: &[usize], wait: &WaitRestored) -> Ve
     members.collect()
 }
 
-fn after_restart(receipt: &Receipt, undone: &[usize], wait: &WaitPublished) -> Option<Expected> {
+fn was_restarted(receipt: &Receipt, undone: &[usize], id: MemberId) -> bool {
     let mut steps = (1..).zip(receipt.plan.steps.iter().zip(&receipt.steps));
-    steps.find(|(number, (step, record))| {
+    steps.any(|(number, (step, record))| {
         let Action::RestartMember(restart) = &step.action else {
             return false;
         };
@@ -162,8 +172,14 @@ fn after_restart(receipt: &Receipt, undone: &[usize], wait: &WaitPublished) -> O
         let changes_file = !file.expect.is_recorded_as(&file.contents);
         // A step that failed did not get as far as the restart.
         let was_done = record.error.is_none() || record.outcome != Outcome::Plain;
-        restart.id == wait.id && undone.contains(number) && changes_file && was_done
-    })?;
+        restart.id == id && undone.contains(&number) && changes_file && was_done
+    })
+}
+
+fn after_restart(receipt: &Receipt, undone: &[usize], wait: &WaitPublished) -> Option<Expected> {
+    if !was_restarted(receipt, undone, wait.id) {
+        return None;
+    }
     let mut actions = receipt.plan.steps.iter().map(|step| &step.action);
     let old_host = actions.find_map(|action| match action {
         Action::UpdateMember(update) if update.id == wait.id => Some(update.before.0.host.clone()),

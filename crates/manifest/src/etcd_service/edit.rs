@@ -73,6 +73,36 @@ impl EtcdService {
         Ok(())
     }
 
+    /// The path of etcd in its command, which may be behind a shell.
+    pub fn program(&self) -> Option<String> {
+        let command = self.service.command().join(" ");
+        let mut words = command.split(' ').take_while(|it| !it.starts_with("--"));
+        words
+            .find(|it| it.starts_with('/') && it.ends_with("/etcd"))
+            .map(str::to_owned)
+    }
+
+    /// Makes the unit start the etcd at another path.
+    ///
+    /// # Errors
+    /// No edit has that effect.
+    pub fn set_program(&mut self, path: &str) -> Result<(), String> {
+        let old = self
+            .program()
+            .ok_or("its unit does not start etcd itself")?;
+        let proposals = self.files().enumerate().flat_map(|(index, file)| {
+            places(&file.text, &old)
+                .into_iter()
+                .map(move |at| (index, spliced(&file.text, at, path)))
+        });
+        let is_right = |it: &Self| {
+            it.program().as_deref() == Some(path) && it.all_settings() == self.all_settings()
+        };
+        let found = proposals.filter_map(|it| self.with(it)).find(is_right);
+        *self = found.ok_or_else(|| format!("{old} can't be replaced with {path} in its unit"))?;
+        Ok(())
+    }
+
     /// Possible edits, the least intrusive first.
     fn proposals(&self, flag: &str, old: Option<&str>, new: Option<&str>) -> Vec<Proposal> {
         let files = || self.files().enumerate();

@@ -122,7 +122,7 @@ impl ClusterConfiguration {
         self.set_flags("/etcd/local/extraArgs", &desired)
     }
 
-    fn text(&self) -> Result<String, String> {
+    pub(super) fn text(&self) -> Result<String, String> {
         let text = yaml(&self.document).map(|document| write(&document));
         let text = text.filter(|text| parse_value(text).as_ref() == Ok(&self.document));
         text.ok_or_else(|| "it has a value that etcdha can't write back unchanged".to_owned())
@@ -141,7 +141,7 @@ impl ClusterConfiguration {
         Ok(value)
     }
 
-    fn set(&mut self, pointer: &str, new: &Value) -> Result<(), String> {
+    pub(super) fn set(&mut self, pointer: &str, new: &Value) -> Result<(), String> {
         let old = std::mem::replace(self.field(pointer)?, new.clone());
         if old != *new {
             let was = if old.is_null() {

@@ -18,6 +18,7 @@ mod kubeconfig;
 mod merge;
 mod node;
 mod proxy;
+mod release;
 #[cfg(test)]
 mod tests;
 mod user_config;

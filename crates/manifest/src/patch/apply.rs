@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::edit::Edit;
 use super::error::PatchError;
 use super::flag_edits::Target;
-use super::mount_edits::{add_mount, set_annotation};
+use super::mount_edits::{add_mount, set_annotation, set_image};
 use super::splice::{Splice, splice};
 use crate::Position;
 use crate::pod::StaticPod;
@@ -55,6 +55,7 @@ fn apply(text: &str, edit: &Edit) -> Result<String, PatchError> {
             after,
         } => Target::find(&pod, container)?.add(name, value, after.as_deref())?,
         Edit::RemoveFlag { container, name } => Target::find(&pod, container)?.remove(name)?,
+        Edit::SetImage { container, image } => set_image(&pod, container, image)?,
         Edit::SetAnnotation { key, value } => set_annotation(&pod, key, value)?,
         Edit::AddMount { container, mount } => add_mount(&pod, container, mount)?,
     };
@@ -90,7 +91,7 @@ fn verify_flag(after: &StaticPod, edit: &Edit, at: Position) -> Result<(), Patch
             ..
         } => (container, name, Some(value.as_str())),
         Edit::RemoveFlag { container, name } => (container, name, None),
-        Edit::SetAnnotation { .. } | Edit::AddMount { .. } => return Ok(()),
+        Edit::SetImage { .. } | Edit::SetAnnotation { .. } | Edit::AddMount { .. } => return Ok(()),
     };
     if Target::find(after, container)?.value(name) == wanted {
         Ok(())

@@ -31,6 +31,13 @@ pub enum Edit {
         /// The flag, without dashes.
         name: String,
     },
+    /// Changes a container's image.
+    SetImage {
+        /// The container.
+        container: String,
+        /// The new image.
+        image: String,
+    },
     /// Sets or adds an annotation of the pod.
     SetAnnotation {
         /// Its key.

@@ -116,7 +116,7 @@ pub(super) fn end_of_lines(tree: &Tree, node: NodeId) -> usize {
 }
 
 /// The offset after the last byte of a node.
-pub(super) fn content_end(tree: &Tree, node: NodeId) -> usize {
+pub(crate) fn content_end(tree: &Tree, node: NodeId) -> usize {
     tree.node(last_leaf(tree, node)).span.end
 }
 

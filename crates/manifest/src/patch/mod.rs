@@ -18,3 +18,4 @@ mod tests;
 pub use apply::patch;
 pub use edit::{Edit, HostMount};
 pub use error::PatchError;
+pub(crate) use layout::content_end;

@@ -1,4 +1,4 @@
-//! Edits of volumes, mounts and annotations.
+//! Edits of volumes, mounts, annotations and images.
 
 use serde_json::{Value, json};
 
@@ -146,5 +146,29 @@ pub(super) fn set_annotation(
     };
     change.splices.push(splice);
     change.expected["metadata"]["annotations"][key] = Value::String(value.to_owned());
+    Ok(change)
+}
+
+pub(super) fn set_image(
+    pod: &StaticPod,
+    container: &str,
+    image: &str,
+) -> Result<Change, PatchError> {
+    let (tree, index) = (&pod.tree, find_container(pod, container)?);
+    let (node, mut change) = (unshared_container(pod, index)?, Change::of(pod)?);
+    change
+        .splices
+        .push(match unshared_entry(tree, node, "image")? {
+            None => append_entry(tree, node, &Yaml::Map(vec![("image", Yaml::text(image))]))?,
+            Some(entry) => {
+                let written = quote_like(
+                    editable_style(tree, entry.value)?,
+                    image,
+                    tree.is_flow(node),
+                );
+                Splice::replace(tree.node(entry.value).span.clone(), written)
+            }
+        });
+    change.expected["spec"]["containers"][index]["image"] = image.into();
     Ok(change)
 }

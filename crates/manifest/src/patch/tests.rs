@@ -427,7 +427,7 @@ fn edits_that_would_change_more_are_refused() {
 /// How many lines an edit may touch: removed and added.
 fn allowance(edit: &Edit) -> (usize, usize) {
     match edit {
-        Edit::SetFlag { .. } => (1, 1),
+        Edit::SetImage { .. } | Edit::SetFlag { .. } => (1, 1),
         Edit::AddFlag { .. } => (1, 2),
         Edit::RemoveFlag { .. } => (3, 2),
         Edit::SetAnnotation { .. } => (1, 2),
@@ -447,11 +447,15 @@ fn any_edit(container: &'static str) -> impl Strategy<Value = Edit> {
         Just("initial-cluster-state"),
     ];
     let value = prop_oneof!["[a-z0-9:/.,=\\[\\]-]{0,20}", any::<String>()];
-    (name, value, 0..5_usize).prop_map(move |(name, value, pick)| match pick {
+    (name, value, 0..6_usize).prop_map(move |(name, value, pick)| match pick {
         0 => set(container, name, &value),
         1 => add(container, name, &value, Some("data-dir")),
         2 => remove(container, name),
         3 => annotate("etcdha.dev/x", &value),
+        4 => Edit::SetImage {
+            container: container.to_owned(),
+            image: value,
+        },
         _ => mount(container, "/srv/pki"),
     })
 }

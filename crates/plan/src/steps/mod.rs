@@ -10,16 +10,21 @@ mod backup;
 mod change_kernel;
 mod chown_files;
 mod clean_frontend;
+mod compact;
 mod copy_crl;
 mod copy_from_master;
 mod copy_secret;
+mod defragment;
 mod delete_node;
 mod delete_tokens;
+mod disarm;
 mod display;
 mod drain_node;
+mod enable_downgrade;
 mod enable_unit;
 mod expectation;
 mod first_snapshot;
+mod force_raft_snapshot;
 mod import_images;
 mod install_ca;
 mod install_files;
@@ -38,6 +43,7 @@ mod packaged;
 mod place_certificates;
 mod prepare_data_dir;
 mod promote;
+mod pull_image;
 mod reload_service;
 mod remove_dir;
 mod remove_file;
@@ -75,8 +81,10 @@ mod verify_write_through;
 mod wait_api;
 mod wait_apiserver;
 mod wait_caught_up;
+mod wait_cluster_version;
 mod wait_frontend;
 mod wait_published;
+mod wait_restarted;
 mod wait_restored;
 mod wait_started;
 mod wait_stopped;
@@ -96,16 +104,21 @@ pub use apply_addon::ApplyAddon;
 pub use change_kernel::ChangeKernel;
 pub use chown_files::ChownFiles;
 pub use clean_frontend::CleanFrontend;
+pub use compact::Compact;
 pub use copy_crl::CopyCrl;
 pub use copy_from_master::CopyFromMaster;
 pub use copy_secret::CopySecret;
+pub use defragment::Defragment;
 pub use delete_node::DeleteNode;
 pub use delete_tokens::DeleteTokens;
+pub use disarm::Disarm;
 pub use drain_node::DrainNode;
+pub use enable_downgrade::EnableDowngrade;
 pub use enable_unit::EnableUnit;
 pub use expectation::FileExpectation;
 pub(super) use expectation::sha256;
 pub use first_snapshot::FirstSnapshot;
+pub use force_raft_snapshot::ForceRaftSnapshot;
 pub use import_images::ImportImages;
 pub use install_ca::{CaTarget, InstallCa};
 pub use install_files::{FileToInstall, InstallFiles};
@@ -122,6 +135,7 @@ pub use move_leader::MoveLeader;
 pub use place_certificates::{PlaceCertificates, ReadyPair};
 pub use prepare_data_dir::PrepareDataDir;
 pub use promote::Promote;
+pub use pull_image::PullImage;
 pub use reload_service::ReloadService;
 pub use remove_dir::RemoveDir;
 pub use remove_file::RemoveFile;
@@ -158,8 +172,10 @@ pub use verify_write_through::VerifyWriteThrough;
 pub use wait_api::WaitApi;
 pub use wait_apiserver::WaitApiserver;
 pub use wait_caught_up::WaitCaughtUp;
+pub use wait_cluster_version::WaitClusterVersion;
 pub use wait_frontend::WaitFrontend;
 pub use wait_published::WaitPublished;
+pub use wait_restarted::WaitRestarted;
 pub use wait_restored::{RestoredCluster, RestoredMember, WaitRestored};
 pub use wait_started::WaitStarted;
 pub use wait_stopped::WaitStopped;
@@ -397,10 +413,10 @@ actions! {
     SetServer(Box<SetServer>),
     /// Changes the server of a kubeconfig in a ConfigMap.
     SetConfigMapServer(Box<SetConfigMapServer>),
-/// Replaces a node's former address in kubeadm's ConfigMaps.
-ReplaceAddress(Box<ReplaceAddress>),
-/// Waits until a port speaks TLS.
-WaitTls(WaitTls),
+    /// Replaces a node's former address in kubeadm's ConfigMaps.
+    ReplaceAddress(Box<ReplaceAddress>),
+    /// Waits until a port speaks TLS.
+    WaitTls(WaitTls),
     /// Copies the files that all masters share to a new one.
     CopyFromMaster(CopyFromMaster),
     /// Runs `kubeadm init`, or some of its phases.
@@ -425,4 +441,20 @@ WaitTls(WaitTls),
     DeleteNode(DeleteNode),
     /// Deletes the join tokens that a killed run has left.
     DeleteTokens(DeleteTokens),
+    /// Waits until a member has a new process that has caught up and commits a write.
+    WaitRestarted(WaitRestarted),
+    /// Drops the history before a revision.
+    Compact(Compact),
+    /// Rewrites a member's database without its free pages.
+    Defragment(Defragment),
+    /// Clears alarms, and verifies that the members accept writes.
+    Disarm(Disarm),
+    /// Pulls an image that a host lacks.
+    PullImage(PullImage),
+    /// Makes members take a raft snapshot, so that they replay no older entry.
+    ForceRaftSnapshot(ForceRaftSnapshot),
+    /// Lets members of the previous minor release start.
+    EnableDowngrade(EnableDowngrade),
+    /// Waits until the cluster and its databases are at a minor release.
+    WaitClusterVersion(WaitClusterVersion),
 }

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use etcdha_clients::etcd::{ClusterView, observe_settled};
+use etcdha_clients::etcd::{ClusterView, MemberView, observe, observe_settled};
 use etcdha_host::systemd::{launch, property};
-use etcdha_model::MemberId;
+use etcdha_model::{EtcdVersion, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -29,6 +29,12 @@ pub struct RestartMember {
     pub id: MemberId,
     /// Its manifest, or a file of its service.
     pub file: WriteFile,
+    /// Other files of its service that change with it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub more_files: Vec<WriteFile>,
+    /// The release that the old files start, if the new ones start another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub old_release: Option<EtcdVersion>,
     /// The unit, if etcdha restarts one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
@@ -47,7 +53,15 @@ pub struct RestartMember {
 
 impl fmt::Display for RestartMember {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(unit) = &self.unit
+            && self.file.expect.is_recorded_as(&self.file.contents)
+        {
+            return write!(f, "restart {unit}");
+        }
         self.file.fmt(f)?;
+        self.more_files
+            .iter()
+            .try_for_each(|file| write!(f, ", {}", file.what))?;
         if self.apiserver.is_some() {
             f.write_str(", restart its apiserver")?;
         }
@@ -68,12 +82,15 @@ impl Operation for RestartMember {
         on: &str,
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        let view = observe_settled(context.access()?).await?;
+        let view = observe_settled(context.access()?).await?.ignoring_nospace();
         self.ensure_quorum_without(&view, on, self.spare)?;
         let (node, file) = (context.node(on)?, &self.file);
         let (found, text) = (node.read(&file.path)?, file.contents.as_bytes());
         if self.unit.is_some() || found.as_deref().is_none_or(|found| found == text) {
             let outcome = write(context, on, file)?;
+            for file in &self.more_files {
+                write(context, on, file)?;
+            }
             self.restart(context, on, progress).await?;
             return Ok(outcome);
         }
@@ -106,11 +123,20 @@ impl Operation for RestartMember {
         if found.is_some_and(|found| FileExpectation::of(&found) == self.file.expect) {
             return Ok(());
         }
+        if let Some(old) = &self.old_release
+            && let Ok(view) = observe(context.access()?).await
+        {
+            ensure_can_start(old, &view)?;
+        }
         // With fewer than three members, none may answer until the old file is restored.
         if !self.pauses_writes {
-            self.ensure_quorum_without(&observe_settled(context.access()?).await?, on, 0)?;
+            let view = observe_settled(context.access()?).await?.ignoring_nospace();
+            self.ensure_quorum_without(&view, on, 0)?;
         }
         let roll_back = async {
+            for file in &self.more_files {
+                restore(context, on, file, &Outcome::Plain)?;
+            }
             restore(context, on, &self.file, outcome)?;
             self.restart(context, on, &drop).await
         };
@@ -188,6 +214,19 @@ impl RestartMember {
     }
 }
 
+/// The cluster raises its version by itself as soon as no member runs the old minor release.
+fn ensure_can_start(old: &EtcdVersion, view: &ClusterView) -> Result<(), StepError> {
+    let is_newer =
+        |member: &MemberView| member.release().is_some_and(|it| it.minor() > old.minor());
+    if view.members.iter().all(is_newer) {
+        return Err(StepError::Missing(format!(
+            "all members are upgraded, so etcd {old} can't start any more; finish with etcdha \
+             resume"
+        )));
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use std::net::TcpListener;
@@ -227,6 +266,8 @@ mod tests {
                 expect: FileExpectation::Absent,
                 starts: None,
             },
+            more_files: Vec::new(),
+            old_release: None,
             unit: None,
             spare: 0,
             pauses_writes: false,

@@ -14,9 +14,23 @@ use crate::step::{Outcome, Reversibility, StepError};
 
 /// The expected membership.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct VerifyMembers {
     /// How many voting members there must be.
     pub voters: usize,
+    /// True if the alarm NOSPACE was raised before the change, and is not its failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_full: bool,
+}
+
+impl VerifyMembers {
+    /// Expects so many voters, and no alarm.
+    pub fn of(voters: usize) -> Self {
+        Self {
+            voters,
+            is_full: false,
+        }
+    }
 }
 
 impl fmt::Display for VerifyMembers {
@@ -39,7 +53,7 @@ impl Operation for VerifyMembers {
         _on: &str,
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
-        verify(context.access()?, self.voters).await
+        verify(context.access()?, self).await
     }
 }
 
@@ -49,22 +63,28 @@ const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause between two verifications.
 const VERIFY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Verifies that `voters` members vote, answer linearizable reads and hold the same data.
-async fn verify(access: &ClusterAccess, voters: usize) -> Result<Outcome, StepError> {
+/// Verifies that the expected members vote, answer linearizable reads and hold the same data.
+async fn verify(access: &ClusterAccess, expected: &VerifyMembers) -> Result<Outcome, StepError> {
     // Different data never becomes equal by waiting.
     let may_pass =
         |error: &StepError| !matches!(error, StepError::Cluster(ClusterError::Inconsistent { .. }));
     let poll = Poll::new(VERIFY_TIMEOUT, VERIFY_INTERVAL);
     let found = poll
-        .retry(may_pass, async || verify_once(access, voters).await)
+        .retry(may_pass, async || verify_once(access, expected).await)
         .await?;
     Ok(Outcome::Noted {
         text: found.to_string(),
     })
 }
 
-async fn verify_once(access: &ClusterAccess, voters: usize) -> Result<Consistency, StepError> {
-    let view = observe(access).await?;
+async fn verify_once(
+    access: &ClusterAccess,
+    expected: &VerifyMembers,
+) -> Result<Consistency, StepError> {
+    let (mut view, voters) = (observe(access).await?, expected.voters);
+    if expected.is_full {
+        view = view.ignoring_nospace();
+    }
     let mut unhealthy = view.members.iter().filter_map(|member| {
         member
             .problem()

@@ -4,4 +4,5 @@ pub(crate) mod api;
 pub mod leases;
 pub mod nodes;
 pub mod repoint;
+pub(crate) mod serving;
 pub mod status;

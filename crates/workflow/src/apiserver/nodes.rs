@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdha_clients::apiserver::{
-    EtcdFlags, ProcessIdentity, RunningApiserver, accepts_credentials, ensure_ready,
+    EtcdFlags, ProcessIdentity, RunningApiserver, accepts_credentials,
 };
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
@@ -16,7 +16,7 @@ use etcdha_manifest::apiserver::{ServersOverride, etcd_of};
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod, VolumeSource};
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, Role};
-use etcdha_plan::{ApiserverTarget, CredentialFiles, EtcdUse, Target, WaitApiserver};
+use etcdha_plan::{ApiserverTarget, CredentialFiles, EtcdUse, Target};
 
 use crate::Cluster;
 use crate::node;
@@ -66,45 +66,6 @@ pub(super) fn apiservers_where(
         }
     }
     Ok(names)
-}
-
-/// Returns a step that waits for the node's apiserver, if that is ready and uses only the node's
-/// own member. Such an apiserver has to restart with the member: see `static_pod`.
-///
-/// # Errors
-/// If a manifest can't be read.
-pub(crate) async fn dependent_apiserver(
-    spec: &Cluster,
-    member: &MemberSpec,
-    deadline_seconds: u64,
-) -> Result<Option<WaitApiserver>, FileError> {
-    let nodes = [spec.node(member)];
-    let FoundManifest::One(manifest) = find_manifest(&nodes[0], member, spec)? else {
-        return Ok(None);
-    };
-    let settings = &manifest.settings;
-    let is_own = |url: &ClientUrl| {
-        *url == spec.client_url(member) || member.addresses().any(|ip| url.0.host == Host::Ip(ip))
-    };
-    if !settings.etcd.dial.iter().all(is_own)
-        || running_flags(&nodes[0], &settings.process)?.as_ref() != Some(&settings.etcd.flags)
-    {
-        return Ok(None);
-    }
-    let candidates = credential_candidates(None, &nodes[0], &nodes, settings)?;
-    if let Some(target) =
-        select_credentials(&spec.hosts, member, settings, candidates, &nodes).await
-        && let Ok(access) = target.access(&spec.hosts, &nodes, OBSERVE_TIMEOUT)
-        && ensure_ready(&access).await.is_ok()
-    {
-        return Ok(Some(WaitApiserver {
-            target: Box::new(target),
-            etcd: settings.etcd.clone(),
-            file: manifest.path.clone(),
-            deadline_seconds,
-        }));
-    }
-    Ok(None)
 }
 
 /// The result of searching a node's manifest directory for the apiserver.

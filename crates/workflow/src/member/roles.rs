@@ -255,7 +255,7 @@ pub fn promote(
         push(
             after,
             Target::Cluster,
-            Action::VerifyMembers(VerifyMembers { voters }),
+            Action::VerifyMembers(VerifyMembers::of(voters)),
         );
     }
     Ok(plan)

@@ -208,7 +208,7 @@ mod tests {
         // Every host has that address.
         let behind_loopback = write("127.0.0.1");
         assert_eq!(owner(&receipt("w7", behind_loopback), &ours), other("w7"));
-        let everywhere = Action::VerifyMembers(VerifyMembers { voters: 1 });
+        let everywhere = Action::VerifyMembers(VerifyMembers::of(1));
         assert_eq!(owner(&receipt("all", everywhere), &ours), Owner::This);
     }
 

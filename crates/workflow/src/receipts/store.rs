@@ -230,7 +230,7 @@ mod tests {
     fn a_hosts_receipt_cannot_impersonate_this_machine() {
         let of = |machine: Option<&str>, on: &str, revision| {
             let mut receipt = receipt(10, Some("done"));
-            let step = Step::new(on, Action::VerifyMembers(VerifyMembers { voters: 1 }));
+            let step = Step::new(on, Action::VerifyMembers(VerifyMembers::of(1)));
             receipt.plan.steps.push(step);
             receipt.steps.push(StepRecord::default());
             receipt.machine = machine.map(str::to_owned);

@@ -195,7 +195,7 @@ pub(super) fn plan(spec: &Cluster, bare: &Bare, part: Part) -> Result<Vec<Step>,
         let voters = hosts.len();
         steps.push(Step::new(
             Target::Cluster,
-            Action::VerifyMembers(VerifyMembers { voters }),
+            Action::VerifyMembers(VerifyMembers::of(voters)),
         ));
     }
     for host in hosts {

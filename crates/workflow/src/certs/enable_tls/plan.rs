@@ -1,7 +1,8 @@
 //! The order of steps of `certs enable-tls`. Pure: facts in, plan or refusal out.
 
 use etcdha_manifest::ClusterState;
-use etcdha_manifest::etcd_tls::{Changes, Round, pod_with};
+use etcdha_manifest::etcd_edit::pod_with;
+use etcdha_manifest::etcd_tls::{Changes, Round};
 use etcdha_manifest::member_lists::with_scalar;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, Scheme};
@@ -52,7 +53,7 @@ pub fn plan(
         // A killed run may have restarted a member a moment ago.
         plan.steps.push(Step::new(
             Target::Cluster,
-            Action::VerifyMembers(VerifyMembers { voters }),
+            Action::VerifyMembers(VerifyMembers::of(voters)),
         ));
         plan.notes.push(format!(
             "Each member restarts in turn; {} of {voters} serve meanwhile.",
@@ -142,6 +143,8 @@ fn turn(
         actions.push(Action::RestartMember(Box::new(RestartMember {
             id: info.id,
             file,
+            more_files: Vec::new(),
+            old_release: None,
             unit,
             spare: 0,
             pauses_writes: voters < 3,
@@ -169,7 +172,7 @@ fn turn(
     let verify = (!actions.is_empty()).then(|| {
         Step::new(
             Target::Cluster,
-            Action::VerifyMembers(VerifyMembers { voters }),
+            Action::VerifyMembers(VerifyMembers::of(voters)),
         )
     });
     Ok(actions
@@ -217,7 +220,13 @@ fn edit(member: &mut ObservedMember, changes: &Changes) -> Result<WriteFile, Str
             .map(|(flag, value)| ((*flag).to_owned(), value.clone())),
     );
     let Some(etcd) = &mut setup.service else {
-        let written = rewrite(&member.file, pod_with(&member.file.text, changes)?);
+        let changes = changes
+            .iter()
+            .map(|(flag, it)| ((*flag).to_owned(), Some(it.clone())));
+        let written = rewrite(
+            &member.file,
+            pod_with(&member.file.text, &changes.collect())?,
+        );
         member.file.text.clone_from(&written.contents);
         return Ok(written);
     };

@@ -19,10 +19,7 @@ members:
 ";
 
 fn part(command: &str, steps: usize) -> Plan {
-    let step = Step::new(
-        Target::Cluster,
-        Action::VerifyMembers(VerifyMembers { voters: 4 }),
-    );
+    let step = Step::new(Target::Cluster, Action::VerifyMembers(VerifyMembers::of(4)));
     Plan {
         command: command.into(),
         headline: command.into(),

@@ -21,7 +21,7 @@ use super::plan::Builder;
 use super::preflight::voters_at_end;
 use super::{KubeletRedirect, MemberAddRequest};
 use crate::Cluster;
-use crate::apiserver::nodes::dependent_apiserver;
+use crate::apiserver::serving::dependent_apiserver;
 use crate::frontend::files::drain_step;
 use crate::member;
 use crate::member::config::MemberConfig;
@@ -86,7 +86,7 @@ impl<'a> Builder<'a> {
             if self.steps.is_empty() {
                 self.push(
                     Target::Cluster,
-                    Action::VerifyMembers(VerifyMembers { voters }),
+                    Action::VerifyMembers(VerifyMembers::of(voters)),
                 );
             }
             let redirect = self.redirect_of(config);
@@ -107,6 +107,8 @@ impl<'a> Builder<'a> {
             let restart = RestartMember {
                 id: config.id,
                 file: file.clone(),
+                more_files: Vec::new(),
+                old_release: None,
                 unit: None,
                 spare: fault_tolerance,
                 pauses_writes: false,
@@ -137,7 +139,7 @@ impl<'a> Builder<'a> {
             self.set_drained(config, false);
             self.push(
                 Target::Cluster,
-                Action::VerifyMembers(VerifyMembers { voters }),
+                Action::VerifyMembers(VerifyMembers::of(voters)),
             );
         }
     }

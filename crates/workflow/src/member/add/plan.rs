@@ -295,7 +295,7 @@ impl<'a> Builder<'a> {
         let voters = self.quorum.voters;
         self.push(
             Target::Cluster,
-            Action::VerifyMembers(VerifyMembers { voters }),
+            Action::VerifyMembers(VerifyMembers::of(voters)),
         );
     }
 

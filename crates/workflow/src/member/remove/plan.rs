@@ -70,7 +70,7 @@ pub(crate) fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result
     let are_healthy = members.all(|member| member.is_healthy() || Some(member.info.id) == leaving);
     if are_healthy && !steps.is_empty() {
         let voters = after.voters;
-        let verify = Action::VerifyMembers(VerifyMembers { voters });
+        let verify = Action::VerifyMembers(VerifyMembers::of(voters));
         steps.push(with_voters(after, Target::Cluster, verify));
     }
     if !steps.is_empty() {

@@ -15,8 +15,9 @@ use etcdha_plan::{FileExpectation, LeafIssue, WaitApiserver, WriteFile};
 
 use super::{MemberUpdateRequest, certificates, kubeadm_node};
 use crate::ObserveError;
-use crate::apiserver::nodes::{apiservers_using, dependent_apiserver};
+use crate::apiserver::nodes::apiservers_using;
 use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection, unverified_first};
+use crate::apiserver::serving::dependent_apiserver;
 use crate::certs::signer::{signer, trusted};
 use crate::member::files::MemberFiles;
 use crate::member::health::loopback_peer;

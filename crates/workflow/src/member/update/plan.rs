@@ -69,7 +69,7 @@ pub fn plan(
         let voters = quorum_status.voters;
         plan.steps.push(step(
             Target::Cluster,
-            Action::VerifyMembers(VerifyMembers { voters }),
+            Action::VerifyMembers(VerifyMembers::of(voters)),
         ));
     }
     if let Some((request, facts)) = &observed.apiservers {
@@ -130,6 +130,8 @@ fn restart(
         let action = Action::RestartMember(Box::new(RestartMember {
             id: listed.info.id,
             file: restart.file.clone(),
+            more_files: Vec::new(),
+            old_release: None,
             unit: restart
                 .unit
                 .clone()

@@ -270,9 +270,7 @@ impl Builder<'_> {
         if let Some(view) = observed.view.as_ref().filter(|_| will_serve) {
             self.push(
                 Target::Cluster,
-                Action::VerifyMembers(VerifyMembers {
-                    voters: view.quorum().voters,
-                }),
+                Action::VerifyMembers(VerifyMembers::of(view.quorum().voters)),
             );
         }
     }

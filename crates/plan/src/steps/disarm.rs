@@ -1,0 +1,72 @@
+//! Clears alarms, and verifies that the members accept writes.
+
+use std::fmt;
+
+use etcdha_clients::etcd::{Connection, observe_settled};
+use etcdha_model::bytes;
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+const PROBE_KEY: &str = "/etcdha/after-alarm";
+
+/// The alarms.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Disarm {
+    /// Their kinds. Any member may raise one of them until the step runs.
+    pub kinds: Vec<String>,
+}
+
+impl fmt::Display for Disarm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "disarm {}, verify a write", self.kinds.join(" and "))
+    }
+}
+
+impl Operation for Disarm {
+    fn reversibility(&self) -> Reversibility {
+        // etcd raises an alarm again if its cause is still there.
+        Reversibility::NotNeeded
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        _on: &str,
+        _progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let access = context.access()?;
+        let endpoints = observe_settled(access).await?.live_endpoints();
+        let connection = Connection::to_any(&endpoints, access).await?;
+        for (member, kind) in connection.alarms().await? {
+            if self.kinds.contains(&kind) {
+                connection.disarm(member, &kind).await?;
+            }
+        }
+        // Each member compares its own file with its own quota.
+        for url in &endpoints {
+            let connection = Connection::open(url, access).await?;
+            let written = connection.write_key(PROBE_KEY, "").await;
+            connection.remove_key(PROBE_KEY).await?;
+            if written
+                .as_ref()
+                .is_err_and(|it| it.to_string().contains("space exceeded"))
+            {
+                let status = connection.status().await?;
+                return Err(StepError::Missing(format!(
+                    "{url} is still over its quota, with {} in use of {}. If most is in use, delete keys, \
+                     or raise etcd.quotaBackendBytes and run etcdha member restart --settings. Then: \
+                     etcdha defrag --nospace",
+                    bytes(status.db_in_use),
+                    bytes(status.db_size)
+                )));
+            }
+            written?;
+        }
+        Ok(Outcome::Plain)
+    }
+}

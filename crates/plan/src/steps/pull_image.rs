@@ -1,0 +1,74 @@
+//! Pulls an image that a host lacks, so that no member waits for it while it is down.
+
+use std::fmt;
+
+use etcdha_host::containerd::{self, CTR, IMAGE_TIMEOUT};
+use etcdha_host::kubeadm;
+use serde::{Deserialize, Serialize};
+
+use super::Operation;
+use super::tool;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// The image.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PullImage {
+    /// Its full name.
+    pub image: String,
+}
+
+impl fmt::Display for PullImage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "pull {}",
+            self.image.rsplit('/').next().unwrap_or_default()
+        )
+    }
+}
+
+impl Operation for PullImage {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::NotNeeded
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        on: &str,
+        progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let (node, image) = (context.node(on)?, self.image.as_str());
+        let run = |command: &[&str]| tool::run(node, command, IMAGE_TIMEOUT, None, progress);
+        // Only crictl works with every runtime, and with all of its registry settings.
+        let pulled = if kubeadm::find(&node.host, "crictl")?.is_some() {
+            run(&["crictl", "inspecti", "--quiet", image])
+                .or_else(|_| run(&["crictl", "pull", image]))
+        } else if containerd::images(&node.host)?.contains(image) {
+            Ok(())
+        } else {
+            run(&[
+                &CTR[..],
+                &[
+                    "images",
+                    "pull",
+                    "--hosts-dir=/etc/containerd/certs.d",
+                    image,
+                ],
+            ]
+            .concat())
+        };
+        match pulled {
+            Err(StepError::Missing(why)) => Err(StepError::Refused {
+                id: "image-missing",
+                what: format!("{on} can't get the image {image}\n{why}"),
+                fix: "import it there, or name another with --image of upgrade or downgrade"
+                    .to_owned(),
+            }),
+            pulled => pulled.map(|()| Outcome::Plain),
+        }
+    }
+}
