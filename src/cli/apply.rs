@@ -8,6 +8,7 @@ use etcdha_workflow::ObserveError;
 use etcdha_workflow::apply::{self, ApplyRequest, Inputs};
 use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::control_plane::ControlPlaneStatus;
+use etcdha_workflow::maintenance::has_begun_turns;
 use etcdha_workflow::member::add::{ExistingMembers, MemberAddRequest};
 use etcdha_workflow::member::remove::MemberRemoveRequest;
 use serde::Serialize;
@@ -17,6 +18,7 @@ use super::args::{ChangeArgs, EtcdArgs};
 use super::change::{Change, Changed, Scope, StateArgs, StepEvents, run_error};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
+use super::maintenance::SnapshotFirst;
 use super::member::{ExistingArgs, MAX_LAG};
 use super::output::json::v1;
 use super::output::{Output, Page, Report, Style, sanitize};
@@ -32,7 +34,8 @@ use super::{cluster_source, etcd, secrets};
 /// On bare hosts it creates the cluster with kubeadm. It gives a cluster an endpoint that outlives
 /// any master, joins the masters and workers that are missing, and replaces a master that was
 /// reinstalled. It drains and resets a node with state: absent; one that is only missing from the
-/// file is never removed. If the command is interrupted, run it again.
+/// file is never removed. Members restart in turn for a newer etcd.version, or for other etcd
+/// settings. If the command is interrupted, run it again.
 ///
 /// Example:
 ///   $ etcdha kubeadm discover m1 --member m2=10.0.0.12 --member m3=10.0.0.13
@@ -60,10 +63,12 @@ pub(super) struct ApplyArgs {
     #[arg(long, help_heading = "Behaviour")]
     allow_two: bool,
 
-    /// Remove an absent master although the next failure would then stop all writes
+    /// Remove or restart a member although writes pause, or the next failure would stop them
     #[arg(long, help_heading = "Behaviour")]
     allow_quorum_risk: bool,
 
+    #[command(flatten)]
+    snapshot: SnapshotFirst,
     #[command(flatten)]
     packages: PackagesArgs,
     #[command(flatten)]
@@ -137,12 +142,13 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
         }
         let planned = planned.map_err(etcd::observe_error)?;
         let spec = planned.spec.clone();
-        let change = Change {
+        let mut change = Change {
             plan: planned.plan.clone(),
             args: args.change,
             run: &session.run,
             scope: Scope::cluster(&spec).and("frontend").and("nodes"),
         };
+        let saves = args.snapshot.announce(&mut change)?;
         let receipt = match change.confirm(output)? {
             Some(Changed::Nothing) if !args.change.dry_run => {
                 change.plan.notes.iter().for_each(|note| output.warn(note));
@@ -150,6 +156,11 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             }
             Some(_) => return Ok(ExitCode::Done),
             None => {
+                if saves {
+                    args.snapshot
+                        .save(&spec.name, &etcd::access(&args.etcd, Some(&spec))?, output)
+                        .await?;
+                }
                 let (active, guard) = change.begin(Some(Vec::new()), output)?;
                 let receipt = active.receipt().to_owned();
                 let events = StepEvents::new(output, &change.plan);
@@ -202,6 +213,11 @@ pub(super) fn request(
         packages: None,
         access: etcd::request(etcd, Some(&spec))?,
         ignored_checks: Vec::new(),
+        interrupted: run
+            .interrupted()
+            .filter(|it| has_begun_turns(it))
+            .cloned()
+            .map(Box::new),
         add: MemberAddRequest {
             spec: spec.clone(),
             names: Vec::new(),

@@ -26,6 +26,7 @@ use super::init::{self, InitArgs};
 use super::invocation;
 use super::kubeadm::{self, KubeadmArgs};
 use super::kubeconfig::{self, KubeconfigArgs};
+use super::maintenance::{alarm, compact, defrag, release};
 use super::man::{self, ManArgs};
 use super::manifest::{self, ManifestArgs};
 use super::member::{self, MemberArgs};
@@ -63,14 +64,18 @@ pub struct CommandLine {
 #[derive(Debug, Subcommand)]
 enum Command {
     Abandon(Box<AbandonArgs>),
+    Alarm(Box<alarm::AlarmArgs>),
     Apiserver(ApiserverArgs),
     Apply(Box<ApplyArgs>),
     Bundle(BundleArgs),
     Certs(CertsArgs),
     Cluster(ClusterCommandArgs),
+    Compact(Box<compact::CompactArgs>),
     Completions(CompletionsArgs),
     Config(Box<ConfigArgs>),
+    Defrag(Box<defrag::DefragArgs>),
     Discover(Box<DiscoverArgs>),
+    Downgrade(Box<release::DowngradeArgs>),
     Frontend(FrontendArgs),
     Init(Box<InitArgs>),
     #[command(hide = true)]
@@ -87,6 +92,7 @@ enum Command {
     Status(StatusArgs),
     Topology(TopologyArgs),
     Undo(Box<UndoArgs>),
+    Upgrade(Box<release::UpgradeArgs>),
     Version(VersionArgs),
 }
 
@@ -141,14 +147,18 @@ fn run_in(
 fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
     match command {
         Command::Abandon(args) => abandon::run(&args, session, output),
+        Command::Alarm(args) => alarm::run(&args, session, output),
         Command::Apiserver(args) => apiserver::run(&args, session, output),
         Command::Apply(args) => apply::run(&args, session, output),
         Command::Bundle(args) => bundle::run(&args, session, output),
         Command::Certs(args) => certs::run(&args, session, output),
         Command::Cluster(args) => cluster::run(&args, session, output),
+        Command::Compact(args) => compact::run(&args, session, output),
         Command::Completions(args) => completions::run(&args, output),
         Command::Config(args) => config::run(&args, session, output),
+        Command::Defrag(args) => defrag::run(&args, session, output),
         Command::Discover(args) => discover::run(&args, session, output),
+        Command::Downgrade(args) => release::downgrade(&args, session, output),
         Command::Frontend(args) => frontend::run(&args, session, output),
         Command::Init(args) => init::run(&args, session, output),
         Command::KeptProgram(args) => supervised_child::run(&args),
@@ -164,6 +174,7 @@ fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
         Command::Undo(args) => undo::run(&args, session, output),
         Command::Status(args) => status::run(&args, session, output),
         Command::Topology(args) => topology::run(&args, session, output),
+        Command::Upgrade(args) => release::upgrade(&args, session, output),
         Command::Version(args) => version::run(&args, output),
     }
 }

@@ -27,6 +27,7 @@ mod invocation;
 mod kubeadm;
 mod kubeconfig;
 mod logging;
+mod maintenance;
 mod man;
 mod manifest;
 mod member;

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use clap::Command;
 
 /// The groups, in the order in which an operator needs them.
-const GROUPS: [(&str, &[&str]); 6] = [
+const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Set up",
         &[
@@ -36,6 +36,10 @@ const GROUPS: [(&str, &[&str]); 6] = [
         ],
     ),
     ("Inspect", &["status"]),
+    (
+        "Maintain",
+        &["upgrade", "downgrade", "defrag", "compact", "alarm"],
+    ),
     ("Protect", &["snapshot"]),
     ("Front end", &["frontend"]),
     ("More", &["node", "completions", "man", "version", "help"]),

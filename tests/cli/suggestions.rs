@@ -14,7 +14,7 @@ fn commands_of_other_tools_get_a_suggestion() {
         ("endpoint health", "etcdha status"),
         ("member delete m2", "etcdha member remove MEMBER"),
         ("move-leader m2", "etcdha member move-leader"),
-        ("defrag", "etcdctl defrag"),
+        ("compaction", "etcdha compact"),
         ("alarm list", "etcdha status"),
         ("certs check-expiration", "etcdha certs check"),
         ("config view", "etcdha config show"),

@@ -12,6 +12,7 @@ pub mod control_plane;
 mod documents;
 pub mod frontend;
 pub mod kubeadm;
+pub mod maintenance;
 pub mod manifest;
 pub mod member;
 pub mod node;

@@ -19,6 +19,7 @@ pub(super) use resize::{GrowArgs, ShrinkArgs, grow, shrink};
 pub(super) use row::{address, json_member};
 
 use super::error::Outcome;
+use super::maintenance::restart;
 use super::output::Output;
 use super::session::Session;
 
@@ -37,6 +38,7 @@ enum MemberCommand {
     Promote(Box<roles::PromoteArgs>),
     Remove(Box<remove::RemoveArgs>),
     Replace(Box<replace::ReplaceArgs>),
+    Restart(Box<restart::RestartArgs>),
     Update(Box<update::UpdateArgs>),
 }
 
@@ -48,6 +50,7 @@ pub(super) fn run(args: &MemberArgs, session: &Session, output: &Output) -> Outc
         MemberCommand::Promote(args) => roles::promote(args, session, output),
         MemberCommand::Remove(args) => remove::run(args, session, output),
         MemberCommand::Replace(args) => replace::run(args, session, output),
+        MemberCommand::Restart(args) => restart::run(args, session, output),
         MemberCommand::Update(args) => update::run(args, session, output),
     }
 }

@@ -14,6 +14,7 @@ mod create;
 mod declare;
 mod dependents;
 mod endpoint;
+mod etcd_changes;
 mod facts;
 mod inputs;
 mod join;
@@ -33,9 +34,10 @@ use std::sync::Arc;
 
 use create::Creation;
 pub use dependents::dependents;
+pub use etcd_changes::EtcdChange;
 use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_model::counted;
-use etcdha_plan::{Context, Events, Plan, WriteFile};
+use etcdha_plan::{Context, Events, Plan, Receipt, WriteFile};
 pub(crate) use facts::Facts;
 pub use inputs::Inputs;
 pub use stage::Stage;
@@ -44,11 +46,11 @@ pub use verify::verify;
 use crate::cluster::access::{AccessRequest, cluster_access};
 use crate::member::add::MemberAddRequest;
 use crate::member::expected::Expected;
-use crate::member::phases::MemberChange;
+use crate::member::phases::{MemberChange, Phase};
 use crate::member::remove::MemberRemoveRequest;
 use crate::packages::Packages;
 use crate::run::{ActiveRun, RunError};
-use crate::{Cluster, ObserveError};
+use crate::{Cluster, ObserveError, maintenance};
 
 /// The command's name in plans and receipts.
 pub(crate) const COMMAND: &str = "apply";
@@ -74,6 +76,8 @@ pub struct ApplyRequest {
     pub add: MemberAddRequest,
     /// The options for members that leave.
     pub remove: MemberRemoveRequest,
+    /// The run that is continued, if it was restarting members in turn.
+    pub interrupted: Option<Box<Receipt>>,
 }
 
 impl ApplyRequest {
@@ -154,12 +158,32 @@ pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
 /// Plans for a cluster that runs. The hosts of one that `is_new` are prepared already.
 async fn plan_change(request: ApplyRequest, is_new: bool) -> Result<MemberChange, ObserveError> {
     let skipped = preflight::check_access(&request.spec)?;
+    if request.interrupted.is_some() {
+        // This waits for the member and the apiserver whose turn it was.
+        maintenance::observe(&request.rolling(), &request.etcd()?).await?;
+    }
     let facts = Box::pin(observe::observe(&request.spec)).await?;
-    let notes = preflight::check(&request.spec, &facts, &skipped)?;
+    let mut notes = preflight::check(&request.spec, &facts, &skipped)?;
     Box::pin(check_hosts::check(&request, &facts)).await?;
     let access = request.etcd()?;
     let view = etcd::observe_settled(&access).await?;
-    let phases = order::phases(&Arc::new(request), &facts, &view, is_new);
+    let (mut changes, request) = (etcd_changes::due(&request, &view)?, Arc::new(request));
+    let mut phases = order::phases(&request, &facts, &view, is_new);
+    let changes_members = is_new
+        || phases
+            .iter()
+            .any(|it| matches!(it, Phase::Add(_) | Phase::Remove(_)));
+    if changes_members && changes.contains(&EtcdChange::Release) {
+        changes.clear();
+        notes.push(
+            "Members change first. For the newer etcd.version, run etcdha apply again.".to_owned(),
+        );
+    }
+    phases.extend(
+        changes
+            .into_iter()
+            .map(|it| Phase::Rolling(Arc::clone(&request), it)),
+    );
     let expected = Expected {
         control_plane: Some(facts),
         ..Expected::default()

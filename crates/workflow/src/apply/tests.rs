@@ -121,6 +121,7 @@ fn steps(facts: &Facts) -> String {
             timeout: std::time::Duration::ZERO,
         },
         ignored_checks: Vec::new(),
+        interrupted: None,
         add: add_request(),
         remove: remove_request("m1"),
     };

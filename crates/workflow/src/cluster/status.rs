@@ -408,7 +408,7 @@ fn member_problems(row: &MemberRow, lists_alarms: bool) -> Vec<String> {
     if live.db_size > SMALL_DB && live.db_in_use * 100 < live.db_size * IN_USE_WARNING {
         let percent = live.db_in_use * 100 / live.db_size;
         problems.push(format!(
-            "{name} uses {percent} % of its database file: defragment it"
+            "{name} uses {percent} % of its database file: etcdha defrag"
         ));
     }
     problems
@@ -513,7 +513,7 @@ mod tests {
                 "m3 is a learner: it does not vote yet; if no run is adding it: etcdha member promote m3",
                 "the certificate of m4 expired 3 days ago",
                 "m4 is 9990 raft entries behind the leader",
-                "the alarm stops all writes; fix: compact, defragment, then `etcdctl alarm disarm`",
+                "the alarm stops all writes; fix: etcdha defrag --nospace",
             ]
         );
         let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());

@@ -35,15 +35,10 @@ pub async fn observe(
     for node in node::identity::reachable(spec, spec.control_planes()) {
         etcd_pods.push((node.name.clone(), node.read(&etcd_manifest())?.is_some()));
     }
-    // The view has the ConfigMap's text only for an external etcd.
-    let mut as_external = spec.clone();
-    as_external.topology = Topology::External;
-    let view = KubernetesView::observe(&as_external, kubeconfig, timeout).await;
+    let config = KubernetesView::kubeadm_config(spec, kubeconfig, timeout).await;
     let missing =
         || "no control plane node has admin.conf, or the cluster has no such ConfigMap".into();
-    let config = view
-        .kubeadm
-        .ok_or_else(|| view.query_error.unwrap_or_else(missing));
+    let config = config.and_then(|it| it.ok_or_else(missing));
     Ok(Observed { config, etcd_pods })
 }
 
@@ -52,11 +47,7 @@ pub async fn observe(
 /// # Errors
 /// A [`Refusal`]: `kubeadm-config-unread`, `kubeadm-config-by-hand`, `topology-differs`.
 pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
-    let config = observed.config.as_ref().map_err(|why| {
-        let what = format!("the ConfigMap kubeadm-config can't be read: {why}");
-        let fix = "check the apiservers with etcdha apiserver status, or name a --kubeconfig";
-        Refusal::new("kubeadm-config-unread", what, fix)
-    })?;
+    let config = observed.config.as_ref().map_err(|why| unread(why))?;
     let by_hand = |why: String| {
         let what = format!("the ClusterConfiguration can't be edited: {why}");
         let fix = "edit it yourself: kubectl -n kube-system edit configmap kubeadm-config";
@@ -99,8 +90,14 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
     })
 }
 
+pub(crate) fn unread(why: &str) -> Refusal {
+    let what = format!("the ConfigMap kubeadm-config can't be read: {why}");
+    let fix = "check the apiservers with etcdha apiserver status, or name a --kubeconfig";
+    Refusal::new("kubeadm-config-unread", what, fix)
+}
+
 /// Cuts a note off before the value of a flag or a field if that may hold a secret.
-fn without_secret(note: &str) -> String {
+pub(crate) fn without_secret(note: &str) -> String {
     match note.find(['=', '{']) {
         Some(at) if recorded_text(note) != note => format!("{}…", &note[..=at]),
         _ => note.to_owned(),

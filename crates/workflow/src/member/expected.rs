@@ -20,6 +20,10 @@ pub(crate) struct Expected {
     pub(crate) joining: Vec<NodeName>,
     /// For `apply`, the state before its first phase.
     pub(crate) control_plane: Option<Facts>,
+    /// True if the members will run another release.
+    pub(crate) is_upgraded: bool,
+    /// What the phases will do whose steps can't be predicted.
+    pub(crate) notes: Vec<String>,
 }
 
 impl Expected {

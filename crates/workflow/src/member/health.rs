@@ -1,6 +1,6 @@
 //! Health checks shared by the commands that change members. Pure.
 
-use etcdha_clients::etcd::{Alarm, ClusterView, MemberView, QuorumStatus};
+use etcdha_clients::etcd::{Alarm, ClusterView, MemberView, NOSPACE, QuorumStatus};
 use etcdha_model::{ClusterSpec, NO_ADDITION_WITH_ONE_DOWN};
 
 use crate::Refusal;
@@ -37,22 +37,30 @@ pub(crate) fn no_quorum(quorum_status: QuorumStatus) -> Refusal {
 /// # Errors
 /// `alarm-raised`.
 pub(crate) fn ensure_no_alarm(view: &ClusterView) -> Result<(), Refusal> {
-    let Some(Alarm { member, kind }) = view.alarms.first() else {
+    let Some(alarm) = view.alarms.iter().min_by_key(|it| it.kind == NOSPACE) else {
         return Ok(());
     };
-    let listed = view.members.iter().find(|it| it.info.id == *member);
-    let name = listed.map(|it| it.info.display_name());
-    let fix = match (kind.as_str(), &name) {
-        ("NOSPACE", _) => "compact, defragment, then `etcdctl alarm disarm`".to_owned(),
-        (_, Some(name)) => format!(
-            "its data is damaged: stop the etcd on {name}, run `etcdctl alarm disarm`, then etcdha member replace {name}"
+    let name = view
+        .member(alarm.member)
+        .map_or_else(|| alarm.member.to_string(), |it| it.info.display_name());
+    let what = format!("member {name} has raised the alarm {}", alarm.kind);
+    Err(Refusal::new("alarm-raised", what, alarm_fix(view, alarm)))
+}
+
+/// What ends an alarm.
+pub fn alarm_fix(view: &ClusterView, alarm: &Alarm) -> String {
+    match view.member(alarm.member).map(|it| it.info.display_name()) {
+        _ if alarm.kind == NOSPACE => "etcdha defrag --nospace".to_owned(),
+        Some(name) => format!(
+            "its data is damaged: stop the etcd on {name}, run `etcdha alarm disarm`, then \
+             etcdha member replace {name}"
         ),
-        (_, None) => "if that member was replaced already: `etcdctl alarm disarm`; else etcd's log names the damaged one"
-            .to_owned(),
-    };
-    let name = name.unwrap_or_else(|| member.to_string());
-    let what = format!("member {name} has raised the alarm {kind}");
-    Err(Refusal::new("alarm-raised", what, fix))
+        None => {
+            "if that member was replaced already: `etcdha alarm disarm`; else etcd's log names \
+             the damaged one"
+                .to_owned()
+        }
+    }
 }
 
 /// The cluster's only member, if it is listed at a loopback address, as after a restore by hand

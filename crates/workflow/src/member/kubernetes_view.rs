@@ -47,6 +47,21 @@ impl KubernetesView {
             })
     }
 
+    /// Reads kubeadm's ConfigMap, as a step that does not change it yet; `None` if there is no such
+    /// ConfigMap, or no kubeconfig.
+    pub(crate) async fn kubeadm_config(
+        spec: &Cluster,
+        kubeconfig: Option<&Path>,
+        timeout: Duration,
+    ) -> Result<Option<UpdateKubeadmConfig>, String> {
+        // The view has the ConfigMap's text only for an external etcd.
+        let mut as_external = spec.clone();
+        as_external.topology = Topology::External;
+        Ok(Box::pin(Self::query(&as_external, kubeconfig, timeout))
+            .await?
+            .kubeadm)
+    }
+
     async fn query(
         spec: &Cluster,
         kubeconfig: Option<&Path>,

@@ -15,7 +15,7 @@ use super::add::{self, AddSummary, MemberAddRequest};
 use super::expected::Expected;
 use super::remove::{self, MemberRemoveRequest, RemoveSummary};
 use crate::apiserver::repoint::{self, RepointRequest};
-use crate::apply::{ApplyRequest, Stage};
+use crate::apply::{ApplyRequest, EtcdChange, Stage};
 use crate::node::check::NodeCheckError;
 use crate::node::clean::{self, Prepared};
 use crate::run::{ActiveRun, RunError};
@@ -36,6 +36,8 @@ pub enum Phase {
     UseAllMembers(RepointRequest),
     /// A phase of `apply` that changes no member.
     Apply(Arc<ApplyRequest>, Stage),
+    /// A phase of `apply` that restarts the members in turn.
+    Rolling(Arc<ApplyRequest>, EtcdChange),
 }
 
 /// What a phase does, for its report.
@@ -134,6 +136,10 @@ impl Phase {
                 let plan = repoint::plan_incomplete(request, access, &expected.joining).await?;
                 (&request.spec, plan, Summary::Apply, access.clone(), None)
             }
+            Self::Rolling(request, change) => {
+                let plan = Box::pin(change.plan(request, access, expected)).await?;
+                (&request.spec, plan, Summary::Apply, access.clone(), None)
+            }
             Self::Apply(request, stage) => {
                 let plan = stage.plan(request, expected.control_plane.as_ref()).await?;
                 // Its steps may also run on nodes that are absent.
@@ -187,8 +193,10 @@ impl MemberChange {
             let plan = Box::pin(phase.plan(access, &mut expected)).await?;
             planned.push((phase, plan));
         }
+        let mut plan = join(command, planned.iter().map(|(_, it)| &it.plan).collect());
+        plan.notes.extend(expected.notes);
         Ok(Self {
-            plan: join(command, planned.iter().map(|(_, it)| &it.plan).collect()),
+            plan,
             targets,
             phases: planned,
             access: access.clone(),

@@ -105,6 +105,13 @@ impl EtcdSetup {
         self.files.get(flag).map(PathBuf::as_path)
     }
 
+    /// The directory of its database and its raft snapshots.
+    pub(crate) fn snap_dir(&self, spec: &ClusterSpec) -> PathBuf {
+        self.file("data-dir")
+            .unwrap_or(&spec.etcd.data_dir)
+            .join("member/snap")
+    }
+
     /// The directory of its write-ahead log.
     pub(crate) fn log_dir(&self, spec: &ClusterSpec) -> PathBuf {
         let data_dir = self.file("data-dir").unwrap_or(&spec.etcd.data_dir);

@@ -174,6 +174,12 @@ impl Run {
         self.unfinished.get_or_init(find).as_ref()
     }
 
+    /// The receipt of the unfinished run that this command continues.
+    pub fn interrupted(&self) -> Option<&Receipt> {
+        let found = self.unfinished().filter(|it| !it.is_running);
+        found.map(|it| &it.receipt).filter(|it| self.continues(it))
+    }
+
     /// Checks that a plan may be applied, before it is shown.
     ///
     /// # Errors

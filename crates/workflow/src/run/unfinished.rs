@@ -9,6 +9,7 @@ use etcdha_host::{Host, HostPath, Hosts, files, parallel_map};
 use etcdha_plan::{ClusterRecord, Receipt, ReceiptError, Request, RunResult};
 
 use crate::apply;
+use crate::maintenance::release::needs_snapshot;
 use crate::receipts::owner::{Owner, owner};
 use crate::receipts::store::{Digests, concerns_hosts};
 
@@ -77,6 +78,11 @@ pub(super) fn continues(request: &Request, planned: Option<&str>, receipt: &Rece
             .any(|it| earlier.targets.contains(it));
     // A reset is the way out of a cluster that could not be created, or a host that could not join.
     let is_way_out = request.command == apply::reset::COMMAND && earlier.command == apply::COMMAND;
+    // An upgrade that has stopped half way can also be taken back.
+    let is_way_back = request.command == "downgrade" && needs_snapshot(&receipt.plan);
+    // A database that is too large even without its history needs a higher quota first.
+    let is_for_space = request.command == "member restart" && earlier.has_option("nospace");
+    let is_way_out = is_way_out || is_way_back || is_for_space;
     (is_same_plan || is_way_out || earlier.command == request.command) && is_same_target
 }
 

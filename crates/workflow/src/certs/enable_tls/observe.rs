@@ -2,7 +2,7 @@
 
 use etcdha_clients::etcd::{self, ClusterAccess, ClusterView, MemberView};
 use etcdha_host::node::{Account, service_file};
-use etcdha_host::{systemd, tls_probe};
+use etcdha_host::tls_probe;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{EtcdUrl, EtcdVersion, MemberSpec, NodeName, Scheme};
 
@@ -10,6 +10,7 @@ use super::EnableTlsRequest;
 use crate::apiserver::nodes::{FoundManifest, find_manifest};
 use crate::cluster::declared_members::is_listed_as;
 use crate::cluster::release_notes::releases;
+use crate::maintenance::member_host;
 use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::operator_node;
 use crate::{Cluster, ObserveError, Refusal, node};
@@ -105,20 +106,8 @@ async fn member(
                 "add it under members:, or remove it",
             )
         })?;
-    node::identity::ensure_running(spec, [member])?;
-    let node = spec.node(member);
-    let can_restart_unit = spec.etcd.service.manage && systemd::is_controllable(&node.host)?;
-    let setup = EtcdSetup::read(spec, member, &node)?;
-    let setup = setup
-        .filter(|it| it.service.is_none() || can_restart_unit)
-        .ok_or_else(|| {
-            let what = format!("{name} has no static pod, and no service that etcdha may restart");
-            Refusal::new(
-                "update-by-hand",
-                what,
-                "check ssh: and etcd.service in the cluster file",
-            )
-        })?;
+    let host = member_host(spec, member)?;
+    let (node, setup) = (spec.node(member), host.setup);
     let has_tls = async |url: EtcdUrl| {
         tls_probe::probe(&spec.hosts, &url.host, url.port, access.timeout)
             .await
@@ -131,7 +120,7 @@ async fn member(
     Ok(ObservedMember {
         spec: member.clone(),
         listed: listed.clone(),
-        file: service_file(&node, &setup.path)?.unwrap_or_default(),
+        file: host.file,
         account: user.map(|it| node.account(it)).transpose()?.flatten(),
         has_client_tls: has_tls(spec.client_url(member).0).await,
         has_peer_tls: has_tls(spec.peer_url(member).0).await,

@@ -1,6 +1,7 @@
 //! Version 1 of the documents: one file per report, fields in camelCase, ids in hex, times in RFC
 //! 3339.
 
+mod alarm;
 mod apiserver;
 mod bundle;
 mod certs;
@@ -20,6 +21,7 @@ mod snapshot_restore;
 mod topology;
 mod version;
 
+pub use alarm::{Alarm, AlarmList};
 pub use apiserver::{
     Apiserver, ApiserverRepointResult, ApiserverStatus, Leader, RepointedApiserver,
 };

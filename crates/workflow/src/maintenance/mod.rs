@@ -1,0 +1,45 @@
+//! Work on a running cluster that takes one member at a time out of service.
+//!
+//! `observe.rs` collects the facts that all of it needs, and `rolling.rs` is the one routine.
+
+pub mod alarm;
+pub mod compact;
+pub mod defrag;
+mod edit;
+mod observe;
+pub mod release;
+pub mod restart;
+mod rolling;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+
+use etcdha_plan::{Action, Receipt};
+pub(crate) use observe::member_host;
+pub use observe::{Observed, observe};
+
+use crate::Cluster;
+
+/// The options that all rolling changes have.
+#[derive(Clone, Debug)]
+pub struct RollingRequest {
+    /// The cluster file.
+    pub spec: Cluster,
+    /// Go on although writes or the API pause, or another node is about to fail.
+    pub allow_quorum_risk: bool,
+    /// Timeout for a member or an apiserver to serve again, in seconds.
+    pub wait_seconds: u64,
+    /// The operator's own kubeconfig.
+    pub kubeconfig: Option<PathBuf>,
+    /// The run that is continued.
+    pub interrupted: Option<Box<Receipt>>,
+}
+
+/// True if a run has got as far as the turn of some member.
+pub fn has_begun_turns(receipt: &Receipt) -> bool {
+    let mut steps = receipt.plan.steps.windows(2).zip(&receipt.steps);
+    steps.any(|(pair, record)| {
+        record.state.has_begun() && matches!(pair[1].action, Action::WaitRestarted(_))
+    })
+}

@@ -1,0 +1,225 @@
+//! Collects the facts for a rolling change: members, their files, apiservers and front ends.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use etcdha_clients::etcd::{ClusterAccess, ClusterView, MemberView, observe_settled};
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::{Node, service_file};
+use etcdha_host::{parallel_map, space, systemd};
+use etcdha_model::systemd::ServiceFile;
+use etcdha_model::{MemberSpec, NodeName};
+use etcdha_plan::{Action, SetDrained};
+
+use super::RollingRequest;
+use crate::apiserver::serving::{self, Apiserver};
+use crate::cluster::declared_members::is_listed_as;
+use crate::frontend::files::installed;
+use crate::frontend::local::servers;
+use crate::member::drift::changed_since_start;
+use crate::member::kubernetes_view::KubernetesView;
+use crate::node::etcd_setup::EtcdSetup;
+use crate::node::files::if_readable;
+use crate::node::identity;
+use crate::{Cluster, ObserveError, Refusal};
+
+const SETTLE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The input of the planners.
+#[derive(Clone, Debug)]
+pub struct Observed {
+    /// The cluster without the alarm NOSPACE, which maintenance is there to end.
+    pub view: ClusterView,
+    pub(crate) is_full: bool,
+    pub(crate) members: Vec<Member>,
+    pub(crate) kubernetes: KubernetesView,
+    pub(crate) apiservers: Vec<Apiserver>,
+    pub(crate) front_ends: Vec<FrontEnd>,
+    /// The nodes whose front ends, if any, can't be told to drain.
+    pub(crate) unreachable: Vec<NodeName>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Member {
+    pub(crate) spec: MemberSpec,
+    pub(crate) listed: MemberView,
+    /// Or why etcdha can't restart it.
+    pub(crate) host: Result<MemberHost, Refusal>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct MemberHost {
+    pub(crate) setup: EtcdSetup,
+    /// Its manifest or unit.
+    pub(crate) file: ServiceFile,
+    /// The ID and start time of its process.
+    pub(crate) process: Option<(u32, u64)>,
+    /// True if its files have changed since that started.
+    pub(crate) is_outdated: bool,
+    /// On the disk of its data.
+    pub(crate) free_bytes: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct FrontEnd {
+    pub(crate) node: NodeName,
+    pub(crate) servers: BTreeSet<SocketAddr>,
+    /// The apiservers that a killed run has left drained.
+    pub(crate) drained: Vec<SocketAddr>,
+}
+
+impl Member {
+    pub(crate) fn host(&self) -> Result<&MemberHost, Refusal> {
+        self.host.as_ref().map_err(Clone::clone)
+    }
+}
+
+/// Observes the cluster. A killed run may have left a member in the middle of its turn, which the
+/// kubelet, systemd or etcd finishes; that is waited for.
+///
+/// # Errors
+/// [`ObserveError`].
+pub async fn observe(
+    request: &RollingRequest,
+    access: &ClusterAccess,
+) -> Result<Observed, ObserveError> {
+    let begin = Instant::now();
+    loop {
+        let found = Box::pin(observe_once(request, access)).await;
+        let is_settled = match (&found, &request.interrupted) {
+            (Ok(found), Some(receipt)) => {
+                receipt.plan.steps.iter().all(|it| found.serves(&it.action))
+            }
+            (Err(ObserveError::Cluster(_)), Some(_)) => false,
+            _ => true,
+        };
+        if is_settled || begin.elapsed().as_secs() >= request.wait_seconds {
+            return found;
+        }
+        tokio::time::sleep(SETTLE_INTERVAL).await;
+    }
+}
+
+impl Observed {
+    pub(crate) fn apiserver(&self, node: &NodeName) -> Option<&Apiserver> {
+        self.apiservers
+            .iter()
+            .find(|it| it.wait.target.name == *node)
+    }
+
+    /// False if the member or the apiserver of this step is down.
+    fn serves(&self, action: &Action) -> bool {
+        let id = match action {
+            Action::WaitRestarted(wait) => wait.id,
+            Action::Defragment(defragment) => defragment.id,
+            Action::WaitApiserver(wait) => {
+                return self
+                    .apiserver(&wait.target.name)
+                    .is_none_or(|it| it.is_ready);
+            }
+            _ => return true,
+        };
+        // One that has answered may have stopped before its host was read.
+        let mut own = self.members.iter().filter(|it| it.listed.info.id == id);
+        own.all(|it| {
+            it.listed.is_healthy() && !it.host.as_ref().is_ok_and(|host| host.process.is_none())
+        })
+    }
+}
+
+async fn observe_once(
+    request: &RollingRequest,
+    access: &ClusterAccess,
+) -> Result<Observed, ObserveError> {
+    let (spec, view) = (&request.spec, observe_settled(access).await?);
+    let (is_full, view) = (view.is_full(), view.ignoring_nospace());
+    let members = parallel_map(&view.members, |listed| member(spec, listed));
+    let members = members.into_iter().collect::<Result<_, _>>()?;
+    let mut apiservers = Vec::new();
+    let masters = identity::reachable(spec, spec.control_planes());
+    for master in masters.iter().filter_map(|node| spec.member(&node.name)) {
+        apiservers.extend(serving::observe(spec, master, request.wait_seconds).await?);
+    }
+    // With one apiserver nothing can be drained, and no worker needs a login.
+    let all = || spec.members.iter().filter(|_| apiservers.len() > 1);
+    let mut nodes = identity::reachable(spec, all());
+    nodes.retain(|node| node.host.can_run());
+    let unreachable = all().filter(|it| nodes.iter().all(|node| node.name != it.name));
+    Ok(Observed {
+        unreachable: unreachable.map(|it| it.name.clone()).collect(),
+        front_ends: parallel_map(&nodes, front_end)
+            .into_iter()
+            .collect::<Result<_, _>>()?,
+        kubernetes: KubernetesView::observe(spec, request.kubeconfig.as_deref(), access.timeout)
+            .await,
+        view,
+        is_full,
+        members,
+        apiservers,
+    })
+}
+
+fn member(spec: &Cluster, listed: &MemberView) -> Result<Member, ObserveError> {
+    let declared = spec
+        .etcd_members()
+        .find(|it| is_listed_as(spec, it, listed));
+    let declared = declared.ok_or_else(|| {
+        let what = format!("{} is not in the cluster file", listed.info.display_name());
+        Refusal::new(
+            "unknown-member",
+            what,
+            "add it under members:, or remove it",
+        )
+    })?;
+    let host = match member_host(spec, declared) {
+        Err(ObserveError::Refused(refusal)) => Err(refusal),
+        found => Ok(found?),
+    };
+    Ok(Member {
+        spec: declared.clone(),
+        listed: listed.clone(),
+        host,
+    })
+}
+
+pub(crate) fn member_host(spec: &Cluster, member: &MemberSpec) -> Result<MemberHost, ObserveError> {
+    identity::ensure_running(spec, [member])?;
+    let node = spec.node(member);
+    let can_restart_unit = spec.etcd.service.manage && systemd::is_controllable(&node.host)?;
+    let setup =
+        EtcdSetup::read(spec, member, &node)?.filter(|it| it.service.is_none() || can_restart_unit);
+    let setup = setup.ok_or_else(|| {
+        let what = format!(
+            "{} has no static pod, and no service that etcdha may restart",
+            member.name
+        );
+        Refusal::new(
+            "update-by-hand",
+            what,
+            "check ssh: and etcd.service in the cluster file",
+        )
+    })?;
+    Ok(MemberHost {
+        file: service_file(&node, &setup.path)?.unwrap_or_default(),
+        process: setup.process(&node)?.map(|(it, _)| (it.pid, it.started)),
+        is_outdated: node.host.can_run() && changed_since_start(&node, &setup)?.is_some(),
+        free_bytes: if_readable(space::free_bytes(node.path(setup.snap_dir(spec))))?,
+        setup,
+    })
+}
+
+fn front_end(node: &Node) -> Result<FrontEnd, FileError> {
+    let drained = files::list(node.path(SetDrained::MARKS))?;
+    Ok(FrontEnd {
+        node: node.name.clone(),
+        servers: installed(&node.host)?
+            .as_ref()
+            .map(servers)
+            .unwrap_or_default(),
+        drained: drained
+            .iter()
+            .filter_map(|name| name.parse().ok())
+            .collect(),
+    })
+}

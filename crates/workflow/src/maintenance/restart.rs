@@ -1,0 +1,129 @@
+//! `member restart`: as the members are, or with the settings of the cluster file.
+
+use std::path::Path;
+
+use etcdha_manifest::etcd_edit::FlagChanges;
+use etcdha_manifest::etcd_release::{changes, merged, settings_of};
+use etcdha_model::{ClusterSpec, EtcdSpec, EtcdVersion, NodeName, counted};
+use etcdha_plan::{Action, Plan, Receipt};
+
+use super::edit::MemberEdit;
+use super::observe::Member;
+use super::rolling::Rolling;
+use super::{Observed, RollingRequest};
+use crate::Refusal;
+use crate::kubeadm::update::without_secret;
+use crate::node::etcd_setup::EtcdSetup;
+
+const COMMAND: &str = "member restart";
+
+/// Plans the restart of the named members, or of all.
+///
+/// # Errors
+/// A [`Refusal`] if the cluster can't spare one of them.
+pub fn plan(
+    request: &RollingRequest,
+    observed: &Observed,
+    names: &[NodeName],
+) -> Result<Plan, Refusal> {
+    let (mut rolling, mut members) = (Rolling::new(request, observed)?, observed.named(names)?);
+    members.retain(|it| {
+        !request
+            .interrupted
+            .as_ref()
+            .is_some_and(|receipt| has_restarted(receipt, it))
+    });
+    for member in &members {
+        rolling.restart(member, &MemberEdit::default())?;
+    }
+    Ok(rolling.finish(
+        COMMAND,
+        &format!("restart {}", counted(members.len(), "member")),
+    ))
+}
+
+/// True if an interrupted run was to restart the member, and its process is no longer the one that
+/// this run, or one that it continued, has found.
+fn has_restarted(receipt: &Receipt, member: &Member) -> bool {
+    let was_asked = receipt.request.as_ref().is_some_and(|it| {
+        it.command == COMMAND
+            && !it.has_option("settings")
+            && (it.targets.is_empty() || it.targets.contains(&member.spec.name.to_string()))
+    });
+    let process = member.host.as_ref().ok().and_then(|it| it.process);
+    let is_pending = receipt.plan.steps.iter().any(|step| {
+        matches!(&step.action, Action::WaitRestarted(it) if it.id == member.listed.info.id && it.old_process == process)
+    });
+    was_asked && !is_pending && process.is_some() && member.listed.is_healthy()
+}
+
+/// Plans the restart of those members that do not run with the settings of the cluster file.
+///
+/// # Errors
+/// As [`plan`], or a setting can't be made.
+pub fn plan_settings(
+    request: &RollingRequest,
+    observed: &Observed,
+    names: &[NodeName],
+) -> Result<Plan, Refusal> {
+    let (spec, mut rolling) = (&request.spec, Rolling::new(request, observed)?);
+    for member in observed.named(names)? {
+        let host = member.host()?;
+        let release = member
+            .listed
+            .release()
+            .unwrap_or_else(|| spec.etcd.version.clone());
+        let flags = declared_changes(spec, &host.setup, &release)?;
+        if !flags.is_empty() || host.is_outdated {
+            describe(&flags).for_each(|it| rolling.note(it));
+            if !flags.is_empty()
+                && observed.apiserver(&member.spec.name).is_some()
+                && host.setup.service.is_none()
+            {
+                rolling.note(
+                    "So that kubeadm upgrade keeps these flags, then run: etcdha kubeadm update",
+                );
+            }
+            rolling.restart(
+                member,
+                &MemberEdit {
+                    flags,
+                    release: None,
+                },
+            )?;
+        }
+    }
+    Ok(rolling.finish(COMMAND, "change the etcd settings"))
+}
+
+/// The edits that give a member the declared settings. A flag that the file lacks is never removed.
+pub(crate) fn declared_changes(
+    spec: &ClusterSpec,
+    setup: &EtcdSetup,
+    release: &EtcdVersion,
+) -> Result<FlagChanges, Refusal> {
+    let (etcd, mut wanted) = (&spec.etcd, settings_of(&spec.etcd.extra_args));
+    // The default may be no choice of the operator's.
+    let count = Some(etcd.snapshot_count)
+        .filter(|it| *it != EtcdSpec::for_version(etcd.version.clone()).snapshot_count);
+    for (flag, value) in [
+        ("quota-backend-bytes", etcd.quota_backend_bytes),
+        ("snapshot-count", count),
+    ] {
+        wanted.extend(value.map(|it| (flag.to_owned(), it.to_string())));
+    }
+    // The file names paths on the host, which a pod may have mounted elsewhere.
+    wanted.retain(|flag, value| setup.file(flag) != Some(Path::new(value)));
+    let new = merged(&setup.settings, &wanted, release);
+    let new =
+        new.map_err(|why| Refusal::new("flag-unsupported", why, "remove it from etcd.extraArgs"))?;
+    Ok(changes(&setup.settings, &new))
+}
+
+/// One note for each flag.
+pub(super) fn describe(flags: &FlagChanges) -> impl Iterator<Item = String> {
+    flags.iter().map(|(flag, value)| match value {
+        Some(value) => without_secret(&format!("Sets --{flag}={value}")),
+        None => format!("Removes --{flag}"),
+    })
+}

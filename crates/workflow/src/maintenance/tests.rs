@@ -1,0 +1,116 @@
+//! The rolling routine on every small cluster, and the choice of members to defragment.
+
+use etcdha_clients::apiserver::NodeState;
+use etcdha_manifest::pod::StaticPod;
+use etcdha_model::systemd::ServiceFile;
+use etcdha_plan::Action;
+
+use super::observe::{Member, MemberHost};
+use super::{Observed, RollingRequest, defrag, restart};
+use crate::member::kubernetes_view::KubernetesView;
+use crate::member::remove::tests::{spec_of, view};
+use crate::node::etcd_setup::EtcdSetup;
+
+const POD: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: etcd}\nspec: {containers: [{name: \
+             etcd, command: [etcd, --name=a]}]}\n";
+
+/// Bit N of `down` stands for the member N + 1.
+fn cluster(voters: u64, down: u64) -> (RollingRequest, Observed) {
+    let spec = spec_of(voters);
+    let view = view(&Vec::from_iter(
+        (0..voters).map(|it| (it + 1, (down >> it) & 1 == 0)),
+    ));
+    let host = MemberHost {
+        setup: EtcdSetup::of_pod(
+            "/etcd.yaml".into(),
+            &StaticPod::parse(POD.as_bytes()).unwrap(),
+        )
+        .unwrap(),
+        file: ServiceFile {
+            text: POD.to_owned(),
+            ..ServiceFile::default()
+        },
+        process: Some((1, 1)),
+        is_outdated: false,
+        free_bytes: Some(1 << 30),
+    };
+    let members = spec.members.iter().cloned().zip(view.members.clone());
+    let observed = Observed {
+        members: members
+            .map(|(spec, listed)| Member {
+                spec,
+                listed,
+                host: Ok(host.clone()),
+            })
+            .collect(),
+        view,
+        is_full: false,
+        kubernetes: KubernetesView::default(),
+        apiservers: Vec::new(),
+        front_ends: Vec::new(),
+        unreachable: Vec::new(),
+    };
+    (
+        RollingRequest {
+            spec: spec.into(),
+            allow_quorum_risk: false,
+            wait_seconds: 1,
+            kubeconfig: None,
+            interrupted: None,
+        },
+        observed,
+    )
+}
+
+#[test]
+fn at_most_one_member_is_down_and_the_data_is_compared_after_each() {
+    for (voters, mut down) in
+        (1..=5).flat_map(|voters| (0..1 << voters).map(move |it| (voters, it)))
+    {
+        let (request, observed) = cluster(voters, down);
+        let plan = restart::plan(&request, &observed, &[]);
+        assert_eq!(
+            plan.is_ok(),
+            voters > 2 && down.count_ones() < 2,
+            "{voters} {down:b}"
+        );
+        for step in plan.iter().flat_map(|it| &it.steps) {
+            match &step.action {
+                Action::RestartMember(restart) => down |= 1 << (restart.id.0 - 1),
+                Action::VerifyMembers(_) => down = 0,
+                _ => {}
+            }
+            assert!(down.count_ones() < 2, "{plan:?}");
+        }
+    }
+}
+
+#[test]
+fn a_cordoned_node_is_not_counted_on() {
+    let (request, mut observed) = cluster(3, 0);
+    let m2 = ["m2".parse().unwrap()];
+    observed.kubernetes.nodes = m2.clone().map(|it| (it, NodeState::Cordoned)).into();
+    assert_eq!(
+        restart::plan(&request, &observed, &[]).unwrap_err().id,
+        "node-about-to-fail"
+    );
+    assert!(restart::plan(&request, &observed, &m2).is_ok());
+}
+
+#[test]
+fn a_member_is_defragmented_where_it_pays_and_is_safe() {
+    for (size, in_use, release, expected) in [
+        (100, 70, "3.5.16", Ok(true)),
+        (100, 80, "3.5.16", Ok(false)),
+        (10, 1, "3.5.16", Ok(false)),
+        (100, 70, "3.5.5", Err("defrag-unsafe")),
+        (2000, 1000, "3.5.16", Err("disk-space")),
+    ] {
+        let (request, mut observed) = cluster(3, 0);
+        let status = observed.members[1].listed.status.as_mut().unwrap();
+        (status.db_size, status.db_in_use, status.version) =
+            (size << 20, in_use << 20, release.to_owned());
+        let plan = defrag::plan(&request, &observed, &["m2".parse().unwrap()], false);
+        assert_eq!(plan.map(|it| !it.is_empty()).map_err(|it| it.id), expected);
+    }
+}

@@ -1,0 +1,161 @@
+//! The flags of maintenance commands, and their way from a cluster file to a result.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_model::NodeName;
+use etcdha_plan::{Context, Plan};
+use etcdha_workflow::maintenance::{Observed, RollingRequest, observe};
+use etcdha_workflow::{Cluster, ObserveError};
+
+use super::SnapshotFirst;
+use crate::cli::apiserver::parse_wait;
+use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
+use crate::cli::change::{Change, ChangeResult, Changed, Scope, StateArgs, nothing_to_do};
+use crate::cli::error::{CliError, Outcome};
+use crate::cli::exit_code::ExitCode;
+use crate::cli::output::Output;
+use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
+use crate::cli::{cluster_source, etcd};
+
+#[derive(Args, Debug)]
+pub(in crate::cli) struct MaintenanceArgs {
+    #[command(flatten)]
+    change: ChangeArgs,
+    #[command(flatten)]
+    state: StateArgs,
+    #[command(flatten)]
+    etcd: EtcdArgs,
+}
+
+#[derive(Args, Debug)]
+pub(in crate::cli) struct RollingArgs {
+    /// Go on although writes or the API pause meanwhile, or another node is cordoned or not ready
+    #[arg(long, help_heading = "Behaviour")]
+    allow_quorum_risk: bool,
+
+    /// How long to wait until a member or an apiserver serves again
+    #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_wait,
+        help_heading = "Behaviour")]
+    wait: Duration,
+
+    #[command(flatten)]
+    pub(in crate::cli) common: MaintenanceArgs,
+    #[command(flatten)]
+    kubernetes: KubeconfigArgs,
+}
+
+/// A command that has connected to its cluster.
+pub(in crate::cli) struct Maintenance<'a> {
+    pub(in crate::cli) spec: Cluster,
+    pub(in crate::cli) file: PathBuf,
+    pub(in crate::cli) access: ClusterAccess,
+    pub(in crate::cli) snapshot: Option<&'a SnapshotFirst>,
+    change: ChangeArgs,
+    session: &'a Session,
+    output: &'a Output,
+}
+
+impl MaintenanceArgs {
+    /// Reads the cluster file, which must have the nodes that the command `names`.
+    pub(in crate::cli) fn connect<'a>(
+        &self,
+        names: &[NodeName],
+        session: &'a Session,
+        output: &'a Output,
+    ) -> Result<Maintenance<'a>, CliError> {
+        let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
+        cluster_source::ensure_known_nodes(names, &file.checked.spec)?;
+        let spec = cluster_source::connect(file.checked.spec, session);
+        Ok(Maintenance {
+            access: etcd::access(&self.etcd, Some(&spec))?,
+            file: std::path::absolute(file.path)?,
+            snapshot: None,
+            change: self.change,
+            spec,
+            session,
+            output,
+        })
+    }
+}
+
+impl RollingArgs {
+    pub(in crate::cli) fn request(&self, spec: &Cluster, session: &Session) -> RollingRequest {
+        RollingRequest {
+            spec: spec.clone(),
+            allow_quorum_risk: self.allow_quorum_risk,
+            wait_seconds: self.wait.as_secs(),
+            kubeconfig: self.kubernetes.kubeconfig.clone(),
+            interrupted: session.run.interrupted().cloned().map(Box::new),
+        }
+    }
+}
+
+impl Maintenance<'_> {
+    /// As [`Maintenance::run`], for a plan that takes the members in turn.
+    pub(in crate::cli) fn roll(
+        &self,
+        args: &RollingArgs,
+        unneeded: &str,
+        plan: impl AsyncFnOnce(&RollingRequest, &Observed) -> Result<Plan, ObserveError>,
+    ) -> Outcome {
+        let request = args.request(&self.spec, self.session);
+        self.run(unneeded, async {
+            plan(&request, &observe(&request, &self.access).await?).await
+        })
+    }
+
+    /// Plans, asks and applies. `unneeded` says what a plan without steps means.
+    pub(in crate::cli) fn run(
+        &self,
+        unneeded: &str,
+        planning: impl Future<Output = Result<Plan, ObserveError>>,
+    ) -> Outcome {
+        block_on(async {
+            let checking = self.output.progress("checking the cluster");
+            let plan = Box::pin(planning).await;
+            if matches!(plan, Ok(_) | Err(ObserveError::Refused(_))) {
+                checking.done();
+            }
+            Box::pin(self.apply(plan.map_err(etcd::observe_error)?, unneeded)).await
+        })?
+    }
+
+    async fn apply(&self, plan: Plan, unneeded: &str) -> Outcome {
+        let (spec, output) = (&self.spec, self.output);
+        let context = Context {
+            access: Some(self.access.clone()),
+            ..spec.context_for(&plan)
+        };
+        let mut change = Change {
+            plan,
+            args: self.change,
+            run: &self.session.run,
+            scope: Scope::cluster(spec),
+        };
+        let saves = self
+            .snapshot
+            .map(|it| it.announce(&mut change))
+            .transpose()?
+            == Some(true);
+        match change.confirm(output)? {
+            Some(Changed::Nothing) if !self.change.dry_run => {
+                change.plan.notes.iter().for_each(|note| output.note(note));
+                return nothing_to_do(unneeded, output);
+            }
+            Some(_) => return Ok(ExitCode::Done),
+            None => {}
+        }
+        if let Some(snapshot) = self.snapshot.filter(|_| saves) {
+            snapshot.save(&spec.name, &self.access, output).await?;
+        }
+        if let Changed::Applied(applied) = change.run_without_prompt(context, output).await? {
+            output.emit(&ChangeResult::Applied(&applied.receipt_path))?;
+            output.note(format!("Receipt: {}", applied.receipt_path.display()));
+        }
+        Ok(ExitCode::Done)
+    }
+}

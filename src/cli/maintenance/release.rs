@@ -1,0 +1,124 @@
+//! `etcdha upgrade` and `etcdha downgrade`.
+
+use clap::Args;
+use etcdha_model::EtcdVersion;
+use etcdha_workflow::maintenance::release::{ReleaseRequest, plan};
+
+use super::SnapshotFirst;
+use super::flow::RollingArgs;
+use crate::cli::error::{CliError, Outcome};
+use crate::cli::output::Output;
+use crate::cli::session::Session;
+
+/// Upgrade etcd to a later patch release, or to the next minor release
+///
+/// Saves a snapshot, checks that every host has the release and that it can take each member's
+/// data, and restarts the members in turn with their flags translated. Then it corrects kubeadm's
+/// configuration and the cluster file. A member that does not start gets its old files back.
+///
+/// Examples:
+///   $ etcdha upgrade --to 3.5.30
+///   $ etcdha upgrade --to 3.6.5 --binary /opt/etcd-3.6.5/etcd
+///
+/// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(in crate::cli) struct UpgradeArgs {
+    #[command(flatten)]
+    release: ReleaseArgs,
+}
+
+/// Take etcd back to an earlier patch release, or by one minor release
+///
+/// Works like `upgrade`, and keeps all data. It also takes back an upgrade that has stopped half
+/// way. Once all members have run 3.5, there is no way back to 3.4.
+///
+/// Example:
+///   $ etcdha downgrade --to 3.5.30
+///
+/// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(in crate::cli) struct DowngradeArgs {
+    #[command(flatten)]
+    release: ReleaseArgs,
+}
+
+#[derive(Args, Debug)]
+struct ReleaseArgs {
+    /// The release, such as 3.5.30
+    #[arg(long, value_name = "VERSION")]
+    to: EtcdVersion,
+
+    /// Its image, for static pods [default: the running one, with this release's tag]
+    #[arg(long, value_name = "IMAGE", value_parser = parse_image)]
+    image: Option<String>,
+
+    /// Its path on the hosts, for services [default: the program that the unit starts]
+    #[arg(long, value_name = "PATH", value_parser = parse_binary)]
+    binary: Option<String>,
+
+    #[command(flatten)]
+    snapshot: SnapshotFirst,
+    #[command(flatten)]
+    rolling: RollingArgs,
+}
+
+fn is_plain(text: &str) -> bool {
+    text.chars()
+        .all(|c| c.is_ascii_alphanumeric() || "./_-:@+[]".contains(c))
+}
+
+fn parse_image(text: &str) -> Result<String, &'static str> {
+    let is_valid = is_plain(text) && !text.is_empty() && !text.starts_with('-');
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("expected an image such as registry.k8s.io/etcd:3.5.30-0")
+}
+
+fn parse_binary(text: &str) -> Result<String, &'static str> {
+    let is_valid = is_plain(text) && text.starts_with('/') && text.ends_with("/etcd");
+    is_valid
+        .then(|| text.to_owned())
+        .ok_or("expected an absolute path without spaces that ends in /etcd")
+}
+
+pub(in crate::cli) fn upgrade(args: &UpgradeArgs, session: &Session, output: &Output) -> Outcome {
+    run(&args.release, false, session, output)
+}
+
+pub(in crate::cli) fn downgrade(
+    args: &DowngradeArgs,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    run(&args.release, true, session, output)
+}
+
+fn run(args: &ReleaseArgs, is_downgrade: bool, session: &Session, output: &Output) -> Outcome {
+    if let Some(tagged) = args
+        .image
+        .as_deref()
+        .and_then(EtcdVersion::from_image)
+        .filter(|it| *it != args.to)
+    {
+        return Err(CliError::usage(format!(
+            "--image has etcd {tagged}, but --to says {}",
+            args.to
+        ))
+        .fix("name the same release in both"));
+    }
+    let mut command = args.rolling.common.connect(&[], session, output)?;
+    command.snapshot = Some(&args.snapshot);
+    let request = ReleaseRequest {
+        to: args.to.clone(),
+        is_downgrade,
+        image: args.image.clone(),
+        binary: args.binary.clone(),
+        file: command.file.clone(),
+    };
+    let unneeded = format!("the members run etcd {}", args.to);
+    command.roll(&args.rolling, &unneeded, async |rolling, observed| {
+        plan(rolling, &request, observed, &command.access).await
+    })
+}

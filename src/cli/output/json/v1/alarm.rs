@@ -1,0 +1,24 @@
+//! `etcdha alarm list`.
+
+use serde::Serialize;
+
+/// The raised alarms.
+#[derive(Debug, Serialize)]
+pub struct AlarmList {
+    /// Each of them, CORRUPT first.
+    pub alarms: Vec<Alarm>,
+}
+
+/// One member's alarm.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Alarm {
+    /// The member's name; null if it is no longer listed.
+    pub member: Option<String>,
+    /// Its ID.
+    pub member_id: String,
+    /// `NOSPACE` or `CORRUPT`.
+    pub alarm: String,
+    /// What ends it.
+    pub fix: String,
+}
