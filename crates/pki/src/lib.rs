@@ -23,6 +23,7 @@ mod pem;
 mod profile;
 mod profile_fields;
 mod public_key;
+mod reissue;
 mod remote;
 mod san;
 mod serial;
@@ -60,6 +61,7 @@ pub use pem::{
 };
 pub use profile::{CaConstraint, CsrWhitelist, Profile};
 pub use public_key::{KeyKind, PublicKey, PublicKeyError, SignatureScheme};
+pub use reissue::reissue;
 pub use remote::RemoteKeyOps;
 pub use san::{San, SanError, distinct_sans};
 pub use serial::{Serial, SerialError};

@@ -30,12 +30,17 @@ impl<'k> Draft<'k> {
 
     /// Replaces fields of the draft by their index, and signs the result.
     pub(crate) fn sign(self, replacements: &[(usize, &[u8])]) -> Result<Vec<u8>, KeyError> {
-        let to_be_signed = replace_fields(&self.to_be_signed.into_inner(), replacements)?;
-        let signature = self.key.sign_message(&to_be_signed)?;
-        let algorithm = self.key.signature_scheme().to_der()?;
-        let signature = der::bit_string(&signature);
-        Ok(der::sequence(&[&to_be_signed, &algorithm, &signature]))
+        sign(
+            self.key,
+            &replace_fields(&self.to_be_signed.into_inner(), replacements)?,
+        )
     }
+}
+
+pub(crate) fn sign(key: &PrivateKey, to_be_signed: &[u8]) -> Result<Vec<u8>, KeyError> {
+    let signature = der::bit_string(&key.sign_message(to_be_signed)?);
+    let algorithm = key.signature_scheme().to_der()?;
+    Ok(der::sequence(&[to_be_signed, &algorithm, &signature]))
 }
 
 impl PublicKeyData for Draft<'_> {

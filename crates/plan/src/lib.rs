@@ -5,6 +5,7 @@
 //! contains one.
 
 mod apiserver;
+pub mod certificate_file;
 mod context;
 mod engine;
 mod journal;
@@ -30,7 +31,7 @@ pub use receipt::{
     ClusterRecord, MemberRecord, Options, Receipt, ReceiptError, Request, RunResult, StepRecord,
     StepState,
 };
-pub use remote_keys::parse_key;
+pub use remote_keys::{generate as generate_key, parse_key};
 pub use remote_steps::{AgentState, client_writes};
 pub use step::{
     CreatedFile, DependsOn, FileBackup, Outcome, Plan, ReplacedFile, Reversibility, Step,
@@ -54,8 +55,9 @@ pub use steps::{
 };
 pub use steps::{
     Compact, Defragment, Disarm, EnableDowngrade, EnableUnit, FileToInstall, ForceRaftSnapshot,
-    ImportImages, InstallFiles, PullImage, ReplaceAddress, WaitClusterVersion, WaitRestarted,
-    WaitTls, etcd_failure,
+    ImportImages, InstallFiles, PullImage, ReplaceAddress, ReplaceCertificates, RestartProgram,
+    SetClusterInfoCa, Starter, StoreCa, StorePart, TrustProbe, VerifyServed, VerifyTrust,
+    WaitClusterVersion, WaitLease, WaitRestarted, WaitTls, etcd_failure,
 };
 pub use steps::{
     CopyFromMaster, CopySecret, DeleteNode, DeleteTokens, DrainNode, FirstSnapshot, InstallProgram,

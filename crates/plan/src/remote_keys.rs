@@ -25,7 +25,10 @@ enum KeyRequest {
 }
 
 /// Generates a key on the host of `path`.
-pub(super) fn generate(path: &HostPath, algorithm: KeyAlgorithm) -> Result<PrivateKey, StepError> {
+///
+/// # Errors
+/// The host can't be reached.
+pub fn generate(path: &HostPath, algorithm: KeyAlgorithm) -> Result<PrivateKey, StepError> {
     let made = match path.remote() {
         None => PrivateKey::generate(algorithm),
         Some((host, _)) => {

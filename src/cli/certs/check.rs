@@ -10,7 +10,9 @@ use etcdha_workflow::certs::check::{
     CheckError, CheckOptions, CheckReport, CheckedTree, check_cluster, check_directory,
     check_member,
 };
+use etcdha_workflow::certs::check_running;
 use etcdha_workflow::certs::files_in_use::with_files_in_use;
+use etcdha_workflow::certs::inventory::Inventory;
 use etcdha_workflow::cluster::status::WARN_DAYS;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -21,6 +23,7 @@ use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, sanitize};
+use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
 /// Check certificates and keys, in a directory or of every node
@@ -29,6 +32,9 @@ use crate::cli::session::Session;
 /// what is unsafe. Without a directory, it checks every member: on its host if etcdha can reach it,
 /// and otherwise in the member's folder below the PKI directory. If the node of a directory is not
 /// known, the file names show what each file is for.
+///
+/// For a whole cluster it also reads the kubeconfigs and each kubelet's certificate, and compares
+/// what etcd and the apiservers present with their files.
 ///
 /// Examples:
 ///   $ etcdha certs check
@@ -242,7 +248,16 @@ fn check(
         let cluster = with_files_in_use(cluster);
         let only = args.node.as_ref().map(|node| member(&cluster, node));
         let only = only.transpose()?;
-        return check_cluster(&cluster, only, options).map_err(check_error);
+        let mut report = check_cluster(&cluster, only, options).map_err(check_error)?;
+        let (inventory, only) = (Inventory::observe(&cluster)?, args.node.as_ref());
+        block_on(check_running::extend(
+            &mut report,
+            &cluster,
+            &inventory,
+            only,
+            options,
+        ))?;
+        return Ok(report);
     };
     let by_flags = !args.cluster.member.is_empty();
     let is_known = by_flags || args.node.is_some();

@@ -1,5 +1,6 @@
 //! `etcdha certs`: certificates, keys, requests and revocation lists.
 
+mod authority;
 mod check;
 mod csr;
 mod details;
@@ -33,7 +34,9 @@ enum CertsCommand {
     EnableTls(Box<enable_tls::EnableTlsArgs>),
     Gen(Box<r#gen::GenArgs>),
     Renew(Box<renew::RenewArgs>),
+    RenewCa(Box<authority::RenewCaArgs>),
     Revoke(Box<revoke::RevokeArgs>),
+    RotateCa(Box<authority::RotateCaArgs>),
     Show(show::ShowArgs),
     Sign(Box<sign::SignArgs>),
 }
@@ -45,7 +48,9 @@ pub(super) fn run(args: &CertsArgs, session: &Session, output: &Output) -> Outco
         CertsCommand::EnableTls(args) => enable_tls::run(args, session, output),
         CertsCommand::Gen(args) => r#gen::run(args, session, output),
         CertsCommand::Renew(args) => renew::run(args, session, output),
+        CertsCommand::RenewCa(args) => authority::renew(args, session, output),
         CertsCommand::Revoke(args) => revoke::run(args, session, output),
+        CertsCommand::RotateCa(args) => authority::rotate(args, session, output),
         CertsCommand::Show(args) => show::run(args, output),
         CertsCommand::Sign(args) => sign::run(args, session, output),
     }

@@ -3,18 +3,19 @@
 use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_pki::{CertificateKind, Strictness};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::certs::files_in_use::with_files_in_use;
 use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest, Existing};
+use etcdha_workflow::certs::lifetime::{ensure_no_rotation, renew};
 use etcdha_workflow::certs::on_host::ExpiryThreshold;
 
 use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
-use crate::cli::args::ChangeArgs;
-use crate::cli::change::StateArgs;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
+use crate::cli::maintenance::{Maintenance, RollingArgs};
 use crate::cli::output::Output;
 use crate::cli::session::Session;
-use crate::cli::{cluster_source, secrets};
+use crate::cli::{cluster_source, etcd, secrets};
 
 /// Renew certificates in place, with the same CA and the names from the cluster file
 ///
@@ -33,11 +34,17 @@ use crate::cli::{cluster_source, secrets};
 /// Owner, group and mode are kept. Copies of the replaced files (mode 0600) stay in the state
 /// directory, below backups, until you delete them; `etcdha undo` puts them back.
 ///
+/// --all covers the whole control plane and the kubelets. Each certificate keeps its key and names.
+/// It needs only ssh, so it also brings back a cluster in which everything has expired. It restarts
+/// the programs that don't read their files again, and can't be undone.
+///
 /// Example:
+///   $ etcdha certs renew --all
 ///   $ etcdha certs renew m1 --kind server
 ///   $ etcdha certs renew --within 90
 ///
-/// Exit codes: 0 renewed, 3 refused, 5 the hosts have no certificates, or invalid ones
+/// Exit codes: 0 renewed, 3 refused, 4 partly applied, 5 the hosts have no certificates, or invalid
+/// ones
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RenewArgs {
@@ -61,10 +68,13 @@ pub(super) struct RenewArgs {
     #[arg(long, help_heading = "Behaviour")]
     operator: bool,
 
+    /// Also renew Kubernetes' certificates, kubeconfigs and CAs that have expired, and restart what
+    /// needs it
+    #[arg(long, conflicts_with_all = ["kind", "new_key", "operator"], help_heading = "Behaviour")]
+    all: bool,
+
     #[command(flatten)]
-    change: ChangeArgs,
-    #[command(flatten)]
-    state: StateArgs,
+    rolling: RollingArgs,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
@@ -79,12 +89,16 @@ pub(super) fn parse_kind(text: &str) -> Result<CertificateKind, String> {
 
 pub(super) fn run(args: &RenewArgs, session: &Session, output: &Output) -> Outcome {
     let spec = absolute(cluster_source::load(session, &args.cluster)?);
-    ensure_certificate_nodes(&args.nodes, &spec)?;
     if let Some(days) = args.within.filter(|days| *days < 0) {
         return Err(
             CliError::usage(format!("--within {days} is in the past")).expected("0 or more")
         );
     }
+    if args.all {
+        return all(args, with_files_in_use(spec), session, output);
+    }
+    ensure_certificate_nodes(&args.nodes, &spec)?;
+    ensure_no_rotation(&spec).map_err(etcd::observe_error)?;
     let place = if args.operator {
         CertsDestination::Operator {
             directory: spec.pki.dir.clone(),
@@ -113,9 +127,27 @@ pub(super) fn run(args: &RenewArgs, session: &Session, output: &Output) -> Outco
     issue(
         &Issue {
             request,
-            change: args.change,
+            change: args.rolling.common.change,
         },
         session,
         output,
     )
+}
+
+fn all(args: &RenewArgs, spec: Cluster, session: &Session, output: &Output) -> Outcome {
+    cluster_source::ensure_known_nodes(&args.nodes, &spec)?;
+    let (request, common) = (args.rolling.request(&spec, session), &args.rolling.common);
+    let access = etcd::access(&common.etcd, Some(&spec))?;
+    let command = Maintenance::new(spec, access, common.change, session, output);
+    command.run("no certificate would last longer", async {
+        let observed = super::authority::observe(&request.spec)?;
+        renew::plan_all(
+            &request,
+            &observed,
+            &args.nodes,
+            args.within,
+            &command.access,
+        )
+        .await
+    })
 }

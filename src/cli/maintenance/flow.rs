@@ -24,11 +24,11 @@ use crate::cli::{cluster_source, etcd};
 #[derive(Args, Debug)]
 pub(in crate::cli) struct MaintenanceArgs {
     #[command(flatten)]
-    change: ChangeArgs,
+    pub(in crate::cli) change: ChangeArgs,
     #[command(flatten)]
     state: StateArgs,
     #[command(flatten)]
-    etcd: EtcdArgs,
+    pub(in crate::cli) etcd: EtcdArgs,
 }
 
 #[derive(Args, Debug)]
@@ -70,14 +70,10 @@ impl MaintenanceArgs {
         let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
         cluster_source::ensure_known_nodes(names, &file.checked.spec)?;
         let spec = cluster_source::connect(file.checked.spec, session);
+        let access = etcd::access(&self.etcd, Some(&spec))?;
         Ok(Maintenance {
-            access: etcd::access(&self.etcd, Some(&spec))?,
             file: std::path::absolute(file.path)?,
-            snapshot: None,
-            change: self.change,
-            spec,
-            session,
-            output,
+            ..Maintenance::new(spec, access, self.change, session, output)
         })
     }
 }
@@ -94,7 +90,25 @@ impl RollingArgs {
     }
 }
 
-impl Maintenance<'_> {
+impl<'a> Maintenance<'a> {
+    pub(in crate::cli) fn new(
+        spec: Cluster,
+        access: ClusterAccess,
+        change: ChangeArgs,
+        session: &'a Session,
+        output: &'a Output,
+    ) -> Self {
+        Self {
+            spec,
+            file: PathBuf::new(),
+            access,
+            snapshot: None,
+            change,
+            session,
+            output,
+        }
+    }
+
     /// As [`Maintenance::run`], for a plan that takes the members in turn.
     pub(in crate::cli) fn roll(
         &self,
@@ -124,7 +138,7 @@ impl Maintenance<'_> {
         })?
     }
 
-    async fn apply(&self, plan: Plan, unneeded: &str) -> Outcome {
+    pub(in crate::cli) async fn apply(&self, plan: Plan, unneeded: &str) -> Outcome {
         let (spec, output) = (&self.spec, self.output);
         let context = Context {
             access: Some(self.access.clone()),

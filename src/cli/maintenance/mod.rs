@@ -8,4 +8,5 @@ pub(super) mod release;
 pub(super) mod restart;
 mod snapshot_first;
 
+pub(super) use flow::{Maintenance, RollingArgs};
 pub(super) use snapshot_first::SnapshotFirst;

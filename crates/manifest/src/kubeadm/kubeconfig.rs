@@ -1,5 +1,5 @@
-//! Reads and changes the server of a kubeconfig. Nothing else is parsed, because the file contains
-//! a private key.
+//! Reads the server and the certificates of a kubeconfig. Nothing else is parsed, because the file
+//! contains a private key.
 
 use etcdha_model::Endpoint;
 use serde::Deserialize;
@@ -24,6 +24,18 @@ struct Document {
     current_context: String,
     contexts: Option<Vec<NamedContext>>,
     clusters: Vec<NamedCluster>,
+    users: Option<Vec<NamedUser>>,
+}
+
+#[derive(Deserialize)]
+struct NamedUser {
+    user: Option<User>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
+struct User {
+    client_certificate_data: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -44,8 +56,10 @@ struct NamedCluster {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "kebab-case")]
 struct Cluster {
     server: String,
+    certificate_authority_data: Option<String>,
 }
 
 /// The server of the current context. Without a current context it is that of the cluster without a
@@ -83,6 +97,28 @@ pub fn with_server(kubeconfig: &str, server: &Endpoint) -> Result<String, Kubeco
     let mut edits = kubeconfig.match_indices(&old).map(edit);
     let edited = edits.find(|text| server_text(text.as_bytes()).as_ref() == Ok(&new));
     edited.ok_or(KubeconfigServerError::Server)
+}
+
+/// The base64 values that hold the certificates of its CAs and its users.
+///
+/// # Errors
+/// It is not a kubeconfig.
+pub fn embedded_certificates(kubeconfig: &[u8]) -> Result<Vec<String>, KubeconfigServerError> {
+    let document: Document =
+        serde_saphyr::from_slice(kubeconfig).map_err(|_| KubeconfigServerError::Unreadable)?;
+    let authorities = document
+        .clusters
+        .into_iter()
+        .filter_map(|it| it.cluster.certificate_authority_data);
+    let users = document
+        .users
+        .into_iter()
+        .flatten()
+        .filter_map(|it| it.user?.client_certificate_data);
+    Ok(authorities
+        .chain(users)
+        .filter(|it| !it.is_empty())
+        .collect())
 }
 
 fn server_text(kubeconfig: &[u8]) -> Result<String, KubeconfigServerError> {

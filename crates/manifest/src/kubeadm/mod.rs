@@ -29,7 +29,7 @@ pub use etcd::{KubeadmEtcd, check_stacked_release};
 use etcdha_model::{ClusterSpec, MemberSpec};
 pub use init::InitConfig;
 pub use join::{JoinConfig, NamedFile, render_join};
-pub use kubeconfig::{KubeconfigServerError, server_of, with_server};
+pub use kubeconfig::{KubeconfigServerError, embedded_certificates, server_of, with_server};
 pub use merge::ClusterConfiguration;
 pub use user_config::{UserConfig, objects};
 

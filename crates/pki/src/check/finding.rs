@@ -36,7 +36,7 @@ pub(super) struct FileLocation<'a> {
 
 /// Collects findings.
 #[derive(Debug, Default)]
-pub(super) struct Findings(Vec<Finding>);
+pub(super) struct Findings(pub(super) Vec<Finding>);
 
 impl Findings {
     pub(super) fn error(&mut self, rule: Rule, at: FileLocation<'_>, message: String, fix: String) {

@@ -21,5 +21,6 @@ mod tests;
 
 pub use expected::{extra_names, guess_pairs, member_tree};
 pub use finding::{Finding, Location, Severity, check};
+pub use quality::check_lifetime;
 pub use rule::Rule;
 pub use tree::{CheckRequest, ExpectedPair, InaccessibleFile, NodeTree, PairUse, TreeFile};

@@ -3,14 +3,14 @@
 
 use std::collections::HashMap;
 
-use super::finding::{FileLocation, Findings};
+use super::finding::{FileLocation, Finding, Findings, Location};
 use super::names::date;
 use super::pairs::{LocatedCert, Node};
 use super::rule::Rule;
 use super::tree::CheckRequest;
 use crate::inspect::{
-    Contents, CrlFacts, Curve, ExtensionFacts, KeyFamily, Material, Revocation, SerialNumber,
-    ValidityStatus,
+    CertificateFacts, Contents, CrlFacts, Curve, ExtensionFacts, KeyFamily, Material, Revocation,
+    SerialNumber, ValidityStatus,
 };
 
 /// The shortest RSA key that NIST (SP 800-57) and the CA/Browser Forum accept; etcd accepts
@@ -21,7 +21,10 @@ const MIN_RSA_BITS: usize = 2048;
 pub(super) fn check(node: &Node<'_>, request: &CheckRequest, findings: &mut Findings) {
     let crls: Vec<IndexedCrl<'_>> = crls(node);
     for cert in node.certificates() {
-        lifetime(&cert, request, findings);
+        let is_of_kubernetes = KUBERNETES_LEAVES
+            .iter()
+            .any(|it| cert.at.path.ends_with(it));
+        lifetime(cert.at, cert.facts, is_of_kubernetes, request, findings);
         strength(&cert, findings);
         dns_names(cert.at, &cert.facts.extensions, findings);
         if !cert.facts.extensions.unknown_critical.is_empty() {
@@ -78,12 +81,44 @@ fn crls<'a>(node: &'a Node<'_>) -> Vec<IndexedCrl<'a>> {
     node.files.iter().flat_map(with_path).collect()
 }
 
-fn lifetime(cert: &LocatedCert<'_>, request: &CheckRequest, findings: &mut Findings) {
-    let facts = cert.facts;
-    let renew = if facts.is_ca() {
-        "rotate the CA: trust old and new, reissue all leaves, then drop the old one"
-    } else {
-        "etcdha certs renew"
+/// The leaves that kubeadm keeps beside etcd's, which only `--all` renews.
+const KUBERNETES_LEAVES: [&str; 3] = [
+    "apiserver.crt",
+    "apiserver-kubelet-client.crt",
+    "front-proxy-client.crt",
+];
+
+/// Checks the validity period of a certificate of Kubernetes that is in no tree, as in a
+/// kubeconfig.
+pub fn check_lifetime(
+    at: &Location,
+    facts: &CertificateFacts,
+    request: &CheckRequest,
+) -> Vec<Finding> {
+    let (at, mut findings) = (
+        FileLocation {
+            node: at.node.as_ref(),
+            path: &at.path,
+            line: at.line,
+        },
+        Findings::default(),
+    );
+    lifetime(at, facts, true, request, &mut findings);
+    findings.0
+}
+
+fn lifetime(
+    at: FileLocation<'_>,
+    facts: &CertificateFacts,
+    is_of_kubernetes: bool,
+    request: &CheckRequest,
+    findings: &mut Findings,
+) {
+    let renew = match (facts.is_ca(), facts.self_signed) {
+        (true, false) => "have its issuer renew it",
+        (true, true) if facts.not_after >= request.now => "etcdha certs renew-ca",
+        (false, _) if !is_of_kubernetes => "etcdha certs renew",
+        _ => "etcdha certs renew --all",
     };
     let until = date(facts.not_after);
     match facts.validity_at(request.now) {
@@ -93,15 +128,15 @@ fn lifetime(cert: &LocatedCert<'_>, request: &CheckRequest, findings: &mut Findi
                 facts.not_before, request.now
             );
             let fix = "correct this host's clock, or wait".to_owned();
-            findings.error(Rule::NotYetValid, cert.at, message, fix);
+            findings.error(Rule::NotYetValid, at, message, fix);
         }
         ValidityStatus::Expired { days_ago } => {
             let message = format!("it expired on {until}, {} ago", days(days_ago));
-            findings.error(Rule::Expired, cert.at, message, renew.to_owned());
+            findings.error(Rule::Expired, at, message, renew.to_owned());
         }
         ValidityStatus::Valid { days_left } if days_left < request.warn_days => {
             let message = format!("it expires on {until}, in {}", days(days_left));
-            findings.warning(Rule::ExpiresSoon, cert.at, message, renew.to_owned());
+            findings.warning(Rule::ExpiresSoon, at, message, renew.to_owned());
         }
         ValidityStatus::Valid { .. } => {}
     }

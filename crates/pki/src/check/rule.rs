@@ -129,6 +129,8 @@ etcdha_model::rules! {
     CaKeyOnNode "P101" "ca-key-on-node";
     /// Nodes share one server or peer certificate.
     SharedByNodes "P102" "shared-by-nodes";
+    /// A running server presents another certificate than the one in its file.
+    ServedDiffers "P103" "served-differs";
 }
 
 impl fmt::Display for Rule {

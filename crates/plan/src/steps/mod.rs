@@ -51,11 +51,14 @@ mod remove_member;
 mod remove_snapshot;
 mod remove_upload;
 mod replace_address;
+mod replace_certificates;
 mod repoint_apiserver;
 mod restart_member;
+mod restart_program;
 pub(super) mod restore_data_dir;
 mod restore_mark;
 mod retire_member;
+mod set_cluster_info_ca;
 mod set_config_map_server;
 mod set_drained;
 mod set_kernel;
@@ -69,6 +72,7 @@ mod start_service;
 mod static_pod;
 mod stop_pod;
 mod stop_service;
+mod store_ca;
 mod swap_data;
 mod tool;
 mod undo_pairs;
@@ -77,12 +81,15 @@ mod update_member;
 mod verify_members;
 mod verify_no_writes;
 mod verify_restored;
+mod verify_served;
+mod verify_trust;
 mod verify_write_through;
 mod wait_api;
 mod wait_apiserver;
 mod wait_caught_up;
 mod wait_cluster_version;
 mod wait_frontend;
+mod wait_lease;
 mod wait_published;
 mod wait_restarted;
 mod wait_restored;
@@ -143,12 +150,15 @@ pub use remove_member::RemoveMember;
 pub use remove_snapshot::RemoveSnapshot;
 pub use remove_upload::RemoveUpload;
 pub use replace_address::ReplaceAddress;
+pub use replace_certificates::ReplaceCertificates;
 pub use repoint_apiserver::Repoint;
 pub use restart_member::RestartMember;
+pub use restart_program::{RestartProgram, Starter};
 pub use restore_data_dir::{EmptyDir, InitialPeer, OwnerIds, RestoreDataDir, TargetDir};
 pub use restore_mark::{MARK, RestoreMark, SET_ASIDE};
 pub use retire_member::{REMOVED, RetireMember, Supervisor};
 use serde::{Deserialize, Serialize};
+pub use set_cluster_info_ca::SetClusterInfoCa;
 pub use set_config_map_server::SetConfigMapServer;
 pub use set_drained::SetDrained;
 pub use set_kernel::SetKernel;
@@ -162,18 +172,22 @@ pub use start_service::StartService;
 pub use static_pod::etcd_failure;
 pub use stop_pod::StopPod;
 pub use stop_service::StopService;
+pub use store_ca::{StoreCa, StorePart};
 pub use swap_data::{DataSwap, SwapPaths};
 pub use update_kubeadm_config::UpdateKubeadmConfig;
 pub use update_member::UpdateMember;
 pub use verify_members::VerifyMembers;
 pub use verify_no_writes::VerifyNoWrites;
 pub use verify_restored::VerifyRestored;
+pub use verify_served::VerifyServed;
+pub use verify_trust::{TrustProbe, VerifyTrust};
 pub use verify_write_through::VerifyWriteThrough;
 pub use wait_api::WaitApi;
 pub use wait_apiserver::WaitApiserver;
 pub use wait_caught_up::WaitCaughtUp;
 pub use wait_cluster_version::WaitClusterVersion;
 pub use wait_frontend::WaitFrontend;
+pub use wait_lease::WaitLease;
 pub use wait_published::WaitPublished;
 pub use wait_restarted::WaitRestarted;
 pub use wait_restored::{RestoredCluster, RestoredMember, WaitRestored};
@@ -457,4 +471,18 @@ actions! {
     EnableDowngrade(EnableDowngrade),
     /// Waits until the cluster and its databases are at a minor release.
     WaitClusterVersion(WaitClusterVersion),
+    /// Replaces the certificates in files, and keeps their keys.
+    ReplaceCertificates(ReplaceCertificates),
+    /// Restarts a static pod or a service as it is.
+    RestartProgram(RestartProgram),
+    /// Waits until a component renews its Lease.
+    WaitLease(WaitLease),
+    /// Waits until servers present the certificates in their files.
+    VerifyServed(VerifyServed),
+    /// Proves with probe certificates which CAs a member's ports accept.
+    VerifyTrust(VerifyTrust),
+    /// Puts a node's renewed CA into the ConfigMap cluster-info.
+    SetClusterInfoCa(SetClusterInfoCa),
+    /// Writes the file that holds the next CA during a rotation, installs its key, or removes it.
+    StoreCa(StoreCa),
 }

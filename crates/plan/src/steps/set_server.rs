@@ -12,11 +12,10 @@ use zeroize::Zeroizing;
 
 use super::Operation;
 use super::display::file_name;
-use super::wait_apiserver::INTERVAL;
+use super::wait_lease::WaitLease;
 use crate::apiserver::ApiClient;
 use crate::context::Context;
-use crate::engine::{Progress, error_chain};
-use crate::poll::Poll;
+use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
 
 /// The file that a kubelet has once it has joined.
@@ -132,19 +131,12 @@ pub(super) fn swapped(text: &str, old: &ApiserverUrl, new: &ApiserverUrl) -> Opt
 impl Kubelet {
     /// Waits for the next renewal of its lease, which only the new process can make.
     async fn wait(&self, context: &Context, progress: &dyn Fn(Progress)) -> Result<(), StepError> {
-        let access = self.api.access(context)?;
-        let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
-        let path = format!("{leases}/{}", self.node);
-        let before = access.object(&path).await?;
-        let check = async || {
-            Ok(match access.object(&path).await {
-                Ok(lease) if lease.is_some() && lease != before => Ok(()),
-                Ok(_) => Err("it has not renewed its lease; see journalctl -u kubelet".to_owned()),
-                Err(error) => Err(error_chain(&error)),
-            })
+        let lease = WaitLease {
+            api: self.api.clone(),
+            program: "kubelet".to_owned(),
+            node: Some(self.node.clone()),
+            deadline_seconds: KUBELET_TIMEOUT,
         };
-        let poll = Poll::for_seconds(KUBELET_TIMEOUT, INTERVAL).reporting(progress);
-        poll.until(format!("the kubelet of {}", self.node), check)
-            .await
+        lease.wait(context, progress).await
     }
 }

@@ -1,10 +1,11 @@
 //! Adds a name or an address to the certificate that kubeadm has issued for an apiserver.
 
-use etcdha_model::{Host, KeyAlgorithm, MemberSpec, PkiLayout, PkiSpec};
+use etcdha_model::{Host, KeyAlgorithm, MemberSpec};
 use etcdha_pki::inspect::{covers, first_certificate};
 use etcdha_pki::{ExtendedUsage, KeyUsage, LeafRequest, Profile, San, Subject, Usages};
 use etcdha_plan::{FileExpectation, LeafIssue, LeafParams, Transient};
 
+use super::inventory::kubernetes_dir;
 use super::issuing::load_authority;
 use crate::{Cluster, Refusal};
 
@@ -30,11 +31,7 @@ fn issue(
     host: &Host,
     more: &[Host],
 ) -> Result<Option<LeafIssue>, Box<dyn std::error::Error>> {
-    // With another layout, that directory is etcd's alone.
-    let directory = match spec.pki.layout {
-        PkiLayout::Kubeadm => &spec.pki.host_dir,
-        PkiLayout::Cfssl => &PkiSpec::default().host_dir,
-    };
+    let directory = kubernetes_dir(spec);
     let (node, cert_path) = (spec.node(member), directory.join("apiserver.crt"));
     let found = node
         .read(&cert_path)?

@@ -155,7 +155,7 @@ pub(crate) fn ca_issue(
     })
 }
 
-fn lifetime(
+pub(super) fn lifetime(
     field: &'static str,
     text: Option<&str>,
 ) -> Result<Option<jiff::SignedDuration>, IssuingError> {

@@ -2,11 +2,14 @@
 
 pub(crate) mod apiserver;
 pub mod check;
+pub mod check_running;
 pub mod csr;
 pub mod enable_tls;
 pub mod files_in_use;
 pub mod generate;
+pub mod inventory;
 pub mod issuing;
+pub mod lifetime;
 pub mod names_in_use;
 pub mod on_host;
 pub(crate) mod paths;

@@ -131,7 +131,7 @@ impl Evaluation<'_> {
                 _ => continue,
             };
             self.status.problems.push(format!(
-                "the apiserver's certificate on {} {when}; there: kubeadm certs renew all",
+                "the apiserver's certificate on {} {when}: etcdha certs renew --all",
                 master.name
             ));
         }

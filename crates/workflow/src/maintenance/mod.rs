@@ -5,11 +5,11 @@
 pub mod alarm;
 pub mod compact;
 pub mod defrag;
-mod edit;
+pub(crate) mod edit;
 mod observe;
 pub mod release;
 pub mod restart;
-mod rolling;
+pub(crate) mod rolling;
 #[cfg(test)]
 mod tests;
 

@@ -245,7 +245,10 @@ impl<'a> Rolling<'a> {
                     .map(|it| (front_end.node.clone(), *it)),
             );
         }
-        self.note("Each apiserver is out of service during its node's turn. Clients that use neither the front end nor the Service kubernetes notice that.");
+        self.note(
+            "Each apiserver is out of service during its node's turn. Clients that use neither \
+             the front end nor the Service kubernetes notice that.",
+        );
         for node in observed.unreachable.iter().filter(|_| !drains.is_empty()) {
             self.note(format!(
                 "{node} can't be reached, so its front end is not drained."
@@ -254,7 +257,7 @@ impl<'a> Rolling<'a> {
         Ok(drains)
     }
 
-    fn dependent_apiserver(&self, member: &Member) -> Option<&'a Apiserver> {
+    pub(crate) fn dependent_apiserver(&self, member: &Member) -> Option<&'a Apiserver> {
         self.observed
             .apiserver(&member.spec.name)
             .filter(|it| it.is_dependent && it.is_ready)

@@ -9,7 +9,7 @@ use etcdha_model::systemd::variables;
 
 use super::kubelet::{self, SwapPolicy};
 use super::settings::{
-    CONFIG_ROOTS, is_swap_line, listening, persistent_modules, persistent_settings,
+    CONFIG_ROOTS, is_swap_line, listening, persistent_modules, persistent_settings, sockets,
 };
 use super::swap::swap_units;
 use crate::files::{self, FileError};
@@ -145,6 +145,16 @@ pub fn facts(node: &Node, roles: &Roles, data_dir: &Path) -> Result<NodeFacts, F
 pub fn listeners(node: &Node) -> Result<Vec<SocketAddr>, FileError> {
     let tables = [text(node, "/proc/net/tcp")?, text(node, "/proc/net/tcp6")?];
     Ok(listening(&tables.concat()))
+}
+
+/// Returns the remote ends of the established connections to a port of the host.
+///
+/// # Errors
+/// The kernel's tables can't be read.
+pub fn clients(node: &Node, port: u16) -> Result<Vec<SocketAddr>, FileError> {
+    let tables = text(node, "/proc/net/tcp")? + &text(node, "/proc/net/tcp6")?;
+    let own = sockets(&tables, "01").filter(|(local, _)| local.port() == port);
+    Ok(own.map(|(_, remote)| remote).collect())
 }
 
 /// Reads a text file; empty if it does not exist.

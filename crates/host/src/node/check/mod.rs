@@ -11,7 +11,9 @@ mod settings;
 mod swap;
 
 pub use evaluate::{CheckedHost, Finding, evaluate};
-pub use facts::{MODULES_FILE, Module, NodeFacts, Roles, SETTINGS_FILE, Setting, facts, listeners};
+pub use facts::{
+    MODULES_FILE, Module, NodeFacts, Roles, SETTINGS_FILE, Setting, clients, facts, listeners,
+};
 pub use kubelet::SwapPolicy;
 pub use rule::Rule;
 pub use settings::is_swap_line;

@@ -16,14 +16,16 @@ pub fn is_swap_line(line: &str) -> bool {
     device.is_some_and(|device| !device.starts_with('#')) && kind == Some("swap") && is_wanted
 }
 
-/// Returns the listening sockets in `/proc/net/tcp` or `tcp6`, which print an address as 32-bit
-/// little-endian words.
+/// Returns the listening sockets in `/proc/net/tcp` or `tcp6`.
 pub(super) fn listening(text: &str) -> Vec<SocketAddr> {
-    let socket = |row: &str| {
-        let mut fields = row.split_whitespace().skip(1);
-        let (address, port) = fields.next()?.split_once(':')?;
-        // TCP_LISTEN.
-        (fields.nth(1)? == "0A").then_some(())?;
+    sockets(text, "0A").map(|(local, _)| local).collect()
+}
+
+/// Returns the local and the remote end of the sockets in a state. The tables print an address as
+/// 32-bit little-endian words.
+pub(super) fn sockets(text: &str, state: &str) -> impl Iterator<Item = (SocketAddr, SocketAddr)> {
+    let parse = |field: &str| {
+        let (address, port) = field.split_once(':')?;
         let word = |at| u32::from_str_radix(address.get(at..at + 8)?, 16).ok();
         let words: Option<Vec<_>> = (0..address.len()).step_by(8).map(word).collect();
         let bytes = Vec::from_iter(words?.into_iter().flat_map(u32::to_le_bytes));
@@ -32,7 +34,11 @@ pub(super) fn listening(text: &str) -> Vec<SocketAddr> {
         let port = u16::from_str_radix(port, 16).ok()?;
         Some(SocketAddr::new(ip.ok()?.to_canonical(), port))
     };
-    text.lines().skip(1).filter_map(socket).collect()
+    text.lines().skip(1).filter_map(move |row| {
+        let mut fields = row.split_whitespace().skip(1);
+        let ends = (parse(fields.next()?)?, parse(fields.next()?)?);
+        (fields.next()? == state).then_some(ends)
+    })
 }
 
 /// Returns each setting's effective value and the file that sets it. Files apply in name order,

@@ -16,8 +16,8 @@
 //! Nothing here decides whether a pod works: the wait that follows does, and [`explain()`] tells it
 //! why not. So a signal or a restart that fails is a warning.
 //!
-//! Invariant: a process is signalled only after its manifest was removed or changed, only if
-//! its mounts show that it is the container of that static pod, and only while the kubelet runs.
+//! Invariant: a process is signalled only if its mounts show that it is the container of that
+//! static pod, and only while the kubelet runs.
 
 mod explain;
 mod pod;
@@ -34,7 +34,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, Process};
 use etcdha_host::processes::{self, Stop};
 use etcdha_host::tcp::{TcpProbeResult, probe};
-use etcdha_host::{files, systemd};
+use etcdha_host::{files, stat, systemd};
 use etcdha_manifest::another_attempt;
 pub use explain::etcd_failure;
 pub(super) use explain::{explain, explain_running, rejected_peer};
@@ -184,6 +184,28 @@ pub(super) async fn replace_through(
     }
     let write = || Ok(files::write_atomic(node.path(path), text, mode)?);
     change(hosts, node, path, progress, write).await
+}
+
+/// Gives the manifest at `path` a new process. With the API down, a kubelet is slow to replace a
+/// pod, so a restart `in_place` only ends the container.
+pub(super) async fn restart(
+    hosts: &Hosts,
+    node: &Node,
+    path: &Path,
+    in_place: bool,
+    progress: &dyn Fn(Progress),
+) -> Result<(), StepError> {
+    if !in_place {
+        let (text, mode) = (
+            files::read(node.path(path))?,
+            stat::require(node.path(path))?.mode,
+        );
+        return replace(hosts, node, path, &text, mode, progress).await;
+    }
+    if let Some(pod) = Pod::read(node, path)? {
+        end(hosts, &pod, &pod.processes()?, progress).await?;
+    }
+    Ok(())
 }
 
 /// Runs `work` while the pod of the manifest at `path` is stopped, and then starts that pod again.

@@ -1,0 +1,130 @@
+//! The part of `certs check` that no directory shows: kubeconfigs, kubelets, and what is served.
+
+use std::time::Duration;
+
+use etcdha_host::tls_probe;
+use etcdha_model::NodeName;
+use etcdha_pki::check::{CheckRequest, Finding, Location, Rule, Severity, check_lifetime};
+use futures_util::future::join_all;
+
+use super::check::{CheckOptions, CheckReport, CheckedTree};
+use super::inventory::{CertificateFile, Inventory};
+use crate::Cluster;
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Adds to a report on all nodes, or on `only` one. A server that does not answer is for `status`
+/// to report.
+pub async fn extend(
+    report: &mut CheckReport,
+    spec: &Cluster,
+    inventory: &Inventory,
+    only: Option<&NodeName>,
+    options: &CheckOptions,
+) {
+    let is_wanted = |node: &NodeName| only.is_none_or(|it| it == node);
+    let files = || inventory.files.iter().filter(|it| is_wanted(&it.node.name));
+    let request = CheckRequest {
+        nodes: Vec::new(),
+        trusted: Vec::new(),
+        now: options.now,
+        warn_days: options.warn_days,
+    };
+    let walked = Vec::from_iter(report.trees.iter().map(|it| it.dir.clone()));
+    let is_new = |file: &&CertificateFile| {
+        !file.is_for_etcd
+            && !walked
+                .iter()
+                .any(|it| file.host_path().shown().starts_with(it))
+    };
+    for file in files().filter(is_new) {
+        count(report, file, options);
+        let damage = file.damage.clone().map(|why| {
+            finding(
+                Rule::DamagedPem,
+                file,
+                why,
+                "restore the file, or have kubeadm write it anew",
+            )
+        });
+        let certificates = file
+            .certificates()
+            .filter(|_| !file.is_rotated_by_kubelet(options.now));
+        report.findings.extend(
+            certificates
+                .flat_map(|it| check_lifetime(&location(file), it, &request))
+                .chain(damage),
+        );
+    }
+    let probes = files()
+        .flat_map(|file| file.servers.iter().map(move |it| (file, it)))
+        .map(async |(file, (program, server))| {
+            let served = tls_probe::probe(&spec.hosts, &server.host, server.port, TIMEOUT)
+                .await
+                .ok()?;
+            let message = format!("{program} at {server} presents another certificate");
+            let fix = format!("if that lasts for a minute, restart {program} there");
+            (served.chain.first()? != &file.certificates().next()?.der)
+                .then(|| finding(Rule::ServedDiffers, file, message, &fix))
+        });
+    report
+        .findings
+        .extend(join_all(probes).await.into_iter().flatten());
+    let workers = spec
+        .workers()
+        .filter(|it| it.is_elsewhere())
+        .map(|it| it.name.clone());
+    report
+        .not_checked
+        .extend(workers.filter(|it| is_wanted(it) && inventory.unreachable.contains(it)));
+}
+
+fn count(report: &mut CheckReport, file: &CertificateFile, options: &CheckOptions) {
+    let Location { node, path, .. } = location(file);
+    let index = report
+        .trees
+        .iter()
+        .position(|it| it.node == node)
+        .unwrap_or(report.trees.len());
+    if index == report.trees.len() {
+        let dir = file.node.path("/etc/kubernetes").shown();
+        report.trees.push(CheckedTree {
+            node,
+            dir,
+            files: 0,
+            certificates: 0,
+            first_to_expire: None,
+        });
+    }
+    let tree = &mut report.trees[index];
+    tree.files += 1;
+    tree.certificates += file.certificates().count();
+    let ends = file
+        .certificates()
+        .filter(|_| !file.is_rotated_by_kubelet(options.now))
+        .map(|it| (path.clone(), it.days_left(options.now)));
+    tree.first_to_expire = tree
+        .first_to_expire
+        .take()
+        .into_iter()
+        .chain(ends)
+        .min_by_key(|(_, days)| *days);
+}
+
+fn location(file: &CertificateFile) -> Location {
+    Location {
+        node: Some(file.node.name.clone()),
+        path: file.host_path().shown(),
+        line: None,
+    }
+}
+
+fn finding(rule: Rule, file: &CertificateFile, message: String, fix: &str) -> Finding {
+    Finding {
+        rule,
+        severity: Severity::Error,
+        location: location(file),
+        message,
+        fix: fix.to_owned(),
+    }
+}

@@ -1,0 +1,176 @@
+//! A plan in the making, with the files as its steps will have left them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use etcdha_model::NodeName;
+use etcdha_pki::inspect::CertificateFacts;
+use etcdha_pki::{CertificateAuthority, reissue};
+use etcdha_plan::certificate_file::Chain;
+use etcdha_plan::{Action, Plan, ReplaceCertificates, Step, Transient, VerifyServed};
+use jiff::Timestamp;
+
+use super::Observed;
+use crate::Refusal;
+use crate::certs::inventory::{CertificateFile, Inventory};
+use crate::maintenance::RollingRequest;
+
+pub(super) struct Draft<'a> {
+    pub(super) request: &'a RollingRequest,
+    pub(super) observed: &'a Observed,
+    pub(super) inventory: Inventory,
+    /// The programs that have to restart.
+    pub(super) due: BTreeSet<(NodeName, &'static str)>,
+    pub(super) plan: Plan,
+}
+
+impl<'a> Draft<'a> {
+    /// A process that an interrupted run was to end is due if it still runs.
+    pub(super) fn new(request: &'a RollingRequest, observed: &'a Observed) -> Self {
+        let mut draft = Self {
+            request,
+            observed,
+            inventory: observed.inventory.clone(),
+            due: BTreeSet::new(),
+            plan: Plan::default(),
+        };
+        for step in draft.earlier_steps() {
+            let old = match &step.action {
+                Action::RestartProgram(restart) => &restart.old,
+                Action::WaitRestarted(wait) => wait.old_process.as_slice(),
+                _ => continue,
+            };
+            let left = observed.programs.iter().filter(|((node, _), it)| {
+                step.on == node.into() && it.processes.iter().any(|it| old.contains(it))
+            });
+            draft.due.extend(left.map(|(key, _)| key.clone()));
+        }
+        let away = observed.inventory.unreachable.iter();
+        draft
+            .plan
+            .notes
+            .extend(away.map(|it| format!("{it} can't be reached, and keeps its certificates.")));
+        draft
+    }
+
+    /// The steps of the run that is continued.
+    pub(super) fn earlier_steps(&self) -> &'a [Step] {
+        self.request
+            .interrupted
+            .as_ref()
+            .map_or(&[], |it| &it.plan.steps)
+    }
+
+    /// Adds a step for each node on which `edit` changes a chain. They run one after the other, so
+    /// all are done before the next edit begins.
+    pub(super) fn edit(
+        &mut self,
+        what: &str,
+        mut edit: impl FnMut(&CertificateFile, &mut Chain) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let mut by_node: BTreeMap<_, (Vec<_>, Vec<_>)> = BTreeMap::new();
+        for file in &mut self.inventory.files {
+            let mut new = file.chains.clone();
+            new.iter_mut().try_for_each(|chain| edit(file, chain))?;
+            if new != file.chains {
+                let old = std::mem::replace(&mut file.chains, new.clone());
+                by_node
+                    .entry(file.node.name.clone())
+                    .or_default()
+                    .extend([(file.path.clone(), [old, new])]);
+                self.due
+                    .extend(file.readers.iter().map(|it| (file.node.name.clone(), *it)));
+            }
+        }
+        self.due
+            .retain(|it| self.observed.programs.contains_key(it));
+        for (node, (paths, edits)) in by_node {
+            let step = ReplaceCertificates {
+                what: what.to_owned(),
+                paths,
+                edits: Transient::new(edits),
+            };
+            self.plan
+                .steps
+                .push(Step::new(&node, Action::ReplaceCertificates(step)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn note(&mut self, note: impl Into<String>) {
+        let note = note.into();
+        if !self.plan.notes.contains(&note) {
+            self.plan.notes.push(note);
+        }
+    }
+
+    /// Adds a step that overlaps with those of other nodes.
+    pub(super) fn push_parallel(&mut self, node: &NodeName, action: Action) {
+        self.plan.steps.push(Step::new(node, action).independent());
+    }
+
+    /// Adds the comparison of what is served with the files, for the programs that `serve`.
+    pub(super) fn verify_served(&mut self, serves: impl Fn(&NodeName, &'static str) -> bool) {
+        for node in self.request.spec.all_but_workers().map(|it| &it.name) {
+            let servers = self.inventory.on(node).flat_map(|file| {
+                let servers = file
+                    .servers
+                    .iter()
+                    .filter(|(program, _)| serves(node, program));
+                servers.map(|(_, server)| (server.host.clone(), server.port, file.path.clone()))
+            });
+            let step = VerifyServed {
+                servers: servers.collect(),
+                deadline_seconds: self.request.wait_seconds,
+            };
+            if !step.servers.is_empty() {
+                self.push_parallel(node, Action::VerifyServed(step));
+            }
+        }
+    }
+
+    pub(super) fn finish(mut self, command: &str, what: &str) -> Plan {
+        self.plan.checked.push(format!(
+            "the clocks agree that it is {}",
+            date(self.observed.now)
+        ));
+        Plan {
+            command: command.to_owned(),
+            headline: format!("{what} of cluster {}", self.request.spec.name),
+            ..self.plan
+        }
+    }
+}
+
+pub(super) fn date(time: Timestamp) -> String {
+    time.strftime("%F").to_string()
+}
+
+/// Signs each certificate once, however many files have it.
+#[derive(Default)]
+pub(super) struct Successors(BTreeMap<Vec<u8>, CertificateFacts>);
+
+impl Successors {
+    pub(super) fn sign(
+        &mut self,
+        old: &CertificateFacts,
+        authority: &CertificateAuthority,
+        validity: RangeInclusive<Timestamp>,
+    ) -> Result<CertificateFacts, Refusal> {
+        if let Some(new) = self.0.get(&old.der) {
+            return Ok(new.clone());
+        }
+        let der = reissue(&old.der, authority, validity).map_err(|it| cannot_sign(&it))?;
+        let new = CertificateFacts::from_der(&der).map_err(|it| cannot_sign(&it))?;
+        self.0.insert(old.der.clone(), new.clone());
+        Ok(new)
+    }
+}
+
+pub(super) fn cannot_sign(why: &dyn std::fmt::Display) -> Refusal {
+    Refusal::new(
+        "ca-unusable",
+        format!("a certificate can't be signed: {why}"),
+        "correct that, and run this again",
+    )
+}

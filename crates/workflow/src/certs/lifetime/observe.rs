@@ -1,0 +1,285 @@
+//! Collects certificates, CA keys, clocks and processes, from files and ssh alone.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use etcdha_host::files::FileError;
+use etcdha_host::node::{Node, Process};
+use etcdha_host::{parallel_map, probe, stat, systemd};
+use etcdha_model::{MemberSpec, NodeName, Role};
+use etcdha_pki::inspect::CertificateFacts;
+use etcdha_pki::{CertificateAuthority, ca_paths_of};
+use etcdha_plan::{KUBELET_CONF, Starter};
+use jiff::{SignedDuration, Timestamp};
+
+use crate::apiserver::nodes::{FoundManifest, find_manifest};
+use crate::certs::inventory::{
+    APISERVER, CONTROLLER_MANAGER, CertificateFile, ETCD, Inventory, KUBELET, SCHEDULER,
+    kubernetes_dir, locate,
+};
+use crate::certs::issuing::{ca_files, load_authority};
+use crate::node::etcd_setup::EtcdSetup;
+use crate::node::files::{MANIFEST_DIR, ca_in};
+use crate::node::identity;
+use crate::{Cluster, ObserveError, Refusal};
+
+/// New certificates are valid from this long ago, so clocks may differ by less.
+pub(super) const BACKDATE: SignedDuration = SignedDuration::from_mins(5);
+
+/// The input of the planners.
+#[derive(Debug)]
+pub struct Observed {
+    pub(super) now: Timestamp,
+    pub(super) inventory: Inventory,
+    /// The CAs whose keys were found.
+    pub(super) authorities: Vec<CertificateAuthority>,
+    /// Why a key that exists can't be used.
+    pub(super) key_errors: Vec<String>,
+    /// What each node is set up to run.
+    pub(super) programs: BTreeMap<(NodeName, &'static str), Program>,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Program {
+    pub(super) starter: Starter,
+    /// The ID and start time of each process.
+    pub(super) processes: Vec<(u32, u64)>,
+    /// How long the oldest has run, in seconds.
+    pub(super) age: u64,
+}
+
+/// Observes all nodes that can be reached.
+///
+/// # Errors
+/// A file can't be read or is damaged, or a clock is wrong.
+pub fn observe(spec: &Cluster, passphrase: Option<&str>) -> Result<Observed, ObserveError> {
+    // A host that is down is left out, but one that is another machine is a mistake in the file.
+    let answer = parallel_map(&spec.members, |it| {
+        spec.node(it).host.login_error().is_none()
+    });
+    identity::ensure(
+        spec,
+        spec.members
+            .iter()
+            .zip(answer)
+            .filter_map(|(it, answers)| answers.then_some(it)),
+    )?;
+    let mut observed = Observed {
+        inventory: Inventory::observe(spec)?,
+        now: Timestamp::now(),
+        authorities: Vec::new(),
+        key_errors: Vec::new(),
+        programs: BTreeMap::new(),
+    };
+    let reachable = Vec::from_iter(
+        spec.members
+            .iter()
+            .filter(|it| !observed.inventory.unreachable.contains(&it.name)),
+    );
+    if reachable.iter().all(|it| it.is_worker()) {
+        identity::ensure(spec, spec.all_but_workers())?;
+    }
+    for (member, found) in reachable
+        .iter()
+        .zip(parallel_map(&reachable, |it| programs(spec, it)))
+    {
+        observed.programs.extend(
+            found?
+                .into_iter()
+                .map(|(name, it)| ((member.name.clone(), name), it)),
+        );
+    }
+    observed
+        .inventory
+        .files
+        .iter()
+        .try_for_each(|it| ensure_usable(it, observed.now))?;
+    observed.load_authorities(spec, &reachable, passphrase)?;
+    Ok(observed)
+}
+
+impl Observed {
+    fn load_authorities(
+        &mut self,
+        spec: &Cluster,
+        members: &[&MemberSpec],
+        passphrase: Option<&str>,
+    ) -> Result<(), FileError> {
+        let (declared, directory) = (ca_files(&spec.pki), &spec.pki.host_dir);
+        let mut pairs = Vec::new();
+        if locate(spec, &declared.key).0.host.login_error().is_none() {
+            pairs.push([declared.cert, declared.key].map(|it| spec.hosts.resolve(&it)));
+        }
+        for node in spec.nodes(members.iter().copied().filter(|it| !it.is_worker())) {
+            pairs.push(
+                [
+                    ca_in(directory, spec),
+                    directory.join(ca_paths_of(&spec.pki).key),
+                ]
+                .map(|it| node.path(it)),
+            );
+            for name in ["ca", "front-proxy-ca"] {
+                pairs.push(
+                    ["crt", "key"]
+                        .map(|it| node.path(kubernetes_dir(spec).join(name).with_extension(it))),
+                );
+            }
+        }
+        for [cert, key] in pairs {
+            if stat::exists(&key)? {
+                match load_authority(&cert, &key, passphrase) {
+                    Ok(authority) => self.authorities.push(authority),
+                    Err(why) => self.key_errors.push(why),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn runs(&self, node: &NodeName, program: &'static str) -> bool {
+        self.programs
+            .get(&(node.clone(), program))
+            .is_some_and(|it| !it.processes.is_empty())
+    }
+
+    /// The key of a CA, if it was found.
+    pub(super) fn authority(&self, ca: &CertificateFacts) -> Option<&CertificateAuthority> {
+        self.authorities.iter().find(|it| {
+            ca.public_key.spki_der.as_deref() == Some(it.key().public_key_der())
+                && it.subject().as_der() == ca.subject.der
+        })
+    }
+
+    /// The files on a node with a leaf that has expired, or with only CAs that have.
+    fn expired<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = &'a CertificateFile> {
+        let is_over = |it: &CertificateFacts| it.not_after < self.now;
+        self.inventory.on(node).filter(move |file| {
+            file.chains.iter().any(|chain| {
+                chain.iter().all(is_over) || chain.iter().any(|it| !it.is_ca() && is_over(it))
+            })
+        })
+    }
+
+    /// True if an expiry has stopped a program of the node, as that of admin.conf does not.
+    pub(super) fn is_out_of_service(&self, node: &NodeName) -> bool {
+        self.expired(node)
+            .any(|it| !it.readers.is_empty() || !it.servers.is_empty())
+    }
+
+    /// Restarts in turn need a cluster that works, and a CA's change must reach all of it.
+    pub(super) fn ensure_intact(&self, spec: &Cluster) -> Result<(), Refusal> {
+        identity::ensure(spec, spec.all_but_workers())?;
+        match spec
+            .all_but_workers()
+            .find_map(|it| self.expired(&it.name).next())
+        {
+            Some(file) => Err(Refusal::new(
+                "certificates-expired",
+                format!("{} has expired", file.host_path()),
+                "first: etcdha certs renew --all",
+            )),
+            None => Ok(()),
+        }
+    }
+}
+
+fn ensure_usable(file: &CertificateFile, now: Timestamp) -> Result<(), Refusal> {
+    let path = file.host_path();
+    if let Some(why) = &file.damage {
+        let fix =
+            "restore it, or issue it anew: etcdha certs renew for etcd's, kubeadm for the others";
+        return Err(Refusal::new(
+            "certificate-unreadable",
+            format!("{path}: {why}"),
+            fix,
+        ));
+    }
+    match file
+        .certificates()
+        .find(|it| it.not_before > now + BACKDATE)
+    {
+        Some(early) => {
+            let what = format!(
+                "{path} is valid from {}, and the clocks say {now:.0}",
+                early.not_before
+            );
+            Err(Refusal::new(
+                "clock-skew",
+                what,
+                "correct the clocks; if they are right, issue that certificate anew",
+            ))
+        }
+        None => Ok(()),
+    }
+}
+
+fn ensure_clock(node: &Node) -> Result<(), ObserveError> {
+    let name = &node.name;
+    if !node.host.can_run() {
+        let what =
+            format!("only the files of {name} are in reach, so nothing can be restarted there");
+        return Err(
+            Refusal::new("host-files-only", what, "give it ssh: in the cluster file").into(),
+        );
+    }
+    let ahead = SignedDuration::from_secs(probe::clock(&node.host)?.ahead / 1000);
+    if ahead.abs() < BACKDATE {
+        return Ok(());
+    }
+    let what = format!(
+        "the clocks of {name} and of this machine differ by {:#}, which makes valid \
+         certificates look invalid",
+        ahead.abs()
+    );
+    Err(Refusal::new(
+        "clock-skew",
+        what,
+        "correct the wrong clock, then: etcdha certs check",
+    )
+    .into())
+}
+
+fn programs(
+    spec: &Cluster,
+    member: &MemberSpec,
+) -> Result<Vec<(&'static str, Program)>, ObserveError> {
+    let (node, mut starters, mut found) = (spec.node(member), Vec::new(), Vec::new());
+    ensure_clock(&node)?;
+    if stat::exists(node.path(KUBELET_CONF))? && systemd::is_controllable(&node.host)? {
+        starters.push((KUBELET, Starter::Unit(KUBELET.to_owned())));
+    }
+    if let FoundManifest::One(manifest) = find_manifest(&node, member, spec)? {
+        starters.push((APISERVER, Starter::Manifest(manifest.path)));
+    }
+    for name in [CONTROLLER_MANAGER, SCHEDULER] {
+        let path = Path::new(MANIFEST_DIR).join(name).with_extension("yaml");
+        starters.extend(stat::exists(node.path(&path))?.then_some((name, Starter::Manifest(path))));
+    }
+    for (name, starter) in starters {
+        found.push((name, Program::new(starter, &node.processes(name)?)));
+    }
+    if let Some(setup) =
+        EtcdSetup::read(spec, member, &node)?.filter(|_| member.roles.contains(&Role::Etcd))
+    {
+        let process = setup.process(&node)?.map(|(it, _)| it);
+        let starter = setup.service.map_or(Starter::Manifest(setup.path), |it| {
+            Starter::Unit(it.service.specifiers.unit)
+        });
+        found.push((ETCD, Program::new(starter, process.as_slice())));
+    }
+    Ok(found)
+}
+
+impl Program {
+    fn new(starter: Starter, processes: &[Process]) -> Self {
+        Self {
+            starter,
+            age: processes
+                .iter()
+                .filter_map(|it| it.age_seconds)
+                .max()
+                .unwrap_or(0),
+            processes: processes.iter().map(|it| (it.pid, it.started)).collect(),
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Restarts the programs that read a changed file only once, and waits until they work.
+
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_model::{ApiserverUrl, Host, NodeName};
+use etcdha_plan::{Action, ApiClient, CredentialFiles, RestartProgram, Step, WaitApi, WaitLease};
+
+use super::draft::Draft;
+use crate::apiserver::nodes::ADMIN_CONF;
+use crate::certs::inventory::{
+    APISERVER, CONTROLLER_MANAGER, CertificateFile, ETCD, KUBELET, SCHEDULER,
+};
+use crate::maintenance::edit::MemberEdit;
+use crate::maintenance::rolling::Rolling;
+use crate::{ObserveError, maintenance};
+
+impl Draft<'_> {
+    /// Takes a program from those that are due.
+    fn restart(&mut self, node: &NodeName, name: &'static str, in_place: bool) -> Option<Action> {
+        let program = self
+            .observed
+            .programs
+            .get(&self.due.take(&(node.clone(), name))?)?;
+        Some(Action::RestartProgram(RestartProgram {
+            program: name.to_owned(),
+            starter: program.starter.clone(),
+            old: program.processes.clone(),
+            in_place,
+        }))
+    }
+
+    pub(super) fn is_due(&self, name: &str) -> bool {
+        self.due.iter().any(|(_, it)| *it == name)
+    }
+
+    /// Members and apiservers, in turn.
+    pub(super) async fn restart_servers(
+        &mut self,
+        access: &ClusterAccess,
+    ) -> Result<(), ObserveError> {
+        let was_rolling = self.earlier_steps().iter().any(|it| {
+            matches!(
+                it.action,
+                Action::SetDrained(_) | Action::WaitRestarted(_) | Action::WaitApiserver(_)
+            )
+        });
+        if !self.is_due(ETCD) && !self.is_due(APISERVER) && !was_rolling {
+            return Ok(());
+        }
+        let observed = maintenance::observe(self.request, access).await?;
+        let mut rolling = Rolling::new(self.request, &observed)?;
+        for member in observed.in_turn() {
+            let name = &member.spec.name;
+            if self.due.remove(&(name.clone(), ETCD)) {
+                rolling.restart(member, &MemberEdit::default())?;
+                if rolling.dependent_apiserver(member).is_some()
+                    && member.host()?.setup.service.is_none()
+                {
+                    self.due.remove(&(name.clone(), APISERVER));
+                }
+            }
+        }
+        for name in self.request.spec.control_planes().map(|it| &it.name) {
+            let Some(restart) = self.restart(name, APISERVER, false) else {
+                continue;
+            };
+            let apiserver = observed.apiserver(name).filter(|it| it.is_ready);
+            rolling.drained(apiserver, |rolling| {
+                let wait = apiserver.map(|it| Action::WaitApiserver(it.wait.clone()));
+                [restart]
+                    .into_iter()
+                    .chain(wait)
+                    .for_each(|it| rolling.push(name, it));
+            })?;
+        }
+        self.plan.steps.append(&mut rolling.plan.steps);
+        self.plan.notes.append(&mut rolling.plan.notes);
+        Ok(())
+    }
+
+    /// The API's clients, node by node: a kubelet that restarts reports its pods as not ready for a
+    /// moment.
+    pub(super) fn restart_clients(&mut self) {
+        for node in self.request.spec.members.iter().map(|it| &it.name) {
+            let mut waits = Vec::new();
+            for name in [CONTROLLER_MANAGER, SCHEDULER, KUBELET] {
+                let Some(restart) = self.restart(node, name, false) else {
+                    continue;
+                };
+                self.plan.steps.push(Step::new(node, restart));
+                waits.extend(self.wait_for(node, name));
+            }
+            self.plan
+                .steps
+                .extend(waits.into_iter().map(|it| Step::new(node, it)));
+        }
+    }
+
+    /// Everything on these nodes at once, for they serve nobody. A kubelet must run for its pods to
+    /// be stopped, and its second restart ends their back-off.
+    pub(super) fn revive(&mut self, nodes: &[NodeName]) {
+        for node in nodes {
+            self.due.insert((node.clone(), KUBELET));
+            let kubelet = self.restart(node, KUBELET, true);
+            let others = [ETCD, APISERVER, CONTROLLER_MANAGER, SCHEDULER]
+                .map(|it| self.restart(node, it, true));
+            let again = kubelet
+                .clone()
+                .filter(|_| others.iter().any(Option::is_some));
+            for action in [kubelet].into_iter().chain(others).chain([again]).flatten() {
+                self.push_parallel(node, action);
+            }
+        }
+    }
+
+    /// The apiserver of a master that has an administrator's kubeconfig.
+    pub(super) fn api_of(&self, node: &NodeName) -> Option<ApiClient> {
+        let spec = &self.request.spec;
+        self.observed.programs.get(&(node.clone(), APISERVER))?;
+        let path = self
+            .inventory
+            .on(node)
+            .find(|it| it.path.as_os_str() == ADMIN_CONF)?
+            .path
+            .clone();
+        Some(ApiClient {
+            url: ApiserverUrl::https(Host::Ip(spec.member(node)?.address), spec.apiserver.port),
+            credentials: CredentialFiles::Kubeconfig {
+                on: node.to_string(),
+                path,
+            },
+        })
+    }
+
+    /// The first such master, preferably one whose apiserver runs.
+    pub(super) fn any_api(&self) -> Option<(NodeName, ApiClient)> {
+        let masters = self
+            .request
+            .spec
+            .control_planes()
+            .filter_map(|it| Some((it.name.clone(), self.api_of(&it.name)?)));
+        masters.min_by_key(|(node, _)| !self.observed.runs(node, APISERVER))
+    }
+
+    /// The step that sees a program of Kubernetes work, if the node has that program.
+    pub(super) fn wait_for(&self, node: &NodeName, name: &'static str) -> Option<Action> {
+        let deadline_seconds = self.request.wait_seconds;
+        self.observed.programs.get(&(node.clone(), name))?;
+        if name == APISERVER {
+            return Some(Action::WaitApi(WaitApi {
+                api: self.api_of(node)?,
+                deadline_seconds,
+            }));
+        }
+        let mut subjects = self
+            .inventory
+            .on(node)
+            .flat_map(CertificateFile::certificates)
+            .flat_map(|it| it.subject.text.split(','));
+        let node = match name {
+            KUBELET => Some(
+                subjects
+                    .find_map(|it| it.trim().strip_prefix("CN=system:node:"))?
+                    .to_owned(),
+            ),
+            _ => None,
+        };
+        Some(Action::WaitLease(WaitLease {
+            api: self.any_api()?.1,
+            program: name.to_owned(),
+            node,
+            deadline_seconds,
+        }))
+    }
+}

@@ -1,0 +1,376 @@
+//! `certs rotate-ca`: a new key for etcd's CA.
+//!
+//! With the old key, the new CA is cross-signed. Leaves with that certificate behind them are
+//! accepted under either CA, so one round of restarts is enough. Without it, or to give other
+//! clients time, a first round makes everybody trust both.
+
+use std::collections::BTreeSet;
+
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_host::node::check::clients;
+use etcdha_model::{MemberSpec, Scheme};
+use etcdha_pki::CertificateKind;
+use etcdha_pki::inspect::{CertificateFacts, first_certificate, signed_by};
+use etcdha_plan::certificate_file::{Chain, pem};
+use etcdha_plan::{Action, Plan, StorePart, Transient, TrustProbe, VerifyTrust};
+
+use super::Observed;
+use super::draft::{Draft, Successors};
+use super::observe::BACKDATE;
+use super::rotation::Rotation;
+use crate::certs::inventory::{APISERVER, ETCD};
+use crate::maintenance::RollingRequest;
+use crate::node::files::pair_in;
+use crate::{Cluster, ObserveError, Refusal};
+
+/// How far to go.
+#[derive(Clone, Copy, Debug)]
+pub struct RotateOptions {
+    /// Stop while both CAs are trusted.
+    pub keep_old: bool,
+    /// Go on although clients are connected that etcdha gives no new certificates.
+    pub allow_other_clients: bool,
+}
+
+/// The next part of a rotation.
+#[derive(Debug)]
+pub struct Planned {
+    /// Its steps.
+    pub plan: Plan,
+    /// The access that works during all of them.
+    pub access: ClusterAccess,
+    /// False if the old CA is still trusted afterwards.
+    pub is_last: bool,
+}
+
+struct Planner<'a> {
+    draft: Draft<'a>,
+    rotation: &'a Rotation,
+    successors: Successors,
+    /// The new CA as signed by the old one.
+    cross: Option<CertificateFacts>,
+}
+
+/// Plans what the files show to be next.
+///
+/// # Errors
+/// The cluster does not work, has other clients, or its CA is not etcd's alone.
+pub async fn plan(
+    request: &RollingRequest,
+    observed: &Observed,
+    options: RotateOptions,
+    access: &ClusterAccess,
+) -> Result<Planned, ObserveError> {
+    let spec = &request.spec;
+    observed.ensure_intact(spec)?;
+    let rotation = &Rotation::open(spec, observed)?;
+    let mut planner = Planner {
+        draft: Draft::new(request, observed),
+        rotation,
+        successors: Successors::default(),
+        cross: None,
+    };
+    let was_last = planner
+        .draft
+        .earlier_steps()
+        .iter()
+        .any(|it| matches!(&it.action, Action::StoreCa(it) if it.part == StorePart::End));
+    if rotation.is_new
+        && was_last
+        && request
+            .interrupted
+            .as_ref()
+            .is_some_and(|it| it.steps.iter().all(|it| it.state.has_begun()))
+    {
+        // It was killed in its last step.
+        return Ok(Planned {
+            plan: Plan::default(),
+            access: access.clone(),
+            is_last: true,
+        });
+    }
+    let old_key = observed
+        .authority(&rotation.old)
+        .filter(|it| it.path_len() != Some(0));
+    let has_old_leaves = observed
+        .inventory
+        .certificates()
+        .any(|it| planner.is_old_leaf(it));
+    if let Some(old_key) = old_key.filter(|_| has_old_leaves) {
+        planner.cross = Some(planner.successors.sign(
+            &rotation.new,
+            old_key,
+            rotation.new.not_before..=rotation.old.not_after,
+        )?);
+    }
+    let is_last = !options.keep_old && (planner.cross.is_some() || !has_old_leaves);
+    let spares_clients = options.keep_old && (planner.cross.is_some() || !has_old_leaves);
+    planner.draft.note(other_clients(
+        spec,
+        observed,
+        options.allow_other_clients || spares_clients,
+    )?);
+    planner.draft.plan.steps.extend(rotation.begin());
+    // The key is installed after the restarts. Without a receipt, nothing shows which of them are
+    // done.
+    let is_installed = observed.authority(&rotation.new).is_some();
+    if request.interrupted.is_none() && (is_last || !is_installed) {
+        planner.draft.due.extend(
+            observed
+                .programs
+                .keys()
+                .filter(|(_, name)| [ETCD, APISERVER].contains(name))
+                .cloned(),
+        );
+    }
+    let what = if is_last {
+        planner.replace_old(access).await?;
+        "rotate the etcd CA"
+    } else {
+        if has_old_leaves || !is_installed || request.interrupted.is_some() {
+            planner.add_new(access).await?;
+        }
+        "add a new CA to the etcd"
+    };
+    Ok(Planned {
+        access: planner.access(access, is_last)?,
+        plan: planner.draft.finish("certs rotate-ca", what),
+        is_last,
+    })
+}
+
+impl Planner<'_> {
+    async fn add_new(&mut self, access: &ClusterAccess) -> Result<(), ObserveError> {
+        self.trust(
+            "trust both CAs",
+            &[self.rotation.new.clone(), self.rotation.old.clone()],
+        )?;
+        self.draft.restart_servers(access).await?;
+        // The cross certificate would hide a member that lacks the new CA. The leaves get it for
+        // clients that have only the old one.
+        let cross = self.cross.take();
+        self.gate("the new CA is accepted", false)?;
+        self.cross = cross;
+        self.reissue()?;
+        self.install()?;
+        self.draft
+            .note("The old CA stays trusted until a second round of restarts.");
+        Ok(())
+    }
+
+    async fn replace_old(&mut self, access: &ClusterAccess) -> Result<(), ObserveError> {
+        let new = &self.rotation.new;
+        self.gate("the new leaves are accepted", false)?;
+        self.reissue()?;
+        self.trust("trust only the new CA", std::slice::from_ref(new))?;
+        self.draft.restart_servers(access).await?;
+        self.gate("only the new CA is accepted", true)?;
+        self.draft.edit("drop the cross certificate", |_, chain| {
+            chain.retain(|it| it.self_signed || !it.public_key.same_key(&new.public_key));
+            Ok(())
+        })?;
+        self.install()?;
+        self.draft.plan.steps.push(self.rotation.end());
+        Ok(())
+    }
+
+    fn install(&mut self) -> Result<(), ObserveError> {
+        self.draft.verify_served(|_, program| program == ETCD);
+        self.draft
+            .plan
+            .steps
+            .push(self.rotation.install(&self.draft.request.spec)?);
+        self.draft.note(
+            "The new key replaces the old one, without a passphrase. Run no kubeadm join, \
+             upgrade or certs renew meanwhile.",
+        );
+        Ok(())
+    }
+
+    fn is_old_leaf(&self, certificate: &CertificateFacts) -> bool {
+        !certificate.is_ca() && signed_by(certificate, &self.rotation.old).is_ok()
+    }
+
+    /// The chain that takes the place of an old leaf's. Others stay.
+    fn successor(&mut self, chain: &[CertificateFacts]) -> Result<Chain, Refusal> {
+        let Some(old) = chain.first().filter(|it| self.is_old_leaf(it)) else {
+            return Ok(chain.to_vec());
+        };
+        let (start, authority) = (self.draft.observed.now - BACKDATE, &self.rotation.authority);
+        let end = start
+            .checked_add(old.not_after.duration_since(old.not_before))
+            .unwrap_or(old.not_after);
+        let new = self
+            .successors
+            .sign(old, authority, start..=end.min(authority.not_after()))?;
+        Ok([new].into_iter().chain(self.cross.clone()).collect())
+    }
+
+    fn reissue(&mut self) -> Result<(), Refusal> {
+        let old = Vec::from_iter(
+            self.draft
+                .inventory
+                .files
+                .iter()
+                .flat_map(|it| it.chains.clone()),
+        );
+        let mut new = Vec::from_iter(old.iter().map(|it| self.successor(it))).into_iter();
+        self.draft.edit("sign with the new CA", |_, chain| {
+            new.next().map_or(Ok(()), |new| new.map(|it| *chain = it))
+        })
+    }
+
+    /// Other CAs in a bundle stay.
+    fn trust(&mut self, what: &str, wanted: &[CertificateFacts]) -> Result<(), Refusal> {
+        let ours = [&self.rotation.new, &self.rotation.old];
+        let is_ours =
+            |it: &CertificateFacts| ours.iter().any(|ca| ca.public_key.same_key(&it.public_key));
+        self.draft.edit(what, |_, bundle| {
+            if bundle.iter().all(CertificateFacts::is_ca) && bundle.iter().any(is_ours) {
+                bundle.retain(|it| !is_ours(it));
+                bundle.splice(0..0, wanted.iter().cloned());
+            }
+            Ok(())
+        })
+    }
+
+    fn gate(&mut self, what: &str, is_final: bool) -> Result<(), Refusal> {
+        let (spec, programs) = (&self.draft.request.spec, &self.draft.observed.programs);
+        for member in spec
+            .etcd_members()
+            .filter(|it| programs.contains_key(&(it.name.clone(), ETCD)))
+        {
+            let probes = Transient::new(self.probes(member, is_final)?);
+            self.draft.push_parallel(
+                &member.name,
+                Action::VerifyTrust(VerifyTrust {
+                    what: what.to_owned(),
+                    probes,
+                }),
+            );
+        }
+        Ok(())
+    }
+
+    fn probes(&mut self, member: &MemberSpec, is_final: bool) -> Result<Vec<TrustProbe>, Refusal> {
+        let (spec, mut probes) = (&self.draft.request.spec, Vec::new());
+        let ports = [
+            (
+                spec.client_url(member).0,
+                CertificateKind::HealthcheckClient,
+            ),
+            (spec.peer_url(member).0, CertificateKind::Peer),
+        ];
+        for (url, kind) in ports
+            .into_iter()
+            .filter(|(url, _)| url.scheme == Scheme::Https)
+        {
+            let found = [kind, CertificateKind::Peer, CertificateKind::Server]
+                .into_iter()
+                .find_map(|kind| {
+                    let pair = pair_in(&spec.pki.host_dir, spec, member, kind);
+                    Some((
+                        self.draft
+                            .inventory
+                            .on(&member.name)
+                            .find(|it| it.path == pair.cert)?
+                            .chains
+                            .first()?
+                            .clone(),
+                        pair.key,
+                    ))
+                });
+            let (chain, key) = found.ok_or_else(|| {
+                Refusal::new(
+                    "certificate-unreadable",
+                    format!("{} has no certificate to probe {url} with", member.name),
+                    "etcdha certs gen --hosts",
+                )
+            })?;
+            let mut chain = self.successor(&chain)?;
+            chain.truncate(if is_final { 1 } else { usize::MAX });
+            let old = self.rotation.old_leaves.iter().find(|old| {
+                chain
+                    .iter()
+                    .any(|it| it.public_key.same_key(&old.public_key))
+            });
+            let refused = old.filter(|it| is_final && it.not_after > self.draft.observed.now);
+            if is_final && refused.is_none() {
+                self.draft.note(format!(
+                    "No valid old leaf of {} is left to prove that it refuses the old CA.",
+                    member.name
+                ));
+            }
+            probes.push(TrustProbe {
+                url,
+                key,
+                accepted: pem(&chain),
+                refused: refused.map(|it| pem(std::slice::from_ref(it))),
+            });
+        }
+        Ok(probes)
+    }
+
+    /// etcdha is a client of etcd, too.
+    fn access(&mut self, access: &ClusterAccess, is_last: bool) -> Result<ClusterAccess, Refusal> {
+        let mut access = access.clone();
+        if let Some(tls) = &mut access.tls {
+            tls.ca = pem(&[self.rotation.new.clone(), self.rotation.old.clone()]).into();
+            if let Some((file, _)) = tls.identity.as_mut().filter(|_| is_last)
+                && let Some(old) = first_certificate(file)
+                    .ok()
+                    .filter(|it| self.is_old_leaf(it))
+            {
+                *file = pem(&self.successor(&[old])?).into();
+            }
+        }
+        Ok(access)
+    }
+}
+
+/// Returns the note on the clients that get no new certificates from etcdha.
+fn other_clients(
+    spec: &Cluster,
+    observed: &Observed,
+    are_allowed: bool,
+) -> Result<String, ObserveError> {
+    let known = Vec::from_iter(spec.all_but_workers().flat_map(MemberSpec::addresses));
+    let mut found = BTreeSet::new();
+    for node in spec.nodes(spec.all_but_workers()) {
+        let addresses = clients(&node, spec.etcd.client_port)?
+            .into_iter()
+            .map(|it| it.ip());
+        found.extend(
+            addresses
+                .filter(|it| !it.is_loopback() && !known.contains(it))
+                .map(|it| it.to_string()),
+        );
+        if !observed
+            .programs
+            .contains_key(&(node.name.clone(), APISERVER))
+            && !node.processes(APISERVER)?.is_empty()
+        {
+            found.insert(format!(
+                "the apiserver of {}, which is no static pod",
+                node.name
+            ));
+        }
+    }
+    if found.is_empty() {
+        return Ok(
+            "No other host is connected to etcd now. Jobs, and other programs on these hosts, \
+             can't be seen; they need new certificates."
+                .to_owned(),
+        );
+    }
+    let what = format!(
+        "etcd has other clients, which need the new CA and new certificates: {}",
+        Vec::from_iter(found).join("; ")
+    );
+    if are_allowed {
+        return Ok(what);
+    }
+    let fix = "if the old CA has its key and no pathlen 0, --keep-old gives them time; to go on \
+             all the same: --allow-other-clients";
+    Err(Refusal::new("other-clients", what, fix).into())
+}

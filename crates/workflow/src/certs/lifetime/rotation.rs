@@ -1,0 +1,198 @@
+//! The state of a rotation: one file beside the CA's key, from its first step to its last.
+//!
+//! It holds the new key, the new CA, the old CA, and the old leaves, with which the last gate
+//! proves that the old CA is refused.
+
+use etcdha_host::node::Node;
+use etcdha_host::pairs::SecretBytes;
+use etcdha_host::{files, stat};
+use etcdha_model::{CaFiles, PkiLayout, Topology};
+use etcdha_pki::inspect::{CertificateFacts, signed_by};
+use etcdha_pki::{CaRequest, CertificateAuthority, Strictness, Subject, ca_paths_of, issue_ca};
+use etcdha_plan::certificate_file::{chains, pem};
+use etcdha_plan::{Action, Step, StoreCa, StorePart, Transient, generate_key};
+use zeroize::Zeroizing;
+
+use super::Observed;
+use super::draft::cannot_sign;
+use crate::certs::inventory::{CertificateFile, ETCD, locate};
+use crate::certs::issuing::{ca_files, load_authority, load_templates};
+use crate::{Cluster, ObserveError, Refusal};
+
+const FILE: &str = "ca-rotation.pem";
+
+pub(super) struct Rotation {
+    holder: Node,
+    /// The declared files on that node.
+    files: CaFiles,
+    pub(super) is_new: bool,
+    pub(super) authority: CertificateAuthority,
+    pub(super) new: CertificateFacts,
+    pub(super) old: CertificateFacts,
+    pub(super) old_leaves: Vec<CertificateFacts>,
+}
+
+/// Refuses while a rotation is under way: a renewal would drop the cross certificate, or sign with
+/// the wrong key.
+///
+/// # Errors
+/// `ca-rotating`.
+pub fn ensure_no_rotation(spec: &Cluster) -> Result<(), ObserveError> {
+    let (node, key) = locate(spec, &ca_files(&spec.pki).key);
+    let file = node.path(key.with_file_name(FILE));
+    if node.host.login_error().is_none() && stat::exists(&file)? {
+        return Err(Refusal::new(
+            "ca-rotating",
+            format!("etcd's CA is being rotated, as {file} shows"),
+            "finish that first: etcdha certs rotate-ca",
+        )
+        .into());
+    }
+    Ok(())
+}
+
+impl Rotation {
+    /// Reads the rotation that is under way, or prepares one. Its key is then only in the memory of
+    /// the host that will store it.
+    pub(super) fn open(spec: &Cluster, observed: &Observed) -> Result<Self, ObserveError> {
+        let declared = ca_files(&spec.pki);
+        let ((holder, key), (other, cert)) =
+            (locate(spec, &declared.key), locate(spec, &declared.cert));
+        if holder.host != other.host || key == cert {
+            return Err(unusable("pki.ca does not name two files on one host").into());
+        }
+        let file = holder.path(key.with_file_name(FILE));
+        let found = files::read_optional(&file)?.map(Zeroizing::new);
+        let (authority, all) = match &found {
+            Some(bytes) => (
+                load_authority(&file, &file, None).map_err(|it| cannot_sign(&it))?,
+                chains(bytes).map_err(|it| cannot_sign(&it))?.concat(),
+            ),
+            None => {
+                let mut all = in_use(observed)?;
+                let template = load_templates(&spec.pki, Strictness::Lenient)?.value.ca;
+                let mut request =
+                    CaRequest::from_template(&template).map_err(|it| cannot_sign(&it))?;
+                // Two CAs of one name confuse OpenSSL.
+                let name = Some(observed.now.strftime("etcd-ca-%Y%m%d-%H%M%S").to_string());
+                request.subject = Subject {
+                    common_name: name,
+                    ..Subject::default()
+                }
+                .to_name()
+                .map_err(|it| cannot_sign(&it))?;
+                let key = generate_key(&file, template.key.unwrap_or_default())
+                    .map_err(|it| cannot_sign(&it))?;
+                let (authority, issued) =
+                    issue_ca(&request, key, observed.now).map_err(|it| cannot_sign(&it))?;
+                all.insert(
+                    0,
+                    CertificateFacts::from_der(&issued.der).map_err(|it| cannot_sign(&it))?,
+                );
+                (authority, all)
+            }
+        };
+        let mut all = all.into_iter();
+        let (new, old) = all
+            .next()
+            .zip(all.next())
+            .ok_or_else(|| unusable(&format!("{file} lacks the old CA")))?;
+        Ok(Self {
+            holder,
+            files: CaFiles { cert, key },
+            is_new: found.is_none(),
+            authority,
+            new,
+            old,
+            old_leaves: all.collect(),
+        })
+    }
+
+    fn step(&self, part: StorePart, text: String) -> Step {
+        let text = Transient::new(SecretBytes(text.into_bytes().into()));
+        Step::new(
+            &self.holder.name,
+            Action::StoreCa(StoreCa {
+                path: self.files.key.with_file_name(FILE),
+                part,
+                text,
+            }),
+        )
+    }
+
+    pub(super) fn begin(&self) -> Option<Step> {
+        let all = [&[self.new.clone(), self.old.clone()], &self.old_leaves[..]].concat();
+        self.is_new
+            .then(|| self.step(StorePart::Begin, pem(&all) + &self.authority.key().to_pem()))
+    }
+
+    /// The new key goes wherever the old one is, and to the masters on which kubeadm needs it.
+    pub(super) fn install(&self, spec: &Cluster) -> Result<Step, ObserveError> {
+        let (path, mut copies) = (
+            spec.pki.host_dir.join(ca_paths_of(&spec.pki).key),
+            Vec::new(),
+        );
+        for member in spec.all_but_workers() {
+            let node = spec.node(member);
+            let is_kubeadms = spec.pki.layout == PkiLayout::Kubeadm
+                && spec.topology == Topology::Stacked
+                && stat::exists(node.path(spec.pki.host_dir.join("ca.key")))?;
+            let is_source = node.host == self.holder.host && path == self.files.key;
+            if !is_source && (is_kubeadms || stat::exists(node.path(&path))?) {
+                copies.push((member.name.to_string(), path.clone()));
+            }
+        }
+        let CaFiles { cert, key } = self.files.clone();
+        Ok(self.step(
+            StorePart::Install { cert, key, copies },
+            self.authority.certificate_pem(),
+        ))
+    }
+
+    pub(super) fn end(&self) -> Step {
+        self.step(StorePart::End, String::new())
+    }
+}
+
+/// The one CA of the members' certificates, followed by its leaves.
+fn in_use(observed: &Observed) -> Result<Vec<CertificateFacts>, Refusal> {
+    let inventory = &observed.inventory;
+    let served = inventory
+        .files
+        .iter()
+        .filter(|it| it.servers.iter().any(|(program, _)| *program == ETCD));
+    let served = Vec::from_iter(served.filter_map(|it| it.certificates().next()));
+    let signs_all = |ca: &&CertificateFacts| {
+        ca.is_ca()
+            && ca.self_signed
+            && !served.is_empty()
+            && served.iter().all(|it| signed_by(it, ca).is_ok())
+    };
+    let old = inventory.certificates().find(signs_all).ok_or_else(|| {
+        unusable("the members' certificates are not all signed directly by one root")
+    })?;
+    let is_shared = |file: &&CertificateFile| {
+        !file.is_for_etcd
+            && file
+                .certificates()
+                .any(|it| it.public_key.same_key(&old.public_key))
+    };
+    if let Some(file) = inventory.files.iter().find(is_shared) {
+        return Err(unusable(&format!(
+            "Kubernetes uses the same CA, in {}",
+            file.host_path()
+        )));
+    }
+    let leaves = inventory
+        .certificates()
+        .filter(|it| !it.is_ca() && signed_by(it, old).is_ok());
+    Ok([old].into_iter().chain(leaves).cloned().collect())
+}
+
+fn unusable(why: &str) -> Refusal {
+    Refusal::new(
+        "ca-unusable",
+        format!("etcd's CA can't be rotated: {why}"),
+        "if it only expires: etcdha certs renew-ca",
+    )
+}

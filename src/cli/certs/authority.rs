@@ -1,0 +1,130 @@
+//! `etcdha certs renew-ca` and `etcdha certs rotate-ca`.
+
+use clap::Args;
+use etcdha_pki::parse_lifetime;
+use etcdha_workflow::certs::files_in_use::with_files_in_use;
+use etcdha_workflow::certs::lifetime::rotate::RotateOptions;
+use etcdha_workflow::certs::lifetime::{self, Observed};
+use etcdha_workflow::{Cluster, ObserveError};
+use jiff::SignedDuration;
+
+use super::issue::absolute;
+use crate::cli::error::{CliError, Outcome};
+use crate::cli::exit_code::ExitCode;
+use crate::cli::maintenance::{Maintenance, RollingArgs};
+use crate::cli::output::Output;
+use crate::cli::runtime::block_on;
+use crate::cli::session::Session;
+use crate::cli::{etcd, secrets};
+
+/// Give the CAs of etcd and Kubernetes a later expiry, with the same keys
+///
+/// All that they have signed stays valid. The new certificates go to every node, into the
+/// kubeconfigs there and into cluster-info. Then members, apiservers and their clients restart in
+/// turn.
+///
+/// Example:
+///   $ etcdha certs renew-ca
+///
+/// Exit codes: 0 done, or nothing to do, 1 failed, 3 refused, 4 partly applied
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(super) struct RenewCaArgs {
+    /// How long they are valid from now on [default: pki.caValidity, or 10y]
+    #[arg(long, value_name = "DURATION",
+          value_parser = |text: &str| parse_lifetime(text).map(|it| it.length),
+        help_heading = "Behaviour")]
+    validity: Option<SignedDuration>,
+
+    #[command(flatten)]
+    rolling: RollingArgs,
+}
+
+/// Replace etcd's CA with one that has a new key
+///
+/// For a key that was stolen or lost; for an expiry, `certs renew-ca` is enough. The certificates
+/// of members and apiservers keep their keys, and are signed by the new CA. Members and apiservers
+/// restart once, in turn. If the old key is lost, or the old CA has pathlen 0, it takes two runs
+/// with a round of restarts each. Every complete rotation makes another CA.
+///
+/// Examples:
+///   $ etcdha certs rotate-ca
+///   $ etcdha certs rotate-ca --keep-old
+///
+/// Exit codes: 0 done, 1 failed, 3 refused, 4 partly applied, 5 a second run is needed
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(super) struct RotateCaArgs {
+    /// Stop while both CAs are trusted, so that other clients can follow. A run without it finishes
+    #[arg(long, help_heading = "Behaviour")]
+    keep_old: bool,
+
+    /// Go on although other clients are connected to etcd, which may be locked out
+    #[arg(long, help_heading = "Behaviour")]
+    allow_other_clients: bool,
+
+    #[command(flatten)]
+    rolling: RollingArgs,
+}
+
+fn connect<'a>(
+    args: &RollingArgs,
+    session: &'a Session,
+    output: &'a Output,
+) -> Result<Maintenance<'a>, CliError> {
+    let mut command = args.common.connect(&[], session, output)?;
+    command.spec = absolute(with_files_in_use(command.spec));
+    Ok(command)
+}
+
+pub(super) fn observe(spec: &Cluster) -> Result<Observed, ObserveError> {
+    lifetime::observe(
+        spec,
+        secrets::ca_passphrase().as_deref().map(String::as_str),
+    )
+}
+
+pub(super) fn renew(args: &RenewCaArgs, session: &Session, output: &Output) -> Outcome {
+    let command = connect(&args.rolling, session, output)?;
+    let request = args.rolling.request(&command.spec, session);
+    command.run("no CA would last longer", async {
+        lifetime::renew::plan_authorities(
+            &request,
+            &observe(&request.spec)?,
+            args.validity,
+            &command.access,
+        )
+        .await
+    })
+}
+
+pub(super) fn rotate(args: &RotateCaArgs, session: &Session, output: &Output) -> Outcome {
+    let mut command = connect(&args.rolling, session, output)?;
+    let options = RotateOptions {
+        keep_old: args.keep_old,
+        allow_other_clients: args.allow_other_clients,
+    };
+    let request = args.rolling.request(&command.spec, session);
+    block_on(async {
+        let planning = async {
+            lifetime::rotate::plan(&request, &observe(&request.spec)?, options, &command.access)
+                .await
+        };
+        let planned = Box::pin(planning).await.map_err(etcd::observe_error)?;
+        command.access = planned.access;
+        Box::pin(command.apply(planned.plan, "the new CA is in place")).await?;
+        if planned.is_last || args.rolling.common.change.dry_run {
+            return Ok(ExitCode::Done);
+        }
+        output.warn(
+            "the old CA is still trusted. When all other clients have the new one: etcdha \
+             certs rotate-ca",
+        );
+        session.run.succeeded();
+        Ok(if args.keep_old {
+            ExitCode::Done
+        } else {
+            ExitCode::Problems
+        })
+    })?
+}
