@@ -24,7 +24,7 @@ fn parse_ssh_timeout(text: &str) -> Result<Duration, String> {
 }
 
 /// Flags shared by all commands.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub struct GlobalArgs {
     /// Cluster file [default: ./etcdha.yaml, else /etc/etcdha/etcdha.yaml]
     #[arg(

@@ -19,8 +19,10 @@ use super::cluster::{self, ClusterCommandArgs};
 use super::completions::{self, CompletionsArgs};
 use super::config::{self, ConfigArgs};
 use super::discover::{self, DiscoverArgs};
+use super::doctor::{self, DoctorArgs};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
+use super::exporter::{self, ExporterArgs};
 use super::frontend::{self, FrontendArgs};
 use super::init::{self, InitArgs};
 use super::invocation;
@@ -75,7 +77,9 @@ enum Command {
     Config(Box<ConfigArgs>),
     Defrag(Box<defrag::DefragArgs>),
     Discover(Box<DiscoverArgs>),
+    Doctor(Box<DoctorArgs>),
     Downgrade(Box<release::DowngradeArgs>),
+    Exporter(Box<ExporterArgs>),
     Frontend(FrontendArgs),
     Init(Box<InitArgs>),
     #[command(hide = true)]
@@ -158,7 +162,9 @@ fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
         Command::Config(args) => config::run(&args, session, output),
         Command::Defrag(args) => defrag::run(&args, session, output),
         Command::Discover(args) => discover::run(&args, session, output),
+        Command::Doctor(args) => doctor::run(&args, session, output),
         Command::Downgrade(args) => release::downgrade(&args, session, output),
+        Command::Exporter(args) => exporter::run(&args, session, output),
         Command::Frontend(args) => frontend::run(&args, session, output),
         Command::Init(args) => init::run(&args, session, output),
         Command::KeptProgram(args) => supervised_child::run(&args),

@@ -35,7 +35,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
             "abandon",
         ],
     ),
-    ("Inspect", &["status"]),
+    ("Inspect", &["status", "doctor", "exporter"]),
     (
         "Maintain",
         &["upgrade", "downgrade", "defrag", "compact", "alarm"],

@@ -37,6 +37,16 @@ impl Session {
         }
     }
 
+    /// A session that knows nothing of this one's hosts and receipts, for a command that repeats
+    /// itself.
+    pub(super) fn fresh(&self) -> Self {
+        Self::new(
+            self.flags.clone(),
+            Invocation::default(),
+            self.run.state().to_owned(),
+        )
+    }
+
     /// The output that the flags ask for.
     pub(super) fn output(&self) -> Output {
         Output::new(self.flags.output, self.flags.quiet, self.flags.color)

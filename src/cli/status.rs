@@ -4,14 +4,11 @@ use clap::Args;
 use etcdha_clients::etcd::ClusterError;
 use etcdha_model::counted;
 use etcdha_workflow::Cluster;
-use etcdha_workflow::apiserver;
-use etcdha_workflow::apiserver::leases::LeaseRow;
-use etcdha_workflow::apiserver::status::{ApiserverRow, ApiserverStatus};
 use etcdha_workflow::cluster::declared_members::OtherMembers;
 use etcdha_workflow::cluster::diagnose::diagnose;
-use etcdha_workflow::cluster::inspect::observe_status;
+use etcdha_workflow::cluster::overview::Overview;
 use etcdha_workflow::cluster::status::{ClusterStatus, LiveMember, MemberRow, WARN_DAYS};
-use etcdha_workflow::control_plane::{self, ControlPlaneStatus};
+use etcdha_workflow::control_plane::ControlPlaneStatus;
 use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot;
 use jiff::Timestamp;
@@ -48,14 +45,7 @@ pub(super) struct StatusArgs {
     kubernetes: KubeconfigArgs,
 }
 
-struct StatusReport {
-    cluster: ClusterStatus,
-    apiservers: Vec<ApiserverRow>,
-    leases: Vec<LeaseRow>,
-    control_plane: Option<ControlPlaneStatus>,
-}
-
-impl Report for StatusReport {
+impl Report for Overview {
     const KIND: &'static str = "ClusterStatus";
 
     fn document(&self) -> impl Serialize {
@@ -250,37 +240,22 @@ fn report(
     let access = etcd::access(&args.etcd, spec)?;
     let now = Timestamp::now();
     let kubeconfig = args.kubernetes.kubeconfig.as_deref();
-    let receipts = session.run.receipts();
-    let backups = session.run.backups();
-    let apiservers = async {
-        let spec = spec?;
-        Some(apiserver::status::observe(spec, &access, kubeconfig, now).await)
-    };
-    // Run both concurrently, so that an unreachable host costs only one timeout. The apiservers
-    // come first: reading their hosts blocks this task, which must not count as etcd's latency.
-    let (apiservers, cluster) = block_on(async {
-        let observing = observe_status(&access, spec, kubeconfig, &receipts, Some(&backups), now);
-        tokio::join!(apiservers, observing)
-    })?;
-    // A run that is under way stops members on purpose, and --endpoints may name other ones.
+    // --endpoints may name other members than the file's.
     let hosts = spec.filter(|_| args.etcd.endpoints.is_empty());
-    let hosts = || hosts.filter(|_| session.run.unfinished().is_none());
-    let mut cluster = cluster.map_err(|error| no_answer(&error, hosts(), now))?;
-    if cluster.members.iter().any(|it| it.live.is_none())
-        && let Some(spec) = hosts()
-    {
-        cluster.add_diagnoses(spec, now);
-    }
+    let observing = Overview::observe(&access, spec, kubeconfig, &session.run, hosts.is_some());
+    let mut report = block_on(Box::pin(observing))?.map_err(|error| {
+        no_answer(
+            &error,
+            hosts.filter(|_| session.run.unfinished().is_none()),
+            now,
+        )
+    })?;
+    let (problems, cluster) = (report.kubernetes_problems(), &mut report.cluster);
+    cluster.problems.extend(problems);
     cluster.notes.splice(0..0, unfinished_note(&session.run));
-    let control_plane = match spec.zip(apiservers.as_ref()) {
-        Some((spec, found)) => {
-            let rows = &found.apiservers;
-            let observing = control_plane::observe(spec, rows, kubeconfig, access.timeout, now);
-            block_on(observing)?.map(|facts| control_plane::evaluate(spec, &cluster, &facts))
-        }
-        None => None,
-    };
-    let mut report = with_apiservers(cluster, apiservers, control_plane);
+    cluster
+        .notes
+        .extend(report.control_plane.iter().flat_map(|it| it.notes.clone()));
     let schedules = snapshot::schedule::status::check(spec, now);
     report.cluster.problems.extend(schedules.problems);
     report.cluster.notes.extend(schedules.notes);
@@ -321,49 +296,4 @@ fn no_answer(error: &ClusterError, spec: Option<&Cluster>, now: Timestamp) -> Cl
         )
     })
     .fold(shown, CliError::fix)
-}
-
-/// Adds the apiservers that are known to exist. Other nodes of the file may have none yet;
-/// `etcdha apiserver status` reports those.
-fn with_apiservers(
-    cluster: ClusterStatus,
-    found: Option<ApiserverStatus>,
-    control_plane: Option<ControlPlaneStatus>,
-) -> StatusReport {
-    let mut report = StatusReport {
-        cluster,
-        apiservers: Vec::new(),
-        leases: Vec::new(),
-        control_plane,
-    };
-    let Some((found, control_plane)) = found.zip(report.control_plane.as_ref()) else {
-        return report;
-    };
-    let rows = found.apiservers.into_iter();
-    let rows = rows.filter(|row| {
-        control_plane
-            .masters
-            .iter()
-            .any(|it| it.as_str() == row.node)
-    });
-    // A host that can't be read is no fault of its apiserver, which is asked directly.
-    let rows = rows.map(|row| ApiserverRow {
-        manifest_problem: None,
-        ..row
-    });
-    (report.apiservers, report.leases) = (rows.collect(), found.leases);
-    let cluster = &mut report.cluster;
-    cluster
-        .problems
-        .extend(apiserver::status::second_cluster_users(
-            &report.apiservers,
-            &cluster.strays,
-        ));
-    cluster.problems.extend(apiserver::status::problems(
-        &report.apiservers,
-        &report.leases,
-    ));
-    cluster.problems.extend_from_slice(&control_plane.problems);
-    cluster.notes.extend_from_slice(&control_plane.notes);
-    report
 }

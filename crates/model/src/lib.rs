@@ -10,6 +10,7 @@ mod endpoint;
 mod etcd_faults;
 mod finding;
 mod hex;
+mod html;
 mod ids;
 mod key_algorithm;
 mod kubernetes_version;
@@ -43,6 +44,7 @@ pub use etcd_faults::{
 };
 pub use finding::{Finding, Severity};
 pub use hex::hex;
+pub use html::Html;
 pub use ids::{ClusterId, MemberId, Revision};
 pub use key_algorithm::{KeyAlgorithm, KeyAlgorithmError};
 pub use kubernetes_version::{KubernetesVersion, KubernetesVersionError};

@@ -9,6 +9,7 @@ pub mod certs;
 pub mod cluster;
 pub mod config;
 pub mod control_plane;
+pub mod doctor;
 mod documents;
 pub mod frontend;
 pub mod kubeadm;

@@ -145,6 +145,14 @@ impl Binaries {
         self.program("cfssl", program, "golang-cfssl")
     }
 
+    /// Returns Prometheus.
+    ///
+    /// # Errors
+    /// It was not fetched.
+    pub fn prometheus(&self) -> Result<PathBuf> {
+        self.program("prometheus", "prometheus", "prometheus")
+    }
+
     /// Returns one of containerd's programs, such as `containerd` or `ctr`.
     ///
     /// # Errors

@@ -18,6 +18,7 @@ use etcdha_pki::check::{
 use etcdha_pki::inspect::{self, CertificateFacts, InspectError};
 use jiff::Timestamp;
 
+use super::inventory::locate;
 use super::issuing::ca_files;
 use super::paths::{CertsLocation, locations, unreadable_by_etcd};
 use crate::node::files::if_readable;
@@ -50,7 +51,7 @@ pub struct CheckedTree {
 }
 
 /// What was checked and found.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CheckReport {
     /// The directories.
     pub trees: Vec<CheckedTree>,
@@ -178,6 +179,16 @@ pub fn check_cluster(
     let ca = cluster.hosts.resolve(&ca_files(&cluster.pki).cert);
     let trusted = trusted(match &options.trust {
         Some(path) => Some(path.into()),
+        // One node can be checked against its own CA while the declared one's host is down.
+        None if only.is_some()
+            && locate(cluster, &ca_files(&cluster.pki).cert)
+                .0
+                .host
+                .login_error()
+                .is_some() =>
+        {
+            None
+        }
         None => (if_readable(stat::is_file(&ca))? == Some(true)).then_some(ca),
     })?;
     Ok(CheckReport {

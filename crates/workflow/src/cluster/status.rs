@@ -77,6 +77,15 @@ impl ClusterStatus {
         }));
     }
 
+    /// True if the cluster accepts no writes, or clients may be writing to another one.
+    pub fn is_critical(&self) -> bool {
+        let serves = self
+            .members
+            .iter()
+            .any(|it| it.role != MemberRole::Learner && it.unhealthy_reason.is_none());
+        !serves || !self.others.is_empty()
+    }
+
     /// The voters that don't answer, and whether the others are a quorum.
     fn voters_down(&self) -> (Vec<&MemberRow>, bool) {
         let voters = self

@@ -74,7 +74,15 @@ pub(crate) enum SlowProbes {
 /// # Errors
 /// As `observe_hosts`.
 pub fn check(spec: &Cluster, only: &[NodeName]) -> Result<NodeCheckReport, NodeCheckError> {
-    let mut observations = observe_hosts(spec, only, SlowProbes::NamesAndDisk)?;
+    check_with(spec, only, SlowProbes::NamesAndDisk)
+}
+
+pub(crate) fn check_with(
+    spec: &Cluster,
+    only: &[NodeName],
+    probes: SlowProbes,
+) -> Result<NodeCheckReport, NodeCheckError> {
+    let mut observations = observe_hosts(spec, only, probes)?;
     let hosts = observations.checked.iter_mut();
     parallel_map(hosts, |host| mark_rejections(spec, host))
         .into_iter()

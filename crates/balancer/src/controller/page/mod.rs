@@ -3,7 +3,6 @@
 //! Invariant: it is self-contained, with no scripts, images or external fonts, and its Content
 //! Security Policy forbids the browser to load any.
 
-mod html;
 mod humanize;
 mod server;
 mod strip;
@@ -14,8 +13,8 @@ use std::sync::LazyLock;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use etcdha_model::Html;
 use etcdha_model::Sha256;
-use html::Html;
 use humanize::{format_elapsed, format_time};
 use jiff::Timestamp;
 

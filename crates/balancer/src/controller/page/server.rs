@@ -5,10 +5,10 @@ use std::fmt::Display;
 use etcdha_model::bytes;
 use jiff::Timestamp;
 
-use super::html::Html;
 use super::humanize::{format_count, format_elapsed, format_seconds, format_time};
 use super::strip::strip;
 use crate::controller::report::ServerReport;
+use etcdha_model::Html;
 
 pub(super) fn server(html: &mut Html, server: &ServerReport, now: Timestamp) {
     let (class, symbol, label) = state(server);

@@ -2,7 +2,7 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::html::Html;
+use etcdha_model::Html;
 
 /// Seconds per cell.
 const CELL_SECONDS: i64 = 30;

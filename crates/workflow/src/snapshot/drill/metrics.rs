@@ -11,6 +11,8 @@ use super::plan::DrillPlan;
 use super::run::DrillResult;
 
 const LAST_SUCCESS: &str = "etcdha_snapshot_drill_last_success_timestamp_seconds";
+const LAST_RUN: &str = "etcdha_snapshot_drill_last_run_timestamp_seconds";
+const SUCCESS: &str = "etcdha_snapshot_drill_success";
 const TAKEN: &str = "etcdha_snapshot_drill_snapshot_timestamp_seconds";
 
 /// How a drill ended.
@@ -65,13 +67,9 @@ pub(crate) fn metrics(
                 .map(|_| seconds(now))
                 .or_else(|| known(LAST_SUCCESS)),
         ),
+        gauge(LAST_RUN, "When the last drill ended.", Some(seconds(now))),
         gauge(
-            "etcdha_snapshot_drill_last_run_timestamp_seconds",
-            "When the last drill ended.",
-            Some(seconds(now)),
-        ),
-        gauge(
-            "etcdha_snapshot_drill_success",
+            SUCCESS,
             "1 where the last drill verified that the backup works.",
             Some(1.0 - failed),
         ),
@@ -120,6 +118,14 @@ pub fn write_metrics(
 ) -> Result<(), FileError> {
     let before = metrics_file::read(path)?;
     metrics_file::write(path, &metrics(&before, outcome, now))
+}
+
+/// When the drill of a metrics file ended, and whether it verified the backup.
+pub(crate) fn last_drill(values: &MetricValues) -> Option<(Timestamp, bool)> {
+    Some((
+        Timestamp::from_second(values.get(LAST_RUN)? as i64).ok()?,
+        values.get(SUCCESS)? > 0.0,
+    ))
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ use std::time::Duration;
 
 pub use choose::{ChooseError, choose};
 use etcdha_model::SnapshotLocation;
+pub(crate) use metrics::last_drill;
 pub use metrics::{DrillOutcome, write_metrics};
 pub use observe::observe;
 pub use plan::{DrillPlan, plan};

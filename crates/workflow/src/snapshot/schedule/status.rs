@@ -28,6 +28,19 @@ pub struct Findings {
     pub problems: Vec<String>,
     /// Hosts whose schedules could not be checked.
     pub notes: Vec<String>,
+    /// Each schedule's host and last run.
+    pub schedules: Vec<(String, Option<LastRun>)>,
+}
+
+impl Findings {
+    fn add(&mut self, host: &str, schedules: Vec<Schedule>, now: Timestamp) {
+        self.problems.extend(problems(host, &schedules, now));
+        self.schedules.extend(
+            schedules
+                .into_iter()
+                .map(|it| (host.to_owned(), it.last_run)),
+        );
+    }
 }
 
 /// An installed schedule.
@@ -55,11 +68,10 @@ pub fn check(spec: Option<&Cluster>, now: Timestamp) -> Findings {
         let name = member.name.as_str();
         match schedules {
             Ok(schedules) => {
-                let problems = problems(name, &schedules, now);
                 // Check the host's identity only now, because that costs several requests.
                 let is_right = |spec| node::identity::ensure(spec, [member]).is_ok();
-                if !problems.is_empty() && spec.is_some_and(is_right) {
-                    findings.problems.extend(problems);
+                if !schedules.is_empty() && spec.is_some_and(is_right) {
+                    findings.add(name, schedules, now);
                 }
             }
             Err(error) => findings.notes.push(unchecked(name, &error)),
@@ -67,9 +79,7 @@ pub fn check(spec: Option<&Cluster>, now: Timestamp) -> Findings {
     }
     let here = operator_node();
     match observe(&here) {
-        Ok(schedules) => findings
-            .problems
-            .extend(problems(&machine::name(), &schedules, now)),
+        Ok(schedules) => findings.add(&machine::name(), schedules, now),
         // An ordinary user may not read manifests, so only report the error if a timer exists.
         Err(error) if has_timer(&here).unwrap_or(false) => {
             findings.notes.push(unchecked(&machine::name(), &error));

@@ -8,6 +8,7 @@ mod certs;
 mod cluster;
 mod cluster_file;
 mod config_check;
+mod doctor;
 mod frontend;
 mod kubeadm;
 mod manifest;
@@ -37,6 +38,7 @@ pub use cluster::{
 };
 pub use cluster_file::ClusterFile;
 pub use config_check::{ConfigCheck, ConfigFinding};
+pub use doctor::{BackupRun, CertificateExpiry, DoctorFinding, DoctorReport};
 pub use frontend::{
     FrontendAnswer, FrontendCheck, FrontendDrainPlan, FrontendDrained, FrontendDrains,
     FrontendFinding, FrontendLint, FrontendLintChecked, FrontendLintFinding, FrontendLintUnchecked,

@@ -6,24 +6,24 @@ use std::fmt::{Display, Write as _};
 
 /// The HTML built so far.
 #[derive(Debug, Default)]
-pub(super) struct Html(String);
+pub struct Html(String);
 
 impl Html {
     /// Appends markup, unescaped.
-    pub(super) fn raw(&mut self, markup: &'static str) -> &mut Self {
+    pub fn raw(&mut self, markup: &'static str) -> &mut Self {
         self.0.push_str(markup);
         self
     }
 
     /// Appends escaped text, which is also safe in a quoted attribute.
-    pub(super) fn text(&mut self, text: impl Display) -> &mut Self {
+    pub fn text(&mut self, text: impl Display) -> &mut Self {
         // Writing to a string does not fail.
         let _ = write!(Escaping(&mut self.0), "{text}");
         self
     }
 
     /// Appends escaped text between two pieces of markup.
-    pub(super) fn element(
+    pub fn element(
         &mut self,
         begin: &'static str,
         text: impl Display,
@@ -33,7 +33,7 @@ impl Html {
     }
 
     /// Returns the HTML.
-    pub(super) fn finish(self) -> String {
+    pub fn finish(self) -> String {
         self.0
     }
 }

@@ -1,0 +1,187 @@
+//! Runs the checks side by side.
+
+use std::path::PathBuf;
+use std::thread;
+
+use etcdha_host::parallel_map;
+use jiff::Timestamp;
+use tokio::runtime::Handle;
+
+use super::{Area, Danger, Examination, hosts};
+use crate::certs::check::{CheckError, CheckOptions, CheckReport, check_cluster};
+use crate::certs::check_running;
+use crate::certs::files_in_use::with_files_in_use;
+use crate::certs::inventory::Inventory;
+use crate::certs::lifetime::ensure_no_rotation;
+use crate::cluster::access::{AccessRequest, cluster_access};
+use crate::cluster::diagnose::diagnose;
+use crate::cluster::overview::Overview;
+use crate::cluster::status::WARN_DAYS;
+use crate::member::pending_removals::PendingRemovals;
+use crate::node::check::{SlowProbes, check_with};
+use crate::node::files::operator_node;
+use crate::node::identity;
+use crate::run::{Run, Unfinished};
+use crate::snapshot::schedule;
+use crate::{Cluster, ObserveError};
+
+/// What to examine.
+#[derive(Debug)]
+pub struct DoctorRequest {
+    /// The cluster file.
+    pub spec: Cluster,
+    /// How to reach etcd.
+    pub access: AccessRequest,
+    /// The operator's own kubeconfig.
+    pub kubeconfig: Option<PathBuf>,
+    /// Where drills write their metrics.
+    pub drill_metrics: PathBuf,
+    /// Whether to resolve names, and to time writes to etcd's disks.
+    pub slow_probes: bool,
+}
+
+/// Examines the cluster, and changes nothing. It blocks, and needs a multi-threaded runtime.
+pub fn examine(request: &DoctorRequest, run: &Run) -> Examination {
+    let (spec, runtime, at) = (&request.spec, &Handle::current(), Timestamp::now());
+    let mut found = Examination {
+        name: spec.name.clone(),
+        at,
+        ..Examination::default()
+    };
+    let probes = if request.slow_probes {
+        SlowProbes::NamesAndDisk
+    } else {
+        SlowProbes::None
+    };
+    // Calls to hosts block, so each check has a thread.
+    thread::scope(|scope| {
+        let overview = scope.spawn(|| runtime.block_on(Box::pin(overview(request, run))));
+        let certificates = scope.spawn(|| runtime.block_on(certificates(spec, at)));
+        let nodes = scope.spawn(|| check_with(spec, &[], probes));
+        found.add_runs(spec, run);
+        let mut reachable = identity::reachable(spec, &spec.members);
+        reachable.extend(
+            reachable
+                .iter()
+                .all(|it| !it.host.is_local())
+                .then(operator_node),
+        );
+        for (node, facts) in parallel_map(&reachable, |it| {
+            (it, hosts::observe(spec, it, &request.drill_metrics))
+        }) {
+            found.add_result(Area::Hosts, facts, |found, it| {
+                found.add_host(&node.name, it, run.unfinished().is_none());
+            });
+        }
+        found.add_backups(schedule::status::check(Some(spec), at));
+        found.add_result(Area::Hosts, join(nodes), Examination::add_nodes);
+        found.add_result(
+            Area::Certificates,
+            join(certificates),
+            |found, (report, inventory)| found.add_certificates(report, &inventory),
+        );
+        match join(overview) {
+            Ok(overview) => found.add_overview(overview),
+            Err(error) => found.add_outage(spec, run, &error),
+        }
+    });
+    found.findings.sort_by_key(|it| (it.danger, it.area));
+    found
+}
+
+fn join<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
+    thread
+        .join()
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+async fn overview(request: &DoctorRequest, run: &Run) -> Result<Overview, ObserveError> {
+    let access = cluster_access(request.access.clone(), Some(&request.spec))?;
+    Ok(Overview::observe(
+        &access,
+        Some(&request.spec),
+        request.kubeconfig.as_deref(),
+        run,
+        true,
+    )
+    .await?)
+}
+
+/// `certs check` refuses a host that is down, so those are left out.
+async fn certificates(
+    spec: &Cluster,
+    now: Timestamp,
+) -> Result<(CheckReport, Inventory), CheckError> {
+    let spec = with_files_in_use(spec.clone());
+    let (inventory, options) = (
+        Inventory::observe(&spec)?,
+        CheckOptions {
+            trust: None,
+            warn_days: WARN_DAYS,
+            now,
+        },
+    );
+    let (away, present): (Vec<_>, Vec<_>) = spec
+        .all_but_workers()
+        .partition(|it| inventory.unreachable.contains(&it.name));
+    let mut report = CheckReport {
+        not_checked: away.iter().map(|it| it.name.clone()).collect(),
+        ..CheckReport::default()
+    };
+    let parts = if away.is_empty() {
+        vec![None]
+    } else {
+        present.into_iter().map(Some).collect()
+    };
+    for only in parts
+        .into_iter()
+        .filter(|_| spec.etcd.client_tls || spec.etcd.peer_tls)
+    {
+        let part = check_cluster(&spec, only, &options)?;
+        report.trees.extend(part.trees);
+        report.findings.extend(part.findings);
+    }
+    check_running::extend(&mut report, &spec, &inventory, None, &options).await;
+    Ok((report, inventory))
+}
+
+impl Examination {
+    fn add_runs(&mut self, spec: &Cluster, run: &Run) {
+        match run.unfinished() {
+            Some(running) if running.is_running => {
+                self.add(Danger::Notice, Area::Runs, running, None);
+            }
+            Some(unfinished) => self.add(
+                Danger::Warning,
+                Area::Runs,
+                unfinished,
+                Some(&Unfinished::ADVICE.join(", ")),
+            ),
+            None => {}
+        }
+        if let Err(ObserveError::Refused(it)) = ensure_no_rotation(spec) {
+            self.add(
+                Danger::Warning,
+                Area::Runs,
+                &it.what,
+                Some("etcdha certs rotate-ca"),
+            );
+        }
+        for name in PendingRemovals::read(spec, &run.receipts()).uncleaned {
+            self.add(
+                Danger::Warning,
+                Area::Runs,
+                format!("{name} may still have the files of a removed member"),
+                Some(&format!("etcdha node clean {name}")),
+            );
+        }
+    }
+
+    fn add_outage(&mut self, spec: &Cluster, run: &Run, error: &ObserveError) {
+        let members = spec.etcd_members().filter(|_| run.unfinished().is_none());
+        for cause in diagnose(spec, members, false, self.at) {
+            self.add(Danger::Critical, Area::Etcd, &cause, cause.fix.as_deref());
+        }
+        self.add(Danger::Critical, Area::Etcd, error, None);
+    }
+}

@@ -1,0 +1,154 @@
+//! `etcdha doctor`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::Args;
+use etcdha_host::files;
+use etcdha_workflow::doctor::{Danger, DoctorRequest, Examination, JobRun, examine, html};
+use serde::Serialize;
+
+use super::args::{EtcdArgs, KubeconfigArgs};
+use super::error::{CliError, Outcome};
+use super::exit_code::ExitCode;
+use super::member::json_member;
+use super::output::json::v1;
+use super::output::{Output, Page, Report, Style, sanitize};
+use super::runtime::block_on;
+use super::session::Session;
+use super::{cluster_source, etcd};
+
+/// Run every check on all hosts, and list what is wrong by danger
+///
+/// Covers what `status`, `certs check` and `node check` do, and quotas, known faults of the
+/// release, backups, drills and what earlier runs have left. It also works while no member answers.
+///
+/// Examples:
+///   $ etcdha doctor
+///   $ etcdha doctor --html report.html
+///
+/// Exit codes: 0 there are at most notices, 1 failed, 5 there is a warning or a critical finding
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(super) struct DoctorArgs {
+    /// Also write the result as one self-contained page
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+
+    #[command(flatten)]
+    examine: ExamineArgs,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct ExamineArgs {
+    /// The --metrics-file of `snapshot drill`, on any node or on this machine
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/var/lib/prometheus/node-exporter/etcdha-drill.prom"
+    )]
+    drill_metrics: PathBuf,
+
+    #[command(flatten)]
+    etcd: EtcdArgs,
+    #[command(flatten)]
+    kubernetes: KubeconfigArgs,
+}
+
+impl ExamineArgs {
+    pub(super) fn examine(
+        &self,
+        session: &Session,
+        slow_probes: bool,
+    ) -> Result<Examination, CliError> {
+        let spec = cluster_source::load_optional(session)?.ok_or_else(cluster_source::no_file)?;
+        let request = DoctorRequest {
+            access: etcd::request(&self.etcd, Some(&spec))?,
+            kubeconfig: self.kubernetes.kubeconfig.clone(),
+            drill_metrics: std::path::absolute(&self.drill_metrics)?,
+            spec,
+            slow_probes,
+        };
+        block_on(async { examine(&request, &session.run) })
+    }
+}
+
+impl Report for Examination {
+    const KIND: &'static str = "DoctorReport";
+
+    fn document(&self) -> impl Serialize {
+        let etcd = self.overview.as_ref().map(|it| &it.cluster);
+        let findings = self.findings.iter().map(|it| v1::DoctorFinding {
+            danger: it.danger.as_str(),
+            area: it.area.as_str(),
+            message: &it.message,
+            fix: it.fix.as_deref(),
+        });
+        let certificates = self.expiries.iter().map(|it| v1::CertificateExpiry {
+            node: &it.node,
+            path: &it.path,
+            not_after: it.not_after,
+        });
+        v1::DoctorReport {
+            cluster: &self.name,
+            checked_at: self.at,
+            healthy: self.is_healthy(),
+            findings: findings.collect(),
+            members: etcd
+                .iter()
+                .flat_map(|it| &it.members)
+                .map(json_member)
+                .collect(),
+            tolerates_failures: etcd.map_or(0, |it| it.tolerates),
+            certificates: certificates.collect(),
+            snapshots: json_runs(&self.snapshots),
+            drills: json_runs(&self.drills),
+        }
+    }
+
+    fn page(&self, page: &mut Page) {
+        page.line(format!(
+            "Cluster {}: {}",
+            Style::Strong.paint(&self.name),
+            self.verdict()
+        ));
+        for it in &self.findings {
+            let style = match it.danger {
+                Danger::Critical => Style::Bad,
+                Danger::Warning => Style::Warn,
+                Danger::Notice => Style::Strong,
+            };
+            page.blank();
+            page.remark(
+                &style.paint(&format!("{}:", it.danger.as_str())),
+                &format!("[{}] {}", it.area.as_str(), sanitize(&it.message)),
+            );
+            if let Some(fix) = &it.fix {
+                page.remark("fix:", &sanitize(fix));
+            }
+        }
+    }
+}
+
+fn json_runs(runs: &BTreeMap<String, JobRun>) -> Vec<v1::BackupRun<'_>> {
+    runs.iter()
+        .map(|(node, it)| v1::BackupRun {
+            node,
+            finished_at: it.at,
+            succeeded: it.succeeded,
+        })
+        .collect()
+}
+
+pub(super) fn run(args: &DoctorArgs, session: &Session, output: &Output) -> Outcome {
+    let found = args.examine.examine(session, true)?;
+    output.emit(&found)?;
+    if let Some(path) = &args.html {
+        files::write_atomic(path, html::render(&found).as_bytes(), 0o644)?;
+    }
+    Ok(if found.is_healthy() {
+        ExitCode::Done
+    } else {
+        ExitCode::Problems
+    })
+}
