@@ -40,8 +40,15 @@ pub(crate) fn bed_with_disk(name: &str, bytes: u64) -> Bed {
 /// Starts the kubelet stand-in with an etcd of a release.
 pub(crate) fn start_kubelet(host: &Host, release: EtcdRelease) {
     let etcd = Binaries::find().etcd(release).unwrap();
-    host.start_kubelet(KubeletConfig::new().program("etcd", &etcd))
-        .unwrap();
+    let mut config = KubeletConfig::new().program("etcd", &etcd);
+    if release == EtcdRelease::V3_4 {
+        let next = EtcdRelease::V3_5;
+        config = config.program(
+            &format!("etcd:{}-0", next.version()),
+            &Binaries::find().etcd(next).unwrap(),
+        );
+    }
+    host.start_kubelet(config).unwrap();
 }
 
 /// A kubeadm host with its single member.

@@ -109,6 +109,10 @@ impl<'a> Walk<'a> {
         for number in 1..=settings.moves {
             self.random = Random::for_move(settings.seed, number);
             self.turn(&format!("move {number}"), Self::make_move)?;
+            self.random = Random::for_move(!settings.seed, number);
+            if self.random.chance(settings.maintenance) {
+                self.turn("maintenance", |walk| walk.maintain(number))?;
+            }
         }
         self.turn("every host returns", |walk| {
             walk.bring_back(&walk.hosts.away());
@@ -158,6 +162,7 @@ impl<'a> Walk<'a> {
 
     /// Asks the members, and remembers the answer if there is a quorum.
     pub(super) fn observe(&mut self) -> Result<View> {
+        self.hosts.follow_rotation(&self.view.serving);
         let view = self.runtime.block_on(View::observe(self.hosts))?;
         self.clients.follow(&view);
         self.view = view.clone();

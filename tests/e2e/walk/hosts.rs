@@ -20,6 +20,7 @@ pub(super) type Name = &'static str;
 
 pub(super) const NAMES: [Name; 5] = ["m1", "m2", "m3", "m4", "m5"];
 pub(super) const CA_KEY: &str = "/etc/kubernetes/pki/etcd/ca.key";
+const PROGRAMS: &str = "/usr/local/sbin";
 const DATA: &str = "/var/lib/etcd";
 const MANIFEST: &str = "etcd.yaml";
 
@@ -39,16 +40,26 @@ pub(super) struct Hosts {
     /// outdated one.
     pub(super) out_of_touch: BTreeSet<Name>,
     pub(super) release: EtcdRelease,
+    pub(super) is_rotating: bool,
     with_second_address: Vec<(Name, Ipv4Addr)>,
 }
 
 impl Hosts {
     /// Starts a single member on m1, and sshd and a kubelet on all hosts.
     pub(super) async fn start(release: EtcdRelease) -> Hosts {
-        let hosts = NAMES.map(|name| HostConfig::named(name).root_disk(1200 << 20));
+        let hosts = NAMES.map(|name| {
+            HostConfig::named(name)
+                .private(PROGRAMS)
+                .root_disk(1200 << 20)
+        });
         let config = BedConfig::new(PROGRAM);
         let bed = Bed::new(hosts.into_iter().fold(config, BedConfig::host)).unwrap();
         let mut cluster = Cluster::on(bed, release).await.by_ssh();
+        for host in cluster.bed.hosts() {
+            // The stand-in kubelet has every image.
+
+            std::os::unix::fs::symlink("/bin/true", host.path(PROGRAMS).join("crictl")).unwrap();
+        }
         let keep = |path: &Path| {
             let copy = cluster.dir.join(path.file_name().unwrap());
             fs::copy(path, &copy).unwrap();
@@ -64,6 +75,7 @@ impl Hosts {
             cluster,
             out_of_touch: BTreeSet::new(),
             release,
+            is_rotating: false,
             with_second_address: Vec::new(),
         }
     }
@@ -128,6 +140,24 @@ impl Hosts {
             let key = self.get(name).path(CA_KEY);
             if key.with_extension("crt").exists() && !key.exists() {
                 fs::copy(self.cluster.dir.join("ca.key"), key).unwrap();
+            }
+        }
+    }
+
+    /// While the CA is rotated, keeps the test's copies like the files of a member.
+    pub(super) fn follow_rotation(&self, serving: &[Name]) {
+        let Some(name) = serving.first().filter(|_| self.is_rotating) else {
+            return;
+        };
+        for file in [
+            "ca.crt",
+            "ca.key",
+            "healthcheck-client.crt",
+            "healthcheck-client.key",
+        ] {
+            let source = self.get(name).path(CA_KEY).with_file_name(file);
+            if source.exists() {
+                fs::copy(source, self.cluster.dir.join(file)).unwrap();
             }
         }
     }

@@ -16,6 +16,7 @@ mod follow;
 mod goals;
 mod hosts;
 mod invariants;
+mod maintenance;
 mod moves;
 mod operators;
 mod random;
@@ -37,6 +38,7 @@ fn a_fixed_walk_keeps_the_invariants() {
     let settings = Settings {
         seed: 21,
         moves: 8,
+        maintenance: 0,
         release: EtcdRelease::V3_5,
     };
     if let Err(failure) = driver::run(settings) {

@@ -164,7 +164,12 @@ impl Walk<'_> {
     }
 
     /// Most commands get a fault, and most faults hit a host that the command is about.
-    fn choose_fault(&mut self, involved: &[Name], steps: usize, may_last: bool) -> Option<Fault> {
+    pub(super) fn choose_fault(
+        &mut self,
+        involved: &[Name],
+        steps: usize,
+        may_last: bool,
+    ) -> Option<Fault> {
         let mut hosts = [involved.repeat(3), self.view.voters()].concat();
         hosts.retain(|name| self.hosts.get(name).is_up());
         let fault = Fault::choose(&mut self.random, &hosts, steps, may_last);

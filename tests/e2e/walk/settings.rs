@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `ETCDHA_WALK_SEED` | seed of the first walk; the others count up from it | 1 |
 //! | `ETCDHA_WALK_MOVES` | moves in each walk | 10 |
+//! | `ETCDHA_WALK_MAINTENANCE` | percentage of the moves that maintenance follows | 30 |
 //! | `ETCDHA_WALK_ETCD` | `3.4` or `3.5` | 3.4 for every fourth seed |
 //! | `ETCDHA_WALK_COUNT` | number of walks | 1 |
 //! | `ETCDHA_WALK_JOBS` | walks that run side by side | 2 |
@@ -20,6 +21,7 @@ use etcdha_testbed::EtcdRelease;
 pub(super) struct Settings {
     pub(super) seed: u64,
     pub(super) moves: usize,
+    pub(super) maintenance: usize,
     pub(super) release: EtcdRelease,
 }
 
@@ -36,7 +38,9 @@ impl fmt::Display for Settings {
         let (seed, moves, release) = (self.seed, self.moves, self.release_name());
         write!(
             f,
-            "ETCDHA_WALK_SEED={seed} ETCDHA_WALK_MOVES={moves} ETCDHA_WALK_ETCD={release}"
+            "ETCDHA_WALK_SEED={seed} ETCDHA_WALK_MOVES={moves} ETCDHA_WALK_ETCD={release} \
+             ETCDHA_WALK_MAINTENANCE={}",
+            self.maintenance
         )
     }
 }
@@ -58,6 +62,7 @@ impl Series {
         let walks = (first..).map(|seed| Settings {
             seed,
             moves: positive("ETCDHA_WALK_MOVES", 10),
+            maintenance: variable("ETCDHA_WALK_MAINTENANCE").unwrap_or(30),
             release: release.unwrap_or(match seed % 4 {
                 0 => EtcdRelease::V3_4,
                 _ => EtcdRelease::V3_5,

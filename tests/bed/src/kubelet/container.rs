@@ -64,7 +64,7 @@ impl Running {
         }
         let spec = RootSpec {
             root,
-            image: image(options)?,
+            image: image(&container.image, options)?,
             mounts,
             program: path_in_image(name, options)?,
             argv,
@@ -221,10 +221,21 @@ fn path_in_image(program: &str, options: &Options) -> Result<String> {
     anyhow::bail!("exec: {program}: no such program in the image")
 }
 
-/// Returns the files of every image: the programs and what the loader needs.
-fn image(options: &Options) -> Result<Vec<(PathBuf, PathBuf)>> {
+/// Returns the files of an image: the programs and what the loader needs.
+fn image(image: &str, options: &Options) -> Result<Vec<(PathBuf, PathBuf)>> {
     let mut files = Vec::new();
-    for (name, path) in &options.programs {
+    for (name, path) in options
+        .programs
+        .iter()
+        .filter(|(name, _)| !name.contains(':'))
+    {
+        let mut tagged = options
+            .programs
+            .iter()
+            .filter(|(it, _)| it.starts_with(&format!("{name}:")));
+        let path = tagged
+            .find(|(it, _)| image.ends_with(it))
+            .map_or(path, |(_, it)| it);
         files.push((path.clone(), Path::new(IMAGE_BIN).join(name)));
         for library in libraries::of(path)? {
             if !files.iter().any(|(_, target)| *target == library) {

@@ -48,7 +48,8 @@ impl KubeletConfig {
         KubeletConfig::default()
     }
 
-    /// Puts a program of the machine into every container, under `/usr/local/bin`.
+    /// Puts a program of the machine into every container, under `/usr/local/bin`. A name such as
+    /// `etcd:3.5.16-0` replaces the program `etcd` in the image of that name.
     #[must_use]
     pub fn program(mut self, name: &str, path: &Path) -> KubeletConfig {
         self.programs.push((name.to_owned(), path.to_owned()));

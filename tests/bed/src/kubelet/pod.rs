@@ -60,6 +60,8 @@ pub(crate) enum RestartPolicy {
 pub(crate) struct Container {
     pub(crate) name: String,
     #[serde(default)]
+    pub(crate) image: String,
+    #[serde(default)]
     pub(crate) command: Vec<String>,
     #[serde(default)]
     pub(crate) args: Vec<String>,

@@ -1,0 +1,55 @@
+//! Maintenance between the moves, from whatever state they have left.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use etcdha_testbed::EtcdRelease;
+
+use super::driver::Walk;
+use super::follow::End;
+use super::hosts::NAMES;
+
+impl Walk<'_> {
+    pub(super) fn maintain(&mut self, number: usize) -> Result<()> {
+        self.maybe_change_operator();
+        let steps = 4 * self.view.voters().len();
+        let mut lines = vec![
+            "member restart".to_owned(),
+            "defrag --always".to_owned(),
+            format!("certs renew-ca --validity {}y", 11 + number),
+            "certs rotate-ca --allow-other-clients".to_owned(),
+        ];
+        if self.hosts.release == EtcdRelease::V3_4 {
+            lines.extend(vec![
+                format!("upgrade --to {}", EtcdRelease::V3_5.version());
+                3
+            ]);
+        }
+        let line = self.random.pick(&lines).unwrap();
+        let (rotates, upgrades) = (line.contains("rotate"), line.contains("upgrade"));
+        let old_ca = fs::read(&self.hosts.cluster.tls.ca)?;
+        if rotates {
+            // A spare host that is not declared would keep the old CA.
+            self.write_file(&self.correct_file(&NAMES));
+        }
+        self.hosts.is_rotating = rotates;
+        let fault = self.choose_fault(&[], steps, false);
+        let end = self.carry_out(&line, fault)?;
+        // The later moves know only one release and one CA.
+        if (rotates || upgrades) && !matches!(end, End::Over) {
+            self.carry_out(&line, None)?;
+        } else if matches!(end, End::Left) {
+            return Ok(());
+        }
+        if upgrades {
+            self.hosts.release = EtcdRelease::V3_5;
+        }
+        self.repair(None)?;
+        self.hosts.is_rotating = false;
+        ensure!(
+            !rotates || fs::read(&self.hosts.cluster.tls.ca)? != old_ca,
+            "the CA is still the old one"
+        );
+        Ok(())
+    }
+}
