@@ -42,6 +42,8 @@ enum Command {
     BenchSsh(bench::SshOptions),
     /// Benchmark apply against the kubeadm commands that it replaces
     BenchApply(bench::ApplyOptions),
+    /// Benchmark defrag against etcdctl defrag --cluster
+    BenchDefrag(bench::DefragOptions),
     /// Benchmark growth by etcdha against etcdctl, and the pause of each membership change
     BenchMembers(bench::MembersOptions),
     /// Run a mock apiserver over TLS: serves its name, and the health given in a file
@@ -93,6 +95,7 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> u8 {
         Command::BenchJoin(options) => bench::run(&options),
         Command::BenchSsh(options) => bench::run_by_ssh(&options),
         Command::BenchApply(options) => bench::run_apply(&options),
+        Command::BenchDefrag(options) => bench::run_defrag(&options),
         Command::BenchMembers(options) => bench::run_members(&options),
         Command::Apiserver(options) => front::serve(&options),
         Command::Load(options) => front::load(&options),

@@ -1,7 +1,7 @@
 //! `apply` against the commands that it replaces, until three masters and a worker are Ready. Each
 //! measurement has fresh hosts.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -52,9 +52,9 @@ pub(crate) struct ApplyOptions {
     rounds: u8,
 }
 
-struct Hosts {
+pub(super) struct Hosts {
     operator: Operator,
-    bed: Bed,
+    pub(super) bed: Bed,
 }
 
 /// Sets the scene up, does the work, and returns when the work began.
@@ -95,10 +95,7 @@ pub(crate) fn run(options: &ApplyOptions) -> Result<()> {
 }
 
 fn measure(options: &ApplyOptions, way: Way) -> Result<Duration> {
-    let config = BedConfig::new(Program::current()).systemd_hosts(&NODES);
-    let bed = Bed::new(config.host(HostConfig::workstation("op")))?;
-    let operator = Operator::new(&bed, "op", &options.etcdha)?;
-    let hosts = Hosts { operator, bed };
+    let hosts = Hosts::new(&options.etcdha)?;
     let begin = way(&hosts)?;
     wait::until("all to be ready", Duration::from_secs(240), || {
         for name in &NODES[..3] {
@@ -114,7 +111,16 @@ fn measure(options: &ApplyOptions, way: Way) -> Result<Duration> {
 }
 
 impl Hosts {
-    fn shell(&self, script: &str) -> Result<()> {
+    pub(super) fn new(etcdha: &Path) -> Result<Self> {
+        let config = BedConfig::new(Program::current()).systemd_hosts(&NODES);
+        let bed = Bed::new(config.host(HostConfig::workstation("op")))?;
+        Ok(Self {
+            operator: Operator::new(&bed, "op", etcdha)?,
+            bed,
+        })
+    }
+
+    pub(super) fn shell(&self, script: &str) -> Result<()> {
         exec::run(self.operator.command("sh").args(["-c", script])).map(drop)
     }
 
@@ -135,7 +141,7 @@ fn bare_by_kubeadm(hosts: &Hosts) -> Result<Instant> {
     Ok(begin)
 }
 
-fn bare_by_apply(hosts: &Hosts) -> Result<Instant> {
+pub(super) fn bare_by_apply(hosts: &Hosts) -> Result<Instant> {
     let m1 = hosts.bed.host("m1");
     crate::kubernetes::write_kubeadm_config(m1, "")?;
     let init = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: InitConfiguration\nskipPhases: [addon/coredns]\n---\n";
