@@ -125,10 +125,43 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("manifest etcd", Passes("manifest etcd m2")),
     ("manifest lint", Local),
     ("manifest systemd", Passes("manifest systemd m2")),
+    ("certs renew-ca", Refuses(&["certs renew-ca --yes"])),
+    ("certs rotate-ca", Refuses(&["certs rotate-ca --yes"])),
+    ("doctor", Passes("doctor --endpoints URL --timeout 1s")),
+    // It examines as doctor does, and never ends.
+    ("exporter", Local),
+    (
+        "alarm list",
+        Passes("alarm list --endpoints URL --timeout 1s"),
+    ),
     // These check hosts only after etcd has answered; see tests/e2e/host_identity.rs.
     (
         "member add",
         Passes("member add m2 --yes --endpoints URL --timeout 1s"),
+    ),
+    (
+        "alarm disarm",
+        Passes("alarm disarm --yes --endpoints URL --timeout 1s"),
+    ),
+    (
+        "compact",
+        Passes("compact --yes --endpoints URL --timeout 1s"),
+    ),
+    (
+        "defrag",
+        Passes("defrag --yes --endpoints URL --timeout 1s"),
+    ),
+    (
+        "downgrade",
+        Passes("downgrade --to 3.5.9 --yes --endpoints URL --timeout 1s"),
+    ),
+    (
+        "upgrade",
+        Passes("upgrade --to 3.5.30 --yes --endpoints URL --timeout 1s"),
+    ),
+    (
+        "member restart",
+        Passes("member restart --yes --endpoints URL --timeout 1s"),
     ),
     (
         "member list",

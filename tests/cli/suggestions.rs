@@ -15,7 +15,6 @@ fn commands_of_other_tools_get_a_suggestion() {
         ("member delete m2", "etcdha member remove MEMBER"),
         ("move-leader m2", "etcdha member move-leader"),
         ("compaction", "etcdha compact"),
-        ("alarm list", "etcdha status"),
         ("certs check-expiration", "etcdha certs check"),
         ("config view", "etcdha config show"),
         ("config validate", "etcdha config check"),

@@ -28,6 +28,7 @@ mod host_faults;
 mod host_identity;
 mod kubeadm;
 mod kubernetes;
+mod maintenance;
 mod matrix;
 mod member_add;
 mod member_remove;

@@ -86,11 +86,7 @@ async fn a_corrupt_member_is_replaced_as_the_refusal_says(cluster: &Cluster) {
     let endpoints = cluster.endpoints(&["m1"]);
     let client = connect(&endpoints[0], Some(&cluster.tls), TIMEOUT);
     let mut client = client.await.unwrap();
-    let raised = client.alarm(
-        AlarmAction::Activate,
-        AlarmType::Corrupt,
-        Some(of_m2.clone()),
-    );
+    let raised = client.alarm(AlarmAction::Activate, AlarmType::Corrupt, Some(of_m2));
     raised.await.unwrap();
     for command in ["replace", "remove", "move-leader", "update"] {
         let refused = cluster.run_expecting(3, &["member", command, "m2", "--yes"]);
@@ -106,8 +102,7 @@ async fn a_corrupt_member_is_replaced_as_the_refusal_says(cluster: &Cluster) {
     let log = "/var/lib/etcd/member/wal/0000000000000000-0000000000000000.wal";
     fs::write(m2.path(log), [0x55; 4096]).unwrap();
     m2.start().unwrap();
-    let disarmed = client.alarm(AlarmAction::Deactivate, AlarmType::Corrupt, Some(of_m2));
-    disarmed.await.unwrap();
+    cluster.run_expecting(0, &["alarm", "disarm", "--yes"]);
     cluster.run_expecting(0, &["member", "replace", "m2", "--yes"]);
     assert_ne!(cluster.members()[1]["id"], id);
     let aside = format!("/var/lib/etcd/.etcdha-removed-{id}/member/snap/db");

@@ -146,9 +146,9 @@ fn an_alarm_leaves_the_roles(cluster: &Installed) {
     );
     let put = "/usr/local/bin/etcdctl --endpoints https://127.0.0.1:2379 --cacert ca.pem --cert admin-e1.pem --key admin-e1-key.pem put a b";
     shell(e1, &format!("cd {CERTIFICATES}; ! {put}"));
-    diagnosed(cluster, " leader ", "etcdctl alarm disarm");
+    diagnosed(cluster, " leader ", "etcdha defrag --nospace");
     shell(e1, "sed -i /QUOTA/d /etc/etcd.env; systemctl restart etcd");
-    cluster.etcdctl("e1", "alarm disarm");
+    follow(cluster, "NOSPACE", "defrag --nospace");
 }
 
 fn a_member_at_localhost_is_corrected(cluster: &Installed) {

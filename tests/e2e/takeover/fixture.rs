@@ -9,16 +9,16 @@ use super::layouts::{Layout, key_of};
 use crate::kubernetes::masters::Masters;
 use crate::support::{PROGRAM, TIMEOUT};
 
-pub(super) const NAMES: [&str; 3] = ["e1", "e2", "e3"];
+pub(crate) const NAMES: [&str; 3] = ["e1", "e2", "e3"];
 
-pub(super) struct Installed {
-    pub(super) hosts: Masters,
+pub(crate) struct Installed {
+    pub(crate) hosts: Masters,
     pub(super) layout: Layout,
 }
 
 impl Installed {
     /// The cluster has one key, and there is no cluster file. Only e1 has the CA's key.
-    pub(super) fn new(layout: Layout, members: usize) -> Self {
+    pub(crate) fn new(layout: Layout, members: usize) -> Self {
         let configs = NAMES.map(HostConfig::workstation).into_iter();
         let hosts = Masters::booted(configs.fold(BedConfig::new(PROGRAM), BedConfig::host));
         let all = &hosts.bed.hosts()[..NAMES.len()];
@@ -49,7 +49,7 @@ impl Installed {
     }
 
     /// Runs etcdctl on a host with the installer's files, until it succeeds.
-    pub(super) fn etcdctl(&self, name: &str, line: &str) -> String {
+    pub(crate) fn etcdctl(&self, name: &str, line: &str) -> String {
         let (host, url) = (self.hosts.host(name), self.layout.local_url());
         let mut line = format!("/usr/local/bin/etcdctl {line} --endpoints={url}");
         if let Some([ca, .., client]) = self
@@ -66,7 +66,7 @@ impl Installed {
         .stdout
     }
 
-    pub(super) fn assert_word(&self, word: &str) {
+    pub(crate) fn assert_word(&self, word: &str) {
         for name in NAMES {
             assert_eq!(self.etcdctl(name, "get word"), format!("word\n{word}\n"));
         }
@@ -119,23 +119,23 @@ fn certify(layout: Layout, pki: &KubeadmPki, host: &Host, all: &[Host]) {
     }
 }
 
-pub(super) fn shell(host: &Host, script: &str) {
+pub(crate) fn shell(host: &Host, script: &str) {
     host.check(&["sh", "-ec", script]).unwrap();
 }
 
 /// Runs etcdha, and returns all that it has printed, on one line.
-pub(super) fn etcdha(hosts: &Masters, code: i32, line: &str) -> String {
+pub(crate) fn etcdha(hosts: &Masters, code: i32, line: &str) -> String {
     let output = hosts.run_expecting(code, &Vec::from_iter(line.split(' ')));
     Vec::from_iter((output.stdout + &output.stderr).split_whitespace()).join(" ")
 }
 
 #[track_caller]
-pub(super) fn assert_has(text: &str, part: &str) {
+pub(crate) fn assert_has(text: &str, part: &str) {
     assert!(text.contains(part), "no {part:?} in: {text}");
 }
 
 /// Edits a file of the operator.
-pub(super) fn edit(hosts: &Masters, file: &str, old: &str, new: &str) {
+pub(crate) fn edit(hosts: &Masters, file: &str, old: &str, new: &str) {
     let text = fs::read_to_string(hosts.file(file)).unwrap();
     assert_has(&text, old);
     hosts

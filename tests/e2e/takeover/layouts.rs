@@ -10,7 +10,7 @@ use super::fixture::shell;
 pub(super) const UNIT: &str = "/etc/systemd/system/etcd.service";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Layout {
+pub(crate) enum Layout {
     /// Variables; members are numbered, and certificates are named after the hosts.
     Kubespray,
     /// Flags in the unit; one pair for everything, and the CA in another directory. Here with dual stack.

@@ -3,8 +3,8 @@
 mod address_gone;
 mod diagnosis;
 mod enable_tls;
-mod fixture;
+pub(crate) mod fixture;
 mod how_to;
 mod kubeadm_external;
-mod layouts;
+pub(crate) mod layouts;
 mod life;

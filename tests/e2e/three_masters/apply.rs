@@ -375,7 +375,7 @@ fn a_missing_image_changes_nothing(masters: &Masters) {
 }
 
 /// Starts a pod on w1 through a master's apiserver, and returns its container's ID.
-fn run_pod(masters: &Masters, through: &str, name: &str) -> String {
+pub(super) fn run_pod(masters: &Masters, through: &str, name: &str) -> String {
     let images = masters
         .host("w1")
         .check(&["ctr", "-n=k8s.io", "images", "ls", "-q"]);

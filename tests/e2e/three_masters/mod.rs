@@ -4,8 +4,10 @@
 mod apply;
 mod bare;
 mod endpoint;
+mod expired;
 mod frontend;
 mod frontend_load;
+mod maintenance;
 mod repoint;
 mod restore;
 mod upgrade;

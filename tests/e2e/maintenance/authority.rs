@@ -1,0 +1,114 @@
+//! `certs renew-ca` and `certs rotate-ca`, judged by etcdctl and OpenSSL.
+
+use std::fs;
+use std::net::TcpStream;
+use std::process::Command;
+
+use etcdha_pki::inspect::{CertificateFacts, certificates};
+use etcdha_testbed::{Host, run};
+
+use super::{discovered, with_kills};
+use crate::takeover::fixture::{Installed, NAMES, assert_has, etcdha, shell};
+use crate::takeover::layouts::Layout;
+
+const PKI: &str = "/etc/etcd/pki";
+
+fn read(host: &Host, file: &str) -> Vec<CertificateFacts> {
+    certificates(&fs::read(host.path(PKI).join(file)).unwrap()).unwrap()
+}
+
+/// Keeps a client's present files, as a program that etcdha does not know would.
+fn copy_client(host: &Host) {
+    shell(host, &format!("cp -rT {PKI} /root/old"));
+}
+
+/// Whether that client gets in, with the CA of this directory.
+fn old_client_works(host: &Host, trust: &str) -> bool {
+    let pair = "/root/old/etcdctl-etcd-client";
+    let line = format!(
+        "/usr/local/bin/etcdctl --endpoints=https://127.0.0.1:2379 --cacert={trust}/ca.crt \
+         --cert={pair}.crt --key={pair}.key get word"
+    );
+    host.run(&Vec::from_iter(line.split(' ')))
+        .unwrap()
+        .status
+        .success()
+}
+
+fn assert_rotated(cluster: &Installed, old: &CertificateFacts) {
+    cluster.assert_word("first");
+    for host in NAMES.map(|it| cluster.hosts.host(it)) {
+        let [ca] = &read(host, "ca.crt")[..] else {
+            panic!("several CAs")
+        };
+        assert!(!ca.public_key.same_key(&old.public_key) && read(host, "peer.crt").len() == 1);
+        run(Command::new("openssl")
+            .args(["verify", "-CAfile", "ca.crt", "peer.crt"])
+            .current_dir(host.path(PKI)))
+        .unwrap();
+        shell(
+            host,
+            &format!(
+                "test ! -e {PKI}/ca-rotation.pem; ! grep -r 'PRIVATE KEY' /var/lib/etcdha/receipts"
+            ),
+        );
+    }
+    assert!(!old_client_works(cluster.hosts.host("e2"), PKI));
+    etcdha(&cluster.hosts, 0, "certs renew e3 --yes");
+    etcdha(&cluster.hosts, 0, "certs check");
+}
+
+#[test]
+fn the_ca_is_renewed_and_rotated_whenever_that_is_killed() {
+    let cluster = discovered(Layout::Etcdadm);
+    let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
+    let old = read(e2, "ca.crt").remove(0);
+    copy_client(e2);
+    with_kills(hosts, "certs renew-ca --validity 30y");
+    let renewed = read(e2, "ca.crt");
+    assert!(renewed[0].not_after > old.not_after && old_client_works(e2, "/root/old"));
+    assert!(
+        NAMES
+            .iter()
+            .all(|it| read(hosts.host(it), "ca.crt") == renewed)
+    );
+    assert_has(
+        &etcdha(hosts, 0, "certs renew-ca --validity 30y"),
+        "Nothing to do",
+    );
+    with_kills(hosts, "certs rotate-ca");
+    assert_rotated(&cluster, &old);
+}
+
+#[test]
+fn other_clients_get_time_and_a_lost_key_is_replaced() {
+    let cluster = discovered(Layout::Etcdadm);
+    let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
+    let (old, other) = (
+        read(e2, "ca.crt").remove(0),
+        TcpStream::connect((e2.address6(), 2379)).unwrap(),
+    );
+    assert_has(
+        &etcdha(hosts, 3, "certs rotate-ca --yes"),
+        &other.local_addr().unwrap().ip().to_string(),
+    );
+    drop(other);
+    copy_client(e2);
+    etcdha(hosts, 0, "certs rotate-ca --keep-old --yes");
+    assert!(old_client_works(e2, "/root/old"));
+    assert_has(
+        &etcdha(hosts, 0, "certs rotate-ca --keep-old"),
+        "Nothing to do",
+    );
+    assert_has(&etcdha(hosts, 3, "certs renew --yes"), "[ca-rotating]");
+    etcdha(hosts, 0, "certs rotate-ca --yes");
+    assert_rotated(&cluster, &old);
+
+    let old = read(e2, "ca.crt").remove(0);
+    copy_client(e2);
+    shell(hosts.host("e1"), &format!("rm {PKI}/ca.key"));
+    etcdha(hosts, 5, "certs rotate-ca --yes");
+    assert!(old_client_works(e2, PKI));
+    etcdha(hosts, 0, "certs rotate-ca --yes");
+    assert_rotated(&cluster, &old);
+}

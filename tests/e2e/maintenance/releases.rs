@@ -1,0 +1,135 @@
+//! `upgrade` and `downgrade`, from 3.4 on. `ETCDHA_ETCD_BIN` adds a 3.6, and `ETCDHA_NEXT_ETCD`
+//! names the program of the release after that.
+
+use std::path::Path;
+use std::process::Command;
+use std::{env, fs};
+
+use etcdha_testbed::{Binaries, EtcdRelease, Writer, WriterConfig, etcd_version, run, verify};
+
+use super::{declare, discovered, with_kills};
+use crate::kubernetes::masters::Masters;
+use crate::support::json;
+use crate::takeover::fixture::{NAMES, assert_has, etcdha, shell};
+use crate::takeover::layouts::Layout;
+
+/// Puts a release on all hosts, and returns the flags that name it.
+fn install(hosts: &Masters, program: &Path) -> String {
+    let version = etcd_version(program).unwrap();
+    let path = format!("/opt/etcd-{version}/etcd");
+    for name in NAMES {
+        run(Command::new("install")
+            .arg("-D")
+            .arg(program)
+            .arg(hosts.host(name).path(&path)))
+        .unwrap();
+    }
+    format!("--to {version} --binary {path}")
+}
+
+fn assert_runs(hosts: &Masters, flags: &str) {
+    let version = flags.split(' ').nth(1).unwrap();
+    let status = json(&hosts.run_expecting(0, &["status", "-o", "json"]).stdout);
+    assert_eq!(status["versions"], serde_json::json!([version]));
+    assert_has(
+        &fs::read_to_string(hosts.file("etcdha.yaml")).unwrap(),
+        &format!("version: {version}"),
+    );
+    assert_has(
+        &etcdha(hosts, 0, &format!("upgrade --to {version}")),
+        "Nothing to do",
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_release_follows_the_last_and_no_write_is_lost() {
+    let (cluster, binaries) = (discovered(Layout::Debian), Binaries::find());
+    let hosts = &cluster.hosts;
+    let old = format!(
+        "--to {} --binary /usr/bin/etcd",
+        EtcdRelease::V3_4.version()
+    );
+    let first = install(hosts, &binaries.debian_etcd(EtcdRelease::V3_5).unwrap());
+    let second = install(hosts, &binaries.new_etcd().unwrap());
+    let variables = "ETCD_LOGGER=capnslog ETCD_EXPERIMENTAL_INITIAL_CORRUPT_CHECK=true";
+    for name in NAMES {
+        shell(
+            hosts.host(name),
+            &format!("printf '%s\\n' {variables} >>/etc/default/etcd"),
+        );
+    }
+    let urls = NAMES.map(|name| format!("http://{}:2379", hosts.host(name).address()));
+    let writer = Writer::start(WriterConfig {
+        rate: 5,
+        ..WriterConfig::new(urls.to_vec(), None)
+    })
+    .await
+    .unwrap();
+    assert_has(&etcdha(hosts, 3, "upgrade --to 3.6.5 --yes"), "can't skip");
+    assert_has(
+        &etcdha(hosts, 3, "upgrade --to 3.5.9 --yes"),
+        "[release-differs]",
+    );
+
+    // The last member can't start, gets both of its files back, and the others follow it.
+    etcdha(hosts, 0, "member move-leader e1 --yes");
+    shell(hosts.host("e1"), "chmod 700 /opt/etcd-*");
+    let stopped = etcdha(
+        hosts,
+        4,
+        &format!("upgrade {first} --wait 20s --snapshot-dir before --yes"),
+    );
+    assert_has(&stopped, "restart of e1 is the point of no return");
+    assert_has(&etcdha(hosts, 0, "snapshot list before"), ".db");
+    etcdha(hosts, 0, &format!("downgrade {old} --yes"));
+    assert_runs(hosts, &old);
+    shell(hosts.host("e1"), "chmod 755 /opt/etcd-*");
+
+    with_kills(hosts, &format!("upgrade {first}"));
+    assert_runs(hosts, &first);
+    assert_has(
+        &etcdha(hosts, 3, &format!("downgrade {old} --yes")),
+        "no call to lower",
+    );
+    etcdha(hosts, 0, &format!("upgrade {second} --yes"));
+    assert_runs(hosts, &second);
+    if EtcdRelease::V3_5.version().starts_with("3.6.") {
+        later_releases(hosts, second);
+    }
+    let acked = writer.stop().acked;
+    assert!(acked.len() > 20);
+    verify::acked(&urls, None, &acked).await.unwrap();
+}
+
+fn later_releases(hosts: &Masters, present: String) {
+    let mut all = vec![
+        present,
+        install(hosts, &Binaries::find().etcd(EtcdRelease::V3_5).unwrap()),
+    ];
+    all.extend(env::var_os("ETCDHA_NEXT_ETCD").map(|it| install(hosts, it.as_ref())));
+    declare(hosts, "snapshotCount: 3000");
+    v2_data_is_refused(hosts, &all[1]);
+    let back = all.iter().rev().skip(1).map(|it| ("downgrade", it));
+    for (command, flags) in all[1..].iter().map(|it| ("upgrade", it)).chain(back) {
+        with_kills(hosts, &format!("{command} {flags}"));
+        assert_runs(hosts, flags);
+    }
+}
+
+fn v2_data_is_refused(hosts: &Masters, flags: &str) {
+    let (e1, upgrade) = (hosts.host("e1"), format!("upgrade {flags} --yes"));
+    let with_v2 = |method: &str| {
+        shell(e1, "echo ETCD_ENABLE_V2=true >>/etc/default/etcd");
+        etcdha(hosts, 0, "member restart --settings --yes");
+        shell(
+            e1,
+            &format!("curl -fsX {method} http://127.0.0.1:2379/v2/keys/flannel -d value=1"),
+        );
+        assert_has(&etcdha(hosts, 3, &upgrade), "[flag-unsupported]");
+        shell(e1, "sed -i /ENABLE_V2/d /etc/default/etcd");
+        etcdha(hosts, 0, "member restart --settings --yes");
+    };
+    with_v2("PUT");
+    assert_has(&etcdha(hosts, 3, &upgrade), "[v2-data]");
+    with_v2("DELETE");
+}

@@ -1,0 +1,86 @@
+//! `compact`, `defrag` and `alarm` on databases that really fill up.
+
+use std::ops::Range;
+
+use etcdha_testbed::etcd::connect;
+
+use super::{declare, discovered, with_kills};
+use crate::kubernetes::masters::Masters;
+use crate::support::{TIMEOUT, json};
+use crate::takeover::fixture::{NAMES, assert_has, edit, etcdha, shell};
+use crate::takeover::layouts::Layout;
+
+/// Writes 1 MiB for each number, to one of so many keys. False if etcd runs out of space.
+async fn fill(hosts: &Masters, numbers: Range<u32>, keys: u32) -> bool {
+    let url = format!("http://{}:2379", hosts.host("e1").address());
+    let mut client = connect(&url, None, TIMEOUT).await.unwrap();
+    for number in numbers {
+        match client
+            .put((number % keys).to_string(), vec![1; 1 << 20], None)
+            .await
+        {
+            Err(error) if error.to_string().contains("space exceeded") => return false,
+            written => drop(written.unwrap()),
+        }
+    }
+    true
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_shrinks_and_a_full_one_writes_again() {
+    let cluster = discovered(Layout::Debian);
+    let hosts = &cluster.hosts;
+    let sizes = || {
+        NAMES.map(|it| {
+            hosts
+                .host(it)
+                .path("/var/lib/etcd/default/member/snap/db")
+                .metadata()
+                .unwrap()
+                .len()
+                >> 20
+        })
+    };
+    assert_has(&etcdha(hosts, 0, "defrag"), "Nothing to do");
+    assert!(fill(hosts, 0..24, 1).await);
+    assert_has(&etcdha(hosts, 3, "compact 1000 --yes"), "[revision-ahead]");
+    assert_has(&etcdha(hosts, 0, "compact"), "Nothing to do");
+    etcdha(hosts, 0, "compact --keep-revisions 0 --yes");
+    assert_has(
+        &etcdha(hosts, 0, "compact --keep-revisions 0"),
+        "Nothing to do",
+    );
+    assert!(sizes().iter().all(|it| *it > 20));
+    with_kills(hosts, "defrag");
+    assert!(sizes().iter().all(|it| *it < 8), "{:?}", sizes());
+
+    declare(hosts, "quotaBackendBytes: 16Mi");
+    etcdha(hosts, 0, "member restart --settings --yes");
+    assert!(!fill(hosts, 0..200, 1).await);
+    let listed = json(
+        &hosts
+            .run_expecting(5, &["alarm", "list", "-o", "json"])
+            .stdout,
+    );
+    assert_eq!(listed["alarms"][0]["fix"], "etcdha defrag --nospace");
+    assert_has(&etcdha(hosts, 3, "defrag --yes"), "[alarm-raised]");
+    with_kills(hosts, "defrag --nospace");
+    cluster.etcdctl("e3", "put word second");
+    etcdha(hosts, 0, "alarm list");
+
+    // Live data above the quota, with a member down.
+    assert!(fill(hosts, 0..4, 4).await);
+    edit(hosts, "etcdha.yaml", "16Mi", "2Mi");
+    etcdha(hosts, 0, "member restart --settings --yes");
+    assert!(!fill(hosts, 0..1, 1).await);
+    shell(hosts.host("e3"), "systemctl stop etcd");
+    assert_has(
+        &etcdha(hosts, 4, "defrag --nospace --yes"),
+        "member restart --settings",
+    );
+    edit(hosts, "etcdha.yaml", "2Mi", "64Mi");
+    etcdha(hosts, 0, "member restart --settings --yes");
+    etcdha(hosts, 0, "defrag --nospace --yes");
+    assert!(fill(hosts, 0..1, 1).await);
+    cluster.assert_word("second");
+}

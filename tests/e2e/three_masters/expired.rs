@@ -1,0 +1,130 @@
+//! Everything has expired on a stock cluster, and masters have rebooted since.
+
+use std::fs;
+use std::time::Instant;
+
+use etcdha_pki::inspect::first_certificate;
+use etcdha_pki::{CertificateAuthority, PrivateKey, pem_encode, reissue};
+use etcdha_testbed::Host;
+use etcdha_testbed::kubernetes::KUBEADM_CONFIG;
+use jiff::{SignedDuration, Timestamp};
+
+use super::NAMES;
+use super::apply::{read, run_pod};
+use crate::kubernetes::masters::{Masters, READY};
+use crate::takeover::fixture::{assert_has, etcdha, shell};
+
+const PKI: &str = "/etc/kubernetes/pki";
+
+/// Lets the first certificate of a file end, signed by one of m1's CAs.
+fn expire(masters: &Masters, host: &Host, file: &str, ca: &str) {
+    let [ca, key] = ["crt", "key"].map(|it| read(masters.host("m1"), &format!("{PKI}/{ca}.{it}")));
+    let authority = CertificateAuthority::from_pem(
+        ca.as_bytes(),
+        PrivateKey::from_pem(key.as_bytes(), None).unwrap(),
+    )
+    .unwrap();
+    let file = host.check(&["realpath", file]).unwrap().stdout;
+    let text = read(host, file.trim());
+    let old = first_certificate(text.as_bytes()).unwrap();
+    let new = reissue(
+        &old.der,
+        &authority,
+        old.not_before..=Timestamp::now() - SignedDuration::from_secs(1),
+    )
+    .unwrap();
+    let [old, new] = [old.der, new].map(|it| pem_encode("CERTIFICATE", &it));
+    assert!(text.contains(&*old));
+    fs::write(host.path(file.trim()), text.replace(&*old, &new)).unwrap();
+}
+
+/// `status` never exits with 0 here, because of what stock kubeadm lacks.
+fn wait_for_all(masters: &Masters) {
+    for name in NAMES {
+        masters.kubectl(name).wait_ready(READY).unwrap();
+    }
+    assert_has(&etcdha(masters, 5, "status"), "tolerates 1 failure");
+}
+
+fn reboot_and_renew(masters: &Masters, pod: &str) -> String {
+    for host in ["m1", "m2"].map(|it| masters.host(it)) {
+        host.power_off().unwrap();
+        host.power_on().unwrap();
+    }
+    shell(masters.host("w1"), "systemctl restart kubelet");
+    etcdha(masters, 1, "status");
+    assert_has(
+        &etcdha(masters, 3, "certs renew-ca --yes"),
+        "[certificates-expired]",
+    );
+    let report = etcdha(masters, 5, "doctor");
+    assert!(
+        report
+            .split("fix: ")
+            .nth(1)
+            .unwrap()
+            .starts_with("etcdha certs renew --all"),
+        "{report}"
+    );
+    let begin = Instant::now();
+    etcdha(masters, 0, "certs renew --all --yes");
+    run_pod(masters, "m1", pod);
+    let time = format!("{pod}: a new pod after {:.0?}", begin.elapsed());
+    wait_for_all(masters);
+    etcdha(masters, 0, "certs check");
+    assert_has(&etcdha(masters, 0, "certs renew --all"), "Nothing to do");
+    time
+}
+
+#[test]
+fn one_command_brings_the_cluster_back() {
+    let masters = &Masters::initialized(&["m1", "m2", "m3", "w1"]);
+    let [m1, m2, m3, w1] = ["m1", "m2", "m3", "w1"].map(|it| masters.host(it));
+    for host in [m2, m3] {
+        masters.join().master(host).unwrap();
+    }
+    masters.join().worker(w1).unwrap();
+    masters.declare(
+        "stacked",
+        &[
+            ("m1", ""),
+            ("m2", ""),
+            ("m3", ""),
+            ("w1", "roles: [worker]"),
+        ],
+    );
+    wait_for_all(masters);
+    let config = read(m1, KUBEADM_CONFIG).replace(
+        "\nnetworking:",
+        "\ncertificateValidityPeriod: 1s\nnetworking:",
+    );
+    for host in [m1, m2, m3] {
+        host.write("/root/short.yaml", &config).unwrap();
+        shell(host, "kubeadm certs renew all --config /root/short.yaml");
+    }
+    for host in [m1, m2, m3, w1] {
+        expire(
+            masters,
+            host,
+            "/var/lib/kubelet/pki/kubelet-client-current.pem",
+            "ca",
+        );
+    }
+    let found = etcdha(masters, 5, "certs check");
+    for file in [
+        "w1:/var/lib/kubelet/pki/kubelet-client-current.pem",
+        "m1:/etc/kubernetes/scheduler.conf",
+    ] {
+        assert_has(&found, &format!("{file} error P050"));
+    }
+    println!("{}", reboot_and_renew(masters, "leaves"));
+
+    for (name, ca) in NAMES
+        .iter()
+        .flat_map(|name| ["ca", "etcd/ca", "front-proxy-ca"].map(|it| (name, it)))
+    {
+        expire(masters, masters.host(name), &format!("{PKI}/{ca}.crt"), ca);
+    }
+    shell(m3, "pkill -9 -x etcd");
+    println!("{}", reboot_and_renew(masters, "authorities"));
+}
