@@ -311,7 +311,8 @@ impl<'a> Observer<'a> {
         members.sort_by_key(|member| (!member.info.has_started(), member.info.name.clone()));
         let has_quorum = listed.is_linearizable;
         let alarms = if has_quorum {
-            self.alarms(cluster_id, &others).await
+            let listed = self.alarms(cluster_id, &others).await;
+            listed.unwrap_or_else(|| Alarm::reported_by(&members))
         } else {
             // Listing alarms needs a quorum too.
             Vec::new()
@@ -381,28 +382,25 @@ impl<'a> Observer<'a> {
         same_id_clusters.collect()
     }
 
-    async fn alarms(&self, cluster: ClusterId, others: &[OtherCluster]) -> Vec<Alarm> {
+    async fn alarms(&self, cluster: ClusterId, others: &[OtherCluster]) -> Option<Vec<Alarm>> {
         let mut endpoints = self.access.endpoints.iter();
         let endpoint = endpoints.find(|url| {
             self.cluster_of.get(url) == Some(&cluster)
                 && !others.iter().any(|it| it.endpoints.contains(url))
         });
-        let Some(endpoint) = endpoint else {
-            return Vec::new();
-        };
-        let Ok(connection) = self.connections.open(endpoint).await else {
-            return Vec::new();
-        };
+        let connection = self.connections.open(endpoint?).await.ok()?;
         let left = self.connections.left().max(ALARM_TIMEOUT);
         let alarms = connection
             .with_timeout(left)
             .alarms()
             .await
-            .unwrap_or_default();
-        alarms
-            .into_iter()
-            .map(|(member, kind)| Alarm { member, kind })
-            .collect()
+            .ok()?
+            .into_iter();
+        Some(
+            alarms
+                .map(|(member, kind)| Alarm { member, kind })
+                .collect(),
+        )
     }
 }
 

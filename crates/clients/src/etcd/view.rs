@@ -1,5 +1,6 @@
 //! The observed state of a cluster and its members, and what follows from it. No I/O.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, Revision};
@@ -36,6 +37,23 @@ pub struct Alarm {
     pub member: MemberId,
     /// `NOSPACE` or `CORRUPT`.
     pub kind: String,
+}
+
+impl Alarm {
+    /// The alarms in the members' own status, such as `memberID:7 alarm:NOSPACE`. They may lag
+    /// behind the cluster's list.
+    pub(super) fn reported_by(members: &[MemberView]) -> Vec<Self> {
+        let statuses = members.iter().filter_map(|it| it.status.as_ref().ok());
+        let errors = BTreeSet::from_iter(statuses.flat_map(|it| &it.errors));
+        let parse = |error: &String| {
+            let (id, kind) = error.strip_prefix("memberID:")?.split_once("alarm:")?;
+            Some(Self {
+                member: MemberId(id.trim().parse().ok()?),
+                kind: kind.trim().to_owned(),
+            })
+        };
+        errors.into_iter().filter_map(parse).collect()
+    }
 }
 
 /// A listed member and what it answers.
@@ -77,8 +95,8 @@ impl MemberView {
 }
 
 impl ClusterView {
-    /// The same view without [`NOSPACE`]. Every member reports that alarm as its own error, although
-    /// all of them vote and read.
+    /// The same view without [`NOSPACE`]. Every member reports that alarm as its own error,
+    /// although all of them vote and read.
     #[must_use]
     pub fn ignoring_nospace(mut self) -> Self {
         self.alarms.retain(|alarm| alarm.kind != NOSPACE);
@@ -252,6 +270,25 @@ mod tests {
             errors: vec![],
             downgrade: None,
         })
+    }
+
+    #[test]
+    fn an_alarm_that_all_members_report_counts_once() {
+        let members = [1, 2].map(|id| {
+            let errors = vec![
+                "memberID:2 alarm:NOSPACE ".into(),
+                "etcdserver: no leader".into(),
+            ];
+            member(
+                id,
+                false,
+                status(id, 1).map(|it| MemberStatus { errors, ..it }),
+            )
+        });
+        let found = Alarm::reported_by(&members)
+            .into_iter()
+            .map(|it| (it.member.0, it.kind));
+        assert_eq!(Vec::from_iter(found), [(2, NOSPACE.to_owned())]);
     }
 
     #[test]
