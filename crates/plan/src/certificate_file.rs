@@ -71,3 +71,39 @@ pub fn pem(chain: &[CertificateFacts]) -> String {
         .map(|it| String::clone(&pem_encode("CERTIFICATE", &it.der)))
         .collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use etcdha_model::KeyAlgorithm;
+    use etcdha_pki::PrivateKey;
+
+    use super::*;
+
+    const OLD: &str = include_str!("../../../tests/data/pki/cfssl-ca.pem");
+    const NEW: &str = include_str!("../../../tests/data/pki/p521-ca.crt");
+
+    #[test]
+    fn a_key_in_the_same_file_is_kept() {
+        let key = PrivateKey::generate(KeyAlgorithm::default())
+            .unwrap()
+            .to_pem();
+        let new = chains(NEW.as_bytes()).unwrap();
+        for file in [
+            [OLD, &key].concat(),
+            [&key, OLD].concat(),
+            [OLD, &key, OLD].concat(),
+        ] {
+            let edited = with_chains(file.as_bytes(), &new).unwrap();
+            assert!(edited.contains(&*key) && edited.matches(BEGIN).count() == 1);
+        }
+        assert!(chains(key.as_bytes()).is_err());
+    }
+
+    #[test]
+    fn a_truncated_bundle_is_not_taken_for_a_shorter_one() {
+        let bundle = [OLD, NEW.trim_end()].concat();
+        for length in bundle.rfind(BEGIN).unwrap() + BEGIN.len()..bundle.rfind(END).unwrap() {
+            assert!(chains(&bundle.as_bytes()[..length]).is_err(), "{length}");
+        }
+    }
+}
