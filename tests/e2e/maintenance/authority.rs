@@ -5,9 +5,10 @@ use std::net::TcpStream;
 use std::process::Command;
 
 use etcdha_pki::inspect::{CertificateFacts, certificates};
-use etcdha_testbed::{Host, run};
+use etcdha_testbed::{Host, capture, run};
 
 use super::{discovered, with_kills};
+use crate::support::json;
 use crate::takeover::fixture::{Installed, NAMES, assert_has, etcdha, shell};
 use crate::takeover::layouts::Layout;
 
@@ -111,4 +112,24 @@ fn other_clients_get_time_and_a_lost_key_is_replaced() {
     assert!(old_client_works(e2, PKI));
     etcdha(hosts, 0, "certs rotate-ca --yes");
     assert_rotated(&cluster, &old);
+}
+
+#[test]
+fn a_member_that_serves_another_certificate_is_found() {
+    let cluster = discovered(Layout::Etcdadm);
+    let hosts = &cluster.hosts;
+    shell(
+        hosts.host("e2"),
+        "sed -i 's,/server[.],/peer.,' /etc/etcd/etcd.env",
+    );
+    let found = || {
+        let output = capture(&mut hosts.etcdha(&["certs", "check", "-o", "json"])).unwrap();
+        let report = json(&output.stdout);
+        let findings = report["findings"].as_array().unwrap().iter();
+        let rows = findings.map(|it| format!("{} {} {}", it["rule"], it["severity"], it["node"]));
+        Vec::from_iter(rows).join("; ").replace('"', "")
+    };
+    assert_has(&found(), "P103 error e2");
+    etcdha(hosts, 0, "member restart e2 --yes");
+    assert!(!found().contains("P103"));
 }

@@ -342,7 +342,11 @@ fn the_cluster_file_says_what_a_member_must_hold() {
 
 #[test]
 fn every_rule_has_a_case() {
-    let cases = include_str!("mod.rs");
+    // One rule needs a running server.
+    let cases = concat!(
+        include_str!("mod.rs"),
+        include_str!("../../../../../tests/e2e/maintenance/authority.rs")
+    );
     for rule in Rule::ALL {
         let found = cases.contains(&format!("{} error ", rule.id()))
             || cases.contains(&format!("{} warning ", rule.id()));
