@@ -107,10 +107,7 @@ pub(super) fn read(
         && !args.hosts.is_empty()
         && !args.no_workers
     {
-        let found = Cluster {
-            spec: reading.spec.clone(),
-            hosts: session.hosts(),
-        };
+        let found = Cluster::new(reading.spec.clone(), session.hosts());
         reading.notes.extend(block_on(add_workers(&found, spec))?);
     }
     write(

@@ -66,7 +66,7 @@ impl ExamineArgs {
             access: etcd::request(&self.etcd, Some(&spec))?,
             kubeconfig: self.kubernetes.kubeconfig.clone(),
             drill_metrics: std::path::absolute(&self.drill_metrics)?,
-            spec,
+            spec: spec.for_inspection(),
             slow_probes,
         };
         block_on(async { examine(&request, &session.run) })

@@ -237,6 +237,8 @@ fn report(
     session: &Session,
     output: &Output,
 ) -> Outcome {
+    let inspected = spec.map(Cluster::for_inspection);
+    let spec = inspected.as_ref();
     let access = etcd::access(&args.etcd, spec)?;
     let now = Timestamp::now();
     let kubeconfig = args.kubernetes.kubeconfig.as_deref();

@@ -323,10 +323,9 @@ struct Declared {
 fn declared(args: &UndoArgs, session: &Session) -> Result<Declared, CliError> {
     let by_flags = !args.cluster.member.is_empty();
     let spec = match cluster_source::load_optional(session) {
-        Ok(Some(Cluster { spec, hosts })) => Cluster {
-            spec: cluster_source::with_flags(spec, &args.cluster)?,
-            hosts,
-        },
+        Ok(Some(Cluster { spec, hosts, .. })) => {
+            Cluster::new(cluster_source::with_flags(spec, &args.cluster)?, hosts)
+        }
         Ok(None) if by_flags => cluster_source::from_flags(&args.cluster)?.into(),
         Ok(None) => return Ok(Declared::default()),
         Err(file_error) => {

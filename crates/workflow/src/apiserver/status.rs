@@ -7,6 +7,7 @@ use etcdha_clients::apiserver::{ApiAccess, ensure_ready, version};
 use etcdha_clients::etcd::{self, ClusterAccess, ClusterView};
 use etcdha_host::Hosts;
 use etcdha_host::node::Node;
+use etcdha_host::parallel_map;
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterId, ClusterSpec, Host, MemberSpec};
 use etcdha_plan::CredentialFiles;
 use jiff::Timestamp;
@@ -79,9 +80,7 @@ pub async fn observe(
     let masters = node::identity::reachable(spec, control_plane(spec));
     let mut nodes = masters.clone();
     nodes.push(operator_node());
-    let manifests: Vec<_> = control_plane(spec)
-        .map(|member| (member, manifest(spec, member)))
-        .collect();
+    let manifests = parallel_map(control_plane(spec), |it| (it, manifest(spec, it)));
     let readable = || {
         manifests
             .iter()

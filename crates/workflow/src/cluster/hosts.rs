@@ -1,12 +1,15 @@
 //! A cluster file together with the hosts that it names.
 
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
+use std::sync::{Arc, OnceLock};
 
 use etcdha_host::node::Node;
 use etcdha_host::{Host, Hosts, parallel_map};
-use etcdha_model::{ClusterSpec, MemberSpec, node_path};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, node_path};
 use etcdha_plan::{Context, Plan};
 
+use crate::Refusal;
 use crate::node::files::operator_node;
 use crate::node::identity;
 use crate::ssh::{self, Ssh};
@@ -18,14 +21,39 @@ pub struct Cluster {
     pub spec: ClusterSpec,
     /// The command's ssh connections.
     pub hosts: Hosts,
+    /// The cached results of identity checks. Empty, except after [`Self::for_inspection`].
+    pub(crate) identities: Arc<BTreeMap<NodeName, OnceLock<Result<(), Refusal>>>>,
 }
 
 impl Cluster {
+    /// A cluster that uses these connections.
+    pub fn new(spec: ClusterSpec, hosts: Hosts) -> Self {
+        Self {
+            spec,
+            hosts,
+            identities: Arc::default(),
+        }
+    }
+
+    /// A copy that checks each host's identity only once. It is for a single report: whoever
+    /// changes a host must check it again.
+    #[must_use]
+    pub fn for_inspection(&self) -> Self {
+        let slots = self
+            .members
+            .iter()
+            .map(|it| (it.name.clone(), OnceLock::new()));
+        Self {
+            identities: Arc::new(slots.collect()),
+            ..self.clone()
+        }
+    }
+
     /// Logs in to the hosts of etcd, the control plane and the CA, which nearly every command
     /// needs. Workers follow when they are used. An unreachable host is not an error here; commands
     /// that need it refuse later. A member that turns out to be this machine loses its `ssh:`.
     pub fn connect(spec: ClusterSpec, ssh: &Ssh, hosts: Hosts) -> Self {
-        let mut cluster = Self { spec, hosts };
+        let mut cluster = Self::new(spec, hosts);
         if cluster.members.iter().any(|member| member.ssh.is_some()) {
             cluster.log_in(ssh);
         }
@@ -108,20 +136,14 @@ impl Cluster {
 
     /// The same hosts with another declaration.
     pub fn with_spec(&self, spec: ClusterSpec) -> Self {
-        Self {
-            spec,
-            hosts: self.hosts.clone(),
-        }
+        Self::new(spec, self.hosts.clone())
     }
 }
 
 /// A cluster without ssh connections: members with `ssh:` can't be reached.
 impl From<ClusterSpec> for Cluster {
     fn from(spec: ClusterSpec) -> Self {
-        Self {
-            spec,
-            hosts: Hosts::default(),
-        }
+        Self::new(spec, Hosts::default())
     }
 }
 

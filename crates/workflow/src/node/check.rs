@@ -144,7 +144,8 @@ pub(crate) fn observe_hosts(
     let is_selected = |member: &&MemberSpec| only.is_empty() || only.contains(&member.name);
     let (mut observations, mut to_probe) = (HostObservations::default(), Vec::new());
     let selected = spec.members.iter().filter(is_selected);
-    for (member, host) in parallel_map(selected, |member| (member, spec.host(member))) {
+    let identify = |it| (it, spec.host(it), node::identity::ensure(spec, [it]));
+    for (member, host, identity) in parallel_map(selected, identify) {
         if let Some(error) = host.login_error() {
             observations.unreachable_hosts.push(Finding {
                 rule: Rule::Unreached,
@@ -155,7 +156,7 @@ pub(crate) fn observe_hosts(
             });
             continue;
         }
-        node::identity::ensure(spec, [member])?;
+        identity?;
         if host.can_run() {
             to_probe.push(member);
         } else {

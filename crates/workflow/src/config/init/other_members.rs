@@ -56,10 +56,7 @@ pub async fn add_other_members(reading: &mut HostReading, hosts: &Hosts, overrid
 }
 
 async fn member_list(spec: &ClusterSpec, hosts: &Hosts) -> Result<Vec<MemberInfo>, String> {
-    let cluster = Cluster {
-        spec: spec.clone(),
-        hosts: hosts.clone(),
-    };
+    let cluster = Cluster::new(spec.clone(), hosts.clone());
     let request = AccessRequest {
         endpoints: Vec::new(),
         cacert: None,

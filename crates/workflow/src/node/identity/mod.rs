@@ -43,9 +43,15 @@ pub fn ensure<'m>(
     let mounted = parallel_map(&hosts, |(member, host)| ensure_accessible(member, host));
     mounted.into_iter().collect::<Result<(), _>>()?;
     let checked = parallel_map(hosts, |(member, host)| {
-        let facts = observe::observe(spec, member, host);
-        let facts = facts.map_err(|error| unreadable_refusal(member, &error))?;
-        evaluate::evaluate(spec, member, &facts)
+        let check = || {
+            let facts = observe::observe(spec, member, host);
+            let facts = facts.map_err(|error| unreadable_refusal(member, &error))?;
+            evaluate::evaluate(spec, member, &facts)
+        };
+        match spec.identities.get(&member.name) {
+            Some(cached) => cached.get_or_init(check).clone(),
+            None => check(),
+        }
     });
     checked.into_iter().collect()
 }
