@@ -65,7 +65,7 @@ fn check_ca(sandbox: &Sandbox, algorithm: &Algorithm, cert: &str, key: &str) {
     for said in [
         algorithm.key,
         algorithm.signature,
-        "CA:TRUE, pathlen:0",
+        "CA:TRUE, pathlen:1",
         "Certificate Sign, CRL Sign",
     ] {
         assert!(text.contains(said), "{cert}: no {said:?} in\n{text}");

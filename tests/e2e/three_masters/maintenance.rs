@@ -82,14 +82,6 @@ fn on_the_oldest_release() -> Masters {
         ETCD.version(),
         EtcdRelease::V3_4.version(),
     );
-    // kubeadm's CA can cross-sign. The rotation without that is in `tests/e2e/maintenance`.
-    masters
-        .host("m1")
-        .check(&["kubeadm", "init", "phase", "certs", "etcd-ca"])
-        .unwrap();
-    let ca = "m1:/etc/kubernetes/pki/etcd/ca";
-    let pki = format!("pki: {{ca: {{cert: '{ca}.crt', key: '{ca}.key'}}}}\nmembers:");
-    edit(&masters, "etcdha.yaml", "members:", &pki);
     etcdha(&masters, 0, "apply --yes");
     is_complete(&masters, &NODES);
     masters
