@@ -96,6 +96,7 @@ impl Report for CheckDocument {
             warnings: report.count(Severity::Warning),
             trees: report.trees.iter().map(tree).collect(),
             not_checked: report.not_checked.iter().map(ToString::to_string).collect(),
+            not_compared: report.not_compared.clone(),
             findings: report.findings.iter().map(finding).collect(),
         }
     }
@@ -105,6 +106,12 @@ impl Report for CheckDocument {
             print_finding(page, found);
         }
         page.line(summary(&self.0));
+        if !self.0.not_compared.is_empty() {
+            let servers = self.0.not_compared.join(", ");
+            page.line(format!(
+                "No answer, so only the files were checked: {servers}."
+            ));
+        }
         if !self.0.not_checked.is_empty() {
             let names: Vec<_> = self.0.not_checked.iter().map(NodeName::as_str).collect();
             page.line(format!(

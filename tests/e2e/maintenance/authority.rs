@@ -132,4 +132,13 @@ fn a_member_that_serves_another_certificate_is_found() {
     assert_has(&found(), "P103 error e2");
     etcdha(hosts, 0, "member restart e2 --yes");
     assert!(!found().contains("P103"));
+    let unchecked = "only the files were checked: etcd at";
+    let report = || {
+        capture(&mut hosts.etcdha(&["certs", "check"]))
+            .unwrap()
+            .stdout
+    };
+    assert!(!report().contains(unchecked));
+    shell(hosts.host("e3"), "systemctl stop etcd");
+    assert_has(&report(), unchecked);
 }

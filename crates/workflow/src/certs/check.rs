@@ -57,6 +57,8 @@ pub struct CheckReport {
     pub trees: Vec<CheckedTree>,
     /// Members whose certificates are on hosts that can't be seen from here.
     pub not_checked: Vec<NodeName>,
+    /// Servers that presented no certificate to compare with their file.
+    pub not_compared: Vec<String>,
     /// What is wrong, by node and path.
     pub findings: Vec<Finding>,
 }
@@ -324,6 +326,7 @@ fn run_checks(
     CheckReport {
         trees: checked,
         not_checked: Vec::new(),
+        not_compared: Vec::new(),
         findings: check::check(&request),
     }
 }

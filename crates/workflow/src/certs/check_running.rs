@@ -13,8 +13,8 @@ use crate::Cluster;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Adds to a report on all nodes, or on `only` one. A server that does not answer is for `status`
-/// to report.
+/// Adds to a report on all nodes, or on `only` one. A server that does not answer is listed, but
+/// is no finding: its files may be right.
 pub async fn extend(
     report: &mut CheckReport,
     spec: &Cluster,
@@ -59,17 +59,27 @@ pub async fn extend(
     let probes = files()
         .flat_map(|file| file.servers.iter().map(move |it| (file, it)))
         .map(async |(file, (program, server))| {
-            let served = tls_probe::probe(&spec.hosts, &server.host, server.port, TIMEOUT)
-                .await
-                .ok()?;
-            let message = format!("{program} at {server} presents another certificate");
-            let fix = format!("if that lasts for a minute, restart {program} there");
-            (served.chain.first()? != &file.certificates().next()?.der)
-                .then(|| finding(Rule::ServedDiffers, file, message, &fix))
+            let served = tls_probe::probe(&spec.hosts, &server.host, server.port, TIMEOUT).await;
+            (
+                file,
+                program,
+                server,
+                served.ok().and_then(|it| it.chain.into_iter().next()),
+            )
         });
-    report
-        .findings
-        .extend(join_all(probes).await.into_iter().flatten());
+    for (file, program, server, served) in join_all(probes).await {
+        match (served, file.certificates().next()) {
+            (None, _) => report.not_compared.push(format!("{program} at {server}")),
+            (Some(served), Some(stored)) if served != stored.der => {
+                let message = format!("{program} at {server} presents another certificate");
+                let fix = format!("if that lasts for a minute, restart {program} there");
+                report
+                    .findings
+                    .push(finding(Rule::ServedDiffers, file, message, &fix));
+            }
+            _ => {}
+        }
+    }
     let workers = spec
         .workers()
         .filter(|it| it.is_elsewhere())

@@ -209,6 +209,11 @@ impl Examination {
             self.add(danger, Area::Certificates, message, Some(&fix));
         }
         self.add_unchecked(Area::Certificates, &report.not_checked);
+        if !report.not_compared.is_empty() {
+            let servers = report.not_compared.join(", ");
+            let message = format!("no answer, so only the files were checked: {servers}");
+            self.add(Notice, Area::Certificates, message, None);
+        }
         let at = self.at;
         self.expiries.extend(
             inventory

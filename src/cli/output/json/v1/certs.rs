@@ -234,6 +234,9 @@ pub struct CertificateCheck {
     pub trees: Vec<CheckedTree>,
     /// Members whose certificates are on hosts that are not accessible from here.
     pub not_checked: Vec<String>,
+    /// Servers that presented no certificate to compare with their file.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub not_compared: Vec<String>,
     /// What is wrong.
     pub findings: Vec<CertificateFinding>,
 }
