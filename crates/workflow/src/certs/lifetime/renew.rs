@@ -36,6 +36,13 @@ pub async fn plan_all(
     within: Option<i64>,
     access: &ClusterAccess,
 ) -> Result<Plan, ObserveError> {
+    // The pause of an only apiserver can't be avoided, so it is a note in the plan and needs no flag.
+    let apiservers = observed.programs.keys().filter(|(_, it)| *it == APISERVER);
+    let is_single = apiservers.count() == 1 && observed.inventory.unreachable.is_empty();
+    let request = &RollingRequest {
+        allow_quorum_risk: request.allow_quorum_risk || is_single,
+        ..request.clone()
+    };
     let (spec, mut draft) = (&request.spec, Draft::new(request, observed));
     let is_selected = |node: &NodeName| nodes.is_empty() || nodes.contains(node);
     let validity = lifetime("pki.caValidity", spec.pki.ca_validity.as_deref())?;
@@ -264,8 +271,8 @@ impl Draft<'_> {
         self.publish_authority();
         if self.any_api().is_none() && observed.programs.keys().any(|(_, name)| *name != ETCD) {
             self.note(
-                "No master has an admin.conf, so Kubernetes is not verified, and cluster-info \
-                 stays as it is.",
+                "No master has an admin.conf. Without --kubeconfig, Kubernetes is not verified, \
+                 and cluster-info stays as it is.",
             );
         }
         if is_new_for_etcd {

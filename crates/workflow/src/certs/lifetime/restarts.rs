@@ -2,7 +2,9 @@
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::{ApiserverUrl, Host, NodeName};
-use etcdha_plan::{Action, ApiClient, CredentialFiles, RestartProgram, Step, WaitApi, WaitLease};
+use etcdha_plan::{
+    Action, ApiClient, CredentialFiles, RestartProgram, Step, Target, WaitApi, WaitLease,
+};
 
 use super::draft::Draft;
 use crate::apiserver::nodes::ADMIN_CONF;
@@ -112,22 +114,26 @@ impl Draft<'_> {
         }
     }
 
-    /// The apiserver of a master that has an administrator's kubeconfig.
+    /// The apiserver of a master, if there is an administrator's kubeconfig for it.
     pub(super) fn api_of(&self, node: &NodeName) -> Option<ApiClient> {
         let spec = &self.request.spec;
         self.observed.programs.get(&(node.clone(), APISERVER))?;
-        let path = self
+        // The master's own comes first: it is renewed, whereas the operator's may have expired.
+        let (on, path) = if self
             .inventory
             .on(node)
-            .find(|it| it.path.as_os_str() == ADMIN_CONF)?
-            .path
-            .clone();
+            .any(|it| it.path.as_os_str() == ADMIN_CONF)
+        {
+            (node.to_string(), ADMIN_CONF.into())
+        } else {
+            (
+                Target::Operator.to_string(),
+                self.request.kubeconfig.clone()?,
+            )
+        };
         Some(ApiClient {
             url: ApiserverUrl::https(Host::Ip(spec.member(node)?.address), spec.apiserver.port),
-            credentials: CredentialFiles::Kubeconfig {
-                on: node.to_string(),
-                path,
-            },
+            credentials: CredentialFiles::Kubeconfig { on, path },
         })
     }
 
