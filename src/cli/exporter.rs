@@ -48,7 +48,7 @@ pub(super) fn run(args: &ExporterArgs, session: &Session, output: &Output) -> Ou
             .fix("name another address with --listen")
     })?;
     listener.set_nonblocking(true)?;
-    // Each round reads the cluster file and logs in anew, so it sees hosts that are new or back.
+    // Each round reads the cluster file and reconnects, so it sees hosts that are new or back.
     let collect = || {
         args.examine
             .examine(&session.fresh(), false)

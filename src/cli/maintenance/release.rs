@@ -31,7 +31,7 @@ pub(in crate::cli) struct UpgradeArgs {
 /// Take etcd back to an earlier patch release, or by one minor release
 ///
 /// Works like `upgrade`, and keeps all data. It also takes back an upgrade that has stopped half
-/// way. Once all members have run 3.5, there is no way back to 3.4.
+/// way. Once all members have run 3.5, they can't be downgraded to 3.4.
 ///
 /// Example:
 ///   $ etcdha downgrade --to 3.5.30

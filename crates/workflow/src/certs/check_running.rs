@@ -44,7 +44,7 @@ pub async fn extend(
                 Rule::DamagedPem,
                 file,
                 why,
-                "restore the file, or have kubeadm write it anew",
+                "restore the file, or have kubeadm write it again",
             )
         });
         let certificates = file

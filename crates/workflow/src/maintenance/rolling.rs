@@ -47,7 +47,7 @@ impl Observed {
         {
             return Err(Refusal::new(
                 "unknown-member",
-                format!("{name} is no member of the cluster"),
+                format!("{name} is not a member of the cluster"),
                 "etcdha member list shows the members",
             ));
         }

@@ -187,7 +187,7 @@ fn ensure_usable(file: &CertificateFile, now: Timestamp) -> Result<(), Refusal> 
     let path = file.host_path();
     if let Some(why) = &file.damage {
         let fix =
-            "restore it, or issue it anew: etcdha certs renew for etcd's, kubeadm for the others";
+            "restore it, or reissue it: etcdha certs renew for etcd's, kubeadm for the others";
         return Err(Refusal::new(
             "certificate-unreadable",
             format!("{path}: {why}"),
@@ -206,7 +206,7 @@ fn ensure_usable(file: &CertificateFile, now: Timestamp) -> Result<(), Refusal> 
             Err(Refusal::new(
                 "clock-skew",
                 what,
-                "correct the clocks; if they are right, issue that certificate anew",
+                "correct the clocks; if they are right, reissue that certificate",
             ))
         }
         None => Ok(()),

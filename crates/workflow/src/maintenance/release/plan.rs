@@ -46,7 +46,7 @@ pub(super) fn plan(
         })
     };
     let is_minor_upgrade = to.minor() > facts.cluster_version;
-    // The way back after a failed start needs neither a raft snapshot nor another cluster version.
+    // A downgrade after a failed start needs neither a raft snapshot nor another cluster version.
     if let Some(down) = due
         .iter()
         .find(|it| !it.listed.is_healthy() && to.minor() != facts.cluster_version)
