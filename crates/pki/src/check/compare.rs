@@ -33,9 +33,11 @@ pub(super) fn check(nodes: &[Node<'_>], request: &CheckRequest) -> Findings {
 }
 
 fn format_location(at: FileLocation<'_>) -> String {
+    let path = at.path.display().to_string();
     match at.node {
-        Some(node) => format!("{node}:{}", at.path.display()),
-        None => at.path.display().to_string(),
+        // A path on a remote host has that prefix already.
+        Some(node) if !path.starts_with(&format!("{node}:")) => format!("{node}:{path}"),
+        _ => path,
     }
 }
 
