@@ -1,9 +1,10 @@
 //! Ranks the results of the checks. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::Display;
 
+use etcdha_host::node::check::Rule as NodeRule;
 use etcdha_model::{
     EtcdVersion, NodeName, Severity, bytes, counted, shell_word, without_private_keys,
 };
@@ -246,23 +247,29 @@ impl Examination {
     }
 
     pub(super) fn add_nodes(&mut self, report: NodeCheckReport) {
-        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        let mut groups: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for it in report.findings {
             let danger = if it.severity == Severity::Error {
                 Warning
             } else {
                 Notice
             };
+            // Without DNS, each node would be listed once for every other.
+            let message = if it.rule == NodeRule::NameDiffers && danger == Notice {
+                "the names of some nodes don't resolve; etcdha node check lists them".to_owned()
+            } else {
+                it.message
+            };
             groups
-                .entry((danger, it.message, it.fix))
+                .entry((danger, message, it.fix))
                 .or_default()
-                .push(it.location.to_string());
+                .insert(it.location.to_string());
         }
         for ((danger, message, fix), nodes) in groups {
             self.add(
                 danger,
                 Area::Hosts,
-                format!("{}: {message}", nodes.join(", ")),
+                format!("{}: {message}", Vec::from_iter(nodes).join(", ")),
                 Some(&fix),
             );
         }
