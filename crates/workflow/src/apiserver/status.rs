@@ -5,9 +5,8 @@ use std::path::{Path, PathBuf};
 
 use etcdha_clients::apiserver::{ApiAccess, ensure_ready, version};
 use etcdha_clients::etcd::{self, ClusterAccess, ClusterView};
-use etcdha_host::Hosts;
 use etcdha_host::node::Node;
-use etcdha_host::parallel_map;
+use etcdha_host::{Hosts, parallel_map};
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterId, ClusterSpec, Host, MemberSpec};
 use etcdha_plan::CredentialFiles;
 use jiff::Timestamp;

@@ -12,14 +12,15 @@ use etcdha_host::{HostPath, parallel_map, stat};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PkiLayout, Role, Topology};
 use etcdha_pki::ca_paths_of;
 use etcdha_pki::check::{
-    self, CheckRequest, ExpectedPair, Finding, NodeTree, PairUse, Severity, TreeFile, guess_pairs,
-    member_tree,
+    self, CheckRequest, ExpectedPair, Finding, NodeTree, PairUse, Rule, Severity, TreeFile,
+    guess_pairs, member_tree,
 };
 use etcdha_pki::inspect::{self, CertificateFacts, InspectError};
 use jiff::Timestamp;
 
 use super::inventory::locate;
 use super::issuing::ca_files;
+use super::lifetime::rotation_file;
 use super::paths::{CertsLocation, locations, unreadable_by_etcd};
 use crate::node::files::if_readable;
 use crate::{Cluster, Refusal};
@@ -193,10 +194,24 @@ pub fn check_cluster(
         }
         None => (if_readable(stat::is_file(&ca))? == Some(true)).then_some(ca),
     })?;
-    Ok(CheckReport {
+    let rotation = if_readable(rotation_file(cluster))?
+        .flatten()
+        .map(|it| it.shown());
+    // The old leaves in that file have the keys of the new ones.
+    for (_, tree) in &mut trees {
+        tree.files.retain(|it| Some(&it.path) != rotation.as_ref());
+    }
+    let mut report = CheckReport {
         not_checked,
         ..run_checks(trees, trusted, options)
-    })
+    };
+    // An unfinished rotation leaves the new CA beside the old key, and renewals are refused.
+    for found in report.findings.iter_mut().filter(|_| rotation.is_some()) {
+        if found.severity == Severity::Error && found.rule != Rule::Expired {
+            "first finish the rotation: etcdha certs rotate-ca".clone_into(&mut found.fix);
+        }
+    }
+    Ok(report)
 }
 
 /// Adds the expected files that a host has outside its certificate directory.

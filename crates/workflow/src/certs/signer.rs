@@ -12,6 +12,7 @@ use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{CertificateAuthority, ca_paths_of};
 
 use super::issuing::{ca_files, load_authority, load_declared_authority};
+use super::lifetime::rotation_file;
 use crate::{Cluster, node};
 
 /// A CA that can sign.
@@ -76,6 +77,11 @@ pub(crate) fn signer(
         ),
         Err(why) => why,
     };
+    if matches!(rotation_file(spec), Ok(Some(_))) {
+        return Err(format!(
+            "{why}\nthe CA is being rotated; finish that first: etcdha certs rotate-ca"
+        ));
+    }
     // No fallback if the key is not on a member's host, or exists but is wrong. An unreachable host
     // is what the fallback is for.
     let is_wrong = matches!(stat::is_file(spec.hosts.resolve(&named.key)), Ok(true));

@@ -44,7 +44,7 @@ pub fn plan(
             .as_ref()
             .ok()
             .filter(|_| member.listed.is_healthy());
-        let status = status.ok_or_else(|| unhealthy(member))?;
+        let status = status.ok_or_else(|| unhealthy(request, member))?;
         let free = status.db_size.saturating_sub(status.db_in_use);
         rolling.note(format!(
             "{}: {} of {} are free.",

@@ -36,6 +36,15 @@ pub struct RollingRequest {
     pub interrupted: Option<Box<Receipt>>,
 }
 
+impl RollingRequest {
+    /// The start of advice that names another change, which an unfinished run would block.
+    pub(crate) fn abandon_first(&self) -> &'static str {
+        self.interrupted
+            .as_ref()
+            .map_or("", |_| "etcdha abandon, then ")
+    }
+}
+
 /// True if a run has got as far as the turn of some member.
 pub fn has_begun_turns(receipt: &Receipt) -> bool {
     let mut steps = receipt.plan.steps.windows(2).zip(&receipt.steps);

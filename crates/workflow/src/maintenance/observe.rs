@@ -108,7 +108,7 @@ impl Observed {
             .find(|it| it.wait.target.name == *node)
     }
 
-    /// False if the member or the apiserver of this step is down.
+    /// False if the member or the apiserver of this step is down, and may come back.
     fn serves(&self, action: &Action) -> bool {
         let id = match action {
             Action::WaitRestarted(wait) => wait.id,
@@ -122,8 +122,10 @@ impl Observed {
         };
         // One that has answered may have stopped before its host was read.
         let mut own = self.members.iter().filter(|it| it.listed.info.id == id);
-        own.all(|it| {
-            it.listed.is_healthy() && !it.host.as_ref().is_ok_and(|host| host.process.is_none())
+        own.all(|it| match &it.host {
+            Ok(host) => it.listed.is_healthy() && host.process.is_some(),
+            // A failed login is not repeated, so waiting would only delay the refusal.
+            Err(why) => it.listed.is_healthy() || why.id == "host-root-missing",
         })
     }
 }

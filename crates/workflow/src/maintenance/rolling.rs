@@ -280,7 +280,7 @@ impl<'a> Rolling<'a> {
             ));
         }
         if let Some(other) = self.down.iter().find(|it| it.spec.name != member.spec.name) {
-            return Err(unhealthy(other));
+            return Err(unhealthy(self.request, other));
         }
         if self.quorum.voters < 3 {
             return self.accept_pause(
@@ -340,7 +340,7 @@ impl<'a> Rolling<'a> {
     }
 }
 
-pub(crate) fn unhealthy(member: &Member) -> Refusal {
+pub(crate) fn unhealthy(request: &RollingRequest, member: &Member) -> Refusal {
     let what = format!(
         "{} is not healthy: {}",
         member.spec.name,
@@ -349,6 +349,9 @@ pub(crate) fn unhealthy(member: &Member) -> Refusal {
     Refusal::new(
         "member-unhealthy",
         what,
-        "repair it first; etcdha status looks for the cause",
+        format!(
+            "repair it first: {}etcdha status looks for the cause",
+            request.abandon_first()
+        ),
     )
 }

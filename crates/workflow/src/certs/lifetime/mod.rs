@@ -15,3 +15,4 @@ mod rotation;
 
 pub use observe::{Observed, observe};
 pub use rotation::ensure_no_rotation;
+pub(crate) use rotation::rotation_file;

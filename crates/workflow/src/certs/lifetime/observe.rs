@@ -18,6 +18,7 @@ use crate::certs::inventory::{
     kubernetes_dir, locate,
 };
 use crate::certs::issuing::{ca_files, load_authority};
+use crate::maintenance::RollingRequest;
 use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::{MANIFEST_DIR, ca_in};
 use crate::node::identity;
@@ -167,8 +168,19 @@ impl Observed {
     }
 
     /// Restarts in turn need a cluster that works, and a CA's change must reach all of it.
-    pub(super) fn ensure_intact(&self, spec: &Cluster) -> Result<(), Refusal> {
-        identity::ensure(spec, spec.all_but_workers())?;
+    pub(super) fn ensure_intact(&self, request: &RollingRequest) -> Result<(), Refusal> {
+        let spec = &request.spec;
+        for member in spec.all_but_workers() {
+            identity::ensure(spec, [member]).map_err(|mut refusal| {
+                refusal.fix += &format!(
+                    "; if it is lost: {}etcdha member remove {}, take it out of the cluster file, \
+                     and run this again",
+                    request.abandon_first(),
+                    member.name
+                );
+                refusal
+            })?;
+        }
         match spec
             .all_but_workers()
             .find_map(|it| self.expired(&it.name).next())

@@ -100,7 +100,7 @@ pub async fn plan_authorities(
     access: &ClusterAccess,
 ) -> Result<Plan, ObserveError> {
     let (spec, mut draft) = (&request.spec, Draft::new(request, observed));
-    observed.ensure_intact(spec)?;
+    observed.ensure_intact(request)?;
     ensure_no_rotation(spec)?;
     draft.renew_authorities(
         validity.or(lifetime("pki.caValidity", spec.pki.ca_validity.as_deref())?),

@@ -62,7 +62,7 @@ pub async fn plan(
     access: &ClusterAccess,
 ) -> Result<Planned, ObserveError> {
     let spec = &request.spec;
-    observed.ensure_intact(spec)?;
+    observed.ensure_intact(request)?;
     let rotation = &Rotation::open(spec, observed)?;
     let mut planner = Planner {
         draft: Draft::new(request, observed),

@@ -3,9 +3,10 @@
 //! It holds the new key, the new CA, the old CA, and the old leaves, with which the last gate
 //! proves that the old CA is refused.
 
+use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::pairs::SecretBytes;
-use etcdha_host::{files, stat};
+use etcdha_host::{HostPath, stat};
 use etcdha_model::{CaFiles, PkiLayout, Topology};
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_pki::{CaRequest, CertificateAuthority, Strictness, Subject, ca_paths_of, issue_ca};
@@ -32,15 +33,20 @@ pub(super) struct Rotation {
     pub(super) old_leaves: Vec<CertificateFacts>,
 }
 
+/// The file of a rotation that is under way, unless the host of the CA's key is down.
+pub(crate) fn rotation_file(spec: &Cluster) -> Result<Option<HostPath>, FileError> {
+    let (node, key) = locate(spec, &ca_files(&spec.pki).key);
+    let file = node.path(key.with_file_name(FILE));
+    Ok((node.host.login_error().is_none() && stat::exists(&file)?).then_some(file))
+}
+
 /// Refuses while a rotation is under way: a renewal would drop the cross certificate, or sign with
 /// the wrong key.
 ///
 /// # Errors
 /// `ca-rotating`.
 pub fn ensure_no_rotation(spec: &Cluster) -> Result<(), ObserveError> {
-    let (node, key) = locate(spec, &ca_files(&spec.pki).key);
-    let file = node.path(key.with_file_name(FILE));
-    if node.host.login_error().is_none() && stat::exists(&file)? {
+    if let Some(file) = rotation_file(spec)? {
         return Err(Refusal::new(
             "ca-rotating",
             format!("etcd's CA is being rotated, as {file} shows"),

@@ -51,7 +51,7 @@ pub(super) fn plan(
         .iter()
         .find(|it| !it.listed.is_healthy() && to.minor() != facts.cluster_version)
     {
-        return Err(unhealthy(down));
+        return Err(unhealthy(options, down));
     }
     if is_minor_upgrade && to.at_least(3, 6, 0) && !due.is_empty() {
         preflight::check_stored(&facts.stored, &observed.view)?;
