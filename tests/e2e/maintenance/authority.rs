@@ -14,12 +14,12 @@ use crate::takeover::layouts::Layout;
 
 const PKI: &str = "/etc/etcd/pki";
 
-fn read(host: &Host, file: &str) -> Vec<CertificateFacts> {
+pub(super) fn read(host: &Host, file: &str) -> Vec<CertificateFacts> {
     certificates(&fs::read(host.path(PKI).join(file)).unwrap()).unwrap()
 }
 
 /// Keeps a client's present files, as a program that etcdha does not know would.
-fn copy_client(host: &Host) {
+pub(super) fn copy_client(host: &Host) {
     shell(host, &format!("cp -rT {PKI} /root/old"));
 }
 
@@ -36,7 +36,7 @@ fn old_client_works(host: &Host, trust: &str) -> bool {
         .success()
 }
 
-fn assert_rotated(cluster: &Installed, old: &CertificateFacts) {
+pub(super) fn assert_rotated(cluster: &Installed, old: &CertificateFacts) {
     cluster.assert_word("first");
     for host in NAMES.map(|it| cluster.hosts.host(it)) {
         let [ca] = &read(host, "ca.crt")[..] else {

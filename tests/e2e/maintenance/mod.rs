@@ -5,7 +5,9 @@ mod authority;
 mod monitoring;
 mod releases;
 mod restart;
+mod single_master;
 mod space;
+mod worst_day;
 
 use crate::kubernetes::masters::Masters;
 use crate::member_remove::run_with_kills;

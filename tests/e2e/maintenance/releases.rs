@@ -14,7 +14,7 @@ use crate::takeover::fixture::{NAMES, assert_has, etcdha, shell};
 use crate::takeover::layouts::Layout;
 
 /// Puts a release on all hosts, and returns the flags that name it.
-fn install(hosts: &Masters, program: &Path) -> String {
+pub(super) fn install(hosts: &Masters, program: &Path) -> String {
     let version = etcd_version(program).unwrap();
     let path = format!("/opt/etcd-{version}/etcd");
     for name in NAMES {
@@ -27,7 +27,7 @@ fn install(hosts: &Masters, program: &Path) -> String {
     format!("--to {version} --binary {path}")
 }
 
-fn assert_runs(hosts: &Masters, flags: &str) {
+pub(super) fn assert_runs(hosts: &Masters, flags: &str) {
     let version = flags.split(' ').nth(1).unwrap();
     let status = json(&hosts.run_expecting(0, &["status", "-o", "json"]).stdout);
     assert_eq!(status["versions"], serde_json::json!([version]));

@@ -72,7 +72,7 @@ impl Installed {
         }
     }
 
-    pub(super) fn lose_data(&self, name: &str) {
+    pub(crate) fn lose_data(&self, name: &str) {
         shell(
             self.hosts.host(name),
             &format!(

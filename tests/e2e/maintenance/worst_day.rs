@@ -1,0 +1,114 @@
+//! A host fails, or a second operator comes, in the middle of a rolling change.
+
+use std::fs;
+
+use etcdha_testbed::{Binaries, EtcdRelease};
+
+use super::authority::{assert_rotated, copy_client, read};
+use super::releases::{assert_runs, install};
+use super::{discovered, processes};
+use crate::kubernetes::masters::Masters;
+use crate::takeover::fixture::{assert_has, edit, etcdha, shell};
+use crate::takeover::layouts::Layout;
+
+/// Kills a command when e2 has had its turn, and the others have not.
+fn stop_after_first_turn(hosts: &Masters, line: &str) {
+    etcdha(hosts, 0, "member move-leader e1 --yes");
+    let mut run = hosts.start(&Vec::from_iter(line.split(' ')));
+    run.wait_for(false, &["restart", "e2"]);
+    run.while_suspended(|| {
+        let second = etcdha(hosts, 3, "defrag --always --yes --state-dir second");
+        assert_has(&second, "[locked]");
+    });
+    run.kill();
+}
+
+/// Follows docs/certificates.md for a host that is lost, and then reinstalled.
+fn rotate_without(hosts: &Masters, lost: &str, exit_codes: &[i32]) {
+    let declared = fs::read_to_string(hosts.file("etcdha.yaml")).unwrap();
+    hosts.host(lost).power_off().unwrap();
+    let advice = format!("etcdha abandon, then etcdha member remove {lost}");
+    assert_has(&etcdha(hosts, 3, "certs rotate-ca --yes"), &advice);
+    etcdha(hosts, 0, "abandon --yes");
+    etcdha(hosts, 0, &format!("member remove {lost} --yes"));
+
+    let declared = declared.replace(&format!("{lost}:/"), "e2:/");
+    let entry = &declared[declared.find(&format!("  - name: {lost}")).unwrap()..];
+    let entry = entry
+        .split_inclusive(&format!("ssh: {lost}\n"))
+        .next()
+        .unwrap();
+    hosts
+        .operator()
+        .write("etcdha.yaml", &declared.replace(entry, ""))
+        .unwrap();
+    for code in exit_codes {
+        etcdha(hosts, *code, "certs rotate-ca --allow-quorum-risk --yes");
+    }
+
+    hosts.host(lost).power_on().unwrap();
+    shell(
+        hosts.host(lost),
+        "systemctl stop etcd; rm -r /var/lib/etcd/member /etc/etcd/pki",
+    );
+    hosts.operator().write("etcdha.yaml", &declared).unwrap();
+    etcdha(hosts, 0, &format!("member add {lost} --yes"));
+}
+
+fn lose_during_rotation(lost: &str, exit_codes: &[i32]) {
+    let cluster = discovered(Layout::Etcdadm);
+    let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
+    let old = read(e2, "ca.crt").remove(0);
+    copy_client(e2);
+    stop_after_first_turn(hosts, "certs rotate-ca --yes");
+    cluster.assert_word("first");
+    let report = etcdha(hosts, 5, "doctor");
+    assert_has(
+        report.split("fix: ").nth(1).unwrap(),
+        "etcdha certs rotate-ca",
+    );
+    assert!(!report.contains("its key is also"), "{report}");
+    rotate_without(hosts, lost, exit_codes);
+    assert_rotated(&cluster, &old);
+}
+
+#[test]
+fn a_rotation_finishes_without_a_host_that_has_died() {
+    lose_during_rotation("e3", &[0]);
+}
+
+#[test]
+fn a_rotation_starts_over_if_its_new_key_is_lost() {
+    lose_during_rotation("e1", &[5, 0]);
+}
+
+#[test]
+fn an_upgrade_finishes_after_a_member_has_lost_its_data() {
+    let cluster = discovered(Layout::Debian);
+    let hosts = &cluster.hosts;
+    let flags = install(hosts, &Binaries::find().new_etcd().unwrap());
+    let upgrade = format!("upgrade {flags} --yes");
+    stop_after_first_turn(hosts, &upgrade);
+    cluster.assert_word("first");
+    cluster.lose_data("e3");
+    let refused = etcdha(hosts, 3, &format!("{upgrade} --wait 3s"));
+    assert_has(&refused, "etcdha abandon, then etcdha status");
+    etcdha(hosts, 0, "abandon --yes");
+    assert_has(&etcdha(hosts, 5, "status"), "fix: etcdha member replace e3");
+    etcdha(hosts, 0, "member replace e3 --yes");
+    etcdha(hosts, 0, &upgrade);
+    assert_runs(hosts, &flags);
+
+    // Another operator's copy of the cluster file still has the old release.
+    let version = flags.split(' ').nth(1).unwrap();
+    edit(hosts, "etcdha.yaml", version, EtcdRelease::V3_4.version());
+    let before = processes(hosts);
+    assert_has(
+        &etcdha(hosts, 0, "member restart --settings --yes"),
+        "Nothing to do",
+    );
+    etcdha(hosts, 0, &upgrade);
+    assert_runs(hosts, &flags);
+    assert_eq!(processes(hosts), before);
+    cluster.assert_word("first");
+}
