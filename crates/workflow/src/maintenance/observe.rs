@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use etcdha_clients::apiserver::NodeState;
 use etcdha_clients::etcd::{ClusterAccess, ClusterView, MemberView, observe_settled};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{Node, service_file};
@@ -114,9 +115,15 @@ impl Observed {
             Action::WaitRestarted(wait) => wait.id,
             Action::Defragment(defragment) => defragment.id,
             Action::WaitApiserver(wait) => {
+                // A master's kubelet may use only that apiserver, so its Node recovers later.
+                let name = &wait.target.name;
+                let is_stale = self
+                    .kubernetes
+                    .nodes
+                    .contains(&(name.clone(), NodeState::NotReady));
                 return self
-                    .apiserver(&wait.target.name)
-                    .is_none_or(|it| it.is_ready);
+                    .apiserver(name)
+                    .is_none_or(|it| it.is_ready && !is_stale);
             }
             _ => return true,
         };
