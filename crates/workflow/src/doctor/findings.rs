@@ -16,9 +16,10 @@ use super::hosts::HostFacts;
 use super::{Area, Danger, Examination, Expiry, Finding, JobRun};
 use crate::certs::check::CheckReport;
 use crate::certs::inventory::Inventory;
+use crate::certs::lifetime::BACKDATE;
 use crate::cluster::overview::Overview;
 use crate::cluster::status::ClusterStatus;
-use crate::node::check::NodeCheckReport;
+use crate::node::check::{CheckedNode, NodeCheckReport};
 use crate::snapshot::schedule;
 
 const QUOTA_WARNING_PERCENT: u64 = 80;
@@ -246,7 +247,30 @@ impl Examination {
         }
     }
 
+    /// `node check` compares the hosts with each other, but expiries are judged by this machine.
+    fn add_clocks(&mut self, nodes: &[CheckedNode]) {
+        let offsets = nodes.iter().map(|it| {
+            (
+                SignedDuration::from_secs(it.clock_ahead / 1000).abs(),
+                &it.name,
+            )
+        });
+        if let Some((offset, name)) = offsets.max().filter(|(it, _)| *it >= BACKDATE) {
+            let message = format!(
+                "the clocks of {name} and of this machine differ by {offset:#}, so valid \
+                 certificates may look invalid, and healthy servers down"
+            );
+            self.add(
+                Critical,
+                Area::Certificates,
+                message,
+                Some("correct the wrong clock, then: etcdha doctor"),
+            );
+        }
+    }
+
     pub(super) fn add_nodes(&mut self, report: NodeCheckReport) {
+        self.add_clocks(&report.nodes);
         let mut groups: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
         for it in report.findings {
             let danger = if it.severity == Severity::Error {
@@ -362,6 +386,19 @@ impl Examination {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_clock_that_could_explain_an_expiry_is_critical() {
+        for (clock_ahead, expected) in [(299_000, None), (-300_000, Some(Critical))] {
+            let mut found = Examination::default();
+            found.add_clocks(&[CheckedNode {
+                name: "m1".parse().unwrap(),
+                clock_ahead,
+                disk: None,
+            }]);
+            assert_eq!(found.findings.first().map(|it| it.danger), expected);
+        }
+    }
 
     #[test]
     fn advice_keeps_its_condition() {

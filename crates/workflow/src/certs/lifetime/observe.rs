@@ -25,7 +25,7 @@ use crate::node::identity;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// New certificates are valid from this long ago, so clocks may differ by less.
-pub(super) const BACKDATE: SignedDuration = SignedDuration::from_mins(5);
+pub(crate) const BACKDATE: SignedDuration = SignedDuration::from_mins(5);
 
 /// The input of the planners.
 #[derive(Debug)]
