@@ -11,7 +11,7 @@ use etcd_client::{Client, DeleteOptions, Txn, TxnOp};
 use super::apply::{Hosts, bare_by_apply};
 use crate::debs::Binaries;
 use crate::etcd::{ClientTls, connect};
-use crate::kubernetes::{Api, ApiClients, ETCD};
+use crate::kubernetes::{Api, ApiClients, ETCD, Kubectl};
 use crate::wait;
 
 const LIMIT: f64 = 0.25;
@@ -63,6 +63,8 @@ async fn compare(hosts: &Hosts) -> Result<()> {
         wait::until("a healthy cluster", DEADLINE, || {
             hosts.shell("etcdha status")
         })?;
+        // Each writer uses the same names.
+        Kubectl::admin(m1)?.run(&["delete", "configmaps", "--selector=by=writer"])?;
         let clients =
             ApiClients::start_like_kubectl(Api::like_kubelet_of(m1, hosts.bed.host("w1"))?)?;
         clients.wait_for(2, DEADLINE).await?;
