@@ -57,8 +57,9 @@ fn kubeadm_with_the_names_of_cfssl_lives_through_all_commands() {
     fs::remove_dir_all(m2.path("/var/lib/etcd/member")).unwrap();
     m2.remove_manifest("etcd.yaml").unwrap();
     m2.power_on().unwrap();
+    // An active unit is not enough: a kubelet that starts before containerd exits again.
     wait::until("the kubelet", READY, || {
-        m2.check(&["systemctl", "is-active", "kubelet"])
+        m2.check(&["curl", "-fsS", "http://127.0.0.1:10248/healthz"])
     })
     .unwrap();
     etcdha(&masters, 0, "member replace m2 --yes");
