@@ -73,7 +73,7 @@ fn kubeadm_pods_on_their_own_hosts_live_through_all_commands() {
     e2.power_off().unwrap();
     fs::remove_dir_all(e2.path("/var/lib/etcd/member")).unwrap();
     e2.power_on().unwrap();
-    let kubelet = || e2.check(&["systemctl", "is-active", "kubelet"]);
+    let kubelet = || e2.check(&["curl", "-fsS", "http://127.0.0.1:10248/healthz"]);
     wait::until("the kubelet", READY, kubelet).unwrap();
     etcdha(&hosts, 0, "member replace e2 --yes");
 
