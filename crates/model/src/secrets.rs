@@ -191,12 +191,13 @@ mod tests {
     proptest! {
         #[test]
         fn a_record_identifies_its_text_and_survives_being_stored_again(
-            text in ".*(password)?.*",
+            file in proptest::string::bytes_regex(r".*(password)?\x{10ff80}?(?-u:.)*").unwrap(),
         ) {
+            let text = crate::file_text(&file);
             let recorded = recorded_text(&text);
-            prop_assert!(is_recorded_as(text.as_bytes(), &recorded));
+            prop_assert!(is_recorded_as(&file, &recorded));
             prop_assert_eq!(recorded_text(&recorded), &*recorded);
-            prop_assert_eq!(recorded_sha256(&recorded), hex(&Sha256::digest(text.as_bytes())));
+            prop_assert_eq!(recorded_sha256(&recorded), hex(&Sha256::digest(&file)));
         }
     }
 }
