@@ -8,7 +8,7 @@ use super::authority::{assert_rotated, copy_client, read};
 use super::releases::{assert_runs, install};
 use super::{discovered, processes};
 use crate::kubernetes::masters::Masters;
-use crate::takeover::fixture::{assert_has, edit, etcdha, shell};
+use crate::takeover::fixture::{Installed, assert_has, edit, etcdha, shell};
 use crate::takeover::layouts::Layout;
 
 /// Kills a command when e2 has had its turn, and the others have not.
@@ -26,9 +26,11 @@ fn stop_after_first_turn(hosts: &Masters, line: &str) {
 /// Follows docs/certificates.md for a host that is lost, and then reinstalled.
 fn rotate_without(hosts: &Masters, lost: &str, exit_codes: &[i32]) {
     let declared = fs::read_to_string(hosts.file("etcdha.yaml")).unwrap();
-    hosts.host(lost).power_off().unwrap();
     let advice = format!("etcdha abandon, then etcdha member remove {lost}");
-    assert_has(&etcdha(hosts, 3, "certs rotate-ca --yes"), &advice);
+    assert_has(
+        &etcdha(hosts, 3, "certs rotate-ca --wait 5s --yes"),
+        &advice,
+    );
     etcdha(hosts, 0, "abandon --yes");
     etcdha(hosts, 0, &format!("member remove {lost} --yes"));
 
@@ -46,16 +48,22 @@ fn rotate_without(hosts: &Masters, lost: &str, exit_codes: &[i32]) {
         etcdha(hosts, *code, "certs rotate-ca --allow-quorum-risk --yes");
     }
 
-    hosts.host(lost).power_on().unwrap();
+    if !hosts.host(lost).is_up() {
+        hosts.host(lost).power_on().unwrap();
+    }
     shell(
         hosts.host(lost),
-        "systemctl stop etcd; rm -r /var/lib/etcd/member /etc/etcd/pki",
+        "systemctl stop etcd; rm -rf /var/lib/etcd/member /etc/etcd/pki",
     );
     hosts.operator().write("etcdha.yaml", &declared).unwrap();
     etcdha(hosts, 0, &format!("member add {lost} --yes"));
 }
 
-fn lose_during_rotation(lost: &str, exit_codes: &[i32]) {
+fn power_off(cluster: &Installed, name: &str) {
+    cluster.hosts.host(name).power_off().unwrap();
+}
+
+fn lose_during_rotation(lost: &str, lose: fn(&Installed, &str), exit_codes: &[i32]) {
     let cluster = discovered(Layout::Etcdadm);
     let (hosts, e2) = (&cluster.hosts, cluster.hosts.host("e2"));
     let old = read(e2, "ca.crt").remove(0);
@@ -68,18 +76,24 @@ fn lose_during_rotation(lost: &str, exit_codes: &[i32]) {
         "etcdha certs rotate-ca",
     );
     assert!(!report.contains("its key is also"), "{report}");
+    lose(&cluster, lost);
     rotate_without(hosts, lost, exit_codes);
     assert_rotated(&cluster, &old);
 }
 
 #[test]
 fn a_rotation_finishes_without_a_host_that_has_died() {
-    lose_during_rotation("e3", &[0]);
+    lose_during_rotation("e3", power_off, &[0]);
+}
+
+#[test]
+fn a_rotation_finishes_without_a_member_that_has_lost_its_data() {
+    lose_during_rotation("e3", Installed::lose_data, &[0]);
 }
 
 #[test]
 fn a_rotation_starts_over_if_its_new_key_is_lost() {
-    lose_during_rotation("e1", &[5, 0]);
+    lose_during_rotation("e1", power_off, &[5, 0]);
 }
 
 #[test]
@@ -110,5 +124,32 @@ fn an_upgrade_finishes_after_a_member_has_lost_its_data() {
     etcdha(hosts, 0, &upgrade);
     assert_runs(hosts, &flags);
     assert_eq!(processes(hosts), before);
+    cluster.assert_word("first");
+}
+
+#[test]
+fn a_member_without_its_data_is_replaced_and_not_restarted() {
+    let cluster = discovered(Layout::Etcdadm);
+    let hosts = &cluster.hosts;
+    cluster.lose_data("e3");
+    let before = processes(hosts);
+    let reinstall = "rm -r /etc/etcd /etc/systemd/system/etcd.service; systemctl daemon-reload";
+    for damage in ["true", reinstall] {
+        shell(hosts.host("e3"), damage);
+        for command in [
+            "member restart",
+            "member restart --settings",
+            "defrag --always",
+            "certs renew-ca --validity 30y",
+            "certs rotate-ca",
+        ] {
+            let refused = etcdha(hosts, 3, &format!("{command} --wait 5s --yes"));
+            assert_has(&refused, "repair it first: etcdha status");
+        }
+        assert_has(&etcdha(hosts, 5, "status"), "etcdha member replace e3");
+    }
+    assert_eq!(processes(hosts), before);
+    etcdha(hosts, 0, "member replace e3 --yes");
+    etcdha(hosts, 0, "member restart --yes");
     cluster.assert_word("first");
 }

@@ -15,6 +15,7 @@ mod tests;
 
 use std::path::PathBuf;
 
+use etcdha_model::NodeName;
 use etcdha_plan::{Action, Receipt};
 pub(crate) use observe::member_host;
 pub use observe::{Observed, observe};
@@ -38,10 +39,18 @@ pub struct RollingRequest {
 
 impl RollingRequest {
     /// The start of advice that names another change, which an unfinished run would block.
-    pub(crate) fn abandon_first(&self) -> &'static str {
+    fn abandon_first(&self) -> &'static str {
         self.interrupted
             .as_ref()
             .map_or("", |_| "etcdha abandon, then ")
+    }
+
+    /// The advice for finishing a change of the CA without a member that is lost.
+    pub(crate) fn continue_without(&self, name: &NodeName) -> String {
+        format!(
+            "{}etcdha member remove {name}, take it out of the cluster file, and run this again",
+            self.abandon_first()
+        )
     }
 }
 

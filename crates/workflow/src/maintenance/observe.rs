@@ -8,13 +8,15 @@ use etcdha_clients::apiserver::NodeState;
 use etcdha_clients::etcd::{ClusterAccess, ClusterView, MemberView, observe_settled};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{Node, service_file};
-use etcdha_host::{parallel_map, space, systemd};
+use etcdha_host::{parallel_map, space, stat, systemd};
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{MemberSpec, NodeName};
 use etcdha_plan::{Action, SetDrained};
 
 use super::RollingRequest;
+use super::rolling::unhealthy;
 use crate::apiserver::serving::{self, Apiserver};
+use crate::certs::lifetime::rotation_file;
 use crate::cluster::declared_members::is_listed_as;
 use crate::frontend::files::installed;
 use crate::frontend::local::servers;
@@ -143,7 +145,7 @@ async fn observe_once(
 ) -> Result<Observed, ObserveError> {
     let (spec, view) = (&request.spec, observe_settled(access).await?);
     let (is_full, view) = (view.is_full(), view.ignoring_nospace());
-    let members = parallel_map(&view.members, |listed| member(spec, listed));
+    let members = parallel_map(&view.members, |listed| member(request, listed));
     let members = members.into_iter().collect::<Result<_, _>>()?;
     let mut apiservers = Vec::new();
     let masters = identity::reachable(spec, spec.control_planes());
@@ -169,7 +171,8 @@ async fn observe_once(
     })
 }
 
-fn member(spec: &Cluster, listed: &MemberView) -> Result<Member, ObserveError> {
+fn member(request: &RollingRequest, listed: &MemberView) -> Result<Member, ObserveError> {
+    let spec = &request.spec;
     let declared = spec
         .etcd_members()
         .find(|it| is_listed_as(spec, it, listed));
@@ -185,11 +188,42 @@ fn member(spec: &Cluster, listed: &MemberView) -> Result<Member, ObserveError> {
         Err(ObserveError::Refused(refusal)) => Err(refusal),
         found => Ok(found?),
     };
-    Ok(Member {
+    let mut member = Member {
         spec: declared.clone(),
         listed: listed.clone(),
         host,
-    })
+    };
+    if listed.status.is_err() {
+        rule_out_if_lost(request, &mut member)?;
+    }
+    Ok(member)
+}
+
+/// Rules out the restart of a member that is down and lacks its data or its setup. Without data it
+/// would crash, or start a second cluster.
+fn rule_out_if_lost(request: &RollingRequest, member: &mut Member) -> Result<(), FileError> {
+    let (spec, name) = (&request.spec, &member.spec.name);
+    let lack = match &member.host {
+        Ok(host) => {
+            let log = spec.node(&member.spec).path(host.setup.log_dir(spec));
+            if stat::exists(&log)? {
+                return Ok(());
+            }
+            format!("{log} does not exist")
+        }
+        Err(why) if why.id == "update-by-hand" => why.what.clone(),
+        Err(_) => return Ok(()),
+    };
+    let mut refusal = unhealthy(request, member);
+    refusal.what += &format!("\n{lack}");
+    if rotation_file(spec)?.is_some() {
+        refusal.fix = format!(
+            "it can't be replaced until the CA's rotation has finished: {}",
+            request.continue_without(name)
+        );
+    }
+    member.host = Err(refusal);
+    Ok(())
 }
 
 pub(crate) fn member_host(spec: &Cluster, member: &MemberSpec) -> Result<MemberHost, ObserveError> {

@@ -341,6 +341,10 @@ impl<'a> Rolling<'a> {
 }
 
 pub(crate) fn unhealthy(request: &RollingRequest, member: &Member) -> Refusal {
+    // Its host may have shown the cause.
+    if let Some(known) = member.host().err().filter(|it| it.id == "member-unhealthy") {
+        return known;
+    }
     let what = format!(
         "{} is not healthy: {}",
         member.spec.name,

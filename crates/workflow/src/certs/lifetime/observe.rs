@@ -173,10 +173,8 @@ impl Observed {
         for member in spec.all_but_workers() {
             identity::ensure(spec, [member]).map_err(|mut refusal| {
                 refusal.fix += &format!(
-                    "; if it is lost: {}etcdha member remove {}, take it out of the cluster file, \
-                     and run this again",
-                    request.abandon_first(),
-                    member.name
+                    "; if it is lost: {}",
+                    request.continue_without(&member.name)
                 );
                 refusal
             })?;
