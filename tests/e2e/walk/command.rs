@@ -69,7 +69,8 @@ impl Outcome {
             line.split(' ').partition(|word| word.starts_with("--"));
         flags.retain(|flag| !OWN.iter().any(|own| flag.starts_with(own)));
         flags.sort_by_key(|flag| !GOALS.iter().any(|goal| flag.starts_with(goal)));
-        words.splice(2..2, flags.extract_if(.., |flag| *flag == "--cluster"));
+        let end = words.len().min(2);
+        words.splice(end..end, flags.extract_if(.., |flag| *flag == "--cluster"));
         Some([words, flags].concat().join(" ").replace('=', " "))
     }
 
