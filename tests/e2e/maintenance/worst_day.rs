@@ -153,3 +153,26 @@ fn a_member_without_its_data_is_replaced_and_not_restarted() {
     etcdha(hosts, 0, "member restart --yes");
     cluster.assert_word("first");
 }
+
+#[test]
+fn a_former_member_is_cleaned_before_the_ca_changes_and_is_never_started() {
+    let cluster = discovered(Layout::Etcdadm);
+    let (hosts, e3) = (&cluster.hosts, cluster.hosts.host("e3"));
+    let old = read(e3, "ca.crt").remove(0);
+    copy_client(hosts.host("e2"));
+    e3.power_off().unwrap();
+    etcdha(hosts, 0, "member remove e3 --yes");
+    e3.power_on().unwrap();
+    let commands = ["renew-ca --validity 30y", "rotate-ca"]
+        .map(|it| format!("certs {it} --allow-quorum-risk --yes"));
+    for command in &commands {
+        assert_has(&etcdha(hosts, 3, command), "etcdha node clean e3");
+    }
+    etcdha(hosts, 0, "node clean e3 --yes");
+    for command in &commands {
+        etcdha(hosts, 0, command);
+    }
+    shell(e3, "test ! -e /var/lib/etcd/member");
+    etcdha(hosts, 0, "member add e3 --yes");
+    assert_rotated(&cluster, &old);
+}

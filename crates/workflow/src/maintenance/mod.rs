@@ -39,7 +39,7 @@ pub struct RollingRequest {
 
 impl RollingRequest {
     /// The start of advice that names another change, which an unfinished run would block.
-    fn abandon_first(&self) -> &'static str {
+    pub(crate) fn abandon_first(&self) -> &'static str {
         self.interrupted
             .as_ref()
             .map_or("", |_| "etcdha abandon, then ")

@@ -272,6 +272,10 @@ fn programs(
         EtcdSetup::read(spec, member, &node)?.filter(|_| member.roles.contains(&Role::Etcd))
     {
         let process = setup.process(&node)?.map(|(it, _)| it);
+        // A removed member keeps its unit. Started without data, it could form a second cluster.
+        if process.is_none() && !stat::exists(node.path(setup.log_dir(spec)))? {
+            return Ok(found);
+        }
         let starter = setup.service.map_or(Starter::Manifest(setup.path), |it| {
             Starter::Unit(it.service.specifiers.unit)
         });

@@ -259,7 +259,11 @@ impl Draft<'_> {
         let (observed, is_new_for_etcd) = (self.observed, self.is_due(ETCD));
         self.revive(down);
         self.restart_servers(access).await?;
-        self.verify_served(|node, name| down.contains(node) || observed.runs(node, name));
+        self.verify_served(|node, name| {
+            let is_revived =
+                down.contains(node) && observed.programs.contains_key(&(node.clone(), name));
+            is_revived || observed.runs(node, name)
+        });
         for (node, name) in down.iter().flat_map(|node| {
             [APISERVER, KUBELET, CONTROLLER_MANAGER, SCHEDULER].map(|it| (node, it))
         }) {

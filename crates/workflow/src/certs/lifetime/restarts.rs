@@ -13,7 +13,7 @@ use crate::certs::inventory::{
 };
 use crate::maintenance::edit::MemberEdit;
 use crate::maintenance::rolling::Rolling;
-use crate::{ObserveError, maintenance};
+use crate::{ObserveError, Refusal, maintenance};
 
 impl Draft<'_> {
     /// Takes a program from those that are due.
@@ -50,6 +50,9 @@ impl Draft<'_> {
         }
         let observed = maintenance::observe(self.request, access).await?;
         let mut rolling = Rolling::new(self.request, &observed)?;
+        if self.is_due(ETCD) {
+            self.ensure_no_former_member(&observed)?;
+        }
         for member in observed.in_turn() {
             let name = &member.spec.name;
             if self.due.remove(&(name.clone(), ETCD)) {
@@ -76,6 +79,23 @@ impl Draft<'_> {
         }
         self.plan.steps.append(&mut rolling.plan.steps);
         self.plan.notes.append(&mut rolling.plan.notes);
+        Ok(())
+    }
+
+    /// Such an etcd gets no turn, so it would go on trusting the old CA.
+    fn ensure_no_former_member(&self, cluster: &maintenance::Observed) -> Result<(), Refusal> {
+        for (name, _) in self.observed.programs.keys().filter(|(_, it)| *it == ETCD) {
+            if cluster.members.iter().all(|it| it.spec.name != *name) {
+                return Err(Refusal::new(
+                    "unknown-member",
+                    format!("{name} has an etcd that is not a member of the cluster"),
+                    format!(
+                        "if it is a former member: {}etcdha node clean {name}",
+                        self.request.abandon_first()
+                    ),
+                ));
+            }
+        }
         Ok(())
     }
 

@@ -175,7 +175,9 @@ impl Planner<'_> {
     }
 
     fn install(&mut self) -> Result<(), ObserveError> {
-        self.draft.verify_served(|_, program| program == ETCD);
+        let programs = &self.draft.observed.programs;
+        self.draft
+            .verify_served(|node, it| it == ETCD && programs.contains_key(&(node.clone(), it)));
         self.draft
             .plan
             .steps
