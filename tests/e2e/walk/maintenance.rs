@@ -33,7 +33,9 @@ impl Walk<'_> {
             self.write_file(&self.correct_file(&NAMES));
         }
         self.hosts.is_rotating = rotates;
-        let fault = self.choose_fault(&[], steps, false);
+        // `maintenance::worst_day` loses members during a rotation and an upgrade.
+        let may_last = !rotates && !upgrades && self.tolerates_a_loss();
+        let fault = self.choose_fault(&[], steps, may_last);
         let end = self.carry_out(&line, fault)?;
         // The later moves know only one release and one CA.
         if (rotates || upgrades) && !matches!(end, End::Over) {

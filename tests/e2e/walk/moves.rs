@@ -152,7 +152,7 @@ impl Walk<'_> {
         select(|name| self.hosts.get(name).is_up() && !self.view.members.contains_key(name))
     }
 
-    fn tolerates_a_loss(&self) -> bool {
+    pub(super) fn tolerates_a_loss(&self) -> bool {
         self.view.is_healthy() && self.view.members.len() >= 3
     }
 
