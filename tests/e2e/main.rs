@@ -20,6 +20,7 @@ mod cluster;
 mod cluster_recover;
 mod demo;
 mod etcd_releases;
+mod expiry;
 mod frontend;
 mod frontend_proxies;
 mod frontend_watch;

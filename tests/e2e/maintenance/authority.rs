@@ -12,7 +12,7 @@ use crate::support::json;
 use crate::takeover::fixture::{Installed, NAMES, assert_has, etcdha, shell};
 use crate::takeover::layouts::Layout;
 
-const PKI: &str = "/etc/etcd/pki";
+pub(super) const PKI: &str = "/etc/etcd/pki";
 
 pub(super) fn read(host: &Host, file: &str) -> Vec<CertificateFacts> {
     certificates(&fs::read(host.path(PKI).join(file)).unwrap()).unwrap()

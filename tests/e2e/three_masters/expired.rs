@@ -1,42 +1,16 @@
 //! Everything has expired on a stock cluster, and masters have rebooted since.
 
-use std::fs;
 use std::time::Instant;
 
-use etcdha_pki::inspect::first_certificate;
-use etcdha_pki::{CertificateAuthority, PrivateKey, pem_encode, reissue};
-use etcdha_testbed::Host;
 use etcdha_testbed::kubernetes::KUBEADM_CONFIG;
-use jiff::{SignedDuration, Timestamp};
 
 use super::NAMES;
 use super::apply::{read, run_pod};
+use crate::expiry::expire;
 use crate::kubernetes::masters::{Masters, READY};
 use crate::takeover::fixture::{assert_has, etcdha, shell};
 
 const PKI: &str = "/etc/kubernetes/pki";
-
-/// Lets the first certificate of a file end, signed by one of m1's CAs.
-fn expire(masters: &Masters, host: &Host, file: &str, ca: &str) {
-    let [ca, key] = ["crt", "key"].map(|it| read(masters.host("m1"), &format!("{PKI}/{ca}.{it}")));
-    let authority = CertificateAuthority::from_pem(
-        ca.as_bytes(),
-        PrivateKey::from_pem(key.as_bytes(), None).unwrap(),
-    )
-    .unwrap();
-    let file = host.check(&["realpath", file]).unwrap().stdout;
-    let text = read(host, file.trim());
-    let old = first_certificate(text.as_bytes()).unwrap();
-    let new = reissue(
-        &old.der,
-        &authority,
-        old.not_before..=Timestamp::now() - SignedDuration::from_secs(1),
-    )
-    .unwrap();
-    let [old, new] = [old.der, new].map(|it| pem_encode("CERTIFICATE", &it));
-    assert!(text.contains(&*old));
-    fs::write(host.path(file.trim()), text.replace(&*old, &new)).unwrap();
-}
 
 /// `status` never exits with 0 here, because of what stock kubeadm lacks.
 fn wait_for_all(masters: &Masters) {
@@ -104,10 +78,9 @@ fn one_command_brings_the_cluster_back() {
     }
     for host in [m1, m2, m3, w1] {
         expire(
-            masters,
             host,
             "/var/lib/kubelet/pki/kubelet-client-current.pem",
-            "ca",
+            &m1.path(PKI).join("ca"),
         );
     }
     let found = etcdha(masters, 5, "certs check");
@@ -123,7 +96,11 @@ fn one_command_brings_the_cluster_back() {
         .iter()
         .flat_map(|name| ["ca", "etcd/ca", "front-proxy-ca"].map(|it| (name, it)))
     {
-        expire(masters, masters.host(name), &format!("{PKI}/{ca}.crt"), ca);
+        expire(
+            masters.host(name),
+            &format!("{PKI}/{ca}.crt"),
+            &m1.path(PKI).join(ca),
+        );
     }
     shell(m3, "pkill -9 -x etcd");
     println!("{}", reboot_and_renew(masters, "authorities"));
