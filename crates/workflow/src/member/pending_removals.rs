@@ -108,7 +108,9 @@ impl PendingRemovals {
         self.restored = Some(cluster.cluster_id);
         for known in receipt.cluster.iter().flat_map(|it| &it.members) {
             self.mark_clean(known.name.as_str());
-            let is_same = |it: &MemberSpec| it.name == known.name && it.address == known.address;
+            let is_same = |it: &MemberSpec| {
+                it.name == known.name && it.addresses().any(|own| own == known.address)
+            };
             let is_restored = cluster.members.iter().any(|it| it.on == known.name);
             if !is_restored && spec.etcd_members().any(is_same) {
                 self.uncleaned.push(known.name.clone());
