@@ -167,9 +167,9 @@ fn a_former_member_is_cleaned_before_the_ca_changes_and_is_never_started() {
     let commands = ["renew-ca --validity 30y", "rotate-ca"]
         .map(|it| format!("certs {it} --allow-quorum-risk --yes"));
     for command in &commands {
-        assert_has(&etcdha(hosts, 3, command), "etcdha node clean e3");
+        assert_has(&etcdha(hosts, 3, command), "etcdha member remove e3");
     }
-    etcdha(hosts, 0, "node clean e3 --yes");
+    etcdha(hosts, 0, "member remove e3 --yes");
     for command in &commands {
         etcdha(hosts, 0, command);
     }

@@ -90,7 +90,7 @@ impl Draft<'_> {
                     "unknown-member",
                     format!("{name} has an etcd that is not a member of the cluster"),
                     format!(
-                        "if it is a former member: {}etcdha node clean {name}",
+                        "if it is a former member, set its data aside: {}etcdha member remove {name}",
                         self.request.abandon_first()
                     ),
                 ));
