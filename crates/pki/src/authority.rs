@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::time::ASN1Time;
 
+use super::inspect::CertificateFacts;
 use super::key::PrivateKey;
 use super::names::{Name, NameError};
 use super::pem::{PemError, pem_blocks, pem_encode};
@@ -159,6 +160,12 @@ impl CertificateAuthority {
     /// The certificate, DER.
     pub fn certificate_der(&self) -> &[u8] {
         &self.der
+    }
+
+    /// True for any certificate of this CA, including earlier and renewed ones.
+    pub fn is_subject_of(&self, certificate: &CertificateFacts) -> bool {
+        CertificateFacts::from_der(self.certificate_der())
+            .is_ok_and(|it| it.is_same_ca(certificate))
     }
 
     /// The certificate, PEM.

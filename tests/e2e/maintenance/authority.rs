@@ -142,3 +142,25 @@ fn a_member_that_serves_another_certificate_is_found() {
     shell(hosts.host("e3"), "systemctl stop etcd");
     assert_has(&report(), unchecked);
 }
+
+#[test]
+fn a_copy_of_the_ca_from_before_its_renewal_still_signs() {
+    let cluster = discovered(Layout::Etcdadm);
+    let hosts = &cluster.hosts;
+    shell(hosts.host("e1"), &format!("cp -a {PKI} /root/backup"));
+    etcdha(hosts, 0, "certs renew-ca --validity 30y --yes");
+    let renewed = read(hosts.host("e2"), "ca.crt");
+    let declared = fs::read_to_string(hosts.file("etcdha.yaml")).unwrap();
+    let with_backup = declared.replace(&format!("e1:{PKI}/ca."), "e1:/root/backup/ca.");
+    assert_ne!(declared, with_backup);
+    hosts.operator().write("etcdha.yaml", &with_backup).unwrap();
+
+    etcdha(hosts, 0, "certs renew e2 --new-key --yes");
+    cluster.lose_data("e3");
+    shell(hosts.host("e3"), &format!("rm -r {PKI}"));
+    etcdha(hosts, 0, "member replace e3 --yes");
+    cluster.assert_word("first");
+    for name in NAMES {
+        assert!(read(hosts.host(name), "ca.crt") == renewed, "{name}");
+    }
+}

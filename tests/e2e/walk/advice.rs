@@ -22,6 +22,7 @@ pub(super) enum Remedy {
     /// Take etcd's manifest from this host.
     StopEtcd(Name),
     MoveDataAway(Name),
+    MoveCaAway(Name),
     FreeSpace,
     /// Switch on the hosts that are away.
     StartHosts,
@@ -72,6 +73,9 @@ pub(super) fn of_failure(outcome: &Outcome) -> Vec<Remedy> {
     }
     if matches("move etcd.yaml out|stop it: ss ", &fixes) {
         remedies.extend(subject.map(Remedy::StopEtcd));
+    }
+    if description.contains("the CA file on") && fixes.contains("move it away") {
+        remedies.extend(subject.map(Remedy::MoveCaAway));
     }
     if matches("data.*move it away|move the data away", &fixes) {
         remedies.extend(subject.map(Remedy::MoveDataAway));

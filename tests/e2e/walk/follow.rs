@@ -3,8 +3,8 @@
 //! Invariant: each remedy is tried once for the same message. When none is left and waiting does
 //! not help, the advice has not led out, and the walk fails.
 
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use anyhow::{Result, bail};
 
@@ -12,7 +12,7 @@ use super::advice::{self, Remedy};
 use super::command::Outcome;
 use super::driver::Walk;
 use super::faults::Fault;
-use super::hosts::NAMES;
+use super::hosts::{CA_KEY, NAMES};
 
 /// Refusals that say that the command has no purpose, so that nothing needs to be done.
 const POINTLESS: [&str; 6] = [
@@ -230,7 +230,7 @@ impl Walk<'_> {
                 attempts.depth < DEPTH && *line != attempts.line && self.complete(line).is_some()
             }
             Remedy::StopEtcd(name) => is_up(name) && self.hosts.has_manifest(name),
-            Remedy::MoveDataAway(name) => is_up(name),
+            Remedy::MoveDataAway(name) | Remedy::MoveCaAway(name) => is_up(name),
             Remedy::FreeSpace => true,
             Remedy::AskStatus => attempts.depth == 0 && attempts.line != "status",
             Remedy::StartHosts => !self.hosts.away().is_empty(),
@@ -261,6 +261,9 @@ impl Walk<'_> {
             }
             Remedy::StopEtcd(name) => self.hosts.remove_manifest(name),
             Remedy::MoveDataAway(name) => self.hosts.remove_data(name),
+            Remedy::MoveCaAway(name) => {
+                fs::remove_file(self.hosts.get(name).path(CA_KEY).with_extension("crt"))?
+            }
             Remedy::FreeSpace => {
                 for name in self.hosts.up() {
                     self.hosts.free_space(name);

@@ -68,6 +68,19 @@ pub enum ValidityStatus {
 }
 
 impl CertificateFacts {
+    /// True for two certificates of one CA, such as those from before and after its renewal.
+    pub fn is_same_ca(&self, other: &Self) -> bool {
+        self.der == other.der
+            || self.subject.der == other.subject.der && self.public_key.same_key(&other.public_key)
+    }
+
+    /// True if a bundle has this CA, in a certificate that lasts at least as long.
+    pub fn is_covered_by(&self, bundle: &[Self]) -> bool {
+        bundle
+            .iter()
+            .any(|it| it.is_same_ca(self) && it.not_after >= self.not_after)
+    }
+
     /// Parses a DER certificate, rejecting trailing bytes.
     pub fn from_der(bytes: &[u8]) -> Result<Self, DerFault> {
         der::check_length(bytes)?;

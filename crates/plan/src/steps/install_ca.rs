@@ -105,7 +105,7 @@ fn trusted_pem(context: &Context) -> Result<String, StepError> {
         .and_then(|access| access.tls.as_ref());
     let bundle = tls.and_then(|tls| inspect::certificates(&tls.ca).ok());
     let bundle = bundle.unwrap_or_default();
-    let signs = |ca: &CertificateFacts| ca.der == authority.certificate_der();
+    let signs = |ca: &CertificateFacts| authority.is_subject_of(ca);
     if !bundle.iter().any(signs) {
         return Ok(authority.certificate_pem());
     }

@@ -103,12 +103,14 @@ fn certificates(
     let found = node
         .read(&ca.path)?
         .map(|found| inspect::certificates(&found).unwrap_or_default());
-    if found.as_ref().is_some_and(|held| {
-        !trusted
-            .iter()
-            .all(|ca| held.iter().any(|it| it.der == ca.der))
-    }) {
-        let what = format!("{} is another CA, not the bundle's", ca.path.display());
+    if found
+        .as_ref()
+        .is_some_and(|held| !trusted.iter().all(|ca| ca.is_covered_by(held)))
+    {
+        let what = format!(
+            "{} is another CA, not the bundle's, or predates its renewal",
+            ca.path.display()
+        );
         let fix = "issue the certificates with this cluster's CA (pki.ca); if that file is only left over, move it away";
         return Err(Refusal::new("bundle-of-another", what, fix).into());
     }

@@ -189,7 +189,7 @@ fn own_certificate(
     };
     let bytes = files::read(path)?;
     let facts = inspect::first_certificate(&bytes).map_err(|error| invalid(error.to_string()))?;
-    if facts.der == authority.certificate_der() {
+    if authority.is_subject_of(&facts) {
         let why = "it is the CA itself, which can't be revoked by its own list; make a new CA";
         return Err(invalid(why.to_owned()));
     }

@@ -290,8 +290,7 @@ impl Signer<'_> {
             return Ok(Some(path));
         };
         let held = inspect::certificates(&bytes).unwrap_or_default();
-        let ours = self.authority.certificate_der();
-        if held.iter().any(|facts| facts.der == ours) {
+        if held.iter().any(|it| self.authority.is_subject_of(it)) {
             return Ok(None);
         }
         let what = format!(

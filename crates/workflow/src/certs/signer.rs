@@ -6,13 +6,16 @@
 //! Invariant: only a CA that the cluster trusts signs.
 
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_host::files::FileError;
 use etcdha_host::stat;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, node_path};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{CertificateAuthority, ca_paths_of};
+use etcdha_plan::certificate_file::pem;
 
 use super::issuing::{ca_files, load_authority, load_declared_authority};
 use super::lifetime::rotation_file;
+use crate::node::files::ca_in;
 use crate::{Cluster, node};
 
 /// A CA that can sign.
@@ -27,6 +30,27 @@ pub(crate) fn trusted(access: &ClusterAccess) -> Vec<CertificateFacts> {
     let tls = access.tls.as_ref();
     let bundle = tls.map(|tls| inspect::certificates(&tls.ca));
     bundle.and_then(Result::ok).unwrap_or_default()
+}
+
+/// Takes a member's copy of a trusted CA if that lasts longer. The operator's may predate a
+/// renewal, and a new member that got it would fail before the others.
+pub(crate) fn use_renewed_cas(
+    spec: &Cluster,
+    member: &MemberSpec,
+    access: &mut ClusterAccess,
+) -> Result<(), FileError> {
+    let known = trusted(access);
+    let Some(tls) = access.tls.as_mut().filter(|_| !known.is_empty()) else {
+        return Ok(());
+    };
+    let file = spec.node(member).read(&ca_in(&spec.pki.host_dir, spec))?;
+    let held = inspect::certificates(&file.unwrap_or_default()).unwrap_or_default();
+    let newest = known.iter().map(|ca| {
+        let is_renewal = |it: &&CertificateFacts| it.is_same_ca(ca) && it.not_after > ca.not_after;
+        held.iter().find(is_renewal).unwrap_or(ca).clone()
+    });
+    tls.ca = pem(&Vec::from_iter(newest)).into();
+    Ok(())
 }
 
 /// The member whose host holds the CA's key, according to the cluster file.
@@ -60,7 +84,7 @@ pub(crate) fn signer(
 ) -> Result<Signer, String> {
     let is_trusted = |authority: &CertificateAuthority| {
         let mut known = trusted.iter();
-        known.any(|facts| facts.der == authority.certificate_der())
+        known.any(|facts| authority.is_subject_of(facts))
     };
     let named = ca_files(&spec.pki);
     let why = match load_declared_authority(&spec.hosts, &named, passphrase) {

@@ -349,7 +349,7 @@ fn inspect_node(
         Some(bytes) => {
             let held = inspect::certificates(&bytes).unwrap_or_default();
             let all = criteria.trusted.iter();
-            let mut missing = all.filter(|ca| !held.iter().any(|facts| facts.der == ca.der));
+            let mut missing = all.filter(|ca| !held.iter().any(|facts| facts.is_same_ca(ca)));
             match (missing.next(), criteria.trusted.is_empty()) {
                 (None, false) => Ok(true),
                 _ => Err(format!("{} holds another CA", node.path(&ca_path))),

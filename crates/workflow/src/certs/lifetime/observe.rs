@@ -145,10 +145,7 @@ impl Observed {
 
     /// The key of a CA, if it was found.
     pub(super) fn authority(&self, ca: &CertificateFacts) -> Option<&CertificateAuthority> {
-        self.authorities.iter().find(|it| {
-            ca.public_key.spki_der.as_deref() == Some(it.key().public_key_der())
-                && it.subject().as_der() == ca.subject.der
-        })
+        self.authorities.iter().find(|it| it.is_subject_of(ca))
     }
 
     /// The files on a node with a leaf that has expired, or with only CAs that have.

@@ -35,7 +35,7 @@ use crate::ObserveError;
 use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::load_templates;
 use crate::certs::on_host::{PairCriteria, check_pair};
-use crate::certs::signer::{signer, trusted};
+use crate::certs::signer::{signer, trusted, use_renewed_cas};
 use crate::member;
 use crate::member::expected::Expected;
 use crate::node;
@@ -83,6 +83,13 @@ pub(crate) async fn observe(
             why: "the cluster has no quorum".to_owned(),
         })
     };
+    let mut configs = member::config::observe(spec, &view, &request.backup_dir);
+    configs.retain(|config| !expected.joining.contains(&config.node));
+    let reachable = configs.iter().filter(|it| it.is_reachable);
+    let running: Vec<_> = reachable.filter_map(|it| spec.member(&it.node)).collect();
+    if let Some(peer) = running.first() {
+        use_renewed_cas(spec, peer, &mut access)?;
+    }
     let trusted = trusted(&access);
     let templates = load_templates(&spec.pki, Strictness::Lenient)?.value;
     let passphrase = request.passphrase.as_deref().map(String::as_str);
@@ -99,10 +106,6 @@ pub(crate) async fn observe(
         now,
         warn_days: 0,
     };
-    let mut configs = member::config::observe(spec, &view, &request.backup_dir);
-    configs.retain(|config| !expected.joining.contains(&config.node));
-    let reachable = configs.iter().filter(|it| it.is_reachable);
-    let running: Vec<_> = reachable.filter_map(|it| spec.member(&it.node)).collect();
     let targets = targets(request, (&running, &new_members), standard, expected).await?;
     let joining = request.names.iter().filter_map(|name| spec.member(name));
     access
@@ -365,9 +368,7 @@ fn ca_file(
         return Ok(CaFileState::Missing);
     };
     let held = inspect::certificates(&bytes).unwrap_or_default();
-    let all_there = trusted
-        .iter()
-        .all(|ca| held.iter().any(|facts| facts.der == ca.der));
+    let all_there = trusted.iter().all(|ca| ca.is_covered_by(&held));
     Ok(if all_there && !held.is_empty() {
         CaFileState::Trusted
     } else {
