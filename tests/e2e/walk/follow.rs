@@ -262,7 +262,7 @@ impl Walk<'_> {
             Remedy::StopEtcd(name) => self.hosts.remove_manifest(name),
             Remedy::MoveDataAway(name) => self.hosts.remove_data(name),
             Remedy::MoveCaAway(name) => {
-                fs::remove_file(self.hosts.get(name).path(CA_KEY).with_extension("crt"))?
+                fs::remove_file(self.hosts.get(name).path(CA_KEY).with_extension("crt"))?;
             }
             Remedy::FreeSpace => {
                 for name in self.hosts.up() {
