@@ -221,6 +221,15 @@ pub(super) fn interrupt_every_step(masters: &Masters, command: &str, fault: Faul
                 let host = masters.host(if on.len() == 2 { on } else { "m1" });
                 run.while_suspended(|| host.power_off().unwrap());
                 host.power_on().unwrap();
+                // A run survives if the host is back before it is needed again. It must not
+                // finish then, or the remaining steps would get no fault.
+                let mut later = std::iter::from_fn(|| run.next())
+                    .filter(|it| matches!(it, StepEvent::Started(_)));
+                if later.nth(8).is_some() {
+                    run.kill();
+                    last_fault = Instant::now();
+                    continue 'runs;
+                }
                 let (status, text) = run.end();
                 println!(
                     "  {status}: {}",
