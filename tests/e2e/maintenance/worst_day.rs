@@ -1,6 +1,7 @@
 //! A host fails, or a second operator comes, in the middle of a rolling change.
 
 use std::fs;
+use std::time::Duration;
 
 use etcdha_testbed::{Binaries, EtcdRelease};
 
@@ -181,4 +182,24 @@ fn a_former_member_is_cleaned_before_the_ca_changes_and_is_never_started() {
     shell(e3, "test ! -e /var/lib/etcd/member");
     etcdha(hosts, 0, "member add e3 --yes");
     assert_rotated(&cluster, &old);
+}
+
+#[test]
+fn a_renewal_that_was_abandoned_restarts_the_remaining_members() {
+    let cluster = discovered(Layout::Etcdadm);
+    let hosts = &cluster.hosts;
+    // A process counts as outdated only if it is some seconds older than its file.
+    std::thread::sleep(Duration::from_secs(6));
+    let renew = "certs renew-ca --validity 30y --yes";
+    stop_after_first_turn(hosts, renew);
+    cluster.assert_word("first");
+    etcdha(hosts, 0, "abandon --yes");
+    let before = processes(hosts);
+    etcdha(hosts, 0, renew);
+    let after = processes(hosts);
+    assert_eq!(
+        [0, 1, 2].map(|it| before[it] != after[it]),
+        [true, false, true]
+    );
+    assert_has(&etcdha(hosts, 0, renew), "Nothing to do");
 }

@@ -58,6 +58,10 @@ fn change_members(masters: &Masters, run: &dyn Fn(&str)) {
 fn change_authorities(masters: &Masters, run: &dyn Fn(&str)) {
     run("certs rotate-ca");
     run("certs renew-ca --validity 20y");
+    assert_has(
+        &etcdha(masters, 0, "certs renew-ca --validity 20y"),
+        "Nothing to do",
+    );
     let ca = masters
         .host("w1")
         .check(&["base64", "-w0", "/etc/kubernetes/pki/ca.crt"])

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::SystemTime;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, Process};
@@ -27,6 +28,9 @@ use crate::{Cluster, ObserveError, Refusal};
 /// New certificates are valid from this long ago, so clocks may differ by less.
 pub(crate) const BACKDATE: SignedDuration = SignedDuration::from_mins(5);
 
+/// How exactly the start of a process can be compared with the time of a file.
+const START_PRECISION: SignedDuration = SignedDuration::from_secs(3);
+
 /// The input of the planners.
 #[derive(Debug)]
 pub struct Observed {
@@ -47,6 +51,8 @@ pub(super) struct Program {
     pub(super) processes: Vec<(u32, u64)>,
     /// How long the oldest has run, in seconds.
     pub(super) age: u64,
+    /// True if a file with a CA has changed since the program read it.
+    pub(super) has_outdated_ca: bool,
 }
 
 /// Observes all nodes that can be reached.
@@ -80,10 +86,9 @@ pub fn observe(spec: &Cluster, passphrase: Option<&str>) -> Result<Observed, Obs
     if reachable.iter().all(|it| it.is_worker()) {
         identity::ensure(spec, spec.all_but_workers())?;
     }
-    for (member, found) in reachable
-        .iter()
-        .zip(parallel_map(&reachable, |it| programs(spec, it)))
-    {
+    for (member, found) in reachable.iter().zip(parallel_map(&reachable, |it| {
+        programs(spec, it, &observed.inventory)
+    })) {
         observed.programs.extend(
             found?
                 .into_iter()
@@ -220,7 +225,8 @@ fn ensure_usable(file: &CertificateFile, now: Timestamp) -> Result<(), Refusal> 
     }
 }
 
-fn ensure_clock(node: &Node) -> Result<(), ObserveError> {
+/// Returns how far the node's clock is ahead.
+fn ensure_clock(node: &Node) -> Result<SignedDuration, ObserveError> {
     let name = &node.name;
     if !node.host.can_run() {
         let what =
@@ -231,7 +237,7 @@ fn ensure_clock(node: &Node) -> Result<(), ObserveError> {
     }
     let ahead = SignedDuration::from_secs(probe::clock(&node.host)?.ahead / 1000);
     if ahead.abs() < BACKDATE {
-        return Ok(());
+        return Ok(ahead);
     }
     let what = format!(
         "the clocks of {name} and of this machine differ by {:#}, which makes valid \
@@ -249,9 +255,32 @@ fn ensure_clock(node: &Node) -> Result<(), ObserveError> {
 fn programs(
     spec: &Cluster,
     member: &MemberSpec,
+    inventory: &Inventory,
+) -> Result<Vec<(&'static str, Program)>, ObserveError> {
+    let node = spec.node(member);
+    let ahead = ensure_clock(&node)?;
+    let mut programs = find_programs(spec, member)?;
+    let now = SystemTime::from(Timestamp::now() + ahead + START_PRECISION);
+    let has_ca = |it: &&CertificateFile| {
+        !it.readers.is_empty() && it.certificates().any(CertificateFacts::is_ca)
+    };
+    for file in inventory.on(&member.name).filter(has_ca) {
+        let age = node
+            .modified(&file.path)?
+            .and_then(|it| now.duration_since(it).ok());
+        for (name, program) in &mut programs {
+            program.has_outdated_ca |=
+                file.readers.contains(name) && age.is_some_and(|it| it.as_secs() < program.age);
+        }
+    }
+    Ok(programs)
+}
+
+fn find_programs(
+    spec: &Cluster,
+    member: &MemberSpec,
 ) -> Result<Vec<(&'static str, Program)>, ObserveError> {
     let (node, mut starters, mut found) = (spec.node(member), Vec::new(), Vec::new());
-    ensure_clock(&node)?;
     if stat::exists(node.path(KUBELET_CONF))? && systemd::is_controllable(&node.host)? {
         starters.push((KUBELET, Starter::Unit(KUBELET.to_owned())));
     }
@@ -285,6 +314,7 @@ impl Program {
     fn new(starter: Starter, processes: &[Process]) -> Self {
         Self {
             starter,
+            has_outdated_ca: false,
             age: processes
                 .iter()
                 .filter_map(|it| it.age_seconds)

@@ -106,6 +106,12 @@ pub async fn plan_authorities(
         validity.or(lifetime("pki.caValidity", spec.pki.ca_validity.as_deref())?),
         |_| true,
     )?;
+    // An abandoned run may have replaced the files and left out the restarts.
+    let outdated = observed
+        .programs
+        .iter()
+        .filter(|(_, it)| it.has_outdated_ca);
+    draft.due.extend(outdated.map(|(key, _)| key.clone()));
     draft.restart_and_verify(&[], access).await?;
     Ok(draft.finish("certs renew-ca", "renew the CAs"))
 }
@@ -253,10 +259,18 @@ impl Draft<'_> {
         down: &[NodeName],
         access: &ClusterAccess,
     ) -> Result<(), ObserveError> {
-        if self.plan.is_empty() && self.request.interrupted.is_none() {
+        if self.plan.is_empty() && self.due.is_empty() && self.request.interrupted.is_none() {
             return Ok(());
         }
         let (observed, is_new_for_etcd) = (self.observed, self.is_due(ETCD));
+        let was_abandoned = self.plan.is_empty()
+            && self.due.iter().any(|key| {
+                key.1 == KUBELET
+                    && observed
+                        .programs
+                        .get(key)
+                        .is_some_and(|it| it.has_outdated_ca)
+            });
         self.revive(down);
         self.restart_servers(access).await?;
         self.verify_served(|node, name| {
@@ -272,7 +286,7 @@ impl Draft<'_> {
                 .for_each(|it| self.push_parallel(node, it));
         }
         self.restart_clients();
-        self.publish_authority();
+        self.publish_authority(was_abandoned);
         if self.any_api().is_none() && observed.programs.keys().any(|(_, name)| *name != ETCD) {
             self.note(
                 "No master has an admin.conf. Without --kubeconfig, Kubernetes is not verified, \
@@ -285,7 +299,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    fn publish_authority(&mut self) {
+    fn publish_authority(&mut self, was_abandoned: bool) {
         let ca = kubernetes_dir(&self.request.spec).join("ca.crt");
         let is_changed = self
             .plan
@@ -296,7 +310,7 @@ impl Draft<'_> {
                 Action::ReplaceCertificates(replace) => replace.paths.contains(&ca),
                 action => matches!(action, Action::SetClusterInfoCa(_)),
             });
-        if let Some((node, api)) = self.any_api().filter(|_| is_changed) {
+        if let Some((node, api)) = self.any_api().filter(|_| is_changed || was_abandoned) {
             self.plan.steps.push(Step::new(
                 &node,
                 Action::SetClusterInfoCa(SetClusterInfoCa { api, ca }),
