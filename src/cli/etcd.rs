@@ -1,10 +1,10 @@
 //! Builds the etcd connection settings from flags and the cluster file.
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterError, NO_CLIENT_CERTIFICATE};
+use etcdha_clients::etcd::{ClusterAccess, ClusterError, NO_CLIENT_CERTIFICATE, Rejection};
 use etcdha_model::{ClientUrl, ClusterId};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::ObserveError;
-use etcdha_workflow::cluster::access::{AccessError, AccessRequest, cluster_access};
+use etcdha_workflow::cluster::access::{AccessError, AccessRequest, cluster_access, rejected_by};
 
 use super::args::EtcdArgs;
 use super::error::CliError;
@@ -54,8 +54,17 @@ fn with_etcdctl_hint(error: CliError) -> CliError {
 }
 
 /// Explains why etcd is unreachable, one line per endpoint, or refuses endpoints that belong to
-/// different clusters.
+/// different clusters, or a user that etcd does not accept.
 pub(super) fn cluster_error(error: &ClusterError) -> CliError {
+    if let Some(rejection) = error.rejection()
+        && rejection.is_about_user()
+    {
+        let answers = match error {
+            ClusterError::NoEndpointAnswers { tried } => tried.join("\n"),
+            _ => error.to_string(),
+        };
+        return CliError::refusal(rejected_by("a member", rejection, &answers));
+    }
     let shown = unanswered(error);
     match error {
         ClusterError::NoEndpointAnswers { .. } => {
@@ -73,8 +82,20 @@ pub(super) fn unanswered(error: &ClusterError) -> CliError {
     let ClusterError::NoEndpointAnswers { tried } = error else {
         return CliError::failed(error.to_string()).cause(error);
     };
-    let shown = CliError::failed("no member of the cluster answers");
+    let rejection = error.rejection();
+    let shown = CliError::failed(match rejection {
+        Some(rejection) => format!("a member runs, but {}", rejection.cause()),
+        None => "no member of the cluster answers".to_owned(),
+    });
     let shown = tried.iter().fold(shown, CliError::detail);
+    if let Some(rejection) = rejection
+        && !matches!(
+            rejection,
+            Rejection::ClientCertificate | Rejection::Handshake
+        )
+    {
+        return with_etcdctl_hint(shown.fix(rejection.fix()));
+    }
     let mentions = |text| tried.iter().any(|why| why.contains(text));
     if mentions(NO_CLIENT_CERTIFICATE) {
         let fix = "etcd wants a client certificate: name one with --cert FILE --key FILE, or issue one: etcdha certs gen --hosts";
@@ -84,7 +105,7 @@ pub(super) fn unanswered(error: &ClusterError) -> CliError {
         return shown.fix("if this machine's clock is right: etcdha certs renew");
     }
     let about_certificates = |why: &String| why.to_lowercase().contains("certificate");
-    if tried.iter().any(about_certificates) {
+    if rejection.is_some() || tried.iter().any(about_certificates) {
         let fix = "name the CA that signed etcd's certificates, and a pair that etcd accepts: \
                    --cacert FILE --cert FILE --key FILE";
         return with_etcdctl_hint(shown.fix(fix));

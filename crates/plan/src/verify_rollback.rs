@@ -6,7 +6,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use etcdha_clients::etcd::{ClusterAccess, ClusterError, Connection};
+use etcdha_clients::etcd::{ClusterAccess, ClusterError, Connection, Rejection};
 use etcdha_model::{ClientUrl, ClusterId, MemberId};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -209,7 +209,12 @@ impl Expected {
         if Some(status.cluster_id) == self.left_cluster {
             return Err("it still runs on the restored data".into());
         }
-        connection.linearizable_read().await.map_err(text)?;
+        // etcd denies a read only after it has reached a quorum, so such a member serves.
+        if let Err(error) = connection.linearizable_read().await
+            && !error.rejection().is_some_and(Rejection::is_about_user)
+        {
+            return Err(text(error));
+        }
         if let Some(url) = &self.left_url {
             let (_, members) = connection.member_list().await.map_err(text)?;
             if members

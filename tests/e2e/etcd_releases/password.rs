@@ -1,6 +1,8 @@
 //! A cluster with etcd's own authentication: the permissions changed with 3.5.28, and a learner
 //! issues no tokens.
 
+use etcdha_testbed::capture;
+
 use super::fixture::{Fixture, NAMES, Program};
 
 const PASSWORD: &str = "open-sesame";
@@ -37,12 +39,45 @@ async fn grows_with_a_password(program: Program) {
     );
     fixture.as_root(0, PASSWORD, &["snapshot", "save", "with-user.db"]);
 
+    no_command_takes_the_cluster_for_dead(&fixture);
+
     // Without a quorum no token is issued; requests that need none are still answered.
     for name in ["m2", "m3"] {
         fixture.cluster.host(name).kill_all();
     }
     let lost = fixture.as_root(5, PASSWORD, &["status", "--timeout=3s"]);
     assert!(lost.stdout.contains("no quorum"), "{}", lost.stdout);
+}
+
+/// The operator has forgotten the password, or mistyped it.
+fn no_command_takes_the_cluster_for_dead(fixture: &Fixture) {
+    let run = |command: &str, user: Option<&str>| {
+        let arguments: Vec<_> = command.split(' ').collect();
+        let mut etcdha = fixture.cluster.etcdha(&arguments);
+        etcdha.envs(user.map(|user| ("ETCDHA_USER", user)));
+        let output = capture(&mut etcdha).unwrap();
+        let text = output.stdout + &output.stderr;
+        assert!(text.contains("ETCDHA_USER"), "{command}: {text}");
+        for untrue in [" down ", "no quorum", "cluster recover", "cut off"] {
+            assert!(!text.contains(untrue), "{command}: {text}");
+        }
+        (output.status.code(), text)
+    };
+    for user in [None, Some("root:wrong")] {
+        run("status", user);
+        run("doctor", user);
+        for command in [
+            "snapshot restore --cluster with-user.db --yes",
+            "snapshot save other.db",
+            "cluster recover rescued.db --yes",
+            "member restart --yes",
+            "member replace m3 --yes",
+        ] {
+            let (code, text) = run(command, user);
+            assert_eq!(code, Some(3), "{command}: {text}");
+            assert!(text.contains("[user-needed]"), "{command}: {text}");
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

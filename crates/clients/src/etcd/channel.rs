@@ -7,12 +7,14 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use etcdha_host::Hosts;
 use etcdha_host::dial::{Stream, dial, dial_tls};
 use etcdha_model::{ClientUrl, EtcdUrl, Host, Scheme};
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
+use tokio::io::AsyncReadExt;
 use tonic::body::Body;
 use tonic::codegen::Service;
 use tonic::codegen::http::{HeaderValue, Request, Response, Uri};
@@ -20,7 +22,8 @@ use tonic::transport::{Channel, Endpoint};
 use tower::BoxError;
 
 use super::access::ClusterAccess;
-use super::error::{ClusterError, innermost};
+use super::error::{ClusterError, NO_CLIENT_CERTIFICATE, innermost};
+use super::rejection::TLS_ALERT;
 
 /// The HTTP/2 flow control window. With the default of 64 KiB, a snapshot stream would keep waiting
 /// for window updates.
@@ -28,6 +31,9 @@ const WINDOW_BYTES: u32 = 1 << 20;
 
 /// The header that carries a token (`TokenFieldNameGRPC` in etcd's `api/v3rpc/rpctypes`).
 const TOKEN: &str = "token";
+
+/// How long a member may take to reject a client certificate.
+const ALERT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Connects and completes the TLS handshake, so that a rejected certificate is reported as such.
 ///
@@ -56,9 +62,45 @@ pub(super) async fn connect(
     let connector =
         tower::service_fn(move |_: Uri| open(hosts.clone(), host.clone(), port, tls.clone()));
     match tokio::time::timeout(access.timeout, builder.connect_with_connector(connector)).await {
-        Ok(connected) => connected.map_err(|error| fail(innermost(&error))),
+        Ok(Ok(channel)) => Ok(channel),
+        Ok(Err(error)) => {
+            let cause = innermost(&error);
+            let signs = ["Broken pipe", "Connection reset", TLS_ALERT];
+            let alert = if signs.iter().any(|sign| cause.contains(sign)) {
+                Box::pin(tls_alert(endpoint, access)).await
+            } else {
+                None
+            };
+            Err(fail(alert.unwrap_or(cause)))
+        }
         Err(_) => Err(fail(format!("no answer within {:?}", access.timeout))),
     }
+}
+
+/// Finds out whether a connection broke because the member rejects the client certificate.
+///
+/// In TLS 1.3 the server's alert comes after the client has finished its handshake. A client that
+/// writes at once often sees only a broken connection, so this one connects again and only reads.
+pub(super) async fn tls_alert(endpoint: &ClientUrl, access: &ClusterAccess) -> Option<String> {
+    let url = &endpoint.0;
+    if url.scheme != Scheme::Https {
+        return None;
+    }
+    let tls = access.tls.as_ref()?;
+    let config = Arc::new(tls.config().ok()?);
+    let reading = async {
+        let mut stream = dial_tls(&access.hosts, &url.host, url.port, config).await?;
+        stream.read_u8().await
+    };
+    let read = tokio::time::timeout(ALERT_TIMEOUT.min(access.timeout), reading).await;
+    let message = innermost(&read.ok()?.err()?);
+    if !message.contains(TLS_ALERT) {
+        return None;
+    }
+    Some(match tls.identity {
+        Some(_) => message,
+        None => format!("{message} ({NO_CLIENT_CERTIFICATE})"),
+    })
 }
 
 /// We open the connections ourselves, including TLS. The library treats all as plain text, and only

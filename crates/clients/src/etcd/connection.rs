@@ -1,14 +1,16 @@
 //! A connection to one member, and the calls that query it.
 
+use std::error::Error;
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use etcd_client::Client;
-use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision, Scheme};
+use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
 
 use super::access::ClusterAccess;
-use super::channel::{AuthChannel, connect};
-use super::error::{ClusterError, NO_CLIENT_CERTIFICATE, innermost};
+use super::channel::{AuthChannel, connect, tls_alert};
+use super::error::{ClusterError, innermost};
 use super::member_list::{self, MemberInfo};
 use super::token::{Token, token};
 
@@ -34,8 +36,8 @@ pub struct Connection {
     pub(super) timeout: Duration,
     /// Why there is no token, if requesting one failed.
     no_token: Option<String>,
-    /// True for TLS without a client certificate.
-    is_anonymous: bool,
+    /// The settings that it was opened with.
+    access: Arc<ClusterAccess>,
 }
 
 /// What a member says about itself: `etcdctl endpoint status`.
@@ -77,13 +79,17 @@ impl Connection {
     /// fails.
     pub async fn open(endpoint: &ClientUrl, access: &ClusterAccess) -> Result<Self, ClusterError> {
         let bare = connect(endpoint, access).await?;
-        let token = token(endpoint, &bare, access).await;
-        let token = token.map_err(|status| ClusterError::Call {
-            endpoint: endpoint.clone(),
-            call: "Authenticate",
-            code: status.code(),
-            message: status_message(&status),
-        })?;
+        let token = match token(endpoint, &bare, access).await {
+            Ok(token) => token,
+            Err(status) => {
+                return Err(ClusterError::Call {
+                    endpoint: endpoint.clone(),
+                    call: "Authenticate",
+                    code: status.code(),
+                    message: failure_message(&status, endpoint, access).await,
+                });
+            }
+        };
         let channel = AuthChannel::new(bare, token.header());
         let client = Client::from_channel(channel.for_client(), None).await;
         let client = client.map_err(|error| ClusterError::Connect {
@@ -95,11 +101,7 @@ impl Connection {
             client,
             channel,
             timeout: access.timeout,
-            is_anonymous: endpoint.0.scheme == Scheme::Https
-                && access
-                    .tls
-                    .as_ref()
-                    .is_some_and(|tls| tls.identity.is_none()),
+            access: Arc::new(access.clone()),
             no_token: match &token {
                 Token::Missing(why) => Some(why.clone()),
                 _ => None,
@@ -166,7 +168,7 @@ impl Connection {
     ) -> Result<T, ClusterError> {
         match tokio::time::timeout(timeout, call).await {
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) => Err(self.call_error(name, error)),
+            Ok(Err(error)) => Err(self.call_error(name, error).await),
             Err(_) => Err(self.timed_out(name, timeout)),
         }
     }
@@ -179,10 +181,10 @@ impl Connection {
         }
     }
 
-    fn call_error(&self, call: &'static str, error: etcd_client::Error) -> ClusterError {
+    async fn call_error(&self, call: &'static str, error: etcd_client::Error) -> ClusterError {
         let endpoint = self.endpoint.clone();
         match error {
-            etcd_client::Error::GRpcStatus(status) => self.status_error(call, &status),
+            etcd_client::Error::GRpcStatus(status) => self.status_error(call, &status).await,
             other => ClusterError::Call {
                 endpoint,
                 call,
@@ -192,18 +194,14 @@ impl Connection {
         }
     }
 
-    fn status_error(&self, call: &'static str, status: &tonic::Status) -> ClusterError {
-        let mut message = explained(status_message(status), self.no_token.as_deref());
-        // In TLS 1.3 a server rejects a client after the handshake, so only the first call fails. A
-        // status that the server itself has sent has no source.
-        if self.is_anonymous && std::error::Error::source(status).is_some() {
-            message = format!("{message} ({NO_CLIENT_CERTIFICATE})");
-        }
+    async fn status_error(&self, call: &'static str, status: &tonic::Status) -> ClusterError {
+        // Boxed, so that the future of every call does not grow by that of a TLS handshake.
+        let message = Box::pin(failure_message(status, &self.endpoint, &self.access)).await;
         ClusterError::Call {
             endpoint: self.endpoint.clone(),
             call,
             code: status.code(),
-            message,
+            message: explained(message, self.no_token.as_deref()),
         }
     }
 
@@ -267,7 +265,7 @@ impl Connection {
         match tokio::time::timeout(self.timeout, call).await {
             Ok(Ok(answer)) => member_list::read(answer)
                 .ok_or_else(|| self.incomplete("MemberList", "the header or a member's id")),
-            Ok(Err(status)) => Err(self.status_error("MemberList", &status)),
+            Ok(Err(status)) => Err(self.status_error("MemberList", &status).await),
             Err(_) => Err(self.timed_out("MemberList", self.timeout)),
         }
     }
@@ -325,6 +323,20 @@ fn explained(message: String, no_token: Option<&str>) -> String {
         Some(why) if is_missing_token => why.to_owned(),
         _ => message,
     }
+}
+
+/// Returns the server's text or, if the connection broke, the TLS alert that explains it.
+async fn failure_message(
+    status: &tonic::Status,
+    endpoint: &ClientUrl,
+    access: &ClusterAccess,
+) -> String {
+    // A status that the server itself has sent has no source.
+    if status.source().is_none() {
+        return status_message(status);
+    }
+    let alert = tls_alert(endpoint, access).await;
+    alert.unwrap_or_else(|| status_message(status))
 }
 
 /// The server's text without its prefix.

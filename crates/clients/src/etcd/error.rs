@@ -2,9 +2,10 @@
 
 use etcdha_model::{ClientUrl, ClusterId};
 
+use super::rejection::Rejection;
 use super::token;
 
-/// Ends the message of a call whose connection broke, if that is the likely reason.
+/// Ends the message of a call whose connection broke, if the member wants a certificate.
 pub const NO_CLIENT_CERTIFICATE: &str = "no client certificate was given";
 
 /// An error from talking to etcd.
@@ -41,7 +42,7 @@ pub enum ClusterError {
         seconds: f32,
     },
     /// No endpoint answered.
-    #[error("no endpoint answers: {}", .tried.join("; "))]
+    #[error("{}: {}", summary(.tried), .tried.join("; "))]
     NoEndpointAnswers {
         /// Each endpoint's error.
         tried: Vec<String>,
@@ -76,6 +77,15 @@ pub enum ClusterError {
         /// The reason.
         why: String,
     },
+}
+
+/// Sums up the errors of all endpoints.
+fn summary(tried: &[String]) -> &'static str {
+    if tried.iter().any(|why| Rejection::in_message(why).is_some()) {
+        "no endpoint serves this client"
+    } else {
+        "no endpoint answers"
+    }
 }
 
 /// `ID at URL, URL` of each.
@@ -116,6 +126,19 @@ impl ClusterError {
         ];
         self.server_message()
             .is_some_and(|text| denials.iter().any(|denial| text.contains(denial)))
+    }
+
+    /// Returns why a running member does not serve this client, if the error shows one.
+    pub fn rejection(&self) -> Option<Rejection> {
+        match self {
+            Self::Connect { cause, .. } => Rejection::in_message(cause),
+            Self::Call { message, .. } => Rejection::in_message(message),
+            Self::NoEndpointAnswers { tried } => {
+                let rejections = tried.iter().filter_map(|why| Rejection::in_message(why));
+                rejections.max_by_key(|rejection| rejection.is_about_user())
+            }
+            _ => None,
+        }
     }
 
     /// The server's message, if it answered with an error.

@@ -10,6 +10,7 @@ use super::connection::MemberStatus;
 use super::error::ClusterError;
 use super::member_list::MemberInfo;
 use super::quorum::{MembershipChange, Quorum, QuorumRisk, QuorumStatus, VoterHealth};
+use super::rejection::Rejection;
 use super::split::OtherCluster;
 
 /// What the cluster and each of its members say.
@@ -81,6 +82,22 @@ impl MemberView {
             .as_ref()
             .is_ok_and(|status| status.errors.is_empty())
             && (self.info.is_learner || self.read.is_ok())
+    }
+
+    /// Returns why the member does not serve this client, if it runs and has said so.
+    pub fn rejection(&self) -> Option<Rejection> {
+        let error = self.status.as_ref().err().or(self.read.as_ref().err())?;
+        Rejection::in_message(error)
+    }
+
+    /// Returns true if the member is healthy for those who may read. etcd checks the permission
+    /// for a linearizable read only after it has reached a quorum.
+    pub fn serves_other_users(&self) -> bool {
+        let has_no_errors = self
+            .status
+            .as_ref()
+            .is_ok_and(|status| status.errors.is_empty());
+        has_no_errors && self.rejection().is_some_and(Rejection::is_about_user)
     }
 
     /// Why the member is not healthy.

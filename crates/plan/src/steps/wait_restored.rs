@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use etcdha_clients::etcd::{ClusterAccess, Connection};
+use etcdha_clients::etcd::{ClusterAccess, Connection, Rejection};
 use etcdha_model::{ClientUrl, ClusterId, MemberId, NodeName};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -112,6 +112,20 @@ async fn serving(
         let Some((member, last)) = first_not_serving(&access, cluster).await else {
             return Ok(Outcome::Plain);
         };
+        // Waiting does not change a password, and meanwhile clients write to data that the
+        // rollback will set aside.
+        if let Some(rejection) = Rejection::in_message(&last)
+            && rejection.is_about_user()
+        {
+            return Err(StepError::Refused {
+                id: "user-needed",
+                what: format!("{} runs on the restored data, but: {last}", member.on),
+                fix: "set ETCDHA_USER=NAME:PASSWORD as it was when the snapshot was taken, for a \
+                      user with the role root; if the running members have another password, stop \
+                      them first"
+                    .to_owned(),
+            });
+        }
         if begin.elapsed().as_secs() >= cluster.deadline_seconds {
             return Err(StepError::NotStarted {
                 member: member.on.clone(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use etcdha_clients::apiserver::NodeState;
-use etcdha_clients::etcd::{ClusterView, MemberView, Quorum};
+use etcdha_clients::etcd::{ClusterView, MemberView, Quorum, Rejection};
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, Revision, counted, shell_word};
 use jiff::Timestamp;
 
@@ -65,12 +65,21 @@ pub struct ClusterStatus {
 impl ClusterStatus {
     /// Adds to the problems what the hosts of the voters that don't answer show.
     pub fn add_diagnoses(&mut self, spec: &Cluster, now: Timestamp) {
-        let (down, has_quorum) = self.voters_down();
-        let is_down = |member: &&MemberSpec| {
-            down.iter().any(|row| row.name == member.etcd_name())
-                && self.strays.iter().all(|it| it.node != member.name)
+        let (_, has_quorum) = self.voters_down();
+        let row_of = |member: &MemberSpec| {
+            let mut voters = self.voters();
+            voters.find(|row| row.name == member.etcd_name())
         };
-        let found = diagnose(spec, spec.etcd_members().filter(is_down), has_quorum, now);
+        let has_no_status = |member: &&MemberSpec| {
+            row_of(member).is_some_and(|row| row.live.is_none())
+                && self.strays.iter().all(|stray| stray.node != member.name)
+        };
+        let members = spec.etcd_members().filter(has_no_status);
+        let mut found = diagnose(spec, members, has_quorum, now);
+        found.retain(|diagnosis| {
+            let row = spec.member(&diagnosis.node).and_then(row_of);
+            row.and_then(MemberRow::rejection).is_none() || diagnosis.may_explain_rejection()
+        });
         self.problems.extend(found.iter().map(|it| match &it.fix {
             Some(fix) => format!("{it}; fix: {fix}"),
             None => it.to_string(),
@@ -79,20 +88,19 @@ impl ClusterStatus {
 
     /// True if the cluster accepts no writes, or clients may be writing to another one.
     pub fn is_critical(&self) -> bool {
-        let serves = self
-            .members
-            .iter()
-            .any(|it| it.role != MemberRole::Learner && it.unhealthy_reason.is_none());
+        let serves = self.voters().any(|row| row.unhealthy_reason.is_none());
         !serves || !self.others.is_empty()
     }
 
-    /// The voters that don't answer, and whether the others are a quorum.
+    fn voters(&self) -> impl Iterator<Item = &MemberRow> {
+        let rows = self.members.iter();
+        rows.filter(|row| row.role != MemberRole::Learner)
+    }
+
+    /// The voters that don't answer, not even with an error, and whether the others are a quorum.
     fn voters_down(&self) -> (Vec<&MemberRow>, bool) {
-        let voters = self
-            .members
-            .iter()
-            .filter(|it| it.role != MemberRole::Learner);
-        let (up, down): (Vec<_>, Vec<_>) = voters.partition(|it| it.live.is_some());
+        let runs = |row: &&MemberRow| row.live.is_some() || row.rejection().is_some();
+        let (up, down): (Vec<_>, Vec<_>) = self.voters().partition(runs);
         let quorum = Quorum {
             voters: up.len() + down.len(),
         };
@@ -153,6 +161,11 @@ pub struct MemberRow {
 }
 
 impl MemberRow {
+    /// Returns why its health is unknown, if it runs and does not serve this client.
+    pub fn rejection(&self) -> Option<Rejection> {
+        Rejection::in_message(self.unhealthy_reason.as_deref()?)
+    }
+
     /// Its name in tables. A member that has not started has only an id in etcd.
     pub fn label(&self) -> String {
         match self.declared_name.as_ref().filter(|_| !self.started) {
@@ -235,7 +248,8 @@ pub(crate) fn cluster_status(
         .collect();
     versions.sort();
     versions.dedup();
-    let healthy = view.voters().filter(|member| member.is_healthy()).count();
+    let serves = |member: &&MemberView| member.is_healthy() || member.serves_other_users();
+    let healthy = view.voters().filter(serves).count();
     let declared = MemberDiff::of(spec, view);
     let mut status = ClusterStatus {
         name: spec.map(|spec| spec.name.clone()),
@@ -319,7 +333,11 @@ fn row(
         live,
         alarms,
         certificate_days,
-        unhealthy_reason: member.problem(),
+        unhealthy_reason: if member.serves_other_users() {
+            None
+        } else {
+            member.problem()
+        },
         has_only_alarms: member.status.as_ref().is_ok_and(|status| {
             !status.errors.is_empty() && status.errors.iter().all(|it| it.contains("alarm:"))
         }),
@@ -335,10 +353,16 @@ fn problems(view: &ClusterView, status: &ClusterStatus) -> Vec<String> {
         &status.members,
         &status.strays,
     ));
+    let mut rejections = view.voters().filter_map(MemberView::rejection);
+    if let Some(denial) = rejections.find(|rejection| rejection.is_about_user()) {
+        problems.push(format!("{}; fix: {}", denial.cause(), denial.fix()));
+    }
     if !view.has_quorum {
         problems.push("no quorum: the cluster accepts no writes".to_owned());
     }
-    if view.leader().is_none() {
+    // Only a member's status names the leader.
+    let is_leader_unknown = view.has_quorum && view.revision().is_none();
+    if view.leader().is_none() && !is_leader_unknown {
         problems.push("no leader".to_owned());
     }
     for row in &status.members {
@@ -374,7 +398,16 @@ fn member_problems(row: &MemberRow, lists_alarms: bool) -> Vec<String> {
         .as_ref()
         .filter(|_| !(row.has_only_alarms && lists_alarms))
     {
-        problems.push(format!("{name} is not healthy: {why}"));
+        problems.push(match row.rejection() {
+            None => format!("{name} is not healthy: {why}"),
+            Some(rejection) if rejection.is_about_user() => {
+                format!("{name} runs, but can't be asked: {why}")
+            }
+            Some(rejection) => {
+                let fix = rejection.fix();
+                format!("{name} runs, but can't be asked: {why}; fix: {fix}")
+            }
+        });
     }
     if row.role == MemberRole::Learner {
         let advice = match row.unhealthy_reason {
@@ -491,6 +524,39 @@ mod tests {
             (1, 10)
         );
         assert_eq!(status.members[0].role, MemberRole::Leader);
+    }
+
+    #[test]
+    fn members_that_deny_a_read_are_healthy_and_the_user_is_asked_for() {
+        let mut view = view(vec![
+            member(1, 10_000),
+            member(2, 10_000),
+            member(3, 10_000),
+        ]);
+        for member in &mut view.members {
+            member.read = Err("Range at URL: user name is empty".into());
+        }
+        let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());
+        assert_eq!(status.problems.len(), 1, "{:?}", status.problems);
+        assert!(status.problems[0].contains("fix: set ETCDHA_USER"));
+        assert_eq!(status.tolerates, 1);
+        assert!(!status.is_critical());
+        assert_eq!(status.advice(), None);
+    }
+
+    #[test]
+    fn members_that_reject_the_certificate_are_not_advised_to_be_recovered() {
+        let mut view = view(vec![
+            member(1, 10_000),
+            member(2, 10_000),
+            member(3, 10_000),
+        ]);
+        for member in &mut view.members[1..] {
+            member.status = Err("received fatal alert: UnknownCA".into());
+        }
+        let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());
+        assert!(status.problems[0].starts_with("m2 runs, but can't be asked"));
+        assert_eq!(status.advice(), None);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use crate::certs::files_in_use::with_files_in_use;
 use crate::certs::inventory::Inventory;
 use crate::certs::lifetime::ensure_no_rotation;
 use crate::cluster::access::{AccessRequest, cluster_access};
-use crate::cluster::diagnose::diagnose;
+use crate::cluster::diagnose::{diagnose, diagnose_outage};
 use crate::cluster::overview::Overview;
 use crate::cluster::status::WARN_DAYS;
 use crate::member::pending_removals::PendingRemovals;
@@ -178,10 +178,30 @@ impl Examination {
     }
 
     fn add_outage(&mut self, spec: &Cluster, run: &Run, error: &ObserveError) {
-        let members = spec.etcd_members().filter(|_| run.unfinished().is_none());
-        for cause in diagnose(spec, members, false, self.at) {
+        let causes = match error {
+            _ if run.unfinished().is_some() => Vec::new(),
+            ObserveError::Cluster(error) => diagnose_outage(spec, error, self.at),
+            _ => diagnose(spec, spec.etcd_members(), false, self.at),
+        };
+        for cause in causes {
             self.add(Danger::Critical, Area::Etcd, &cause, cause.fix.as_deref());
         }
-        self.add(Danger::Critical, Area::Etcd, error, None);
+        let rejection = match error {
+            ObserveError::Cluster(error) => error.rejection(),
+            _ => None,
+        };
+        match rejection {
+            None => self.add(Danger::Critical, Area::Etcd, error, None),
+            Some(rejection) => {
+                // Other clients may have the same trouble with certificates, but have their own user.
+                let danger = if rejection.is_about_user() {
+                    Danger::Warning
+                } else {
+                    Danger::Critical
+                };
+                let message = format!("not checked: {} ({error})", rejection.cause());
+                self.add(danger, Area::Etcd, message, Some(rejection.fix()));
+            }
+        }
     }
 }

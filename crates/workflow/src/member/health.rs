@@ -1,22 +1,57 @@
 //! Health checks shared by the commands that change members. Pure.
 
-use etcdha_clients::etcd::{Alarm, ClusterView, MemberView, NOSPACE, QuorumStatus};
+use etcdha_clients::etcd::{Alarm, ClusterView, MemberView, NOSPACE, QuorumStatus, Rejection};
 use etcdha_model::{ClusterSpec, NO_ADDITION_WITH_ONE_DOWN};
 
 use crate::Refusal;
+use crate::cluster::access::rejected_by;
 use crate::cluster::release_notes::{fault_of, require_supported};
 
 /// Checks release, alarms and quorum, and returns the quorum status.
 ///
 /// # Errors
-/// `version-mismatch`, `alarm-raised`, `no-quorum`.
+/// `user-needed`, `version-mismatch`, `alarm-raised`, `quorum-unknown`, `no-quorum`.
 pub(crate) fn require_quorum(view: &ClusterView) -> Result<QuorumStatus, Refusal> {
+    ensure_user_is_accepted(view)?;
     require_supported(view)?;
     ensure_no_alarm(view)?;
     let quorum_status = view.quorum_status();
     match quorum_status.fault_tolerance() {
         Some(_) => Ok(quorum_status),
-        None => Err(no_quorum(quorum_status)),
+        None => Err(quorum_not_seen(view)),
+    }
+}
+
+fn rejection_of(member: &MemberView) -> Option<Refusal> {
+    let error = member
+        .status
+        .as_ref()
+        .err()
+        .or(member.read.as_ref().err())?;
+    let name = member.info.display_name();
+    Some(rejected_by(&name, member.rejection()?, error))
+}
+
+/// Refuses if etcd's authentication keeps this client out. Every member would look unhealthy.
+///
+/// # Errors
+/// `user-needed`.
+pub(crate) fn ensure_user_is_accepted(view: &ClusterView) -> Result<(), Refusal> {
+    let denying = view
+        .voters()
+        .find(|member| member.rejection().is_some_and(Rejection::is_about_user));
+    denying.and_then(rejection_of).map_or(Ok(()), Err)
+}
+
+/// Returns the refusal for a cluster in which too few voters are known to work. The quorum is only
+/// called lost if the members that can't be asked would not complete it.
+fn quorum_not_seen(view: &ClusterView) -> Refusal {
+    let status = view.quorum_status();
+    let unknown: Vec<_> = view.voters().filter_map(rejection_of).collect();
+    let may_have_quorum = status.quorum().holds_with(status.healthy + unknown.len());
+    match unknown.into_iter().next() {
+        Some(refusal) if may_have_quorum => refusal,
+        _ => no_quorum(status),
     }
 }
 
@@ -102,11 +137,12 @@ pub(crate) fn ensure_no_loopback_peer(
 /// selects the members that are themselves joining or leaving.
 ///
 /// # Errors
-/// `learner-limit`, `member-unhealthy`.
+/// `user-needed`, `learner-limit`, `member-unhealthy`.
 pub(crate) fn ensure_can_add_member(
     view: &ClusterView,
     is_exempt: impl Fn(&MemberView) -> bool,
 ) -> Result<(), Refusal> {
+    ensure_user_is_accepted(view)?;
     for member in view.members.iter().filter(|member| !is_exempt(member)) {
         let name = member.info.display_name();
         // A manually added learner that never started is unhealthy too, but this says more.
@@ -114,6 +150,9 @@ pub(crate) fn ensure_can_add_member(
             let what = format!("{name} is a learner already, and etcd allows one at a time");
             let fix = "finish or remove it first: etcdha member promote, or etcdha member remove";
             return Err(Refusal::new("learner-limit", what, fix));
+        }
+        if let Some(refusal) = rejection_of(member) {
+            return Err(Refusal::new("member-unhealthy", refusal.what, refusal.fix));
         }
         if let Some(why) = member.problem() {
             let rule = fault_of(view, NO_ADDITION_WITH_ONE_DOWN)
@@ -144,6 +183,40 @@ mod tests {
         let refusal = require_quorum(&view).unwrap_err();
         assert_eq!(refusal.id, "alarm-raised");
         assert!(refusal.fix.ends_with("member replace m2"), "{refusal:?}");
+    }
+
+    #[test]
+    fn a_missing_user_is_not_taken_for_a_lost_quorum() {
+        let mut view = view(&[(1, true), (2, true), (3, true)]);
+        for member in &mut view.members {
+            member.read = Err("Range at URL: user name is empty".into());
+        }
+        let refusals = [
+            require_quorum(&view).unwrap_err(),
+            ensure_can_add_member(&view, |_| false).unwrap_err(),
+        ];
+        for refusal in refusals {
+            assert_eq!(refusal.id, "user-needed");
+            assert!(refusal.fix.contains("ETCDHA_USER"), "{refusal:?}");
+        }
+    }
+
+    #[test]
+    fn a_quorum_is_lost_only_if_the_members_that_reject_the_client_can_not_complete_it() {
+        let id_with = |members: &[(u64, bool)]| {
+            let mut view = view(members);
+            view.members[1].status = Err("received fatal alert: UnknownCA".into());
+            require_quorum(&view).err().map(|refusal| refusal.id)
+        };
+        assert_eq!(id_with(&[(1, true), (2, false), (3, true)]), None);
+        assert_eq!(
+            id_with(&[(1, true), (2, false), (3, false)]),
+            Some("quorum-unknown")
+        );
+        assert_eq!(
+            id_with(&[(1, false), (2, false), (3, false)]),
+            Some("no-quorum")
+        );
     }
 
     #[test]

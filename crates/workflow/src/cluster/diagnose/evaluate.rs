@@ -23,6 +23,10 @@ const DAMAGE: [&str; 9] = [
     "already been bootstrapped",
 ];
 
+/// The cause for a member that runs and does not answer, if its host shows nothing wrong.
+pub(super) const RUNS_IN_SILENCE: &str =
+    "etcd runs, so it waits for the other members or is cut off";
+
 /// What helps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Remedy {
@@ -80,10 +84,7 @@ pub(super) fn evaluate(member: &MemberSpec, facts: &Facts) -> Option<(String, Re
         return Some((cause, fix.map_or(Remedy::Unknown, then_start)));
     }
     match (&facts.failure, facts.runs) {
-        (_, Some(true)) => Some((
-            "etcd runs, so it waits for the other members or is cut off".to_owned(),
-            Remedy::Unknown,
-        )),
+        (_, Some(true)) => Some((RUNS_IN_SILENCE.to_owned(), Remedy::Unknown)),
         (Some(failure), _) => {
             let remedy = if DAMAGE.iter().any(|it| failure.contains(it)) {
                 Remedy::Rebuild

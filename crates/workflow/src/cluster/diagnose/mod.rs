@@ -7,9 +7,10 @@ mod observe;
 
 use std::fmt;
 
+use etcdha_clients::etcd::{ClusterError, Rejection};
 use etcdha_host::parallel_map;
 use etcdha_model::{MemberSpec, NodeName};
-use evaluate::{Remedy, evaluate};
+use evaluate::{RUNS_IN_SILENCE, Remedy, evaluate};
 use jiff::Timestamp;
 
 use crate::{Cluster, node};
@@ -25,10 +26,37 @@ pub struct Diagnosis {
     pub fix: Option<String>,
 }
 
+impl Diagnosis {
+    /// Returns true if this can be said of a member that answers with an error.
+    pub(crate) fn may_explain_rejection(&self) -> bool {
+        self.cause != RUNS_IN_SILENCE
+    }
+}
+
 impl fmt::Display for Diagnosis {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.node, self.cause)
     }
+}
+
+/// The last resort for a cluster without a quorum.
+const RECOVER: &str = "if no majority of the members comes back: etcdha cluster recover rescued.db";
+
+/// Looks at the hosts of all members, after `error` has kept the cluster from being observed.
+pub fn diagnose_outage(spec: &Cluster, error: &ClusterError, now: Timestamp) -> Vec<Diagnosis> {
+    let rejection = error.rejection();
+    if rejection.is_some_and(Rejection::is_about_user) {
+        return Vec::new();
+    }
+    let mut found = diagnose(spec, spec.etcd_members(), false, now);
+    if rejection.is_some() {
+        // The members that reject this client may well have a quorum.
+        found.retain(Diagnosis::may_explain_rejection);
+        for diagnosis in &mut found {
+            diagnosis.fix.take_if(|fix| fix == RECOVER);
+        }
+    }
+    found
 }
 
 /// Looks at the hosts of members that do not answer. `has_quorum` is about the rest of the cluster.
@@ -56,10 +84,7 @@ pub fn diagnose<'m>(
         let fix = match remedy {
             Remedy::Run(fix) => Some(fix),
             Remedy::Rebuild if has_quorum => Some(format!("etcdha member replace {node}")),
-            Remedy::Rebuild => is_last_resort.then(|| {
-                "if no majority of the members comes back: etcdha cluster recover rescued.db"
-                    .to_owned()
-            }),
+            Remedy::Rebuild => is_last_resort.then(|| RECOVER.to_owned()),
             Remedy::Unknown => None,
         };
         Diagnosis { node, cause, fix }

@@ -7,7 +7,7 @@ use etcdha_model::NodeName;
 use super::backups::{Backup, newest_backup};
 use super::earlier::EarlierRecovery;
 use super::observe::{RecoveryObservation, Survivor};
-use super::plan::{check, left_out, nothing_left};
+use super::plan::{check, ensure_not_rejected, left_out, nothing_left};
 use super::{COMMAND, Rescued};
 use crate::cluster::restore::PlannedRestore;
 use crate::{Cluster, Refusal};
@@ -53,6 +53,10 @@ pub fn course(
         let others = names.filter(|name| !earlier.restores(name) && !lost.contains(name));
         let without = lost.iter().chain(others).cloned().collect();
         return Ok(Course::Resume(Rescued::by(earlier, Vec::new()), without));
+    }
+    // Saving a snapshot changes no host, so it needs no proof that the members can be asked.
+    if lost.is_some() || observation.has_quorum {
+        ensure_not_rejected(observation)?;
     }
     check(observation)?;
     let backup = newest_backup(spec, observation, backups);

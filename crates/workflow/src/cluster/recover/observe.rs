@@ -15,9 +15,11 @@ use etcdha_model::{ClusterId, ClusterSpec, MemberId, NodeName};
 use rustix::io::Errno;
 use tokio::time::sleep;
 
+use crate::cluster::access::rejected_by;
 use crate::cluster::restore::{find_etcd_unit, members_in};
 use crate::member::files::MemberFiles;
-use crate::{Cluster, node};
+use crate::member::health::ensure_user_is_accepted;
+use crate::{Cluster, Refusal, node};
 
 /// How long a log is watched for growth. Kubernetes renews its leases more often than this.
 const GROWTH_WINDOW: Duration = Duration::from_secs(10);
@@ -67,6 +69,8 @@ pub struct RecoveryObservation {
     pub has_quorum: bool,
     /// A node whose log is growing although its etcd can't be queried, and the error.
     pub unresponsive: Option<(NodeName, String)>,
+    /// The refusal for a member that runs, but does not serve this client.
+    pub(super) rejected: Option<Refusal>,
 }
 
 /// Inspects every member of the cluster file. A one-member cluster on a node in `started_empty` is
@@ -120,17 +124,17 @@ pub async fn observe(
         }
     }
     // A member that started empty has the old IDs and its own quorum, so query only the survivors.
-    if !has_strays {
-        let view = etcd::observe_settled(access).await;
-        observation.has_quorum = view.is_ok_and(|view| view.has_quorum);
+    if !has_strays && let Ok(view) = etcd::observe_settled(access).await {
+        observation.has_quorum = view.has_quorum;
+        observation.rejected = ensure_user_is_accepted(&view).err();
     }
     check_for_leader(spec, &mut observation, access).await?;
     Ok(observation)
 }
 
 /// Asks every running etcd whether it has a leader. One that has just started without a quorum does
-/// not respond, but neither does one behind a firewall or with a different CA. A growing log tells
-/// them apart: it shows that a leader is sending writes.
+/// not respond, but neither does one behind a firewall. A growing log tells them apart: it shows
+/// that a leader is sending writes.
 async fn check_for_leader(
     spec: &ClusterSpec,
     observation: &mut RecoveryObservation,
@@ -147,8 +151,14 @@ async fn check_for_leader(
         };
         match status {
             Ok(status) => observation.has_quorum |= status.leader.is_some(),
-            Err(error) => unresponsive.push((survivor, error.to_string())),
+            Err(error) => unresponsive.push((survivor, error)),
         }
+    }
+    if !observation.has_quorum {
+        observation.rejected = unresponsive.iter().find_map(|(survivor, error)| {
+            let name = survivor.node.as_str();
+            Some(rejected_by(name, error.rejection()?, &error.to_string()))
+        });
     }
     if unresponsive.is_empty() || observation.has_quorum {
         return Ok(());
@@ -156,7 +166,7 @@ async fn check_for_leader(
     sleep(GROWTH_WINDOW).await;
     for (survivor, why) in unresponsive {
         if read_log_end(&survivor.log_dir)? > Some(survivor.end) {
-            observation.unresponsive = Some((survivor.node.clone(), why));
+            observation.unresponsive = Some((survivor.node.clone(), why.to_string()));
         }
     }
     Ok(())

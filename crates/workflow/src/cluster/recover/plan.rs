@@ -13,7 +13,8 @@ use crate::Refusal;
 
 /// Every refusal of this command; `docs/refusals.md` explains each.
 #[cfg(test)]
-pub(crate) const REFUSALS: [&str; 7] = [
+pub(crate) const REFUSALS: [&str; 8] = [
+    "user-needed",
     "host-not-given-up",
     "quorum-lives",
     "nothing-left",
@@ -22,6 +23,15 @@ pub(crate) const REFUSALS: [&str; 7] = [
     "quorum-unknown",
     "etcd-release-differs",
 ];
+
+/// Checks that every running member can be asked. One that rejects this client may have a quorum,
+/// and its log does not grow while nobody writes. It could not be verified after a restore, either.
+///
+/// # Errors
+/// `user-needed`, `quorum-unknown`.
+pub(super) fn ensure_not_rejected(observation: &RecoveryObservation) -> Result<(), Refusal> {
+    observation.rejected.clone().map_or(Ok(()), Err)
+}
 
 /// Checks that the quorum is lost.
 ///

@@ -1,6 +1,6 @@
 //! `snapshot restore --cluster`: restores every member of a cluster from one snapshot, in one plan.
 //!
-//! `observe.rs`, `etcd_pod.rs` and `etcd_unit.rs` collect facts, `preflight.rs` has the refusals,
+//! `observe.rs`, `running.rs`, `etcd_pod.rs` and `etcd_unit.rs` collect facts, `preflight.rs` has the refusals,
 //! `stages.rs` defines what is built on each host, and `plan.rs` orders the steps.
 //!
 //! A restore is identified by the IDs of its cluster, which derive from the snapshot, the first
@@ -8,6 +8,7 @@
 //! restore. Once the members' data is verified, every node gets a marker file. From then on the old
 //! data is not put back, and the snapshot is not restored again under the same IDs.
 
+mod access;
 mod bootstrap_guard;
 mod etcd_pod;
 mod etcd_unit;
@@ -17,6 +18,7 @@ mod observe;
 mod observed;
 mod plan;
 mod preflight;
+mod running;
 mod stages;
 #[cfg(test)]
 mod tests;
@@ -36,6 +38,7 @@ pub(crate) use observed::{EtcdPod, EtcdUnit, FoundEtcd};
 #[cfg(test)]
 pub(crate) use observed::{
     InspectedSnapshot, ObservedApiserver, ObservedData, ObservedMember, RunningMember,
+    UnreadableMember,
 };
 pub use observed::{MemberSupervisor, Observed};
 pub use plan::{PlannedRestore, plan};

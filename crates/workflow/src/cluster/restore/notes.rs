@@ -70,7 +70,16 @@ pub(super) fn notes(
             newest.name,
             preflight::lost(summary.revision, newest.revision.0)
         ),
-        None => "Now: no member answers. What was written after the snapshot will be lost.".into(),
+        None => {
+            let now = match observed.unreadable.first() {
+                Some(member) => format!(
+                    "{} runs, but does not tell its revision ({})",
+                    member.name, member.error
+                ),
+                None => "no member answers".to_owned(),
+            };
+            format!("Now: {now}. What was written after the snapshot will be lost.")
+        }
     });
     notes.push(format!(
         "Revisions begin with {}, and all before it count as compacted: watches and informers from \

@@ -1,13 +1,15 @@
 //! Collects the facts for a cluster restore: the snapshot, every host's files, and the running
 //! servers. Changes nothing.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use etcdha_clients::apiserver::ensure_ready;
-use etcdha_clients::etcd::{ClusterAccess, Connection};
+use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::snapshot::leases_and_auth;
 use etcdha_formats::snapshot::restore::predict_hash_kv;
 use etcdha_host::Hosts;
 use etcdha_host::files::{self, FileError};
@@ -16,17 +18,17 @@ use etcdha_host::staged_dir::is_same_mount;
 use etcdha_host::stat;
 use etcdha_host::systemd;
 use etcdha_host::tcp::{TcpProbeResult, probe};
-use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName};
+use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName};
 use etcdha_plan::{MARK, SET_ASIDE, client_writes};
 use futures_util::future::join_all;
-use tokio::task::JoinSet;
 
 use super::ClusterRestoreRequest;
+use super::access::user_of;
 use super::observed::{
     FoundEtcd, InspectedSnapshot, MemberSupervisor, Observed, ObservedApiserver, ObservedData,
-    ObservedMember, RunningMember,
+    ObservedMember,
 };
-use super::{bootstrap_guard, etcd_pod, etcd_unit, undeclared, urls};
+use super::{bootstrap_guard, etcd_pod, etcd_unit, running, undeclared, urls};
 use crate::apiserver::nodes::{
     FoundManifest, OBSERVE_TIMEOUT, control_plane, credential_candidates, find_manifest,
     find_manifest_in, select_credentials,
@@ -55,24 +57,28 @@ pub fn observe_snapshot(
         let bump = i64::try_from(request.bump).ok()?;
         found.summary.revision.checked_add(bump)
     });
-    let expected_hash = match first {
-        Some(first) => {
-            let file = match opened {
-                Some(file) => file.clone(),
-                None => Arc::new(files::open_regular(&request.snapshot)?),
-            };
-            let image = Image::open(file);
-            // Read errors were already reported above.
-            image
-                .ok()
-                .and_then(|image| predict_hash_kv(&image, Some(first), &|_| true).ok())
-        }
-        None => None,
-    };
-    Ok(InspectedSnapshot {
+    let mut inspected = InspectedSnapshot {
         contents,
-        expected_hash,
-    })
+        expected_hash: None,
+        users: None,
+    };
+    // Errors in reading the file were already reported above.
+    if first.is_some()
+        && let Ok(image) = Image::open(snapshot_file(request)?)
+    {
+        inspected.expected_hash = predict_hash_kv(&image, first, &|_| true).ok();
+        let auth = leases_and_auth(&image).unwrap_or_default();
+        inspected.users = auth.auth_enabled.then_some(auth.users);
+    }
+    Ok(inspected)
+}
+
+/// Opens the plain snapshot.
+pub(super) fn snapshot_file(request: &ClusterRestoreRequest) -> Result<Arc<File>, FileError> {
+    match &request.opened {
+        Some(file) => Ok(file.clone()),
+        None => Ok(Arc::new(files::open_regular(&request.snapshot)?)),
+    }
 }
 
 /// Inspects the hosts and the running servers. `access` says how to connect to etcd.
@@ -111,8 +117,8 @@ pub async fn observe(
         }
     }
     let undeclared = undeclared::find(request, &members, access);
-    let (undeclared, running_members) =
-        tokio::join!(undeclared, running_members(request, &members, access));
+    let (undeclared, (running, unreadable)) =
+        tokio::join!(undeclared, running::find(request, &members, access));
     Ok(Observed {
         kubeadm_lacks_state: bootstrap_guard::kubeadm_lacks_state(request, &apiservers, access)
             .await,
@@ -121,7 +127,9 @@ pub async fn observe(
         self_ids: snapshot::restore::self_ids(),
         members,
         apiservers,
-        running: running_members,
+        running,
+        unreadable,
+        user: user_of(access),
         stray_apiservers,
     })
 }
@@ -331,29 +339,6 @@ async fn apiserver(
     Ok(seen)
 }
 
-/// Queries every member of the cluster file, including those declared lost.
-async fn running_members(
-    request: &ClusterRestoreRequest,
-    members: &[ObservedMember],
-    access: &ClusterAccess,
-) -> Vec<RunningMember> {
-    let mut tasks = JoinSet::new();
-    for (index, member) in request.spec.etcd_members().enumerate() {
-        let (name, url) = (
-            member.name.clone(),
-            client_url(&request.spec, members, member),
-        );
-        let access = access.clone();
-        tasks.spawn(async move { (index, query_member(name, url, &access).await) });
-    }
-    let mut answers = tasks.join_all().await;
-    answers.sort_by_key(|(index, _)| *index);
-    answers
-        .into_iter()
-        .filter_map(|(_, answer)| answer)
-        .collect()
-}
-
 /// Returns a member's client URL. A left-out member is assumed to use the scheme and port of the
 /// others, if they agree: the cluster file can't say that there is no TLS.
 pub(super) fn client_url(
@@ -373,27 +358,6 @@ pub(super) fn client_url(
         (url.0.scheme, url.0.port) = first;
     }
     url
-}
-
-async fn query_member(
-    name: NodeName,
-    url: ClientUrl,
-    access: &ClusterAccess,
-) -> Option<RunningMember> {
-    if let Host::Ip(ip) = url.0.host
-        && probe(&access.hosts, ip, url.0.port, access.timeout).await != TcpProbeResult::Open
-    {
-        return None;
-    }
-    let connection = Connection::open(&url, access).await.ok()?;
-    let status = connection.status().await.ok()?;
-    Some(RunningMember {
-        name,
-        cluster_id: status.cluster_id,
-        revision: status.revision,
-        release: status.version.parse().ok(),
-        has_quorum: connection.linearizable_read().await.is_ok(),
-    })
 }
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! The facts that a cluster restore is planned from.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use etcdha_clients::etcd::Rejection;
 use etcdha_formats::snapshot::HashKv;
 use etcdha_host::Host;
 use etcdha_manifest::EtcdService;
@@ -26,6 +28,10 @@ pub struct Observed {
     pub apiservers: Vec<ObservedApiserver>,
     /// Members that respond, including left-out ones.
     pub running: Vec<RunningMember>,
+    /// Members that respond with an error, including left-out ones.
+    pub unreadable: Vec<UnreadableMember>,
+    /// The user that etcd takes etcdha for, if its authentication is on.
+    pub user: Option<String>,
     /// Left-out nodes whose apiserver port is still open.
     pub stray_apiservers: Vec<NodeName>,
     /// True if an apiserver shows that kubeadm's ConfigMap lacks etcd's state `existing`.
@@ -54,6 +60,8 @@ pub struct InspectedSnapshot {
     /// The HashKV that the restored members will report; `None` if the snapshot can't be read or
     /// the bump is too large.
     pub expected_hash: Option<HashKv>,
+    /// Its users, if authentication is switched on in it.
+    pub users: Option<BTreeSet<String>>,
 }
 
 /// The host of a member of the new cluster.
@@ -235,4 +243,16 @@ pub struct RunningMember {
     pub release: Option<EtcdVersion>,
     /// True if it has a quorum.
     pub has_quorum: bool,
+}
+
+/// A member that runs, but answers with an error.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnreadableMember {
+    /// Its name in the cluster file.
+    pub name: NodeName,
+    /// Why it does not serve this client. `None` if it serves nobody: without a quorum, for
+    /// example, it can't check a password.
+    pub rejection: Option<Rejection>,
+    /// What it has answered.
+    pub error: String,
 }

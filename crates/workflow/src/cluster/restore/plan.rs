@@ -28,7 +28,7 @@ use super::preflight::{self, Revisions};
 use super::stages::{
     ensure_backup_path_free, ensure_free_space, ids, restored_members, stages, validated_snapshot,
 };
-use super::{bootstrap_guard, late_writes};
+use super::{access, bootstrap_guard, late_writes};
 use crate::Refusal;
 use crate::apiserver::nodes::{ApiserverManifest, FoundManifest};
 
@@ -83,6 +83,8 @@ pub fn plan(
             member.id = preflight::id_in(seen, cluster.cluster_id).unwrap_or(member.id);
         }
     } else {
+        let users = observed.snapshot.users.as_ref();
+        access::ensure_snapshot_knows_user(users, observed.user.as_deref())?;
         preflight::ensure_beyond_earlier_restores(observed, revisions)?;
         preflight::check_running_cluster(request, observed, &ids, revisions)?;
         ensure_free_space(request, observed, snapshot, &stages)?;

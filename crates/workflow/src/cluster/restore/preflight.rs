@@ -10,14 +10,16 @@ use super::observed::{
     EtcdPod, FoundEtcd, MemberSupervisor, Observed, ObservedApiserver, ObservedMember,
     RunningMember,
 };
-use super::{ClusterRestoreRequest, DEFAULT_BUMP, undeclared, urls};
+use super::{ClusterRestoreRequest, DEFAULT_BUMP, access, undeclared, urls};
 use crate::Refusal;
 use crate::apiserver::nodes::FoundManifest;
 use crate::snapshot::restore::RestoredIds;
 
 /// Ids of the refusals, beside those of `snapshot restore` for one member.
 #[cfg(test)]
-pub(crate) const REFUSALS: [&str; 17] = [
+pub(crate) const REFUSALS: [&str; 19] = [
+    "user-needed",
+    "quorum-unknown",
     "host-root-missing",
     "hosts-share-root",
     "members-unnamed",
@@ -48,6 +50,7 @@ pub(super) fn check_hosts(
     ensure_distinct_roots(observed)?;
     undeclared::check(request, observed)?;
     ensure_left_out_are_down(observed, request)?;
+    access::ensure_members_can_be_asked(observed)?;
     for member in &observed.members {
         self::member(request, member)?;
     }
@@ -80,7 +83,9 @@ fn ensure_left_out_are_down(
     observed: &Observed,
     request: &ClusterRestoreRequest,
 ) -> Result<(), Refusal> {
-    let mut running = observed.running.iter().map(|member| (&member.name, "etcd"));
+    let running = observed.running.iter().map(|member| &member.name);
+    let unreadable = observed.unreadable.iter().map(|member| &member.name);
+    let mut running = running.chain(unreadable).map(|name| (name, "etcd"));
     let stray = observed.stray_apiservers.iter();
     let is_running = running
         .find(|(name, _)| request.is_left_out(name))

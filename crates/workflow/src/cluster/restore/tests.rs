@@ -1,5 +1,6 @@
 //! Plans and refusals from facts alone.
 
+mod access;
 mod bootstrap_guard;
 mod hosts;
 
@@ -151,11 +152,14 @@ fn observed(request: &ClusterRestoreRequest) -> Observed {
                 current_revision: first,
                 live_keys: Some(3),
             }),
+            users: None,
         },
         self_ids: ROOT,
         members: members.iter().map(|spec| member(spec)).collect(),
         apiservers: members.iter().map(|spec| apiserver(spec)).collect(),
         running: Vec::new(),
+        unreadable: Vec::new(),
+        user: None,
         stray_apiservers: Vec::new(),
         kubeadm_lacks_state: false,
         undeclared: Vec::new(),

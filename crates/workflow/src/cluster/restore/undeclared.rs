@@ -13,10 +13,10 @@ use std::time::Duration;
 use etcdha_clients::etcd::{ClusterAccess, Connection};
 use etcdha_formats::datadir::bolt::{BoltError, Image, ReadAt};
 use etcdha_formats::datadir::schema::{BucketName, MemberJson};
+use etcdha_host::HostPath;
 use etcdha_host::files::FileError;
 use etcdha_host::node::HostFile;
 use etcdha_host::tcp::{TcpProbeResult, probe};
-use etcdha_host::{HostPath, files};
 use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, EtcdUrl, Host};
 use tokio::task::JoinSet;
 
@@ -164,10 +164,7 @@ fn snapshot_member_list(
     request: &ClusterRestoreRequest,
     hosts: &[ObservedMember],
 ) -> Option<MemberList> {
-    let file: Arc<File> = match &request.opened {
-        Some(file) => file.clone(),
-        None => Arc::new(files::open_regular(&request.snapshot).ok()?),
-    };
+    let file = super::observe::snapshot_file(request).ok()?;
     let members = listed(&Image::open(file).ok()?).ok()?;
     let spec = &request.spec;
     let hosts = request.members().zip(hosts);

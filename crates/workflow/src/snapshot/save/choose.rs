@@ -6,6 +6,7 @@ use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClientUrl, MemberId};
 
 use crate::Refusal;
+use crate::member::health::ensure_user_is_accepted;
 
 /// A member that can provide a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +39,7 @@ pub(super) fn candidates(view: &ClusterView) -> Result<Vec<Candidate>, Refusal> 
         .collect();
     eligible.sort_by_key(|(applied, candidate)| (candidate.is_leader, Reverse(*applied)));
     if eligible.is_empty() {
+        ensure_user_is_accepted(view)?;
         return Err(no_candidate(view));
     }
     Ok(eligible
@@ -59,14 +61,16 @@ pub(super) fn pinned(
     let found = found.find(|voter| is_eligible(view, voter));
     match found.and_then(|member| candidate(view, member, endpoint.clone())) {
         Some(candidate) => Ok(vec![candidate]),
-        None if is_denied(view) => Err(no_candidate(view)),
-        None => Err(Refusal::new(
-            "no-healthy-member",
-            format!(
-                "the member {member} at {endpoint} is not a healthy voting member of this cluster"
-            ),
-            "leave --endpoint out: etcdha then chooses one that is",
-        )),
+        None => {
+            ensure_user_is_accepted(view)?;
+            Err(Refusal::new(
+                "no-healthy-member",
+                format!(
+                    "the member {member} at {endpoint} is not a healthy voting member of this cluster"
+                ),
+                "leave --endpoint out: etcdha then chooses one that is",
+            ))
+        }
     }
 }
 
@@ -93,15 +97,6 @@ fn is_eligible(view: &ClusterView, member: &MemberView) -> bool {
     member.status.is_ok() && reaches && !is_corrupt
 }
 
-/// etcd's errors for a client that may not read (`etcdserver/api/v3rpc/rpctypes/error.go`).
-const DENIALS: &[&str] = &["permission denied", "user name is empty"];
-
-/// Whether authentication is enabled and this user may not read.
-fn is_denied(view: &ClusterView) -> bool {
-    let mut complaints = view.members.iter().filter_map(MemberView::problem);
-    complaints.any(|why| DENIALS.iter().any(|denial| why.contains(denial)))
-}
-
 fn no_candidate(view: &ClusterView) -> Refusal {
     let why: Vec<_> = view
         .members
@@ -113,15 +108,6 @@ fn no_candidate(view: &ClusterView) -> Refusal {
             format!("{}: {why}", member.info.name)
         })
         .collect();
-    if is_denied(view) {
-        let what = format!(
-            "authentication is on, and this user may not read: {}",
-            why.join("; ")
-        );
-        let fix = "set ETCDHA_USER=NAME:PASSWORD for a user with the role root (or --user), or show a \
-                   certificate with such a user's name as its CN: --cert FILE --key FILE";
-        return Refusal::new("user-needed", what, fix);
-    }
     Refusal::new(
         "no-healthy-member",
         format!(

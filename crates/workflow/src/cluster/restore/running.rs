@@ -1,0 +1,86 @@
+//! Asks the members of the cluster file whether they run, and whether they have a quorum.
+//!
+//! Invariant: a member that answers with an error runs. Only silence counts as a member that is down.
+
+use etcdha_clients::etcd::{ClusterAccess, ClusterError, Connection, Rejection};
+use etcdha_host::tcp::{TcpProbeResult, probe};
+use etcdha_model::{ClientUrl, Host, NodeName};
+use futures_util::future::join_all;
+
+use super::ClusterRestoreRequest;
+use super::observe::client_url;
+use super::observed::{ObservedMember, RunningMember, UnreadableMember};
+
+/// How often a member that names a leader is asked for a linearizable read.
+const READ_ATTEMPTS: usize = 2;
+
+/// Queries every member of the cluster file, including those declared lost. Returns the members
+/// that tell their state, and those that answer with an error.
+pub(super) async fn find(
+    request: &ClusterRestoreRequest,
+    members: &[ObservedMember],
+    access: &ClusterAccess,
+) -> (Vec<RunningMember>, Vec<UnreadableMember>) {
+    let queries = request.spec.etcd_members().map(async |member| {
+        let url = client_url(&request.spec, members, member);
+        let answer = Box::pin(query(&member.name, &url, access)).await;
+        (member.name.clone(), answer)
+    });
+    let mut running = Vec::new();
+    let mut unreadable = Vec::new();
+    for (name, answer) in join_all(queries).await {
+        match answer {
+            Ok(member) => running.extend(member),
+            Err(error) if error.rejection().is_some() || error.server_message().is_some() => {
+                unreadable.push(UnreadableMember {
+                    name,
+                    rejection: error.rejection(),
+                    error: error.to_string(),
+                });
+            }
+            Err(_) => {}
+        }
+    }
+    (running, unreadable)
+}
+
+/// Returns `None` if the member's port is closed.
+async fn query(
+    name: &NodeName,
+    url: &ClientUrl,
+    access: &ClusterAccess,
+) -> Result<Option<RunningMember>, ClusterError> {
+    if let Host::Ip(ip) = url.0.host
+        && probe(&access.hosts, ip, url.0.port, access.timeout).await != TcpProbeResult::Open
+    {
+        return Ok(None);
+    }
+    let connection = Connection::open(url, access).await?;
+    let status = connection.status().await?;
+    Ok(Some(RunningMember {
+        name: name.clone(),
+        cluster_id: status.cluster_id,
+        revision: status.revision,
+        release: status.version.parse().ok(),
+        has_quorum: !status.is_learner && has_quorum(&connection).await?,
+    }))
+}
+
+/// A read also fails on a member that is slow or overloaded. Such a member keeps its leader, while
+/// one without a quorum loses it within two election timeouts.
+async fn has_quorum(connection: &Connection) -> Result<bool, ClusterError> {
+    for _ in 0..READ_ATTEMPTS {
+        match connection.linearizable_read().await {
+            Ok(_) => return Ok(true),
+            Err(error) if error.rejection().is_some_and(Rejection::is_about_user) => {
+                return Err(error);
+            }
+            Err(_) => {}
+        }
+        let status = connection.status().await;
+        if !status.is_ok_and(|status| status.leader.is_some()) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
