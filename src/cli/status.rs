@@ -5,7 +5,7 @@ use etcdha_clients::etcd::ClusterError;
 use etcdha_model::counted;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::cluster::declared_members::OtherMembers;
-use etcdha_workflow::cluster::diagnose::diagnose;
+use etcdha_workflow::cluster::diagnose::diagnose_outage;
 use etcdha_workflow::cluster::overview::Overview;
 use etcdha_workflow::cluster::status::{ClusterStatus, LiveMember, MemberRow, WARN_DAYS};
 use etcdha_workflow::control_plane::ControlPlaneStatus;
@@ -167,6 +167,7 @@ fn headline(status: &ClusterStatus) -> [String; 6] {
 fn cells(row: &MemberRow) -> [String; 13] {
     let live = |show: fn(&LiveMember) -> String| row.live.as_ref().map(show).unwrap_or_default();
     let role = match &row.unhealthy_reason {
+        Some(_) if row.rejection().is_some() => Style::Warn.paint("unknown"),
         Some(_) if !row.has_only_alarms => Style::Bad.paint("down"),
         _ => row.role.as_str().to_owned(),
     };
@@ -277,7 +278,7 @@ fn no_answer(error: &ClusterError, spec: Option<&Cluster>, now: Timestamp) -> Cl
     else {
         return shown;
     };
-    let found = diagnose(spec, spec.etcd_members(), false, now);
+    let found = diagnose_outage(spec, error, now);
     let shown = found
         .iter()
         .map(ToString::to_string)

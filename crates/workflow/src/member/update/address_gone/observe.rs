@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use etcdha_clients::etcd::{self, ClusterAccess, ClusterError, ClusterView};
+use etcdha_clients::etcd::{self, ClusterAccess, ClusterError, ClusterView, Rejection};
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, service_file};
 use etcdha_host::tcp::{self, TcpProbeResult};
@@ -110,6 +110,9 @@ pub async fn observe(
         (Err(error), Ok(())) => return Err(error),
     }
     let view = match etcd::observe(access).await {
+        Err(error) if error.rejection().is_some_and(Rejection::is_about_user) => {
+            return Err(error.into());
+        }
         Err(ClusterError::NoEndpointAnswers { .. }) => None,
         view => Some(view?),
     };
