@@ -314,7 +314,10 @@ fn a_frozen_host_times_out(fixture: &Fixture) {
     let (status, printed) = growth.end();
     signal("-CONT");
     assert_eq!(status.code(), Some(4), "{printed}");
-    assert!(printed.contains("still in effect: step 1"), "{printed}");
+    assert!(
+        printed.contains("write the CA certificate on m2"),
+        "{printed}"
+    );
 }
 
 /// Reconnecting is impossible. The changes on that host remain, and are reported as remaining.
@@ -327,7 +330,7 @@ fn a_lost_host_is_not_replaced_by_this_machine(fixture: &Fixture) {
     cut(fixture, "m2");
     let (status, printed) = growth.end();
     fs::rename(&gone, &client).unwrap();
-    for word in ["reach m2:/", "still in effect: step 1"] {
+    for word in ["reach m2:/", "write the CA certificate on m2"] {
         assert!(printed.contains(word), "{status}: {printed}");
     }
 }

@@ -11,6 +11,7 @@ use etcdha_formats::packages::Contents;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{Host, HostPath, Hosts, stat};
+use etcdha_model::NodeName;
 use etcdha_pki::CertificateAuthority;
 
 use super::engine::{Events, Executor, Progress};
@@ -50,6 +51,8 @@ pub struct Context {
     pub learner_started: Option<std::time::SystemTime>,
     /// The identity of each node's root directory when a step first used it.
     pub roots: Arc<Mutex<BTreeMap<Host, Directory>>>,
+    /// The directories to which a rollback has moved data that clients may have written to.
+    pub writes_set_aside: Mutex<Vec<(NodeName, PathBuf)>>,
 }
 
 /// Identifies a directory by device and inode number.
@@ -208,6 +211,11 @@ impl Executor for Context {
             return self.undo_remote(&host, step, outcome);
         }
         step.action.undo(self, step.on.name(), outcome).await
+    }
+
+    fn writes_set_aside(&self) -> Vec<(NodeName, PathBuf)> {
+        let directories = self.writes_set_aside.lock();
+        directories.unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     async fn verify_rollback(

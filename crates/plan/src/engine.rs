@@ -14,11 +14,13 @@ use std::ops::Range;
 use std::path::PathBuf;
 
 use etcdha_host::interrupt;
+use etcdha_model::NodeName;
 
 use super::journal::Journal;
 use super::receipt::{Receipt, ReceiptError, RunResult, StepRecord, StepState};
 use super::schedule::{Report, Reporter, Running, ready};
 use super::step::{DependsOn, Outcome, Reversibility, Step, StepError};
+use super::steps::Action;
 use super::target::Target;
 use super::verify_rollback::NotServing;
 
@@ -46,6 +48,12 @@ pub trait Executor {
         step: &Step,
         outcome: &Outcome,
     ) -> impl Future<Output = Result<(), StepError>>;
+
+    /// Returns the directories to which undone steps have moved data that clients may have written
+    /// to.
+    fn writes_set_aside(&self) -> Vec<(NodeName, PathBuf)> {
+        Vec::new()
+    }
 
     /// Waits for the members that were restarted by undoing the steps with these numbers, and
     /// returns those that don't serve.
@@ -130,6 +138,10 @@ pub enum Failure {
         kept: Vec<&'static str>,
         /// Numbers of the steps that are still in effect or could not be undone.
         remaining: Vec<usize>,
+        /// Those steps.
+        remaining_steps: Vec<Step>,
+        /// The directories to which the rollback has moved data that clients may have written to.
+        writes_set_aside: Vec<(NodeName, PathBuf)>,
         /// Hosts that the rollback had to skip.
         stuck: BTreeSet<Target>,
         /// Members that don't serve after the rollback.
@@ -325,7 +337,9 @@ async fn fail_and_roll_back(
         error,
         kept: kept(&journal.receipt, &undone),
         undone,
+        remaining_steps: journal.receipt.plan.numbered(&remaining),
         remaining,
+        writes_set_aside: executor.writes_set_aside(),
         stuck,
         not_serving,
         receipt_path: journal.path.clone(),
@@ -425,9 +439,13 @@ async fn undo_steps(
 
 /// Returns what the undone steps have left in place.
 fn kept(receipt: &Receipt, undone: &[usize]) -> Vec<&'static str> {
-    let of_step = |number: &usize| match receipt.plan.steps[number - 1].action.reversibility() {
-        Reversibility::Leaves(what) => Some(what),
-        _ => None,
+    let of_step = |number: &usize| {
+        let action = &receipt.plan.steps[number - 1].action;
+        match (action.reversibility(), action) {
+            (Reversibility::Leaves(what), _)
+            | (Reversibility::BestEffort(what), Action::RemoveDir(_)) => Some(what),
+            _ => None,
+        }
     };
     let mut kept: Vec<_> = undone.iter().rev().filter_map(of_step).collect();
     kept.dedup();

@@ -66,3 +66,4 @@ pub use steps::{
 };
 pub use target::Target;
 pub use transient::Transient;
+pub use verify_rollback::NotServing;

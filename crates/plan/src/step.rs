@@ -76,6 +76,12 @@ impl Plan {
         self.steps.is_empty()
     }
 
+    /// Returns the steps with these numbers, which count from 1.
+    pub fn numbered(&self, numbers: &[usize]) -> Vec<Step> {
+        let step = |number: &usize| self.steps.get(number.checked_sub(1)?).cloned();
+        numbers.iter().filter_map(step).collect()
+    }
+
     /// Everywhere that the steps change something.
     pub fn targets(&self) -> BTreeSet<Target> {
         self.steps.iter().flat_map(Step::targets).collect()

@@ -6,7 +6,7 @@ use etcdha_model::node_path;
 use etcdha_plan::{Failure, StepError};
 use etcdha_workflow::run::{Run, RunError, Unfinished};
 
-use super::{list, state};
+use super::{aftermath, list, state};
 use crate::cli::error::CliError;
 use crate::cli::etcd::observe_error;
 
@@ -91,6 +91,8 @@ fn failure(failure: Failure) -> CliError {
             undone,
             kept,
             remaining,
+            remaining_steps,
+            writes_set_aside,
             stuck,
             not_serving,
             receipt_path,
@@ -122,30 +124,20 @@ fn failure(failure: Failure) -> CliError {
             };
             let down = not_serving.iter().map(ToString::to_string);
             let shown = down.fold(shown, CliError::detail);
-            let is_down = not_serving.iter().any(|member| member.served_before);
+            let lost_writes = aftermath::writes_set_aside(&writes_set_aside);
+            let shown = lost_writes.iter().fold(shown, CliError::detail);
             if remaining.is_empty() {
-                shown
-                    .detail(if kept.is_empty() {
-                        if is_down {
-                            "apart from that, everything is as before".to_owned()
-                        } else {
-                            "everything is as before".to_owned()
-                        }
-                    } else {
-                        format!("the rest is as before; {}", kept.join(", "))
-                    })
-                    .fix(again)
-            } else if !stuck.is_empty() {
-                shown
-                    .detail(format!("still in effect: step {}", list(&remaining)))
-                    .fix(format!(
-                        "when {} can be changed again: etcdha undo, or run this command again",
-                        Vec::from_iter(stuck.into_iter().map(String::from)).join(", ")
-                    ))
+                let summary = aftermath::after_rollback(&kept, &not_serving, lost_writes.is_some());
+                return shown.detail(summary).fix(again);
+            }
+            let shown = shown.detail(aftermath::still_in_effect(&remaining_steps));
+            if stuck.is_empty() {
+                shown.fix(format!("{again}, or etcdha resume: it continues from here"))
             } else {
-                shown
-                    .detail(format!("still in effect: step {}", list(&remaining)))
-                    .fix(format!("{again}, or etcdha resume: it continues from here"))
+                shown.fix(format!(
+                    "when {} can be changed again: etcdha undo, or run this command again",
+                    Vec::from_iter(stuck.into_iter().map(String::from)).join(", ")
+                ))
             }
         }
     }

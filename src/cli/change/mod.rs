@@ -1,5 +1,6 @@
 //! The common flow of commands that change something: show the plan, confirm, lock, apply, report.
 
+mod aftermath;
 mod error;
 mod events;
 mod plan;
@@ -8,6 +9,7 @@ mod state;
 
 use std::path::PathBuf;
 
+pub(super) use aftermath::still_in_effect;
 pub(super) use error::{insecure_state_error, run_error, ways_out, with_ways_out};
 use etcdha_plan::{Applied, Context, Plan};
 use etcdha_workflow::receipts::store::remove_temp_files;
@@ -205,7 +207,7 @@ impl Drop for InterruptGuard<'_> {
     }
 }
 
-pub(super) fn list(numbers: &[usize]) -> String {
+fn list(numbers: &[usize]) -> String {
     let texts: Vec<_> = numbers.iter().map(ToString::to_string).collect();
     texts.join(", ")
 }

@@ -28,7 +28,7 @@ use jiff::Timestamp;
 use report::UndoPlan;
 
 use super::args::{ChangeArgs, EtcdArgs};
-use super::change::{self, ChangeResult, InterruptGuard, Scope, StateArgs, StepEvents, list};
+use super::change::{self, ChangeResult, InterruptGuard, Scope, StateArgs, StepEvents};
 use super::cluster_args::ClusterArgs;
 use super::cluster_source;
 use super::error::{CliError, Outcome};
@@ -127,7 +127,7 @@ pub(super) fn run(args: &UndoArgs, session: &Session, output: &Output) -> Outcom
         );
     }
     if !result.remaining.is_empty() {
-        return Err(partial_error(&found.path, &result, plan.rollback.why));
+        return Err(partial_error(found, &result, plan.rollback.why));
     }
     if result.not_serving.iter().any(|member| member.served_before) {
         let error = CliError::partial("all steps were undone, but a member is down", &found.path);
@@ -159,9 +159,10 @@ fn nothing_undoable(found: &FoundReceipt, rollback: Rollback) -> CliError {
         })
 }
 
-fn partial_error(path: &Path, result: &RolledBack, why: Option<String>) -> CliError {
-    let error = CliError::partial("some steps are still in effect", path)
-        .detail(format!("still in effect: step {}", list(&result.remaining)));
+fn partial_error(found: &FoundReceipt, result: &RolledBack, why: Option<String>) -> CliError {
+    let remaining = found.receipt.plan.numbered(&result.remaining);
+    let error = CliError::partial("some steps are still in effect", &found.path)
+        .detail(change::still_in_effect(&remaining));
     let down = result.not_serving.iter().map(ToString::to_string);
     let error = down.fold(error, CliError::detail);
     match why {

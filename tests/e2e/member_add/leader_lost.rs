@@ -31,7 +31,7 @@ async fn a_leader_lost_between_two_votes_stops_the_growth_and_its_return_lets_it
     assert_eq!(status.code(), Some(4), "{text}");
     for part in [
         "m3 did not start within 10 s",
-        "still in effect: step ",
+        "still in effect: ",
         "receipt: ",
         "fix: ",
     ] {
@@ -94,11 +94,7 @@ async fn a_second_host_that_never_starts_is_rolled_back_and_the_first_keeps_its_
     let grow = ["member", "add", "m2", "m3", "--yes", "--wait=10s"];
 
     let failed = cluster.run_expecting(4, &grow);
-    for part in [
-        "m3 did not start within 10 s",
-        "still in effect: step ",
-        "fix: ",
-    ] {
+    for part in ["m3 did not start within 10 s", "still in effect: ", "fix: "] {
         assert!(failed.stderr.contains(part), "{part}:\n{}", failed.stderr);
     }
     assert_eq!(cluster.roles(), ["m1:voter", "m2:voter"]);

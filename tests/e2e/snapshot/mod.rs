@@ -9,6 +9,7 @@ mod faults;
 mod first_run;
 mod fixture;
 mod inspect;
+mod rejected;
 mod restore;
 mod rollback;
 mod save;

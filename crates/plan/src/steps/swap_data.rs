@@ -6,6 +6,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::PoisonError;
 
 use etcdha_host::HostPath;
 use etcdha_host::files::FileError;
@@ -265,15 +266,15 @@ async fn undo_swap(context: &Context, on: &str, swap: &DataSwap) -> Result<(), S
     let is_swapped = is_new_in_place(node, swap)?;
     if !is_swapped && !has_member(&data.before)? {
         // The swap never started, or there was no old data.
-        return restore_wal(node, swap);
+        return restore_wal(context, node, swap);
     }
     wait_stopped::ensure_stopped(&context.hosts, node, swap).await?;
     if is_swapped {
         // Move it away atomically first, so that what is deleted later is no longer in use.
-        let target = destination(node, swap, &swap.data_dir)?;
+        let target = destination(context, node, swap, &swap.data_dir)?;
         move_all(&data.place, &target, |name| name == MEMBER)?;
     }
-    restore_wal(node, swap)?;
+    restore_wal(context, node, swap)?;
     move_all(&data.before, &data.place, |name| name == MEMBER)?;
     files::remove_empty_dir(&data.before)?;
     if is_swapped {
@@ -287,7 +288,12 @@ async fn undo_swap(context: &Context, on: &str, swap: &DataSwap) -> Result<(), S
 
 /// Returns where a rollback moves restored files: to a directory that is kept, or back to the
 /// staging directory, which is discarded.
-fn destination(node: &Node, swap: &DataSwap, paths: &SwapPaths) -> Result<HostPath, StepError> {
+fn destination(
+    context: &Context,
+    node: &Node,
+    swap: &DataSwap,
+    paths: &SwapPaths,
+) -> Result<HostPath, StepError> {
     if swap.writes_since(node)?.is_none() {
         return Ok(node.path(&paths.new));
     }
@@ -297,16 +303,23 @@ fn destination(node: &Node, swap: &DataSwap, paths: &SwapPaths) -> Result<HostPa
         node.name,
         kept.display()
     );
+    let directories = context.writes_set_aside.lock();
+    let mut directories = directories.unwrap_or_else(PoisonError::into_inner);
+    directories.push((node.name.clone(), kept.clone()));
     Ok(node.path(&kept))
 }
 
-fn restore_wal(node: &Node, swap: &DataSwap) -> Result<(), StepError> {
+fn restore_wal(context: &Context, node: &Node, swap: &DataSwap) -> Result<(), StepError> {
     let Some(paths) = &swap.wal_dir else {
         return Ok(());
     };
     let wal = HostPaths::of(node, paths);
     if has_new_log(node, swap)? {
-        move_all(&wal.place, &destination(node, swap, paths)?, is_wal_entry)?;
+        move_all(
+            &wal.place,
+            &destination(context, node, swap, paths)?,
+            is_wal_entry,
+        )?;
     }
     move_all(&wal.before, &wal.place, is_wal_entry)?;
     Ok(files::remove_empty_dir(&wal.before)?)
@@ -486,6 +499,7 @@ mod tests {
             unused.swap();
             unused.undo_swap();
             assert!(!unused.has("/data.undone") && !unused.has("/log.undone"));
+            assert_eq!(*unused.context.writes_set_aside.lock().unwrap(), []);
 
             let fixture = Fixture::new(has_wal);
             fixture.write("/data.undone/member/snap/db", b"of an earlier rollback");
@@ -495,6 +509,8 @@ mod tests {
             fixture.undo_swap();
             fixture.undo_swap();
             assert_eq!(fixture.read("/data.undone-2/member/snap/db"), "new");
+            let reported = fixture.context.writes_set_aside.lock().unwrap().clone();
+            assert_eq!(reported[0].1, Path::new("/data.undone-2"));
             let kept = if has_wal {
                 "/log.undone"
             } else {

@@ -58,8 +58,8 @@ use crate::cli::session::Session;
 ///   $ etcdha snapshot restore etcd.db --name m1 --initial-cluster m1=https://10.0.0.11:2380 \
 ///       --data-dir /var/lib/etcd
 ///
-/// Exit codes: 0 restored, now or before; 1 failed, everything is as before; 3 refused; 4 failed
-/// after the point of no return, run it again; 5 the snapshot is damaged
+/// Exit codes: 0 restored, now or before; 1 failed and rolled back; 3 refused; 4 failed after
+/// the point of no return, run it again; 5 the snapshot is damaged
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RestoreArgs {
