@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{ClientWrites, Node, read_client_writes};
+use etcdha_host::node::{ClientWrites, Node, read_client_writes, read_v2_keys};
 use etcdha_host::remote::{
     Job, JobResult, Payload, RemoteFileError, RemoteHost, RpcError, decode, encode,
 };
@@ -56,6 +56,7 @@ enum Task {
     CleanUp(Box<RestoreDataDir>),
     IsUnfinishedLog(PathBuf, PathBuf),
     ClientWrites(PathBuf),
+    V2Keys(PathBuf, PathBuf),
 }
 
 /// A step's error on the agent, in serializable form.
@@ -246,6 +247,24 @@ pub fn client_writes(node: &Node, log: &Path) -> Result<ClientWrites, StepError>
     call(host, &request, &[], &mut |_| true)
 }
 
+/// Reads a member's keys of the v2 API on its host, given its directory `member/snap` and its log.
+///
+/// # Errors
+/// The files can't be read.
+pub fn v2_keys(node: &Node, snap_dir: &Path, log: &Path) -> Result<Vec<String>, StepError> {
+    let snap_dir = node.path(snap_dir);
+    let log = node.path(log);
+    let (Some((host, snap_dir)), Some((_, log))) = (snap_dir.remote(), log.remote()) else {
+        return Ok(read_v2_keys(snap_dir.local()?, log.local()?)?);
+    };
+    let request = DataRequest {
+        on: node.name.to_string(),
+        backup_dir: PathBuf::new(),
+        task: Task::V2Keys(snap_dir.to_owned(), log.to_owned()),
+    };
+    call(host, &request, &[], &mut |_| true)
+}
+
 /// Returns the name by which the agent knows a snapshot.
 fn snapshot_name(params: &RestoreDataDir) -> String {
     format!("{:08x}-{}", params.content, params.image_bytes)
@@ -369,6 +388,7 @@ impl AgentState {
                 .clean_up_restore(&on, &request)
                 .map(|()| encode(&())),
             Task::ClientWrites(log) => Ok(encode(&read_client_writes(&log)?)),
+            Task::V2Keys(snap_dir, log) => Ok(encode(&read_v2_keys(&snap_dir, &log)?)),
             Task::IsUnfinishedLog(data, wal) => {
                 Ok(encode(&restore_data_dir::is_unfinished_log(&data, &wal)?))
             }

@@ -10,8 +10,8 @@ use etcdha_plan::Plan;
 use etcdha_workflow::Cluster;
 use etcdha_workflow::cluster::recover::{
     COMMAND, CollectError, Course, Disk, DiskCopies, EarlierRecovery, PastEvents,
-    RecoveryObservation, Rescue, RescueEvents, Rescued, check_disks, collect, course, observe,
-    unused_name,
+    RecoveryObservation, Rescue, RescueEvents, Rescued, check_disks, collect, course,
+    ensure_no_v2_keys, observe, unused_name,
 };
 use etcdha_workflow::cluster::restore::{
     ClusterRestoreRequest, DEFAULT_BUMP, LastWrites, last_writes,
@@ -102,6 +102,10 @@ pub(super) struct RecoverArgs {
     #[arg(long, conflicts_with = "without", help_heading = "Behaviour")]
     save_only: bool,
 
+    /// Recover although keys of etcd's v2 API are lost by it; they remain in the old data
+    #[arg(long, conflicts_with = "save_only", help_heading = "Behaviour")]
+    drop_v2_keys: bool,
+
     /// How long to wait for the replay, for programs to stop, for members and for each apiserver
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_wait,
         help_heading = "Behaviour")]
@@ -144,6 +148,7 @@ pub(in crate::cli) fn recover_all(
         without: Vec::new(),
         started_empty: Vec::new(),
         save_only: false,
+        drop_v2_keys: false,
         wait,
         kubernetes: common.kubernetes.clone(),
         change: common.change,
@@ -246,7 +251,17 @@ impl Recovery<'_> {
             self.output.note(sanitize(&line));
         }
         check_disks(&copies.disks)?;
+        if !self.args.save_only {
+            self.check_v2_keys(&copies.v2_keys())?;
+        }
         Ok(copies)
+    }
+
+    fn check_v2_keys(&self, keys: &[String]) -> Result<(), CliError> {
+        if !self.args.drop_v2_keys {
+            ensure_no_v2_keys(keys)?;
+        }
+        Ok(())
     }
 
     fn destination(&self, copies: &DiskCopies) -> Result<PathBuf, CliError> {
@@ -312,7 +327,10 @@ impl Recovery<'_> {
             backup_dir: self.session.run.backups(),
         };
         let mut restore = ClusterRestore::plan(request, &self.args.etcd, self.output)?;
-        restore.is_complete = Some(rescued.is_complete);
+        // The snapshot may be that of an earlier run, so that the disks were not examined.
+        let dropped = &restore.planned.dropped_v2_keys;
+        self.check_v2_keys(dropped)?;
+        restore.is_complete = Some(rescued.is_complete && dropped.is_empty());
         rescued.adopt(&mut restore.planned)?;
         restore.apply(self.args.change, self.session, self.output)
     }

@@ -19,3 +19,4 @@ mod store;
 mod store_server;
 mod store_tls;
 mod timer;
+mod v2_keys;

@@ -94,7 +94,7 @@ fn writes_that_a_rollback_sets_aside_are_named(cluster: &Cluster) {
     let restore = [&RESTORE[..], &["--replace-running"]].concat();
     let mut run = Run::of(with_password(cluster, "new", &restore), TIMEOUT);
     // The run blocks at its next line of output.
-    run.wait_for(false, &["wait until 1 member of the new cluster"]);
+    run.wait_for(true, &["wait until 1 member of the new cluster"]);
     wait::until_true("a write to the restored data", TIMEOUT, || {
         etcdctl(cluster, "old", &["put", "precious", "1"])
     })

@@ -25,6 +25,7 @@ mod rejection;
 mod snapshot;
 mod split;
 mod token;
+mod v2_api;
 mod versions;
 mod view;
 
@@ -43,5 +44,6 @@ pub use observe::{observe, observe_all, observe_all_settled, observe_settled};
 pub use quorum::{MembershipChange, Quorum, QuorumRisk, QuorumStatus};
 pub use rejection::Rejection;
 pub use split::OtherCluster;
+pub use v2_api::{V2Contents, v2_contents};
 pub use versions::Versions;
 pub use view::{Alarm, ClusterView, MemberView, NOSPACE};

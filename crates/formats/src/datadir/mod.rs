@@ -10,10 +10,12 @@ mod go_json;
 mod protobuf;
 pub mod schema;
 mod snap;
+mod v2_keys;
 mod v2store;
 pub mod wal;
 
 pub use bootstrap::{BootstrapCluster, BootstrapMember, SameId, TERM};
 pub use crc::Checksum;
 pub use snap::{SnapError, SnapFile, bootstrap_snap, read_snap, snap_name};
+pub use v2_keys::V2Keys;
 pub use wal::{WalError, WalIdentity};

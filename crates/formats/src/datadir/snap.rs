@@ -4,6 +4,8 @@
 //! snapshot made of the v2 store's JSON and the configuration. The server finds the file by the
 //! term and index in a snapshot record of its WAL.
 
+use std::collections::BTreeMap;
+
 use prost::Message;
 
 use super::bootstrap::{BootstrapCluster, TERM};
@@ -49,8 +51,13 @@ impl SnapFile {
     /// # Errors
     /// The payload is not a v2 store.
     pub fn v2_keys(&self) -> Result<Vec<String>, SnapError> {
+        Ok(self.v2_top_level()?.into_keys().collect())
+    }
+
+    /// Returns those paths, and for each whether it is a directory.
+    pub(super) fn v2_top_level(&self) -> Result<BTreeMap<String, bool>, SnapError> {
         if self.store.is_empty() {
-            return Ok(Vec::new());
+            return Ok(BTreeMap::new());
         }
         let store: serde_json::Value = serde_json::from_slice(&self.store)
             .map_err(|_| SnapError("its v2 store is not JSON"))?;
@@ -58,7 +65,7 @@ impl SnapFile {
         Ok(keys
             .into_iter()
             .flatten()
-            .map(|(name, _)| format!("/{name}"))
+            .map(|(name, node)| (format!("/{name}"), node["Children"].is_object()))
             .collect())
     }
 }

@@ -8,6 +8,7 @@ mod managed;
 pub mod pod_log;
 mod service;
 mod user_path;
+mod v2_keys;
 
 pub use account::{Account, find_account};
 pub use host_file::HostFile;
@@ -16,5 +17,6 @@ pub use managed::{
 };
 pub use service::{FoundService, find_service, service_file, services_named, specifiers};
 pub use user_path::{TypedPath, link_resolver, resolve_user_path};
+pub use v2_keys::read_v2_keys;
 
 pub use crate::processes::Process;

@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 use std::thread;
 
+use etcdha_clients::etcd::{V2Contents, v2_contents};
 use etcdha_host::parallel_map;
+use etcdha_model::ClientUrl;
 use jiff::Timestamp;
 use tokio::runtime::Handle;
 
@@ -22,7 +24,7 @@ use crate::node::check::{SlowProbes, check_with};
 use crate::node::files::operator_node;
 use crate::node::identity;
 use crate::run::{Run, Unfinished};
-use crate::snapshot::schedule;
+use crate::snapshot::{schedule, v2_keys};
 use crate::{Cluster, ObserveError};
 
 /// What to examine.
@@ -81,7 +83,13 @@ pub fn examine(request: &DoctorRequest, run: &Run) -> Examination {
             |found, (report, inventory)| found.add_certificates(report, &inventory),
         );
         match join(overview) {
-            Ok(overview) => found.add_overview(overview),
+            Ok((overview, v2_contents)) => {
+                found.add_overview(overview);
+                if let Some(contents) = v2_contents {
+                    let message = v2_keys::lacking(&contents);
+                    found.add(Danger::Warning, Area::Backups, message, Some(v2_keys::FIX));
+                }
+            }
             Err(error) => found.add_outage(spec, run, &error),
         }
     });
@@ -95,16 +103,21 @@ fn join<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
         .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-async fn overview(request: &DoctorRequest, run: &Run) -> Result<Overview, ObserveError> {
-    let access = cluster_access(request.access.clone(), Some(&request.spec))?;
-    Ok(Overview::observe(
-        &access,
-        Some(&request.spec),
-        request.kubeconfig.as_deref(),
-        run,
-        true,
-    )
-    .await?)
+/// Observes the control plane, and what the v2 API of its etcd shows.
+async fn overview(
+    request: &DoctorRequest,
+    run: &Run,
+) -> Result<(Overview, Option<V2Contents>), ObserveError> {
+    let spec = Some(&request.spec);
+    let access = cluster_access(request.access.clone(), spec)?;
+    let kubeconfig = request.kubeconfig.as_deref();
+    let overview = Overview::observe(&access, spec, kubeconfig, run, true).await?;
+    let rows = overview.cluster.members.iter();
+    let members: Vec<ClientUrl> = rows
+        .filter(|row| row.live.is_some())
+        .filter_map(|row| row.client_urls.first()?.parse().ok())
+        .collect();
+    Ok((overview, v2_contents(&members, &access).await))
 }
 
 /// `certs check` refuses a host that is down, so those are left out.

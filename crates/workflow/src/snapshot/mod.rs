@@ -7,3 +7,4 @@ pub mod save;
 pub mod schedule;
 pub mod source;
 pub mod store;
+pub mod v2_keys;

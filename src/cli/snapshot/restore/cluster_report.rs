@@ -6,6 +6,7 @@ use etcdha_host::stat;
 use etcdha_model::{counted, shell_word};
 use etcdha_plan::{Action, Applied, Receipt, Step, StepRecord};
 use etcdha_workflow::cluster::restore::{ClusterRestoreRequest, PlannedRestore};
+use etcdha_workflow::snapshot::v2_keys;
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -178,6 +179,10 @@ impl Report for ClusterRestoreReport<'_> {
             } else {
                 "Acknowledged writes from before the failure may be missing."
             });
+        }
+        if !self.planned.dropped_v2_keys.is_empty() {
+            let keys = v2_keys::describe(&self.planned.dropped_v2_keys);
+            page.line(format!("The {} are only in the old data.", sanitize(&keys)));
         }
         let name = &self.request.spec.name;
         let Some(receipt) = &self.receipt else {

@@ -17,4 +17,4 @@ pub use reader::{LogEnd, Segment, SegmentError, SnapshotMark, log_end, read_segm
 pub use replay::Replay;
 pub use salvage::{Damage, Effect, Fragment, Log, LoggedEntry, Salvage, used_bytes};
 pub use segment::{SEGMENT_BYTES, SEGMENT_NAME, bootstrap_segment, empty_segment};
-pub use writes::{ClientWrites, client_writes};
+pub use writes::{ClientWrites, apply_v2_requests, client_writes};

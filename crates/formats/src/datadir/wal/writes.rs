@@ -10,6 +10,7 @@ use prost::encoding::{DecodeContext, decode_key, skip_field};
 use serde::{Deserialize, Serialize};
 
 use super::reader::for_each_entry;
+use crate::datadir::v2_keys::{V2Keys, V2Request};
 
 /// Every v3 request has this field. The v2 requests with which members up to 3.5 publish their
 /// names don't, and use the low field numbers for other things.
@@ -72,7 +73,26 @@ pub fn client_writes(segment: impl Read) -> io::Result<ClientWrites> {
     })
 }
 
-fn is_write(mut request: &[u8]) -> bool {
+/// Applies the requests in one segment to `keys`, up to its first damaged record.
+///
+/// # Errors
+/// The segment can't be read.
+pub fn apply_v2_requests(segment: impl Read, keys: &mut V2Keys) -> io::Result<()> {
+    let apply = |bytes: &[u8]| {
+        if let Ok(entry) = Entry::decode(bytes)
+            && entry.kind == 0
+        {
+            keys.apply(entry.index, &entry.data);
+        }
+    };
+    for_each_entry(segment, apply).map(drop)
+}
+
+fn is_write(request: &[u8]) -> bool {
+    is_v3_write(request) || V2Request::client_write(request).is_some()
+}
+
+fn is_v3_write(mut request: &[u8]) -> bool {
     let (mut has_header, mut writes) = (false, false);
     while let Ok((field, wire_type)) = decode_key(&mut request) {
         has_header |= field == HEADER;
@@ -91,17 +111,24 @@ mod tests {
     use super::super::record::{Encoder, Kind};
     use super::*;
     use crate::datadir::protobuf::put_bytes;
+    use crate::datadir::v2_keys::tests::payload;
 
     /// A segment with one entry for each list of request fields.
     fn segment(requests: &[&[u32]]) -> Vec<u8> {
-        let mut log = Encoder::default();
-        log.crc();
-        log.put(Kind::Metadata, &[8, 1, 16, 2]);
-        for (index, fields) in (1..).zip(requests) {
+        segment_of(requests.iter().map(|fields| {
             let mut data = Vec::new();
             for field in *fields {
                 put_bytes(&mut data, *field, b"x");
             }
+            data
+        }))
+    }
+
+    fn segment_of(payloads: impl IntoIterator<Item = Vec<u8>>) -> Vec<u8> {
+        let mut log = Encoder::default();
+        log.crc();
+        log.put(Kind::Metadata, &[8, 1, 16, 2]);
+        for (index, data) in (1..).zip(payloads) {
             let entry = Entry {
                 kind: 0,
                 term: 2,
@@ -130,6 +157,20 @@ mod tests {
 
         let found = client_writes(&segment(&[&[4, 100], &[6, 100], &[10, 100]])[..]).unwrap();
         assert_eq!((found.last, found.count), (Some((2, 2)), 2));
+    }
+
+    #[test]
+    fn a_write_through_the_v2_api_is_a_write() {
+        let log = segment_of([
+            payload("PUT", "/0/version"),
+            payload("PUT", "/1/service/pg"),
+            payload("SYNC", ""),
+        ]);
+        let found = client_writes(&log[..]).unwrap();
+        assert_eq!((found.last, found.count), (Some((2, 2)), 1));
+        let mut keys = V2Keys::default();
+        apply_v2_requests(&log[..], &mut keys).unwrap();
+        assert_eq!(keys.into_paths(), ["/service"]);
     }
 
     #[test]

@@ -14,9 +14,10 @@ use std::collections::BTreeSet;
 use etcdha_formats::datadir::wal::LogEnd;
 use etcdha_model::{ClusterId, MemberId, counted};
 
-use super::disk::Disk;
+use super::disk::{Disk, v2_keys_on};
 use super::earlier::PastEvents;
 use super::history::{History, fragments};
+use crate::snapshot::v2_keys;
 
 /// The start of a plan's note if nothing is lost. A later run reads it from the receipt.
 pub(super) const COMPLETE_PREFIX: &str = "Every acknowledged write is in it";
@@ -29,11 +30,18 @@ pub(super) struct Verdict {
     voters: usize,
     /// Why writes may be missing; empty if it is proven that none is.
     doubts: Vec<String>,
+    /// The keys of the v2 API on the disks, which no history has.
+    v2_keys: Vec<String>,
 }
 
 impl Verdict {
     /// True if it is proven to have every acknowledged write.
     pub(super) fn is_complete(&self) -> bool {
+        self.has_all_v3_writes() && self.v2_keys.is_empty()
+    }
+
+    /// True if it is proven to have every acknowledged write of the v3 API.
+    pub(super) fn has_all_v3_writes(&self) -> bool {
         self.doubts.is_empty()
     }
 
@@ -44,15 +52,22 @@ impl Verdict {
 
     /// The verdict in a sentence, for a history that ends at this revision.
     pub(super) fn sentence(&self, revision: i64) -> String {
+        let disks = counted(self.voters, "disk");
+        let proof = format!("{} of {disks} could be read", self.witnesses);
         if self.is_complete() {
-            let disks = counted(self.voters, "disk");
-            return format!(
-                "{COMPLETE_PREFIX}: {} of {disks} could be read.",
-                self.witnesses
-            );
+            return format!("{COMPLETE_PREFIX}: {proof}.");
         }
-        let doubts = self.doubts.join("; ");
-        format!("Writes after revision {revision} may be missing: {doubts}.")
+        let about_v3 = if self.has_all_v3_writes() {
+            format!("It has every acknowledged write of the v3 API: {proof}.")
+        } else {
+            let doubts = self.doubts.join("; ");
+            format!("Writes after revision {revision} may be missing: {doubts}.")
+        };
+        if self.v2_keys.is_empty() {
+            return about_v3;
+        }
+        let lacking = v2_keys::describe(&self.v2_keys);
+        format!("The snapshot lacks the {lacking}. {about_v3}")
     }
 }
 
@@ -109,6 +124,7 @@ pub(super) fn verdict(history: &History<'_>, disks: &[Disk], past: &PastEvents) 
         witnesses: found,
         voters,
         doubts,
+        v2_keys: v2_keys_on(disks),
     }
 }
 

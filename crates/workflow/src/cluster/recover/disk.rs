@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
-use etcdha_formats::datadir::read_snap;
-use etcdha_formats::datadir::wal::{Log, LogEnd, SEGMENT_BYTES, Salvage, used_bytes};
+use etcdha_formats::datadir::wal::{Effect, Log, LogEnd, SEGMENT_BYTES, Salvage, used_bytes};
+use etcdha_formats::datadir::{V2Keys, read_snap};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::scratch_dir::{ScratchDir, leftovers};
 use etcdha_host::staged_dir::{create_file, make_dir};
@@ -42,6 +42,16 @@ impl DiskCopies {
     pub fn scratch(&self) -> PathBuf {
         self.scratch.path()
     }
+
+    /// Returns the keys of the v2 API that any of the disks shows.
+    pub fn v2_keys(&self) -> Vec<String> {
+        v2_keys_on(&self.disks)
+    }
+}
+
+pub(super) fn v2_keys_on(disks: &[Disk]) -> Vec<String> {
+    let keys: BTreeSet<_> = disks.iter().flat_map(|disk| &disk.v2_keys).collect();
+    keys.into_iter().cloned().collect()
 }
 
 /// What one member's disk holds.
@@ -60,6 +70,8 @@ pub struct Disk {
     pub(super) database_damage: Option<String>,
     /// Index and voters of the newest intact raft snapshot.
     pub(super) snap: Option<(u64, BTreeSet<u64>)>,
+    /// The top-level keys of the v2 API that this snapshot and the intact log entries show.
+    pub(super) v2_keys: Vec<String>,
 }
 
 /// Why the disks can't be examined.
@@ -230,6 +242,7 @@ fn copy_disk(survivor: &Survivor, to: &Path) -> Result<Disk, CollectError> {
         databases: Vec::new(),
         database_damage: Some("there is none".to_owned()),
         snap: None,
+        v2_keys: Vec::new(),
     };
     copy_log(&survivor.log_dir, to, &mut disk)?;
     let from = &survivor.snap_dir;
@@ -240,12 +253,42 @@ fn copy_disk(survivor: &Survivor, to: &Path) -> Result<Disk, CollectError> {
         }
         disk.databases.extend(examined);
     }
+    let mut v2_keys = V2Keys::default();
     for name in names(from, ".snap")? {
-        let snap = read_snap(&read(&from.join(name))?).ok();
-        let snap = snap.map(|snap| (snap.index, BTreeSet::from_iter(snap.voters)));
-        disk.snap = disk.snap.max(snap);
+        let Ok(snap) = read_snap(&read(&from.join(name))?) else {
+            continue;
+        };
+        if snap.index > v2_keys.snap_index()
+            && let Ok(keys) = V2Keys::in_snap(&snap)
+        {
+            v2_keys = keys;
+        }
+        let voters = BTreeSet::from_iter(snap.voters);
+        disk.snap = disk.snap.max(Some((snap.index, voters)));
     }
+    apply_log(&disk, &mut v2_keys)?;
+    disk.v2_keys = v2_keys.into_paths();
     Ok(disk)
+}
+
+/// Applies the disk's intact requests, including those after any damage.
+fn apply_log(disk: &Disk, v2_keys: &mut V2Keys) -> Result<(), FileError> {
+    let mut loaded = None;
+    let mut segment = Vec::new();
+    for fragment in &disk.log.fragments {
+        for (index, entry) in (fragment.first..).zip(&fragment.entries) {
+            if index <= v2_keys.snap_index() || !matches!(entry.effect, Effect::Request(_)) {
+                continue;
+            }
+            if loaded != Some(entry.segment) {
+                segment = files::read(&disk.segments[entry.segment])?;
+                loaded = Some(entry.segment);
+            }
+            let payload = segment.get(entry.offset..entry.offset + entry.length);
+            v2_keys.apply(index, payload.unwrap_or_default());
+        }
+    }
+    Ok(())
 }
 
 fn copy_log(from: &HostPath, to: &Path, disk: &mut Disk) -> Result<(), FileError> {

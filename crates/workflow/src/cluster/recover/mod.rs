@@ -31,7 +31,7 @@ pub use earlier::{EarlierRecovery, PastEvents, unused_name};
 pub use observe::{RecoveryObservation, Survivor, observe};
 #[cfg(test)]
 pub(crate) use plan::REFUSALS;
-pub use plan::check_disks;
+pub use plan::{check_disks, ensure_no_v2_keys};
 pub use rescue::{Rescue, RescueEvents, Rescued};
 
 /// The command name of its plans in receipts.

@@ -10,10 +10,12 @@ use super::disk::Disk;
 use super::history::fragments;
 use super::observe::RecoveryObservation;
 use crate::Refusal;
+use crate::snapshot::v2_keys;
 
 /// Every refusal of this command; `docs/refusals.md` explains each.
 #[cfg(test)]
-pub(crate) const REFUSALS: [&str; 8] = [
+pub(crate) const REFUSALS: [&str; 9] = [
+    "v2-data",
     "user-needed",
     "host-not-given-up",
     "quorum-lives",
@@ -106,6 +108,23 @@ pub fn check_disks(disks: &[Disk]) -> Result<(), Refusal> {
         ));
     }
     Ok(())
+}
+
+/// Refuses to recover a cluster that has keys of the v2 API: a recovery passes through a snapshot.
+///
+/// # Errors
+/// `v2-data`.
+pub fn ensure_no_v2_keys(keys: &[String]) -> Result<(), Refusal> {
+    if keys.is_empty() {
+        return Ok(());
+    }
+    let what = format!(
+        "the disks hold {}, which the recovered cluster would not have",
+        v2_keys::describe(keys)
+    );
+    let fix = "add --drop-v2-keys; the old data is kept, and docs/restore.md shows how to copy the \
+               keys from there";
+    Err(Refusal::new("v2-data", what, fix))
 }
 
 fn find_pair<T>(all: &[T], predicate: impl Fn(&T, &T) -> bool) -> Option<(&T, &T)> {

@@ -135,6 +135,8 @@ impl Rescue<'_> {
         let mut notes = vec![verdict.sentence(revision)];
         if verdict.is_complete() {
             events.note(&notes[0]);
+        } else if verdict.has_all_v3_writes() {
+            events.warn(&notes[0]);
         } else {
             notes.extend(history.modified().map(|modified| {
                 let age = Timestamp::now().duration_since(modified);

@@ -73,6 +73,7 @@ fn disk(id: u64, database: Option<u64>, fragments: Vec<Fragment>) -> Disk {
         },
         segments: Vec::new(),
         log_modified: None,
+        v2_keys: Vec::new(),
         databases: Vec::from_iter(database),
         database_damage: None,
         snap: None,

@@ -10,6 +10,7 @@ use super::observed::{MemberSupervisor, Observed};
 use super::preflight;
 use crate::apiserver::nodes::FoundManifest;
 use crate::snapshot::restore::{Digest, ObservedSnapshot, downgrade_note};
+use crate::snapshot::v2_keys;
 
 pub(super) fn headline(request: &ClusterRestoreRequest, count: usize) -> String {
     let members = match count {
@@ -81,6 +82,14 @@ pub(super) fn notes(
             format!("Now: {now}. What was written after the snapshot will be lost.")
         }
     });
+    let dropped = observed.dropped_v2_keys(cluster.cluster_id);
+    if !dropped.is_empty() {
+        notes.push(format!(
+            "The cluster's {} will be lost: no snapshot contains them. They remain only in the \
+             old data.",
+            v2_keys::describe(&dropped)
+        ));
+    }
     notes.push(format!(
         "Revisions begin with {}, and all before it count as compacted: watches and informers from \
          before fail, so that clients list again. Otherwise they would wait for revisions they have \

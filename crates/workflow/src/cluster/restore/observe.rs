@@ -19,7 +19,7 @@ use etcdha_host::stat;
 use etcdha_host::systemd;
 use etcdha_host::tcp::{TcpProbeResult, probe};
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName};
-use etcdha_plan::{MARK, SET_ASIDE, client_writes};
+use etcdha_plan::{MARK, SET_ASIDE, client_writes, v2_keys};
 use futures_util::future::join_all;
 
 use super::ClusterRestoreRequest;
@@ -247,6 +247,7 @@ fn data(node: &Node, data_dir: &Path, wal_dir: Option<&Path>) -> Result<Observed
     Ok(ObservedData {
         last_write: writes.and_then(|writes| writes.last),
         is_log_readable: writes.is_some(),
+        v2_keys: v2_keys(node, &data_dir.path.join("member/snap"), &log).unwrap_or_default(),
         is_mount: is_mount(node, &data_dir.path)?,
         is_wal_mount,
         has_member: stat::exists(node.path(data_dir.path.join("member")))?,

@@ -41,6 +41,17 @@ pub struct Observed {
 }
 
 impl Observed {
+    /// Returns the keys of the v2 API that a restore to this cluster would drop.
+    pub(super) fn dropped_v2_keys(&self, restored: ClusterId) -> Vec<String> {
+        let data = self
+            .members
+            .iter()
+            .filter_map(|member| member.data.as_ref());
+        let replaced = data.filter(|data| data.identity.is_none_or(|(_, id)| id != restored));
+        let keys: BTreeSet<_> = replaced.flat_map(|data| &data.v2_keys).collect();
+        keys.into_iter().cloned().collect()
+    }
+
     /// Returns a `--without` name that is neither in the cluster file nor an undeclared member.
     pub fn unknown_left_out<'a>(&self, request: &'a ClusterRestoreRequest) -> Option<&'a NodeName> {
         let mut without = request.without.iter();
@@ -207,6 +218,8 @@ pub struct ObservedData {
     pub last_write: Option<(u64, u64)>,
     /// True if that log could be read.
     pub is_log_readable: bool,
+    /// The top-level keys of the v2 API in this data, as far as it could be read.
+    pub v2_keys: Vec<String>,
     /// Directories in which earlier restores have kept data.
     pub old_dirs: Vec<PathBuf>,
     /// Directories in which earlier runs have staged new data.

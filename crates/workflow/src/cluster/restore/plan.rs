@@ -41,6 +41,8 @@ pub struct PlannedRestore {
     pub cluster: RestoredCluster,
     /// Old data directories by node, apart from those that this plan sets aside.
     pub old_data_dirs: Vec<(NodeName, PathBuf)>,
+    /// The keys of the v2 API that only the replaced data has.
+    pub dropped_v2_keys: Vec<String>,
     /// When the restore was verified, if it was.
     pub verified_at: Option<jiff::Timestamp>,
 }
@@ -116,6 +118,7 @@ pub fn plan(
             steps,
         },
         old_data_dirs: old_data_dirs(observed),
+        dropped_v2_keys: observed.dropped_v2_keys(cluster.cluster_id),
         cluster,
         verified_at,
     })

@@ -14,6 +14,7 @@ use super::{ClusterRestoreRequest, DEFAULT_BUMP, access, undeclared, urls};
 use crate::Refusal;
 use crate::apiserver::nodes::FoundManifest;
 use crate::snapshot::restore::RestoredIds;
+use crate::snapshot::v2_keys::describe as describe_v2_keys;
 
 /// Ids of the refusals, beside those of `snapshot restore` for one member.
 #[cfg(test)]
@@ -331,19 +332,30 @@ pub(super) fn check_running_cluster(
         return Err(Refusal::new("bump-too-small", what, fix));
     }
     // Members that lost their data bootstrap a new cluster on their own, which has nothing to lose.
-    let is_running = others().any(|member| member.has_quorum && member.revision.0 > snapshot);
-    if request.replace_running || !is_running {
+    let is_ahead = others().any(|member| member.has_quorum && member.revision.0 > snapshot);
+    // Writes through the v2 API do not raise the revision.
+    let v2_keys = new.map_or_else(Vec::new, |new| observed.dropped_v2_keys(new));
+    let serves_v2_keys = !v2_keys.is_empty() && others().any(|member| member.has_quorum);
+    if request.replace_running || !(is_ahead || serves_v2_keys) {
         return Ok(());
+    }
+    let mut losses = Vec::new();
+    let mut fix = "keep what it has first: etcdha snapshot save".to_owned();
+    if is_ahead {
+        losses.push(lost(snapshot, newest));
+    }
+    if serves_v2_keys {
+        losses.push(format!("its {}", describe_v2_keys(&v2_keys)));
+        fix += ", and a v2 client for the keys of that API, which no snapshot contains";
     }
     let names: Vec<_> = others().map(|member| member.name.to_string()).collect();
     let what = format!(
         "the cluster is running: {} answer{}, at revision {newest}\n{} would be lost",
         names.join(", "),
         if names.len() == 1 { "s" } else { "" },
-        lost(snapshot, newest)
+        losses.join(" and ")
     );
-    let fix = "keep what it has first: etcdha snapshot save; to replace it anyway: \
-               --replace-running";
+    fix += "; to replace it anyway: --replace-running";
     Err(Refusal::new("cluster-lives", what, fix))
 }
 

@@ -84,6 +84,7 @@ fn member(spec: &MemberSpec) -> ObservedMember {
             is_log_blank: false,
             last_write: None,
             is_log_readable: false,
+            v2_keys: Vec::new(),
             old_dirs: Vec::new(),
             staged_dirs: Vec::new(),
         }),
@@ -236,6 +237,25 @@ fn everything_that_can_fail_comes_before_the_first_stop() {
     }
     assert_eq!(planned.cluster.first_revision, 1_000_005_000);
     assert_eq!(planned.cluster.hash_kv, 77);
+}
+
+#[test]
+fn a_running_cluster_with_v2_keys_is_replaced_only_on_request() {
+    let mut request = request();
+    let mut observed = observed(&request);
+    observed.members[1].data.as_mut().unwrap().v2_keys = vec!["/service".into()];
+    let is_announced = |request: &ClusterRestoreRequest, observed: &Observed| {
+        let notes = plan(request, observed).unwrap().plan.notes.join("\n");
+        notes.contains("keys of the v2 API (/service) will be lost")
+    };
+    assert!(is_announced(&request, &observed));
+
+    observed.running.push(running("m1", OLD, REVISION, true));
+    let refusal = plan(&request, &observed).unwrap_err();
+    assert_eq!(refusal.id, "cluster-lives");
+    assert!(refusal.what.contains("v2 API (/service)"), "{refusal:?}");
+    request.replace_running = true;
+    assert!(is_announced(&request, &observed));
 }
 
 #[test]

@@ -5,9 +5,6 @@
 //! writes. So every source of member lists is consulted: the snapshot, the databases on the hosts,
 //! and the running members.
 
-use std::fs::File;
-
-use std::sync::Arc;
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Connection};

@@ -2,7 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_clients::etcd::{self, ClusterAccess, ClusterError, ClusterView, Connection};
+use etcdha_clients::etcd::{
+    self, ClusterAccess, ClusterError, ClusterView, Connection, V2Contents,
+};
 use etcdha_clients::s3::{S3Access, S3Client, S3Error};
 use etcdha_formats::snapshot::packing::{self, PackOptions};
 use etcdha_host::files::{self, FileError};
@@ -54,6 +56,8 @@ impl SaveRequest {
 pub struct Observed {
     /// The cluster.
     pub view: ClusterView,
+    /// What its v2 API shows.
+    pub v2_contents: Option<V2Contents>,
     /// The member at the endpoint that was named.
     pub pinned: Option<(ClientUrl, MemberId)>,
     /// The main destination, followed by those of the copies.
@@ -118,8 +122,14 @@ pub async fn observe(
             Some((endpoint.clone(), status.member_id))
         }
     };
+    let view = etcd::observe(access).await?;
+    let members = match &request.endpoint {
+        Some(endpoint) => vec![endpoint.clone()],
+        None => view.live_endpoints(),
+    };
     Ok(Observed {
-        view: etcd::observe(access).await?,
+        v2_contents: etcd::v2_contents(&members, access).await,
+        view,
         pinned,
         destinations,
         spool_dir,

@@ -8,6 +8,7 @@ use super::choose::{self, Candidate};
 use super::fetch::SpoolAt;
 use super::observe::{Observed, SaveRequest};
 use crate::Refusal;
+use crate::snapshot::v2_keys;
 
 /// The space that must stay free in addition to the snapshot, in bytes.
 pub(super) const RESERVED_BYTES: u64 = 16 << 20;
@@ -87,7 +88,10 @@ pub fn plan(request: &SaveRequest, observed: Observed) -> Result<SavePlan, Refus
             },
         ));
     }
-    let warnings = warnings(&view);
+    let mut warnings = warnings(&view);
+    if let Some(contents) = &observed.v2_contents {
+        warnings.push(format!("{}; {}", v2_keys::lacking(contents), v2_keys::FIX));
+    }
     Ok(SavePlan {
         candidates,
         location,

@@ -1,0 +1,60 @@
+//! Asks a running cluster whether clients keep keys in etcd's v2 API, which is JSON over HTTP.
+
+use std::time::Duration;
+
+use etcdha_host::http::request::{HttpTls, get};
+use etcdha_model::ClientUrl;
+use serde::Deserialize;
+
+use super::access::ClusterAccess;
+
+/// A member answers from its memory, and the answer only leads to a warning.
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What the v2 API of a cluster shows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum V2Contents {
+    /// These top-level keys, at least one. Names that begin with `_` are never listed.
+    Keys(Vec<String>),
+    /// Nothing, because it has a password of its own.
+    Protected,
+}
+
+#[derive(Deserialize)]
+struct Listing {
+    node: ListedKey,
+}
+
+#[derive(Deserialize)]
+struct ListedKey {
+    #[serde(default)]
+    key: String,
+    #[serde(default)]
+    nodes: Vec<ListedKey>,
+}
+
+/// Asks these members in turn, since the API may be switched on for only one of them. Returns
+/// `None` if none of them shows a key, which does not prove that there is none.
+pub async fn v2_contents(members: &[ClientUrl], access: &ClusterAccess) -> Option<V2Contents> {
+    let tls = access.tls.as_ref().map(HttpTls::from);
+    let timeout = TIMEOUT.min(access.timeout);
+    for member in members {
+        let path = "/v2/keys/?sorted=true";
+        let Ok(response) = get(&access.hosts, &member.0, path, tls.as_ref(), timeout).await else {
+            continue;
+        };
+        if response.status == 401 {
+            return Some(V2Contents::Protected);
+        }
+        if let Ok(listing) = serde_json::from_str::<Listing>(&response.body) {
+            let keys: Vec<_> = listing
+                .node
+                .nodes
+                .into_iter()
+                .map(|node| node.key)
+                .collect();
+            return (!keys.is_empty()).then_some(V2Contents::Keys(keys));
+        }
+    }
+    None
+}
