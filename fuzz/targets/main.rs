@@ -30,6 +30,7 @@ targets! {
     cfssl_json
     cluster_file
     duration
+    encryption_config
     etcd_records
     etcd_url
     frontend_file

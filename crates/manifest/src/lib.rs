@@ -5,6 +5,7 @@
 pub mod apiserver;
 mod attempt;
 pub mod bootstrap;
+pub mod encryption_config;
 mod error;
 mod etcd_address;
 pub mod etcd_edit;

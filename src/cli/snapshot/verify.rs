@@ -8,6 +8,7 @@ use etcdha_formats::snapshot::verify::{
 };
 use etcdha_model::SnapshotLocation;
 use etcdha_model::hex;
+use etcdha_workflow::snapshot::encryption_keys_note;
 use etcdha_workflow::snapshot::inspect::{COPY_INSTEAD, COPY_LACKS, snapshot_verify};
 use serde::Serialize;
 
@@ -56,6 +57,13 @@ struct VerifyReport {
     found: Verification,
 }
 
+impl VerifyReport {
+    fn encryption_keys(&self) -> &[String] {
+        let contents = self.found.contents.as_ref();
+        contents.map_or(&[], |contents| &contents.encryption_keys)
+    }
+}
+
 impl Report for VerifyReport {
     const KIND: &'static str = "SnapshotVerification";
 
@@ -77,6 +85,7 @@ impl Report for VerifyReport {
             entries: contents.map(|contents| contents.entries),
             members: contents.map(|contents| contents.members.len() as u64),
             free_percent: contents.map(free_percent),
+            encryption_keys: self.encryption_keys().to_vec(),
             findings: found.findings.iter().map(finding).collect(),
         }
     }
@@ -92,6 +101,9 @@ impl Report for VerifyReport {
             page.line(format!("… and {} more", count(all - listed)));
         }
         page.line(verdict(&self.place, found));
+        if let Some(note) = encryption_keys_note(self.encryption_keys()) {
+            page.line(sanitize(&note).into_owned());
+        }
         if found
             .findings
             .iter()

@@ -5,6 +5,7 @@ mod cluster_restore;
 mod cluster_services;
 mod cluster_systemd;
 mod drill;
+mod encrypted;
 mod faults;
 mod first_run;
 mod fixture;

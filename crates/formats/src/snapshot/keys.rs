@@ -11,6 +11,7 @@
 
 use std::collections::HashSet;
 
+use super::encrypted_values::ENCRYPTED;
 use super::error::SnapshotError;
 use super::live_keys::{CAPACITY, Changes, LiveEntries, SectionChanges};
 use super::meta_bucket::MetaBucket;
@@ -58,6 +59,8 @@ pub(super) struct KeyStats {
     pub(super) live: Option<LiveEntries>,
     /// Live keys whose lease is missing.
     pub(super) orphans: Orphans,
+    /// True if Kubernetes has encrypted a value, whether or not it is live.
+    pub(super) has_encrypted_values: bool,
 }
 
 /// Live keys whose lease is missing, in file order.
@@ -191,6 +194,7 @@ impl<'a> KeyScan<'a> {
                 }
                 section.has_orphans |= self.is_orphan(&change);
             }
+            section.has_encrypted_values |= change.value.starts_with(ENCRYPTED);
             if let Some(recorder) = recorder.as_mut().filter(|_| !self.is_later(revision)) {
                 recorder.record(section.entries, change.key, revision.is_tombstone);
             }
@@ -292,6 +296,7 @@ impl<'a> KeyScan<'a> {
             hash: 0,
             live,
             orphans: Orphans::default(),
+            has_encrypted_values: sections.iter().any(|section| section.has_encrypted_values),
         };
         // etcd skips nothing where nothing is alive.
         let keeps_all = keys.live.as_ref().is_none_or(|live| live.count == 0);
@@ -362,6 +367,7 @@ struct Section {
     recent: Checksum,
     /// True if a change refers to a missing lease, whether or not its key is live.
     has_orphans: bool,
+    has_encrypted_values: bool,
     /// The age of the most recent entries, which are in none of the checksums yet.
     age: Age,
 }

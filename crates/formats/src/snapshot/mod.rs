@@ -5,6 +5,7 @@
 
 mod clock_skew;
 mod digest;
+mod encrypted_values;
 mod error;
 mod hash_kv;
 pub mod inspect;
@@ -27,6 +28,7 @@ pub mod verify;
 
 pub use clock_skew::is_in_future;
 pub use digest::{digest, digest_while};
+pub use encrypted_values::{ValueGroup, value_groups};
 pub use error::{EntryError, SnapshotError};
 pub use hash_kv::{HashKv, hash_kv, hash_kv_compacted_at};
 pub use meta_bucket::{MetaBucket, MetaValueError, StorageVersion, current_revision};

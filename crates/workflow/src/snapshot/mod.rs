@@ -1,6 +1,7 @@
 //! Workflows for snapshot files: saving, storing, inspecting, scheduling and testing them.
 
 pub mod drill;
+mod encryption_keys;
 pub mod inspect;
 pub mod restore;
 pub mod save;
@@ -8,3 +9,5 @@ pub mod schedule;
 pub mod source;
 pub mod store;
 pub mod v2_keys;
+
+pub use encryption_keys::encryption_keys_note;

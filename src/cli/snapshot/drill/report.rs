@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use etcdha_workflow::snapshot::drill::{DrillPlan, DrillResult};
+use etcdha_workflow::snapshot::encryption_keys_note;
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -121,6 +122,7 @@ impl Report for DrillReport<'_> {
             restore_seconds: timings.restore.as_secs_f64(),
             boot_seconds: timings.boot.as_secs_f64(),
             compare_seconds: timings.compare.as_secs_f64(),
+            encryption_keys: plan.summary.encryption_keys.clone(),
             checks: checks.collect(),
             spot_keys: spotted.collect(),
             warnings: plan.warnings.clone(),
@@ -162,6 +164,9 @@ impl Report for DrillReport<'_> {
             counted(drilled.hash_kv.live_keys.unwrap_or_default(), "key"),
             self.age()
         ));
+        if let Some(note) = encryption_keys_note(&plan.summary.encryption_keys) {
+            page.line(sanitize(&note).into_owned());
+        }
         if !drilled.is_verified() {
             page.hint("Next: save another snapshot (etcdha snapshot save) and drill that");
         }

@@ -21,6 +21,8 @@ pub struct SnapshotSummary {
     pub cluster_version: Option<String>,
     /// The minor release that a pending downgrade leads to.
     pub downgrade_to: Option<String>,
+    /// The keys of Kubernetes' encryption at rest that live values need, such as `aescbc:v1:key1`.
+    pub encryption_keys: Vec<String>,
     /// Active alarms.
     pub alarms: Vec<AlarmMember>,
     /// Names of the members.
@@ -60,6 +62,7 @@ impl SnapshotSummary {
             storage_version: contents.meta.storage_version,
             cluster_version: contents.cluster_version,
             downgrade_to: contents.downgrade_to,
+            encryption_keys: contents.encryption_keys,
             alarms: contents.alarms,
             members: contents.members,
             page_size,

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 
 use prost::Message;
 
+use super::super::encrypted_values::encryption_keys;
 use super::super::error::SnapshotError;
 use super::super::hash_kv::HashKv;
 use super::super::keys::{KeyScan, Orphans};
@@ -47,6 +48,7 @@ pub(super) struct Contents<'f> {
     members: Vec<String>,
     cluster_version: Option<String>,
     downgrade_to: Option<String>,
+    encryption_keys: Vec<String>,
 }
 
 impl<'f> Contents<'f> {
@@ -74,6 +76,7 @@ impl<'f> Contents<'f> {
             members: Vec::new(),
             cluster_version: None,
             downgrade_to: None,
+            encryption_keys: Vec::new(),
         };
         let meta = contents.prepare(image, &buckets)?;
         for bucket in &buckets {
@@ -99,6 +102,7 @@ impl<'f> Contents<'f> {
             meta: contents.meta,
             cluster_version: contents.cluster_version,
             downgrade_to: contents.downgrade_to,
+            encryption_keys: contents.encryption_keys,
             hash_kv: contents.hash_kv.filter(|_| is_valid),
         })
     }
@@ -125,6 +129,10 @@ impl<'f> Contents<'f> {
                 let hash = self.outputs.hash.then(|| HashKv::of(&keys, meta, None));
                 self.hash_kv = hash;
                 self.orphans = keys.orphans;
+                if keys.has_encrypted_values {
+                    self.encryption_keys =
+                        encryption_keys(image, bucket, keys.live, &self.progress)?;
+                }
                 return Ok(reached);
             }
             Err(error) if error.is_damage() => error,

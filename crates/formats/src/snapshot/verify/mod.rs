@@ -89,6 +89,8 @@ pub struct VerifiedContents {
     pub cluster_version: Option<String>,
     /// The minor release that a pending downgrade leads to.
     pub downgrade_to: Option<String>,
+    /// The keys of Kubernetes' encryption at rest that live values need, such as `aescbc:v1:key1`.
+    pub encryption_keys: Vec<String>,
     /// Its HashKV; absent if it was not requested, or if an error makes it meaningless.
     pub hash_kv: Option<HashKv>,
 }

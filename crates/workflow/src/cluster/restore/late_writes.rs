@@ -52,7 +52,7 @@ pub(super) fn check(
     let mut behind: Vec<_> = running
         .filter(|member| member.has_quorum && member.revision.0 < revision)
         .collect();
-    if behind.len() > 1 && request.last_writes.is_some() {
+    if behind.len() > 1 && request.is_recovery() {
         behind.clear();
     }
     let mut logs = Vec::new();

@@ -10,6 +10,7 @@
 
 mod access;
 mod bootstrap_guard;
+mod encryption;
 mod etcd_pod;
 mod etcd_unit;
 mod late_writes;
@@ -88,6 +89,11 @@ impl ClusterRestoreRequest {
     /// True for a member that is lost for good.
     pub fn is_left_out(&self, name: &NodeName) -> bool {
         self.without.contains(name)
+    }
+
+    /// True if the snapshot was built from the members' own disks.
+    fn is_recovery(&self) -> bool {
+        self.last_writes.is_some()
     }
 
     /// The members of the new cluster, in the file's order.

@@ -24,6 +24,7 @@ use futures_util::future::join_all;
 
 use super::ClusterRestoreRequest;
 use super::access::user_of;
+use super::encryption::{self, FoundEncryption};
 use super::observed::{
     FoundEtcd, InspectedSnapshot, MemberSupervisor, Observed, ObservedApiserver, ObservedData,
     ObservedMember,
@@ -123,6 +124,7 @@ pub async fn observe(
         kubeadm_lacks_state: bootstrap_guard::kubeadm_lacks_state(request, &apiservers, access)
             .await,
         undeclared: undeclared?,
+        stored_values: encryption::stored_values(request, &snapshot, &apiservers)?,
         snapshot,
         self_ids: snapshot::restore::self_ids(),
         members,
@@ -304,6 +306,7 @@ async fn apiserver(
         host: node.host.clone(),
         manifest: find_manifest(&node, member, spec)?,
         is_set_aside: false,
+        encryption: FoundEncryption::None,
         target: None,
         ready: Err("it has no manifest".to_owned()),
     };
@@ -320,6 +323,7 @@ async fn apiserver(
     let FoundManifest::One(manifest) = &seen.manifest else {
         return Ok(seen);
     };
+    seen.encryption = encryption::find(&node, &manifest.text)?;
     let mut nodes = node::identity::reachable(spec, control_plane(spec));
     nodes.push(operator_node());
     let candidates = credential_candidates(

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use etcdha_clients::etcd::Rejection;
-use etcdha_formats::snapshot::HashKv;
+use etcdha_formats::snapshot::{HashKv, ValueGroup};
 use etcdha_host::Host;
 use etcdha_manifest::EtcdService;
 use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, NodeName, Revision};
 use etcdha_plan::{ApiserverTarget, OwnerIds, RestoreMark};
 
 use super::ClusterRestoreRequest;
+use super::encryption::FoundEncryption;
 use super::undeclared::UndeclaredMember;
 use crate::apiserver::nodes::FoundManifest;
 use crate::snapshot::restore::{ObservedDir, ObservedSnapshot};
@@ -20,6 +21,8 @@ use crate::snapshot::restore::{ObservedDir, ObservedSnapshot};
 pub struct Observed {
     /// The snapshot.
     pub snapshot: InspectedSnapshot,
+    /// How its values are encrypted; empty if that matters to no apiserver.
+    pub stored_values: BTreeSet<ValueGroup>,
     /// The user and group that etcdha runs as.
     pub self_ids: OwnerIds,
     /// The members of the new cluster, in the file's order.
@@ -237,6 +240,8 @@ pub struct ObservedApiserver {
     pub manifest: FoundManifest,
     /// True if the manifest was set aside.
     pub is_set_aside: bool,
+    /// Its encryption configuration.
+    pub encryption: FoundEncryption,
     /// How to connect to it; `None` if there is no CA to verify it with.
     pub target: Option<ApiserverTarget>,
     /// Whether it is ready, or why not.

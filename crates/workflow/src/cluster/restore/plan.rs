@@ -28,7 +28,7 @@ use super::preflight::{self, Revisions};
 use super::stages::{
     ensure_backup_path_free, ensure_free_space, ids, restored_members, stages, validated_snapshot,
 };
-use super::{access, bootstrap_guard, late_writes};
+use super::{access, bootstrap_guard, encryption, late_writes};
 use crate::Refusal;
 use crate::apiserver::nodes::{ApiserverManifest, FoundManifest};
 
@@ -78,6 +78,7 @@ pub fn plan(
         deadline_seconds: request.wait_seconds,
     };
     let is_verified = is_verified(observed, cluster.cluster_id);
+    let mut notes = notes(request, observed, snapshot, &cluster, is_verified);
     if is_verified {
         preflight::ensure_not_restored_before(request, observed, cluster.cluster_id)?;
         // A member that was replaced since has another ID.
@@ -87,6 +88,8 @@ pub fn plan(
     } else {
         let users = observed.snapshot.users.as_ref();
         access::ensure_snapshot_knows_user(users, observed.user.as_deref())?;
+        let keys = &snapshot.summary.encryption_keys;
+        notes.extend(encryption::check(request, observed, keys)?);
         preflight::ensure_beyond_earlier_restores(observed, revisions)?;
         preflight::check_running_cluster(request, observed, &ids, revisions)?;
         ensure_free_space(request, observed, snapshot, &stages)?;
@@ -114,7 +117,7 @@ pub fn plan(
             command: "snapshot restore --cluster".into(),
             headline: headline(request, stages.len()),
             checked: checked(observed, snapshot),
-            notes: notes(request, observed, snapshot, &cluster, is_verified),
+            notes,
             steps,
         },
         old_data_dirs: old_data_dirs(observed),

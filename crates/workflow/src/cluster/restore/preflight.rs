@@ -18,7 +18,8 @@ use crate::snapshot::v2_keys::describe as describe_v2_keys;
 
 /// Ids of the refusals, beside those of `snapshot restore` for one member.
 #[cfg(test)]
-pub(crate) const REFUSALS: [&str; 19] = [
+pub(crate) const REFUSALS: [&str; 20] = [
+    "encryption-key-missing",
     "user-needed",
     "quorum-unknown",
     "host-root-missing",

@@ -2,6 +2,7 @@
 
 mod access;
 mod bootstrap_guard;
+mod encrypted;
 mod hosts;
 
 use etcdha_formats::snapshot::HashKv;
@@ -123,6 +124,7 @@ fn apiserver(spec: &MemberSpec) -> ObservedApiserver {
             settings,
         })),
         is_set_aside: false,
+        encryption: encryption::FoundEncryption::None,
         target: Some(target),
         ready: Err("refused".into()),
     }
@@ -155,6 +157,7 @@ fn observed(request: &ClusterRestoreRequest) -> Observed {
             }),
             users: None,
         },
+        stored_values: [].into(),
         self_ids: ROOT,
         members: members.iter().map(|spec| member(spec)).collect(),
         apiservers: members.iter().map(|spec| apiserver(spec)).collect(),

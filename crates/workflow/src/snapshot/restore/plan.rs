@@ -7,6 +7,7 @@ use etcdha_plan::{Action, Context, OwnerIds, Plan, RestoreDataDir, Step, StepErr
 use super::observe::{Digest, Observed, ObservedDir, ObservedSnapshot, Occupancy};
 use super::{RequestedOwner, RestoreRequest};
 use crate::Refusal;
+use crate::snapshot::encryption_keys_note;
 use crate::snapshot::inspect::{COPY_INSTEAD, COPY_LACKS};
 
 /// How much larger the new file may be than the old one's used pages, because pages are split at
@@ -321,6 +322,7 @@ fn notes(request: &RestoreRequest, snapshot: &ObservedSnapshot, first: i64) -> V
         )),
     }
     notes.extend(downgrade_note(snapshot));
+    notes.extend(encryption_keys_note(&snapshot.summary.encryption_keys));
     if !summary.members.is_empty() {
         notes.push(format!(
             "Dropped: the members of the old cluster ({}).",

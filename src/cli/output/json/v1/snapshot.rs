@@ -69,6 +69,9 @@ pub struct SnapshotVerification {
     pub members: Option<u64>,
     /// The share of pages that no tree uses, in percent.
     pub free_percent: Option<u64>,
+    /// The keys of Kubernetes' encryption at rest that its values need, such as `aescbc:v1:key1`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub encryption_keys: Vec<String>,
     /// What is wrong.
     pub findings: Vec<SnapshotFinding>,
 }

@@ -64,6 +64,9 @@ pub struct SnapshotDrill {
     pub boot_seconds: f64,
     /// Time to compare.
     pub compare_seconds: f64,
+    /// The keys of Kubernetes' encryption at rest that its values need, such as `aescbc:v1:key1`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub encryption_keys: Vec<String>,
     /// What was compared.
     pub checks: Vec<DrillCheck>,
     /// The keys that were spot-checked.

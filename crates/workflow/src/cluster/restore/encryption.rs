@@ -1,0 +1,203 @@
+//! Checks that every apiserver can decrypt the values in the snapshot.
+//!
+//! An apiserver that can't does not become ready, which would show only after the restore's point
+//! of no return. Keys are compared by their names: no key material is used or shown.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::PathBuf;
+
+use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::snapshot::{SnapshotError, ValueGroup, value_groups};
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_manifest::encryption_config::EncryptionConfig;
+use etcdha_manifest::flags::{Flags, Program};
+use etcdha_manifest::pod::{PathInPod, StaticPod};
+use zeroize::Zeroizing;
+
+use super::ClusterRestoreRequest;
+use super::observe::snapshot_file;
+use super::observed::{InspectedSnapshot, Observed, ObservedApiserver};
+use crate::Refusal;
+use crate::apiserver::nodes::FoundManifest;
+use crate::snapshot::encryption_keys_note;
+
+/// The flag of an apiserver that names its encryption configuration.
+const FLAG: &str = "encryption-provider-config";
+
+/// The resources of the core group whose directory in etcd has their name, and that are commonly
+/// encrypted. For the other built-in ones, the directory does not tell the API group.
+const CORE_RESOURCES: [&str; 2] = ["secrets", "configmaps"];
+
+/// What was found of an apiserver's encryption configuration.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum FoundEncryption {
+    /// Its manifest names none.
+    #[default]
+    None,
+    /// The file on the host, and the names in it.
+    Config(PathBuf, EncryptionConfig),
+    /// The file is not on the host, so the apiserver can't start.
+    Missing(PathBuf),
+    /// Why it can't be examined.
+    Unknown(String),
+}
+
+/// Reads the encryption configuration that an apiserver's manifest names.
+pub(super) fn find(node: &Node, manifest: &str) -> Result<FoundEncryption, FileError> {
+    let Ok(pod) = StaticPod::parse(manifest.as_bytes()) else {
+        return Ok(FoundEncryption::None);
+    };
+    let Some(container) = Program::Apiserver.container(&pod) else {
+        return Ok(FoundEncryption::None);
+    };
+    let flags = Flags::of(container, Program::Apiserver.dialect());
+    let file = match (flags.get(FLAG), flags.value(FLAG)) {
+        (None, _) | (_, Some("")) => return Ok(FoundEncryption::None),
+        (_, Some(file)) => file,
+        (_, None) => {
+            let why = format!("the value of --{FLAG} is not in its manifest");
+            return Ok(FoundEncryption::Unknown(why));
+        }
+    };
+    let PathInPod::Host { path, .. } = pod.locate(container, file) else {
+        let why = format!("{file} is not mounted from the host");
+        return Ok(FoundEncryption::Unknown(why));
+    };
+    let path = PathBuf::from(path);
+    let Some(bytes) = node.read(&path)?.map(Zeroizing::new) else {
+        return Ok(FoundEncryption::Missing(path));
+    };
+    Ok(
+        match EncryptionConfig::parse(&String::from_utf8_lossy(&bytes)) {
+            Ok(config) => FoundEncryption::Config(path, config),
+            Err(error) => FoundEncryption::Unknown(format!("{}: {error}", path.display())),
+        },
+    )
+}
+
+/// Groups the snapshot's values. That takes two more passes over the file, so it is skipped if
+/// there is no apiserver, or nothing is encrypted on either side.
+pub(super) fn stored_values(
+    request: &ClusterRestoreRequest,
+    snapshot: &InspectedSnapshot,
+    apiservers: &[ObservedApiserver],
+) -> Result<BTreeSet<ValueGroup>, FileError> {
+    let Ok(contents) = &snapshot.contents else {
+        return Ok(BTreeSet::new());
+    };
+    let needs_keys = !contents.summary.encryption_keys.is_empty();
+    let is_relevant = |apiserver: &ObservedApiserver| {
+        matches!(apiserver.manifest, FoundManifest::One(_))
+            && (needs_keys || apiserver.encryption != FoundEncryption::None)
+    };
+    if !apiservers.iter().any(is_relevant) {
+        return Ok(BTreeSet::new());
+    }
+    let image = Image::open(snapshot_file(request)?).map_err(SnapshotError::from);
+    let groups = image.and_then(|image| value_groups(&image));
+    groups.map_err(|error| FileError {
+        action: "read",
+        path: request.snapshot.clone(),
+        source: io::Error::other(error),
+    })
+}
+
+/// Refuses if an apiserver could not read the restored data, and returns notes for the plan.
+///
+/// A recovery brings back the data that these apiservers had anyway, so it only gets notes.
+pub(super) fn check(
+    request: &ClusterRestoreRequest,
+    observed: &Observed,
+    keys: &[String],
+) -> Result<Vec<String>, Refusal> {
+    let mut notes = Vec::from_iter(encryption_keys_note(keys));
+    let mut problems = Vec::new();
+    for apiserver in &observed.apiservers {
+        problems.extend(problem(apiserver, &observed.stored_values));
+        if let FoundEncryption::Unknown(why) = &apiserver.encryption {
+            let name = &apiserver.name;
+            notes.push(format!(
+                "Not checked: whether the apiserver of {name} can decrypt the snapshot ({why})."
+            ));
+        }
+    }
+    if problems.is_empty() || request.is_recovery() {
+        notes.extend(
+            problems
+                .iter()
+                .map(|problem| format!("Warning: {problem}.")),
+        );
+        return Ok(notes);
+    }
+    let fix = "put each key back into that configuration on every master, under its old name and \
+               after the present ones; for values that are not encrypted, add the provider identity \
+               last. If a key is lost, see docs/restore.md";
+    Err(Refusal::new(
+        "encryption-key-missing",
+        problems.join("\n"),
+        fix,
+    ))
+}
+
+fn problem(apiserver: &ObservedApiserver, values: &BTreeSet<ValueGroup>) -> Option<String> {
+    let FoundManifest::One(manifest) = &apiserver.manifest else {
+        return None;
+    };
+    let name = &apiserver.name;
+    let without_config = EncryptionConfig::default();
+    let (config, subject) = match &apiserver.encryption {
+        FoundEncryption::Unknown(_) => return None,
+        FoundEncryption::Missing(path) => {
+            let path = path.display();
+            return Some(format!(
+                "the apiserver of {name} can't start: its encryption configuration {path} does not exist"
+            ));
+        }
+        FoundEncryption::None => (
+            &without_config,
+            format!("the apiserver of {name} has no --{FLAG}, so it"),
+        ),
+        FoundEncryption::Config(path, config) => (config, format!("{} on {name}", path.display())),
+    };
+    let prefix = &manifest.settings.etcd.prefix;
+    let lacking: Vec<_> = values
+        .iter()
+        .filter(|values| !can_read(config, prefix, values))
+        .map(|values| match &values.encryption_key {
+            Some(key) => format!("the key {key} for {}", values.directory),
+            None => format!("the provider identity for {}", values.directory),
+        })
+        .collect();
+    let named = lacking[..lacking.len().min(MAX_NAMED)].join(", ");
+    match lacking.len() {
+        0 => None,
+        1..=MAX_NAMED => Some(format!("{subject} lacks {named}")),
+        count => Some(format!(
+            "{subject} lacks {named} and {} more",
+            count - MAX_NAMED
+        )),
+    }
+}
+
+/// The most missing keys that a line names.
+const MAX_NAMED: usize = 5;
+
+/// Returns false only if an apiserver with this `--etcd-prefix` is certain to fail on these values.
+fn can_read(config: &EncryptionConfig, prefix: &str, values: &ValueGroup) -> bool {
+    let key = values.encryption_key.as_deref();
+    let prefix = format!("/{}/", prefix.trim_matches('/'));
+    let directory = format!("{}/", values.directory);
+    // A prefix of several parts is as long as the directory, or longer, and hides the resource.
+    if !directory.starts_with(&prefix) && !prefix.starts_with(&directory) {
+        return true;
+    }
+    let below = directory.strip_prefix(&prefix).unwrap_or_default();
+    let below = below.trim_end_matches('/');
+    match below.split_once('/') {
+        Some((group, resource)) => config.can_read(resource, group, key),
+        None if CORE_RESOURCES.contains(&below) => config.can_read(below, "", key),
+        None => key.is_none_or(|key| config.has_key(key)),
+    }
+}
