@@ -2,7 +2,7 @@
 //! is parsed or rejected, and parsed values must round-trip.
 
 use etcdha_model::{MetricValues, SnapshotLocation, render_metrics};
-use etcdha_clients::s3::S3Credentials;
+use etcdha_clients::s3::{ProxySettings, S3Credentials};
 use etcdha_formats::snapshot::packing::{Compression, Identities, recipients};
 use etcdha_formats::snapshot::schedule::{Cadence, Metrics};
 
@@ -14,6 +14,14 @@ pub(crate) fn run(bytes: &[u8]) {
     }
     let _ = Identities::parse(text);
     let _ = S3Credentials::parse(text);
+    let (proxy, no_proxy) = text.split_once('\n').unwrap_or((text, ""));
+    let settings = ProxySettings {
+        https_proxy: Some(proxy.to_owned().into()),
+        no_proxy: no_proxy.to_owned(),
+    };
+    for store in ["https://s3.example", "https://192.0.2.1"] {
+        let _ = settings.proxy_for(&store.parse().expect("it is a URL"));
+    }
     let metrics = Metrics::of(&MetricValues::parse(text));
     let written = render_metrics(&metrics.list());
     assert_eq!(Metrics::of(&MetricValues::parse(&written)), metrics);

@@ -2,12 +2,14 @@
 
 use std::error::Error;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use clap::{Args, ValueEnum};
-use etcdha_clients::s3::{AccessError, S3Access, S3Credentials, S3Error, S3Settings};
+use etcdha_clients::s3::{
+    AccessError, ProxySettings, S3Access, S3Credentials, S3Error, S3Settings,
+};
 use etcdha_model::{SnapshotLocation, shell_word};
 use etcdha_workflow::config::operator_file::{self, SecretFileError};
 use zeroize::Zeroizing;
@@ -40,7 +42,8 @@ pub(super) struct StoreArgs {
     pub(super) s3_ca: Option<PathBuf>,
 
     /// File with the credentials, as the AWS command line keeps them; mode 0600 [default:
-    /// $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY and, if set, $AWS_SESSION_TOKEN]
+    /// $AWS_ACCESS_KEY_ID, $AWS_SECRET_ACCESS_KEY and, if set, $AWS_SESSION_TOKEN; else
+    /// $AWS_PROFILE]
     #[arg(long, value_name = "FILE")]
     pub(super) s3_credentials: Option<PathBuf>,
 }
@@ -89,12 +92,16 @@ impl StoreArgs {
             virtual_hosts: self.s3_style.map(|style| style == AddressingStyle::Host),
             ca: self.s3_ca.clone(),
             credentials: self.credentials()?,
+            proxy: proxy_settings(),
             timeout: TIMEOUT,
         };
         settings.access().map(Some).map_err(|error| match &error {
-            AccessError::NoCredentials => CliError::usage(error.to_string()).fix(
-                "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or name a file: --s3-credentials FILE",
-            ),
+            AccessError::NoCredentials => CliError::usage(error.to_string())
+                .detail("etcdha does not use instance roles, web identities or single sign-on")
+                .fix(
+                    "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or name a \
+                     file: --s3-credentials FILE",
+                ),
             AccessError::Endpoint { .. } => CliError::usage(error.to_string())
                 .fix("name the server: --s3-endpoint https://HOST:PORT"),
             AccessError::NoRoots(_) => CliError::usage(error.to_string())
@@ -128,11 +135,53 @@ impl StoreArgs {
             value.map(Zeroizing::new)
         };
         let pair = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"));
-        Ok(pair.map(|(key_id, secret_key)| S3Credentials {
+        let Some((key_id, secret)) = pair else {
+            return profile_credentials();
+        };
+        Ok(Some(S3Credentials {
             key_id,
-            secret: secret_key,
+            secret,
             session_token: variable("AWS_SESSION_TOKEN"),
         }))
+    }
+}
+
+/// Reads the profile that `AWS_PROFILE` names from the AWS command line's own file.
+fn profile_credentials() -> Result<Option<S3Credentials>, CliError> {
+    let Some(profile) = variable("AWS_PROFILE") else {
+        return Ok(None);
+    };
+    let named = variable("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from);
+    let usual = variable("HOME").map(|home| Path::new(&home).join(".aws/credentials"));
+    let unusable = |why: String| {
+        CliError::usage(format!("AWS_PROFILE is {profile}, but {why}"))
+            .expected("a profile with aws_access_key_id and aws_secret_access_key")
+            .fix(
+                "for a profile with a role or single sign-on, set the variables that this prints: \
+                 aws configure export-credentials --format env",
+            )
+    };
+    let Some(path) = named.or(usual) else {
+        return Err(unusable(
+            "neither HOME nor AWS_SHARED_CREDENTIALS_FILE is set".to_owned(),
+        ));
+    };
+    if matches!(path.try_exists(), Ok(false)) {
+        return Err(unusable(format!("{} does not exist", path.display())));
+    }
+    let text = operator_file::read_secret(&path).map_err(secret_file_error)?;
+    let credentials = S3Credentials::parse_profile(&text, &profile);
+    credentials
+        .map(Some)
+        .map_err(|error| unusable(format!("{} can't be used: {error}", path.display())))
+}
+
+fn proxy_settings() -> ProxySettings {
+    let https_proxy = variable("HTTPS_PROXY").or_else(|| variable("https_proxy"));
+    let no_proxy = variable("NO_PROXY").or_else(|| variable("no_proxy"));
+    ProxySettings {
+        https_proxy: https_proxy.map(Zeroizing::new),
+        no_proxy: no_proxy.unwrap_or_default(),
     }
 }
 
@@ -170,6 +219,9 @@ pub(super) fn store_error(error: &S3Error) -> CliError {
             "check the credentials, and what they are allowed for this bucket: list, get, put, delete"
         }
         (_, Some(301 | 307 | 400)) => "check --s3-region, --s3-endpoint and --s3-style",
+        (None, None) if error.to_string().contains("HTTPS_PROXY") => {
+            "check HTTPS_PROXY; for a store that is reached directly, add its name to NO_PROXY"
+        }
         (None, None) => "check --s3-endpoint and --s3-ca, and whether the store runs",
         _ => "run it again; if it fails again, check the store's own log",
     };

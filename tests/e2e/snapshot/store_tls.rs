@@ -1,4 +1,4 @@
-//! A store behind TLS is used only if its certificate can be verified.
+//! A store behind TLS is used only if its certificate can be verified, also through a proxy.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -8,7 +8,7 @@ use etcdha_testbed::{EtcdRelease, Output, capture};
 use rustls::ServerConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio::io::copy_bidirectional;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
@@ -49,6 +49,72 @@ async fn behind_tls(cluster: &Cluster, to: SocketAddr) -> SocketAddr {
     address
 }
 
+/// Starts a proxy that lets the user `ada` with the password `hush` reach `m1:443`, which is `to`.
+async fn proxy(to: SocketAddr) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            tokio::spawn(async move {
+                let mut head = String::new();
+                while !head.ends_with("\r\n\r\n") {
+                    head.push(client.read_u8().await?.into());
+                }
+                let is_allowed = head.starts_with("CONNECT m1:443 HTTP/1.1\r\n")
+                    && head.contains("Proxy-Authorization: Basic YWRhOmh1c2g=\r\n");
+                if !is_allowed {
+                    return client.write_all(b"HTTP/1.1 407 Denied\r\n\r\n").await;
+                }
+                let mut store = TcpStream::connect(to).await?;
+                client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
+                copy_bidirectional(&mut client, &mut store).await.map(drop)
+            });
+        }
+    });
+    address
+}
+
+/// Only the proxy knows where the store is, and only a profile has its credentials.
+async fn a_proxy_and_a_profile_are_used(cluster: &Cluster, store: &StoreServer, tls: SocketAddr) {
+    let proxy = proxy(tls).await;
+    let [_, (_, key_id), (_, secret)] = store.variables();
+    let profiles = format!(
+        "[default]\naws_access_key_id = other\naws_secret_access_key = other\n\
+         [backups]\naws_access_key_id = {key_id}\naws_secret_access_key = {secret}\n"
+    );
+    fs::create_dir(cluster.dir.join(".aws")).unwrap();
+    let file = cluster.dir.join(".aws/credentials");
+    etcdha_host::files::write_new(file, profiles.as_bytes(), 0o600).unwrap();
+    let verify = |password: &str, profile: &str| {
+        let ca = format!("--s3-ca={}", cluster.tls.ca.display());
+        let arguments = [
+            "snapshot",
+            "verify",
+            SNAPSHOT,
+            "--s3-endpoint=https://m1",
+            &ca,
+        ];
+        let mut command = cluster.etcdha(&arguments);
+        command
+            .env("HTTPS_PROXY", format!("http://ada:{password}@{proxy}"))
+            .env("HOME", &cluster.dir)
+            .env("AWS_PROFILE", profile);
+        let output = tokio::task::block_in_place(|| capture(&mut command)).unwrap();
+        (output.status.code(), output.stderr)
+    };
+    let (code, error) = verify("hush", "backups");
+    assert_eq!(code, Some(0), "{error}");
+    let (code, error) = verify("mistyped", "backups");
+    assert_eq!(code, Some(1), "{error}");
+    assert!(
+        error.contains("407") && !error.contains("mistyped"),
+        "{error}"
+    );
+    let (code, error) = verify("hush", "absent");
+    assert_eq!(code, Some(2), "{error}");
+    assert!(error.contains("in the section [absent]"), "{error}");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_behind_tls_is_verified_against_its_ca() {
     let cluster = Cluster::single(EtcdRelease::V3_5).await;
@@ -84,4 +150,5 @@ async fn a_store_behind_tls_is_verified_against_its_ca() {
         verified.stdout,
         verified.stderr
     );
+    a_proxy_and_a_profile_are_used(&cluster, &store, address).await;
 }

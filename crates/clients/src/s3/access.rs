@@ -8,6 +8,8 @@ use etcdha_host::files::{self, FileError};
 use url::Url;
 use zeroize::Zeroizing;
 
+use super::proxy::ProxySettings;
+
 /// The default region, which stores without regions accept.
 const REGION: &str = "us-east-1";
 
@@ -32,6 +34,8 @@ pub struct S3Settings {
     pub ca: Option<PathBuf>,
     /// The access key.
     pub credentials: Option<S3Credentials>,
+    /// The proxy variables.
+    pub proxy: ProxySettings,
     /// The response timeout.
     pub timeout: Duration,
 }
@@ -62,6 +66,7 @@ pub struct S3Access {
     is_amazon: bool,
     pub(super) roots: Vec<u8>,
     pub(super) credentials: rusty_s3::Credentials,
+    pub(super) proxy: ProxySettings,
     pub(super) timeout: Duration,
 }
 
@@ -128,6 +133,7 @@ impl S3Settings {
             is_amazon,
             roots,
             credentials,
+            proxy: self.proxy,
             timeout: self.timeout,
         })
     }

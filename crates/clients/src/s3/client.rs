@@ -64,10 +64,13 @@ impl S3Client {
         };
         let endpoint = access.endpoint.clone();
         let name = bucket.to_owned();
+        let bucket = Bucket::new(endpoint, style, name, access.region.clone())
+            .map_err(|error| unexpected(error.to_string()))?;
+        let proxy = access.proxy.proxy_for(bucket.base_url());
+        let transport = Transport::new(&access.roots, access.timeout).map_err(unexpected)?;
         Ok(Self {
-            bucket: Bucket::new(endpoint, style, name, access.region.clone())
-                .map_err(|error| unexpected(error.to_string()))?,
-            transport: Transport::new(&access.roots, access.timeout).map_err(unexpected)?,
+            bucket,
+            transport: transport.through(proxy.map_err(unexpected)?),
             access: access.clone(),
         })
     }

@@ -1,5 +1,5 @@
-//! Parses a credentials file of the AWS CLI: the `default` section, or the lines before any
-//! section.
+//! Parses a credentials file of the AWS CLI. Lines before any section belong to the profile
+//! `default`.
 //!
 //! Invariant: errors contain only line numbers and setting names, never the file's contents.
 
@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use super::access::S3Credentials;
 
-/// The section that is read.
+/// The section that is read unless a profile is named.
 const SECTION: &str = "default";
 
 const KEY_ID: &str = "aws_access_key_id";
@@ -20,9 +20,9 @@ pub enum CredentialsError {
     /// A line is neither a setting nor a section header.
     #[error("line {0}: expected NAME = VALUE, or [SECTION]")]
     Line(usize),
-    /// A setting is missing.
-    #[error("no {0} in the section [default]")]
-    Missing(&'static str),
+    /// A setting is missing in this section.
+    #[error("no {0} in the section [{1}]")]
+    Missing(&'static str, String),
 }
 
 impl S3Credentials {
@@ -31,6 +31,14 @@ impl S3Credentials {
     /// # Errors
     /// `CredentialsError`.
     pub fn parse(text: &str) -> Result<Self, CredentialsError> {
+        Self::parse_profile(text, SECTION)
+    }
+
+    /// Reads the section of this profile.
+    ///
+    /// # Errors
+    /// `CredentialsError`.
+    pub fn parse_profile(text: &str, profile: &str) -> Result<Self, CredentialsError> {
         let mut section = SECTION;
         let (mut key_id, mut secret, mut token) = (None, None, None);
         for (number, line) in text.lines().enumerate() {
@@ -46,7 +54,7 @@ impl S3Credentials {
             let (name, value) = line
                 .split_once('=')
                 .ok_or(CredentialsError::Line(number + 1))?;
-            if section != SECTION {
+            if section != profile {
                 continue;
             }
             let value = Some(Zeroizing::new(value.trim().to_owned()));
@@ -59,7 +67,7 @@ impl S3Credentials {
         }
         let filled = |value: Option<Zeroizing<String>>, name| {
             let value = value.filter(|value| !value.is_empty());
-            value.ok_or(CredentialsError::Missing(name))
+            value.ok_or_else(|| CredentialsError::Missing(name, profile.to_owned()))
         };
         Ok(Self {
             key_id: filled(key_id, KEY_ID)?,
@@ -91,7 +99,7 @@ mod tests {
         for (text, expected) in errors.into_iter().zip([
             CredentialsError::Line(1),
             CredentialsError::Line(1),
-            CredentialsError::Missing(SECRET),
+            CredentialsError::Missing(SECRET, SECTION.to_owned()),
         ]) {
             let error = S3Credentials::parse(text).unwrap_err();
             assert_eq!(error, expected);

@@ -13,6 +13,7 @@ mod error;
 #[cfg(test)]
 mod mock;
 mod objects;
+mod proxy;
 pub(crate) mod transport;
 mod trust;
 mod upload;
@@ -23,3 +24,4 @@ pub use access::{AccessError, S3Access, S3Credentials, S3Settings};
 pub use client::S3Client;
 pub use error::S3Error;
 pub use objects::ListedObject;
+pub use proxy::{Proxy, ProxySettings};

@@ -17,6 +17,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use url::{Position, Url};
 
+use super::proxy::Proxy;
 use super::trust;
 
 /// The largest response that is read into memory. A page of a thousand names is 400 KiB.
@@ -28,6 +29,7 @@ const MIN_UPLOAD_RATE: u64 = 64 << 10;
 /// Sends requests.
 pub(crate) struct Transport {
     tls: Option<Arc<ClientConfig>>,
+    proxy: Option<Proxy>,
     io_timeout: Duration,
 }
 
@@ -58,7 +60,16 @@ impl Transport {
             [] => None,
             ca => Some(Arc::new(trust::config(ca)?)),
         };
-        Ok(Self { tls, io_timeout })
+        Ok(Self {
+            tls,
+            proxy: None,
+            io_timeout,
+        })
+    }
+
+    /// Sends all requests through this proxy, if there is one.
+    pub(super) fn through(self, proxy: Option<Proxy>) -> Self {
+        Self { proxy, ..self }
     }
 
     /// Sends a request and waits for the response head.
@@ -73,10 +84,18 @@ impl Transport {
             .trim_start_matches('[')
             .trim_end_matches(']')
             .to_owned();
-        let connecting = timeout(self.io_timeout, TcpStream::connect((name.as_str(), port)));
-        let stream = match connecting.await {
-            Ok(connected) => connected.map_err(|error| error.to_string())?,
-            Err(_) => return Err(self.timeout_message()),
+        let stream = match &self.proxy {
+            Some(proxy) => {
+                let authority = format!("{host}:{port}");
+                let connected = timeout(self.io_timeout, proxy.tunnel(&authority)).await;
+                connected.map_err(|_| proxy.describe(&self.timeout_message()))??
+            }
+            None => {
+                let connecting = TcpStream::connect((name.as_str(), port));
+                let connected = timeout(self.io_timeout, connecting).await;
+                let connected = connected.map_err(|_| self.timeout_message())?;
+                connected.map_err(|error| error.to_string())?
+            }
         };
         // Requests are written in full, so Nagle's algorithm would only add delay.
         let _ = stream.set_nodelay(true);

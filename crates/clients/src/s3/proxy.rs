@@ -1,0 +1,238 @@
+//! Reaches a store through the HTTP proxy that `HTTPS_PROXY` names, unless `NO_PROXY` excludes it.
+//!
+//! TLS runs through a tunnel (`CONNECT`, RFC 9110 section 9.3.6), so the proxy sees only the
+//! store's name. Invariant: the proxy's password appears in no error.
+
+use std::net::IpAddr;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use url::{Host, Url};
+use zeroize::Zeroizing;
+
+/// The most bytes of a proxy's response head.
+const MAX_HEAD: usize = 16 << 10;
+
+/// The values of the proxy variables. The default is no proxy.
+#[derive(Clone, Default)]
+pub struct ProxySettings {
+    /// `HTTPS_PROXY`, which may contain a password.
+    pub https_proxy: Option<Zeroizing<String>>,
+    /// `NO_PROXY`: names, domains, addresses and networks, separated by commas.
+    pub no_proxy: String,
+}
+
+/// A proxy to connect through.
+pub struct Proxy {
+    host: Host,
+    port: u16,
+    /// The value of the header `Proxy-Authorization`.
+    authorization: Option<Zeroizing<String>>,
+}
+
+impl ProxySettings {
+    /// Returns the proxy for requests to this URL, if they need one. Nothing is sent.
+    ///
+    /// # Errors
+    /// `HTTPS_PROXY` is not the URL of an HTTP proxy.
+    pub fn proxy_for(&self, url: &Url) -> Result<Option<Proxy>, String> {
+        let (Some(proxy), Some(host)) = (&self.https_proxy, url.host()) else {
+            return Ok(None);
+        };
+        let port = url.port_or_known_default().unwrap_or_default();
+        if url.scheme() != "https" || self.is_direct(&host, port) {
+            return Ok(None);
+        }
+        Proxy::parse(proxy).map(Some).ok_or_else(|| {
+            format!(
+                "HTTPS_PROXY is not of the form http://[USER:PASSWORD@]HOST[:PORT]; correct it, \
+                 or add {host} to NO_PROXY"
+            )
+        })
+    }
+
+    fn is_direct(&self, host: &Host<&str>, port: u16) -> bool {
+        let is_loopback = match host {
+            Host::Domain(name) => *name == "localhost",
+            Host::Ipv4(address) => address.is_loopback(),
+            Host::Ipv6(address) => address.is_loopback(),
+        };
+        let port_suffix = format!(":{port}");
+        let mut entries = self.no_proxy.split(',').map(str::trim);
+        is_loopback
+            || entries.any(|entry| {
+                let without_port = entry.strip_suffix(&port_suffix);
+                covers(entry, host) || without_port.is_some_and(|entry| covers(entry, host))
+            })
+    }
+}
+
+/// Returns true if an entry of `NO_PROXY` covers this host. A name also covers the names below it.
+fn covers(entry: &str, host: &Host<&str>) -> bool {
+    match host {
+        _ if entry == "*" => true,
+        Host::Ipv4(address) => is_in_network(IpAddr::V4(*address), entry),
+        Host::Ipv6(address) => is_in_network(IpAddr::V6(*address), entry),
+        Host::Domain(name) => {
+            let domain = entry.trim_start_matches(['*', '.']).to_ascii_lowercase();
+            !domain.is_empty() && (*name == domain || name.ends_with(&format!(".{domain}")))
+        }
+    }
+}
+
+/// `network` is an address, with or without the length of a prefix.
+fn is_in_network(address: IpAddr, network: &str) -> bool {
+    let (first, length) = network.split_once('/').unwrap_or((network, ""));
+    let equal_bits = match (address, first.trim_matches(['[', ']']).parse()) {
+        (_, Ok(first)) if address == first => return true,
+        (IpAddr::V4(address), Ok(IpAddr::V4(first))) => {
+            (address.to_bits() ^ first.to_bits()).leading_zeros()
+        }
+        (IpAddr::V6(address), Ok(IpAddr::V6(first))) => {
+            (address.to_bits() ^ first.to_bits()).leading_zeros()
+        }
+        _ => return false,
+    };
+    length.parse().is_ok_and(|length: u32| equal_bits >= length)
+}
+
+impl Proxy {
+    fn parse(text: &str) -> Option<Self> {
+        let scheme = if text.contains("://") { "" } else { "http://" };
+        let url = Url::parse(&Zeroizing::new(format!("{scheme}{text}"))).ok()?;
+        if url.scheme() != "http" {
+            return None;
+        }
+        let authorization = (!url.username().is_empty()).then(|| {
+            let password = url.password().unwrap_or_default();
+            let pair = Zeroizing::new(format!("{}:{password}", url.username()));
+            Zeroizing::new(format!("Basic {}", STANDARD.encode(percent_decoded(&pair))))
+        });
+        Some(Self {
+            host: url.host()?.to_owned(),
+            port: url.port_or_known_default()?,
+            authorization,
+        })
+    }
+
+    /// Opens a tunnel to `authority`, which is `HOST:PORT`.
+    pub(super) async fn tunnel(&self, authority: &str) -> Result<TcpStream, String> {
+        let opened = self.open(authority).await;
+        opened.map_err(|why| self.describe(&why))
+    }
+
+    /// Attributes an error to this proxy.
+    pub(super) fn describe(&self, why: &str) -> String {
+        format!(
+            "through the proxy {}:{} (HTTPS_PROXY): {why}",
+            self.host, self.port
+        )
+    }
+
+    async fn open(&self, authority: &str) -> Result<TcpStream, String> {
+        let text = |error: std::io::Error| error.to_string();
+        let address = format!("{}:{}", self.host, self.port);
+        let mut stream = TcpStream::connect(address).await.map_err(text)?;
+        let mut request = Zeroizing::new(format!(
+            "CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\n"
+        ));
+        if let Some(authorization) = &self.authorization {
+            request.extend(["Proxy-Authorization: ", authorization.as_str(), "\r\n"]);
+        }
+        request.push_str("\r\n");
+        stream.write_all(request.as_bytes()).await.map_err(text)?;
+        // Byte by byte, because whatever follows the head belongs to TLS.
+        let mut head = Vec::new();
+        while !head.ends_with(b"\r\n\r\n") && head.len() < MAX_HEAD {
+            head.push(stream.read_u8().await.map_err(text)?);
+        }
+        let head = String::from_utf8_lossy(&head);
+        match head.split_whitespace().nth(1).map(str::parse::<u16>) {
+            Some(Ok(200..300)) if head.ends_with("\r\n\r\n") => Ok(stream),
+            Some(Ok(407)) => Err("it answered 407: it wants another user or password".to_owned()),
+            Some(Ok(status)) => Err(format!("it answered {status}, expected 200")),
+            _ => Err("its answer is not HTTP".to_owned()),
+        }
+    }
+}
+
+fn percent_decoded(text: &str) -> Zeroizing<Vec<u8>> {
+    let mut parts = text.split('%');
+    let mut bytes = Zeroizing::new(parts.next().unwrap_or_default().as_bytes().to_vec());
+    for part in parts {
+        let digits = part.split_at_checked(2);
+        match digits.map(|(digits, rest)| (u8::from_str_radix(digits, 16), rest)) {
+            Some((Ok(byte), rest)) => bytes.extend([byte].into_iter().chain(rest.bytes())),
+            _ => bytes.extend(b"%".iter().chain(part.as_bytes())),
+        }
+    }
+    bytes
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn proxy_for(url: &str, proxy: &str, no_proxy: &str) -> Result<Option<Proxy>, String> {
+        let settings = ProxySettings {
+            https_proxy: Some(Zeroizing::new(proxy.to_owned())),
+            no_proxy: no_proxy.to_owned(),
+        };
+        settings.proxy_for(&url.parse().unwrap())
+    }
+
+    #[test]
+    fn no_proxy_excludes_names_domains_and_networks() {
+        for (url, no_proxy, is_proxied) in [
+            ("https://s3.corp.example", "", true),
+            ("https://s3.corp.example", "*", false),
+            ("https://s3.corp.example", "other, .Corp.example", false),
+            ("https://s3.corp.example", "corp.example", false),
+            ("https://s3.corp.example", "orp.example,", true),
+            (
+                "https://s3.corp.example:9000",
+                "s3.corp.example:9000",
+                false,
+            ),
+            ("https://s3.corp.example", "s3.corp.example:9000", true),
+            ("https://192.0.2.7", "192.0.2.0/24", false),
+            ("https://192.0.2.7", "192.0.2.0/30,192.0.2.70", true),
+            ("https://[2001:db8::1]", "2001:db8::/32", false),
+            ("https://localhost:9000", "", false),
+            ("http://s3.corp.example", "", false),
+        ] {
+            let proxy = proxy_for(url, "proxy.example:3128", no_proxy).unwrap();
+            assert_eq!(proxy.is_some(), is_proxied, "{url} {no_proxy}");
+        }
+    }
+
+    #[test]
+    fn a_password_is_decoded_and_never_shown() {
+        let store = "https://s3.example";
+        let proxy = proxy_for(store, "http://ada:hu%40sh@proxy.example", "");
+        let proxy = proxy.unwrap().unwrap();
+        let expected = format!("Basic {}", STANDARD.encode("ada:hu@sh"));
+        assert_eq!(proxy.authorization.as_deref(), Some(&expected));
+        assert!(!proxy.describe("").contains("ada"));
+        let error = proxy_for(store, "socks5://ada:hush@proxy.example", "")
+            .err()
+            .unwrap();
+        assert!(
+            error.contains("NO_PROXY") && !error.contains("hush"),
+            "{error}"
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn no_setting_panics(proxy in "[a%é:@/0-9]{0,20}", no_proxy in "[a*.,:/0-9\\[\\]]{0,20}") {
+            for url in ["https://a.a", "https://192.0.2.1", "https://[2001:db8::1]"] {
+                let _ = proxy_for(url, &proxy, &no_proxy);
+            }
+        }
+    }
+}
