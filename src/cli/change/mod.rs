@@ -207,7 +207,7 @@ impl Drop for InterruptGuard<'_> {
     }
 }
 
-fn list(numbers: &[usize]) -> String {
+pub(super) fn list(numbers: &[usize]) -> String {
     let texts: Vec<_> = numbers.iter().map(ToString::to_string).collect();
     texts.join(", ")
 }

@@ -88,7 +88,9 @@ impl ClusterStatus {
 
     /// True if the cluster accepts no writes, or clients may be writing to another one.
     pub fn is_critical(&self) -> bool {
-        let serves = self.voters().any(|row| row.unhealthy_reason.is_none());
+        let serves = self.voters().any(|row| {
+            row.unhealthy_reason.is_none() || row.rejection().is_some_and(Rejection::is_about_user)
+        });
         !serves || !self.others.is_empty()
     }
 

@@ -58,30 +58,7 @@ pub(super) fn notes(
         return notes;
     }
     notes.push(format!("Snapshot: revision {}.", summary.revision));
-    let old = observed.running.iter();
-    let old = old.filter(|member| member.cluster_id != cluster.cluster_id);
-    notes.push(match old.max_by_key(|member| member.revision) {
-        Some(newest) if newest.revision.0 <= summary.revision => format!(
-            "Now: revision {} on {}, before the snapshot: what is there is replaced.",
-            newest.revision.0, newest.name
-        ),
-        Some(newest) => format!(
-            "Now: revision {} on {}. {} will be lost.",
-            newest.revision.0,
-            newest.name,
-            preflight::lost(summary.revision, newest.revision.0)
-        ),
-        None => {
-            let now = match observed.unreadable.first() {
-                Some(member) => format!(
-                    "{} runs, but does not tell its revision ({})",
-                    member.name, member.error
-                ),
-                None => "no member answers".to_owned(),
-            };
-            format!("Now: {now}. What was written after the snapshot will be lost.")
-        }
-    });
+    notes.push(present_state(observed, cluster, summary.revision));
     let dropped = observed.dropped_v2_keys(cluster.cluster_id);
     if !dropped.is_empty() {
         notes.push(format!(
@@ -140,6 +117,34 @@ pub(super) fn notes(
         );
     }
     notes
+}
+
+/// Says where the cluster is now, compared with the snapshot's `revision`.
+fn present_state(observed: &Observed, cluster: &RestoredCluster, revision: i64) -> String {
+    let old = observed.running.iter();
+    let old = old.filter(|member| member.cluster_id != cluster.cluster_id);
+    match old.max_by_key(|member| member.revision) {
+        Some(newest) if newest.revision.0 <= revision => format!(
+            "Now: revision {} on {}, before the snapshot: what is there is replaced.",
+            newest.revision.0, newest.name
+        ),
+        Some(newest) => format!(
+            "Now: revision {} on {}. {} will be lost.",
+            newest.revision.0,
+            newest.name,
+            preflight::lost(revision, newest.revision.0)
+        ),
+        None => {
+            let now = match observed.unreadable.first() {
+                Some(member) => format!(
+                    "{} runs, but does not tell its revision ({})",
+                    member.name, member.error
+                ),
+                None => "no member answers".to_owned(),
+            };
+            format!("Now: {now}. What was written after the snapshot will be lost.")
+        }
+    }
 }
 
 /// Old data of earlier restores.
