@@ -24,7 +24,11 @@ const TOKEN_INTERVAL: Duration = Duration::from_millis(50);
 /// A member's errors for an unknown token and for a missing one (`api/v3rpc/rpctypes/error.go`).
 const UNKNOWN_TOKEN: &str = "invalid auth token";
 /// Without a token, the member uses the name in the client certificate as the user name.
-const NO_TOKEN: [&str; 2] = ["user name is empty", "permission denied"];
+const NO_TOKEN: [&str; 3] = [
+    "user name is empty",
+    "user name not found",
+    "permission denied",
+];
 
 /// A live connection to one endpoint.
 #[derive(Clone)]
@@ -355,6 +359,7 @@ mod tests {
         let status_message = |message: &str, no_token| explained(message.to_owned(), no_token);
         assert_eq!(status_message("permission denied", Some(why)), why);
         assert_eq!(status_message("user name is empty", Some(why)), why);
+        assert_eq!(status_message("user name not found", Some(why)), why);
         assert_eq!(status_message("no leader", Some(why)), "no leader");
         assert_eq!(
             status_message("permission denied", None),

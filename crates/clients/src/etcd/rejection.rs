@@ -26,11 +26,13 @@ pub enum Rejection {
 }
 
 /// Parts of error messages, and what each means. The first match counts.
-const MESSAGES: [(&str, Rejection); 13] = [
+const MESSAGES: [(&str, Rejection); 14] = [
     ("user name is empty", Rejection::NoUser),
     ("authentication failed", Rejection::WrongPassword),
     // The operating system writes its own denial with a capital letter.
     ("permission denied", Rejection::PermissionDenied),
+    // The name in the client certificate is not that of a user.
+    ("user name not found", Rejection::NoUser),
     ("too many requests", Rejection::Overloaded),
     ("alert: BadCertificate", Rejection::ClientCertificate),
     ("alert: Certificate", Rejection::ClientCertificate),
@@ -102,6 +104,7 @@ mod tests {
     fn an_answer_with_an_error_shows_a_running_member() {
         let cases = [
             ("Range at U: user name is empty", Rejection::NoUser),
+            ("Status at U: user name not found", Rejection::NoUser),
             (
                 "Status at U: permission denied",
                 Rejection::PermissionDenied,
