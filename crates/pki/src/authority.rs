@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::time::ASN1Time;
 
-use super::inspect::CertificateFacts;
+use super::inspect::{self, CertificateFacts};
 use super::key::PrivateKey;
 use super::names::{Name, NameError};
 use super::pem::{PemError, pem_blocks, pem_encode};
@@ -76,6 +76,7 @@ pub struct CertificateAuthority {
     not_after: Timestamp,
     path_len: Option<u32>,
     signs_crls: bool,
+    pub(super) intermediates: Vec<CertificateFacts>,
 }
 
 impl fmt::Debug for CertificateAuthority {
@@ -89,7 +90,7 @@ impl fmt::Debug for CertificateAuthority {
 
 impl CertificateAuthority {
     /// Loads the certificate that matches `key` from a PEM file. A bundle may contain several, for
-    /// example during a CA rotation.
+    /// example during a CA rotation, or the issuers of an intermediate CA.
     pub fn from_pem(file: &[u8], key: PrivateKey) -> Result<Self, AuthorityError> {
         let blocks = pem_blocks(file)?;
         let certificates: Vec<&[u8]> = blocks
@@ -112,7 +113,12 @@ impl CertificateAuthority {
                 .is_ok_and(|(_, parsed)| parsed.public_key().raw == key.public_key_der())
         };
         let der = certificates.iter().find(matches_key).unwrap_or(first);
-        Self::from_der(der, key)
+        let mut authority = Self::from_der(der, key)?;
+        if !authority.intermediates.is_empty() {
+            let others: Vec<_> = inspect::read(file).certificates().cloned().collect();
+            authority.add_issuers(&others);
+        }
+        Ok(authority)
     }
 
     /// Loads a CA from a DER certificate and its key.
@@ -145,7 +151,9 @@ impl CertificateAuthority {
             let subject = subject.to_string();
             return Err(AuthorityError::MayNotSign { subject });
         }
+        let own = CertificateFacts::from_der(der).ok();
         Ok(Self {
+            intermediates: Vec::from_iter(own.filter(|own| !own.is_root())),
             key_id: subject_key_id(&parsed).unwrap_or_else(|| public.key_id().to_vec()),
             not_before: timestamp(parsed.validity().not_before).map_err(malformed)?,
             not_after: timestamp(parsed.validity().not_after).map_err(malformed)?,

@@ -5,6 +5,7 @@
 
 mod authority;
 mod certificate;
+mod chain;
 pub mod check;
 mod crl;
 mod csr;

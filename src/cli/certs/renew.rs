@@ -24,7 +24,8 @@ use crate::cli::{cluster_source, etcd, secrets};
 ///
 /// On hosts, a certificate also keeps the names and addresses that the host's etcd or apiserver
 /// uses, even if the cluster file lacks them. The files are those that the member's manifest or unit
-/// names; one with another installer's file name keeps its subject and all of its names.
+/// names; one with another installer's file name keeps all of its names. Every certificate keeps
+/// its subject, and the intermediate CAs in its file.
 ///
 /// Private keys are kept, so a running member never sees a certificate without its key. A key that
 /// can't be kept (encrypted, damaged, of a type that etcd can't use, or readable by others) is

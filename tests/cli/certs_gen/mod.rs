@@ -3,6 +3,7 @@
 mod adoption;
 mod algorithms;
 mod distribution;
+mod foreign;
 mod killed;
 mod leaves;
 mod lifetimes;

@@ -4,7 +4,6 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files;
-use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{inspect, pem_encode};
 use serde::{Deserialize, Serialize};
 
@@ -95,8 +94,8 @@ pub(super) fn install(context: &Context, targets: &[CaTarget]) -> Result<Outcome
     Ok(written.outcome(Vec::new()))
 }
 
-/// Returns all CAs that the running cluster trusts if the signing CA is among them, otherwise only
-/// that one. During a CA rotation, the members' certificates are signed by several.
+/// Returns all CAs that the running cluster trusts if the signing CA or its root is among them,
+/// otherwise only the signing CA. During a CA rotation, several have signed the members' certificates.
 fn trusted_pem(context: &Context) -> Result<String, StepError> {
     let authority = authority(context)?;
     let tls = context
@@ -105,8 +104,7 @@ fn trusted_pem(context: &Context) -> Result<String, StepError> {
         .and_then(|access| access.tls.as_ref());
     let bundle = tls.and_then(|tls| inspect::certificates(&tls.ca).ok());
     let bundle = bundle.unwrap_or_default();
-    let signs = |ca: &CertificateFacts| authority.is_subject_of(ca);
-    if !bundle.iter().any(signs) {
+    if !authority.is_trusted_by(&bundle) {
         return Ok(authority.certificate_pem());
     }
     let blocks = bundle.iter();

@@ -194,16 +194,19 @@ fn make_leaf<'a>(
         context.path_on(node, &leaf.cert_path),
         context.path_on(node, &leaf.key_path),
     );
-    match &leaf.expect {
-        _ if !leaf.replace => refuse_existing(&[&cert_path])?,
-        // Someone else may have renewed it while the operator read the plan.
-        Some(found) => expect(
-            &leaf.cert_path,
-            found,
-            files::read_optional(&cert_path)?.as_deref(),
-        )?,
-        None => {}
+    let replaced = if leaf.replace {
+        files::read_optional(&cert_path)?
+    } else {
+        refuse_existing(&[&cert_path])?;
+        None
+    };
+    // Someone else may have renewed it while the operator read the plan.
+    if leaf.replace
+        && let Some(expected) = &leaf.expect
+    {
+        expect(&leaf.cert_path, expected, replaced.as_deref())?;
     }
+    let chain = authority.chain_pem(&replaced.unwrap_or_default());
     // An interrupted pair whose key is in place needs only its certificate. If it were replaced
     // instead, a second kill could leave the new key beside the old certificate.
     pairs::recover(&key_path, &cert_path)?;
@@ -239,7 +242,7 @@ fn make_leaf<'a>(
             key_path,
             key: (!leaf.keeps_key).then(|| secret(&key)),
             cert_path,
-            cert: issued.pem().into_bytes(),
+            cert: (issued.pem() + &chain).into_bytes(),
         },
     }))
 }

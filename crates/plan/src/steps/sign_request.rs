@@ -96,10 +96,11 @@ fn sign(context: &Context, on: &str, sign: &RequestSign) -> Result<Outcome, Step
     if !sign.replace {
         refuse_existing(&[&cert_path])?;
     }
+    let replaced = files::read_optional(&cert_path)?;
     if let Some(found) = &sign.expect {
-        let now = files::read_optional(&cert_path)?;
-        expect(&sign.cert_path, found, now.as_deref())?;
+        expect(&sign.cert_path, found, replaced.as_deref())?;
     }
+    let chain = authority(context)?.chain_pem(&replaced.unwrap_or_default());
     let issued = sign_request(
         authority(context)?,
         &params.profile,
@@ -114,7 +115,7 @@ fn sign(context: &Context, on: &str, sign: &RequestSign) -> Result<Outcome, Step
     write_public(
         context,
         place,
-        issued.pem().as_bytes(),
+        (issued.pem() + &chain).as_bytes(),
         sign.replace,
         &mut written,
     )?;

@@ -1,16 +1,16 @@
-//! Adds a name or an address to the certificate that kubeadm has issued for an apiserver.
+//! Adds a name or an address to the certificate of an apiserver.
 
 use etcdha_model::{Host, KeyAlgorithm, MemberSpec};
-use etcdha_pki::inspect::{covers, first_certificate};
-use etcdha_pki::{ExtendedUsage, KeyUsage, LeafRequest, Profile, San, Subject, Usages};
+use etcdha_pki::inspect::{CLIENT_AUTH, CertificateFacts, covers, first_certificate};
+use etcdha_pki::{ExtendedUsage, KeyUsage, LeafRequest, Name, Profile, San, Usages};
 use etcdha_plan::{FileExpectation, LeafIssue, LeafParams, Transient};
 
 use super::inventory::kubernetes_dir;
 use super::issuing::load_authority;
 use crate::{Cluster, Refusal};
 
-/// Reissues the certificate with `host` and `more` added, keeping its key and expiry. Returns
-/// `None` if it covers them already.
+/// Reissues the certificate with `host` and `more` added, keeping its subject, key, chain and
+/// expiry. Returns `None` if it covers them already.
 pub(crate) fn with_host(
     spec: &Cluster,
     member: &MemberSpec,
@@ -54,30 +54,32 @@ fn issue(
     }
     let [cert, key] = ["ca.crt", "ca.key"].map(|name| node.path(directory.join(name)));
     let authority = load_authority(&cert, &key, None)?;
-    let is_chain = memchr::memmem::find_iter(&found, b"-----BEGIN").count() > 1;
-    if is_chain || first_certificate(authority.certificate_pem().as_bytes())?.subject != old.issuer
-    {
-        return Err("it is not one that kubeadm has issued with the node's ca.crt".into());
+    let issuer = CertificateFacts::from_der(authority.certificate_der())?;
+    if issuer.subject != old.issuer {
+        return Err("it was not issued by the node's ca.crt".into());
     }
-    let subject = Subject {
-        common_name: Some("kube-apiserver".into()),
-        ..Subject::default()
-    };
     let addresses = names.ip.into_iter().map(San::Ip);
     let request = LeafRequest {
-        subject: subject.to_name()?,
+        subject: Name::from_der(&old.subject.der)?,
         sans: names
             .dns
             .into_iter()
             .map(San::Dns)
             .chain(addresses)
+            .chain(names.email.into_iter().map(San::Email))
+            .chain(names.uri.into_iter().map(San::Uri))
             .collect(),
         crl_url: None,
     };
+    // Some installers use this certificate as the apiserver's client certificate, too.
+    let mut extended = vec![ExtendedUsage::ServerAuth];
+    if old.extensions.allows_extended(CLIENT_AUTH) {
+        extended.push(ExtendedUsage::ClientAuth);
+    }
     let profile = Profile {
         usages: Usages {
             key: vec![KeyUsage::DigitalSignature, KeyUsage::KeyEncipherment],
-            extended: vec![ExtendedUsage::ServerAuth],
+            extended,
         },
         not_after: Some(old.not_after),
         ..Profile::built_in()

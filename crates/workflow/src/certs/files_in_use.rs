@@ -1,7 +1,6 @@
 //! Finds the certificates that members really use, whatever the cluster file says.
 
 use etcdha_host::files::FileError;
-use etcdha_host::node::Node;
 use etcdha_host::parallel_map;
 use etcdha_model::{MemberSpec, PairFiles, Role};
 use etcdha_pki::CertificateKind;
@@ -55,9 +54,25 @@ pub fn with_files_in_use(mut spec: Cluster) -> Cluster {
     spec
 }
 
+/// Returns the intermediate CAs that a member presents with its server and peer certificates.
+pub(crate) fn presented_intermediates(
+    spec: &Cluster,
+    member: &MemberSpec,
+) -> Result<Vec<CertificateFacts>, FileError> {
+    let node = spec.node(member);
+    let mut found = Vec::new();
+    for kind in [CertificateKind::Server, CertificateKind::Peer] {
+        let path = pair_in(&spec.pki.host_dir, spec, member, kind).cert;
+        let contents = inspect::read(&node.read(&path)?.unwrap_or_default());
+        found.extend(contents.certificates().skip(1).cloned());
+    }
+    Ok(found)
+}
+
 /// Says why a member's peers would reject the certificates that `signers` issue, if they would.
 fn separate_peer_ca(
-    node: &Node,
+    spec: &Cluster,
+    member: &MemberSpec,
     setup: &EtcdSetup,
     signers: &[CertificateFacts],
 ) -> Result<Option<String>, FileError> {
@@ -67,10 +82,12 @@ fn separate_peer_ca(
     else {
         return Ok(None);
     };
+    let node = spec.node(member);
     let held = inspect::certificates(&node.read(path)?.unwrap_or_default()).unwrap_or_default();
+    let intermediates = presented_intermediates(spec, member)?;
     let is_trusted = signers
         .iter()
-        .all(|ca| held.iter().any(|it| it.public_key.same_key(&ca.public_key)));
+        .all(|ca| ca.is_trusted_by(&held, &intermediates));
     Ok((!is_trusted).then(|| {
         format!(
             "{} has a separate CA for peers, {}, and etcdha signs with one CA",
@@ -91,6 +108,6 @@ pub(crate) fn ensure_one_ca(
         return Ok(Ok(()));
     };
     let fix = "append the clients' CA to that file on every member, and restart them one at a time";
-    let found = separate_peer_ca(&node, &setup, signers)?;
+    let found = separate_peer_ca(spec, member, &setup, signers)?;
     Ok(found.map_or(Ok(()), |what| Err(Refusal::new("foreign-ca", what, fix))))
 }

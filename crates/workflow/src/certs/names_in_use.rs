@@ -10,7 +10,7 @@ use etcdha_host::node::Node;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec};
-use etcdha_pki::inspect::{CertificateFacts, covers};
+use etcdha_pki::inspect::{self, CertificateFacts, covers};
 use etcdha_pki::{CertificateKind, Name, San, custom_leaf_paths};
 
 use crate::node::etcd_service;
@@ -80,8 +80,9 @@ impl NamesInUse {
         covered.map(text).collect()
     }
 
-    /// Who else relies on another installer's certificate is unknown, so it keeps its subject and all
-    /// of its names.
+    /// Returns what the successor of `old` keeps. The subject always stays, because etcd takes the
+    /// common name for the user. A certificate with another installer's file name also keeps all of
+    /// its names, because it is unknown who relies on them.
     pub(crate) fn retained(
         &self,
         spec: &ClusterSpec,
@@ -102,9 +103,29 @@ impl NamesInUse {
         };
         Retained {
             names,
-            subject: Name::from_der(&old.subject.der).ok().filter(|_| is_foreign),
+            has_all_names: is_foreign,
+            subject: Name::from_der(&old.subject.der).ok(),
         }
     }
+}
+
+/// Returns the subject of a certificate on a host that joins. Returns `None` if the certificate is a
+/// leftover of another cluster, or was copied from another member.
+pub(crate) fn own_subject(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    file: &[u8],
+    trusted: &[CertificateFacts],
+) -> Option<Name> {
+    let certificates: Vec<_> = inspect::read(file).certificates().cloned().collect();
+    let (leaf, chain) = certificates.split_first()?;
+    let subject = Name::from_der(&leaf.subject.der).ok()?;
+    let common_name = subject.common_name().unwrap_or_default();
+    let is_copied = spec
+        .members
+        .iter()
+        .any(|other| other.name != member.name && other.name.as_str() == common_name);
+    (!is_copied && leaf.is_trusted_by(trusted, chain)).then_some(subject)
 }
 
 /// What a new certificate keeps of the one that it replaces.
@@ -112,6 +133,8 @@ impl NamesInUse {
 pub struct Retained {
     /// Names and addresses.
     pub names: Vec<String>,
+    /// True if `names` are all of the old names, and not only those in use.
+    pub has_all_names: bool,
     /// The subject.
     pub subject: Option<Name>,
 }

@@ -290,7 +290,7 @@ impl Signer<'_> {
             return Ok(Some(path));
         };
         let held = inspect::certificates(&bytes).unwrap_or_default();
-        if held.iter().any(|it| self.authority.is_subject_of(it)) {
+        if self.authority.is_trusted_by(&held) {
             return Ok(None);
         }
         let what = format!(

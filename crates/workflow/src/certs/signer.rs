@@ -13,6 +13,7 @@ use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{CertificateAuthority, ca_paths_of};
 use etcdha_plan::certificate_file::pem;
 
+use super::files_in_use::presented_intermediates;
 use super::issuing::{ca_files, load_authority, load_declared_authority};
 use super::lifetime::rotation_file;
 use crate::node::files::ca_in;
@@ -33,7 +34,8 @@ pub(crate) fn trusted(access: &ClusterAccess) -> Vec<CertificateFacts> {
 }
 
 /// Takes a member's copy of a trusted CA if that lasts longer. The operator's may predate a
-/// renewal, and a new member that got it would fail before the others.
+/// renewal, and a new member that got it would fail before the others. If the operator's is an
+/// intermediate CA and the member trusts its root, takes all that the member trusts.
 pub(crate) fn use_renewed_cas(
     spec: &Cluster,
     member: &MemberSpec,
@@ -45,12 +47,40 @@ pub(crate) fn use_renewed_cas(
     };
     let file = spec.node(member).read(&ca_in(&spec.pki.host_dir, spec))?;
     let held = inspect::certificates(&file.unwrap_or_default()).unwrap_or_default();
+    let is_indirect =
+        |ca: &CertificateFacts| !ca.is_root() && !held.iter().any(|trusted| trusted.is_same_ca(ca));
+    if known.iter().any(is_indirect) {
+        let intermediates = [known.clone(), presented_intermediates(spec, member)?].concat();
+        if known
+            .iter()
+            .all(|ca| ca.is_trusted_by(&held, &intermediates))
+        {
+            tls.ca = pem(&held).into();
+            return Ok(());
+        }
+    }
     let newest = known.iter().map(|ca| {
         let is_renewal = |it: &&CertificateFacts| it.is_same_ca(ca) && it.not_after > ca.not_after;
         held.iter().find(is_renewal).unwrap_or(ca).clone()
     });
     tls.ca = pem(&Vec::from_iter(newest)).into();
     Ok(())
+}
+
+/// Tells an intermediate CA of the issuers above it that the members present. Its own file often
+/// lacks them.
+pub(crate) fn add_presented_issuers(spec: &Cluster, authority: &mut CertificateAuthority) {
+    if authority.intermediates().is_empty() {
+        return;
+    }
+    for node in node::identity::reachable(spec, spec.etcd_members()) {
+        // If no member can be read, the chain stays short, and the CA counts as not trusted.
+        if let Some(member) = spec.member(&node.name)
+            && let Ok(presented) = presented_intermediates(spec, member)
+        {
+            authority.add_issuers(&presented);
+        }
+    }
 }
 
 /// The member whose host holds the CA's key, according to the cluster file.
@@ -82,12 +112,13 @@ pub(crate) fn signer(
     passphrase: Option<&str>,
     trusted: &[CertificateFacts],
 ) -> Result<Signer, String> {
-    let is_trusted = |authority: &CertificateAuthority| {
-        let mut known = trusted.iter();
-        known.any(|facts| authority.is_subject_of(facts))
-    };
+    let is_trusted = |authority: &CertificateAuthority| authority.is_trusted_by(trusted);
     let named = ca_files(&spec.pki);
-    let why = match load_declared_authority(&spec.hosts, &named, passphrase) {
+    let mut loaded = load_declared_authority(&spec.hosts, &named, passphrase);
+    if let Ok(authority) = &mut loaded {
+        add_presented_issuers(spec, authority);
+    }
+    let why = match loaded {
         Ok(authority) if trusted.is_empty() || is_trusted(&authority) => {
             let fallback_node = None;
             return Ok(Signer {

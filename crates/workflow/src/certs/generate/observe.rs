@@ -21,7 +21,7 @@ use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::{IssuingError, ca_files, load_declared_authority, load_templates};
 use crate::certs::names_in_use::{NamesInUse, Retained};
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
-use crate::certs::signer::{Signer, signer};
+use crate::certs::signer::{Signer, add_presented_issuers, signer};
 use crate::node;
 use crate::node::files::{ca_in, if_readable, kinds_of, operator_node, pair_in};
 
@@ -100,6 +100,8 @@ pub struct LeafState {
     pub names: Vec<String>,
     /// What a new certificate keeps of it.
     pub retained: Retained,
+    /// The intermediate CA in its chain, if the signing CA would leave that out.
+    pub bypassed_issuer: Option<String>,
 }
 
 /// Why observation failed.
@@ -126,7 +128,12 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
     let files = ca_files(&spec.pki);
     let copy = ca_copy(request, &files)?;
     let ca_fallback_node = copy.as_ref().and_then(|it| it.fallback_node.clone());
-    let (ca, authority) = ca_state(&files, copy.map(|it| it.authority), request, now)?;
+    let (ca, mut authority) = ca_state(&files, copy.map(|it| it.authority), request, now)?;
+    if request.destination == CertsDestination::Hosts
+        && let Some(authority) = &mut authority
+    {
+        add_presented_issuers(spec, authority);
+    }
     let trusted = trusted(&spec.hosts.resolve(&files.cert), authority.as_ref())?;
     let criteria = PairCriteria {
         spec,
@@ -149,7 +156,10 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
             }
         }
     }
-    let nodes = inspect_nodes(request, criteria, &selected)?;
+    let intermediates = authority
+        .as_ref()
+        .map_or(&[][..], CertificateAuthority::intermediates);
+    let nodes = inspect_nodes(request, criteria, intermediates, &selected)?;
     let mut context_nodes = vec![operator_node()];
     if request.destination == CertsDestination::Hosts {
         context_nodes.extend(selected.into_iter().map(|(node, _)| node));
@@ -258,13 +268,15 @@ fn trusted(
 fn inspect_nodes(
     request: &CertsRequest,
     criteria: PairCriteria<'_>,
+    intermediates: &[CertificateFacts],
     selected: &[(Node, &MemberSpec)],
 ) -> Result<Vec<NodeCerts>, FileError> {
     let threads = thread::available_parallelism().map_or(1, usize::from);
     let chunk = selected.len().div_ceil(threads).max(1);
     thread::scope(|scope| {
-        let inspect_one =
-            |(node, member): &(Node, &MemberSpec)| inspect_node(request, criteria, node, member);
+        let inspect_one = |(node, member): &(Node, &MemberSpec)| {
+            inspect_node(request, criteria, intermediates, node, member)
+        };
         let handles: Vec<_> = selected
             .chunks(chunk)
             .map(|chunk| {
@@ -285,6 +297,7 @@ fn inspect_nodes(
 fn inspect_node(
     request: &CertsRequest,
     criteria: PairCriteria<'_>,
+    intermediates: &[CertificateFacts],
     node: &Node,
     member: &MemberSpec,
 ) -> Result<NodeCerts, FileError> {
@@ -309,11 +322,13 @@ fn inspect_node(
         CertsDestination::Operator { .. } => NamesInUse::default(),
     };
     let mut leaves = Vec::new();
+    let mut intermediates = intermediates.to_vec();
     for kind in selected {
         let paths = paths_of(kind);
         let bytes = node.read(&paths.cert)?;
-        let found = bytes.as_deref().map(inspect::first_certificate);
-        let found = found.and_then(Result::ok);
+        let contents = inspect::read(bytes.as_deref().unwrap_or_default());
+        let found = contents.certificates().next().cloned();
+        let chain: Vec<_> = contents.certificates().skip(1).cloned().collect();
         let criteria = PairCriteria {
             warn_days: request.expiry_threshold.warn_days(found.as_ref()),
             ..criteria
@@ -322,6 +337,9 @@ fn inspect_node(
         let replaces = request.existing != Existing::Keep && state != PairState::Missing;
         let served = found.as_ref().filter(|_| kind.is_dialled());
         leaves.push(LeafState {
+            bypassed_issuer: found
+                .as_ref()
+                .and_then(|leaf| bypassed_issuer(leaf, &chain, criteria.trusted)),
             names: served
                 .iter()
                 .flat_map(|it| it.extensions.names.iter())
@@ -342,19 +360,13 @@ fn inspect_node(
             paths,
             state,
         });
+        intermediates.extend(chain);
     }
     let ca_path = ca_in(&directory, spec);
     let has_ca = match node.read(&ca_path)? {
         None => Ok(false),
-        Some(bytes) => {
-            let held = inspect::certificates(&bytes).unwrap_or_default();
-            let all = criteria.trusted.iter();
-            let mut missing = all.filter(|ca| !held.iter().any(|facts| facts.is_same_ca(ca)));
-            match (missing.next(), criteria.trusted.is_empty()) {
-                (None, false) => Ok(true),
-                _ => Err(format!("{} holds another CA", node.path(&ca_path))),
-            }
-        }
+        Some(bytes) if trusts_all(&bytes, criteria.trusted, &intermediates) => Ok(true),
+        Some(_) => Err(format!("{} holds another CA", node.path(&ca_path))),
     };
     Ok(NodeCerts {
         name: member.name.clone(),
@@ -364,4 +376,29 @@ fn inspect_node(
         has_ca,
         leaves,
     })
+}
+
+/// True if there are `signers`, and a node with this CA file accepts what each of them issues.
+fn trusts_all(
+    ca_file: &[u8],
+    signers: &[CertificateFacts],
+    intermediates: &[CertificateFacts],
+) -> bool {
+    let held = inspect::certificates(ca_file).unwrap_or_default();
+    let is_trusted = |signer: &CertificateFacts| signer.is_trusted_by(&held, intermediates);
+    !signers.is_empty() && signers.iter().all(is_trusted)
+}
+
+/// Returns the name of the intermediate CA that `leaf` presents as its issuer, if a root is to sign
+/// its successor.
+fn bypassed_issuer(
+    leaf: &CertificateFacts,
+    chain: &[CertificateFacts],
+    signers: &[CertificateFacts],
+) -> Option<String> {
+    let issuer = chain
+        .iter()
+        .find(|ca| !ca.is_root() && inspect::signed_by(leaf, ca).is_ok())?;
+    let is_other_root = |ca: &CertificateFacts| ca.is_root() && !ca.is_same_ca(issuer);
+    (!signers.is_empty() && signers.iter().all(is_other_root)).then(|| issuer.subject.text.clone())
 }

@@ -31,6 +31,9 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
         }
         for leaf in &node.leaves {
             if let Some(replace) = should_issue(request.existing, leaf) {
+                if request.existing.only_renews() {
+                    ensure_chain_stays(node, leaf)?;
+                }
                 let mut issue = issue(request, observed, node, leaf, replace)?;
                 if replace {
                     decide_key_reuse(&mut issue, request, leaf, &mut keys);
@@ -126,7 +129,11 @@ fn ensure_no_foreign_ca(node: &NodeCerts, observed: &Observed) -> Result<(), Ref
         Err(why) => {
             let fix = match observed.ca {
                 CaState::Absent => "adopt that CA (pki.ca in the cluster file), or move it away",
-                _ => "move it away, or name the CA that signed there under pki.ca",
+                _ => {
+                    "name the CA that signed there under pki.ca; if that is an intermediate CA, \
+                     append its issuers to its certificate. Move the file away only if nothing \
+                     uses it"
+                }
             };
             Err(Refusal::new(
                 "foreign-ca",
@@ -135,6 +142,22 @@ fn ensure_no_foreign_ca(node: &NodeCerts, observed: &Observed) -> Result<(), Ref
             ))
         }
     }
+}
+
+/// Refuses to renew an intermediate CA's leaf with the root's key. Clients may trust only that
+/// intermediate CA.
+fn ensure_chain_stays(node: &NodeCerts, leaf: &LeafState) -> Result<(), Refusal> {
+    let Some(issuer) = &leaf.bypassed_issuer else {
+        return Ok(());
+    };
+    let what = format!(
+        "{}: {} was issued by the intermediate CA {issuer}, and pki.ca names a root, so a renewal \
+         would drop its chain",
+        node.name,
+        leaf.paths.cert.display()
+    );
+    let fix = "name that CA and its key under pki.ca, or have its owner renew the certificate";
+    Err(Refusal::new("foreign-ca", what, fix))
 }
 
 /// Decides whether the key of a replaced pair is reused.
@@ -185,7 +208,7 @@ fn changed_names(
     kept.retain(|name| !is_declared(name));
     dropped.retain(|name| !name.is_empty() && !is_declared(name) && !kept.contains(name));
     let mut note = Vec::new();
-    if !kept.is_empty() && leaf.retained.subject.is_none() {
+    if !kept.is_empty() && !leaf.retained.has_all_names {
         let kept = kept.join(", ");
         note.push(format!(
             "{node} keeps {kept}: in use there, but missing in the cluster file."

@@ -34,7 +34,8 @@ use crate::Cluster;
 use crate::ObserveError;
 use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::load_templates;
-use crate::certs::on_host::{PairCriteria, check_pair};
+use crate::certs::names_in_use::own_subject;
+use crate::certs::on_host::{PairCriteria, PairState, check_pair};
 use crate::certs::signer::{signer, trusted, use_renewed_cas};
 use crate::member;
 use crate::member::expected::Expected;
@@ -270,9 +271,16 @@ fn target(
     let node = spec.node(member);
     let manifest = node.read(&supervisor_file(spec, member))?;
     let mut certificates = Vec::new();
+    let mut subjects = Vec::new();
     for kind in kinds_of(spec, member) {
         let paths = pair_in(&spec.pki.host_dir, spec, member, kind);
-        certificates.push((kind, check_pair(standard, &node, member, kind, &paths)?));
+        let state = check_pair(standard, &node, member, kind, &paths)?;
+        if matches!(state, PairState::Invalid(_)) {
+            let file = node.read(&paths.cert)?.unwrap_or_default();
+            let subject = own_subject(spec, member, &file, standard.trusted);
+            subjects.extend(subject.map(|subject| (kind, subject)));
+        }
+        certificates.push((kind, state));
     }
     let inherited = service.as_ref().and_then(|it| it.inherited.as_ref());
     let data_path = inherited
@@ -291,6 +299,7 @@ fn target(
         ports,
         free_bytes: node.free_bytes(&data_path)?,
         certificates,
+        subjects,
         ca_file: ca_file(&node, request, standard.trusted)?,
     })
 }

@@ -87,6 +87,8 @@ pub struct ObservedTarget {
     pub free_bytes: u64,
     /// The certificates found, by kind.
     pub certificates: Vec<(CertificateKind, PairState)>,
+    /// The subjects that its certificates keep if they are reissued.
+    pub subjects: Vec<(CertificateKind, etcdha_pki::Name)>,
     /// The CA's certificate on the host.
     pub ca_file: CaFileState,
 }

@@ -160,9 +160,11 @@ impl<'a> Builder<'a> {
                 replace,
             };
             let templates = &self.observed.templates;
+            let old = target.subjects.iter().find(|(other, _)| other == kind);
             let more = Retained {
                 names: self.observed.links.sources_of(&target.name),
-                subject: None,
+                has_all_names: false,
+                subject: old.map(|(_, subject)| subject.clone()),
             };
             let leaf = leaf_issue(&self.request.spec, templates, spec, *kind, index, &more);
             leaves.push(leaf.map_err(|error| {

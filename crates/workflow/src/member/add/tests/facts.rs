@@ -101,6 +101,7 @@ pub(crate) fn host(request: &MemberAddRequest, name: &str) -> ObservedTarget {
         ports: vec![(2380, PortState::Free), (2379, PortState::Free)],
         free_bytes: 40 * 1024 * 1024 * 1024,
         certificates: kinds.map(|kind| (kind, PairState::Missing)).collect(),
+        subjects: Vec::new(),
         ca_file: CaFileState::Missing,
     }
 }
