@@ -45,7 +45,8 @@ pub(super) struct RenewCaArgs {
 /// For a key that was stolen or lost; for an expiry, `certs renew-ca` is enough. The certificates
 /// of members and apiservers keep their keys, and are signed by the new CA. Members and apiservers
 /// restart once, in turn. If the old key is lost, or the old CA has pathlen 0, it takes two runs
-/// with a round of restarts each. Every complete rotation makes another CA.
+/// with a round of restarts each. Every complete rotation makes another CA. The old key is kept
+/// beside the new one, as NAME.etcdha-before-HASH.
 ///
 /// Examples:
 ///   $ etcdha certs rotate-ca

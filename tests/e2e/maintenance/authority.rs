@@ -77,7 +77,22 @@ fn the_ca_is_renewed_and_rotated_whenever_that_is_killed() {
         &etcdha(hosts, 0, "certs renew-ca --validity 30y"),
         "Nothing to do",
     );
+    let e1 = hosts.host("e1");
+    let old_key = fs::read(e1.path(PKI).join("ca.key")).unwrap();
+    e2.write(&format!("{PKI}/ca.key"), "the key of something else")
+        .unwrap();
+    shell(e2, &format!("chmod 600 {PKI}/ca.key"));
+    let plan = etcdha(hosts, 0, "certs rotate-ca --dry-run");
     with_kills(hosts, "certs rotate-ca");
+    let kept = |host: &Host, file: &str| {
+        let start = format!("{}:{PKI}/{file}.etcdha-before-", host.name());
+        let (_, rest) = plan.split_once(&start).unwrap();
+        fs::read(host.path(format!("{PKI}/{file}.etcdha-before-{rest:.8}"))).unwrap()
+    };
+    assert!(kept(e1, "ca.key") == old_key);
+    assert!(kept(e2, "ca.key") == b"the key of something else");
+    assert!(certificates(&kept(e1, "ca.crt")).unwrap() == renewed);
+    shell(e2, &format!("rm {PKI}/ca.key"));
     assert_rotated(&cluster, &old);
 }
 

@@ -2,7 +2,7 @@
 //! owner on rollback.
 //!
 //! Invariant: a rollback removes or replaces only what the step wrote. A file that someone has
-//! changed since is left alone.
+//! changed since is left alone, and a private key is backed up even if the step has created it.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -11,6 +11,8 @@ use etcdha_host::HostPath;
 use etcdha_host::files;
 use etcdha_host::node::{Node, backup_name};
 use etcdha_host::stat::{self, FileStat};
+use etcdha_host::{program, transfer};
+use etcdha_pki::inspect;
 use zeroize::Zeroizing;
 
 use super::expectation::sha256;
@@ -47,8 +49,37 @@ pub(crate) fn back_up(
     }))
 }
 
-/// Saves a file that only speeds up the next attempt. Ignores a full disk, which must not stop a
-/// rollback.
+/// Backs up a private key that a rollback is about to remove or replace: a request for it may be with
+/// a CA, or its certificate in use elsewhere. A full disk does not stop the rollback.
+pub(super) fn back_up_new_key(context: &Context, on: &str, path: &Path) -> Result<(), StepError> {
+    let node = context.node(on)?;
+    let Some(contents) = files::read_optional(context.path_on(node, path))?.map(Zeroizing::new)
+    else {
+        return Ok(());
+    };
+    if inspect::read(&contents).private_keys().next().is_none() {
+        return Ok(());
+    }
+    let copy = node.path(backup_path(context, node, path, &contents));
+    save_best_effort(&copy, &contents)
+}
+
+/// Copies a file byte for byte with mode 0600, unless the copy exists, and verifies the copy.
+pub(super) fn copy_exactly(file: &HostPath, copy: &HostPath) -> Result<(), StepError> {
+    if !stat::exists(copy)? {
+        transfer::copy(file, copy, BACKUP_MODE)?;
+    }
+    if program::digest(copy)? == program::digest(file)? {
+        return Ok(());
+    }
+    Err(StepError::PreconditionFailed {
+        what: copy.to_string(),
+        expected: format!("a copy of {file}"),
+        found: "another file".into(),
+    })
+}
+
+/// Saves a copy during a rollback. Ignores a full disk, which must not stop the rollback.
 pub(super) fn save_best_effort(copy: &HostPath, text: &[u8]) -> Result<(), StepError> {
     let write = || {
         if let Some(parent) = copy.parent() {
@@ -110,11 +141,13 @@ pub(crate) fn undo_writes(
 ) -> Result<(), StepError> {
     for file in replaced.iter().rev() {
         if has_hash(context, &file.on, &file.path, &file.sha256)? {
+            back_up_new_key(context, &file.on, &file.path)?;
             restore_backup(context, &file.on, &file.path, &file.before)?;
         }
     }
     for file in created.iter().rev() {
         if has_hash(context, &file.on, &file.path, &file.sha256)? {
+            back_up_new_key(context, &file.on, &file.path)?;
             files::remove(&context.path(&file.on, &file.path)?)?;
         }
     }

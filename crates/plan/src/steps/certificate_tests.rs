@@ -225,6 +225,21 @@ fn a_renewal_is_undone_byte_for_byte_with_mode_and_owner() {
 }
 
 #[test]
+fn a_rollback_backs_up_the_keys_that_it_removes_or_replaces() {
+    let hosts = Hosts::new();
+    hosts.issued("m2");
+    let plan = [leaf("m1"), hosts.renewal("m2", false)];
+    let outcome = hosts.issue(&plan).unwrap();
+    let new_keys = ["m1", "m2"].map(|on| (on, hosts.read(on, KEY).unwrap()));
+    undo_pairs::leaves(&hosts.context, &plan, &outcome).unwrap();
+    for (on, key) in new_keys {
+        assert_ne!(hosts.read(on, KEY).as_ref(), Some(&key));
+        let name = etcdha_host::node::backup_name(Path::new(KEY), &sha256(&key));
+        assert_eq!(hosts.read(on, &format!("/backups/{name}")), Some(key));
+    }
+}
+
+#[test]
 fn one_path_on_two_hosts_is_two_files() {
     let hosts = Hosts::new();
     hosts.issued("m2");

@@ -8,7 +8,7 @@ use etcdha_host::{files, pairs, stat};
 use etcdha_pki::{CertificateAuthority, PrivateKey};
 use zeroize::Zeroizing;
 
-use super::backup::{Written, back_up};
+use super::backup::{Written, back_up, back_up_new_key};
 use crate::context::Context;
 use crate::step::{Outcome, StepError};
 
@@ -79,6 +79,7 @@ pub(crate) fn remove_created(
     };
     for (on, path) in places {
         if paths.iter().any(|created| created == path) {
+            back_up_new_key(context, on, path)?;
             files::remove(&context.path(on, path)?)?;
         }
     }

@@ -59,8 +59,12 @@ impl WrittenFile<'_> {
 
     fn undo(self, context: &Context) -> Result<(), StepError> {
         match self {
-            Self::Created(file) => Ok(files::remove(&context.path(&file.on, &file.path)?)?),
+            Self::Created(file) => {
+                backup::back_up_new_key(context, &file.on, &file.path)?;
+                Ok(files::remove(&context.path(&file.on, &file.path)?)?)
+            }
             Self::Replaced(file) => {
+                backup::back_up_new_key(context, &file.on, &file.path)?;
                 backup::restore_backup(context, &file.on, &file.path, &file.before)
             }
         }

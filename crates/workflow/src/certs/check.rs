@@ -16,6 +16,7 @@ use etcdha_pki::check::{
     guess_pairs, member_tree,
 };
 use etcdha_pki::inspect::{self, CertificateFacts, InspectError};
+use etcdha_plan::StoreCa;
 use jiff::Timestamp;
 
 use super::inventory::locate;
@@ -302,7 +303,13 @@ fn read(typed: &HostPath, root: Option<&Path>) -> Result<Vec<TreeFile>, CheckErr
         Ok(local) => walk(dir, &link_resolver(local, root)),
         Err(_) => walk(dir, &Path::to_owned),
     };
-    Ok(found?.into_iter().map(tree_file).collect())
+    let mut found = found?;
+    // Nothing uses the CA that a rotation has set aside, and it is meant to expire.
+    found.retain(|file| {
+        let name = file.path.file_name().unwrap_or_default();
+        !name.to_string_lossy().contains(StoreCa::KEPT_MARKER)
+    });
+    Ok(found.into_iter().map(tree_file).collect())
 }
 
 /// Follows the links below a mounted `root` as its host would. Over ssh, the host does that itself.

@@ -178,13 +178,13 @@ impl Planner<'_> {
         let programs = &self.draft.observed.programs;
         self.draft
             .verify_served(|node, it| it == ETCD && programs.contains_key(&(node.clone(), it)));
-        self.draft
-            .plan
-            .steps
-            .push(self.rotation.install(&self.draft.request.spec)?);
+        let (step, notes) = self.rotation.install(&self.draft.request.spec)?;
+        self.draft.plan.steps.push(step);
+        for note in notes {
+            self.draft.note(note);
+        }
         self.draft.note(
-            "The new key replaces the old one, without a passphrase. Run no kubeadm join, \
-             upgrade or certs renew meanwhile.",
+            "The new key has no passphrase. Run no kubeadm join, upgrade or certs renew meanwhile.",
         );
         Ok(())
     }

@@ -3,6 +3,8 @@
 //! It holds the new key, the new CA, the old CA, and the old leaves, with which the last gate
 //! proves that the old CA is refused.
 
+use std::path::Path;
+
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::pairs::SecretBytes;
@@ -132,27 +134,45 @@ impl Rotation {
             .then(|| self.step(StorePart::Begin, pem(&all) + &self.authority.key().to_pem()))
     }
 
-    /// The new key goes wherever the old one is, and to the masters on which kubeadm needs it.
-    pub(super) fn install(&self, spec: &Cluster) -> Result<Step, ObserveError> {
-        let (path, mut copies) = (
-            spec.pki.host_dir.join(ca_paths_of(&spec.pki).key),
-            Vec::new(),
-        );
+    /// Returns the step that installs the new key, and a note for each key that it replaces. The key
+    /// goes wherever the old one is, and to the masters on which kubeadm needs it.
+    pub(super) fn install(&self, spec: &Cluster) -> Result<(Step, Vec<String>), ObserveError> {
+        let CaFiles { cert, key } = self.files.clone();
+        let own_note = self.replacement_note(&self.holder.path(&key), Some(&cert))?;
+        let mut notes = Vec::from_iter(own_note);
+        let path = spec.pki.host_dir.join(ca_paths_of(&spec.pki).key);
+        let mut copies = Vec::new();
         for member in spec.all_but_workers() {
             let node = spec.node(member);
             let is_kubeadms = spec.pki.layout == PkiLayout::Kubeadm
                 && spec.topology == Topology::Stacked
                 && stat::exists(node.path(spec.pki.host_dir.join("ca.key")))?;
-            let is_source = node.host == self.holder.host && path == self.files.key;
+            let is_source = node.host == self.holder.host && path == key;
             if !is_source && (is_kubeadms || stat::exists(node.path(&path))?) {
+                notes.extend(self.replacement_note(&node.path(&path), None)?);
                 copies.push((member.name.to_string(), path.clone()));
             }
         }
-        let CaFiles { cert, key } = self.files.clone();
-        Ok(self.step(
-            StorePart::Install { cert, key, copies },
-            self.authority.certificate_pem(),
-        ))
+        let part = StorePart::Install { cert, key, copies };
+        Ok((self.step(part, self.authority.certificate_pem()), notes))
+    }
+
+    /// Says where the key at `key` is kept, and the old certificate if `cert` is given.
+    fn replacement_note(
+        &self,
+        key: &HostPath,
+        cert: Option<&Path>,
+    ) -> Result<Option<String>, FileError> {
+        let Some(suffix) = StoreCa::kept_suffix(key, self.authority.key())? else {
+            return Ok(None);
+        };
+        let kept_key = StoreCa::kept_path(key, &suffix);
+        let mut note = format!("The new key replaces {key}. The old one is kept as {kept_key}");
+        if let Some(cert) = cert {
+            let kept_cert = StoreCa::kept_path(&self.holder.path(cert), &suffix);
+            note += &format!(", and the old certificate as {kept_cert}");
+        }
+        Ok(Some(note + "."))
     }
 
     pub(super) fn end(&self) -> Step {
