@@ -37,6 +37,7 @@ pub use step::{
     CreatedFile, DependsOn, FileBackup, Outcome, Plan, ReplacedFile, Reversibility, Step,
     StepError, VotersAfter,
 };
+pub use steps::KeepDirectory;
 pub use steps::{
     Action, AddLearner, CaIssue, CaTarget, ChangeKernel, ChownFiles, CopyCrl, CrlParams, CrlWrite,
     DataSwap, EmptyDir, FileExpectation, InitialPeer, InstallCa, JoinTarget, LeafIssue, LeafParams,

@@ -31,6 +31,7 @@ mod install_files;
 mod install_program;
 mod install_service;
 mod issuing;
+mod keep_directory;
 mod kubeadm_init;
 mod kubeadm_join;
 mod kubeadm_reset;
@@ -131,6 +132,7 @@ pub use install_ca::{CaTarget, InstallCa};
 pub use install_files::{FileToInstall, InstallFiles};
 pub use install_program::InstallProgram;
 pub use install_service::{InstallService, PackageManager};
+pub use keep_directory::KeepDirectory;
 pub use kubeadm_init::{FirstMember, InitFiles, InitPart, KubeadmInit};
 pub use kubeadm_join::{JoinPart, KubeadmJoin};
 pub use kubeadm_reset::KubeadmReset;
@@ -485,4 +487,6 @@ actions! {
     SetClusterInfoCa(SetClusterInfoCa),
     /// Writes the file that holds the next CA during a rotation, installs its key, or removes it.
     StoreCa(StoreCa),
+    /// Copies a directory of keys on its host, before another step deletes it.
+    KeepDirectory(KeepDirectory),
 }

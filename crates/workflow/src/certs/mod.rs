@@ -9,6 +9,7 @@ pub mod files_in_use;
 pub mod generate;
 pub mod inventory;
 pub mod issuing;
+pub(crate) mod last_copies;
 pub mod lifetime;
 pub mod names_in_use;
 pub mod on_host;
