@@ -251,6 +251,10 @@ fn reset_in_two_steps(masters: &Masters, nodes: &[&str]) {
         .host("m1")
         .check(&["find", "/var/lib/etcd", "-name", "db"]);
     assert!(kept.unwrap().stdout.contains(".etcdha-removed-"));
+    // The last masters keep the cluster's keys. m3 has left while others had them.
+    let script = "cd /var/lib/etcdha/backups/pki.* && ls ca.key sa.key etcd/ca.key";
+    masters.host("m1").check(&["sh", "-c", script]).unwrap();
+    assert!(masters.host("m3").check(&["sh", "-c", script]).is_err());
     assert!(
         masters
             .run_expecting(0, &["reset"])

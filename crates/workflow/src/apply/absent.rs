@@ -13,6 +13,7 @@ use super::facts::{AbsentFacts, AbsentHost, Facts};
 use super::observe::has_other_ca;
 use super::{ApplyRequest, wipe};
 use crate::apiserver::nodes::ADMIN_CONF;
+use crate::certs::last_copies::keeping_last_copies;
 use crate::control_plane::is_node_of;
 use crate::node::files::etcd_manifest;
 use crate::{Cluster, ObserveError, node};
@@ -120,6 +121,7 @@ pub(super) fn reset(
         facts.kubeadm.config.certificates_dir(),
     )?;
     actions.extend(delete_node(facts, absent));
+    let actions = keeping_last_copies(spec, &absent.member, &[], actions)?;
     Ok(Vec::from_iter(
         actions.into_iter().map(|it| Step::new(name, it)),
     ))

@@ -17,6 +17,7 @@ use etcdha_plan::{Events, KUBELET_CONF, Plan, Step};
 use super::facts::{Facts, is_node};
 use super::observe::{NODE_CA, has_other_ca};
 use super::{ApplyRequest, check_hosts, observe, order, preflight, stage, wipe};
+use crate::certs::last_copies::keeping_last_copies;
 use crate::cluster::declared_members::is_listed_as;
 use crate::control_plane::endpoint_owner;
 use crate::member::expected::Expected;
@@ -151,6 +152,7 @@ impl Reset {
                     &self.request.spec.pki.host_dir,
                 )?);
             }
+            let actions = keeping_last_copies(&self.request.spec, member, &self.members, actions)?;
             let steps = actions
                 .into_iter()
                 .map(|it| Step::new(&member.name, it).independent());
