@@ -7,17 +7,18 @@
 
 use etcdha_model::systemd::ServiceFile;
 
-use super::EtcdService;
 use super::flags::{Flags, Form, Program, parse_bool};
 use super::patch::{Edit, patch};
 use super::pod::StaticPod;
+use super::{EtcdService, EtcdSettings};
 
 /// The flag that keeps etcd from bootstrapping a cluster.
 pub const STATE_FLAG: &str = "initial-cluster-state";
 /// The value that has this effect.
 pub const EXISTING: &str = "existing";
 
-const FORCE_FLAG: &str = "force-new-cluster";
+/// The flag with which each start drops the other members.
+pub const FORCE_FLAG: &str = "force-new-cluster";
 const STATE_VARIABLE: &str = "ETCD_INITIAL_CLUSTER_STATE";
 
 /// What a member does on an empty data directory.
@@ -128,7 +129,11 @@ pub fn joining_service(etcd: &EtcdService) -> Result<(&ServiceFile, String), Str
 
 /// True if every start of the service drops the other members.
 pub fn forces_new_cluster(etcd: &EtcdService) -> bool {
-    let settings = etcd.settings().unwrap_or_default();
+    has_force_flag(&etcd.settings().unwrap_or_default())
+}
+
+/// True if these settings switch [`FORCE_FLAG`] on.
+pub fn has_force_flag(settings: &EtcdSettings) -> bool {
     settings.get(FORCE_FLAG).and_then(|it| parse_bool(it)) == Some(true)
 }
 

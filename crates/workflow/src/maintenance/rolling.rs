@@ -14,6 +14,7 @@ use super::observe::{Member, Observed};
 use crate::Refusal;
 use crate::apiserver::serving::Apiserver;
 use crate::frontend::files::drain_step;
+use crate::member::config::ensure_restart_keeps_members;
 use crate::member::health::require_quorum;
 use crate::member::roles::{move_leader_away, with_voters};
 
@@ -114,6 +115,7 @@ impl<'a> Rolling<'a> {
     /// Adds the turn in which a member restarts, together with an apiserver that depends on it.
     pub(crate) fn restart(&mut self, member: &Member, edit: &MemberEdit) -> Result<(), Refusal> {
         let (name, info, host) = (&member.spec.name, &member.listed.info, member.host()?);
+        ensure_restart_keeps_members(name, &host.setup, &edit.flags)?;
         let by_hand = |why: String| {
             Refusal::new(
                 "update-by-hand",

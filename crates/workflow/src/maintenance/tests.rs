@@ -86,6 +86,44 @@ fn at_most_one_member_is_down_and_the_data_is_compared_after_each() {
 }
 
 #[test]
+fn no_member_restarts_with_force_new_cluster() {
+    let m2 = ["m2".parse().unwrap()];
+    for (end_of_command, is_refused) in [
+        (", --force-new-cluster]", true),
+        (", --force-new-cluster=1]", true),
+        (
+            "], env: [{name: ETCD_FORCE_NEW_CLUSTER, value: 'True'}]",
+            true,
+        ),
+        (", --force-new-cluster=false]", false),
+    ] {
+        let (request, mut observed) = cluster(3, 0);
+        let text = POD.replace("--name=a]", &format!("--name=a{end_of_command}"));
+        let pod = StaticPod::parse(text.as_bytes()).unwrap();
+        let host = observed.members[2].host.as_mut().unwrap();
+        host.setup = EtcdSetup::of_pod("/etcd.yaml".into(), &pod).unwrap();
+        let refusal = restart::plan(&request, &observed, &[]).err();
+        assert_eq!(refusal.is_some(), is_refused, "{end_of_command}");
+        if let Some(refusal) = refusal {
+            assert_eq!(refusal.id, "lint-error");
+            assert!(refusal.fix.starts_with("on m3: "), "{refusal:?}");
+        }
+        assert!(restart::plan(&request, &observed, &m2).is_ok());
+    }
+}
+
+#[test]
+fn force_new_cluster_is_not_taken_from_the_cluster_file() {
+    let (mut request, observed) = cluster(3, 0);
+    request.spec.etcd.extra_args.push(etcdha_model::ExtraArg {
+        name: "force-new-cluster".into(),
+        value: "true".into(),
+    });
+    let refusal = restart::plan_settings(&request, &observed, &[]).unwrap_err();
+    assert!(refusal.fix.contains("etcd.extraArgs"), "{refusal:?}");
+}
+
+#[test]
 fn a_cordoned_node_is_not_counted_on() {
     let (request, mut observed) = cluster(3, 0);
     let m2 = ["m2".parse().unwrap()];

@@ -7,7 +7,10 @@ use std::path::Path;
 use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_host::files::FileError;
 use etcdha_host::parallel_map;
-use etcdha_manifest::bootstrap::{Bootstrap, forces_new_cluster, joining_pod, joining_service};
+use etcdha_manifest::bootstrap::{
+    Bootstrap, FORCE_FLAG, forces_new_cluster, has_force_flag, joining_pod, joining_service,
+};
+use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::lint::errors_of_running;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName};
@@ -16,7 +19,7 @@ use etcdha_plan::{FileExpectation, WriteFile};
 use crate::Cluster;
 use crate::cluster::declared_members::is_listed_as;
 use crate::cluster::restore::{EtcdPod, EtcdUnit, FoundEtcd, find_etcd_pod, find_etcd_unit};
-
+use crate::node::etcd_setup::EtcdSetup;
 use crate::{Refusal, node};
 
 /// The lint rule about `--force-new-cluster`.
@@ -218,6 +221,42 @@ pub fn ensure_no_lint_errors(configs: &[MemberConfig], ignored: &[String]) -> Re
         first.fix, first.rule
     );
     let what = lines.collect::<Vec<_>>().join("\n");
+    Err(Refusal::new("lint-error", what, fix))
+}
+
+/// Refuses to restart a member that would remove all others when it starts. `changes` are the edits
+/// that come with the restart. They can't lift the refusal, because a rollback starts the old files.
+///
+/// # Errors
+/// `lint-error`.
+pub(crate) fn ensure_restart_keeps_members(
+    node: &NodeName,
+    setup: &EtcdSetup,
+    changes: &FlagChanges,
+) -> Result<(), Refusal> {
+    let new_settings = changes
+        .iter()
+        .filter_map(|(flag, value)| Some((flag.clone(), value.clone()?)))
+        .collect();
+    let fix = if has_force_flag(&setup.settings) {
+        let edit = setup
+            .service
+            .as_ref()
+            .and_then(|service| service.edit(&[(FORCE_FLAG, None)]).ok());
+        let path = edit.map_or(&setup.path, |(file, _)| &file.path);
+        format!(
+            "on {node}: remove {FORCE_FLAG} (or {FORCE_VARIABLE}) from {}, then run this again",
+            path.display()
+        )
+    } else if has_force_flag(&new_settings) {
+        format!("remove {FORCE_FLAG} from etcd.extraArgs in the cluster file")
+    } else {
+        return Ok(());
+    };
+    let what = format!(
+        "{node} would restart with --{FORCE_FLAG}, which removes all other members \
+         [{FORCE_NEW_CLUSTER}]"
+    );
     Err(Refusal::new("lint-error", what, fix))
 }
 

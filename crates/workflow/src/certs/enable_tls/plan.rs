@@ -1,7 +1,7 @@
 //! The order of steps of `certs enable-tls`. Pure: facts in, plan or refusal out.
 
 use etcdha_manifest::ClusterState;
-use etcdha_manifest::etcd_edit::pod_with;
+use etcdha_manifest::etcd_edit::{FlagChanges, pod_with};
 use etcdha_manifest::etcd_tls::{Changes, Round};
 use etcdha_manifest::member_lists::with_scalar;
 use etcdha_model::systemd::ServiceFile;
@@ -15,6 +15,7 @@ use super::EnableTlsRequest;
 use super::observe::{Observed, ObservedMember};
 use crate::Refusal;
 use crate::member::add::chown_files;
+use crate::member::config::ensure_restart_keeps_members;
 use crate::member::health::{ensure_can_add_member, require_quorum};
 use crate::node::files::{pod_config, rewrite};
 
@@ -22,7 +23,7 @@ use crate::node::files::{pod_config, rewrite};
 ///
 /// # Errors
 /// `no-quorum`, `alarm-raised`, `version-mismatch`, `learner-limit`, `quorum-at-risk`,
-/// `address-in-use`, `update-by-hand`.
+/// `address-in-use`, `update-by-hand`, `lint-error`.
 pub fn plan(
     request: &EnableTlsRequest,
     observed: &Observed,
@@ -124,6 +125,7 @@ fn turn(
     };
     let mut actions = Vec::new();
     if !is_live || !changes.is_empty() {
+        ensure_restart_keeps_members(&member.spec.name, &member.setup, &FlagChanges::new())?;
         let account = member
             .account
             .filter(|_| matches!(round, Round::Certificates | Round::BothWays));

@@ -53,6 +53,8 @@ pub(super) struct Program {
     pub(super) age: u64,
     /// True if a file with a CA has changed since the program read it.
     pub(super) has_outdated_ca: bool,
+    /// The files that start it, if it is etcd.
+    pub(super) setup: Option<EtcdSetup>,
 }
 
 /// Observes all nodes that can be reached.
@@ -302,10 +304,13 @@ fn find_programs(
         if process.is_none() && !stat::exists(node.path(setup.log_dir(spec)))? {
             return Ok(found);
         }
-        let starter = setup.service.map_or(Starter::Manifest(setup.path), |it| {
-            Starter::Unit(it.service.specifiers.unit)
-        });
-        found.push((ETCD, Program::new(starter, process.as_slice())));
+        let starter = match &setup.service {
+            Some(etcd) => Starter::Unit(etcd.service.specifiers.unit.clone()),
+            None => Starter::Manifest(setup.path.clone()),
+        };
+        let mut program = Program::new(starter, process.as_slice());
+        program.setup = Some(setup);
+        found.push((ETCD, program));
     }
     Ok(found)
 }
@@ -315,6 +320,7 @@ impl Program {
         Self {
             starter,
             has_outdated_ca: false,
+            setup: None,
             age: processes
                 .iter()
                 .filter_map(|it| it.age_seconds)

@@ -271,7 +271,7 @@ impl Draft<'_> {
                         .get(key)
                         .is_some_and(|it| it.has_outdated_ca)
             });
-        self.revive(down);
+        self.revive(down)?;
         self.restart_servers(access).await?;
         self.verify_served(|node, name| {
             let is_revived =

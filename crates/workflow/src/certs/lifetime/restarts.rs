@@ -1,6 +1,7 @@
 //! Restarts the programs that read a changed file only once, and waits until they work.
 
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{ApiserverUrl, Host, NodeName};
 use etcdha_plan::{
     Action, ApiClient, CredentialFiles, RestartProgram, Step, Target, WaitApi, WaitLease,
@@ -13,6 +14,7 @@ use crate::certs::inventory::{
 };
 use crate::maintenance::edit::MemberEdit;
 use crate::maintenance::rolling::Rolling;
+use crate::member::config::ensure_restart_keeps_members;
 use crate::{ObserveError, Refusal, maintenance};
 
 impl Draft<'_> {
@@ -119,8 +121,15 @@ impl Draft<'_> {
 
     /// Everything on these nodes at once, for they serve nobody. A kubelet must run for its pods to
     /// be stopped, and its second restart ends their back-off.
-    pub(super) fn revive(&mut self, nodes: &[NodeName]) {
+    pub(super) fn revive(&mut self, nodes: &[NodeName]) -> Result<(), Refusal> {
         for node in nodes {
+            let etcd = (node.clone(), ETCD);
+            if self.due.contains(&etcd)
+                && let Some(program) = self.observed.programs.get(&etcd)
+                && let Some(setup) = &program.setup
+            {
+                ensure_restart_keeps_members(node, setup, &FlagChanges::new())?;
+            }
             self.due.insert((node.clone(), KUBELET));
             let kubelet = self.restart(node, KUBELET, true);
             let others = [ETCD, APISERVER, CONTROLLER_MANAGER, SCHEDULER]
@@ -132,6 +141,7 @@ impl Draft<'_> {
                 self.push_parallel(node, action);
             }
         }
+        Ok(())
     }
 
     /// The apiserver of a master, if there is an administrator's kubeconfig for it.
