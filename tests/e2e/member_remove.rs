@@ -279,9 +279,7 @@ fn the_master_with_the_ca_is_replaced(cluster: &Cluster) {
     let key = "/etc/kubernetes/pki/etcd/ca.key";
     fs::copy(m1.path(key), m2.path(key)).unwrap();
     let replaced = cluster.run_expecting(0, &replace);
-    for words in ["The CA's key is on m1", "the copy on m2"] {
-        assert!(replaced.stdout.contains(words), "{replaced:?}");
-    }
+    assert!(replaced.stdout.contains("the copy on m2"), "{replaced:?}");
     let again = cluster.run_expecting(0, &replace);
     assert!(again.stderr.contains("etcdha node clean m1"), "{again:?}");
     let again = cluster.run_expecting(0, &["member", "remove", "m1", "--yes"]);

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use etcdha_pki::{RevocationList, RevocationReason, Serial, parse_lifetime};
 use etcdha_plan::Context;
+use etcdha_workflow::Refusal;
 use etcdha_workflow::certs::revoke::{
     RevokeError, RevokeObservation, RevokeOptions, Target, observe, plan,
 };
@@ -209,7 +210,24 @@ pub(super) fn run(args: &RevokeArgs, session: &Session, output: &Output) -> Outc
 }
 
 fn build_options(args: &RevokeArgs, session: &Session) -> Result<RevokeOptions, CliError> {
-    let pki = cluster_source::load_pki(session, &args.ca)?;
+    let cluster = cluster_source::load_optional(session)?;
+    let fallback = cluster.as_ref().and_then(|found| found.ca_fallback.clone());
+    let mut pki = cluster.map(|found| found.spec.pki).unwrap_or_default();
+    let copy = pki.ca.clone();
+    args.ca.apply_to(&mut pki);
+    // The list lies beside the CA that the file names. A new one would lack the earlier revocations.
+    if let Some(fallback) = fallback
+        && pki.ca == copy
+        && args.crl.is_none()
+    {
+        let what = format!(
+            "the CA's key is not where pki.ca says; {} has a copy, but may lack the list of earlier \
+             revocations",
+            fallback.node
+        );
+        let fix = "name the current list, or the file for a first one: --crl FILE";
+        return Err(CliError::refusal(Refusal::new("ca-unusable", what, fix)));
+    }
     Ok(RevokeOptions {
         pki,
         hosts: session.hosts(),

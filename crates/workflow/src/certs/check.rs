@@ -19,7 +19,7 @@ use etcdha_pki::inspect::{self, CertificateFacts, InspectError};
 use etcdha_plan::StoreCa;
 use jiff::Timestamp;
 
-use super::inventory::locate;
+use super::ca_location::{has_left, is_reachable};
 use super::issuing::ca_files;
 use super::lifetime::rotation_file;
 use super::paths::{CertsLocation, locations, unreadable_by_etcd};
@@ -166,7 +166,8 @@ pub fn check_cluster(
         }
     }
     let mut trees = Vec::new();
-    if only.is_none() {
+    let ca = ca_files(&cluster.pki).cert;
+    if only.is_none() && !has_left(cluster, &ca) {
         trees.extend(ca_tree(cluster)?);
     }
     let found = parallel_map(seen, |(member, dir)| {
@@ -180,20 +181,12 @@ pub fn check_cluster(
         Ok((dir.shown(), tree))
     });
     trees.extend(found.into_iter().collect::<Result<Vec<_>, CheckError>>()?);
-    let ca = cluster.hosts.resolve(&ca_files(&cluster.pki).cert);
+    let ca_file = cluster.hosts.resolve(&ca);
     let trusted = trusted(match &options.trust {
         Some(path) => Some(path.into()),
-        // One node can be checked against its own CA while the declared one's host is down.
-        None if only.is_some()
-            && locate(cluster, &ca_files(&cluster.pki).cert)
-                .0
-                .host
-                .login_error()
-                .is_some() =>
-        {
-            None
-        }
-        None => (if_readable(stat::is_file(&ca))? == Some(true)).then_some(ca),
+        // Without the declared CA's host, each node is checked against its own CA.
+        None if !is_reachable(cluster, &ca) => None,
+        None => (if_readable(stat::is_file(&ca_file))? == Some(true)).then_some(ca_file),
     })?;
     let rotation = if_readable(rotation_file(cluster))?
         .flatten()

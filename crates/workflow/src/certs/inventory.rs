@@ -15,6 +15,7 @@ use etcdha_plan::certificate_file::{Chain, chains};
 use jiff::Timestamp;
 use zeroize::Zeroizing;
 
+use super::ca_location::{is_reachable, rotation_files};
 use super::issuing::ca_files;
 use crate::Cluster;
 use crate::apiserver::nodes::{FoundManifest, find_manifest};
@@ -272,12 +273,13 @@ fn of_etcd(
 fn of_operator(spec: &Cluster) -> Vec<CertificateFile> {
     let authorities = [
         ca_files(&spec.pki).cert,
+        rotation_files(spec).cert,
         spec.pki.dir.join(ca_paths(spec.pki.layout).cert),
     ];
     let authorities = authorities
-        .map(|it| locate(spec, &it))
         .into_iter()
-        .filter(|(node, _)| node.host.login_error().is_none());
+        .filter(|path| is_reachable(spec, path))
+        .map(|path| locate(spec, &path));
     let authorities = authorities.map(|(node, path)| CertificateFile::at(&node, path, true, &[]));
     let copies = spec.all_but_workers().flat_map(|it| {
         declared(

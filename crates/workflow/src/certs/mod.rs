@@ -1,6 +1,7 @@
 //! Workflows for certificates: issuing, checking, showing and revoking them.
 
 pub(crate) mod apiserver;
+pub mod ca_location;
 pub mod check;
 pub mod check_running;
 pub mod csr;

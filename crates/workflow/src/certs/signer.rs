@@ -1,20 +1,18 @@
 //! Chooses the CA that signs for a member that joins or moves.
 //!
-//! The cluster file usually names the CA files on the first control plane node, which may be the
-//! very host being replaced. kubeadm gives every control plane node a copy, which can be used then.
-//!
 //! Invariant: only a CA that the cluster trusts signs.
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_host::files::FileError;
 use etcdha_host::stat;
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, node_path};
+use etcdha_model::{MemberSpec, NodeName};
+use etcdha_pki::CertificateAuthority;
 use etcdha_pki::inspect::{self, CertificateFacts};
-use etcdha_pki::{CertificateAuthority, ca_paths_of};
 use etcdha_plan::certificate_file::pem;
 
+use super::ca_location::on_node;
 use super::files_in_use::presented_intermediates;
-use super::issuing::{ca_files, load_authority, load_declared_authority};
+use super::issuing::{ca_files, load_declared_authority};
 use super::lifetime::rotation_file;
 use crate::node::files::ca_in;
 use crate::{Cluster, node};
@@ -83,27 +81,7 @@ pub(crate) fn add_presented_issuers(spec: &Cluster, authority: &mut CertificateA
     }
 }
 
-/// The member whose host holds the CA's key, according to the cluster file.
-pub(crate) fn ca_key_holder(spec: &ClusterSpec) -> Option<&MemberSpec> {
-    let key = ca_files(&spec.pki).key;
-    if let Some((name, _)) = node_path(&key) {
-        return spec.member(&name);
-    }
-    let mut members = spec.members.iter();
-    let by_root = members.find(|it| {
-        it.root
-            .as_ref()
-            .is_some_and(|root| root.parent().is_some() && key.starts_with(root))
-    });
-    by_root.or_else(|| {
-        let here = node::identity::on_this_machine(spec).pop()?;
-        spec.member(&here)
-            .filter(|_| key.starts_with(&spec.pki.host_dir))
-    })
-}
-
-/// Loads the CA of the cluster file, or another node's copy if its host is down or has lost the
-/// key.
+/// Loads the CA, and checks that the cluster trusts it.
 ///
 /// # Errors
 /// Why the configured CA can't sign.
@@ -112,24 +90,21 @@ pub(crate) fn signer(
     passphrase: Option<&str>,
     trusted: &[CertificateFacts],
 ) -> Result<Signer, String> {
-    let is_trusted = |authority: &CertificateAuthority| authority.is_trusted_by(trusted);
     let named = ca_files(&spec.pki);
-    let mut loaded = load_declared_authority(&spec.hosts, &named, passphrase);
-    if let Ok(authority) = &mut loaded {
-        add_presented_issuers(spec, authority);
-    }
-    let why = match loaded {
-        Ok(authority) if trusted.is_empty() || is_trusted(&authority) => {
-            let fallback_node = None;
-            return Ok(Signer {
-                authority,
-                fallback_node,
-            });
+    let why = match load_declared_authority(&spec.hosts, &named, passphrase) {
+        Ok(mut authority) => {
+            add_presented_issuers(spec, &mut authority);
+            if trusted.is_empty() || authority.is_trusted_by(trusted) {
+                return Ok(Signer {
+                    authority,
+                    fallback_node: spec.ca_fallback.as_ref().map(|used| used.node.clone()),
+                });
+            }
+            format!(
+                "the CA {} is not the one this cluster trusts",
+                authority.subject()
+            )
         }
-        Ok(other) => format!(
-            "the CA {} is not the one this cluster trusts",
-            other.subject()
-        ),
         Err(why) => why,
     };
     if matches!(rotation_file(spec), Ok(Some(_))) {
@@ -137,102 +112,16 @@ pub(crate) fn signer(
             "{why}\nthe CA is being rotated; finish that first: etcdha certs rotate-ca"
         ));
     }
-    // No fallback if the key is not on a member's host, or exists but is wrong. An unreachable host
-    // is what the fallback is for.
-    let is_wrong = matches!(stat::is_file(spec.hosts.resolve(&named.key)), Ok(true));
-    let Some(ca_key_holder) = ca_key_holder(spec).filter(|_| !is_wrong) else {
-        return Err(why);
-    };
-    let names = ca_paths_of(&spec.pki);
-    let others = spec
-        .all_but_workers()
-        .filter(|it| it.name != ca_key_holder.name);
-    for node in node::identity::reachable(spec, others) {
-        let [cert, key] =
-            [&names.cert, &names.key].map(|name| node.path(spec.pki.host_dir.join(name)));
-        let copy = load_authority(&cert, &key, passphrase);
-        if let Some(authority) = copy.ok().filter(is_trusted) {
-            let fallback_node = Some(node.name);
-            return Ok(Signer {
-                authority,
-                fallback_node,
-            });
-        }
+    let has_key = matches!(stat::is_file(spec.hosts.resolve(&named.key)), Ok(true));
+    match on_node(spec, &named.key) {
+        Some((holder, _)) if !has_key => Err(format!(
+            "{why}\nthe CA's key was on {holder}, and no other node has a copy"
+        )),
+        _ => Err(why),
     }
-    Err(format!(
-        "{why}\nthe CA's key was on {}, and no other node has a copy",
-        ca_key_holder.name
-    ))
 }
 
 /// The plan note for a command that signs with another node's copy of the CA.
 pub(crate) fn ca_fallback_note(fallback_node: &NodeName) -> String {
-    format!(
-        "The CA's key is not where pki.ca says, so the copy on {fallback_node} signs. Correct pki.ca afterwards."
-    )
-}
-
-#[cfg(test)]
-mod tests {
-    use std::fs;
-    use std::path::Path;
-
-    use etcdha_host::files::write_atomic;
-
-    use super::*;
-
-    /// Gives a host a CA, as kubeadm does; returns its certificate.
-    fn install_ca(root: &Path, key: &rcgen::KeyPair) -> String {
-        let mut ca = rcgen::CertificateParams::default();
-        ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let cert = ca.self_signed(key).unwrap().pem();
-        let ca_dir = root.join("etc/kubernetes/pki/etcd");
-        fs::create_dir_all(&ca_dir).unwrap();
-        write_atomic(ca_dir.join("ca.crt"), cert.as_bytes(), 0o644).unwrap();
-        write_atomic(ca_dir.join("ca.key"), key.serialize_pem().as_bytes(), 0o600).unwrap();
-        cert
-    }
-
-    #[test]
-    fn a_copy_signs_only_for_a_key_that_a_host_has_lost_and_only_if_it_is_trusted() {
-        let dir = tempfile::tempdir().unwrap();
-        let key = || rcgen::KeyPair::generate().unwrap();
-        install_ca(&dir.path().join("m2"), &key());
-        let ours = install_ca(&dir.path().join("m3"), &key());
-        let trusted = inspect::certificates(ours.as_bytes()).unwrap();
-        let fallback_node = |ca_dir: &str, trusted: &[CertificateFacts]| {
-            let at = dir.path().display();
-            let mut text = format!(
-                "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: a\netcd: {{version: 3.5.16}}\n\
-                 pki: {{ca: {{cert: {at}/{ca_dir}/ca.crt, key: {at}/{ca_dir}/ca.key}}}}\nmembers:\n"
-            );
-            for n in 1..=3 {
-                text += &format!("- {{name: m{n}, address: 10.0.0.{n}, root: {at}/m{n}}}\n");
-            }
-            let found = signer(
-                &ClusterSpec::parse(&text).unwrap().spec.into(),
-                None,
-                trusted,
-            );
-            found.map(|signer| signer.fallback_node.map(|name| name.to_string()))
-        };
-        let on = |host: &str| format!("{host}/etc/kubernetes/pki/etcd");
-        assert_eq!(fallback_node(&on("m3"), &trusted), Ok(None));
-        assert_eq!(fallback_node(&on("m1"), &trusted), Ok(Some("m3".into())));
-        assert!(
-            fallback_node(&on("m1"), &[])
-                .unwrap_err()
-                .contains("no other node")
-        );
-        assert!(
-            fallback_node(&on("m2"), &trusted)
-                .unwrap_err()
-                .contains("not the one")
-        );
-        assert!(
-            fallback_node("offline", &trusted)
-                .unwrap_err()
-                .ends_with("does not exist")
-        );
-    }
+    format!("The CA's key is not where pki.ca says, so the copy on {fallback_node} signs.")
 }

@@ -10,6 +10,7 @@ use etcdha_model::{ClusterSpec, MemberSpec, NodeName, node_path};
 use etcdha_plan::{Context, Plan};
 
 use crate::Refusal;
+use crate::certs::ca_location::{CaFallback, fall_back_to_copy};
 use crate::node::files::operator_node;
 use crate::node::identity;
 use crate::ssh::{self, Ssh};
@@ -21,6 +22,8 @@ pub struct Cluster {
     pub spec: ClusterSpec,
     /// The command's ssh connections.
     pub hosts: Hosts,
+    /// Set if `pki.ca` is another node's copy of the CA that the file names.
+    pub ca_fallback: Option<CaFallback>,
     /// The cached results of identity checks. Empty, except after [`Self::for_inspection`].
     pub(crate) identities: Arc<BTreeMap<NodeName, OnceLock<Result<(), Refusal>>>>,
 }
@@ -31,6 +34,7 @@ impl Cluster {
         Self {
             spec,
             hosts,
+            ca_fallback: None,
             identities: Arc::default(),
         }
     }
@@ -52,6 +56,7 @@ impl Cluster {
     /// Logs in to the hosts of etcd, the control plane and the CA, which nearly every command
     /// needs. Workers follow when they are used. An unreachable host is not an error here; commands
     /// that need it refuse later. A member that turns out to be this machine loses its `ssh:`.
+    /// If the CA's key can't be had where `pki.ca` says, another node's copy takes its place.
     pub fn connect(spec: ClusterSpec, ssh: &Ssh, hosts: Hosts) -> Self {
         let mut cluster = Self::new(spec, hosts);
         if cluster.members.iter().any(|member| member.ssh.is_some()) {
@@ -72,6 +77,7 @@ impl Cluster {
                 *path = Host::at(member.root()).path(on_host).shown();
             }
         }
+        fall_back_to_copy(&mut cluster);
         cluster
     }
 
@@ -136,7 +142,10 @@ impl Cluster {
 
     /// The same hosts with another declaration.
     pub fn with_spec(&self, spec: ClusterSpec) -> Self {
-        Self::new(spec, self.hosts.clone())
+        Self {
+            ca_fallback: self.ca_fallback.clone(),
+            ..Self::new(spec, self.hosts.clone())
+        }
     }
 }
 

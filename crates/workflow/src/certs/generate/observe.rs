@@ -17,13 +17,14 @@ use jiff::Timestamp;
 use super::keys::{self, KeyState};
 use super::{CertsDestination, CertsRequest, Existing};
 use crate::Refusal;
+use crate::certs::ca_location::is_reachable;
 use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::{IssuingError, ca_files, load_declared_authority, load_templates};
 use crate::certs::names_in_use::{NamesInUse, Retained};
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
-use crate::certs::signer::{Signer, add_presented_issuers, signer};
+use crate::certs::signer::add_presented_issuers;
 use crate::node;
-use crate::node::files::{ca_in, if_readable, kinds_of, operator_node, pair_in};
+use crate::node::files::{ca_in, kinds_of, operator_node, pair_in};
 
 /// What was found.
 #[derive(Debug)]
@@ -126,9 +127,8 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
     let spec = &request.spec;
     let templates = load_templates(&spec.pki, request.strictness)?;
     let files = ca_files(&spec.pki);
-    let copy = ca_copy(request, &files)?;
-    let ca_fallback_node = copy.as_ref().and_then(|it| it.fallback_node.clone());
-    let (ca, mut authority) = ca_state(&files, copy.map(|it| it.authority), request, now)?;
+    ensure_ca_host(request, &files)?;
+    let (ca, mut authority) = ca_state(&files, request, now)?;
     if request.destination == CertsDestination::Hosts
         && let Some(authority) = &mut authority
     {
@@ -167,7 +167,7 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
     let observed = Observed {
         ca_files: files,
         ca,
-        ca_fallback_node,
+        ca_fallback_node: spec.ca_fallback.as_ref().map(|used| used.node.clone()),
         has_ca_certificate: !trusted.is_empty(),
         templates: templates.value,
         warnings: templates.warnings,
@@ -187,41 +187,21 @@ fn node_of(request: &CertsRequest, member: &MemberSpec) -> Node {
     }
 }
 
-/// Finds another node's copy of the CA if the host that `pki.ca` names is down.
-fn ca_copy(request: &CertsRequest, files: &CaFiles) -> Result<Option<Signer>, GenError> {
-    let spec = &request.spec;
-    let Err(down) = if_readable(stat::is_file(spec.hosts.resolve(&files.key))) else {
-        return Ok(None);
-    };
-    let mut trusted = Vec::new();
-    for node in node::identity::reachable(spec, spec.etcd_members()) {
-        let bytes = node
-            .read(&ca_in(&spec.pki.host_dir, spec))?
-            .unwrap_or_default();
-        trusted.extend(inspect::certificates(&bytes).unwrap_or_default());
+/// Refuses if the CA's host is down or has left, and no copy has taken its place.
+fn ensure_ca_host(request: &CertsRequest, files: &CaFiles) -> Result<(), Refusal> {
+    if is_reachable(&request.spec, &files.key) {
+        return Ok(());
     }
-    let found = signer(
-        spec,
-        request.passphrase.as_deref().map(String::as_str),
-        &trusted,
+    let what = format!(
+        "the host of {} can't be reached, and no other node has a copy of the CA's key",
+        files.key.display()
     );
-    let refusal = |_| {
-        let what = format!(
-            "the CA's host can't be reached ({}), and no other node has its key",
-            down.source
-        );
-        Refusal::new(
-            "ca-unusable",
-            what,
-            "wait for that host, or point pki.ca at a copy of the CA",
-        )
-    };
-    Ok(Some(found.map_err(refusal)?))
+    let fix = "wait for that host, or point pki.ca at a copy of the CA";
+    Err(Refusal::new("ca-unusable", what, fix))
 }
 
 fn ca_state(
     files: &CaFiles,
-    copy: Option<CertificateAuthority>,
     request: &CertsRequest,
     now: Timestamp,
 ) -> Result<(CaState, Option<CertificateAuthority>), FileError> {
@@ -234,10 +214,7 @@ fn ca_state(
         return Ok((CaState::Absent, None));
     }
     let passphrase = request.passphrase.as_deref().map(String::as_str);
-    let authority = copy.map_or_else(
-        || load_declared_authority(&request.spec.hosts, files, passphrase),
-        Ok,
-    );
+    let authority = load_declared_authority(&request.spec.hosts, files, passphrase);
     let authority = authority.and_then(|authority| {
         let validity = check_issuer(&authority, now);
         validity.map_err(|error| format!("{}: {error}", files.cert.display()))?;

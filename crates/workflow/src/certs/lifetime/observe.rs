@@ -14,9 +14,10 @@ use etcdha_plan::{KUBELET_CONF, Starter};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::apiserver::nodes::{FoundManifest, find_manifest};
+use crate::certs::ca_location::is_reachable;
 use crate::certs::inventory::{
     APISERVER, CONTROLLER_MANAGER, CertificateFile, ETCD, Inventory, KUBELET, SCHEDULER,
-    kubernetes_dir, locate,
+    kubernetes_dir,
 };
 use crate::certs::issuing::{ca_files, load_authority};
 use crate::maintenance::RollingRequest;
@@ -115,7 +116,7 @@ impl Observed {
     ) -> Result<(), FileError> {
         let (declared, directory) = (ca_files(&spec.pki), &spec.pki.host_dir);
         let mut pairs = Vec::new();
-        if locate(spec, &declared.key).0.host.login_error().is_none() {
+        if is_reachable(spec, &declared.key) {
             pairs.push([declared.cert, declared.key].map(|it| spec.hosts.resolve(&it)));
         }
         for node in spec.nodes(members.iter().copied().filter(|it| !it.is_worker())) {

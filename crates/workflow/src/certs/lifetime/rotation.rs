@@ -18,8 +18,9 @@ use zeroize::Zeroizing;
 
 use super::Observed;
 use super::draft::cannot_sign;
+use crate::certs::ca_location::{is_reachable, rotation_files};
 use crate::certs::inventory::{CertificateFile, ETCD, locate};
-use crate::certs::issuing::{ca_files, load_authority, load_templates};
+use crate::certs::issuing::{load_authority, load_templates};
 use crate::{Cluster, ObserveError, Refusal};
 
 const FILE: &str = "ca-rotation.pem";
@@ -37,9 +38,10 @@ pub(super) struct Rotation {
 
 /// The file of a rotation that is under way, unless the host of the CA's key is down.
 pub(crate) fn rotation_file(spec: &Cluster) -> Result<Option<HostPath>, FileError> {
-    let (node, key) = locate(spec, &ca_files(&spec.pki).key);
+    let declared = rotation_files(spec).key;
+    let (node, key) = locate(spec, &declared);
     let file = node.path(key.with_file_name(FILE));
-    Ok((node.host.login_error().is_none() && stat::exists(&file)?).then_some(file))
+    Ok((is_reachable(spec, &declared) && stat::exists(&file)?).then_some(file))
 }
 
 /// Refuses while a rotation is under way: a renewal would drop the cross certificate, or sign with
@@ -63,7 +65,15 @@ impl Rotation {
     /// Reads the rotation that is under way, or prepares one. Its key is then only in the memory of
     /// the host that will store it.
     pub(super) fn open(spec: &Cluster, observed: &Observed) -> Result<Self, ObserveError> {
-        let declared = ca_files(&spec.pki);
+        let declared = rotation_files(spec);
+        if !is_reachable(spec, &declared.key) {
+            let what = format!(
+                "the new key can't be stored at {}, whose host has left or is down",
+                declared.key.display()
+            );
+            let fix = "name the same paths on a member under pki.ca";
+            return Err(Refusal::new("ca-unusable", what, fix).into());
+        }
         let ((holder, key), (other, cert)) =
             (locate(spec, &declared.key), locate(spec, &declared.cert));
         if holder.host != other.host || key == cert {

@@ -18,7 +18,7 @@ use crate::apiserver::nodes::{FoundManifest, apiservers_using};
 use crate::apiserver::repoint::{
     EtcdTlsFiles, RepointRequest, ServerSelection, Serving, unverified_first,
 };
-use crate::certs::signer::ca_key_holder;
+use crate::certs::ca_location::ca_key_holder;
 use crate::cluster::second_cluster;
 use crate::member;
 use crate::member::expected::Expected;
