@@ -7,7 +7,7 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
-use std::os::unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::time::Duration;
 
@@ -18,6 +18,7 @@ use crate::links;
 use crate::path::HostPath;
 use crate::remote::{Request, keys};
 
+use super::replace::inherit_owner;
 use super::{
     FileError, SyncMode, ensure_dir, failed, list, make_dir, parent_of, sync_dir,
     sync_file_systems, sync_parent,
@@ -30,7 +31,7 @@ pub(crate) const STAGED_MARKER: &str = ".etcdha-new-";
 const LOCK_DELAY: Duration = Duration::from_millis(100);
 
 /// Atomically replaces or creates `path` with `contents` and `mode`. A replaced file keeps its
-/// owner. If `path` is a symbolic link, its target is replaced.
+/// owner and group as far as this user may set them. If `path` is a symbolic link, its target is replaced.
 pub fn write_atomic(
     path: impl Into<HostPath>,
     contents: &[u8],
@@ -174,8 +175,7 @@ pub(crate) fn stage_empty(path: &Path, mode: u32) -> Result<tempfile::NamedTempF
         .set_permissions(Permissions::from_mode(mode))
         .map_err(failed("write", path))?;
     if let Ok(old) = fs::metadata(path) {
-        let (uid, gid) = (old.uid(), old.gid());
-        std::os::unix::fs::fchown(file.as_file(), Some(uid), Some(gid))
+        inherit_owner(file.as_file(), path, &old, mode)
             .map_err(failed("keep the owner of", path))?;
     }
     Ok(file)
@@ -234,6 +234,7 @@ fn is_past_lock_delay(file: &File) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::MetadataExt;
     use std::time::SystemTime;
 
     use super::super::tests::mode_of;

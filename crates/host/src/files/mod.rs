@@ -1,6 +1,7 @@
 //! File operations on any host.
 
 mod atomic;
+mod replace;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions, TryLockError};
@@ -14,6 +15,7 @@ use rustix::io::Errno;
 use atomic::refuse_device;
 pub(super) use atomic::{STAGED_MARKER, refuse_special, stage_empty};
 pub use atomic::{sweep, write_atomic, write_new, write_new_all};
+pub use replace::{ensure_replaceable, mode_for_another_group};
 
 use super::host::Host;
 use super::path::HostPath;

@@ -173,10 +173,19 @@ pub(super) fn restore_backup(
     files::write_atomic(&local, &old, before.mode)?;
     // Skip chown if the owner is unchanged, so that no privilege is needed.
     let has_same_owner = |found: FileStat| (found.uid, found.gid) == (before.uid, before.gid);
-    if !stat::require(&local).is_ok_and(has_same_owner) {
-        files::chown(&local, Some(before.uid), Some(before.gid))?;
+    if stat::require(&local).is_ok_and(has_same_owner) {
+        return Ok(());
     }
-    Ok(())
+    match files::chown(&local, Some(before.uid), Some(before.gid)) {
+        // The step could not keep the owner or the group either.
+        Err(error) if error.source.kind() == ErrorKind::PermissionDenied => {
+            if stat::require(&local)?.gid != before.gid {
+                files::change_mode(&local, files::mode_for_another_group(before.mode))?;
+            }
+            Ok(())
+        }
+        result => Ok(result?),
+    }
 }
 
 /// A backup's name carries its content's hash, so that a rerun never overwrites another one.

@@ -12,6 +12,7 @@ use etcdha_plan::{FileExpectation, WriteFile};
 
 use super::endpoint::default_endpoint;
 use crate::certs::issuing::ca_files;
+use crate::config::writable::ensure_writable;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// What the file lacks.
@@ -68,6 +69,7 @@ pub(super) fn defaults(
             format!("set {}", fixes.join(", ")),
         )
     })?;
+    ensure_writable(path)?;
     defaults.set(spec);
     if let Some(holder) = holder {
         spec.pki.ca = Some(ca_of(spec, &holder));

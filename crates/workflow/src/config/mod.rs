@@ -3,3 +3,4 @@
 pub mod file;
 pub mod init;
 pub mod operator_file;
+pub(crate) mod writable;

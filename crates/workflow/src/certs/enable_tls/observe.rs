@@ -10,6 +10,7 @@ use super::EnableTlsRequest;
 use crate::apiserver::nodes::{FoundManifest, find_manifest};
 use crate::cluster::declared_members::is_listed_as;
 use crate::cluster::release_notes::releases;
+use crate::config::writable::ensure_writable;
 use crate::maintenance::member_host;
 use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::operator_node;
@@ -25,6 +26,8 @@ pub struct Observed {
     /// The nodes whose apiservers reach etcd without TLS.
     pub(super) plain_apiservers: Vec<NodeName>,
     pub(super) cluster_file: ServiceFile,
+    /// The refusal to edit the cluster file, if this user can't.
+    pub(super) may_edit: Result<(), Refusal>,
 }
 
 impl Observed {
@@ -87,6 +90,7 @@ pub async fn observe(
         members,
         plain_apiservers,
         cluster_file,
+        may_edit: ensure_writable(&request.file),
     })
 }
 

@@ -62,10 +62,11 @@ pub fn plan(
         ));
     }
     plan.steps.extend(steps);
-    plan.steps.extend(
-        declaration(&observed.cluster_file, serves_both || request.close_plain)?
-            .map(|it| Step::new(Target::Operator, Action::WriteFile(it))),
-    );
+    if let Some(file) = declaration(&observed.cluster_file, serves_both || request.close_plain)? {
+        observed.may_edit.clone()?;
+        plan.steps
+            .push(Step::new(Target::Operator, Action::WriteFile(file)));
+    }
     if request.close_plain && !serves_both {
         plan.notes.push("Clients lose etcd until you move them to https; for apiservers: etcdha apiserver repoint".to_owned());
     }

@@ -95,6 +95,7 @@ pub(super) fn cluster_file(
         )
     })?;
     if text != file.text {
+        facts.may_edit.clone()?;
         rolling.push(Target::Operator, Action::WriteFile(rewrite(file, text)));
     }
     Ok(())

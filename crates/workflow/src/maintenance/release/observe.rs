@@ -15,6 +15,7 @@ use etcdha_plan::UpdateKubeadmConfig;
 
 use super::ReleaseRequest;
 use crate::cluster::restore::members_in;
+use crate::config::writable::ensure_writable;
 use crate::kubeadm::update::unread;
 use crate::maintenance::observe::MemberHost;
 use crate::maintenance::{Observed, RollingRequest};
@@ -37,6 +38,8 @@ pub(super) struct Facts {
     /// kubeadm's ConfigMap, as a step that does not change it yet.
     pub(super) kubeadm: Option<UpdateKubeadmConfig>,
     pub(super) cluster_file: ServiceFile,
+    /// The refusal to edit the cluster file, if this user can't.
+    pub(super) may_edit: Result<(), Refusal>,
 }
 
 pub(super) async fn observe(
@@ -53,6 +56,7 @@ pub(super) async fn observe(
         stored: BTreeMap::new(),
         kubeadm: kubeadm_config(rolling, access).await?,
         cluster_file: service_file(&operator_node(), &request.file)?.unwrap_or_default(),
+        may_edit: ensure_writable(&request.file),
     };
     for member in &observed.members {
         let (node, host) = (spec.node(&member.spec), member.host()?);
