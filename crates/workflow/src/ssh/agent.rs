@@ -43,13 +43,12 @@ pub(super) fn start(login: &Login) -> Result<Agent, SshError> {
             }
             ("skips", dir) => skipped.push(dir.to_owned()),
             ("brought", dir) => uploaded_to = Some(dir.to_owned()),
-            ("nowhere", _) => {
+            ("nowhere", user_id) => {
                 let why = format!(
                     "no directory can hold a copy of etcdha: {}",
                     skipped.join(", ")
                 );
-                let fix = "free up space in one of them, on a file system that allows programs";
-                return Err(shell.not_started(why, fix.to_owned()));
+                return Err(shell.not_started(why, directory_advice(user_id, &skipped)));
             }
             ("unfit", processor) => {
                 let why = format!(
@@ -86,6 +85,28 @@ pub(super) fn remove(login: &Login) -> Result<usize, SshError> {
     message
         .parse()
         .map_err(|_| SshError::of_ssh(&login.destination, &message, None))
+}
+
+/// Says how to get a directory for etcdha on a host that has `skipped` all of them.
+fn directory_advice(user_id: &str, skipped: &[String]) -> String {
+    const GENERAL: &str =
+        "free up space in one of them, or allow programs there (mount -o remount,exec)";
+    let Ok(user_id) = user_id.parse::<u32>() else {
+        return GENERAL.to_owned();
+    };
+    let commands: Vec<_> = ["/var/lib", "/opt"]
+        .iter()
+        .map(|parent| format!("{parent}/etcdha-{user_id}"))
+        .filter(|dir| skipped.contains(&format!("{dir} (not writable)")))
+        .map(|dir| format!("sudo install -d -o {user_id} -m 700 {dir}"))
+        .collect();
+    if commands.is_empty() {
+        return GENERAL.to_owned();
+    }
+    format!(
+        "on that host, make a directory on a file system without noexec: {}",
+        commands.join(", or ")
+    )
 }
 
 fn build_advice(processor: &str) -> String {

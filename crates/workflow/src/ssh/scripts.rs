@@ -9,7 +9,17 @@ pub(crate) const MARKER: &str = "etcdha-far-end";
 /// The directories in which a host may keep the binary, best first. One must allow execution and be
 /// writable by no other user. `$u` is the user ID.
 const INSTALL_DIRS: &str =
-    r#"/var/lib/etcdha/far "$HOME/.cache/etcdha" /var/tmp/etcdha-$u /tmp/etcdha-$u"#;
+    r#"/var/lib/etcdha/far "$HOME/.cache/etcdha" /var/tmp/etcdha-$u /tmp/etcdha-$u $extra"#;
+
+/// Sets `$extra` to the directories that root has to create for the user. They are for hosts on which
+/// all of the user's own places are mounted `noexec`.
+const EXTRA_DIRS: &str = r#"extra=; [ $u = 0 ] || extra="/var/lib/etcdha-$u /opt/etcdha-$u""#;
+
+/// Creates `$d` with sudo if it is a missing one of `$extra`, and removes such a directory if it is
+/// empty. Both do nothing if sudo needs a password.
+const WITH_SUDO: &str = r#"is_extra() { case " $extra " in *" $d "*) ;; *) false;; esac; };
+    create() { is_extra && [ ! -e "$d" ] && [ ! -L "$d" ] && sudo -n install -d -o $u -m 700 "$d"; } </dev/null >/dev/null 2>&1;
+    delete() { is_extra && sudo -n rmdir "$d"; } </dev/null >/dev/null 2>&1"#;
 
 /// Checks that `$d` is ours and not a link. Otherwise another user could swap the file.
 const OWN: &str = r#"own() { [ -O "$d" ] && [ ! -L "$d" ]; }"#;
@@ -30,9 +40,9 @@ const TAKE: &str = r#"take() {
 /// as root.
 pub(super) fn start(name: &str) -> String {
     line(&format!(
-        r#"{OWN}; {TAKE}; quit() {{ rm -f "$new"; exit 1; }};
+        r#"{EXTRA_DIRS}; {WITH_SUDO}; {OWN}; {TAKE}; quit() {{ rm -f "$new"; exit 1; }};
         known() {{ for d in {INSTALL_DIRS}; do f=$d/{name}; own && [ -O "$f" ] && [ -x "$f" ] && return; done; }};
-        bring() {{ for d in {INSTALL_DIRS}; do f=$d/{name} new=$d/.new$$; take && return; own && rm -f "$new"; done; say nowhere; exit 1; }};
+        bring() {{ for d in {INSTALL_DIRS}; do f=$d/{name} new=$d/.new$$; create; made=$?; take && return; own && rm -f "$new"; [ $made != 0 ] || delete; done; say nowhere $u; exit 1; }};
         known || {{ bring; find "$d" -name "etcdha-*" -type f -mtime +30 -exec rm -f {{}} +; }};
         [ $u = 0 ] && exec "$f" node serve;
         sudo -n true 2>/dev/null && exec sudo -n "$f" node serve;
@@ -43,9 +53,9 @@ pub(super) fn start(name: &str) -> String {
 /// A script that removes every copy, and prints how many there were.
 pub(super) fn remove() -> String {
     line(&format!(
-        r#"{OWN}; n=0; for d in {INSTALL_DIRS}; do own || continue; rm -f "$d"/.new*;
+        r#"{EXTRA_DIRS}; {WITH_SUDO}; {OWN}; n=0; for d in {INSTALL_DIRS}; do own || continue; rm -f "$d"/.new*;
         for f in "$d"/etcdha-????????????????; do [ -O "$f" ] && rm -f "$f" && n=$((n+1)); done;
-        rmdir "$d" 2>/dev/null; done; say $n"#
+        rmdir "$d" 2>/dev/null || delete; done; say $n"#
     ))
 }
 
