@@ -1,12 +1,15 @@
 //! Hosts that are hard to log in to, or to copy etcdha to: each either works or is refused with the
 //! reason.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-use etcdha_testbed::{Bed, KubeadmPki, capture, require_tool, set_up_ssh};
+use etcdha_testbed::{Bed, BedConfig, Host, HostConfig, KubeadmPki, capture, require_tool, set_up_ssh};
 
-use crate::support::{BINARY, bed};
+use crate::kubernetes::masters::Masters;
+use crate::support::{BINARY, PROGRAM, bed};
+use crate::takeover::fixture::{assert_has, etcdha, shell};
 
 /// A hardened host: no bash, no python, read-only /tmp, and an sshd without sftp. `admin` has UID 0
 /// and its own home, and `eve` may not use sudo.
@@ -188,4 +191,46 @@ fn another_processor_needs_its_build(fixture: &Fixture) {
     fixture.run_expecting(1, CHECK, &["or is of another release", &named]);
     fs::copy(BINARY, &build).unwrap();
     fixture.run_expecting(0, CHECK, &["copied etcdha"]);
+}
+
+/// Mounts each of `places` with `noexec`.
+fn forbid_programs(host: &Host, places: &str) {
+    shell(
+        host,
+        &format!(
+            "for place in {places}; do mkdir -p $place; mount --bind $place $place; \
+             mount -o remount,bind,noexec $place; done"
+        ),
+    );
+}
+
+#[test]
+fn a_user_with_sudo_gets_a_directory_although_home_and_tmp_are_noexec() {
+    let hosts = Masters::booted(BedConfig::new(PROGRAM).host(HostConfig::workstation("e1")));
+    let e1 = hosts.host("e1");
+    KubeadmPki::on(e1).unwrap();
+    let check = "certs check e1:/etc/kubernetes/pki";
+    forbid_programs(e1, "/home /tmp /var/tmp");
+    assert_has(&etcdha(&hosts, 0, check), "to /var/lib/etcdha-1000");
+    assert!(!etcdha(&hosts, 0, check).contains("copied"));
+    etcdha(&hosts, 0, "node clean e1");
+
+    forbid_programs(e1, "/var/lib");
+    assert_has(&etcdha(&hosts, 0, check), "to /opt/etcdha-1000");
+    etcdha(&hosts, 0, "node clean e1");
+    shell(e1, "test ! -e /opt/etcdha-1000; test ! -e /var/lib/etcdha-1000");
+
+    // A sudo that needs a password can't be used before the copy, so the user is told what to run.
+    shell(
+        e1,
+        "echo admin:secret | chpasswd; echo 'admin ALL=(ALL) PASSWD: ALL' >>/etc/sudoers",
+    );
+    let command = "install -d -o 1000 -m 700 /opt/etcdha-1000";
+    assert_has(&etcdha(&hosts, 1, check), &format!("sudo {command}"));
+    shell(e1, command);
+    hosts.operator().write("password", "secret\n").unwrap();
+    fs::set_permissions(hosts.file("password"), Permissions::from_mode(0o600)).unwrap();
+    let mut run = hosts.etcdha(&Vec::from_iter(check.split(' ')));
+    let output = capture(run.env("ETCDHA_SUDO_PASSWORD_FILE", "password")).unwrap();
+    assert!(output.status.success(), "{}", output.stderr);
 }
