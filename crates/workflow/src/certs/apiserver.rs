@@ -71,16 +71,8 @@ fn issue(
             .collect(),
         crl_url: None,
     };
-    // Some installers use this certificate as the apiserver's client certificate, too.
-    let mut extended = vec![ExtendedUsage::ServerAuth];
-    if old.extensions.allows_extended(CLIENT_AUTH) {
-        extended.push(ExtendedUsage::ClientAuth);
-    }
     let profile = Profile {
-        usages: Usages {
-            key: vec![KeyUsage::DigitalSignature, KeyUsage::KeyEncipherment],
-            extended,
-        },
+        usages: usages_after(&old),
         not_after: Some(old.not_after),
         ..Profile::built_in()
     };
@@ -103,4 +95,70 @@ fn issue(
             authority: Some(authority),
         }),
     }))
+}
+
+/// Returns the usages of the successor of `old`. Some installers use that certificate as the
+/// apiserver's client certificate, too.
+fn usages_after(old: &CertificateFacts) -> Usages {
+    let mut extended = vec![ExtendedUsage::ServerAuth];
+    if old.extensions.allows_extended(CLIENT_AUTH) {
+        extended.push(ExtendedUsage::ClientAuth);
+    }
+    Usages {
+        key: vec![KeyUsage::DigitalSignature, KeyUsage::KeyEncipherment],
+        extended,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use etcdha_host::files::write_atomic;
+    use etcdha_model::ClusterSpec;
+    use rcgen::{CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
+
+    use super::*;
+
+    #[test]
+    fn a_certificate_of_another_tool_keeps_its_subject_and_its_use_by_a_client() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("etc/kubernetes/pki");
+        fs::create_dir_all(&directory).unwrap();
+        let write = |name: &str, text: &str| {
+            write_atomic(directory.join(name), text.as_bytes(), 0o600).unwrap();
+        };
+        let ca_key = KeyPair::generate().unwrap();
+        let mut ca = CertificateParams::default();
+        ca.is_ca = IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let ca_file = ca.self_signed(&ca_key).unwrap().pem();
+        write("ca.crt", &ca_file);
+        write("ca.key", &ca_key.serialize_pem());
+        let mut leaf = CertificateParams::new(["kubernetes".to_owned()]).unwrap();
+        leaf.distinguished_name.push(DnType::CommonName, "api");
+        leaf.distinguished_name
+            .push(DnType::OrganizationName, "ops");
+        leaf.extended_key_usages = vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ];
+        let leaf = leaf.signed_by(&KeyPair::generate().unwrap(), &Issuer::new(ca, ca_key));
+        let file = leaf.unwrap().pem() + &ca_file;
+        write("apiserver.crt", &file);
+        let text = format!(
+            "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: a\netcd: {{version: 3.5.16}}\n\
+             members: [{{name: m1, address: 10.0.0.1, root: {}}}]\n",
+            root.path().display()
+        );
+        let spec = Cluster::from(ClusterSpec::parse(&text).unwrap().spec);
+
+        let endpoint = "api.example".parse().unwrap();
+        let issue = with_host(&spec, &spec.members[0], &endpoint, &[]);
+        let issue = issue.unwrap().unwrap();
+        assert_eq!(issue.names, ["kubernetes", "api.example"]);
+        let old = first_certificate(file.as_bytes()).unwrap();
+        assert_eq!(issue.subject, old.subject.text);
+        let usages = usages_after(&old);
+        assert!(usages.extended.contains(&ExtendedUsage::ClientAuth));
+    }
 }
