@@ -11,6 +11,7 @@ use etcdha_plan::{FileExpectation, WriteFile};
 
 use crate::ObserveError;
 use crate::Refusal;
+use crate::config::writable::ensure_writable;
 
 /// Returns `spec` with the member moved to `address`. With `keeps_old`, it has both.
 pub fn moved(
@@ -83,6 +84,9 @@ pub fn declare(
         let fix = format!("write address: {address} there, and the old one under extraAddresses:; then leave out --address");
         Refusal::new("update-by-hand", what, fix)
     })?;
+    if contents.is_some() {
+        ensure_writable(path)?;
+    }
     let mode = stat::require(path)?.mode;
     Ok(contents.map(|contents| WriteFile {
         what: "the cluster file".into(),
