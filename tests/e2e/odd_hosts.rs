@@ -5,7 +5,9 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
-use etcdha_testbed::{Bed, BedConfig, Host, HostConfig, KubeadmPki, capture, require_tool, set_up_ssh};
+use etcdha_testbed::{
+    Bed, BedConfig, Host, HostConfig, KubeadmPki, capture, require_tool, set_up_ssh,
+};
 
 use crate::kubernetes::masters::Masters;
 use crate::support::{BINARY, PROGRAM, bed};
@@ -218,7 +220,10 @@ fn a_user_with_sudo_gets_a_directory_although_home_and_tmp_are_noexec() {
     forbid_programs(e1, "/var/lib");
     assert_has(&etcdha(&hosts, 0, check), "to /opt/etcdha-1000");
     etcdha(&hosts, 0, "node clean e1");
-    shell(e1, "test ! -e /opt/etcdha-1000; test ! -e /var/lib/etcdha-1000");
+    shell(
+        e1,
+        "test ! -e /opt/etcdha-1000; test ! -e /var/lib/etcdha-1000",
+    );
 
     // A sudo that needs a password can't be used before the copy, so the user is told what to run.
     shell(

@@ -2,6 +2,7 @@
 //! Kubernetes is in `three_masters/maintenance.rs`.
 
 mod authority;
+mod inherited;
 mod monitoring;
 mod releases;
 mod restart;
