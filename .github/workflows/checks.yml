@@ -22,9 +22,22 @@ jobs:
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/cache@v4
+        with:
+          path: |
+            target/cargo-registry
+            target/debug/.fingerprint
+            target/debug/build
+            target/debug/deps
+            target/dist
+            target/*-linux-musl
+          key: build-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'rust-toolchain.toml') }}
+          restore-keys: build-
       - run: .github/in-debian .ci/run
-      - if: failure()
+      - if: ${{ !cancelled() }}
         uses: actions/upload-artifact@v4
         with:
           name: test-logs
-          path: target/test-logs
+          path: |
+            target/test-logs
+            target/durations.txt
