@@ -1,6 +1,5 @@
 //! The ssh connections are cut, a host freezes, or a host restarts, as any step begins. The run
-//! continues or ends by itself, and running the same command again finishes the job. Without
-//! `ETCDHA_SOAK`, only a sample of the steps is tested.
+//! continues or ends by itself, and running the same command again finishes the job.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -11,7 +10,7 @@ use etcdha_testbed::{EtcdRelease, Host, require_tool, run};
 
 use crate::cluster::Cluster;
 use crate::member_add::run::{Run, StepEvent};
-use crate::support::{StepSample, TIMEOUT};
+use crate::support::TIMEOUT;
 
 const NAMES: [&str; 3] = ["m1", "m2", "m3"];
 
@@ -95,7 +94,7 @@ fn host_of<'c>(cluster: &'c Cluster, step: &str) -> &'c Host {
     named.or(hosts.last()).unwrap()
 }
 
-/// Injects the fault as each sampled step of a command begins, and reruns the command until it
+/// Injects the fault as each step of a command begins, and reruns the command until it
 /// succeeds. Returns all its steps.
 #[expect(
     clippy::print_stdout,
@@ -103,14 +102,15 @@ fn host_of<'c>(cluster: &'c Cluster, step: &str) -> &'c Host {
 )]
 fn run_with_faults(cluster: &Cluster, line: &str, fault: Fault) -> BTreeSet<String> {
     let words: Vec<_> = line.split(' ').chain([SSH_TIMEOUT_FLAG, "--yes"]).collect();
-    let (mut sample, mut last) = (StepSample::new(fault as usize), Instant::now());
+    let mut seen = BTreeSet::new();
+    let mut last = Instant::now();
     loop {
         let (mut run, begin) = (Run::of(cluster.etcdha(&words), TIMEOUT), Instant::now());
         thread::scope(|scope| {
             let mut lasting: Option<ScopedJoinHandle<'_, ()>> = None;
             while let Some(event) = run.next() {
                 if let StepEvent::Started(step) = event
-                    && sample.should_inject(step.clone())
+                    && seen.insert(step.clone())
                 {
                     if let Some(fault) = lasting.take() {
                         fault.join().unwrap();
@@ -123,7 +123,7 @@ fn run_with_faults(cluster: &Cluster, line: &str, fault: Fault) -> BTreeSet<Stri
         let (status, output) = run.end();
         println!("{:.1?}, {status}\n{output}\n", begin.elapsed());
         match status.code() {
-            Some(0) => return sample.seen,
+            Some(0) => return seen,
             // While a member comes back, a run is rightly refused.
             Some(1 | 3 | 4) if last.elapsed() < TIMEOUT => {
                 thread::sleep(Duration::from_millis(300));

@@ -2,7 +2,6 @@
 //!
 //! Invariant: every wait is limited by [`TIMEOUT`], so a hanging test ends by itself.
 
-use std::collections::BTreeSet;
 use std::env;
 use std::time::Duration;
 
@@ -83,38 +82,10 @@ impl Member {
     }
 }
 
-/// Chooses the steps at which a fault is injected: all with `ETCDHA_SOAK`, else every fourth. Four
-/// consecutive values of `PROPTEST_RNG_SEED` cover them all.
-#[derive(Debug)]
-pub(crate) struct StepSample {
-    /// Every step seen so far, chosen or not.
-    pub(crate) seen: BTreeSet<String>,
-    /// How many of them were chosen.
-    pub(crate) chosen: usize,
-    stride: usize,
-    offset: usize,
-}
-
-impl StepSample {
-    /// Tests of the same command pass different shifts, so that they choose different steps.
-    pub(crate) fn new(shift: usize) -> StepSample {
-        let stride = env::var_os("ETCDHA_SOAK").map_or(4, |_| 1);
-        let seed = env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse::<usize>().unwrap());
-        StepSample {
-            seen: BTreeSet::new(),
-            chosen: 0,
-            stride,
-            offset: seed % stride + shift,
-        }
-    }
-
-    /// Returns whether to inject the fault at this step. Never true for a step seen before.
-    pub(crate) fn should_inject(&mut self, step: String) -> bool {
-        let is_due =
-            self.seen.insert(step) && (self.seen.len() + self.offset).is_multiple_of(self.stride);
-        self.chosen += usize::from(is_due);
-        is_due
-    }
+/// Returns the seed for a test's random choices: `PROPTEST_RNG_SEED`, or 1. So a commit gets the
+/// same cases in every run, and `scripts/soak` draws others.
+pub(crate) fn seed() -> u64 {
+    env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap())
 }
 
 /// Parses the output of `-o json`.

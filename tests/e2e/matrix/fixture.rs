@@ -4,6 +4,7 @@
 //! Invariant: one fault at a time. Writes must continue while it lasts, and the next one comes when
 //! every voter is healthy again.
 
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -17,7 +18,7 @@ use serde_json::Value;
 use crate::cluster::Cluster;
 use crate::host_faults::Cut;
 use crate::member_add::run::{Run, StepEvent};
-use crate::support::{PROGRAM, StepSample, TIMEOUT};
+use crate::support::{PROGRAM, TIMEOUT};
 
 /// A fault to inject at a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,15 +146,16 @@ impl Fixture {
         .unwrap()
     }
 
-    /// Injects one fault into each sampled step of a command about the host `subject`, and reruns
+    /// Injects one fault into each step of a command about the host `subject`, and reruns
     /// the command until it succeeds. `steps` are substrings of steps that must have occurred.
     pub(super) fn run_with_faults(&self, line: &str, subject: &str, steps: &[&str]) {
         let words: Vec<_> = line.split(' ').chain(["--yes"]).collect();
-        let (mut sample, mut last) = (StepSample::new(line.len()), Instant::now());
+        let mut seen = BTreeSet::new();
+        let mut last = Instant::now();
         loop {
-            let before = sample.seen.len();
-            let ended = self.attempt(&words, subject, &mut sample);
-            if sample.seen.len() > before {
+            let before = seen.len();
+            let ended = self.attempt(&words, subject, &mut seen);
+            if seen.len() > before {
                 last = Instant::now();
             }
             match ended {
@@ -164,8 +166,8 @@ impl Fixture {
         }
         for words in steps {
             assert!(
-                sample.seen.iter().any(|step| step.contains(words)),
-                "{words}: {sample:#?}"
+                seen.iter().any(|step| step.contains(words)),
+                "{words}: {seen:#?}"
             );
         }
     }
@@ -176,7 +178,7 @@ impl Fixture {
         clippy::print_stdout,
         reason = "the test runner shows it where a test fails"
     )]
-    fn attempt(&self, words: &[&str], subject: &str, sample: &mut StepSample) -> Option<i32> {
+    fn attempt(&self, words: &[&str], subject: &str, seen: &mut BTreeSet<String>) -> Option<i32> {
         let (mut voters, begin) = (self.healthy_voters(), Instant::now());
         let mut run = Run::of(self.cluster.etcdha(words), TIMEOUT);
         let line = words[..3].join(" ");
@@ -184,7 +186,7 @@ impl Fixture {
             let StepEvent::Started(step) = event else {
                 continue;
             };
-            if !sample.should_inject(step.clone()) {
+            if !seen.insert(step.clone()) {
                 continue;
             }
             let fault = Fault::of(&line, &step);

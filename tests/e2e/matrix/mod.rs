@@ -1,8 +1,8 @@
 //! The fault matrix of the membership commands: a fault is injected at each step, and running the
 //! same command again finishes the job.
 //!
-//! One run injects one of five faults into a sample of the steps. `scripts/soak` runs the five
-//! turns that give every step every fault, and adds the apiserver steps, which take minutes.
+//! One run injects one of five faults into each step. `scripts/soak` runs the five turns that give
+//! every step every fault, and adds the apiserver steps, which take minutes.
 
 mod apiserver;
 mod fixture;

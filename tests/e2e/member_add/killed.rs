@@ -1,5 +1,5 @@
 //! etcdha is killed at the beginning and at the end of every step; the same command, run again,
-//! finishes the job. Without `ETCDHA_SOAK`, that is tried at a sample of the steps.
+//! finishes the job.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -13,7 +13,7 @@ use etcdha_workflow::receipts::store::list;
 use super::hosts::{certs_without_key, leftovers};
 use super::run::{Run, StepEvent};
 use crate::cluster::{Cluster, GROW_WITHOUT_RESTART as GROW};
-use crate::support::{StepSample, TIMEOUT, bed};
+use crate::support::{TIMEOUT, bed};
 
 /// The name of every step of the plan, as printed on stderr.
 fn steps(cluster: &Cluster) -> Vec<String> {
@@ -40,16 +40,16 @@ fn normalize(step: &str) -> String {
     }
 }
 
-/// Runs until the sample chooses a step's start (or end, unless `at_start`), and kills the run
-/// there. Returns false if the run finished instead.
-fn run_and_kill(cluster: &Cluster, at_start: bool, sample: &mut StepSample) -> bool {
+/// Runs until a step that was not seen before starts (or ends, unless `at_start`), and kills the
+/// run there. Returns false if the run finished instead.
+fn run_and_kill(cluster: &Cluster, at_start: bool, seen: &mut BTreeSet<String>) -> bool {
     let step_of = |event| match event {
         StepEvent::Started(step) => at_start.then(|| normalize(&step)),
         StepEvent::Done(step) => (!at_start).then(|| normalize(&step)),
     };
     let mut run = Run::start(cluster, &GROW);
     while let Some(event) = run.next() {
-        if step_of(event).is_some_and(|step| sample.should_inject(step)) {
+        if step_of(event).is_some_and(|step| seen.insert(step)) {
             run.kill();
             return true;
         }
@@ -112,18 +112,18 @@ async fn killed_at_every_step(growth: Growth, at_start: bool) {
         .iter()
         .map(|step| normalize(step))
         .collect();
-    let mut sample = StepSample::new(usize::from(at_start));
+    let mut seen = BTreeSet::new();
     let mut is_grown = false;
-    while run_and_kill(&growth.cluster, at_start, &mut sample) {
+    while run_and_kill(&growth.cluster, at_start, &mut seen) {
         growth.assert_no_cert_without_key();
         is_grown |= growth.cluster.roles() == ["m1:voter", "m2:voter", "m3:voter"];
     }
-    let mut missed: Vec<_> = expected.difference(&sample.seen).collect();
+    let mut missed: Vec<_> = expected.difference(&seen).collect();
     // If it was killed after the last promotion, the next run only has this verification to do.
     missed.retain(|step| !is_grown || !step.starts_with("verify"));
     assert_eq!(missed, [""; 0], "every step was seen");
-    assert!(sample.chosen >= 2, "{sample:?}");
-    growth.assert_finished(sample.chosen).await;
+    assert!(seen.len() >= 2, "{seen:?}");
+    growth.assert_finished(seen.len()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

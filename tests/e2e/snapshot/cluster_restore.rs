@@ -10,7 +10,7 @@ use etcdha_testbed::{EtcdRelease, wait};
 use super::all_lost::{BUMP, Fixture, NAMES};
 use crate::member_add::run::StepEvent;
 use crate::operator::Access;
-use crate::support::{StepSample, TIMEOUT, json};
+use crate::support::{TIMEOUT, json};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_data_is_lost_and_comes_back() {
@@ -264,16 +264,16 @@ fn steps(fixture: &Fixture) -> BTreeSet<String> {
         .collect()
 }
 
-/// Runs until the sample chooses a step's start (or end, unless `at_start`), and kills the run
-/// there. Returns false if the run finished instead.
-fn run_and_kill(fixture: &Fixture, at_start: bool, sample: &mut StepSample) -> bool {
+/// Runs until a step that was not seen before starts (or ends, unless `at_start`), and kills the
+/// run there. Returns false if the run finished instead.
+fn run_and_kill(fixture: &Fixture, at_start: bool, seen: &mut BTreeSet<String>) -> bool {
     let step_of = |event| match event {
         StepEvent::Started(step) => at_start.then_some(step),
         StepEvent::Done(step) => (!at_start).then_some(step),
     };
     let mut run = fixture.start(&[]);
     while let Some(event) = run.next() {
-        if step_of(event).is_some_and(|step| sample.should_inject(step)) {
+        if step_of(event).is_some_and(|step| seen.insert(step)) {
             run.kill();
             return true;
         }
@@ -286,13 +286,13 @@ fn run_and_kill(fixture: &Fixture, at_start: bool, sample: &mut StepSample) -> b
 async fn killed_at_every_step(fixture: Fixture, at_start: bool) {
     fixture.lose_all_data();
     let expected = steps(&fixture);
-    let mut sample = StepSample::new(usize::from(at_start));
-    while run_and_kill(&fixture, at_start, &mut sample) {}
-    let mut missed: Vec<_> = expected.difference(&sample.seen).collect();
+    let mut seen = BTreeSet::new();
+    while run_and_kill(&fixture, at_start, &mut seen) {}
+    let mut missed: Vec<_> = expected.difference(&seen).collect();
     // After a kill that follows the wait, the members serve, and the next run only has to verify.
     missed.retain(|step| at_start || !step.starts_with("verify: HashKV"));
     assert_eq!(missed, [""; 0], "every step was seen");
-    assert!(sample.chosen >= 2, "{sample:?}");
+    assert!(seen.len() >= 2, "{seen:?}");
     fixture.assert_restored(&NAMES).await;
     let again = fixture.cluster.run_expecting(0, &fixture.restore(&[]));
     assert!(again.stdout.contains("Nothing to do"), "{}", again.stdout);

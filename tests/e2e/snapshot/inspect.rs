@@ -13,7 +13,7 @@ use etcdha_testbed::etcd::connect;
 use etcdha_testbed::{Bed, Binaries, EtcdRelease, capture};
 
 use super::fixture::Fixture;
-use crate::support::{BINARY, Member, TIMEOUT, bed, json};
+use crate::support::{BINARY, Member, TIMEOUT, bed, json, seed};
 
 const ROUNDS: u64 = 6;
 const OPERATIONS: u64 = 60;
@@ -35,16 +35,16 @@ async fn snapshots_of_3_5_read_as_its_tools_and_server_do() {
     reason = "shown where the test fails, so that it can be repeated"
 )]
 async fn reads_as_etcd_does(release: EtcdRelease) {
-    let seed = std::env::var("ETCDHA_SEED").ok();
-    let seed = seed.map_or_else(random_seed, |seed| seed.parse().unwrap());
-    eprintln!("the work load is repeated with ETCDHA_SEED={seed}");
+    let seed = seed();
+    eprintln!("the workload is repeated with PROPTEST_RNG_SEED={seed}");
     let bed = bed(["m1"]);
     let member = Member::start(bed.host("m1"), release).await;
     let mut load = Load {
         client: connect(&member.endpoint, Some(&member.tls), TIMEOUT)
             .await
             .unwrap(),
-        random: Random(seed | 1),
+        // Xorshift must not start from 0.
+        random: Random((seed << 1) | 1),
         leases: Vec::new(),
         revision: 1,
         compacted: 0,
@@ -135,11 +135,6 @@ async fn boots_with_all_of_it(saved: &SavedSnapshot, contents: &Contents, revisi
         drop(server);
         std::fs::remove_dir_all(data).unwrap();
     }
-}
-
-fn random_seed() -> u64 {
-    let now = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap();
-    now.as_nanos() as u64
 }
 
 /// Xorshift: the same numbers for the same seed.
