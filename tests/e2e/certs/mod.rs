@@ -3,3 +3,4 @@
 mod handshakes;
 mod renew;
 mod revoke;
+mod sign;

@@ -9,6 +9,7 @@ mod killed;
 mod leader_lost;
 mod learner_lost;
 mod never_starts;
+mod promote;
 mod readded;
 pub(crate) mod refusals;
 pub(crate) mod run;
