@@ -1,10 +1,11 @@
 //! JSON output is stable: what a program reads today, it can read in every later release.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::path::Path;
 
+use etcdha_testbed::documents::shape;
 use serde_json::Value;
 
 use crate::harness::{Sandbox, expect};
@@ -13,12 +14,21 @@ use crate::harness::{Sandbox, expect};
 const TYPES: &str = "src/cli/output/json/v1";
 
 /// Every field of every type, as programs see it: `Member.isLearner`.
+///
+/// This reads the source, to cover the documents that no test compares with a release's. It does not
+/// see types. `released.rs`, here and in `tests/e2e`, checks those in what etcdha really prints.
 fn fields(directory: &Path) -> BTreeSet<String> {
     let mut fields = BTreeSet::new();
     for entry in fs::read_dir(directory).unwrap() {
         let text = fs::read_to_string(entry.unwrap().path()).unwrap();
         let (mut holder, mut is_camel, mut renamed) = (String::new(), false, None);
         for line in text.lines().map(str::trim) {
+            let mut words = line.split(['(', ')', ',', ' ']);
+            let hides_field = words.any(|word| word == "skip" || word == "skip_serializing");
+            assert!(
+                !(line.starts_with("#[serde") && hides_field),
+                "{holder} has a field that is never printed: {line}"
+            );
             if line.starts_with("#[derive") {
                 is_camel = false;
             } else if line.contains("rename_all = \"camelCase\"") {
@@ -69,34 +79,6 @@ fn no_field_of_a_release_is_gone() {
     }
 }
 
-/// Collects the type at each path of a document, without the values.
-fn shape(value: &Value, json_path: &str, found: &mut BTreeMap<String, &'static str>) {
-    let kind = match value {
-        Value::Object(fields) => {
-            for (name, value) in fields {
-                shape(value, &format!("{json_path}.{name}"), found);
-            }
-            return;
-        }
-        Value::Array(items) if !items.is_empty() => {
-            for item in items {
-                shape(item, &format!("{json_path}[]"), found);
-            }
-            return;
-        }
-        Value::Array(_) => "[]",
-        Value::Null => "null",
-        Value::Bool(_) => "true or false",
-        Value::Number(_) => "number",
-        Value::String(_) => "text",
-    };
-    // If a path is null in one item and has a value in another, keep the value's type.
-    let known = found.entry(json_path.to_owned()).or_insert(kind);
-    if *known == "null" {
-        *known = kind;
-    }
-}
-
 #[test]
 fn documents_have_the_shape_that_programs_know() {
     let sandbox = Sandbox::with_state();
@@ -128,11 +110,9 @@ fn documents_have_the_shape_that_programs_know() {
     ] {
         let run = expect(code, sandbox.run(&format!("{words} -o json")));
         let document: Value = serde_json::from_str(&run.stdout).unwrap();
-        let mut found = BTreeMap::new();
-        shape(&document, "", &mut found);
         let kind = document["kind"].as_str().unwrap_or("(etcdutl's own)");
         let _ = writeln!(text, "{kind}: etcdha {words}");
-        for (json_path, kind) in found {
+        for (json_path, kind) in shape(&document) {
             let _ = writeln!(text, "  {json_path}: {kind}");
         }
     }

@@ -10,14 +10,16 @@ use etcdha::cli::tree;
 use etcdha_formats::bundle::Bundle;
 use etcdha_model::is_recorded_as;
 use etcdha_plan::Receipt;
+use etcdha_testbed::documents::ensure_keeps_shape;
 use etcdha_workflow::frontend::local;
 use serde_json::Value;
 
 use crate::harness::{Sandbox, expect};
 
 /// The serial number on each release's revocation list.
-const REVOKED: [(&str, &str); 2] = [
+const REVOKED: [(&str, &str); 3] = [
     ("c34993c", "6fc060c5d335d285b0b35eaf9dfc9bb2a898c895"),
+    ("cc048fb", "5f3a91c2"),
     ("d891d6d", "3da6e8bdfabe2e7ae2ae9e589e1c3df74b5cea78"),
 ];
 
@@ -136,6 +138,8 @@ fn receipts_of_a_release_load_without_loss() {
         for host in entries(&release.join("hosts")) {
             paths.extend(entries(&host.join("var/lib/etcdha/receipts")));
         }
+        // A killed run has left a temporary file among its receipts.
+        paths.retain(|path| path.extension().is_some_and(|ending| ending == "json"));
         for path in paths {
             let old: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
             let opened = serde_json::to_value(Receipt::load(&path).unwrap()).unwrap();
@@ -168,6 +172,71 @@ fn declarations_of_a_release_load_without_loss() {
             .find(|(name, _)| release.ends_with(name))
             .unwrap();
         assert!(list.stdout.contains(revoked), "{}", list.stdout);
+    }
+}
+
+#[test]
+fn other_cluster_files_of_a_release_load_without_loss() {
+    let mut loaded = 0;
+    for path in in_all_releases("cluster-files") {
+        let text = fs::read_to_string(&path).unwrap();
+        // The others are files that a cluster file names.
+        if !text.lines().any(|line| line == "kind: Cluster") {
+            continue;
+        }
+        let sandbox = Sandbox::with_state();
+        copy(path.parent().unwrap(), sandbox.path());
+        sandbox.file("etcdha.yaml", &text);
+        assert_cluster_file_loads(&sandbox);
+        loaded += 1;
+    }
+    assert!(loaded >= 4);
+}
+
+/// Another test checks that this page has exactly the refusals of the code.
+#[test]
+fn every_refusal_of_a_release_keeps_its_id() {
+    let page = include_str!("../../docs/refusals.md");
+    let ids = include_str!("../released/cc048fb/refusal-ids.txt");
+    assert!(ids.lines().count() > 100);
+    let is_gone = |id: &&str| !page.contains(&format!("`{id}`"));
+    assert_eq!(Vec::from_iter(ids.lines().filter(is_gone)), [""; 0]);
+}
+
+#[test]
+fn packages_of_a_release_are_accepted() {
+    for path in in_all_releases("packages") {
+        let sandbox = Sandbox::with_state();
+        sandbox.file(
+            "etcdha.yaml",
+            "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {version: 3.5.16}\n\
+             members:\n- {name: m1, address: 203.0.113.1, root: m1}\n",
+        );
+        sandbox.file("m1/etc/hostname", "m1\n");
+        let packages = path.to_str().unwrap();
+        let run = sandbox.run_args(&["node", "prepare", "--yes", "--packages", packages]);
+        // This refusal follows once the archive is verified: nothing is installed below a `root:`.
+        let said = expect(3, run).stderr;
+        assert!(said.contains("[host-files-only]"), "{said}");
+    }
+}
+
+#[test]
+fn documents_that_need_no_cluster_keep_the_fields_of_a_release() {
+    let release = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/cc048fb");
+    let sandbox = Sandbox::with_state();
+    copy(&release.join("backups"), sandbox.path());
+    for (command, file) in [
+        ("version", "version.json"),
+        ("snapshot list .", "snapshot-list.json"),
+        (
+            "snapshot status released-20261229T181958Z.db",
+            "snapshot-status.json",
+        ),
+    ] {
+        let run = expect(0, sandbox.run(&format!("{command} -o json")));
+        let document = serde_json::from_str(&run.stdout).unwrap();
+        ensure_keeps_shape(&format!("cc048fb/output/{file}"), &document).unwrap();
     }
 }
 
@@ -219,7 +288,10 @@ fn bundles_of_a_release_load_without_loss() {
 
 #[test]
 fn removal_marks_of_a_release_are_recognized() {
-    for host in in_all_releases("hosts") {
+    let mut hosts = in_all_releases("hosts");
+    hosts.retain(|host| host.join("removal-marks.txt").exists());
+    assert!(!hosts.is_empty());
+    for host in hosts {
         let sandbox = Sandbox::with_state();
         copy(&host, &sandbox.path().join("host"));
         let manifest = include_str!("../data/manifests/etcd-kubeadm-1.20.yaml");

@@ -41,6 +41,7 @@ mod odd_hosts;
 mod one_run;
 mod operator;
 mod over_ssh;
+mod released;
 mod snapshot;
 mod static_pods;
 mod support;

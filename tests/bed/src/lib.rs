@@ -18,6 +18,7 @@ pub mod cli;
 mod clock;
 mod debs;
 mod demo;
+pub mod documents;
 pub mod etcd;
 mod exec;
 mod front;
