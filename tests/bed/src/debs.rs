@@ -117,6 +117,20 @@ impl Binaries {
         self.program("etcd-new", "etcd", "etcd-server")
     }
 
+    /// Returns the etcd of a minor release that Debian lacks: `3.6` or `3.7`.
+    ///
+    /// # Errors
+    /// It was not fetched.
+    pub fn later_etcd(&self, release: &str) -> Result<PathBuf> {
+        let path = self.root.join(format!("later-etcd-{release}/usr/bin/etcd"));
+        path.canonicalize().with_context(|| {
+            format!(
+                "{} is missing: run scripts/fetch later-etcd",
+                path.display()
+            )
+        })
+    }
+
     /// Returns etcdctl.
     ///
     /// # Errors
@@ -159,6 +173,12 @@ impl Binaries {
     /// It was not fetched.
     pub fn containerd(&self, program: &str) -> Result<PathBuf> {
         self.program("containerd", program, "containerd")
+    }
+
+    /// Returns a program of another release of containerd: `1.7` or `2`.
+    pub(crate) fn other_containerd(&self, release: &str, program: &str) -> Result<PathBuf> {
+        self.program(&format!("containerd-{release}"), program, "containerd")
+            .context("scripts/kubernetes --others fetches other releases")
     }
 
     /// Returns runc, which runs the containers of containerd.

@@ -1,9 +1,8 @@
-//! `upgrade` and `downgrade`, from 3.4 on. `ETCDHA_ETCD_BIN` adds a 3.6, and `ETCDHA_NEXT_ETCD`
-//! names the program of the release after that.
+//! `upgrade` and `downgrade`, from 3.4 on. `scripts/fetch later-etcd` gets 3.6 and 3.7.
 
-use std::path::Path;
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::{env, fs};
 
 use etcdha_testbed::{Binaries, EtcdRelease, Writer, WriterConfig, etcd_version, run, verify};
 
@@ -42,7 +41,18 @@ pub(super) fn assert_runs(hosts: &Masters, flags: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn from_3_4_to_the_newest_3_5_no_write_is_lost() {
+    upgrade_from_3_4(&[]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn every_release_follows_the_last_and_no_write_is_lost() {
+    let later = ["3.6", "3.7"].map(|release| Binaries::find().later_etcd(release).unwrap());
+    upgrade_from_3_4(&later).await;
+}
+
+/// Upgrades to the newest 3.5, and from there through the `later` programs and back.
+async fn upgrade_from_3_4(later: &[PathBuf]) {
     let (cluster, binaries) = (discovered(Layout::Debian), Binaries::find());
     let hosts = &cluster.hosts;
     let old = format!(
@@ -93,20 +103,17 @@ async fn every_release_follows_the_last_and_no_write_is_lost() {
     );
     etcdha(hosts, 0, &format!("upgrade {second} --yes"));
     assert_runs(hosts, &second);
-    if EtcdRelease::V3_5.version().starts_with("3.6.") {
-        later_releases(hosts, second);
+    if !later.is_empty() {
+        later_releases(hosts, second, later);
     }
     let acked = writer.stop().acked;
     assert!(acked.len() > 20);
     verify::acked(&urls, None, &acked).await.unwrap();
 }
 
-fn later_releases(hosts: &Masters, present: String) {
-    let mut all = vec![
-        present,
-        install(hosts, &Binaries::find().etcd(EtcdRelease::V3_5).unwrap()),
-    ];
-    all.extend(env::var_os("ETCDHA_NEXT_ETCD").map(|it| install(hosts, it.as_ref())));
+fn later_releases(hosts: &Masters, present: String, later: &[PathBuf]) {
+    let mut all = vec![present];
+    all.extend(later.iter().map(|program| install(hosts, program)));
     declare(hosts, "snapshotCount: 3000");
     v2_data_is_refused(hosts, &all[1]);
     let back = all.iter().rev().skip(1).map(|it| ("downgrade", it));

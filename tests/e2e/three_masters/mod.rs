@@ -1,5 +1,5 @@
-//! Control planes of three masters on real Kubernetes. Each takes minutes, so `tests/nextest.toml`
-//! starts them first and limits how many run at a time.
+//! Control planes of three masters on real Kubernetes. Each takes minutes, so `tests/tiers` leaves
+//! most of them to `scripts/soak`, and limits how many run at a time.
 
 mod apply;
 mod bare;
@@ -8,6 +8,7 @@ mod expired;
 mod frontend;
 mod frontend_load;
 mod maintenance;
+mod other_releases;
 mod repoint;
 mod restore;
 mod upgrade;

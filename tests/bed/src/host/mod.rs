@@ -8,6 +8,7 @@ mod faults;
 mod isolation;
 mod kubernetes;
 mod machine;
+mod other_releases;
 mod pods;
 mod service;
 mod sshd;

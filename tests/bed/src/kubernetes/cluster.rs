@@ -47,7 +47,7 @@ pub fn write_kubeadm_config(host: &Host, settings: &str) -> Result<()> {
         "{}kubernetesVersion: {}\nnetworking: {{podSubnet: 10.244.0.0/16}}\n\
          etcd:\n  local:\n    imageTag: {}-0\n{settings}\n{SHARED_MACHINE}",
         Kubeadm::new(host, ETCD)?.head("ClusterConfiguration"),
-        kubernetes.version()?,
+        host.kubernetes_version()?,
         kubernetes.etcd_tag(ETCD)?,
     );
     host.write(KUBEADM_CONFIG, &config)

@@ -51,7 +51,7 @@ impl<'a> Kubeadm<'a> {
         let kubernetes = Kubernetes::find();
         Ok(Kubeadm {
             host,
-            version: kubernetes.version()?,
+            version: host.kubernetes_version()?,
             etcd_tag: kubernetes.etcd_tag(etcd)?,
             kubernetes,
             endpoint: None,

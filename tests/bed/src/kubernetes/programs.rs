@@ -70,6 +70,12 @@ impl Kubernetes {
         self.file("images")
     }
 
+    /// Returns the directory with the programs of another release, such as `1.22.4`.
+    pub(crate) fn other_release(&self, release: &str) -> Result<PathBuf> {
+        self.file(&format!("others/{release}"))
+            .context("scripts/kubernetes --others fetches other releases")
+    }
+
     /// Returns the disk image of the hosts that boot systemd.
     pub(crate) fn host_image(&self) -> Result<PathBuf> {
         self.file("host")
@@ -119,7 +125,7 @@ impl Kubernetes {
 }
 
 impl Version {
-    fn parse(text: &str) -> Option<Version> {
+    pub(crate) fn parse(text: &str) -> Option<Version> {
         let mut numbers = text.strip_prefix('v')?.split(['.', '-', '+']);
         let mut next = || numbers.next()?.parse().ok();
         Some(Version {
