@@ -11,6 +11,9 @@ jobs:
   checks:
     uses: ./.github/workflows/checks.yml
 
+  soak:
+    uses: ./.github/workflows/soak.yml
+
   advisories:
     uses: ./.github/workflows/advisories.yml
 
@@ -35,13 +38,15 @@ jobs:
 
   # The only job that can write to the repository. It runs none of the project's code.
   draft:
-    needs: [checks, advisories, packages]
+    needs: [checks, soak, advisories, packages]
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     permissions:
       contents: write
     steps:
       - uses: actions/download-artifact@v4
+        with:
+          pattern: "{packages,notes}"
       - env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}

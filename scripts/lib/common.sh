@@ -11,9 +11,6 @@ DEBS=$(realpath -m "${ETCDHA_DEBS:-target/debs}")
 # Where scripts/kubernetes links its programs (bin/) and images (images/) for the tests.
 KUBERNETES=$(realpath -ms "${ETCDHA_KUBERNETES:-target/kubernetes}")
 
-# The exit code of a scripts/test part that was skipped on request.
-SKIPPED=77
-
 note() { printf '%s: %s\n' "${0##*/}" "$*" >&2; }
 
 die() {
