@@ -50,6 +50,9 @@ fn assert_cluster_file_loads(sandbox: &Sandbox) {
     // Sections that hold only comments are filled with defaults.
     let sections = old.as_object_mut().unwrap();
     sections.retain(|_, section| !section.is_null());
+    // Absent nodes are shown last.
+    let members = old["members"].as_array_mut().unwrap();
+    members.sort_by_key(|member| member["state"] == "absent");
     let shown = expect(0, sandbox.run("config show -o json"));
     let shown: Value = serde_json::from_str(&shown.stdout).unwrap();
     assert_kept(&old, &shown, "etcdha.yaml");
@@ -125,6 +128,11 @@ fn assert_kept(old: &Value, new: &Value, json_path: &str) {
         // A file that may hold a secret is re-stored as its digest, which is all that undo needs.
         (Value::String(old), Value::String(new)) if json_path.ends_with(".contents") => {
             assert!(is_recorded_as(old.as_bytes(), new), "{json_path}: {new}");
+        }
+        // A size is shown in bytes.
+        (Value::String(old), Value::Number(new)) if json_path.ends_with("Bytes") => {
+            let gibibytes: u64 = old.strip_suffix("Gi").unwrap().parse().unwrap();
+            assert_eq!(new.as_u64(), Some(gibibytes << 30), "{json_path}");
         }
         _ => assert_eq!(old, new, "{json_path}"),
     }
