@@ -11,7 +11,7 @@ pub mod release;
 pub mod restart;
 pub(crate) mod rolling;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 
 use std::path::PathBuf;
 

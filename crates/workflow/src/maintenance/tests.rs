@@ -15,7 +15,7 @@ const POD: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: etcd}\nspec: {con
              etcd, command: [etcd, --name=a]}]}\n";
 
 /// Bit N of `down` stands for the member N + 1.
-fn cluster(voters: u64, down: u64) -> (RollingRequest, Observed) {
+pub(crate) fn cluster(voters: u64, down: u64) -> (RollingRequest, Observed) {
     let spec = spec_of(voters);
     let view = view(&Vec::from_iter(
         (0..voters).map(|it| (it + 1, (down >> it) & 1 == 0)),
