@@ -2,6 +2,10 @@
 //!
 //! The real planners get random clusters. Their steps are simulated on a model that only counts
 //! votes and is independent of `etcd::quorum`.
+//!
+//! It plays the commands that change the members, and `member restart`, whose `Rolling` also plans
+//! the turns of upgrades, `defrag` and changes of a CA. It does not play `certs enable-tls`, which
+//! plans its own restarts.
 
 mod model;
 mod planners;
@@ -9,7 +13,7 @@ mod planners;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_plan::Plan;
+use etcdha_plan::{Action, Plan};
 use model::{Cluster, Member};
 use planners::Planners;
 use proptest::prelude::*;
@@ -35,6 +39,8 @@ enum Command {
     Replace { who: u64, with: u64 },
     Grow(usize),
     Shrink(usize),
+    RestartOne(u64),
+    RestartAll,
 }
 
 fn cases() -> impl Strategy<Value = (Cluster, Command)> {
@@ -50,7 +56,7 @@ fn cases() -> impl Strategy<Value = (Cluster, Command)> {
         });
         let [who, with] = [who, with].map(|die| 1 + u64::from(die) % (count + 1));
         let (allow_risk, size) = (flag % 4 == 0, 1 + 2 * usize::from(flag % 3));
-        let command = match kind % 8 {
+        let command = match kind % 10 {
             0 => Command::Add(who.max(voters + 1)),
             1 => Command::Promote(who.max(voters + 1)),
             2 => Command::MoveLeader(who),
@@ -58,7 +64,9 @@ fn cases() -> impl Strategy<Value = (Cluster, Command)> {
             4 => Command::Update { who, allow_risk },
             5 => Command::Replace { who, with },
             6 => Command::Grow(size),
-            _ => Command::Shrink(size),
+            7 => Command::Shrink(size),
+            8 => Command::RestartOne(who),
+            _ => Command::RestartAll,
         };
         (Cluster(members.collect()), command)
     })
@@ -71,10 +79,11 @@ struct Simulation<'a> {
     before: &'a Cluster,
     now: Cluster,
     steps: usize,
+    restarts: usize,
 }
 
 impl Simulation<'_> {
-    /// Returns at the first refusal.
+    /// Returns at the first refusal, or step that fails.
     fn run(&mut self) -> Option<()> {
         let (planners, view) = (self.planners, self.now.view());
         match self.command {
@@ -88,6 +97,10 @@ impl Simulation<'_> {
                 self.apply(planners.update(&self.now, who, allow_risk))
             }
             Command::Replace { who, with } => self.replace(who, with),
+            Command::RestartOne(who) => {
+                self.apply(planners.restart(&self.now, &[planners.name(who)]))
+            }
+            Command::RestartAll => self.apply(planners.restart(&self.now, &[])),
             Command::Grow(size) => {
                 let names = joining(&planners.spec, &view, size).ok()?;
                 self.apply(planners.add(&self.now, &names))
@@ -118,14 +131,35 @@ impl Simulation<'_> {
 
     fn apply(&mut self, plan: Option<Plan>) -> Option<()> {
         for step in plan?.steps {
+            if self.now.fails(&step.action) {
+                return None;
+            }
             self.now.apply(&step.action);
             self.steps += 1;
             let printed = step.voters.unwrap();
             assert_eq!(printed.voters, self.now.voters(), "{}", step.action);
             assert!(printed.tolerates <= self.now.tolerates().unwrap_or(0));
-            self.check_invariants();
+            let is_restart = matches!(step.action, Action::RestartMember(_));
+            self.restarts += usize::from(is_restart);
+            // `member update` must leave room for a failure even while its member restarts.
+            if is_restart && !matches!(self.command, Command::Update { .. }) {
+                self.check_restart();
+            } else {
+                self.check_invariants();
+            }
         }
         Some(())
+    }
+
+    /// One of three members may restart, although no other can fail meanwhile.
+    fn check_restart(&self) {
+        assert!(self.now.tolerates().is_some(), "writes end");
+        // The restart at the end of `member add` does not look at cordoned nodes.
+        if matches!(self.command, Command::RestartOne(_) | Command::RestartAll) {
+            let had_quorum = self.before.after_maintenance().tolerates().is_some();
+            let has_quorum = self.now.after_maintenance().tolerates().is_some();
+            assert!(has_quorum || !had_quorum, "a cordoned node is counted on");
+        }
     }
 
     fn check_invariants(&self) {
@@ -157,6 +191,7 @@ impl Simulation<'_> {
 fn no_plan_loses_the_quorum_whoever_fails_next() {
     let planners = Planners::new();
     let (seen, started) = (RefCell::new(BTreeSet::new()), RefCell::new(BTreeMap::new()));
+    let restarting = RefCell::new(BTreeSet::new());
     let mut runner = TestRunner::new(ProptestConfig {
         failure_persistence: None,
         ..ProptestConfig::with_cases(CASES)
@@ -172,10 +207,14 @@ fn no_plan_loses_the_quorum_whoever_fails_next() {
             before: &case.0,
             now: case.0.clone(),
             steps: 0,
+            restarts: 0,
         };
         simulation.run();
         let kind: String = format!("{:?}", case.1);
         let kind = kind.split(['(', ' ']).next().unwrap().to_owned();
+        if simulation.restarts > 0 {
+            restarting.borrow_mut().insert(kind.clone());
+        }
         *started.borrow_mut().entry(kind).or_insert(0) += usize::from(simulation.steps > 0);
         seen.borrow_mut().insert(case);
         Ok(())
@@ -184,5 +223,9 @@ fn no_plan_loses_the_quorum_whoever_fails_next() {
     // Guard against passing only because the planners refused everything.
     let started = started.into_inner();
     let are_many = started.values().all(|count| *count >= 10);
-    assert!(started.len() == 8 && are_many, "{started:?}");
+    assert!(started.len() == 10 && are_many, "{started:?}");
+    let restarting = restarting.into_inner();
+    for kind in ["Add", "Grow", "RestartAll", "RestartOne", "Update"] {
+        assert!(restarting.contains(kind), "{kind} is not in {restarting:?}");
+    }
 }

@@ -57,6 +57,11 @@ impl Cluster {
         self.0.iter_mut().find(|it| it.id == id).unwrap()
     }
 
+    /// Returns whether the step ends the run: a verification needs an answer from every member.
+    pub(super) fn fails(&self, action: &Action) -> bool {
+        matches!(action, Action::VerifyMembers(_)) && self.0.iter().any(|member| !member.works)
+    }
+
     pub(super) fn apply(&mut self, action: &Action) {
         match action {
             Action::AddLearner(add) if !add.listed => self.0.push(Member {
@@ -71,9 +76,14 @@ impl Cluster {
             Action::RetireMember(retire) => assert!(self.0.iter().all(|it| it.id != retire.id.0)),
             Action::RestartMember(restart) => self.member(restart.id.0).works = false,
             Action::WaitPublished(wait) => self.member(wait.id.0).works = true,
+            Action::WaitRestarted(wait) => self.member(wait.id.0).works = true,
             Action::MoveLeader(lead) => {
-                let next = self.member(lead.to.unwrap().0);
-                assert!(next.votes && next.works, "{next:?} is to lead");
+                let mut candidates = self.0.iter().filter(|member| match lead.to {
+                    Some(next) => member.id == next.0,
+                    None => member.id != lead.away_from.unwrap().0,
+                });
+                let has_next = candidates.any(|member| member.votes && member.works);
+                assert!(has_next, "no working voter can lead: {action}");
             }
             _ => {}
         }

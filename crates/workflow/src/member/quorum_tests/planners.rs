@@ -6,11 +6,12 @@ use etcdha_plan::Plan;
 
 use super::HOSTS;
 use super::model::Cluster;
-use crate::member;
 use crate::member::add::tests::facts;
+use crate::member::config::tests::first_member;
 use crate::member::kubernetes_view::KubernetesView;
 use crate::member::pending_removals::PendingRemovals;
 use crate::member::roles::PromoteOptions;
+use crate::{maintenance, member};
 
 pub(super) struct Planners {
     pub(super) spec: ClusterSpec,
@@ -66,7 +67,22 @@ impl Planners {
             host
         };
         (observed.view, observed.targets) = (cluster.view(), names.iter().map(host).collect());
+        // As after `kubeadm init`, m1 could bootstrap a second cluster, so a growth restarts it.
+        if cluster.0.iter().any(|member| member.id == 1) {
+            observed.configs = vec![first_member(1, "initial-cluster-state=new")];
+        }
         member::add::plan(&request, &observed).ok()
+    }
+
+    pub(super) fn restart(&self, cluster: &Cluster, names: &[NodeName]) -> Option<Plan> {
+        let count = u64::try_from(cluster.0.len()).unwrap();
+        let (request, mut observed) = maintenance::tests::cluster(count, 0);
+        observed.view = cluster.view();
+        observed.kubernetes = self.kubernetes(cluster);
+        for (member, listed) in observed.members.iter_mut().zip(&observed.view.members) {
+            member.listed = listed.clone();
+        }
+        maintenance::restart::plan(&request, &observed, names).ok()
     }
 
     pub(super) fn promote(&self, cluster: &Cluster, who: u64) -> Option<Plan> {
