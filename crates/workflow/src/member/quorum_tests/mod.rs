@@ -23,7 +23,9 @@ use super::pending_removals::PendingRemovals;
 use super::replace::{ReplaceStrategy, choose_strategy};
 use crate::cluster::size::{joining, leaving};
 
-const CASES: u32 = 100_000;
+/// Most cases are refused, so this takes more than other property tests. The soak reaches the limit.
+const CASES_FACTOR: u32 = 80;
+const MOST_CASES: u32 = 100_000;
 
 /// Hosts in the cluster file: seven voters, a learner, and one host that is always free.
 const HOSTS: u64 = 9;
@@ -192,9 +194,10 @@ fn no_plan_loses_the_quorum_whoever_fails_next() {
     let planners = Planners::new();
     let (seen, started) = (RefCell::new(BTreeSet::new()), RefCell::new(BTreeMap::new()));
     let restarting = RefCell::new(BTreeSet::new());
+    let count = ProptestConfig::default().cases.saturating_mul(CASES_FACTOR);
     let mut runner = TestRunner::new(ProptestConfig {
         failure_persistence: None,
-        ..ProptestConfig::with_cases(CASES)
+        ..ProptestConfig::with_cases(count.min(MOST_CASES))
     });
     let result = runner.run(&cases(), |case| {
         // Planners are pure, so a case that has passed would pass again.

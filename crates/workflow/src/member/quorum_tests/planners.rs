@@ -32,7 +32,9 @@ impl Planners {
         let mut moving = member::update::tests::observed(&update, &[], &["10.0.0.12"]);
         moving.certificates.clear();
         [add.spec, remove.spec, update.spec] = [(); 3].map(|()| spec.clone().into());
-        let joining = facts::observed(&add);
+        let mut joining = facts::observed(&add);
+        // As after `kubeadm init`, m1 could bootstrap a second cluster, so a growth restarts it.
+        joining.configs = vec![first_member(1, "initial-cluster-state=new")];
         Self {
             spec,
             add: (add, joining),
@@ -67,9 +69,8 @@ impl Planners {
             host
         };
         (observed.view, observed.targets) = (cluster.view(), names.iter().map(host).collect());
-        // As after `kubeadm init`, m1 could bootstrap a second cluster, so a growth restarts it.
-        if cluster.0.iter().any(|member| member.id == 1) {
-            observed.configs = vec![first_member(1, "initial-cluster-state=new")];
+        if cluster.0.iter().all(|member| member.id != 1) {
+            observed.configs.clear();
         }
         member::add::plan(&request, &observed).ok()
     }
