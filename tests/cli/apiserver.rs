@@ -196,6 +196,7 @@ fn repointed(address: &str) -> Receipt {
         steps: vec![Step::new("m1", Action::RepointApiserver(Box::new(repoint)))],
         checked: vec![],
         notes: vec![],
+        ..Plan::default()
     };
     let mut receipt = Receipt::new(plan, vec![], "/".into(), jiff::Timestamp::now());
     let address = address.parse().unwrap();

@@ -91,6 +91,10 @@ impl Progress {
 
 /// Receives progress events while a plan runs.
 pub trait Events {
+    /// A phase with these steps begins.
+    fn phase_started(&self, _title: &str, _steps: &[Step]) {}
+    /// All steps of that phase have succeeded.
+    fn phase_done(&self) {}
     /// A step has started.
     fn started(&self, index: usize, step: &Step);
     /// A step reports progress.

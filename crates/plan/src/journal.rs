@@ -265,6 +265,7 @@ mod tests {
             steps,
             checked: vec![],
             notes: vec![],
+            ..Plan::default()
         };
         Receipt::new(plan, vec![], "/".into(), Timestamp::UNIX_EPOCH)
     }

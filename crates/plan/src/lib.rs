@@ -34,7 +34,7 @@ pub use receipt::{
 pub use remote_keys::{generate as generate_key, parse_key};
 pub use remote_steps::{AgentState, client_writes, v2_keys};
 pub use step::{
-    CreatedFile, DependsOn, FileBackup, Outcome, Plan, ReplacedFile, Reversibility, Step,
+    CreatedFile, DependsOn, FileBackup, Outcome, Plan, PlanPhase, ReplacedFile, Reversibility, Step,
     StepError, VotersAfter,
 };
 pub use steps::KeepDirectory;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use etcdha_model::{MemberId, NodeName};
@@ -11,6 +12,8 @@ use super::steps::Action;
 use super::target::Target;
 
 /// An ordered list of steps, with the results of the preflight checks.
+///
+/// The fields after `notes` only serve to present it, and are not stored in receipts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "StoredPlan", into = "StoredPlan")]
 pub struct Plan {
@@ -20,11 +23,32 @@ pub struct Plan {
     pub headline: String,
     /// The steps, in order.
     pub steps: Vec<Step>,
-
-    /// The checks that passed.
+    /// The checks that passed on the real state, never on a predicted one.
     pub checked: Vec<String>,
-    /// What the operator should know before confirming.
+    /// What the operator should know before confirming. A note is a warning unless it is also
+    /// among the `details`.
     pub notes: Vec<String>,
+    /// Those of the notes that only describe the steps, such as the value of a setting.
+    pub details: Vec<String>,
+    /// Sentences on what will be different afterwards, in addition to what the steps show.
+    pub differences: Vec<String>,
+    /// Sentences on what is due, but left to a later run because the operator has asked for that.
+    pub postponed: Vec<String>,
+    /// Its name as a phase of a longer plan, if the headline does not suit that.
+    pub title: Option<String>,
+    /// The phases, if it was joined from several plans.
+    pub phases: Vec<PlanPhase>,
+}
+
+/// A part of a joined plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlanPhase {
+    /// What it does, in a few words.
+    pub title: String,
+    /// The indices of its steps. It has none if they can't be predicted.
+    pub steps: Range<usize>,
+    /// The members that it will restart by steps that can't be predicted.
+    pub restarts: Vec<NodeName>,
 }
 
 /// A plan as any release has stored it.
@@ -66,6 +90,7 @@ impl From<StoredPlan> for Plan {
             steps: stored.steps,
             checked: stored.checked,
             notes: stored.notes,
+            ..Self::default()
         }
     }
 }
@@ -85,6 +110,50 @@ impl Plan {
     /// Everywhere that the steps change something.
     pub fn targets(&self) -> BTreeSet<Target> {
         self.steps.iter().flat_map(Step::targets).collect()
+    }
+
+    /// Its name as a phase of a longer plan.
+    pub fn phase_title(&self) -> &str {
+        self.title.as_deref().unwrap_or(&self.headline)
+    }
+
+    /// Adds a note that is no warning.
+    pub fn add_detail(&mut self, note: impl Into<String>) {
+        let note = note.into();
+        extend_distinct(&mut self.notes, [note.clone()]);
+        extend_distinct(&mut self.details, [note]);
+    }
+
+    /// The notes that are warnings.
+    pub fn warnings(&self) -> impl Iterator<Item = &String> {
+        let notes = self.notes.iter();
+        notes.filter(|note| !self.details.contains(note))
+    }
+
+    /// Appends another plan as the next phase, with its notes and checks.
+    pub fn append_phase(&mut self, phase: Plan) {
+        if !phase.is_empty() {
+            let start = self.steps.len();
+            self.phases.push(PlanPhase {
+                title: phase.phase_title().to_owned(),
+                steps: start..start + phase.steps.len(),
+                restarts: Vec::new(),
+            });
+        }
+        self.steps.extend(phase.steps);
+        extend_distinct(&mut self.checked, phase.checked);
+        extend_distinct(&mut self.notes, phase.notes);
+        extend_distinct(&mut self.details, phase.details);
+        extend_distinct(&mut self.differences, phase.differences);
+        extend_distinct(&mut self.postponed, phase.postponed);
+    }
+}
+
+fn extend_distinct(all: &mut Vec<String>, more: impl IntoIterator<Item = String>) {
+    for text in more {
+        if !all.contains(&text) {
+            all.push(text);
+        }
     }
 }
 

@@ -282,6 +282,7 @@ impl Recovery<'_> {
                 steps: Vec::new(),
                 checked: rescued.checked,
                 notes: rescued.notes,
+                ..Plan::default()
             }))?;
             return Ok(ExitCode::Done);
         }

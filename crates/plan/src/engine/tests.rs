@@ -137,6 +137,7 @@ fn plan() -> Plan {
         steps: steps.into(),
         checked: vec![],
         notes: vec![],
+        ..Plan::default()
     }
 }
 

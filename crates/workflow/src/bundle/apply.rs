@@ -81,6 +81,7 @@ pub fn plan(opened: &OpenedBundle, replace: bool) -> Result<Plan, BundlingError>
             format!("this is {}", member.name),
         ],
         notes,
+        ..Plan::default()
     })
 }
 

@@ -236,6 +236,7 @@ pub fn plan(request: &CertsRequest, observation: &CsrObservation) -> Result<Plan
             .iter()
             .map(ToString::to_string)
             .collect(),
+        ..Plan::default()
     })
 }
 

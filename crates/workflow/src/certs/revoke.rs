@@ -262,6 +262,7 @@ pub fn plan(options: &RevokeOptions, observation: &RevokeObservation, now: Times
         steps,
         checked: Vec::new(),
         notes,
+        ..Plan::default()
     }
 }
 

@@ -457,6 +457,7 @@ pub fn plan(options: &SignOptions, observation: &SignObservation) -> Plan {
         steps,
         checked: Vec::new(),
         notes,
+        ..Plan::default()
     }
 }
 

@@ -228,6 +228,7 @@ pub fn plan(request: &WriteRequest<'_>, rendered: Vec<NodeFile>) -> Result<Plan,
         steps,
         checked: Vec::new(),
         notes: Vec::new(),
+        ..Plan::default()
     })
 }
 

@@ -144,6 +144,7 @@ pub fn move_leader(
             quorum_status.healthy, quorum_status.voters
         )],
         notes: Vec::new(),
+        ..Plan::default()
     };
     Ok((plan, to.info.display_name()))
 }
@@ -196,6 +197,7 @@ pub fn promote(
             quorum_status.healthy, quorum_status.voters
         )],
         notes: Vec::new(),
+        ..Plan::default()
     };
     if !member.info.is_learner {
         return Ok(plan);

@@ -235,6 +235,7 @@ fn plan(hosts: &[HostToClean]) -> Result<Plan, Refusal> {
         steps: interleave(stages_by_host),
         checked: Vec::new(),
         notes,
+        ..Plan::default()
     })
 }
 

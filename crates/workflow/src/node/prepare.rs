@@ -118,6 +118,7 @@ pub fn plan(spec: &ClusterSpec, hosts: &[HostToPrepare]) -> Result<Plan, Refusal
             .iter()
             .flat_map(|host| name_notes(spec, host).into_iter().chain(swap_note(host)))
             .collect(),
+        ..Plan::default()
     })
 }
 

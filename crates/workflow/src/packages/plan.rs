@@ -101,6 +101,7 @@ pub fn plan(packages: &Packages, hosts: &[ObservedHost]) -> Result<Plan, Refusal
             index.architecture
         )],
         notes,
+        ..Plan::default()
     })
 }
 

@@ -154,6 +154,7 @@ mod tests {
             steps: vec![step],
             checked: vec![],
             notes: vec![],
+            ..Plan::default()
         };
         Receipt::new(plan, vec![], "/".into(), Timestamp::UNIX_EPOCH)
     }

@@ -202,6 +202,7 @@ mod tests {
             steps: vec![],
             checked: vec![],
             notes: vec![],
+            ..Plan::default()
         };
         let now = Timestamp::from_second(second).unwrap();
         let mut receipt = Receipt::new(plan, vec![], "/".into(), now);

@@ -186,6 +186,7 @@ mod tests {
             steps: vec![],
             checked: vec![],
             notes: vec![],
+            ..Plan::default()
         };
         let mut receipt = Receipt::new(plan, vec![], "/".into(), Timestamp::UNIX_EPOCH);
         cluster("then", &["10.0.0.1"])

@@ -62,6 +62,7 @@ pub fn plan(request: &RepointRequest, observed: &Observed) -> Result<Plan, Refus
         checked: checked(observed, &names),
         notes: notes(request, observed, &names),
         steps,
+        ..Plan::default()
     })
 }
 

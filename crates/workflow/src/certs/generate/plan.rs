@@ -98,6 +98,7 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
         steps,
         checked: Vec::new(),
         notes,
+        ..Plan::default()
     })
 }
 

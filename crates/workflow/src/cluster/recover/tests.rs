@@ -275,6 +275,7 @@ fn a_removal_is_read_from_its_receipt_once_it_is_done() {
         steps: vec![Step::new("m3", action)],
         checked: Vec::new(),
         notes: Vec::new(),
+        ..Plan::default()
     };
     let mut receipt = Receipt::new(plan, Vec::new(), "/".into(), Timestamp::UNIX_EPOCH);
     receipt.cluster = Some(ClusterRecord::of(&spec));

@@ -119,6 +119,7 @@ pub fn plan(
             checked: checked(observed, snapshot),
             notes,
             steps,
+            ..Plan::default()
         },
         old_data_dirs: old_data_dirs(observed),
         dropped_v2_keys: observed.dropped_v2_keys(cluster.cluster_id),

@@ -55,6 +55,7 @@ pub(super) fn joined(spec: &ClusterSpec, add: Plan, repoint: Plan, left: &[Strin
         steps,
         checked,
         notes,
+        ..Plan::default()
     }
 }
 

@@ -26,6 +26,7 @@ fn part(command: &str, steps: usize) -> Plan {
         steps: vec![step; steps],
         checked: vec![format!("what {command} checks")],
         notes: vec![format!("A note of {command}.")],
+        ..Plan::default()
     }
 }
 

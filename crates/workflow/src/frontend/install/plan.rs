@@ -95,6 +95,7 @@ pub(crate) fn plan_with_ca(
         steps,
         checked: Vec::new(),
         notes,
+        ..Plan::default()
     })
 }
 

@@ -56,6 +56,7 @@ pub fn plan(request: &InstallRequest, nodes: &[ObservedNode]) -> Result<Plan, Re
         steps,
         checked: Vec::new(),
         notes,
+        ..Plan::default()
     })
 }
 
@@ -95,6 +96,7 @@ pub fn clean(
             .into_iter()
             .chain(kubelet_warning(here, declared))
             .collect(),
+        ..Plan::default()
     })
 }
 

@@ -66,6 +66,7 @@ pub fn plan(request: &MemberAddRequest, observed: &Observed) -> Result<Plan, Ref
         steps: builder.steps,
         checked: checked(request, observed),
         notes,
+        ..Plan::default()
     })
 }
 

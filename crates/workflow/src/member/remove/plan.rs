@@ -86,6 +86,7 @@ pub(crate) fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result
         steps,
         checked,
         notes,
+        ..Plan::default()
     };
     let gone = observed.client_urls(&request.spec);
     observed

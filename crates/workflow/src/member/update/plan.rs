@@ -39,6 +39,7 @@ pub fn plan(
             quorum_status.healthy, quorum_status.voters
         )],
         notes: Vec::new(),
+        ..Plan::default()
     };
     let step = |on: Target, action| with_voters(quorum_status, on, action);
     if !observed.certificates.is_empty() {

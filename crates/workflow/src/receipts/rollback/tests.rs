@@ -40,6 +40,7 @@ fn receipt(steps: impl IntoIterator<Item = (&'static str, Action)>) -> Receipt {
         steps: steps.collect(),
         checked: vec![],
         notes: vec![],
+        ..Plan::default()
     };
     let mut receipt = Receipt::new(plan, vec![], "/".into(), Timestamp::UNIX_EPOCH);
     for record in &mut receipt.steps {

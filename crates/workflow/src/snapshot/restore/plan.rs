@@ -46,6 +46,7 @@ pub fn plan(request: &RestoreRequest, observed: &Observed) -> Result<Plan, Refus
             &request.node.name,
             Action::RestoreDataDir(Box::new(step)),
         )],
+        ..Plan::default()
     })
 }
 

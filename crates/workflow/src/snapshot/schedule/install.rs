@@ -143,6 +143,7 @@ pub fn plan(hosts: &[ScheduleHost], wait: Duration) -> Result<Plan, Refusal> {
         steps: phased.into_iter().map(|(_, step)| step).collect(),
         checked: Vec::new(),
         notes,
+        ..Plan::default()
     })
 }
 

@@ -97,6 +97,7 @@ pub async fn plan(
         steps: steps.collect(),
         checked: Vec::new(),
         notes: notes(&decisions),
+        ..Plan::default()
     };
     Ok(Pruning { decisions, plan })
 }

@@ -90,6 +90,7 @@ pub fn plan(request: &MemberUpdateRequest, observed: &Observed) -> Result<Plan, 
             .collect(),
         notes: notes(observed),
         steps: builder.steps,
+        ..Plan::default()
     })
 }
 
