@@ -199,7 +199,7 @@ impl<'a> Builder<'a> {
                         None => "The other members keep serving",
                     };
                     notes.push(format!(
-                        "At the end {node}'s etcd restarts once, so that it can't bootstrap a second \
+                        "At the end {node}'s etcd restarts, so that it can't bootstrap a second \
                          cluster on an empty disk. {effect}. --no-restart postpones that."
                     ));
                 }
