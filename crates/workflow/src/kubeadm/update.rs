@@ -87,6 +87,7 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
         steps: Vec::from_iter((!live.changes.is_empty()).then_some(step)),
         checked: Vec::new(),
         notes: notes.map(|note| without_secret(note)).collect(),
+        details: Vec::from_iter(live.changes.iter().map(|change| without_secret(change))),
         ..Plan::default()
     })
 }

@@ -75,7 +75,7 @@ pub fn plan_settings(
             .unwrap_or_else(|| spec.etcd.version.clone());
         let flags = declared_changes(spec, &host.setup, &release)?;
         if !flags.is_empty() || host.is_outdated {
-            describe(&flags).for_each(|it| rolling.note(it));
+            describe(&flags).for_each(|flag| rolling.plan.add_detail(flag));
             if !flags.is_empty()
                 && observed.apiserver(&member.spec.name).is_some()
                 && host.setup.service.is_none()
@@ -121,7 +121,7 @@ pub(crate) fn declared_changes(
 }
 
 /// One note for each flag.
-pub(super) fn describe(flags: &FlagChanges) -> impl Iterator<Item = String> {
+pub(crate) fn describe(flags: &FlagChanges) -> impl Iterator<Item = String> {
     flags.iter().map(|(flag, value)| match value {
         Some(value) => without_secret(&format!("Sets --{flag}={value}")),
         None => format!("Removes --{flag}"),

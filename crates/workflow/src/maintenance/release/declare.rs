@@ -59,9 +59,11 @@ pub(super) fn kubeadm(
         );
         return Ok(());
     }
-    live.changes
+    for change in &live.changes {
+        rolling.plan.add_detail(without_secret(change));
+    }
+    live.skipped
         .iter()
-        .chain(&live.skipped)
         .for_each(|it| rolling.note(without_secret(it)));
     let step = UpdateKubeadmConfig {
         after,

@@ -32,7 +32,9 @@ pub(super) fn plan(
             let pull = PullImage {
                 image: facts.sources[&member.spec.name].clone(),
             };
-            rolling.note(format!("The new image is {}", pull.image));
+            rolling
+                .plan
+                .add_detail(format!("The new image is {}", pull.image));
             rolling
                 .plan
                 .steps
@@ -75,7 +77,7 @@ pub(super) fn plan(
     }
     for member in &due {
         let edit = edit(member, to, &facts.sources[&member.spec.name])?;
-        describe(&edit.flags).for_each(|it| rolling.note(it));
+        describe(&edit.flags).for_each(|flag| rolling.plan.add_detail(flag));
         rolling.restart(member, &edit)?;
     }
     if is_minor_upgrade {
