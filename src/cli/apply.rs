@@ -15,7 +15,10 @@ use serde::Serialize;
 
 use super::apiserver::parse_wait;
 use super::args::{ChangeArgs, EtcdArgs};
-use super::change::{Change, Changed, Scope, StateArgs, StepEvents, run_error};
+use super::change::{
+    Change, Changed, Detail, Scope, StateArgs, ensure_unlocked, events_of_phases, idle_sentence,
+    run_error,
+};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::maintenance::SnapshotFirst;
@@ -36,6 +39,8 @@ use super::{cluster_source, etcd, secrets};
 /// reinstalled. It drains and resets a node with state: absent; one that is only missing from the
 /// file is never removed. Members restart in turn for a newer etcd.version, or for other etcd
 /// settings. If the command is interrupted, run it again.
+///
+/// The plan and the progress have one line for each phase. --verbose and -o wide show every step.
 ///
 /// Example:
 ///   $ etcdha kubeadm discover m1 --member m2=10.0.0.12 --member m3=10.0.0.13
@@ -86,6 +91,7 @@ struct ApplyReport {
     receipt: Option<PathBuf>,
     control_plane: Option<ControlPlaneStatus>,
     warnings: Vec<String>,
+    postponed: Vec<String>,
 }
 
 impl Report for ApplyReport {
@@ -98,17 +104,19 @@ impl Report for ApplyReport {
             control_plane: self.control_plane.as_ref().map(json_control_plane),
             problems: self.problems().to_vec(),
             warnings: self.warnings.clone(),
+            postponed: self.postponed.clone(),
         }
     }
 
     fn page(&self, page: &mut Page) {
         if self.receipt.is_none() {
-            page.line("Nothing to do.");
+            page.line(idle_sentence(&self.postponed));
         }
         if let Some(status) = &self.control_plane {
             print_control_plane(page, status);
         }
-        for problem in self.problems().iter().chain(&self.warnings) {
+        let warnings = self.warnings.iter().chain(&self.postponed);
+        for problem in self.problems().iter().chain(warnings) {
             page.remark(&Style::Warn.paint("warning:"), &sanitize(problem));
         }
         if let Some(receipt) = &self.receipt {
@@ -134,6 +142,10 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
     request.add.replace_certificates = args.existing.replace_certificates;
     request.add.existing = args.existing.options(session.run.state());
     request.remove.allow_quorum_risk = args.allow_quorum_risk;
+    // While another run changes the hosts, their state would lead to misleading refusals.
+    let scope = Scope::cluster(&request.spec).and("frontend").and("nodes");
+    ensure_unlocked(&session.run, &scope, args.change)?;
+    let detail = Detail::of(session);
     block_on(async {
         let checking = output.progress("checking the cluster and the hosts");
         let planned = Box::pin(apply::plan(request)).await;
@@ -146,12 +158,12 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
             plan: planned.plan.clone(),
             args: args.change,
             run: &session.run,
-            scope: Scope::cluster(&spec).and("frontend").and("nodes"),
+            scope,
         };
         let saves = args.snapshot.announce(&mut change)?;
-        let receipt = match change.confirm(output)? {
+        let receipt = match change.confirm_phases(detail, output)? {
             Some(Changed::Nothing) if !args.change.dry_run => {
-                change.plan.notes.iter().for_each(|note| output.warn(note));
+                change.plan.warnings().for_each(|note| output.warn(note));
                 None
             }
             Some(_) => return Ok(ExitCode::Done),
@@ -163,8 +175,8 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
                 }
                 let (active, guard) = change.begin(Some(Vec::new()), output)?;
                 let receipt = active.receipt().to_owned();
-                let events = StepEvents::new(output, &change.plan);
-                let results = Box::pin(planned.apply(active, &events)).await;
+                let events = events_of_phases(output, &change.plan, detail);
+                let results = Box::pin(planned.apply(active, &*events)).await;
                 guard.disarm();
                 results.map_err(|error| run_error(error, &session.run))?;
                 Some(receipt)
@@ -183,6 +195,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
         let report = ApplyReport {
             receipt,
             warnings,
+            postponed: change.plan.postponed,
             control_plane: control_plane.map_err(|error| etcd::cluster_error(&error))?,
         };
         output.emit(&report)?;

@@ -13,7 +13,9 @@ use serde::Serialize;
 
 use super::apiserver::parse_wait;
 use super::args::{ChangeArgs, EtcdArgs};
-use super::change::{Change, Changed, Scope, StateArgs, StepEvents, run_error};
+use super::change::{
+    Change, Changed, Detail, Scope, StateArgs, ensure_unlocked, events_of_phases, run_error,
+};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::output::json::v1;
@@ -29,6 +31,8 @@ use super::{apply, cluster_source, etcd};
 /// front end and the proxies, and reverts the preparation of the hosts. Programs and images stay.
 /// While a master remains, the nodes are first drained and taken out of its cluster. You confirm by
 /// typing the cluster's name.
+///
+/// The plan and the progress have one line for each phase. --verbose and -o wide show every step.
 ///
 /// Examples:
 ///   $ etcdha reset w2
@@ -102,7 +106,10 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
     cluster_source::ensure_known_nodes(&args.nodes, &file.checked.spec)?;
     let mut request = apply::request(file, &args.etcd, args.wait, session)?;
     request.remove.allow_quorum_risk = args.allow_quorum_risk;
-    let (scope, name) = (Scope::cluster(&request.spec), request.spec.name.clone());
+    let scope = Scope::cluster(&request.spec).and("frontend").and("nodes");
+    ensure_unlocked(&session.run, &scope, args.change)?;
+    let name = request.spec.name.clone();
+    let detail = Detail::of(session);
     block_on(async {
         let planned = Box::pin(Reset::plan(request, &args.nodes)).await;
         let reset = planned.map_err(etcd::observe_error)?;
@@ -110,7 +117,7 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
             plan: reset.plan.clone(),
             args: args.change,
             run: &session.run,
-            scope: scope.and("frontend").and("nodes"),
+            scope,
         };
         // An interrupted reset has saved its snapshot, and may have stopped etcd since.
         let earlier = session
@@ -128,7 +135,7 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
             snapshot: None,
             receipt: None,
         };
-        match change.confirm_by_typing(&name, output)? {
+        match change.confirm_by_typing(&name, detail, output)? {
             Some(Changed::Nothing) if !args.change.dry_run => {}
             Some(_) => return Ok(ExitCode::Done),
             None => {
@@ -138,8 +145,8 @@ pub(super) fn run(args: &ResetArgs, session: &Session, output: &Output) -> Outco
                 let (active, guard) = change.begin(None, output)?;
                 (result.result, result.receipt) =
                     ("applied", Some(active.receipt().display().to_string()));
-                let applied =
-                    Box::pin(reset.apply(active, &StepEvents::new(output, &change.plan))).await;
+                let events = events_of_phases(output, &change.plan, detail);
+                let applied = Box::pin(reset.apply(active, &*events)).await;
                 guard.disarm();
                 applied.map_err(|error| run_error(error, &session.run))?;
             }

@@ -130,15 +130,20 @@ impl Plan {
         notes.filter(|note| !self.details.contains(note))
     }
 
-    /// Appends another plan as the next phase, with its notes and checks.
+    /// Appends another plan as the next phase, with its notes and checks. A plan that has phases
+    /// keeps them.
     pub fn append_phase(&mut self, phase: Plan) {
-        if !phase.is_empty() {
-            let start = self.steps.len();
+        let start = self.steps.len();
+        if phase.phases.is_empty() && !phase.is_empty() {
             self.phases.push(PlanPhase {
                 title: phase.phase_title().to_owned(),
                 steps: start..start + phase.steps.len(),
                 restarts: Vec::new(),
             });
+        }
+        for mut inner in phase.phases {
+            inner.steps = start + inner.steps.start..start + inner.steps.end;
+            self.phases.push(inner);
         }
         self.steps.extend(phase.steps);
         extend_distinct(&mut self.checked, phase.checked);

@@ -1,8 +1,10 @@
 //! The common flow of commands that change something: show the plan, confirm, lock, apply, report.
 
 mod aftermath;
+mod effects;
 mod error;
 mod events;
+mod phased_plan;
 mod plan;
 mod result;
 mod state;
@@ -15,14 +17,16 @@ use etcdha_plan::{Applied, Context, Plan};
 use etcdha_workflow::receipts::store::remove_temp_files;
 pub(super) use etcdha_workflow::run::Scope;
 use etcdha_workflow::run::{ActiveRun, Run};
-pub(super) use events::StepEvents;
+pub(super) use events::{StepEvents, events_of_phases};
+use phased_plan::PhasedPlanReport;
+pub(super) use phased_plan::{Detail, idle_sentence};
 pub(super) use plan::PlanReport;
 pub(super) use result::{ChangeResult, nothing_to_do};
 pub(super) use state::{StateArgs, backups, receipts};
 
 use super::args::ChangeArgs;
 use super::error::CliError;
-use super::output::{Consent, Output};
+use super::output::{Consent, Output, Report};
 
 /// The outcome of running a plan.
 pub(super) enum Changed {
@@ -63,42 +67,63 @@ impl<'a> Change<'a> {
     /// # Errors
     /// As [`Output::propose`]; another run is unfinished.
     pub(super) fn confirm(&self, output: &Output) -> Result<Option<Changed>, CliError> {
-        let question = match self.plan.steps.len() {
-            1 => "Apply this step?".to_owned(),
-            steps => format!("Apply these {steps} steps?"),
-        };
-        self.confirm_with(output, |plan| output.propose(plan, self.args, &question))
+        let report = PlanReport(&self.plan);
+        self.confirm_with(&report, output, || {
+            output.consent(self.args, &self.question())
+        })
     }
 
-    /// As [`Change::confirm`], but the answer must be the cluster's name.
+    /// As [`Change::confirm`], for a plan with many phases.
+    pub(super) fn confirm_phases(
+        &self,
+        detail: Detail,
+        output: &Output,
+    ) -> Result<Option<Changed>, CliError> {
+        let report = PhasedPlanReport::new(&self.plan, detail);
+        self.confirm_with(&report, output, || {
+            output.consent(self.args, &self.question())
+        })
+    }
+
+    /// As [`Change::confirm_phases`], but the answer must be the cluster's name.
     pub(super) fn confirm_by_typing(
         &self,
         name: &str,
+        detail: Detail,
         output: &Output,
     ) -> Result<Option<Changed>, CliError> {
-        self.confirm_with(output, |plan| {
-            output.show_plan(plan, self.args)?;
-            let question = format!("Type the cluster's name, {name}, to go on:");
+        let report = PhasedPlanReport::new(&self.plan, detail);
+        let question = format!("Type the cluster's name, {name}, to go on:");
+        self.confirm_with(&report, output, || {
             output.consent_by_typing(self.args, &question, name)
         })
     }
 
+    fn question(&self) -> String {
+        match self.plan.steps.len() {
+            1 => "Apply this step?".to_owned(),
+            steps => format!("Apply these {steps} steps?"),
+        }
+    }
+
     fn confirm_with(
         &self,
+        report: &impl Report,
         output: &Output,
-        ask: impl FnOnce(&PlanReport<'_>) -> Result<Consent, CliError>,
+        ask: impl FnOnce() -> Result<Consent, CliError>,
     ) -> Result<Option<Changed>, CliError> {
         self.check()?;
-        let report = PlanReport(&self.plan);
         if self.plan.is_empty() {
             if self.args.dry_run {
-                output.emit(&report)?;
+                output.emit(report)?;
             } else {
                 remove_temp_files(&self.run.receipts());
             }
             return Ok(Some(Changed::Nothing));
         }
-        if ask(&report)? == Consent::DryRun {
+        ensure_unlocked(self.run, &self.scope, self.args)?;
+        output.show_plan(report, self.args)?;
+        if ask()? == Consent::DryRun {
             return Ok(Some(Changed::DryRun));
         }
         // A blank line separates the plan from the progress output.
@@ -182,6 +207,18 @@ impl<'a> Change<'a> {
         };
         Ok((active, guard))
     }
+}
+
+/// Refuses a change while another run holds its lock. A dry run needs no lock.
+///
+/// # Errors
+/// The refusal `locked`.
+pub(super) fn ensure_unlocked(run: &Run, scope: &Scope, args: ChangeArgs) -> Result<(), CliError> {
+    if args.dry_run {
+        return Ok(());
+    }
+    let unlocked = run.ensure_unlocked(scope);
+    unlocked.map_err(|error| run_error(error, run))
 }
 
 /// A drop guard that prints what to do next if a signal cancels the future that applies a plan.

@@ -13,32 +13,11 @@ impl Report for PlanReport<'_> {
     const KIND: &'static str = "Plan";
 
     fn document(&self) -> impl Serialize {
-        let steps = self.0.steps.iter().enumerate();
-        v1::Plan {
-            command: &self.0.command,
-            headline: &self.0.headline,
-            steps: steps
-                .map(|(index, step)| v1::PlanStep {
-                    number: index + 1,
-                    on: step.on.name(),
-                    what: step.action.to_string(),
-                    undo: step.action.reversibility().to_string(),
-                    voters: step.voters.map(|after| after.voters),
-                    tolerates_failures: step.voters.map(|after| after.tolerates),
-                    action: &step.action,
-                })
-                .collect(),
-            checked: &self.0.checked,
-            notes: &self.0.notes,
-        }
+        document(self.0)
     }
 
     fn page(&self, page: &mut Page) {
-        page.line(format!(
-            "{} {}",
-            Style::Strong.paint("Plan:"),
-            sanitize(&self.0.headline)
-        ));
+        print_headline(page, self.0);
         if self.0.is_empty() {
             page.line("Nothing to do.");
         } else {
@@ -50,13 +29,43 @@ impl Report for PlanReport<'_> {
             let note = wrapped(&sanitize(note));
             page.line(format!("{} {note}", Style::Warn.paint("!")));
         }
-        if !self.0.checked.is_empty() {
-            page.line(wrapped(&format!("Checked: {}.", self.0.checked.join(", "))));
-        }
+        print_checked(page, self.0);
     }
 }
 
-fn table(plan: &Plan) -> Table {
+pub(super) fn document(plan: &Plan) -> v1::Plan<'_> {
+    let steps = plan.steps.iter().enumerate();
+    v1::Plan {
+        command: &plan.command,
+        headline: &plan.headline,
+        steps: steps
+            .map(|(index, step)| v1::PlanStep {
+                number: index + 1,
+                on: step.on.name(),
+                what: step.action.to_string(),
+                undo: step.action.reversibility().to_string(),
+                voters: step.voters.map(|after| after.voters),
+                tolerates_failures: step.voters.map(|after| after.tolerates),
+                action: &step.action,
+            })
+            .collect(),
+        checked: &plan.checked,
+        notes: &plan.notes,
+    }
+}
+
+pub(super) fn print_headline(page: &mut Page, plan: &Plan) {
+    let label = Style::Strong.paint("Plan:");
+    page.line(format!("{label} {}", sanitize(&plan.headline)));
+}
+
+pub(super) fn print_checked(page: &mut Page, plan: &Plan) {
+    if !plan.checked.is_empty() {
+        page.line(wrapped(&format!("Checked: {}.", plan.checked.join(", "))));
+    }
+}
+
+pub(super) fn table(plan: &Plan) -> Table {
     let membership = plan.steps.iter().any(|step| step.voters.is_some());
     let mut table = if membership {
         Table::new(["STEP", "ON", "VOTERS", "TOLERATES", "UNDO"])

@@ -59,7 +59,8 @@ impl Output {
         self.write_stderr(&self.page(report));
     }
 
-    fn page<R: Report>(&self, report: &R) -> String {
+    /// Renders a result for people.
+    pub(in crate::cli) fn page<R: Report>(&self, report: &R) -> String {
         let mut page = Page::new(self.format == Format::Wide, !self.quiet);
         report.page(&mut page);
         sanitize_page(&page.into_text()).into_owned()

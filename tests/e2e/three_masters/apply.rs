@@ -81,6 +81,8 @@ fn absent_nodes_leave_whether_they_run_or_are_gone() {
     let (worker, absent) = ("roles: [worker]", "state: absent");
     apply(0, &[("m1", ""), ("m2", ""), ("m3", ""), ("w1", worker)]);
     let output = apply(0, &[("m1", ""), ("m2", ""), ("m3", "")]);
+    assert!(output.contains("--no-restart postpones"), "{output}");
+    assert!(!output.contains("Nothing to do"), "{output}");
     assert!(output.contains("left alone: w1"), "{output}");
     let output = apply(3, &[("m1", absent), ("m2", ""), ("m3", "")]);
     assert!(output.contains("--allow-quorum-risk"), "{output}");
@@ -110,7 +112,7 @@ fn absent_nodes_leave_whether_they_run_or_are_gone() {
     has_only(masters, &["m1", "m2", "m4"]);
 
     masters.host("m3").power_on().unwrap();
-    assert!(apply(0, &last).contains("kubeadm: reset the host"));
+    assert!(apply(0, &last).contains("resetting m3"));
     has_only(masters, &["m1", "m2", "m4"]);
     assert!(apply(0, &last).contains("Nothing to do"));
     masters.wait_healthy();
@@ -202,7 +204,7 @@ pub(super) enum Fault {
 pub(super) fn interrupt_every_step(masters: &Masters, command: &str, fault: Fault) {
     let (mut seen, mut last_fault) = (BTreeSet::new(), Instant::now());
     'runs: loop {
-        let mut run = masters.start(&[command, "--yes"]);
+        let mut run = masters.start(&[command, "--yes", "--output=wide"]);
         while let Some(event) = run.next() {
             let StepEvent::Started(step) = event else {
                 continue;
@@ -322,7 +324,16 @@ fn unfit_hosts_are_refused(masters: &Masters) {
     refused("vip-in-use");
     address("del").unwrap();
     let plan = masters.run_expecting(0, &["apply", "--dry-run"]).stdout;
-    assert!(plan.contains("promote m3"), "{plan}");
+    assert!(plan.contains("New masters: m2, m3."), "{plan}");
+    assert!(plan.lines().count() <= 32, "{plan}");
+    let plan = masters
+        .run_expecting(0, &["apply", "--dry-run", "-v"])
+        .stdout;
+    assert!(
+        plan.contains("promote m3") && plan.contains(ENCRYPTION),
+        "{plan}"
+    );
+    assert!(!plan.contains("3 of 3 healthy"), "{plan}");
     assert_eq!(fs::read(masters.file("etcdha.yaml")).unwrap(), before);
     assert!(!m2.path("/etc/etcdha").exists());
 }

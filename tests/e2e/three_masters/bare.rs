@@ -307,7 +307,7 @@ fn bad_input_changes_nothing(masters: &Masters, outside: Ipv4Addr) {
         .unwrap();
     let plan = masters.run_expecting(0, &["apply", "--dry-run"]).stdout;
     assert!(
-        plan.contains("create cluster prod") && plan.contains("promote m3"),
+        plan.contains("create cluster prod") && plan.contains("New masters: m1, m2, m3."),
         "{plan}"
     );
     assert_eq!(fs::read(masters.file("etcdha.yaml")).unwrap(), before);

@@ -121,7 +121,8 @@ fn kill_in_each_kind_of_step(commands: Commands) {
     let run = |line: &str| {
         let mut seen = BTreeSet::new();
         loop {
-            let mut run = masters.start(&Vec::from_iter(line.split(' ').chain(["--yes"])));
+            let flags = ["--yes", "--output=wide"];
+            let mut run = masters.start(&Vec::from_iter(line.split(' ').chain(flags)));
             let is_new = |it: &StepEvent| matches!(it, StepEvent::Started(step) if seen.insert(step.replace(char::is_numeric, "")));
             if let Some(step) = std::iter::from_fn(|| run.next()).find(is_new) {
                 println!("{line}: killed in {step:?}");

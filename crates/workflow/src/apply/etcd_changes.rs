@@ -1,20 +1,27 @@
 //! The last phases of `apply`: members restart in turn for a newer `etcd.version` or other
 //! settings.
 
+use std::collections::BTreeSet;
+
 use etcdha_clients::etcd::{ClusterAccess, ClusterView, MemberView, observe_settled};
 use etcdha_host::parallel_map;
+use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::etcd_release::image_of;
-use etcdha_model::{EtcdSpec, NodeName};
-use etcdha_plan::Plan;
+use etcdha_model::{EtcdSpec, NodeName, Topology};
+use etcdha_plan::{Plan, PlanPhase};
 
-use super::ApplyRequest;
+use super::{ApplyRequest, order};
+use crate::apiserver::repoint::plan_incomplete;
 use crate::cluster::declared_members::is_listed_as;
 use crate::cluster::release_notes::releases;
 use crate::maintenance::release::{self, ReleaseRequest};
-use crate::maintenance::restart::{declared_changes, plan_settings};
+use crate::maintenance::restart::{declared_changes, describe, plan_settings};
 use crate::maintenance::{self, RollingRequest, member_host};
+use crate::member::add::is_restart_due;
 use crate::member::expected::Expected;
 use crate::{Cluster, ObserveError};
+
+const SETTINGS_TITLE: &str = "restart etcd with the settings of the file";
 
 /// A phase that restarts members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +53,10 @@ pub(super) fn due(
     if request.add.existing.no_restart {
         return Ok(Vec::new());
     }
+    needed(request, view)
+}
+
+fn needed(request: &ApplyRequest, view: &ClusterView) -> Result<Vec<EtcdChange>, ObserveError> {
     let (running, declared) = (releases(view), &request.spec.etcd.version);
     let was_upgrading = request
         .interrupted
@@ -60,8 +71,52 @@ pub(super) fn due(
     Ok(Vec::from_iter(is_due.then_some(EtcdChange::Settings)))
 }
 
-/// The members that answer, can be restarted, and lack a declared setting.
-fn differing(spec: &Cluster, view: &ClusterView) -> Result<Vec<NodeName>, ObserveError> {
+/// Describes the restarts that are due now, and that `--no-restart` leaves to a later run. One that
+/// such a run would refuse is due nevertheless.
+pub(super) async fn postponed(
+    request: &ApplyRequest,
+    view: &ClusterView,
+    access: &ClusterAccess,
+) -> Result<Vec<String>, ObserveError> {
+    let spec = &request.spec;
+    let add = &request.add;
+    if !add.existing.no_restart {
+        return Ok(Vec::new());
+    }
+    let mut restarts = Vec::new();
+    match spec.topology {
+        Topology::Stacked => {
+            if is_restart_due(spec, view, &add.existing.receipts, &add.backup_dir) {
+                restarts.push("of the member that could bootstrap a second cluster".to_owned());
+            }
+        }
+        Topology::External => match plan_incomplete(&order::repoint(request), access, &[]).await {
+            Ok(plan) if plan.is_empty() => {}
+            Ok(_) | Err(ObserveError::Refused(_)) => {
+                restarts.push("of the apiservers that don't use all etcd members".to_owned());
+            }
+            Err(error) => return Err(error),
+        },
+    }
+    match needed(request, view).map(|changes| changes.first().copied()) {
+        Ok(None) => {}
+        Ok(Some(EtcdChange::Release)) => {
+            restarts.push(format!("of the members with etcd {}", spec.etcd.version));
+        }
+        Ok(Some(EtcdChange::Settings)) | Err(ObserveError::Refused(_)) => {
+            restarts.push("of the members that lack etcd settings of the file".to_owned());
+        }
+        Err(error) => return Err(error),
+    }
+    let sentence = |restart: String| format!("--no-restart postpones the restart {restart}.");
+    Ok(restarts.into_iter().map(sentence).collect())
+}
+
+/// The members that answer, can be restarted, and lack a declared setting, each with its edits.
+fn differing(
+    spec: &Cluster,
+    view: &ClusterView,
+) -> Result<Vec<(NodeName, FlagChanges)>, ObserveError> {
     let found = parallel_map(spec.etcd_members(), |member| {
         let listed = view.voters().find(|it| is_listed_as(spec, member, it));
         let Some(release) = listed.and_then(MemberView::release) else {
@@ -72,15 +127,40 @@ fn differing(spec: &Cluster, view: &ClusterView) -> Result<Vec<NodeName>, Observ
             host => host?,
         };
         let release = release.max(spec.etcd.version.clone());
-        Ok((!declared_changes(spec, &host.setup, &release)?.is_empty())
-            .then(|| member.name.clone()))
+        let flags = declared_changes(spec, &host.setup, &release)?;
+        Ok((!flags.is_empty()).then(|| (member.name.clone(), flags)))
     });
     found.into_iter().filter_map(Result::transpose).collect()
 }
 
+/// Announces restarts for other settings, whose steps can't be predicted.
+fn announcement(members: &[(NodeName, FlagChanges)]) -> Plan {
+    let mut plan = Plan::default();
+    if members.is_empty() {
+        return plan;
+    }
+    plan.phases.push(PlanPhase {
+        title: SETTINGS_TITLE.to_owned(),
+        steps: 0..0,
+        restarts: members.iter().map(|(name, _)| name.clone()).collect(),
+    });
+    plan.differences.extend(settings_difference(members));
+    for (_, flags) in members {
+        describe(flags).for_each(|flag| plan.add_detail(flag));
+    }
+    plan
+}
+
+fn settings_difference(members: &[(NodeName, FlagChanges)]) -> Option<String> {
+    let flags = members.iter().flat_map(|(_, flags)| flags);
+    let flags: BTreeSet<_> = flags.map(|(flag, _)| format!("--{flag}")).collect();
+    let flags = Vec::from_iter(flags).join(", ");
+    (!flags.is_empty()).then(|| format!("etcd runs with the file's {flags}."))
+}
+
 impl EtcdChange {
     /// Turns can't be predicted for members that have yet to join or to be upgraded. The plan then
-    /// has only a note.
+    /// has a phase without steps.
     pub(crate) async fn plan(
         self,
         request: &ApplyRequest,
@@ -89,22 +169,18 @@ impl EtcdChange {
     ) -> Result<Plan, ObserveError> {
         let (etcd, rolling) = (&request.spec.etcd, request.rolling());
         if self == Self::Settings {
-            let names = differing(&request.spec, &observe_settled(access).await?)?;
+            let members = differing(&request.spec, &observe_settled(access).await?)?;
             if expected.view.is_some()
                 || expected.is_upgraded
-                || (names.is_empty() && rolling.interrupted.is_none())
+                || (members.is_empty() && rolling.interrupted.is_none())
             {
-                let notes = names.iter().map(|it| {
-                    format!("At the end {it} restarts with the etcd settings of the file.")
-                });
-                expected.notes.extend(notes);
-                return Ok(Plan::default());
+                return Ok(announcement(&members));
             }
-            return Ok(plan_settings(
-                &rolling,
-                &maintenance::observe(&rolling, access).await?,
-                &[],
-            )?);
+            let observed = maintenance::observe(&rolling, access).await?;
+            let mut plan = plan_settings(&rolling, &observed, &[])?;
+            plan.title = Some(SETTINGS_TITLE.to_owned());
+            plan.differences.extend(settings_difference(&members));
+            return Ok(plan);
         }
         let is_default = etcd.image == EtcdSpec::default_image(&etcd.version);
         let target = ReleaseRequest {
@@ -116,7 +192,7 @@ impl EtcdChange {
             binary: Some(etcd.service.binary.display().to_string()),
             file: request.file.clone(),
         };
-        let plan = release::plan(
+        let mut plan = release::plan(
             &rolling,
             &target,
             &maintenance::observe(&rolling, access).await?,
@@ -124,6 +200,8 @@ impl EtcdChange {
         )
         .await?;
         expected.is_upgraded = !plan.is_empty();
+        plan.differences
+            .push(format!("etcd runs release {}.", etcd.version));
         Ok(plan)
     }
 }

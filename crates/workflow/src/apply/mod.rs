@@ -142,11 +142,6 @@ pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
         counted(spec.control_planes().count(), "master"),
         counted(spec.workers().count(), "worker"),
     );
-    // The table is longer than a screen, and the notes stand next to the question.
-    if plan.headline.contains("; then ") {
-        let parts = plan.headline.replace("; then ", "; ");
-        plan.notes.insert(0, format!("In short: {parts}."));
-    }
     plan.headline = if is_new {
         format!("create cluster {} ({size})", spec.name)
     } else {
@@ -191,6 +186,7 @@ async fn plan_change(request: ApplyRequest, is_new: bool) -> Result<MemberChange
     let mut change =
         MemberChange::plan_from(expected, COMMAND, phases, Vec::new(), &access).await?;
     change.plan.notes.splice(0..0, notes);
+    change.plan.postponed = Box::pin(etcd_changes::postponed(&request, &view, &access)).await?;
     Ok(change)
 }
 

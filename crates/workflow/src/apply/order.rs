@@ -170,11 +170,14 @@ fn growth(
     (add.existing.no_restart, add.existing.restart_follows) = (true, restarts);
     phases.extend(grows.then_some(Phase::Add(add)));
     let last = restarts.then_some(Phase::Add(restart));
-    (phases, last.or_else(|| repoints.then(|| repoint(request))))
+    (
+        phases,
+        last.or_else(|| repoints.then(|| Phase::UseAllMembers(repoint(request)))),
+    )
 }
 
-fn repoint(request: &ApplyRequest) -> Phase {
-    Phase::UseAllMembers(RepointRequest {
+pub(super) fn repoint(request: &ApplyRequest) -> RepointRequest {
+    RepointRequest {
         spec: request.spec.clone(),
         names: Vec::new(),
         selection: ServerSelection::All,
@@ -186,7 +189,7 @@ fn repoint(request: &ApplyRequest) -> Phase {
         kubeconfig: None,
         receipts: request.add.existing.receipts.clone(),
         backup_dir: request.add.backup_dir.clone(),
-    })
+    }
 }
 
 /// The cluster, with the names that kubeadm requires of each stacked member's certificates. It has

@@ -81,8 +81,9 @@ impl Reset {
             prepared,
             leave,
         };
-        let later = reset.later_steps()?;
-        reset.plan.steps.extend(later);
+        for phase in reset.later_phases()? {
+            reset.plan.append_phase(phase);
+        }
         COMMAND.clone_into(&mut reset.plan.command);
         reset.plan.headline = reset.headline(ends);
         reset.plan.notes.extend((ends && is_used).then(|| {
@@ -134,12 +135,12 @@ impl Reset {
         }
     }
 
-    /// The steps after those by which nodes leave, which wipe their hosts already.
-    fn later_steps(&self) -> Result<Vec<Step>, ObserveError> {
+    /// The phases after those by which nodes leave, which wipe their hosts already.
+    fn later_phases(&self) -> Result<[Plan; 2], ObserveError> {
         let left = self.plan.targets();
         let mut others = self.members.clone();
         others.retain(|it| !left.contains(&(&it.name).into()));
-        Ok([self.wipe(&others)?.steps, self.unprepare()?.steps].concat())
+        Ok([self.wipe(&others)?, self.unprepare()?])
     }
 
     fn wipe(&self, members: &[MemberSpec]) -> Result<Plan, ObserveError> {

@@ -22,8 +22,6 @@ pub(crate) struct Expected {
     pub(crate) control_plane: Option<Facts>,
     /// True if the members will run another release.
     pub(crate) is_upgraded: bool,
-    /// What the phases will do whose steps can't be predicted.
-    pub(crate) notes: Vec<String>,
 }
 
 impl Expected {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, ClusterAccess, ClusterView};
 use etcdha_model::counted;
-use etcdha_plan::{Context, Events, Outcome, Plan, Step};
+use etcdha_plan::{Action, Context, Events, Outcome, Plan, Step};
 use jiff::Timestamp;
 
 use super::add::{self, AddSummary, MemberAddRequest};
@@ -101,6 +101,7 @@ impl Phase {
                         .await;
                 }
                 expected.record(&request.spec, &found.observed.view, &plan);
+                plan.title = Some(title_of_addition(&plan));
                 let summary = Summary::Add(AddSummary::of(&found.observed, &plan));
                 (&request.spec, plan, summary, found.access, found.authority)
             }
@@ -190,11 +191,16 @@ impl MemberChange {
     ) -> Result<Self, ObserveError> {
         let mut planned = Vec::new();
         for phase in phases {
-            let plan = Box::pin(phase.plan(access, &mut expected)).await?;
-            planned.push((phase, plan));
+            let is_prediction = expected.view.is_some();
+            let mut next = Box::pin(phase.plan(access, &mut expected)).await?;
+            if is_prediction {
+                // Its checks have passed on members that don't exist yet, or still do.
+                next.plan.checked.clear();
+            }
+            planned.push((phase, next));
         }
-        let mut plan = join(command, planned.iter().map(|(_, it)| &it.plan).collect());
-        plan.notes.extend(expected.notes);
+        let plans = planned.iter().map(|(phase, next)| (phase, &next.plan));
+        let plan = join(command, &Vec::from_iter(plans));
         Ok(Self {
             plan,
             targets,
@@ -295,43 +301,61 @@ impl MemberChange {
     }
 }
 
-/// Joins the plans of phases into the one that is shown.
-fn join(command: &str, mut plans: Vec<&Plan>) -> Plan {
-    let last = plans.last().copied();
-    plans.retain(|plan| !plan.is_empty());
-    if plans.is_empty() {
-        plans.extend(last);
+/// The headline of `member add` describes the cluster, which for a later phase is a prediction.
+fn title_of_addition(plan: &Plan) -> String {
+    let count = |is_wanted: fn(&Action) -> bool| {
+        let actions = plan.steps.iter().map(|step| &step.action);
+        actions.filter(|action| is_wanted(action)).count()
+    };
+    match count(|action| matches!(action, Action::Promote(_))) {
+        0 => "keep etcd from starting a second cluster".to_owned(),
+        promoted => format!("add {}", counted(promoted, "etcd member")),
     }
-    let headlines: Vec<_> = plans.iter().map(|plan| plan.headline.as_str()).collect();
+}
+
+/// Joins the plans of phases into the one that is shown.
+///
+/// A change of members that has no steps is left out with its notes, unless it is the last phase
+/// and has to say why there is nothing to do. A phase of `apply` may warn without having steps.
+fn join(command: &str, phases: &[(&Phase, &Plan)]) -> Plan {
     let mut joined = Plan {
         command: command.to_owned(),
-        headline: headlines.join("; then "),
         ..Plan::default()
     };
-    let append = |all: &mut Vec<String>, more: &[String]| {
-        let new: Vec<_> = more
-            .iter()
-            .filter(|it| !all.contains(it))
-            .cloned()
-            .collect();
-        all.extend(new);
-    };
-    for plan in &plans {
-        // This note has step numbers.
-        let [old, new] =
-            [0, joined.steps.len()].map(|skip| add::two_voters_note(&plan.steps, skip));
-        let renumbered = |note: &String| new.clone().filter(|_| old.as_ref() == Some(note));
-        let notes = plan.notes.iter();
-        let notes = notes.map(|note| renumbered(note).unwrap_or_else(|| note.clone()));
-        joined.steps.extend(plan.steps.iter().cloned());
-        append(&mut joined.notes, &Vec::from_iter(notes));
-        append(&mut joined.checked, &plan.checked);
+    let is_idle = phases.iter().all(|(_, plan)| plan.is_empty());
+    let mut headlines = Vec::new();
+    for (index, &(phase, plan)) in phases.iter().enumerate() {
+        let is_main = !plan.is_empty() || (is_idle && index + 1 == phases.len());
+        if is_main {
+            headlines.push(plan.headline.as_str());
+        }
+        if is_main || matches!(phase, Phase::Apply(..)) || !plan.phases.is_empty() {
+            joined.append_phase(renumbered(plan, joined.steps.len()));
+        }
     }
-    if let [first, _, ..] = plans[..] {
-        joined.notes.push(format!(
+    joined.headline = headlines.join("; then ");
+    if let Some(second) = joined.phases.get(1).filter(|_| headlines.len() > 1) {
+        joined.add_detail(format!(
             "The steps from {} on are planned again when their turn comes, from the state at that time.",
-            first.steps.len() + 1
+            second.steps.start + 1
         ));
     }
     joined
+}
+
+/// Corrects the note that has step numbers, for a plan that follows `earlier` steps.
+fn renumbered(plan: &Plan, earlier: usize) -> Plan {
+    let mut plan = plan.clone();
+    let old = add::two_voters_note(&plan.steps, 0);
+    let new = add::two_voters_note(&plan.steps, earlier);
+    let note = plan
+        .notes
+        .iter_mut()
+        .find(|note| old.as_ref() == Some(note));
+    if let Some((note, new)) = note.zip(new) {
+        note.clone_from(&new);
+        // A summary has no step numbers, and warns of this in its own words.
+        plan.details.push(new);
+    }
+    plan
 }

@@ -81,9 +81,15 @@ impl ActiveRun<'_> {
     ) -> Result<Vec<Outcome>, RunError> {
         context.backup_dir = self.run.backups();
         let is_change = !phase.is_empty();
+        if is_change {
+            events.phase_started(phase.phase_title(), &phase.steps);
+        }
         let applied = apply_phase(&mut self.journal, phase.steps, later, &mut context, events);
         let outcomes = applied.await.map_err(Box::new)?;
-        self.done.extend(is_change.then_some(phase.headline));
+        if is_change {
+            events.phase_done();
+            self.done.push(phase.headline);
+        }
         Ok(outcomes)
     }
 

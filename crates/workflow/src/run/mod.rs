@@ -279,6 +279,19 @@ impl Run {
             .collect()
     }
 
+    /// Fails if another run holds a lock of the scope, so that nobody reads a plan in vain. It
+    /// keeps no lock, and takes none unless one was seen to be held.
+    ///
+    /// # Errors
+    /// As [`Run::lock`].
+    pub fn ensure_unlocked(&self, scope: &Scope) -> Result<(), RunError> {
+        if scope.is_locked(self) {
+            // This names the holder, and waits for a host to notice that the holder has died.
+            drop(self.lock(scope, &self.invocation.request.command)?);
+        }
+        Ok(())
+    }
+
     /// As [`Run::lock`], and checks that no other run has changed the cluster since this one began.
     ///
     /// # Errors

@@ -1,7 +1,7 @@
 //! The scope of a run: the locks that it takes, and the cluster that its receipt names.
 
 use etcdha_host::node::HOST_STATE;
-use etcdha_host::{HostPath, files};
+use etcdha_host::{HostPath, files, parallel_map};
 use etcdha_model::{ClusterSpec, Host};
 use etcdha_plan::{ClusterRecord, MemberRecord, Receipt, RestoreDataDir};
 use std::collections::BTreeSet;
@@ -128,8 +128,8 @@ impl Scope {
 
     /// True if some run is known to hold one of the locks.
     pub(super) fn is_locked(&self, run: &Run) -> bool {
-        let mut paths = self.lock_files(run).into_iter();
-        paths.any(|path| matches!(files::is_locked(path), Ok(true)))
+        let is_held = |path| matches!(files::is_locked(path), Ok(true));
+        parallel_map(self.lock_files(run), is_held).contains(&true)
     }
 }
 
@@ -176,6 +176,20 @@ mod tests {
         run.lock(&other, "undo").unwrap();
         drop(held);
         run.lock(&cluster("old", &addresses[..1]), "undo").unwrap();
+    }
+
+    #[test]
+    fn a_held_lock_is_reported_without_taking_a_free_one() {
+        let dir = tempfile::tempdir().unwrap();
+        let scope = cluster("prod", &["10.0.0.1"]);
+        let run = Run::new(crate::run::Invocation::default(), dir.path().to_owned());
+        run.ensure_unlocked(&scope).unwrap();
+        assert!(!dir.path().join("locks").exists());
+        let held = run.lock(&scope, "apply").unwrap();
+        let refused = run.ensure_unlocked(&scope).unwrap_err().to_string();
+        assert!(refused.contains("etcdha apply, pid "), "{refused}");
+        drop(held);
+        run.ensure_unlocked(&scope).unwrap();
     }
 
     #[test]

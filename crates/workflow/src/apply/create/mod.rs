@@ -65,30 +65,24 @@ impl Creation {
             let (plan, _) = Box::pin(phase.plan(&request, &bare, true)).await?;
             phases.push((phase, plan));
         }
-        let later = outline(&request, &bare)?;
-        let plans = || phases.iter().map(|(_, plan)| plan);
-        let mut steps: Vec<_> = plans().flat_map(|it| it.steps.clone()).collect();
-        let mut notes: Vec<_> = plans().flat_map(|it| it.notes.clone()).collect();
-        notes.extend(bare.notes.iter().cloned());
-        let parts = plans().filter(|it| !it.is_empty());
-        let parts = parts.map(|it| it.headline.as_str());
-        let mut parts: Vec<_> = parts.collect();
-        parts.dedup();
-        parts.extend((bare.facts.nodes.len() > 1).then_some("join the other nodes"));
-        notes.extend((!later.is_empty()).then(|| {
-            let (first, source) = (steps.len() + 1, &bare.facts.source);
-            format!(
-                "The steps from {first} on are an outline. They are planned once {source} serves."
-            )
-        }));
-        steps.extend(later.iter().cloned());
-        let plan = Plan {
+        let mut plan = Plan {
             command: COMMAND.to_owned(),
-            headline: parts.join("; then "),
-            steps,
-            notes,
+            notes: bare.notes.clone(),
             ..Plan::default()
         };
+        for (_, phase) in &phases {
+            plan.append_phase(phase.clone());
+        }
+        let first_outlined = plan.steps.len();
+        plan.append_phase(outline(&request, &bare)?);
+        let later = plan.steps[first_outlined..].to_vec();
+        if !later.is_empty() {
+            plan.add_detail(format!(
+                "The steps from {} on are an outline. They are planned once {} serves.",
+                first_outlined + 1,
+                bare.facts.source
+            ));
+        }
         Ok(Self {
             plan,
             request,
@@ -187,18 +181,31 @@ fn init(bare: &Bare, part: InitPart) -> Step {
 }
 
 /// The main steps by which the other nodes join.
-fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Vec<Step>, ObserveError> {
+fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Plan, ObserveError> {
     let mut facts = bare.facts.clone();
     facts.nodes.retain(|node| node.member.name != facts.source);
     for node in facts.nodes.iter_mut().filter(|it| it.is_new_master()) {
         node.missing_files = facts.kubeadm.config.shared_keys();
     }
-    let steps = [
-        join::nodes(request, &facts),
-        etcd::growth(request, &facts),
-        join::control_planes(request, &facts),
-        proxy::plan(&request.spec, &bare.facts.names())?.services,
-        addons::plan(request, &facts),
+    let phases = [
+        ("join the nodes", join::nodes(request, &facts)),
+        ("add the other etcd members", etcd::growth(request, &facts)),
+        (
+            "start the new control planes",
+            join::control_planes(request, &facts),
+        ),
+        (
+            "start the proxies",
+            proxy::plan(&request.spec, &bare.facts.names())?.services,
+        ),
+        ("apply the add-ons", addons::plan(request, &facts)),
     ];
-    Ok(steps.concat())
+    let mut outline = Plan::default();
+    for (headline, steps) in phases {
+        outline.append_phase(Plan {
+            headline: headline.to_owned(),
+            ..stage::of_steps(steps)
+        });
+    }
+    Ok(outline)
 }

@@ -57,6 +57,8 @@ pub struct ApplyResult {
     pub problems: Vec<String>,
     /// Settings that name a single master, and that `apply` can't change.
     pub warnings: Vec<String>,
+    /// The restarts that `--no-restart` has left to a later run.
+    pub postponed: Vec<String>,
 }
 
 /// The result of `reset`.

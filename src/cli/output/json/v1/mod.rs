@@ -48,7 +48,7 @@ pub use frontend::{
 pub use kubeadm::KubeadmConfig;
 pub use manifest::{ManifestFinding, ManifestLint, SystemdUnit, UncheckedRule};
 pub(in crate::cli) use node::{CheckedNode, CleanedHost, NodeCheck, NodeCleaning, NodeFinding};
-pub use plan::{ChangeResult, Plan, PlanStep, UndoPlan};
+pub use plan::{ChangeResult, PhasedPlan, Plan, PlanPhase, PlanStep, UndoPlan};
 pub use requests::{
     CertificateRequestList, CertificateRevocation, CertificateSigning, MadeRequest,
     RevokedCertificate, SignedRequest,

@@ -19,6 +19,36 @@ pub struct Plan<'a> {
     pub notes: &'a [String],
 }
 
+/// What `apply` or `reset` would do: every step, and the summary that people are shown.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PhasedPlan<'a> {
+    /// The fields of every plan.
+    #[serde(flatten)]
+    pub plan: Plan<'a>,
+    /// What will be different afterwards.
+    pub differences: &'a [String],
+    /// The phases, in order.
+    pub phases: Vec<PlanPhase<'a>>,
+    /// What restarts.
+    pub restarts: &'a [String],
+    /// What can't be undone.
+    pub irreversible: &'a [String],
+    /// What may cause harm or needs attention.
+    pub warnings: &'a [String],
+    /// The restarts that `--no-restart` leaves to a later run.
+    pub postponed: &'a [String],
+}
+
+/// One phase.
+#[derive(Debug, Serialize)]
+pub struct PlanPhase<'a> {
+    /// What it does.
+    pub title: &'a str,
+    /// The numbers of its steps; none if they are planned only when its turn comes.
+    pub steps: Vec<usize>,
+}
+
 /// One step.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]

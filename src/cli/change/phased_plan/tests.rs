@@ -1,0 +1,173 @@
+use etcdha_plan::{
+    ApiClient, Compact, CopyFromMaster, CredentialFiles, DeleteNode, DrainNode, JoinPart,
+    KubeadmJoin, KubeadmReset, Kubelet, SetServer, Target,
+};
+
+use super::*;
+use crate::cli::output::{Output, strip_marks};
+
+fn api() -> ApiClient {
+    ApiClient {
+        url: "https://10.0.0.11:6443".parse().unwrap(),
+        credentials: CredentialFiles::Kubeconfig {
+            on: "m1".into(),
+            path: "/etc/kubernetes/admin.conf".into(),
+        },
+    }
+}
+
+fn phase(headline: &str, steps: impl IntoIterator<Item = Step>) -> Plan {
+    Plan {
+        headline: headline.to_owned(),
+        steps: steps.into_iter().collect(),
+        ..Plan::default()
+    }
+}
+
+fn join(node: &str, part: JoinPart) -> Step {
+    let join = KubeadmJoin {
+        part,
+        node: node.to_owned(),
+        api: api(),
+        server: api().url,
+        config: String::new(),
+        ignored_checks: Vec::new(),
+    };
+    Step::new(node, Action::KubeadmJoin(Box::new(join)))
+}
+
+fn restart_kubelet(node: &str) -> Step {
+    let set = SetServer {
+        path: "/etc/kubernetes/kubelet.conf".into(),
+        from: api().url,
+        to: api().url,
+        kubelet: Some(Kubelet {
+            node: node.to_owned(),
+            api: api(),
+        }),
+    };
+    Step::new(node, Action::SetServer(Box::new(set)))
+}
+
+/// The phases by which a worker leaves.
+fn departure(node: &str) -> [Plan; 2] {
+    let drain = Action::DrainNode(DrainNode {
+        name: node.to_owned(),
+        url: api().url,
+        kubeconfig: "/etc/kubernetes/admin.conf".into(),
+        deadline_seconds: 600,
+    });
+    let reset = Action::KubeadmReset(KubeadmReset {
+        certificates_dir: "/etc/kubernetes/pki".into(),
+    });
+    let delete = Action::DeleteNode(DeleteNode {
+        api: api(),
+        name: format!("{node}.example"),
+    });
+    [
+        phase("drain a node", [Step::new("m1", drain)]),
+        phase(
+            "reset a node",
+            [Step::new(node, reset), Step::new(node, delete)],
+        ),
+    ]
+}
+
+/// m2 becomes a master, and this many workers join, stay and leave.
+fn change(workers: usize) -> Plan {
+    let names = |prefix: &'static str| (1..=workers).map(move |number| format!("{prefix}{number}"));
+    let mut plan = phase("make cluster prod agree with its file", []);
+    let staying = names("w").chain(["m1".to_owned(), "m1".to_owned()]);
+    let mut clients = phase(
+        "let clients use the endpoint",
+        staying.map(|name| restart_kubelet(&name)),
+    );
+    clients.add_detail("networking.podSubnet: 10.244.0.0/16");
+    clients
+        .notes
+        .extend(names("w").map(|name| format!("{name}: its swap stays on.")));
+    plan.append_phase(clients);
+    let copy = Action::CopyFromMaster(CopyFromMaster {
+        from: "m1".parse().unwrap(),
+        paths: vec!["/pki/ca.key".into(), "/pki/sa.key".into()],
+    });
+    let joins = names("new").map(|name| join(&name, JoinPart::Node));
+    let first = [Step::new("m2", copy), join("m2", JoinPart::Node)];
+    plan.append_phase(phase("join the nodes", first.into_iter().chain(joins)));
+    plan.append_phase(Plan {
+        differences: vec!["m2 takes pods.".into()],
+        ..phase("start the new control planes", [join("m2", JoinPart::Mark)])
+    });
+    for leaving in names("old").flat_map(|name| departure(&name)) {
+        plan.append_phase(leaving);
+    }
+    plan.append_phase(Plan {
+        phases: vec![PlanPhase {
+            title: "restart etcd".into(),
+            steps: 0..0,
+            restarts: vec!["m1".parse().unwrap()],
+        }],
+        ..Plan::default()
+    });
+    plan
+}
+
+fn text(plan: &Plan, detail: Detail) -> String {
+    let output = Output::new(Format::Table, false, clap::ColorChoice::Never);
+    strip_marks(&output.page(&PhasedPlanReport::new(plan, detail)))
+}
+
+#[test]
+fn the_summary_is_as_long_for_500_workers_as_for_5() {
+    let summary = text(&change(500), Detail::Phases);
+    insta::assert_snapshot!(summary);
+    let short = text(&change(5), Detail::Phases);
+    assert!(
+        summary.lines().count() <= short.lines().count() + 1,
+        "{short}"
+    );
+}
+
+#[test]
+fn the_full_plan_has_every_step_and_names_the_shared_files() {
+    insta::assert_snapshot!(text(&change(1), Detail::Steps));
+}
+
+#[test]
+fn the_document_keeps_every_step_and_every_note() {
+    let plan = change(2);
+    let report = PhasedPlanReport::new(&plan, Detail::Phases);
+    let document = serde_json::to_value(report.document()).unwrap();
+    assert_eq!(
+        document["steps"].as_array().unwrap().len(),
+        plan.steps.len()
+    );
+    assert_eq!(document["notes"].as_array().unwrap().len(), 3);
+    assert_eq!(
+        document["warnings"],
+        serde_json::json!(["w1: its swap stays on. The same holds for w2."])
+    );
+    assert_eq!(
+        document["phases"][1],
+        serde_json::json!({"title": "join the nodes", "steps": [5, 6, 7, 8]})
+    );
+}
+
+#[test]
+fn any_other_step_that_cannot_be_undone_is_named() {
+    let compact = Action::Compact(Compact { revision: 7 });
+    let expected = format!("{compact} (all)");
+    let plan = phase("compact", [Step::new(Target::Cluster, compact)]);
+    assert_eq!(Effects::of(&plan).irreversible, [expected]);
+}
+
+#[test]
+fn a_postponed_restart_is_something_to_do() {
+    let mut plan = phase("make cluster prod agree with its file", []);
+    assert!(text(&plan, Detail::Phases).contains("Nothing to do."));
+    plan.postponed
+        .push("--no-restart postpones a restart.".into());
+    let shown = text(&plan, Detail::Phases);
+    assert!(!shown.contains("Nothing to do"), "{shown}");
+    assert!(shown.contains("! --no-restart postpones"), "{shown}");
+}
