@@ -29,6 +29,7 @@ targets! {
     certificate
     cfssl_json
     cluster_file
+    containerd_dump
     duration
     encryption_config
     etcd_records

@@ -167,6 +167,9 @@ pub(crate) fn observe_hosts(
     let down: Vec<_> = down.map(|finding| finding.location.clone()).collect();
     let checked = parallel_map(to_probe, |member| observe_host(spec, member, &down, probes));
     observations.checked = checked.into_iter().collect::<Result<_, _>>()?;
+    let hosts = observations.checked.iter_mut();
+    let cgroups = hosts.filter_map(|host| host.facts.cgroups.as_mut());
+    super::cgroups::expect_cluster_config(spec, cgroups)?;
     Ok(observations)
 }
 

@@ -1,5 +1,6 @@
 //! Workflows for hosts: identifying, checking, preparing and cleaning them.
 
+pub(crate) mod cgroups;
 pub mod check;
 pub mod clean;
 pub(crate) mod etcd_service;

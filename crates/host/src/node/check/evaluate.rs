@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use etcdha_model::{NodeName, Severity};
 
+use super::cgroups::CgroupFacts;
 use super::facts::{NodeFacts, Roles, join_names};
 use super::kubelet::SwapPolicy;
 use super::rule::Rule;
@@ -180,6 +181,9 @@ impl Findings<'_> {
                 what,
                 "install and start one: systemctl enable --now containerd",
             );
+        }
+        if let Some(mismatch) = facts.cgroups.as_ref().and_then(CgroupFacts::mismatch) {
+            self.error(Rule::CgroupDriverDiffers, mismatch.message, mismatch.fix);
         }
         if !facts.has_kubelet {
             let what = "no kubelet runs".to_owned();
@@ -419,7 +423,10 @@ mod tests {
     fn each_rule_reports_its_problem() {
         use Severity::{Error, Warning};
         type Case = (&'static str, Severity, &'static str, fn(&mut CheckedHost));
-        let cases: [Case; 18] = [
+        let cases: [Case; 19] = [
+            ("N017", Error, "cgroup driver is cgroupfs", |node| {
+                node.facts.cgroups = Some(super::super::cgroups::tests::differing());
+            }),
             ("N003", Warning, "dev-zram0.swap", |it| {
                 it.facts.swap_units = vec!["dev-zram0.swap".into()];
             }),

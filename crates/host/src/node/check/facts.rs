@@ -7,6 +7,7 @@ use std::path::Path;
 use etcdha_model::NodeName;
 use etcdha_model::systemd::variables;
 
+use super::cgroups::CgroupFacts;
 use super::kubelet::{self, SwapPolicy};
 use super::settings::{
     CONFIG_ROOTS, is_swap_line, listening, persistent_modules, persistent_settings, sockets,
@@ -79,6 +80,8 @@ pub struct NodeFacts {
     pub has_joined: bool,
     /// True if a container runtime runs.
     pub has_runtime: bool,
+    /// The cgroup drivers, if containerd is to run pods.
+    pub cgroups: Option<CgroupFacts>,
     /// The ID of the member whose data is there, if no etcd runs.
     pub leftovers: Option<String>,
     /// The contents of `/etc/machine-id`.
@@ -124,7 +127,7 @@ pub fn facts(node: &Node, roles: &Roles, data_dir: &Path) -> Result<NodeFacts, F
         } else {
             Vec::new()
         },
-        swap_policy: kubelet::swap_policy(node)?,
+        swap_policy: kubelet::swap_policy(node, &kubelet::Arguments::read(node)?)?,
         modules: modules(node, roles)?,
         settings: settings(node, roles)?,
         taken_ports: taken_ports
@@ -133,6 +136,11 @@ pub fn facts(node: &Node, roles: &Roles, data_dir: &Path) -> Result<NodeFacts, F
         has_kubelet: node.runs("kubelet")?,
         has_joined: !kubelet.is_empty(),
         has_runtime,
+        cgroups: if roles.pods {
+            CgroupFacts::read(node)?
+        } else {
+            None
+        },
         leftovers,
         machine_id: Some(text("/etc/machine-id")?.trim().to_owned()).filter(|id| !id.is_empty()),
     })
@@ -401,6 +409,7 @@ mod tests {
             has_kubelet: false,
             has_joined: false,
             has_runtime: true,
+            cgroups: None,
             leftovers: None,
             machine_id: Some("abc".into()),
         };

@@ -1,4 +1,5 @@
-//! Whether a host's kubelet allows swap: `--fail-swap-on` if it is given, else `failSwapOn`.
+//! Finds the flags and the configuration files of a host's kubelet, and whether it allows swap:
+//! `--fail-swap-on` if it is given, else `failSwapOn`.
 
 use std::path::Path;
 
@@ -37,24 +38,49 @@ struct Config {
     fail_swap_on: Option<bool>,
 }
 
+/// The arguments of a host's kubelet.
+pub(super) struct Arguments {
+    /// Those of the running one; empty if none runs.
+    pub(super) running: Vec<String>,
+    /// Those of its next start.
+    stored: Vec<String>,
+}
+
+impl Arguments {
+    pub(super) fn read(node: &Node) -> Result<Self, FileError> {
+        let running = node.processes("kubelet")?.into_iter();
+        Ok(Self {
+            running: running.flat_map(|process| process.argv).collect(),
+            stored: stored_arguments(node)?,
+        })
+    }
+
+    /// The value of a flag, preferably the one in effect.
+    pub(super) fn flag(&self, name: &str) -> Option<&str> {
+        value(&self.running, name).or_else(|| value(&self.stored, name))
+    }
+
+    /// The paths of the configuration files. A later one overrides the earlier ones.
+    pub(super) fn config_files(&self, node: &Node) -> Result<Vec<String>, FileError> {
+        let mut paths = vec![self.flag("--config").unwrap_or(CONFIG).to_owned()];
+        if let Some(directory) = self.flag("--config-dir") {
+            paths.extend(conf_files(node, directory)?);
+        }
+        Ok(paths)
+    }
+}
+
 /// Reads the policy from the running kubelet's flags and from the files of its next start.
-pub(super) fn swap_policy(node: &Node) -> Result<SwapPolicy, FileError> {
-    let stored = stored_arguments(node)?;
-    let running = node.processes("kubelet")?.into_iter();
-    let running: Vec<_> = running.flat_map(|process| process.argv).collect();
+pub(super) fn swap_policy(node: &Node, arguments: &Arguments) -> Result<SwapPolicy, FileError> {
+    let Arguments { running, stored } = arguments;
     // Pods of a kubelet that runs with swap may need it, whatever its next start will be like.
-    match (fail_swap_on(&running), fail_swap_on(&stored)) {
+    match (fail_swap_on(running), fail_swap_on(stored)) {
         (Some(false), _) | (_, Some(false)) => return Ok(SwapPolicy::Allowed),
         (_, Some(true)) => return Ok(SwapPolicy::Fails),
         _ => {}
     }
-    let flag = |name| value(&running, name).or_else(|| value(&stored, name));
-    let mut configs = vec![flag("--config").unwrap_or(CONFIG).to_owned()];
-    if let Some(directory) = flag("--config-dir") {
-        configs.extend(conf_files(node, directory)?);
-    }
     let mut policy = SwapPolicy::Fails;
-    for path in configs {
+    for path in arguments.config_files(node)? {
         let found: Result<Option<Config>, _> = serde_saphyr::from_str(&text(node, &path)?);
         match found.map(|config| config.and_then(|config| config.fail_swap_on)) {
             Ok(Some(true)) => policy = SwapPolicy::Fails,
@@ -89,7 +115,7 @@ fn stored_arguments(node: &Node) -> Result<Vec<String>, FileError> {
 }
 
 /// Returns the last value of a flag: `--name=value` or `--name value`.
-fn value<'a>(words: &'a [String], flag: &str) -> Option<&'a str> {
+pub(super) fn value<'a>(words: &'a [String], flag: &str) -> Option<&'a str> {
     words
         .iter()
         .enumerate()
@@ -119,7 +145,7 @@ mod tests {
 
     fn policy(contents: &[(&str, &str)]) -> SwapPolicy {
         let (_root, node) = host_with(&[&[("/proc/1/cmdline", "init\0")], contents].concat());
-        swap_policy(&node).unwrap()
+        swap_policy(&node, &Arguments::read(&node).unwrap()).unwrap()
     }
 
     #[test]

@@ -3,6 +3,7 @@
 //! `facts` reads the host and changes nothing, `evaluate` applies the rules and is pure. `settings`
 //! parses the kernel's state and its configuration files.
 
+mod cgroups;
 mod evaluate;
 mod facts;
 mod kubelet;
@@ -10,6 +11,7 @@ mod rule;
 mod settings;
 mod swap;
 
+pub use cgroups::{CgroupFacts, DriverMismatch, KubeletCgroups};
 pub use evaluate::{CheckedHost, Finding, evaluate};
 pub use facts::{
     MODULES_FILE, Module, NodeFacts, Roles, SETTINGS_FILE, Setting, clients, facts, listeners,

@@ -38,4 +38,7 @@ etcdha_model::rules! {
     Leftovers "N015" "leftovers";
     /// Two nodes have the same machine id: one was cloned from the other.
     SameMachineId "N016" "same-machine-id";
+    /// containerd and the kubelet use different cgroup drivers. A host that has not joined is
+    /// compared with a master. Other runtimes are not checked.
+    CgroupDriverDiffers "N017" "cgroup-driver-differs";
 }
