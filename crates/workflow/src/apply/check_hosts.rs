@@ -214,7 +214,9 @@ fn check_findings(
         let is_final = matches!(
             it.rule,
             Rule::PortTaken | Rule::PortClosed | Rule::ClockDiffers
-        ) || (it.rule == Rule::NoRuntime && !gets_runtime);
+        ) || (it.rule == Rule::NoRuntime && !gets_runtime)
+            || (it.rule == Rule::CgroupDriverDiffers
+                && new.iter().any(|node| node.member.name == it.location));
         is_final && it.severity == Severity::Error
     });
     let Some(first) = findings.first() else {

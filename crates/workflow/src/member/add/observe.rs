@@ -100,6 +100,7 @@ pub(crate) async fn observe(
         .filter(|member| !is_voter(&view, request, member))
         .collect();
     node::identity::ensure_running(spec, new_members.iter().copied())?;
+    node::cgroups::ensure_same_drivers(spec, &new_members)?;
     let clocks = clocks(spec, &view, &access, &new_members).await?;
     let standard = PairCriteria {
         spec,
