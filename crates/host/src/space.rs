@@ -1,4 +1,6 @@
-//! Free space on a file system.
+//! Free space on a file system, and whether it can be written at all.
+
+use rustix::fs::StatVfsMountFlags;
 
 use super::files::{FileError, failed};
 use super::path::HostPath;
@@ -13,5 +15,14 @@ pub fn free_bytes(path: impl Into<HostPath>) -> Result<u64, FileError> {
         let stat = rustix::fs::statvfs(path)
             .map_err(|error| failed("ask for free space of", path)(error.into()))?;
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    })
+}
+
+/// True if the file system of `path`, which must exist, is mounted read-only.
+pub(crate) fn is_read_only(path: impl Into<HostPath>) -> Result<bool, FileError> {
+    path.into().dispatch(Request::IsReadOnly, |path| {
+        let stat = rustix::fs::statvfs(path)
+            .map_err(|error| failed("inspect the file system of", path)(error.into()))?;
+        Ok(stat.f_flag.contains(StatVfsMountFlags::RDONLY))
     })
 }

@@ -203,12 +203,24 @@ impl Node {
     /// # Errors
     /// The file system can't be queried.
     pub fn free_bytes(&self, host_path: &Path) -> Result<u64, FileError> {
+        space::free_bytes(self.nearest_existing(host_path)?)
+    }
+
+    /// True if `host_path` is, or would be, on a file system that is mounted read-only.
+    ///
+    /// # Errors
+    /// The file system can't be queried.
+    pub fn is_read_only(&self, host_path: &Path) -> Result<bool, FileError> {
+        space::is_read_only(self.nearest_existing(host_path)?)
+    }
+
+    fn nearest_existing(&self, host_path: &Path) -> Result<HostPath, FileError> {
         let mut path = self.path(host_path);
         while !stat::exists(&path)? {
             let Some(parent) = path.parent() else { break };
             path = parent;
         }
-        space::free_bytes(&path)
+        Ok(path)
     }
 }
 

@@ -50,6 +50,8 @@ pub(crate) enum Request {
     IsSameMount(PathBuf, PathBuf),
     /// [`space::free_bytes`].
     FreeBytes(PathBuf),
+    /// `space::is_read_only`.
+    IsReadOnly(PathBuf),
     /// [`processes::of`].
     Processes(String),
     /// [`processes::stop`].
@@ -209,6 +211,7 @@ impl Request {
             Self::Blocker(path, reader) => encode(&reader.blocker(&Host::Local, &path)?),
             Self::IsSameMount(one, other) => encode(&staged_dir::is_same_mount(&one, &other)?),
             Self::FreeBytes(path) => encode(&space::free_bytes(&path)?),
+            Self::IsReadOnly(path) => encode(&space::is_read_only(&path)?),
             Self::Processes(program) => encode(&processes::of(&Host::Local, &program)?),
             Self::Stop(process, stop) => encode(&processes::stop(&Host::Local, &process, stop)?),
             Self::Sysctl(setting, value) => encode(&kernel::set(&setting, &value)?),
