@@ -21,6 +21,10 @@ use crate::step::{Outcome, Reversibility, StepError};
 pub struct ImportImages {
     /// The archives.
     pub archives: Vec<ImageArchive>,
+    /// The platform to import, such as `linux/amd64`. An exported image lists all its platforms and
+    /// holds only one, and containerd 1 would also look for the compatible ones, such as 386.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub platform: Option<String>,
 }
 
 impl fmt::Display for ImportImages {
@@ -59,7 +63,13 @@ impl Operation for ImportImages {
     ) -> Result<Outcome, StepError> {
         let (node, file) = (context.node(on)?, upload_path());
         let mut sender = Sender::new(context, self.size(), progress);
-        let command = [&CTR[..], &["images", "import", &file]].concat();
+        let mut command = [&CTR[..], &["images", "import"]].concat();
+        if let Some(platform) = &self.platform
+            && containerd::can_import_one_platform(&node.host)?
+        {
+            command.extend(["--platform", platform]);
+        }
+        command.push(&file);
         // containerd may have been started just now, with images that no plan could see.
         let present = containerd::images(&node.host)?;
         files::ensure_dir(node.path(HOST_STATE), 0o700)?;

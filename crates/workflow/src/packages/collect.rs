@@ -13,6 +13,7 @@ use etcdha_formats::packages::{
     Digesting, Entry, ImageArchive, Index, PackageFile, PackagesError, image_name,
 };
 use etcdha_host::bulk::{Download, PART_BYTES};
+use etcdha_host::containerd::Exported;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::HOST_STATE;
 use etcdha_host::{Host, HostPath, containerd, kubeadm, program, stat, systemd};
@@ -88,7 +89,7 @@ pub fn collect(
     let validated = index.validate();
     validated.map_err(|error| refusal(&request.name, &error, fix))?;
     for (number, name) in images.into_iter().enumerate() {
-        index.images.push(spool.add_image(host, number, name)?);
+        index.images.push(spool.add_image(request, number, name)?);
     }
     Ok(Packages::spooled(index, spool.file, &spool.entries))
 }
@@ -152,6 +153,19 @@ fn list_images(
     Err(Refusal::new("packages-incomplete", what, fix).into())
 }
 
+fn layers_missing(host: &str, image: &str) -> Refusal {
+    let what = format!(
+        "{host} lacks layers of the image {image}; with discard_unpacked_layers, containerd \
+         deletes them after a pull"
+    );
+    let fix = format!(
+        "on {host}, for this image and any others that lack layers: ctr --namespace=k8s.io content \
+         fetch {}",
+        etcdha_model::shell_word(image)
+    );
+    Refusal::new("packages-incomplete", what, fix)
+}
+
 fn list_files(host: &Host, cni_dirs: &[String]) -> Result<BTreeSet<PathBuf>, FileError> {
     let mut paths: Vec<PathBuf> = CONFIGURATION.map(Into::into).into();
     for program in PROGRAMS {
@@ -213,19 +227,24 @@ impl<'a> Spool<'a> {
     /// Each image gets its own archive, so that a host is sent only those that it lacks.
     fn add_image(
         &mut self,
-        host: &Host,
+        request: &CollectRequest,
         number: usize,
         name: String,
-    ) -> Result<ImageArchive, FileError> {
+    ) -> Result<ImageArchive, ObserveError> {
+        let host = &request.host;
         let last = name.rsplit('/').next().unwrap_or_default();
         let file = format!("{:02}-{}.tar", number + 1, last.replace([':', '@'], "-"));
         let exported = format!("{HOST_STATE}/export-{file}");
         files::ensure_dir(host.path(HOST_STATE), 0o700)?;
-        let added = containerd::export(host, &name, &exported)
-            .and_then(|()| self.add(&host.path(&exported), &name));
+        let added: Result<_, ObserveError> = match containerd::export(host, &name, &exported) {
+            Ok(Exported::Complete) => self.add(&host.path(&exported), &name).map_err(Into::into),
+            Ok(Exported::LayersMissing) => Err(layers_missing(&request.name, &name).into()),
+            Err(error) => Err(error.into()),
+        };
         let removed = files::remove(host.path(&exported));
         let Entry { size, sha256, .. } = added?;
-        removed.map(|()| ImageArchive {
+        removed?;
+        Ok(ImageArchive {
             file,
             names: vec![name],
             size,

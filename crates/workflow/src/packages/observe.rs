@@ -33,6 +33,8 @@ pub struct ObservedHost {
     pub(super) files: BTreeMap<PathBuf, (String, u32)>,
     /// Other programs that would be run in the place of the packages' own.
     pub(super) shadowing: Vec<PathBuf>,
+    /// The directories of the packages' files that are on read-only file systems.
+    pub(super) read_only: Vec<PathBuf>,
     pub(super) runtime: Runtime,
     /// The `UnitFileState` of the units that exist, such as `enabled`.
     pub(super) units: BTreeMap<&'static str, String>,
@@ -107,11 +109,23 @@ fn observe_host(index: &Index, node: &Node) -> Result<ObservedHost, ObserveError
         architecture: architecture_of(host)?,
         files,
         shadowing,
+        read_only: read_only_directories(index, node)?,
         runtime: runtime(node)?,
         units,
         free: [programs?, images?],
         shares_space: device(PLACES[0])? == device(PLACES[1])?.or(device("/var/lib")?),
     })
+}
+
+fn read_only_directories(index: &Index, node: &Node) -> Result<Vec<PathBuf>, FileError> {
+    let directories = index.files.iter().filter_map(|file| file.path.parent());
+    let mut found = Vec::new();
+    for directory in directories.collect::<BTreeSet<_>>() {
+        if node.is_read_only(directory)? {
+            found.push(directory.to_owned());
+        }
+    }
+    Ok(found)
 }
 
 /// The running etcdha is known to be built for the host's processor.

@@ -70,6 +70,7 @@ pub fn plan(packages: &Packages, hosts: &[ObservedHost]) -> Result<Plan, Refusal
         let parts = [Part::Runtime, Part::Kubernetes, Part::Other];
         let installs = parts.map(|part| install(index, host, part, &mut notes));
         let import = import(index, host);
+        ensure_writable(host, &installs)?;
         ensure_space(host, &installs, import.as_ref())?;
         let installs = installs.map(|it| it.map(Action::InstallFiles));
         let has_containerd = match host.runtime {
@@ -237,7 +238,26 @@ fn import(index: &Index, host: &ObservedHost) -> Option<ImportImages> {
         _ => true,
     };
     let archives: Vec<_> = index.images.iter().filter(is_missing).cloned().collect();
-    (!archives.is_empty()).then_some(ImportImages { archives })
+    (!archives.is_empty()).then(|| ImportImages {
+        archives,
+        platform: Some(format!("linux/{}", index.architecture)),
+    })
+}
+
+fn ensure_writable(host: &ObservedHost, installs: &[Option<InstallFiles>]) -> Result<(), Refusal> {
+    let files = installs.iter().flatten().flat_map(|install| &install.files);
+    let mut directories = files.filter_map(|new| new.file.path.parent());
+    let is_read_only = |directory: &&Path| host.read_only.iter().any(|found| found == directory);
+    let Some(directory) = directories.find(is_read_only) else {
+        return Ok(());
+    };
+    let what = format!(
+        "{}: the packages have files for {}, which is read-only",
+        host.name,
+        directory.display()
+    );
+    let fix = "make the packages from a host of the same distribution, or mount that read-write";
+    Err(Refusal::new("packages-unfit", what, fix))
 }
 
 fn ensure_space(

@@ -48,6 +48,7 @@ fn bare() -> ObservedHost {
         architecture: "amd64",
         files: [].into(),
         shadowing: Vec::new(),
+        read_only: Vec::new(),
         runtime: Runtime::Missing,
         units: [].into(),
         free: [1000; 2],
@@ -161,4 +162,16 @@ fn a_host_on_which_they_would_not_work_is_refused() {
     without_runtime.index.files.remove(5);
     let refusal = plan(&without_runtime, &[bare()]).unwrap_err();
     assert_eq!(refusal.id, "packages-unfit");
+}
+
+#[test]
+fn a_read_only_directory_is_refused_only_if_a_file_has_to_go_there() {
+    let with_read_only = |mut host: ObservedHost| {
+        host.read_only = vec!["/usr/bin".into()];
+        plan(&packages(), &[host])
+    };
+    let refusal = with_read_only(bare()).unwrap_err();
+    assert_eq!(refusal.id, "packages-unfit");
+    assert!(refusal.what.contains("/usr/bin, which is read-only"));
+    with_read_only(installed("new")).unwrap();
 }
