@@ -1,14 +1,16 @@
-//! The default path of etcdha on hosts: the local path, if etcdha was installed from a package.
+//! The default path of etcdha on hosts: the local path, if etcdha was installed from a package or
+//! outside a read-only `/usr`.
 
 use std::path::Path;
 
 use etcdha_workflow::frontend::files::BINARY_ON_HOST;
-use etcdha_workflow::node::program::PACKAGED;
+use etcdha_workflow::node::program::{OUTSIDE_USR, PACKAGED};
 
 /// Returns the default path of the program on a host.
 pub(super) fn default_program_path() -> &'static str {
     match std::env::current_exe() {
         Ok(this) if this == Path::new(PACKAGED) => PACKAGED,
+        Ok(this) if this == Path::new(OUTSIDE_USR) => OUTSIDE_USR,
         _ => BINARY_ON_HOST,
     }
 }

@@ -61,7 +61,8 @@ pub(super) struct InstallArgs {
     image: Option<String>,
 
     /// The etcdha program on the hosts, for a unit; copied there if it is missing [default: the one
-    /// in use, else /usr/bin/etcdha of a package, else /usr/local/bin/etcdha]
+    /// in use, else /usr/bin/etcdha of a package, else /usr/local/bin/etcdha, or /opt/bin/etcdha
+    /// where that is read-only]
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     binary: Option<PathBuf>,
 

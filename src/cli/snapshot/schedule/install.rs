@@ -79,7 +79,8 @@ pub(super) struct InstallArgs {
     nodes: Vec<NodeName>,
 
     /// The etcdha program, in the image or on the hosts, where it is copied if it is missing
-    /// [default: etcdha in the image; /usr/bin/etcdha of a package, else /usr/local/bin/etcdha]
+    /// [default: etcdha in the image; /usr/bin/etcdha of a package, else /usr/local/bin/etcdha, or
+    /// /opt/bin/etcdha where that is read-only]
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     binary: Option<String>,
 

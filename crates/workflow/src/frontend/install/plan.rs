@@ -34,7 +34,7 @@ const POD_TIMEOUT: u64 = 180;
 /// # Errors
 /// A [`Refusal`]: `no-services`, `endpoint-port-differs`, `host-root-missing`, `hosts-share-root`,
 /// `no-apiserver-ca`, `apiserver-ca-differs`, `front-end-file-foreign`, `hosts-name-taken`,
-/// `hosts-block-torn`.
+/// `hosts-block-torn`, `host-unfit`.
 pub fn plan(
     request: &InstallRequest,
     nodes: &[ObservedNode],
@@ -74,6 +74,9 @@ pub(crate) fn plan_with_ca(
             ca: &ca,
         };
         kinds.extend(role.balances.then_some(planner.deployment.kind.as_str()));
+        if let Some((path, program)) = node.program.as_ref().filter(|_| role.balances) {
+            program.ensure_installable(&node.name, path)?;
+        }
         let before = steps.len();
         planner.steps(&mut steps)?;
         planner.notes(steps.len() > before, &mut notes);

@@ -159,6 +159,9 @@ enum Phase {
 
 fn actions(host: &ScheduleHost, wait: Duration) -> Result<Vec<(Phase, Action)>, Refusal> {
     let (request, _, observed) = host;
+    if let Some(program) = &observed.program {
+        program.ensure_installable(&request.node.name, request.program())?;
+    }
     let program = observed.program.as_ref().and_then(HostProgram::step);
     let program = program.map(|step| (Phase::Program, Action::InstallProgram(step.clone())));
     let copies = request.copies.iter().cloned().map(Action::CopySecret);
