@@ -34,8 +34,8 @@ pub use receipt::{
 pub use remote_keys::{generate as generate_key, parse_key};
 pub use remote_steps::{AgentState, client_writes, v2_keys};
 pub use step::{
-    CreatedFile, DependsOn, FileBackup, Outcome, Plan, PlanPhase, ReplacedFile, Reversibility, Step,
-    StepError, VotersAfter,
+    CreatedFile, DependsOn, FileBackup, Outcome, Plan, PlanPhase, ReplacedFile, Reversibility,
+    Step, StepError, VotersAfter,
 };
 pub use steps::KeepDirectory;
 pub use steps::{
@@ -52,7 +52,7 @@ pub use steps::{
 };
 pub use steps::{
     ApplyAddon, CleanFrontend, FirstMember, InitFiles, InitPart, InstallService, KubeadmInit,
-    PackageManager, ReloadService, SetDrained, VerifyNoWrites,
+    PackageManager, ReloadService, SetDrained, VerifyNoWrites, VerifyOneOwner,
 };
 pub use steps::{
     Compact, Defragment, Disarm, EnableDowngrade, EnableUnit, FileToInstall, ForceRaftSnapshot,

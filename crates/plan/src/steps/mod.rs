@@ -81,6 +81,7 @@ mod update_kubeadm_config;
 mod update_member;
 mod verify_members;
 mod verify_no_writes;
+mod verify_one_owner;
 mod verify_restored;
 mod verify_served;
 mod verify_trust;
@@ -180,6 +181,7 @@ pub use update_kubeadm_config::UpdateKubeadmConfig;
 pub use update_member::UpdateMember;
 pub use verify_members::VerifyMembers;
 pub use verify_no_writes::VerifyNoWrites;
+pub use verify_one_owner::VerifyOneOwner;
 pub use verify_restored::VerifyRestored;
 pub use verify_served::VerifyServed;
 pub use verify_trust::{TrustProbe, VerifyTrust};
@@ -447,6 +449,8 @@ actions! {
     InstallService(InstallService),
     /// Starts a service, or makes it load its configuration again.
     ReloadService(ReloadService),
+    /// Verifies that exactly one host has the address of the proxies.
+    VerifyOneOwner(VerifyOneOwner),
     /// Runs `kubeadm join`, or some of its phases.
     KubeadmJoin(Box<KubeadmJoin>),
     /// Evicts the pods of a Node.
