@@ -11,7 +11,7 @@ direct() {
     # As on every Kubernetes node.
     on "$1" sysctl -qw net.ipv4.ip_forward=1
     sed -n 's/^ExecStartPre=//p' /suite/director.service | on "$1" sh -e || return
-    start=$(sed -n "s|/run/keepalived.conf|/suite/$1/keepalived.conf|; s|/run/etcdha-keepalived|/run/$1|g; s/^ExecStart=//p" /suite/director.service)
+    start=$(sed -n "s|/run/keepalived.conf|/suite/$1/keepalived.conf|; s|/run/keepalived-etcdha|/run/$1|g; s/^ExecStart=//p" /suite/director.service)
     ip netns exec "$1" $start --log-console >"/tmp/$1/keepalived.log" 2>&1 &
     echo $! >"/tmp/$1-director.pid"
 }

@@ -25,11 +25,12 @@ pub fn render_proxy_unit(program: ProxyProgram, file: &Path, lvs: Option<SocketA
              ExecReload=/usr/sbin/nginx -t -q -c {file}\n\
              ExecReload=/bin/sh -c 'kill -HUP $MAINPID'\n"
         ),
+        // Red Hat's SELinux policy lets keepalived write only to paths that begin /run/keepalived.
         ProxyProgram::Keepalived => format!(
-            "RuntimeDirectory=etcdha-keepalived\n\
+            "RuntimeDirectory=keepalived-etcdha\n\
              {}\
-             ExecStart=/usr/sbin/keepalived --dont-fork -f {file} --pid /run/etcdha-keepalived/main.pid \
-             --vrrp_pid /run/etcdha-keepalived/vrrp.pid --checkers_pid /run/etcdha-keepalived/check.pid\n\
+             ExecStart=/usr/sbin/keepalived --dont-fork -f {file} --pid /run/keepalived-etcdha/main.pid \
+             --vrrp_pid /run/keepalived-etcdha/vrrp.pid --checkers_pid /run/keepalived-etcdha/check.pid\n\
              ExecReload=/bin/sh -c 'kill -HUP $MAINPID'\n",
             lvs.map(kernel_setup).unwrap_or_default()
         ),

@@ -6,4 +6,5 @@ pub mod lint;
 pub mod local;
 pub(crate) mod proxy;
 pub mod remote;
+mod selinux;
 pub mod write;

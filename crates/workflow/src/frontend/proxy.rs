@@ -14,16 +14,20 @@ use etcdha_manifest::proxy_pod::ProxyProgram;
 use etcdha_model::{MemberSpec, NodeName, OutsideProxy, Role, Sha256, hex};
 use etcdha_plan::{
     Action, FileExpectation, InstallService, PackageManager, ReloadService, SetService, Step,
-    WriteFile,
+    Target, VerifyOneOwner, WriteFile,
 };
 
 use super::files::{ProxyKind, ProxyRequest, proxy_configuration};
 use super::install::has_ip_vs;
+use super::selinux;
 use crate::node::files::removal;
 use crate::node::program;
 use crate::{Cluster, ObserveError, Refusal};
 
 const DIRECTORY: &str = "/etc/etcdha/proxy";
+
+/// Longest wait for the hosts to agree on who has the address, in seconds.
+const OWNER_TIMEOUT: u64 = 60;
 
 /// In the order of their removal: the address goes before the proxy behind it.
 const KINDS: [ProxyKind; 3] = [ProxyKind::Keepalived, ProxyKind::Haproxy, ProxyKind::Nginx];
@@ -52,7 +56,24 @@ pub(crate) fn plan(spec: &Cluster, names: &[NodeName]) -> Result<ProxyPlan, Obse
         all.notes.extend(plan.notes);
         all.is_installed |= plan.is_installed;
     }
+    if !all.services.is_empty() {
+        all.services.extend(verify_owner(spec, names));
+    }
     Ok(all)
+}
+
+/// Hosts that don't hear each other all take the address, and the API answers on each of them.
+fn verify_owner(spec: &Cluster, names: &[NodeName]) -> Option<Step> {
+    let declared = spec.proxy_nodes();
+    let mut nodes: Vec<_> = declared.iter().map(|member| member.name.clone()).collect();
+    nodes.retain(|name| names.contains(name));
+    let verify = VerifyOneOwner {
+        address: spec.frontend.proxy.outside()?.ip(),
+        has_other_candidates: nodes.len() < declared.len(),
+        nodes,
+        deadline_seconds: OWNER_TIMEOUT,
+    };
+    (verify.nodes.len() > 1).then(|| Step::new(Target::Cluster, Action::VerifyOneOwner(verify)))
 }
 
 /// Refuses what would keep the proxies from working, as seen from the first of these nodes.
@@ -141,8 +162,17 @@ fn plan_node(spec: &Cluster, member: &MemberSpec) -> Result<ProxyPlan, ObserveEr
         for other in KINDS.into_iter().filter(|kind| !wanted.contains(kind)) {
             actions.extend(remove(&node, other)?);
         }
-        let install = program::observe(&node, &binary)?.step().cloned();
-        actions.extend(install.map(Action::InstallProgram));
+        let found = program::observe(&node, &binary)?;
+        found.ensure_installable(&node.name, &binary)?;
+        actions.extend(found.step().cloned().map(Action::InstallProgram));
+        // One that is installed may owe its connections to the operator's own policy.
+        let mut new_programs = Vec::new();
+        for &kind in wanted {
+            if !stat::exists(node.path(unit_path(kind)))? {
+                new_programs.push(kind.program());
+            }
+        }
+        selinux::ensure_allowed(&node, &new_programs)?;
         for &kind in wanted {
             let package = package(&node, kind.program())?;
             plan.packages
