@@ -17,3 +17,4 @@ mod repoint_migrate;
 mod repoint_without;
 mod static_pods;
 mod topology;
+mod unfit_hosts;
