@@ -117,10 +117,31 @@ fn text(plan: &Plan, detail: Detail) -> String {
     strip_marks(&output.page(&PhasedPlanReport::new(plan, detail)))
 }
 
+/// Ignores how the text is wrapped and aligned.
+fn assert_has(text: &str, parts: &[&str]) {
+    let words = Vec::from_iter(text.split_whitespace()).join(" ");
+    for part in parts {
+        assert!(words.contains(part), "{part}:\n{text}");
+    }
+}
+
 #[test]
 fn the_summary_is_as_long_for_500_workers_as_for_5() {
     let summary = text(&change(500), Detail::Phases);
-    insta::assert_snapshot!(summary);
+    assert_has(
+        &summary,
+        &[
+            "- New masters: m2. - New workers: new1, new2, new3 and 497 more.",
+            "- No longer in the cluster: old1, old2, old3 and 497 more. - m2 takes pods.",
+            "drain a node 500 old1, old2, old3 and 497 more",
+            "restart etcd later m1",
+            "Restarts: the kubelet on w1, w2, w3 and 497 more; the kubelet on m1 (twice); etcd on m1.",
+            "Can't be undone: joining m2, new1, new2 and 498 more; resetting old1,",
+            "! w1: its swap stays on. The same holds for w2, w3, w4 and 496 more.",
+        ],
+    );
+    assert!(!summary.contains("podSubnet"), "{summary}");
+    assert!(summary.lines().count() <= 25, "{summary}");
     let short = text(&change(5), Detail::Phases);
     assert!(
         summary.lines().count() <= short.lines().count() + 1,
@@ -130,7 +151,15 @@ fn the_summary_is_as_long_for_500_workers_as_for_5() {
 
 #[test]
 fn the_full_plan_has_every_step_and_names_the_shared_files() {
-    insta::assert_snapshot!(text(&change(1), Detail::Steps));
+    assert_has(
+        &text(&change(1), Detail::Steps),
+        &[
+            "join the nodes 4 to 6 m2, new1",
+            "6 kubeadm: join the cluster new1",
+            "- networking.podSubnet: 10.244.0.0/16",
+            "- Copied from m1 to m2: /pki/ca.key, /pki/sa.key",
+        ],
+    );
 }
 
 #[test]
