@@ -2,6 +2,7 @@
 //! the server's clock in the `Date` header, and a kube-apiserver's health and objects.
 
 use std::fmt;
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -19,10 +20,14 @@ use super::connection::{Connection, root_cause};
 use crate::Hosts;
 use crate::client_key::{ClientIdentity, KeyFile};
 use crate::dial::{Stream, dial, dial_tls};
+use crate::tls_probe::insecure_config;
 
 /// Size limit for a response body. Health responses have a few hundred bytes, small Kubernetes
 /// objects a few thousand.
 const MAX_BODY: usize = 1024 * 1024;
+
+/// What `http_body_util` says about a body above the limit.
+const TOO_LARGE: &str = "length limit exceeded";
 
 /// PEM contents for a TLS request.
 pub struct HttpTls<'a> {
@@ -73,6 +78,8 @@ pub struct HttpResponse {
     pub status: u16,
     /// The `Date` header as Unix time in seconds, if it is present and valid.
     pub date: Option<i64>,
+    /// The `Retry-After` header, if it is a number of seconds.
+    pub retry_after: Option<Duration>,
     /// The body as text.
     pub body: String,
 }
@@ -89,6 +96,58 @@ pub struct HttpError {
     pub path: String,
     /// The root cause.
     pub reason: String,
+    /// The kind of that cause.
+    pub kind: HttpErrorKind,
+}
+
+/// Why a request got no response, as far as that decides what to do next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HttpErrorKind {
+    /// The time was up.
+    Timeout,
+    /// Nothing listens on the port.
+    Refused,
+    /// The connection was made, and ended before the response was complete.
+    Interrupted,
+    /// The response is above the size limit.
+    TooLarge,
+    /// Anything else, such as a certificate that is not trusted.
+    Other,
+}
+
+/// An [`HttpError`] without its request.
+struct Failure {
+    kind: HttpErrorKind,
+    reason: String,
+}
+
+impl Failure {
+    fn other(reason: String) -> Self {
+        let kind = HttpErrorKind::Other;
+        Self { kind, reason }
+    }
+
+    fn connecting(error: &io::Error) -> Self {
+        let kind = match error.kind() {
+            ErrorKind::ConnectionRefused => HttpErrorKind::Refused,
+            ErrorKind::ConnectionReset
+            | ErrorKind::ConnectionAborted
+            | ErrorKind::BrokenPipe
+            | ErrorKind::UnexpectedEof => HttpErrorKind::Interrupted,
+            _ => HttpErrorKind::Other,
+        };
+        let reason = error.to_string();
+        Self { kind, reason }
+    }
+
+    fn exchanging(reason: String) -> Self {
+        let kind = if reason == TOO_LARGE {
+            HttpErrorKind::TooLarge
+        } else {
+            HttpErrorKind::Interrupted
+        };
+        Self { kind, reason }
+    }
 }
 
 /// Sends a `GET` request for `path` to `url`, with a timeout.
@@ -116,36 +175,58 @@ pub async fn send(
     tls: Option<&HttpTls<'_>>,
     time_limit: Duration,
 ) -> Result<HttpResponse, HttpError> {
-    let sending = timeout(time_limit, connect_and_send(hosts, url, request, tls));
-    let response = match sending.await {
-        Ok(response) => response,
-        Err(_) => Err(format!("no answer within {time_limit:?}")),
-    };
-    response.map_err(|reason| HttpError {
-        method: request.method.to_string(),
-        url: url.to_string(),
-        path: request.path.to_owned(),
-        reason,
-    })
+    let tls = tls.map_or_else(|| Err("no CA to verify it with".to_owned()), config);
+    send_with(hosts, url, request, tls, time_limit).await
 }
 
-async fn connect_and_send(
+/// Sends a `GET` request without credentials, and accepts any certificate. This is for the health
+/// checks of servers that sign their own certificate when they start, such as kube-scheduler.
+///
+/// # Errors
+/// As [`send`].
+pub async fn get_unverified(
+    hosts: &Hosts,
+    url: &EtcdUrl,
+    path: &str,
+    time_limit: Duration,
+) -> Result<HttpResponse, HttpError> {
+    let tls = insecure_config().map_err(|error| error.to_string());
+    send_with(hosts, url, &HttpRequest::get(path), tls, time_limit).await
+}
+
+/// Sends a request. An error in `tls` counts only if the URL needs TLS.
+async fn send_with(
     hosts: &Hosts,
     url: &EtcdUrl,
     request: &HttpRequest<'_>,
-    tls: Option<&HttpTls<'_>>,
-) -> Result<HttpResponse, String> {
-    match (url.scheme, tls) {
-        (Scheme::Http, _) => {
-            let stream = dial(hosts, &url.host, url.port).await;
-            exchange(stream.map_err(|error| error.to_string())?, url, request).await
-        }
-        (Scheme::Https, None) => Err("no CA to verify it with".to_owned()),
-        (Scheme::Https, Some(tls)) => {
-            let stream = dial_tls(hosts, &url.host, url.port, Arc::new(config(tls)?)).await;
-            exchange(stream.map_err(|error| error.to_string())?, url, request).await
-        }
-    }
+    tls: Result<ClientConfig, String>,
+    time_limit: Duration,
+) -> Result<HttpResponse, HttpError> {
+    let sending = async {
+        let stream = match url.scheme {
+            Scheme::Http => dial(hosts, &url.host, url.port).await,
+            Scheme::Https => {
+                let config = Arc::new(tls.map_err(Failure::other)?);
+                dial_tls(hosts, &url.host, url.port, config).await
+            }
+        };
+        let stream = stream.map_err(|error| Failure::connecting(&error))?;
+        let response = exchange(stream, url, request).await;
+        response.map_err(Failure::exchanging)
+    };
+    let response = timeout(time_limit, sending).await.unwrap_or_else(|_| {
+        Err(Failure {
+            kind: HttpErrorKind::Timeout,
+            reason: format!("no answer within {time_limit:?}"),
+        })
+    });
+    response.map_err(|failure| HttpError {
+        method: request.method.to_string(),
+        url: url.to_string(),
+        path: request.path.to_owned(),
+        reason: failure.reason,
+        kind: failure.kind,
+    })
 }
 
 /// Builds a TLS client configuration from the trusted CAs and the optional client identity.
@@ -198,8 +279,11 @@ async fn exchange(
     let body = request.json.clone().unwrap_or_default();
     let (head, body) = connection.send(head, body.into()).await?.into_parts();
     let date = head.headers.get(header::DATE);
+    let retry_after = head.headers.get(header::RETRY_AFTER);
+    let retry_after = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
     Ok(HttpResponse {
         status: head.status.as_u16(),
+        retry_after: retry_after.map(Duration::from_secs),
         date: date.and_then(|value| parse_date(value.to_str().ok()?)),
         body: String::from_utf8_lossy(&body.read(MAX_BODY).await?).into_owned(),
     })
@@ -254,15 +338,15 @@ mod tests {
             Duration::from_secs(20),
         )
         .await;
-        let reason = error.unwrap_err().reason;
-        assert!(reason.contains("length limit exceeded"), "{reason}");
+        let error = error.unwrap_err();
+        assert_eq!(error.kind, HttpErrorKind::TooLarge, "{error}");
     }
 
     #[tokio::test]
     async fn status_date_and_body_are_read() {
         let url = serve(
             "HTTP/1.1 503 Service Unavailable\r\nDate: Sat, 21 Nov 2026 07:55:00 GMT\r\n\
-             Content-Length: 2\r\n\r\nno",
+             Retry-After: 3\r\nContent-Length: 2\r\n\r\nno",
         )
         .await;
         let response = get(
@@ -277,6 +361,7 @@ mod tests {
         let expected = HttpResponse {
             status: 503,
             date: Some(1_795_247_700),
+            retry_after: Some(Duration::from_secs(3)),
             body: "no".to_owned(),
         };
         assert_eq!(response, expected);
