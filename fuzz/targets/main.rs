@@ -36,6 +36,7 @@ targets! {
     etcd_url
     frontend_file
     frontend_lint
+    kube_proxy
     kubeadm_config
     kubeconfig
     last_run

@@ -12,6 +12,7 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 use super::error::ApiError;
+use super::repeat::Repeat;
 
 /// The trusted CA and the client's credentials. `Debug` shows neither key nor token.
 #[derive(Clone)]
@@ -68,13 +69,18 @@ impl ApiAccess {
         http::request::send(&self.hosts, &self.url.0, &request, Some(&tls), self.timeout).await
     }
 
-    /// Like `send`, but treats any status other than 2xx as an error.
+    /// Like `send`, but treats any status other than 2xx as an error, and repeats a read whose
+    /// failure may pass. A write is sent once, because it may have taken effect.
     pub(super) async fn send_checked(
         &self,
         request: HttpRequest<'_>,
     ) -> Result<HttpResponse, ApiError> {
         let request_line = format!("{} {}{}", request.method, self.url, request.path);
-        let response = self.send(request).await?;
+        let response = if request.method == Method::GET {
+            self.send_repeating(request, Repeat::AnyFailure).await?
+        } else {
+            self.send(request).await?
+        };
         match response.status {
             200..300 => Ok(response),
             _ => Err(ApiError::refused(&request_line, &response)),

@@ -1,6 +1,6 @@
 //! Errors of requests to a kube-apiserver.
 
-use etcdha_host::http::request::{HttpError, HttpResponse};
+use etcdha_host::http::request::{HttpError, HttpErrorKind, HttpResponse};
 use serde::Deserialize;
 
 /// The most characters of a server's message that an error quotes.
@@ -58,6 +58,11 @@ impl ApiError {
             _ => None,
         }
     }
+
+    /// True if the response was above the size limit.
+    pub(super) fn is_too_large(&self) -> bool {
+        matches!(self, Self::NoResponse(error) if error.kind == HttpErrorKind::TooLarge)
+    }
 }
 
 #[cfg(test)]
@@ -69,6 +74,7 @@ mod tests {
         let response = |body: &str| HttpResponse {
             status: 403,
             date: None,
+            retry_after: None,
             body: body.to_owned(),
         };
         let said = ApiError::refused("GET /x", &response(r#"{"kind":"Status","message":"no"}"#));

@@ -10,6 +10,7 @@ use serde::Deserialize;
 
 use super::access::ApiAccess;
 use super::error::ApiError;
+use super::repeat::Repeat;
 
 /// The check for whether the apiserver reaches etcd; a verbose response marks it `[+]` or `[-]`.
 const ETCD_CHECK: &str = "etcd";
@@ -32,19 +33,34 @@ struct NotReady {
 /// # Errors
 /// A human-readable reason why it is not ready.
 pub async fn ensure_ready(access: &ApiAccess) -> Result<(), String> {
-    let mut found = check_paths(access, HEALTH_PATHS).await;
+    check_readiness(access, Repeat::Never).await
+}
+
+/// As [`ensure_ready`], but asks again if the apiserver is too slow or too busy to answer. This is
+/// for callers that do not poll.
+///
+/// # Errors
+/// As [`ensure_ready`].
+pub async fn ensure_ready_patiently(access: &ApiAccess) -> Result<(), String> {
+    check_readiness(access, Repeat::Unanswered).await
+}
+
+async fn check_readiness(access: &ApiAccess, repeat: Repeat) -> Result<(), String> {
+    let mut found = check_paths(access, HEALTH_PATHS, repeat).await;
     // The apiserver lacks the path, or its rules for anonymous clients don't include it.
     let is_unknown = |it: &NotReady| matches!(it.status, Some(403 | 404));
     if found.as_ref().is_err_and(is_unknown) && is_old(access).await {
-        found = check_paths(access, OLD_HEALTH_PATHS).await;
+        found = check_paths(access, OLD_HEALTH_PATHS, repeat).await;
     }
     found.map_err(|not_ready| not_ready.why)
 }
 
-async fn check_paths(access: &ApiAccess, paths: &[&str]) -> Result<(), NotReady> {
+async fn check_paths(access: &ApiAccess, paths: &[&str], repeat: Repeat) -> Result<(), NotReady> {
     for target in paths {
         let path = target.split('?').next().unwrap_or(target);
-        let answer = access.send(HttpRequest::get(target)).await;
+        let answer = access
+            .send_repeating(HttpRequest::get(target), repeat)
+            .await;
         let answer = answer.map_err(|error| NotReady {
             status: None,
             why: error.to_string(),
@@ -111,7 +127,7 @@ pub async fn accepts_credentials(access: &ApiAccess) -> bool {
 }
 
 /// The names of the checks marked `[-]`.
-fn failed_checks(body: &str) -> Vec<&str> {
+pub(super) fn failed_checks(body: &str) -> Vec<&str> {
     let failed = body.lines().filter_map(|line| line.strip_prefix("[-]"));
     failed
         .map(|rest| rest.split_whitespace().next().unwrap_or(rest))

@@ -13,7 +13,7 @@ use super::error::ApiError;
 use super::nodes::items;
 
 const PATH: &str = "/api/v1/nodes?includeObject=None&limit=500";
-const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
+pub(super) const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 
 /// Ten times what the largest supported cluster needs, so that a faulty server can't cause a loop.
 const MAX_PAGES: usize = 100;

@@ -51,7 +51,7 @@ impl NodeState {
             .map_or(Self::Missing, Self::of)
     }
 
-    fn of(node: &Value) -> Self {
+    pub(super) fn of(node: &Value) -> Self {
         let mut conditions = items(&node["status"]["conditions"]);
         if node["spec"]["unschedulable"] == true {
             Self::Cordoned

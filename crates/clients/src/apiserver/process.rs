@@ -69,7 +69,7 @@ impl RunningApiserver {
 }
 
 /// Every value of a flag that takes one, as pflag reads it: `--x=v`, `--x v`, `_` for `-`.
-fn values(args: &[String], name: &str) -> Vec<String> {
+pub(super) fn values(args: &[String], name: &str) -> Vec<String> {
     let mut found = Vec::new();
     for (index, arg) in args.iter().enumerate() {
         let Some(flag) = arg.strip_prefix("--") else {
