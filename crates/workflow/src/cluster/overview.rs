@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use etcdha_clients::apiserver::with_quick_reads;
 use etcdha_clients::etcd::{ClusterAccess, ClusterError};
 use jiff::Timestamp;
 
@@ -32,6 +33,17 @@ impl Overview {
     /// # Errors
     /// No member answers.
     pub async fn observe(
+        access: &ClusterAccess,
+        spec: Option<&Cluster>,
+        kubeconfig: Option<&Path>,
+        run: &Run,
+        diagnoses: bool,
+    ) -> Result<Self, ClusterError> {
+        let collecting = Self::collect(access, spec, kubeconfig, run, diagnoses);
+        with_quick_reads(Box::pin(collecting)).await
+    }
+
+    async fn collect(
         access: &ClusterAccess,
         spec: Option<&Cluster>,
         kubeconfig: Option<&Path>,
