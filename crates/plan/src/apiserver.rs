@@ -27,7 +27,7 @@ pub struct ApiClient {
 }
 
 impl ApiClient {
-    /// Timeout of one request.
+    /// Timeout of one request, unless `--timeout` is longer.
     pub const TIMEOUT: Duration = Duration::from_secs(15);
 
     pub(crate) fn access(&self, context: &Context) -> Result<ApiAccess, StepError> {
@@ -35,7 +35,7 @@ impl ApiClient {
             hosts: context.hosts.clone(),
             url: self.url.clone(),
             credentials: self.credentials.load(&context.nodes)?,
-            timeout: Self::TIMEOUT,
+            timeout: context.request_timeout(Self::TIMEOUT),
         })
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::s3::S3Access;
@@ -32,6 +33,8 @@ pub struct Context {
     pub hosts: Hosts,
     /// How to reach etcd.
     pub access: Option<ClusterAccess>,
+    /// The value of `--timeout`, for steps that have no `access` to take it from.
+    pub timeout: Duration,
     /// How to reach the snapshot store.
     pub store: Option<S3Access>,
     /// The CA that signs, once loaded or made.
@@ -122,6 +125,12 @@ impl Context {
         self.access.as_ref().ok_or_else(missing)
     }
 
+    /// The timeout of a request: the step's `usual` one, or `--timeout` if that is longer.
+    pub(super) fn request_timeout(&self, usual: Duration) -> Duration {
+        let of_etcd = self.access.as_ref().map(|access| access.timeout);
+        usual.max(self.timeout).max(of_etcd.unwrap_or_default())
+    }
+
     pub(super) fn store(&self) -> Result<&S3Access, StepError> {
         let missing = || StepError::Missing("this run has no access to a store".into());
         self.store.as_ref().ok_or_else(missing)
@@ -183,6 +192,7 @@ impl Executor for Context {
             nodes: self.nodes.clone(),
             hosts: self.hosts.clone(),
             access: self.access.clone(),
+            timeout: self.timeout,
             backup_dir: self.backup_dir.clone(),
             snapshot: self.snapshot.clone(),
             packages: Arc::clone(&self.packages),

@@ -92,7 +92,8 @@ async fn verify(
     progress: &dyn Fn(Progress),
 ) -> Result<Outcome, StepError> {
     let node = context.node(target.name.as_str())?;
-    let access = target.access(&context.hosts, &context.nodes, REQUEST_TIMEOUT)?;
+    let timeout = context.request_timeout(REQUEST_TIMEOUT);
+    let access = target.access(&context.hosts, &context.nodes, timeout)?;
     if !access.credentials.has_identity() {
         return write_directly(&context.hosts, node, etcd, "there is no kubeconfig").await;
     }
@@ -101,9 +102,7 @@ async fn verify(
         .filter_map(|other| {
             Some((
                 other,
-                other
-                    .access(&context.hosts, &context.nodes, REQUEST_TIMEOUT)
-                    .ok()?,
+                other.access(&context.hosts, &context.nodes, timeout).ok()?,
             ))
         })
         .collect();

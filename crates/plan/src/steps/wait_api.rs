@@ -48,7 +48,7 @@ impl Operation for WaitApi {
         let hosts = Hosts::as_seen_from(&context.node(on)?.host);
         let access = ApiAccess {
             hosts: hosts.ok_or_else(|| StepError::Missing(format!("{on} has no ssh:")))?,
-            timeout: REQUEST_TIMEOUT,
+            timeout: context.request_timeout(REQUEST_TIMEOUT),
             ..self.api.access(context)?
         };
         let check = async || Ok(ensure_ready(&access).await.map(|()| Outcome::Plain));

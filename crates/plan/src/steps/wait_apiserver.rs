@@ -90,9 +90,11 @@ impl Wait<'_> {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let node = context.node(self.target.name.as_str())?;
-        let access = self
-            .target
-            .access(&context.hosts, &context.nodes, REQUEST_TIMEOUT)?;
+        let access = self.target.access(
+            &context.hosts,
+            &context.nodes,
+            context.request_timeout(REQUEST_TIMEOUT),
+        )?;
         let mut seen_down = false;
         let check = async || {
             let ready = ensure_ready(&access).await;

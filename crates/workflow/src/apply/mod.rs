@@ -87,6 +87,7 @@ impl ApplyRequest {
         let absent = self.spec.absent.iter();
         let absent = absent.filter(|it| named.contains(&(&it.name).into()));
         context.nodes.extend(self.spec.nodes(absent));
+        context.timeout = self.access.timeout;
         context.packages = self
             .packages
             .as_ref()
