@@ -52,7 +52,7 @@ pub use steps::{
 };
 pub use steps::{
     ApplyAddon, CleanFrontend, FirstMember, InitFiles, InitPart, InstallService, KubeadmInit,
-    PackageManager, ReloadService, SetDrained, VerifyNoWrites, VerifyOneOwner,
+    PackageManager, ReloadService, SetDrained, SpreadDns, VerifyNoWrites, VerifyOneOwner,
 };
 pub use steps::{
     Compact, Defragment, Disarm, EnableDowngrade, EnableUnit, FileToInstall, ForceRaftSnapshot,

@@ -32,6 +32,7 @@ mod install_program;
 mod install_service;
 mod issuing;
 mod keep_directory;
+mod kube_proxy;
 mod kubeadm_init;
 mod kubeadm_join;
 mod kubeadm_reset;
@@ -67,6 +68,7 @@ mod set_kubeadm_state;
 mod set_server;
 mod set_service;
 mod sign_request;
+mod spread_dns;
 mod stage_data;
 mod start_pod;
 mod start_service;
@@ -169,6 +171,7 @@ pub use set_kubeadm_state::SetKubeadmState;
 pub use set_server::{KUBELET_CONF, Kubelet, SetServer};
 pub use set_service::SetService;
 pub use sign_request::{RequestSign, SignParams};
+pub use spread_dns::SpreadDns;
 pub use stage_data::StageData;
 pub use start_pod::StartPod;
 pub use start_service::StartService;
@@ -441,6 +444,8 @@ actions! {
     KubeadmInit(KubeadmInit),
     /// Applies a file of manifests.
     ApplyAddon(Box<ApplyAddon>),
+    /// Gives cluster DNS a ready pod on a second node.
+    SpreadDns(SpreadDns),
     /// Takes an apiserver out of a node's front end, or puts it back.
     SetDrained(SetDrained),
     /// Removes a node's front end.

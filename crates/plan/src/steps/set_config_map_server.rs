@@ -4,24 +4,19 @@ use std::fmt;
 
 use etcdha_clients::apiserver::{ApiAccess, config_map_path};
 use etcdha_model::ApiserverUrl;
-use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::Operation;
+pub(super) use super::kube_proxy::restart_kube_proxy;
+use super::kube_proxy::roll_back_kube_proxy;
 use super::set_server::swapped;
 use super::wait_apiserver::INTERVAL;
 use crate::apiserver::ApiClient;
 use crate::context::Context;
-use crate::engine::{Progress, error_chain};
+use crate::engine::Progress;
 use crate::poll::Poll;
 use crate::step::{Outcome, Reversibility, StepError};
-
-const KUBE_PROXY: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
-
-/// Longest wait for kube-proxy, in seconds: this long, and a tenth of it for each node. Its pods
-/// are replaced one at a time.
-const ROLLOUT_TIMEOUT: u64 = 150;
 
 /// The ConfigMap and its servers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,49 +57,81 @@ impl Operation for SetConfigMapServer {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let access = self.api.access(context)?;
-        if self.swap(&access, [&self.from, &self.to], progress).await? {
-            return Ok(Outcome::Plain);
+        if !self.swap(&access, &self.from, &self.to).await? {
+            return Err(StepError::PreconditionFailed {
+                what: format!("the ConfigMap {}", self.name),
+                expected: format!("the server {}", self.from),
+                found: "another".into(),
+            });
         }
-        Err(StepError::PreconditionFailed {
-            what: format!("the ConfigMap {}", self.name),
-            expected: format!("the server {}", self.from),
-            found: "another".into(),
-        })
+        if self.is_kube_proxy() {
+            restart_kube_proxy(&access, progress).await?;
+            self.clear_mark(&access).await?;
+        }
+        Ok(Outcome::Plain)
     }
 
     async fn undo(&self, context: &Context, _on: &str, _: &Outcome) -> Result<(), StepError> {
         let access = self.api.access(context)?;
-        let swapped = self.swap(&access, [&self.to, &self.from], &drop).await;
-        swapped.map(drop)
+        let previous = self.previous_server(&access).await?;
+        if self.swap(&access, &self.to, &previous).await? && self.is_kube_proxy() {
+            roll_back_kube_proxy(&access).await?;
+            self.clear_mark(&access).await?;
+        }
+        Ok(())
     }
 }
 
 impl SetConfigMapServer {
     /// The annotation of a ConfigMap whose pods may still use the previous server, so that the next
-    /// run restarts them if this one is killed.
+    /// run restarts them if this one is killed. Its value is that server, or empty.
     pub const RESTART_DUE: &str = "etcdha.dev/restart-due";
 
     fn is_kube_proxy(&self) -> bool {
         self.name == "kube-proxy"
     }
 
+    fn path(&self) -> String {
+        config_map_path(&self.namespace, &self.name)
+    }
+
+    /// The server to go back to. If a killed run has made the edit, only the annotation knows it.
+    async fn previous_server(&self, access: &ApiAccess) -> Result<ApiserverUrl, StepError> {
+        if self.from != self.to {
+            return Ok(self.from.clone());
+        }
+        let found = access.object(&self.path()).await?.unwrap_or_default();
+        let marked = found["metadata"]["annotations"][Self::RESTART_DUE].as_str();
+        let marked = marked.and_then(|server| server.parse().ok());
+        Ok(marked.unwrap_or_else(|| self.from.clone()))
+    }
+
+    async fn clear_mark(&self, access: &ApiAccess) -> Result<(), StepError> {
+        let patch = json!({"metadata": {"annotations": {Self::RESTART_DUE: null}}});
+        Ok(access.patch(&self.path(), &patch).await?)
+    }
+
     /// Returns false, and changes nothing, if the ConfigMap has neither server.
     async fn swap(
         &self,
         access: &ApiAccess,
-        [old, new]: [&ApiserverUrl; 2],
-        progress: &dyn Fn(Progress),
+        old: &ApiserverUrl,
+        new: &ApiserverUrl,
     ) -> Result<bool, StepError> {
-        let path = config_map_path(&self.namespace, &self.name);
+        let path = self.path();
         let edit = async || {
             let found = access.object(&path).await?.unwrap_or_default();
             let text = found["data"][&self.key].as_str();
             let Some(edited) = text.and_then(|text| swapped(text, old, new)) else {
                 return Ok(false);
             };
+            let mark = match found["metadata"]["annotations"][Self::RESTART_DUE].as_str() {
+                Some(earlier) if old == new => earlier.to_owned(),
+                _ => old.to_string(),
+            };
             let metadata = json!({
                 "resourceVersion": found["metadata"]["resourceVersion"],
-                "annotations": {Self::RESTART_DUE: self.is_kube_proxy().then_some("")},
+                "annotations": {Self::RESTART_DUE: self.is_kube_proxy().then_some(mark)},
             });
             let patch = json!({"metadata": metadata, "data": {&self.key: edited}});
             access.patch(&path, &patch).await?;
@@ -112,49 +139,9 @@ impl SetConfigMapServer {
         };
         // The controller manager signs `cluster-info` whenever a token comes or goes.
         let is_conflict =
-            |error: &StepError| matches!(error, StepError::Api(it) if it.status() == Some(409));
-        let poll = Poll::for_seconds(10, INTERVAL);
-        let is_edited = poll.retry(is_conflict, edit).await?;
-        if is_edited && self.is_kube_proxy() {
-            restart_kube_proxy(access, progress).await?;
-            let patch = json!({"metadata": {"annotations": {Self::RESTART_DUE: null}}});
-            access.patch(&path, &patch).await?;
-        }
-        Ok(is_edited)
+            |error: &StepError| matches!(error, StepError::Api(api) if api.status() == Some(409));
+        Poll::for_seconds(10, INTERVAL)
+            .retry(is_conflict, edit)
+            .await
     }
-}
-
-/// Does what `kubectl rollout restart` does, and waits until as many pods run as before.
-pub(super) async fn restart_kube_proxy(
-    access: &ApiAccess,
-    progress: &dyn Fn(Progress),
-) -> Result<(), StepError> {
-    // A network plugin may have replaced it and left the ConfigMap.
-    let Some(before) = access.object(KUBE_PROXY).await? else {
-        return Ok(());
-    };
-    let restarted = json!({"kubectl.kubernetes.io/restartedAt": Timestamp::now().to_string()});
-    let patch = json!({"spec": {"template": {"metadata": {"annotations": restarted}}}});
-    access.patch(KUBE_PROXY, &patch).await?;
-    let count = |set: &Value, name: &str| set["status"][name].as_u64().unwrap_or(0);
-    let check = async || {
-        let set = match access.object(KUBE_PROXY).await {
-            Ok(set) => set.unwrap_or_default(),
-            Err(error) => return Ok(Err(error_chain(&error))),
-        };
-        let is_seen = set["status"]["observedGeneration"] == set["metadata"]["generation"];
-        let (new, all) = (
-            count(&set, "updatedNumberScheduled"),
-            count(&set, "desiredNumberScheduled"),
-        );
-        let running = count(&set, "numberAvailable");
-        let is_done =
-            is_seen && new >= all && running >= count(&before, "numberAvailable").min(all);
-        let state = || format!("{new} of {all} pods are new, {running} run");
-        Ok(is_done.then_some(()).ok_or_else(state))
-    };
-    let nodes = count(&before, "desiredNumberScheduled");
-    let seconds = ROLLOUT_TIMEOUT.saturating_add(nodes.saturating_mul(ROLLOUT_TIMEOUT / 10));
-    let poll = Poll::for_seconds(seconds, INTERVAL).reporting(progress);
-    poll.until("the restart of kube-proxy", check).await
 }
