@@ -13,6 +13,7 @@ mod clients;
 mod create;
 mod declare;
 mod dependents;
+mod dns;
 mod endpoint;
 mod etcd_changes;
 mod facts;

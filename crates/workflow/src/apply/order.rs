@@ -44,6 +44,7 @@ pub(super) fn phases(
         Stage::OwnApiserver,
         Stage::Proxy,
         Stage::Addons,
+        Stage::SpreadDns,
     ];
     phases.extend(after.map(stage));
     phases.extend(

@@ -5,7 +5,7 @@ use etcdha_plan::{Action, MakeLeaves, Plan, Step, Target};
 
 use super::endpoint::shared_endpoint;
 use super::facts::Facts;
-use super::{ApplyRequest, absent, addons, clients, join, observe};
+use super::{ApplyRequest, absent, addons, clients, dns, join, observe};
 use crate::frontend::files::{FrontendKind, drain_step};
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
@@ -44,6 +44,8 @@ pub enum Stage {
     Proxy,
     /// Applies the add-ons.
     Addons,
+    /// Gives cluster DNS a pod on a second node.
+    SpreadDns,
     /// Lets the front ends use an apiserver again that a killed run has drained.
     Undrain,
     /// Evicts the pods of an absent node.
@@ -69,6 +71,7 @@ impl Stage {
             Self::Declare => ("declare the endpoint", declare(request)),
             Self::Proxy => ("start the proxies", proxies(spec, facts)?),
             Self::Addons => ("apply the add-ons", of_steps(addons::plan(request, facts))),
+            Self::SpreadDns => ("spread CoreDNS", dns::plan(request, facts).await?),
             Self::Undrain => ("undrain an apiserver", undrain(facts)),
             Self::DeleteNodes => ("delete old Nodes", of_steps(absent::delete_nodes(facts))),
             Self::Drain(name) => (
