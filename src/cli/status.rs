@@ -133,6 +133,7 @@ pub(super) fn json_control_plane(status: &ControlPlaneStatus) -> v1::ControlPlan
         tolerates_master_failure: status.tolerates_master_failure(),
         weaknesses: weaknesses.collect(),
         unchecked: status.unchecked.clone(),
+        notes: status.notes.clone(),
     }
 }
 

@@ -12,6 +12,7 @@ mod other_releases;
 mod repoint;
 mod restore;
 mod upgrade;
+mod verdict;
 mod worst_day;
 
 use crate::kubernetes::masters::Masters;

@@ -11,8 +11,8 @@ use crate::control_plane::{self, ControlPlaneStatus};
 use crate::run::Run;
 use crate::{Cluster, apiserver};
 
-/// How long the front ends get to notice the apiservers that have just started.
-const SETTLE: Duration = Duration::from_secs(30);
+/// How long the new nodes get to start their pods, and the front ends to notice their apiservers.
+const SETTLE: Duration = Duration::from_secs(60);
 
 /// How long a problem must last otherwise: a busy apiserver fails a single check now and then.
 const CONFIRM: Duration = Duration::from_secs(3);
@@ -51,7 +51,8 @@ pub async fn verify(
         let outages = members.chain(apiservers);
         let outages = outages.map(|what| format!("{what}; etcdha status says what to do"));
         status.problems.extend(outages);
-        if status.problems.is_empty() || begin.elapsed() > timeout {
+        let is_settled = status.problems.is_empty() && !status.has_unanswered;
+        if is_settled || begin.elapsed() > timeout {
             return Ok(Some(status));
         }
         sleep(INTERVAL).await;

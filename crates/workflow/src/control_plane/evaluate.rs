@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec, NodeName, Topology, counted};
 
-use super::endpoint_owner;
-use super::facts::{ConfigMap, ControlPlaneFacts, ELECTED, KUBELET_CONF, Master};
+use super::facts::{ConfigMap, ControlPlaneFacts, KUBELET_CONF, Master};
 use super::route::Route;
+use super::{behaviour, endpoint_owner};
 use crate::cluster::status::{ClusterStatus, MemberRole, WARN_DAYS};
 
 /// The most names that a message lists.
@@ -25,6 +25,8 @@ pub struct ControlPlaneStatus {
     pub problems: Vec<String>,
     /// Other information, one line each.
     pub notes: Vec<String>,
+    /// True if a probe had no result, so that asking again may give another answer.
+    pub(crate) has_unanswered: bool,
 }
 
 /// Something that fails when a single master dies.
@@ -44,6 +46,22 @@ impl ControlPlaneStatus {
         let is_sound = self.weaknesses.is_empty();
         (!is_sound || self.unchecked.is_empty()).then_some(is_sound)
     }
+
+    pub(super) fn add_weakness(
+        &mut self,
+        id: &'static str,
+        message: String,
+        fix: impl Into<String>,
+    ) {
+        let fix = fix.into();
+        self.weaknesses.push(Weakness { id, message, fix });
+    }
+
+    /// Records a probe that had no result.
+    pub(super) fn add_unanswered(&mut self, line: String) {
+        self.unchecked.push(line);
+        self.has_unanswered = true;
+    }
 }
 
 /// What names a server.
@@ -51,6 +69,8 @@ impl ControlPlaneStatus {
 enum Client {
     Kubeconfig(&'static str),
     ConfigMap(ConfigMap),
+    /// A running kube-proxy that uses another server than its ConfigMap names.
+    KubeProxy,
 }
 
 struct Evaluation<'a> {
@@ -89,17 +109,16 @@ pub fn evaluate(
         evaluation.status.unchecked.clone_from(&facts.unchecked);
         evaluation.quorum(etcd);
         evaluation.apiservers();
-        evaluation.components();
         let shared = evaluation.clients();
         evaluation.certificates(&shared);
+        behaviour::judge(facts, &mut evaluation.status);
     }
     evaluation.finish()
 }
 
 impl Evaluation<'_> {
     fn add(&mut self, id: &'static str, message: String, fix: impl Into<String>) {
-        let fix = fix.into();
-        self.status.weaknesses.push(Weakness { id, message, fix });
+        self.status.add_weakness(id, message, fix);
     }
 
     fn finish(mut self) -> ControlPlaneStatus {
@@ -186,24 +205,6 @@ impl Evaluation<'_> {
         }
     }
 
-    fn components(&mut self) {
-        let nodes = &self.facts.nodes;
-        let is_read = |master: &Master| nodes.iter().any(|node| node.name == master.name);
-        if !self.facts.masters.iter().all(is_read) {
-            return;
-        }
-        for component in ELECTED {
-            let runs = nodes
-                .iter()
-                .filter(|node| node.components.contains(&component));
-            if let [only] = runs.collect::<Vec<_>>().as_slice() {
-                let message = format!("only {} has {component}", only.name);
-                let fix = "on the other masters: kubeadm upgrade node phase control-plane";
-                self.add("single-component", message, fix);
-            }
-        }
-    }
-
     /// Follows every client's server from each node. Returns the names and addresses by which
     /// clients may reach any master.
     fn clients(&mut self) -> BTreeSet<Host> {
@@ -219,7 +220,12 @@ impl Evaluation<'_> {
             let files = files.map(|(file, server)| (Client::Kubeconfig(file), server));
             let maps = facts.config_maps.iter().filter(|_| has_joined);
             let maps = maps.filter_map(|(map, it)| Some((Client::ConfigMap(*map), it.as_ref()?)));
-            for (client, server) in files.chain(maps) {
+            let outdated = facts.proxy_servers().filter(|(name, server)| {
+                let configured = (ConfigMap::KubeProxy, Some((*server).clone()));
+                **name == node.name && !facts.config_maps.contains(&configured)
+            });
+            let outdated = outdated.map(|(_, server)| (Client::KubeProxy, server));
+            for (client, server) in files.chain(maps).chain(outdated) {
                 let route = Route::of(self.spec, node, server);
                 shared.extend(route.is_shared().then(|| server.host.clone()));
                 let client = match &route {
@@ -318,6 +324,11 @@ impl Evaluation<'_> {
                 };
                 ("config-map", format!("the ConfigMap {}", map.name()), fix)
             }
+            Client::KubeProxy => (
+                "kube-proxy",
+                format!("the server that the running kube-proxy on {nodes} uses"),
+                "kubectl -n kube-system rollout restart daemonset kube-proxy".to_owned(),
+            ),
         };
         // The server is the right one already, but its name leads to one master.
         let fix = if self.endpoint.as_ref() == Some(server) {

@@ -3,10 +3,28 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
+use etcdha_clients::apiserver::{ClusterDns, ComponentHealth, ProbeResult, ProxySync};
 use etcdha_model::{Endpoint, Host, NodeName};
 
-/// The components that one master runs at a time, by the names of their manifests.
-pub(super) const ELECTED: [&str; 2] = ["kube-controller-manager", "kube-scheduler"];
+/// A component that works on one master at a time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Component {
+    /// The name of its program and of its manifest.
+    pub(super) name: &'static str,
+    /// The default port of its health checks.
+    pub(super) port: u16,
+}
+
+pub(super) const ELECTED: [Component; 2] = [
+    Component {
+        name: "kube-controller-manager",
+        port: 10257,
+    },
+    Component {
+        name: "kube-scheduler",
+        port: 10259,
+    },
+];
 
 /// The kubeconfig that a node has once it has joined.
 pub(super) const KUBELET_CONF: &str = "kubelet.conf";
@@ -22,14 +40,49 @@ pub struct ControlPlaneFacts {
     pub(super) config_maps: Vec<(ConfigMap, Option<Endpoint>)>,
     /// Workers of the cluster file whose Nodes are not ready.
     pub(super) unready_workers: Vec<NodeName>,
+    /// What the probes through the API have shown; `None` if it could not be read.
+    pub(super) behaviour: Option<Behaviour>,
     /// What could not be read, one line each.
     pub(super) unchecked: Vec<String>,
+}
+
+/// The results of the probes. A field is `None` if `unanswered` says why.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Behaviour {
+    /// The member of the cluster file that each Node is, by the Node's name.
+    pub(super) members: BTreeMap<String, NodeName>,
+    /// One entry for each ready apiserver.
+    pub(super) apiservers: Vec<ApiserverProbes>,
+    /// The addresses behind the Service `kubernetes`.
+    pub(super) service: Option<Vec<IpAddr>>,
+    /// The kube-proxies of the nodes that can be reached.
+    pub(super) kube_proxies: Vec<(NodeName, ProxySync)>,
+    /// The number of Nodes that should have a pod of kube-proxy, and have none.
+    pub(super) missing_proxies: usize,
+    pub(super) dns: Option<ClusterDns>,
+    /// The Nodes that take ordinary pods; at least two of them, if there are several.
+    pub(super) pod_nodes: Option<Vec<String>>,
+    /// The requests that have failed, one line each.
+    pub(super) unanswered: Vec<String>,
+}
+
+/// What one apiserver was asked to do.
+#[derive(Clone, Debug)]
+pub(super) struct ApiserverProbes {
+    pub(super) master: NodeName,
+    pub(super) secrets: ProbeResult,
+    /// Whether it reaches each kubelet that was tried, by the name of its Node.
+    pub(super) kubelets: Vec<(String, ProbeResult)>,
 }
 
 /// A node with an apiserver.
 #[derive(Clone, Debug)]
 pub(super) struct Master {
     pub(super) name: NodeName,
+    /// Where its own apiserver serves.
+    pub(super) server: SocketAddr,
+    /// All addresses that are known to be its own.
+    pub(super) addresses: Vec<IpAddr>,
     pub(super) is_ready: bool,
     /// The etcd servers of its apiserver, members by name; `None` if they are unknown.
     pub(super) etcd_servers: Option<Vec<String>>,
@@ -55,8 +108,11 @@ pub(super) struct NodeFacts {
     pub(super) addresses: BTreeMap<String, Vec<IpAddr>>,
     /// The virtual addresses in its front end's file.
     pub(super) frontend: BTreeMap<SocketAddr, Balancing>,
-    /// Those of [`ELECTED`] that it has.
-    pub(super) components: Vec<&'static str>,
+    /// Those of [`ELECTED`] that it has, by name.
+    pub(super) components: BTreeMap<&'static str, ComponentHealth>,
+    /// The masters to whose ready apiservers it can't connect, each with the reason. `None` if the
+    /// host can't be asked.
+    pub(super) unreached: Option<BTreeMap<NodeName, String>>,
 }
 
 /// The state of a virtual address on one node.
@@ -99,10 +155,20 @@ impl ConfigMap {
 }
 
 impl ControlPlaneFacts {
-    /// Every server that a kubeconfig or a ConfigMap names.
+    /// The servers that the running kube-proxies use, each with its node.
+    pub(super) fn proxy_servers(&self) -> impl Iterator<Item = (&NodeName, &Endpoint)> {
+        let proxies = self.behaviour.iter().flat_map(|found| &found.kube_proxies);
+        proxies.filter_map(|(node, sync)| match sync {
+            ProxySync::Synced(Some(server)) => Some((node, server)),
+            _ => None,
+        })
+    }
+
+    /// Every server that a kubeconfig or a ConfigMap names, or that a kube-proxy uses.
     pub(super) fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
         let files = self.nodes.iter().flat_map(|node| &node.kubeconfigs);
         let maps = self.config_maps.iter().flat_map(|(_, server)| server);
-        files.map(|(_, server)| server).chain(maps)
+        let proxies = self.proxy_servers().map(|(_, server)| server);
+        files.map(|(_, server)| server).chain(maps).chain(proxies)
     }
 }

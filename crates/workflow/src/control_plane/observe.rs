@@ -1,6 +1,6 @@
 //! Reads the control plane's facts from Kubernetes, the hosts and the apiservers. Changes nothing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -10,16 +10,17 @@ use etcdha_balancer::controller::report::ControllerReport;
 use etcdha_clients::apiserver::{ApiAccess, ApiError, ListedNode, config_map_entry, list_nodes};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_host::probe::{self, ProbeRequest};
+use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
+use etcdha_host::processes::Process;
 use etcdha_host::{Hosts, parallel_map, stat, tls_probe};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
-use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
+use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec};
 use etcdha_pki::inspect::{CertificateFacts, covers};
-use futures_util::future::join_all;
+use futures_util::future::{join_all, try_join_all};
 use jiff::Timestamp;
 
 use super::facts::{
-    Balancing, ConfigMap, ControlPlaneFacts, ELECTED, KUBELET_CONF, Master, NodeFacts,
+    Balancing, Component, ConfigMap, ControlPlaneFacts, ELECTED, KUBELET_CONF, Master, NodeFacts,
     ServingCertificate,
 };
 use super::is_node_of;
@@ -39,6 +40,8 @@ const KUBECONFIGS: [&str; 4] = [
 /// What Kubernetes has: its Nodes, and the entries of the ConfigMaps that exist.
 #[derive(Default)]
 struct Objects {
+    /// The apiserver that has answered.
+    access: Option<ApiAccess>,
     nodes: Vec<ListedNode>,
     config_maps: Vec<(ConfigMap, String)>,
 }
@@ -69,38 +72,65 @@ pub async fn observe(
         return None;
     }
     add_objects(spec, &objects, &mut facts);
+    facts.masters = masters
+        .iter()
+        .map(|(member, row)| master(spec, member, row, apiservers))
+        .collect();
     // With one master the answer is known, and no worker needs a login for it.
     if masters.len() > 1 {
-        add_nodes(spec, timeout, &mut facts).await;
+        let nodes = log_in(spec, &mut facts);
+        if let Some(access) = &objects.access {
+            let probing =
+                super::probe::behaviour(spec, access, &facts.masters, &objects.nodes, &nodes);
+            facts.behaviour = Some(Box::pin(probing).await);
+        }
+        add_nodes(&nodes, timeout, &mut facts).await;
     }
     let declared = spec.control_plane_endpoint();
     let endpoints = facts.endpoints().chain(&declared);
-    let used: BTreeSet<_> = endpoints.map(|it| it.host.clone()).collect();
-    let masters = masters.into_iter().map(async |(member, row)| {
-        let servers = row.running.as_ref().or(row.on_disk.as_ref());
+    let used: BTreeSet<_> = endpoints.map(|endpoint| endpoint.host.clone()).collect();
+    let certificates = masters.into_iter().map(async |(member, row)| {
         // A host that is down has cost one timeout already.
-        let is_down = row.ready.is_err() && spec.host(member).login_error().is_some();
-        let certificate = if is_down {
-            None
-        } else {
-            serving_certificate(spec, member, timeout).await
-        };
-        Master {
-            name: member.name.clone(),
-            is_ready: row.ready.is_ok(),
-            etcd_servers: servers.map(|it| it.label.split(' ').map(str::to_owned).collect()),
-            certificate: certificate.map(|it| ServingCertificate {
-                days_left: it.days_left(now),
-                lacks: used
-                    .iter()
-                    .filter(|host| !covers(&it, host))
-                    .cloned()
-                    .collect(),
-            }),
+        if row.ready.is_err() && spec.host(member).login_error().is_some() {
+            return None;
         }
+        let certificate = serving_certificate(spec, member, timeout).await?;
+        let lacking = used.iter().filter(|host| !covers(&certificate, host));
+        Some(ServingCertificate {
+            days_left: certificate.days_left(now),
+            lacks: lacking.cloned().collect(),
+        })
     });
-    facts.masters = join_all(masters).await;
+    for (master, certificate) in facts.masters.iter_mut().zip(join_all(certificates).await) {
+        master.certificate = certificate;
+    }
     Some(facts)
+}
+
+/// Describes a master, still without its certificate.
+fn master(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    row: &ApiserverRow,
+    rows: &[ApiserverRow],
+) -> Master {
+    let url: Option<ApiserverUrl> = row.url.parse().ok();
+    let port = url.as_ref().map_or(spec.apiserver.port, |url| url.0.port);
+    // An advertised address may be on a second network. If masters share it, it is not this one's.
+    let is_shared = rows.iter().filter(|other| other.url == row.url).count() > 1;
+    let advertised = match url.map(|url| url.0.host) {
+        Some(Host::Ip(address)) if !is_shared => Some(address),
+        _ => None,
+    };
+    let servers = row.running.as_ref().or(row.on_disk.as_ref());
+    Master {
+        name: member.name.clone(),
+        server: SocketAddr::new(advertised.unwrap_or(member.address), port),
+        addresses: member.addresses().chain(advertised).collect(),
+        is_ready: row.ready.is_ok(),
+        etcd_servers: servers.map(|servers| servers.label.split(' ').map(str::to_owned).collect()),
+        certificate: None,
+    }
 }
 
 async fn read_objects(
@@ -119,14 +149,17 @@ async fn read_objects(
 }
 
 async fn query_objects(access: ApiAccess) -> Result<Objects, ApiError> {
-    let mut config_maps = Vec::new();
-    for map in ConfigMap::ALL {
+    let entries = ConfigMap::ALL.map(async |map| {
         let [namespace, name, key] = map.location();
         let entry = config_map_entry(&access, namespace, name, key).await?;
-        config_maps.extend(entry.map(|text| (map, text)));
-    }
-    let nodes = list_nodes(&access).await?;
-    Ok(Objects { nodes, config_maps })
+        Ok::<_, ApiError>(entry.map(|text| (map, text)))
+    });
+    let (entries, nodes) = tokio::try_join!(try_join_all(entries), list_nodes(&access))?;
+    Ok(Objects {
+        access: Some(access),
+        nodes,
+        config_maps: entries.into_iter().flatten().collect(),
+    })
 }
 
 fn add_objects(spec: &ClusterSpec, objects: &Objects, facts: &mut ControlPlaneFacts) {
@@ -176,33 +209,88 @@ pub(crate) fn named_server(
     configuration.endpoint().map(parse).transpose()
 }
 
-async fn add_nodes(spec: &Cluster, timeout: Duration, facts: &mut ControlPlaneFacts) {
-    let shared: Vec<_> = facts.endpoints().cloned().collect();
+/// Returns the masters and workers whose hosts can be used, and records the others.
+fn log_in(spec: &Cluster, facts: &mut ControlPlaneFacts) -> Vec<Node> {
     let members = spec.control_planes().chain(spec.workers());
-    let read = parallel_map(members, |member| {
-        node::identity::ensure(spec, [member]).map_err(|refusal| refusal.what)?;
-        let node = spec.node(member);
-        let read = read_node(&node, &shared);
-        let read = read.map_err(|error| format!("{}: {error}: {}", node.name, error.source))?;
-        read.map(|found| (node, found))
+    let tried = parallel_map(members, |member| {
+        node::identity::ensure(spec, [member]).map(|()| spec.node(member))
     });
-    let nodes = read.into_iter().map(async |read| {
-        let (node, found) = read?;
-        with_controller(&node, found, timeout).await
+    let mut nodes = Vec::new();
+    for node in tried {
+        match node {
+            Ok(node) => nodes.push(node),
+            Err(refusal) => add_unchecked(facts, &refusal.what),
+        }
+    }
+    nodes
+}
+
+fn add_unchecked(facts: &mut ControlPlaneFacts, why: &str) {
+    facts
+        .unchecked
+        .extend(why.lines().next().map(str::to_owned));
+}
+
+async fn add_nodes(nodes: &[Node], timeout: Duration, facts: &mut ControlPlaneFacts) {
+    let shared: Vec<_> = facts.endpoints().cloned().collect();
+    // These calls block, so no request with a timeout may be under way meanwhile.
+    let read = parallel_map(nodes, |node| {
+        let lost = |error: FileError| format!("{}: {error}: {}", node.name, error.source);
+        let found = read_node(node, &shared, &facts.masters).map_err(lost)??;
+        let is_master = facts.masters.iter().any(|master| master.name == node.name);
+        let components = if is_master {
+            find_components(node).map_err(lost)?
+        } else {
+            Vec::new()
+        };
+        Ok::<_, String>((node, found, components))
     });
-    for node in join_all(nodes).await {
+    let asked = read.into_iter().map(async |read| {
+        let (node, found, components) = read?;
+        let health = components.iter().map(async |(component, process)| {
+            let health = super::probe::component(node, *component, process.as_ref(), timeout);
+            (component.name, health.await)
+        });
+        let (found, health) = tokio::join!(with_controller(node, found, timeout), join_all(health));
+        Ok::<_, String>(NodeFacts {
+            components: health.into_iter().collect(),
+            ..found?
+        })
+    });
+    for node in join_all(asked).await {
         match node {
             Ok(node) => facts.nodes.push(node),
-            Err(why) => facts
-                .unchecked
-                .extend(why.lines().next().map(str::to_owned)),
+            Err(why) => add_unchecked(facts, &why),
         }
     }
 }
 
-/// Reads a node's files, and resolves the servers in them and in `shared`. The inner error is a
-/// file that can't be understood.
-fn read_node(node: &Node, shared: &[Endpoint]) -> Result<Result<NodeFacts, String>, FileError> {
+/// The components that have a manifest or a process on a master, each with that process.
+fn find_components(node: &Node) -> Result<Vec<(Component, Option<Process>)>, FileError> {
+    let mut found = Vec::new();
+    for component in ELECTED {
+        let mut process = None;
+        // Below a mounted root, the processes may be another host's.
+        if node.host.can_run() {
+            process = node.processes(component.name)?.pop();
+        }
+        let manifest = node
+            .path(MANIFEST_DIR)
+            .join(format!("{}.yaml", component.name));
+        if process.is_some() || stat::is_file(manifest)? {
+            found.push((component, process));
+        }
+    }
+    Ok(found)
+}
+
+/// Reads a node's files, resolves the servers in them and in `shared`, and connects from there to
+/// each ready apiserver. The inner error is a file that can't be understood.
+fn read_node(
+    node: &Node,
+    shared: &[Endpoint],
+    masters: &[Master],
+) -> Result<Result<NodeFacts, String>, FileError> {
     let mut kubeconfigs = Vec::new();
     for file in KUBECONFIGS {
         match kubeconfig_server(node, &format!("/etc/kubernetes/{file}"))? {
@@ -211,31 +299,40 @@ fn read_node(node: &Node, shared: &[Endpoint]) -> Result<Result<NodeFacts, Strin
             None => {}
         }
     }
-    let mut components = Vec::new();
-    for component in ELECTED {
-        if stat::is_file(node.path(MANIFEST_DIR).join(format!("{component}.yaml")))? {
-            components.push(component);
-        }
-    }
-    let servers = kubeconfigs.iter().map(|(_, server)| server).chain(shared);
-    let names = servers.filter(|it| matches!(it.host, Host::Dns(_)) && node.host.can_run());
-    let names: BTreeSet<_> = names.map(|it| it.host.bare()).collect();
-    let request = ProbeRequest {
-        names: names.into_iter().collect(),
-        ..ProbeRequest::default()
-    };
-    let mut resolved = Vec::new();
-    if !request.names.is_empty() {
-        resolved = probe::run(&node.host, &request)?.names;
+    let mut addresses = BTreeMap::new();
+    let mut unreached = None;
+    if node.host.can_run() {
+        let servers = kubeconfigs.iter().map(|(_, server)| server).chain(shared);
+        let named = servers.filter(|server| matches!(server.host, Host::Dns(_)));
+        let names: BTreeSet<_> = named.map(|server| server.host.bare()).collect();
+        let ready = || masters.iter().filter(|master| master.is_ready);
+        let request = ProbeRequest {
+            names: names.into_iter().collect(),
+            servers: ready().map(|master| master.server).collect(),
+            ..ProbeRequest::default()
+        };
+        let report = probe::run(&node.host, &request)?;
+        addresses = request.names.into_iter().zip(report.names).collect();
+        let failures = ready()
+            .zip(report.servers)
+            .filter_map(|(master, result)| match result {
+                ConnectResult::Open => None,
+                ConnectResult::Refused => {
+                    Some((master.name.clone(), "connection refused".to_owned()))
+                }
+                ConnectResult::Silent(why) => Some((master.name.clone(), why)),
+            });
+        unreached = Some(failures.collect());
     }
     let services = installed_addresses(node)?.into_iter();
     let services = services.map(|address| (address, Balancing::Unknown));
     Ok(Ok(NodeFacts {
         name: node.name.clone(),
         kubeconfigs,
-        addresses: request.names.into_iter().zip(resolved).collect(),
+        addresses,
         frontend: services.collect(),
-        components,
+        components: BTreeMap::new(),
+        unreached,
     }))
 }
 

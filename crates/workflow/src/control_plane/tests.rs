@@ -3,10 +3,16 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use etcdha_clients::apiserver::{
+    ClusterDns, ComponentHealth, DnsDeployment, Pod, ProbeResult, ProxySync,
+};
 use etcdha_model::{ClusterSpec, Endpoint, Host};
 
 use super::evaluate::some_of;
-use super::facts::{Balancing, ConfigMap, ELECTED, Master, NodeFacts, ServingCertificate};
+use super::facts::{
+    ApiserverProbes, Balancing, Behaviour, ConfigMap, ELECTED, Master, NodeFacts,
+    ServingCertificate,
+};
 use super::*;
 use crate::cluster::status::cluster_status;
 use crate::member::pending_removals::PendingRemovals;
@@ -34,7 +40,55 @@ fn server(text: &str) -> Endpoint {
     text.parse().unwrap()
 }
 
+fn dns_on(nodes: &[&str]) -> Option<ClusterDns> {
+    let pod = |node: &&str| Pod {
+        node: Some((*node).to_owned()),
+        is_ready: true,
+        ..Pod::default()
+    };
+    Some(ClusterDns {
+        pods: nodes.iter().map(pod).collect(),
+        deployment: Some(DnsDeployment::default()),
+    })
+}
+
+fn sound_behaviour() -> Behaviour {
+    let nodes = ["m1", "m2", "m3", "w1"];
+    let probes = |name: &str| ApiserverProbes {
+        master: name.parse().unwrap(),
+        secrets: ProbeResult::Passed,
+        kubelets: nodes
+            .map(|node| (node.to_owned(), ProbeResult::Passed))
+            .into(),
+    };
+    let synced = ProxySync::Synced(Some(server("api.test:6443")));
+    Behaviour {
+        members: nodes
+            .map(|node| (node.to_owned(), node.parse().unwrap()))
+            .into(),
+        apiservers: ["m1", "m2", "m3"].map(probes).into(),
+        service: Some(["10.0.0.1", "10.0.0.2", "10.0.0.3"].map(ip).into()),
+        kube_proxies: nodes
+            .map(|node| (node.parse().unwrap(), synced.clone()))
+            .into(),
+        missing_proxies: 0,
+        dns: dns_on(&["m1", "m2"]),
+        pod_nodes: Some(vec!["w1".to_owned()]),
+        unanswered: Vec::new(),
+    }
+}
+
 impl Case {
+    fn behaviour(&mut self) -> &mut Behaviour {
+        self.facts.behaviour.as_mut().unwrap()
+    }
+
+    fn scheduler_of_m2(&mut self, health: ComponentHealth) {
+        self.facts.nodes[1]
+            .components
+            .insert("kube-scheduler", health);
+    }
+
     fn sound() -> Self {
         let node = |name: &str, address: IpAddr| NodeFacts {
             name: name.parse().unwrap(),
@@ -42,16 +96,21 @@ impl Case {
             addresses: [("api.test".to_owned(), vec![address])].into(),
             frontend: BTreeMap::new(),
             components: if name == "w1" {
-                Vec::new()
+                BTreeMap::new()
             } else {
-                ELECTED.to_vec()
+                ELECTED
+                    .map(|component| (component.name, ComponentHealth::Healthy))
+                    .into()
             },
+            unreached: Some(BTreeMap::new()),
         };
         let mut facts = ControlPlaneFacts::default();
         for (name, address) in [("m1", "10.0.0.1"), ("m2", "10.0.0.2"), ("m3", "10.0.0.3")] {
             facts.nodes.push(node(name, ip(address)));
             facts.masters.push(Master {
                 name: name.parse().unwrap(),
+                server: (ip(address), 6443).into(),
+                addresses: vec![ip(address)],
                 is_ready: true,
                 etcd_servers: Some(vec![name.to_owned()]),
                 certificate: Some(ServingCertificate {
@@ -64,6 +123,7 @@ impl Case {
         facts.config_maps = ConfigMap::ALL
             .map(|map| (map, Some(server("api.test:6443"))))
             .to_vec();
+        facts.behaviour = Some(sound_behaviour());
         let mut case = Self {
             file: format!("{MEMBERS}{ENDPOINT}"),
             etcd: vec![(1, true), (2, true), (3, true)],
@@ -156,7 +216,7 @@ fn each_dependency_on_one_master_is_found() {
     expect("single-component: only m1 has kube-scheduler", |case| {
         case.facts.nodes[1..]
             .iter_mut()
-            .for_each(|it| it.components.truncate(1));
+            .for_each(|node| drop(node.components.remove("kube-scheduler")));
     });
     expect("front-end: the front end on w1 can use m2 only", |case| {
         case.balance(Balancing::Over(vec![ip("10.0.0.2")]));
@@ -183,6 +243,110 @@ fn each_dependency_on_one_master_is_found() {
             case.certificate(1).lacks = vec![Host::Dns("api.test".to_owned())];
         },
     );
+}
+
+/// Returns the only weakness that a change causes.
+fn weakness(change: impl FnOnce(&mut Case)) -> String {
+    let status = changed(change);
+    assert_eq!(status.tolerates_master_failure(), Some(false));
+    assert_eq!(status.weaknesses.len(), 1, "{status:?}");
+    lines(&status).remove(0)
+}
+
+#[test]
+fn each_part_that_could_not_take_over_is_found() {
+    let failed = || ProbeResult::Failed("why".to_owned());
+    let found = [
+        weakness(|case| {
+            case.facts.nodes[3].unreached =
+                Some([("m2".parse().unwrap(), "why".to_owned())].into());
+        }),
+        weakness(|case| case.behaviour().apiservers[1].secrets = failed()),
+        weakness(|case| case.behaviour().apiservers[1].kubelets[3].1 = failed()),
+        weakness(|case| case.behaviour().service = Some(vec![ip("10.0.0.1"), ip("10.0.0.3")])),
+        weakness(|case| case.scheduler_of_m2(ComponentHealth::Unhealthy("why".to_owned()))),
+        weakness(|case| case.scheduler_of_m2(ComponentHealth::WithoutElection)),
+        weakness(|case| {
+            case.behaviour().kube_proxies[3].1 = ProxySync::NotSynced("why".to_owned())
+        }),
+        weakness(|case| {
+            case.behaviour().kube_proxies[3].1 = ProxySync::Synced(Some(server("10.0.0.1:6443")));
+        }),
+        weakness(|case| case.behaviour().missing_proxies = 2),
+        weakness(|case| case.behaviour().dns = dns_on(&["m1", "m1"])),
+        weakness(|case| case.behaviour().pod_nodes = Some(vec!["m3".to_owned()])),
+    ];
+    insta::assert_snapshot!(found.join("\n"), @r"
+    apiserver-unreachable: the apiserver of m2 can't be reached from w1: why
+    apiserver-secrets: the apiserver of m2 can't read Secrets: why
+    apiserver-kubelet: the apiserver of m2 can't use the kubelet of w1, so logs and exec fail: why
+    apiserver-service: the Service kubernetes, by which pods reach the API, does not lead to m2
+    component-unhealthy: kube-scheduler on m2 can't take over: why
+    leader-election: kube-scheduler on m2 uses no leader election, so it works beside the leader
+    kube-proxy: kube-proxy has not synced on w1: why
+    kube-proxy: the server that the running kube-proxy on w1 uses leads to m1 only (10.0.0.1:6443)
+    kube-proxy: kube-proxy has no pod on 2 Nodes
+    cluster-dns: all ready pods of cluster DNS are on m1
+    single-pod-node: only m3 takes ordinary pods; the other nodes are tainted, cordoned or not ready
+    ");
+}
+
+#[test]
+fn apiservers_that_all_reach_no_kubelet_are_all_at_fault() {
+    let status = changed(|case| {
+        let all = case.behaviour().apiservers.iter_mut();
+        for (_, result) in all.flat_map(|probes| &mut probes.kubelets) {
+            *result =
+                ProbeResult::Failed("Forbidden (user=kube-apiserver-kubelet-client)".to_owned());
+        }
+    });
+    assert_eq!(status.weaknesses.len(), 3, "{status:?}");
+    assert!(
+        status.weaknesses[0].fix.contains("clusterrolebinding"),
+        "{status:?}"
+    );
+}
+
+#[test]
+fn what_a_cluster_never_had_is_not_lost_with_a_master() {
+    let status = changed(|case| {
+        case.behaviour().dns = Some(ClusterDns::default());
+        case.behaviour().pod_nodes = Some(Vec::new());
+        case.behaviour().kube_proxies.clear();
+    });
+    assert_eq!(status.tolerates_master_failure(), Some(true), "{status:?}");
+    assert_eq!(status.notes.len(), 2, "{status:?}");
+    let on_worker = changed(|case| case.behaviour().dns = dns_on(&["w1", "w1"]));
+    assert_eq!(on_worker.tolerates_master_failure(), Some(true));
+}
+
+#[test]
+fn a_probe_without_a_result_is_not_a_yes() {
+    fn why() -> String {
+        "why".to_owned()
+    }
+    let variants: [fn(&mut Case); 9] = [
+        |case| case.facts.nodes[3].unreached = None,
+        |case| case.scheduler_of_m2(ComponentHealth::Unknown(why())),
+        |case| case.behaviour().apiservers[1].secrets = ProbeResult::Unknown(why()),
+        |case| case.behaviour().apiservers[1].kubelets[0].1 = ProbeResult::Unknown(why()),
+        |case| {
+            for probes in &mut case.behaviour().apiservers {
+                probes.kubelets[3].1 = ProbeResult::Failed(why());
+            }
+        },
+        |case| {
+            case.behaviour().service = Some(["10.0.0.1", "10.0.0.2", "10.0.0.99"].map(ip).into())
+        },
+        |case| case.behaviour().kube_proxies[0].1 = ProxySync::Unknown(why()),
+        |case| case.behaviour().dns = dns_on(&[]),
+        |case| case.behaviour().unanswered.push(why()),
+    ];
+    for variant in variants {
+        let status = changed(variant);
+        assert_eq!(status.tolerates_master_failure(), None, "{status:?}");
+        assert_eq!(status.unchecked.len(), 1, "{status:?}");
+    }
 }
 
 #[test]

@@ -82,6 +82,8 @@ pub struct ControlPlane {
     pub weaknesses: Vec<Weakness>,
     /// What could not be checked, one line each.
     pub unchecked: Vec<String>,
+    /// What is missing with or without a master, such as cluster DNS, one line each.
+    pub notes: Vec<String>,
 }
 
 /// Something that fails when a single master dies.
