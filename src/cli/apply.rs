@@ -114,6 +114,9 @@ impl Report for ApplyReport {
         }
         if let Some(status) = &self.control_plane {
             print_control_plane(page, status);
+            for note in &status.notes {
+                page.remark("note:", note);
+            }
         }
         let warnings = self.warnings.iter().chain(&self.postponed);
         for problem in self.problems().iter().chain(warnings) {
