@@ -267,7 +267,7 @@ fn each_part_that_could_not_take_over_is_found() {
         weakness(|case| case.scheduler_of_m2(ComponentHealth::Unhealthy("why".to_owned()))),
         weakness(|case| case.scheduler_of_m2(ComponentHealth::WithoutElection)),
         weakness(|case| {
-            case.behaviour().kube_proxies[3].1 = ProxySync::NotSynced("why".to_owned())
+            case.behaviour().kube_proxies[3].1 = ProxySync::NotSynced("why".to_owned());
         }),
         weakness(|case| {
             case.behaviour().kube_proxies[3].1 = ProxySync::Synced(Some(server("10.0.0.1:6443")));
@@ -336,7 +336,7 @@ fn a_probe_without_a_result_is_not_a_yes() {
             }
         },
         |case| {
-            case.behaviour().service = Some(["10.0.0.1", "10.0.0.2", "10.0.0.99"].map(ip).into())
+            case.behaviour().service = Some(["10.0.0.1", "10.0.0.2", "10.0.0.99"].map(ip).into());
         },
         |case| case.behaviour().kube_proxies[0].1 = ProxySync::Unknown(why()),
         |case| case.behaviour().dns = dns_on(&[]),
