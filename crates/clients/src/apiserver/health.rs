@@ -41,7 +41,7 @@ pub async fn ensure_ready(access: &ApiAccess) -> Result<(), String> {
 ///
 /// # Errors
 /// As [`ensure_ready`].
-pub async fn ensure_ready_patiently(access: &ApiAccess) -> Result<(), String> {
+pub async fn ensure_ready_with_retries(access: &ApiAccess) -> Result<(), String> {
     check_readiness(access, Repeat::Unanswered).await
 }
 

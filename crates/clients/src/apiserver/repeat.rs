@@ -15,7 +15,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(250);
 
 /// The limits for one read.
 #[derive(Clone, Copy)]
-struct Patience {
+struct RetryLimits {
     /// No attempt starts later than this many timeouts after the first.
     timeouts: u32,
     /// The most attempts, unless the server itself asks for another.
@@ -23,24 +23,24 @@ struct Patience {
 }
 
 /// Outlasts an election in etcd, and two timeouts.
-const PATIENT: Patience = Patience {
+const USUAL: RetryLimits = RetryLimits {
     timeouts: 3,
     attempts: 5,
 };
 
-const QUICK: Patience = Patience {
+const QUICK: RetryLimits = RetryLimits {
     timeouts: 1,
     attempts: 3,
 };
 
 tokio::task_local! {
-    static PATIENCE: Patience;
+    static LIMITS: RetryLimits;
 }
 
 /// Runs `work` so that none of its reads is repeated after a timeout. Commands that only report use
 /// this, because a dead apiserver must cost them one timeout and no more.
 pub async fn with_quick_reads<T>(work: impl Future<Output = T>) -> T {
-    PATIENCE.scope(QUICK, work).await
+    LIMITS.scope(QUICK, work).await
 }
 
 /// The failures after which a request is sent again.
@@ -75,8 +75,8 @@ impl ApiAccess {
         request: HttpRequest<'_>,
         repeat: Repeat,
     ) -> Result<HttpResponse, HttpError> {
-        let patience = PATIENCE.try_with(|patience| *patience).unwrap_or(PATIENT);
-        let limit = self.timeout.saturating_mul(patience.timeouts);
+        let limits = LIMITS.try_with(|limits| *limits).unwrap_or(USUAL);
+        let limit = self.timeout.saturating_mul(limits.timeouts);
         let begin = Instant::now();
         let mut failures = 0;
         loop {
@@ -95,7 +95,7 @@ impl ApiAccess {
                     FIRST_PAUSE * 2_u32.pow(failures - 1)
                 }
             };
-            if failures >= patience.attempts || begin.elapsed().saturating_add(pause) >= limit {
+            if failures >= limits.attempts || begin.elapsed().saturating_add(pause) >= limit {
                 return result;
             }
             tracing::debug!("{request:?} at {} is repeated in {pause:?}", self.url);
@@ -113,7 +113,7 @@ pub(super) mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::apiserver::{Credentials, ensure_ready_patiently};
+    use crate::apiserver::{Credentials, ensure_ready_with_retries};
 
     /// Keeps the connection open without an answer.
     const SILENCE: &str = "silence";
@@ -199,7 +199,7 @@ pub(super) mod tests {
             access.object("/read").await.unwrap_err().status(),
             Some(403)
         );
-        let health = ensure_ready_patiently(&access).await;
+        let health = ensure_ready_with_retries(&access).await;
         assert_eq!(health.unwrap_err(), "/livez answers 500");
         assert_eq!(
             *paths.lock().unwrap(),

@@ -14,9 +14,21 @@ use super::pages::Pages;
 /// # Errors
 /// [`ApiError`].
 pub async fn nodes_that_take(access: &ApiAccess, spec: &Value) -> Result<Vec<String>, ApiError> {
+    some_nodes_that_take(access, spec, 2).await
+}
+
+/// As [`nodes_that_take`], but the search ends when it has found `enough`.
+///
+/// # Errors
+/// [`ApiError`].
+pub async fn some_nodes_that_take(
+    access: &ApiAccess,
+    spec: &Value,
+    enough: usize,
+) -> Result<Vec<String>, ApiError> {
     let mut pages = Pages::new(access, "/api/v1/nodes");
     let mut names = Vec::new();
-    while names.len() < 2
+    while names.len() < enough
         && let Some(nodes) = pages.next_page().await?
     {
         let suitable = nodes.iter().filter(|node| takes(node, spec));
