@@ -135,6 +135,22 @@ struct Reference<'a> {
     name: String,
 }
 
+/// Returns true if a node's only CA has issued the `given` ones, directly or through the chains in
+/// its files. That is the usual set-up with an intermediate CA.
+fn trusts_only_the_issuer(
+    node: &Node<'_>,
+    trusted: &[LocatedCert<'_>],
+    given: &[CertificateFacts],
+) -> bool {
+    let bundle: Vec<_> = trusted.iter().map(|ca| ca.facts.clone()).collect();
+    let known = node.certificates().into_iter();
+    let known = known.map(|cert| cert.facts).chain(given);
+    let chains: Vec<_> = known.filter(|cert| cert.is_ca()).cloned().collect();
+    identities(&bundle).len() == 1
+        && given.iter().any(|ca| !ca.is_root())
+        && given.iter().all(|ca| ca.is_trusted_by(&bundle, &chains))
+}
+
 /// Checks that every node trusts the same CAs: the given ones, or else those of the first node that
 /// has any.
 fn cas_differ(nodes: &[Node<'_>], request: &CheckRequest, findings: &mut Findings) {
@@ -160,7 +176,7 @@ fn cas_differ(nodes: &[Node<'_>], request: &CheckRequest, findings: &mut Finding
             });
             continue;
         };
-        if own != reference.identities {
+        if own != reference.identities && !trusts_only_the_issuer(node, trusted, &request.trusted) {
             let message = format!(
                 "the CA is {} (sha256 {}), not that of {}",
                 first.facts.subject.text,

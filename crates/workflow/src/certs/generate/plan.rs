@@ -58,11 +58,8 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
         }
         CaState::Absent if request.existing.only_renews() && needs_ca => {
             let what = format!("there is no CA at {}", observed.ca_files.cert.display());
-            return Err(Refusal::new(
-                "ca-unusable",
-                what,
-                "name it: pki.ca in the cluster file",
-            ));
+            let fix = "name it: pki.ca in the cluster file";
+            return Err(Refusal::new("ca-unusable", what, fix));
         }
         CaState::Absent if creates_ca => {
             let ca = ca_issue(&request.spec, &observed.templates).map_err(unusable)?;
