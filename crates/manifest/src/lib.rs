@@ -25,6 +25,7 @@ pub mod node_address;
 pub mod patch;
 pub mod pod;
 pub mod proxy_pod;
+pub mod proxy_variables;
 pub mod snapshot_job;
 mod systemd;
 mod yaml;
