@@ -193,7 +193,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
                 &session.run,
                 receipt.is_some()
             )),
-            Box::pin(apply::dependents(&spec)),
+            Box::pin(apply::dependents(&spec, access.timeout)),
         );
         let report = ApplyReport {
             receipt,
@@ -229,6 +229,7 @@ pub(super) fn request(
         packages: None,
         access: etcd::request(etcd, Some(&spec))?,
         ignored_checks: Vec::new(),
+        are_absent_named: false,
         interrupted: run
             .interrupted()
             .filter(|it| has_begun_turns(it))

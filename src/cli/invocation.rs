@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -76,11 +77,13 @@ pub(super) fn parse(args: &[OsString], tree: &Command, matches: &ArgMatches) -> 
         operands,
         options: Some(all),
     };
+    let timeout = matches.try_get_one::<Duration>("timeout").ok().flatten();
     Parsed {
         invocation: Invocation {
             request,
             arguments: typed,
             resumed: None,
+            timeout: timeout.copied().unwrap_or_default(),
         },
         state: StateArgs::of(matches).dir(),
         is_change: matches!(matches.try_get_one::<bool>("dry_run"), Ok(Some(false))),

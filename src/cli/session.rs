@@ -3,6 +3,7 @@
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use etcdha_host::Hosts;
 use etcdha_workflow::run::{Invocation, Run};
@@ -16,6 +17,8 @@ use super::output::{Output, sanitize};
 pub(super) struct Session {
     flags: GlobalArgs,
     pub(super) run: Run,
+    /// The value of `--timeout`, which only some commands have.
+    request_timeout: Duration,
     connections: OnceLock<(Arc<Ssh>, Hosts)>,
 }
 
@@ -23,6 +26,7 @@ impl Session {
     pub(super) fn new(flags: GlobalArgs, invocation: Invocation, state: PathBuf) -> Self {
         Self {
             flags,
+            request_timeout: invocation.timeout,
             run: Run::new(invocation, state),
             connections: OnceLock::new(),
         }
@@ -32,6 +36,7 @@ impl Session {
     pub(super) fn resume(&self, flags: GlobalArgs, invocation: Invocation, state: PathBuf) -> Self {
         Self {
             flags,
+            request_timeout: invocation.timeout,
             run: self.run.resume(invocation, state),
             connections: self.connections.clone(),
         }
@@ -40,11 +45,10 @@ impl Session {
     /// A session that knows nothing of this one's hosts and receipts, for a command that repeats
     /// itself.
     pub(super) fn fresh(&self) -> Self {
-        Self::new(
-            self.flags.clone(),
-            Invocation::default(),
-            self.run.state().to_owned(),
-        )
+        let state = self.run.state().to_owned();
+        let mut fresh = Self::new(self.flags.clone(), Invocation::default(), state);
+        fresh.request_timeout = self.request_timeout;
+        fresh
     }
 
     /// The output that the flags ask for.
@@ -54,14 +58,16 @@ impl Session {
 
     /// The ssh client and its connections. The first call decides which program is the client.
     pub(super) fn ssh_with(&self, command: Option<String>) -> &(Arc<Ssh>, Hosts) {
-        self.connections.get_or_init(|| {
+        let connections = self.connections.get_or_init(|| {
             let ssh = Arc::new(Ssh::new(SshOptions {
                 command,
                 timeout: self.flags.ssh_timeout,
                 accept_new: self.flags.accept_new,
             }));
             (Arc::clone(&ssh), Hosts::new(ssh))
-        })
+        });
+        connections.1.set_request_timeout(self.request_timeout);
+        connections
     }
 
     /// As [`Session::ssh_with`], with the client that the cluster file names, if there is a file.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Component, Path};
 use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
 
 use crate::host::Host;
 use crate::locked;
@@ -32,7 +33,12 @@ struct Shared {
     direct: Mutex<Vec<etcdha_model::Host>>,
     /// The host from which all servers are dialled, if no other route may be tried.
     only_proxy: Option<Arc<RemoteHost>>,
+    /// The value of `--timeout`, or zero if the command has none.
+    timeout: Mutex<Duration>,
 }
+
+/// The timeout of a request to a server, unless the operator asks for a longer one.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Hosts {
     /// Hosts that `connector` logs in to.
@@ -51,6 +57,16 @@ impl Hosts {
             ..Shared::default()
         };
         host.can_run().then(|| Self(Arc::new(shared)))
+    }
+
+    /// Records the value of `--timeout`.
+    pub fn set_request_timeout(&self, timeout: Duration) {
+        *locked(&self.0.timeout) = timeout;
+    }
+
+    /// How long a request to a server on these hosts may take.
+    pub fn request_timeout(&self) -> Duration {
+        REQUEST_TIMEOUT.max(*locked(&self.0.timeout))
     }
 
     /// Returns the host at a destination. The first call logs in.

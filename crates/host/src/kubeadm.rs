@@ -1,11 +1,12 @@
 //! Runs a host's kubeadm and kubectl.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use etcdha_model::KubernetesVersion;
 
-use crate::files::FileError;
+use crate::files::{self, FileError};
 use crate::host::Host;
 use crate::process::CapturedOutput;
 use crate::stat;
@@ -18,6 +19,8 @@ const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin
 const MAX_OUTPUT_BYTES: usize = 16 << 20;
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(30);
+
+const RENDER_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs one of them, with its arguments: see [`Host::stream`].
 ///
@@ -89,4 +92,34 @@ pub fn versions(host: &Host) -> Result<[Option<KubernetesVersion>; 2], FileError
         version(&["kubeadm", "version", "--output=short"])?,
         version(&["kubelet", "--version"])?,
     ])
+}
+
+/// Has kubeadm write the control plane's manifests for this configuration, and returns the files at
+/// `manifests`. kubeadm runs with an empty directory in memory as its root, so it can't change the
+/// host, and sees none of the host's certificates.
+///
+/// # Errors
+/// kubeadm fails, or the host can't be reached.
+pub fn render_control_plane(
+    host: &Host,
+    config: &str,
+    manifests: &[String],
+) -> Result<Vec<Vec<u8>>, FileError> {
+    // Several operators may plan at once, and one run may render for several hosts.
+    static CALLS: AtomicU32 = AtomicU32::new(0);
+    let call = CALLS.fetch_add(1, Ordering::Relaxed);
+    let root = format!("/run/etcdha-render-{}-{call}", std::process::id());
+    files::ensure_dir(host.path(&root), 0o700)?;
+    let render = || {
+        let path = host.path(&root).join("kubeadm.json");
+        files::write_atomic(path, config.as_bytes(), 0o600)?;
+        let phase = ["kubeadm", "init", "phase", "control-plane", "all"];
+        let options = ["--rootfs", &root, "--config", "/kubeadm.json"];
+        output(host, &[&phase[..], &options].concat(), RENDER_TIMEOUT)?;
+        let read = |manifest| files::read(host.path(format!("{root}{manifest}")));
+        manifests.iter().map(read).collect()
+    };
+    let rendered = render();
+    files::remove_tree(host.path(&root))?;
+    rendered
 }

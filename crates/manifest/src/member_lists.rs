@@ -62,6 +62,18 @@ pub fn with_setting(text: &str, section: &str, name: &str, value: &str) -> Optio
     with_entry(&tree, section, name, &word(&tree, value))
 }
 
+/// Returns the cluster file with `frontend.accept` set.
+pub fn with_accepted_codes(text: &str, codes: &[u16]) -> Option<String> {
+    let tree = parse(text.as_bytes()).ok()?;
+    let codes: Vec<_> = codes.iter().map(ToString::to_string).collect();
+    with_entry(
+        &tree,
+        "frontend",
+        "accept",
+        &format!("[{}]", codes.join(", ")),
+    )
+}
+
 /// Returns the cluster file with `etcd.service.binary` set.
 pub fn with_binary(text: &str, path: &str) -> Option<String> {
     let tree = parse(text.as_bytes()).ok()?;

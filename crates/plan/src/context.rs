@@ -33,8 +33,6 @@ pub struct Context {
     pub hosts: Hosts,
     /// How to reach etcd.
     pub access: Option<ClusterAccess>,
-    /// The value of `--timeout`, for steps that have no `access` to take it from.
-    pub timeout: Duration,
     /// How to reach the snapshot store.
     pub store: Option<S3Access>,
     /// The CA that signs, once loaded or made.
@@ -127,8 +125,7 @@ impl Context {
 
     /// The timeout of a request: the step's `usual` one, or `--timeout` if that is longer.
     pub(super) fn request_timeout(&self, usual: Duration) -> Duration {
-        let of_etcd = self.access.as_ref().map(|access| access.timeout);
-        usual.max(self.timeout).max(of_etcd.unwrap_or_default())
+        usual.max(self.hosts.request_timeout())
     }
 
     pub(super) fn store(&self) -> Result<&S3Access, StepError> {
@@ -192,7 +189,6 @@ impl Executor for Context {
             nodes: self.nodes.clone(),
             hosts: self.hosts.clone(),
             access: self.access.clone(),
-            timeout: self.timeout,
             backup_dir: self.backup_dir.clone(),
             snapshot: self.snapshot.clone(),
             packages: Arc::clone(&self.packages),

@@ -50,6 +50,7 @@ pub use steps::{
     VerifyWriteThrough, WaitApiserver, WaitCaughtUp, WaitPublished, WaitRestored, WaitStarted,
     WaitStopped, WaitTried, WriteFile,
 };
+pub use steps::{AllowKubeletAccess, EditKubeProxy, KubeProxyEdit, MarkMaster, WaitComponent};
 pub use steps::{
     ApplyAddon, CleanFrontend, FirstMember, InitFiles, InitPart, InstallService, KubeadmInit,
     PackageManager, ReloadService, SetDrained, SpreadDns, VerifyNoWrites, VerifyOneOwner,

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use etcdha_plan::{Action, InitPart, JoinPart, Plan, Reversibility, Step};
+use etcdha_plan::{Action, InitPart, JoinPart, KubeProxyEdit, Plan, Reversibility, Step};
 
 /// A longer list of names ends with the number of the others.
 const MAX_NAMES: usize = 4;
@@ -96,6 +96,7 @@ fn makes_master(action: &Action) -> bool {
     match action {
         Action::KubeadmInit(init) => init.part == InitPart::Cluster,
         Action::KubeadmJoin(join) => join.part != JoinPart::Node,
+        Action::MarkMaster(_) => true,
         _ => false,
     }
 }
@@ -147,12 +148,17 @@ fn restarts(plan: &Plan) -> Vec<String> {
             Action::SetConfigMapServer(set) if set.name == "kube-proxy" => {
                 restarted.push(("kube-proxy", "every node"));
             }
+            Action::EditKubeProxy(change) if change.edit == KubeProxyEdit::Restart => {
+                restarted.push(("kube-proxy", "every node"));
+            }
             Action::RestartMember(restart) => {
                 restarted.push(("etcd", on));
                 if restart.apiserver.is_some() {
                     restarted.push(("the apiserver", on));
                 }
             }
+            // The wait follows a new manifest that switches leader election on.
+            Action::WaitLease(wait) if wait.node.is_none() => restarted.push((&wait.program, on)),
             Action::RepointApiserver(_) => restarted.push(("the apiserver", on)),
             Action::RestartProgram(restart) => restarted.push((&restart.program, on)),
             Action::SetService(stop) if !stop.runs && is_started(plan, step, &stop.unit) => {
@@ -195,7 +201,9 @@ fn irreversible(steps: &[Step]) -> Vec<String> {
         let name = subject(step).unwrap_or(step.on.name());
         let phrase = match &step.action {
             Action::KubeadmInit(_) => "creating the cluster",
-            Action::KubeadmJoin(_) | Action::Promote(_) => "joining {names}",
+            Action::KubeadmJoin(_) | Action::MarkMaster(_) | Action::Promote(_) => {
+                "joining {names}"
+            }
             Action::RemoveMember(_) | Action::RetireMember(_) => "removing etcd from {names}",
             Action::KubeadmReset(_) | Action::CleanFrontend(_) => "resetting {names}",
             Action::DeleteNode(_) => "deleting the Nodes of {names}, with their labels",

@@ -273,6 +273,11 @@ fn stock(names: &[&str]) -> Masters {
     masters.join().workers(&workers).unwrap();
     let secret = ["create", "secret", "generic", "old", "--from-literal=a=b"];
     masters.kubectl("m1").run(&secret).unwrap();
+    discover_as_documented(&masters);
+    masters
+}
+
+pub(super) fn discover_as_documented(masters: &Masters) {
     let mut line = Guide::read("apply.md")
         .commands("kubeadm discover")
         .remove(0);
@@ -283,7 +288,6 @@ fn stock(names: &[&str]) -> Masters {
     let line = line.replace("root@", "admin@");
     let output = masters.run_expecting(0, &line.split(' ').collect::<Vec<_>>());
     assert!(output.stdout.contains("Next: etcdha apply"), "{output:?}");
-    masters
 }
 
 pub(super) fn read(host: &Host, file: &str) -> String {

@@ -6,6 +6,7 @@
 
 mod haproxy;
 pub mod hosts;
+pub mod hosts_lines;
 mod keepalived;
 mod keepalived_lvs;
 pub mod lint;

@@ -1,6 +1,7 @@
 //! The API versions of kubeadm's configuration, and the releases that read them.
 
 use etcdha_model::KubernetesVersion;
+use serde_json::{Value, json};
 
 use super::{KubeadmConfig, KubeadmError};
 
@@ -48,6 +49,15 @@ impl KubeadmApi {
     /// Extra flags are a list of names and values, not a map.
     pub(super) fn lists_arguments(self) -> bool {
         self >= Self::V1beta4
+    }
+
+    /// Writes extra flags in the form of this version.
+    pub(super) fn arguments(self, flags: Vec<(String, String)>) -> Value {
+        if !self.lists_arguments() {
+            return flags.into_iter().collect();
+        }
+        let item = |(name, value)| json!({"name": name, "value": value});
+        flags.into_iter().map(item).collect()
     }
 }
 

@@ -9,6 +9,7 @@ use etcdha_model::{ClusterSpec, NetworkingSpec};
 use serde_json::{Value, json};
 
 use super::etcd::split_image;
+use super::merge::{api_of, flags};
 use super::user_config::{CLUSTER, INIT};
 use super::{ClusterConfiguration, KubeadmApi, UserConfig};
 
@@ -72,6 +73,7 @@ impl InitConfig {
             // kubeadm always creates one, and nodes join with their own.
             init["bootstrapTokens"] = json!([{"ttl": "1s"}]);
         }
+        set_node_address(&mut init);
         let is_component = |kind: &str| kind.starts_with("Kube");
         merged.retain(|it| it["kind"].as_str().is_some_and(is_component));
         Ok(Self {
@@ -94,19 +96,48 @@ impl std::fmt::Debug for InitConfig {
     }
 }
 
-impl ClusterConfiguration {
-    /// The file for `kubeadm init phase preflight` on a new master, which needs no cluster.
-    pub fn preflight(
-        &self,
-        (user, api): (&UserConfig, KubeadmApi),
-        name: &str,
-        apiserver: SocketAddr,
-        etcd_image: &str,
-    ) -> String {
-        let (mut init, mut cluster) = (user.joining(INIT, api), self.document.clone());
-        init["nodeRegistration"]["name"] = name.into();
+/// A host that is to become a master.
+#[derive(Clone, Copy, Debug)]
+pub struct NewMaster<'a> {
+    /// The user's own settings.
+    pub user: &'a UserConfig,
+    /// The API version to write.
+    pub api: KubeadmApi,
+    /// The name of its Node.
+    pub name: &'a str,
+    /// The address of its apiserver.
+    pub apiserver: SocketAddr,
+    /// The socket of its container runtime, unless kubeadm is to look for it.
+    pub cri_socket: Option<&'a str>,
+}
+
+impl NewMaster<'_> {
+    fn init_document(&self) -> Value {
+        let mut init = self.user.joining(INIT, self.api);
+        let registration = &mut init["nodeRegistration"];
+        registration["name"] = self.name.into();
+        if let Some(socket) = self.cri_socket
+            && registration.get("criSocket").is_none()
+        {
+            registration["criSocket"] = socket.into();
+        }
         init["localAPIEndpoint"] =
-            json!({"advertiseAddress": apiserver.ip(), "bindPort": apiserver.port()});
+            json!({"advertiseAddress": self.apiserver.ip(), "bindPort": self.apiserver.port()});
+        init
+    }
+}
+
+impl ClusterConfiguration {
+    /// The file with which `kubeadm init phase control-plane` writes a new master's manifests, as
+    /// its join would.
+    pub fn for_rendering(&self, master: &NewMaster<'_>) -> String {
+        file([&master.init_document(), &self.document].into_iter())
+    }
+
+    /// The file for `kubeadm init phase preflight` on a new master, which needs no cluster.
+    pub fn preflight(&self, master: &NewMaster<'_>, etcd_image: &str) -> String {
+        let init = master.init_document();
+        let mut cluster = self.document.clone();
         // kubeadm would take a worker's ca.crt for an incomplete external CA.
         cluster["certificatesDir"] = "/nonexistent".into();
         if let Some((repository, tag)) = split_image(etcd_image)
@@ -116,6 +147,18 @@ impl ClusterConfiguration {
             local.insert("imageTag".into(), tag.into());
         }
         file([&init, &cluster].into_iter())
+    }
+}
+
+/// Without `--node-ip`, a kubelet registers the address of the interface with the default route.
+fn set_node_address(init: &mut Value) {
+    let address = init["localAPIEndpoint"]["advertiseAddress"].as_str();
+    let own = flags(init["nodeRegistration"].get("kubeletExtraArgs"));
+    if let (Some(address), Some(mut all), Ok(api)) = (address, own, api_of(init))
+        && all.iter().all(|(name, _)| name != "node-ip")
+    {
+        all.push(("node-ip".to_owned(), address.to_owned()));
+        init["nodeRegistration"]["kubeletExtraArgs"] = api.arguments(all);
     }
 }
 
@@ -287,7 +330,8 @@ mod tests {
             user: &UserConfig::parse(user.as_bytes()).unwrap(),
             name: "m2",
             discovery: "/d",
-            is_tainted: true,
+            node: &crate::kubeadm::JoiningNode::default(),
+            patches: None,
             apiserver: "10.0.0.12:6443".parse().ok(),
         });
         assert!(text.contains("v1beta4") && text.contains("\"/a\"") && !text.contains("hush"));

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use etcdha_model::KubernetesVersion;
 use serde_json::{Value, json};
 
+use super::component::{Component, HostVolume, NamedFile, files_named_by, items};
 use super::merge::{ClusterConfiguration, flags};
 use super::{KubeadmApi, UserConfig};
 
@@ -19,25 +20,32 @@ const SHARED_KEYS: [&str; 6] = [
     "front-proxy-ca.key",
 ];
 
-/// How the paths of a master's own certificates begin, below `certificatesDir`.
-const OWN_CERTIFICATES: [&str; 3] = ["apiserver", "front-proxy-client", "etcd/"];
-
-/// Flags that name what a component writes.
-const OUTPUT_FLAGS: [&str; 4] = ["audit-log-path", "cert-dir", "log-dir", "log-file"];
+/// What distinguishes one joining node from the others.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct JoiningNode {
+    /// The socket of its container runtime. Without it, kubeadm fails on a host that has two.
+    pub cri_socket: Option<String>,
+    /// The taints with which its Node is created.
+    pub taints: Vec<Value>,
+    /// Flags for its kubelet.
+    pub kubelet_flags: Vec<(String, String)>,
+}
 
 /// The input of [`render_join`].
 #[derive(Clone, Debug)]
 pub struct JoinConfig<'a> {
     /// The API version to write.
     pub api: KubeadmApi,
-    /// The user's own settings.
+    /// The user's own settings. They take precedence over those of `node`.
     pub user: &'a UserConfig,
     /// The name of the Node.
     pub name: &'a str,
     /// A kubeconfig on the host with the cluster's CA and a bootstrap token.
     pub discovery: &'a str,
-    /// True if it is to become a master, and so should get no pods meanwhile.
-    pub is_tainted: bool,
+    /// The node's settings.
+    pub node: &'a JoiningNode,
+    /// A directory on the host with patches, in place of the user's.
+    pub patches: Option<&'a str>,
     /// Its apiserver's address, for the phases of a control plane node.
     pub apiserver: Option<SocketAddr>,
 }
@@ -45,26 +53,33 @@ pub struct JoinConfig<'a> {
 /// Renders a JoinConfiguration, as JSON. It holds no token and no key.
 pub fn render_join(config: &JoinConfig<'_>) -> String {
     let mut document = config.user.joining("JoinConfiguration", config.api);
+    let api = config.user.api().unwrap_or(config.api);
     document["discovery"] = json!({"file": {"kubeConfigPath": config.discovery}});
-    document["nodeRegistration"]["name"] = config.name.into();
-    if config.is_tainted {
-        document["nodeRegistration"]["taints"] =
-            json!([{"key": "node-role.kubernetes.io/control-plane", "effect": "NoSchedule"}]);
+    let registration = &mut document["nodeRegistration"];
+    registration["name"] = config.name.into();
+    if registration.get("taints").is_none() {
+        registration["taints"] = config.node.taints.clone().into();
+    }
+    if let Some(socket) = &config.node.cri_socket
+        && registration.get("criSocket").is_none()
+    {
+        registration["criSocket"] = socket.as_str().into();
+    }
+    // A list that etcdha can't read is left for kubeadm to report.
+    if let Some(own) = flags(registration.get("kubeletExtraArgs")) {
+        let mut all = config.node.kubelet_flags.clone();
+        all.retain(|(name, _)| own.iter().all(|(other, _)| other != name));
+        all.extend(own);
+        registration["kubeletExtraArgs"] = api.arguments(all);
+    }
+    if let Some(directory) = config.patches {
+        document["patches"] = json!({"directory": directory});
     }
     if let Some(address) = config.apiserver {
         document["controlPlane"]["localAPIEndpoint"] =
             json!({"advertiseAddress": address.ip(), "bindPort": address.port()});
     }
     document.to_string()
-}
-
-/// A file that a flag of a control plane component names.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NamedFile {
-    /// Its path on the host.
-    pub path: PathBuf,
-    /// The read-only volume that it is in. It may refer to other files there.
-    pub volume: Option<PathBuf>,
 }
 
 impl ClusterConfiguration {
@@ -119,13 +134,25 @@ impl ClusterConfiguration {
     /// The other files that the flags of the control plane name, such as an audit policy.
     pub fn named_files(&self) -> Vec<NamedFile> {
         let mut files = Vec::new();
-        for component in ["apiServer", "controllerManager", "scheduler"] {
-            let component = &self.document[component];
-            for (name, value) in flags(component.get("extraArgs")).into_iter().flatten() {
-                // Some flags take lists, such as CERT,KEY:NAME.
-                let paths = value.split([',', ':']).map(Path::new);
-                let inputs = paths.filter(|_| !OUTPUT_FLAGS.contains(&name.as_str()));
-                files.extend(inputs.filter_map(|path| self.on_host(component, path)));
+        for component in Component::ALL {
+            let section = &self.document[component.section()];
+            let volumes = items(&section["extraVolumes"]).filter_map(|volume| {
+                Some(HostVolume {
+                    name: volume["name"].as_str().unwrap_or_default().to_owned(),
+                    path: volume["hostPath"].as_str()?.into(),
+                    mount_path: volume["mountPath"].as_str()?.into(),
+                    is_read_only: volume["readOnly"] == true,
+                    path_type: volume["pathType"].as_str().unwrap_or_default().to_owned(),
+                })
+            });
+            let volumes: Vec<_> = volumes.collect();
+            for (name, value) in flags(section.get("extraArgs")).into_iter().flatten() {
+                files.extend(files_named_by(
+                    &name,
+                    &value,
+                    &volumes,
+                    self.certificates_dir(),
+                ));
             }
         }
         files
@@ -135,33 +162,6 @@ impl ClusterConfiguration {
     pub fn certificates_dir(&self) -> &Path {
         let declared = self.document["certificatesDir"].as_str();
         Path::new(declared.unwrap_or("/etc/kubernetes/pki"))
-    }
-
-    fn on_host(&self, component: &Value, in_pod: &Path) -> Option<NamedFile> {
-        let volumes = component["extraVolumes"].as_array().into_iter().flatten();
-        let mounts = volumes.filter_map(|volume| {
-            let rest = in_pod.strip_prefix(volume["mountPath"].as_str()?).ok()?;
-            let source = Path::new(volume["hostPath"].as_str()?);
-            Some((rest, source, volume["readOnly"] == true))
-        });
-        let certificates = self.certificates_dir();
-        let file = match mounts.min_by_key(|(rest, ..)| rest.components().count()) {
-            Some((rest, source, is_read_only)) => NamedFile {
-                // A volume may be the file itself.
-                path: source.components().chain(rest.components()).collect(),
-                volume: (is_read_only && !certificates.starts_with(source))
-                    .then(|| source.to_owned()),
-            },
-            None if in_pod.starts_with(certificates) => NamedFile {
-                path: in_pod.to_owned(),
-                volume: None,
-            },
-            None => return None,
-        };
-        let name = file.path.strip_prefix(certificates).ok();
-        let name = name.and_then(Path::to_str).unwrap_or_default();
-        let is_own = OWN_CERTIFICATES.iter().any(|own| name.starts_with(own));
-        (!is_own).then_some(file)
     }
 }
 
@@ -202,5 +202,32 @@ scheduler:
         "#);
         assert_eq!(config.apiserver_flag("audit-log-maxage").unwrap(), "3");
         assert_eq!(config.apiserver_flag("config"), None);
+    }
+
+    #[test]
+    fn the_users_own_join_settings_take_precedence() {
+        let node = JoiningNode {
+            cri_socket: Some("unix:///run/found.sock".to_owned()),
+            taints: vec![json!({"key": "found", "effect": "NoSchedule"})],
+            kubelet_flags: ["node-ip", "v"]
+                .map(|name| (name.into(), "found".into()))
+                .into(),
+        };
+        let registration = |user: &UserConfig| {
+            let text = render_join(&JoinConfig {
+                api: KubeadmApi::V1beta4,
+                user,
+                name: "m2",
+                discovery: "/discovery",
+                node: &node,
+                patches: None,
+                apiserver: None,
+            });
+            serde_json::from_str::<Value>(&text).unwrap()["nodeRegistration"].to_string()
+        };
+        insta::assert_snapshot!(registration(&UserConfig::default()), @r#"{"name":"m2","taints":[{"key":"found","effect":"NoSchedule"}],"criSocket":"unix:///run/found.sock","kubeletExtraArgs":[{"name":"node-ip","value":"found"},{"name":"v","value":"found"}]}"#);
+        let own = "apiVersion: kubeadm.k8s.io/v1beta3\nkind: JoinConfiguration\n\
+            nodeRegistration: {taints: [], criSocket: own, kubeletExtraArgs: {v: own}}";
+        insta::assert_snapshot!(registration(&UserConfig::parse(own.as_bytes()).unwrap()), @r#"{"taints":[],"criSocket":"own","kubeletExtraArgs":{"node-ip":"found","v":"own"},"name":"m2"}"#);
     }
 }

@@ -9,18 +9,10 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::KubeadmApi;
+use super::component::TRUST_STORES;
 use crate::bootstrap::{EXISTING, STATE_FLAG};
 use crate::etcd_flags::supersedes;
 use crate::yaml::{Yaml, parse, to_value, write};
-
-/// What kubeadm mounts into an apiserver's pod by itself, besides `certificatesDir`.
-const TRUST_STORES: [&str; 5] = [
-    "/etc/ca-certificates",
-    "/etc/pki",
-    "/etc/ssl/certs",
-    "/usr/local/share/ca-certificates",
-    "/usr/share/ca-certificates",
-];
 
 /// A ClusterConfiguration and what has been merged into it.
 #[derive(Clone, Debug)]
@@ -122,14 +114,17 @@ impl ClusterConfiguration {
         self.set_flags("/etcd/local/extraArgs", &desired)
     }
 
-    pub(super) fn text(&self) -> Result<String, String> {
-        let text = yaml(&self.document).map(|document| write(&document));
-        let text = text.filter(|text| parse_value(text).as_ref() == Ok(&self.document));
+    /// Returns its text.
+    ///
+    /// # Errors
+    /// It can't be written without a loss.
+    pub fn text(&self) -> Result<String, String> {
+        let text = to_text(&self.document);
         text.ok_or_else(|| "it has a value that etcdha can't write back unchanged".to_owned())
     }
 
     /// Returns a field, which is created if it is missing.
-    fn field(&mut self, pointer: &str) -> Result<&mut Value, String> {
+    pub(super) fn field(&mut self, pointer: &str) -> Result<&mut Value, String> {
         let mut value = &mut self.document;
         for key in pointer.split('/').skip(1) {
             if value.is_null() {
@@ -265,7 +260,13 @@ pub(super) fn api_of(document: &Value) -> Result<KubeadmApi, String> {
     api.ok_or_else(|| format!("found apiVersion {version:?}, expected v1beta2 to v1beta4"))
 }
 
-fn parse_value(text: &str) -> Result<Value, String> {
+/// Writes a document as YAML, if that reads back as the same document.
+pub(super) fn to_text(document: &Value) -> Option<String> {
+    let text = write(&yaml(document)?);
+    (parse_value(&text).as_ref() == Ok(document)).then_some(text)
+}
+
+pub(super) fn parse_value(text: &str) -> Result<Value, String> {
     let tree = parse(text.as_bytes()).map_err(|error| error.to_string())?;
     to_value(&tree).map_err(|error| error.to_string())
 }

@@ -10,11 +10,14 @@
 mod api;
 mod args;
 mod cluster;
+pub mod component;
 mod error;
 mod etcd;
 mod init;
 mod join;
+pub mod kube_proxy;
 mod kubeconfig;
+mod kubelet;
 mod merge;
 mod node;
 mod proxy;
@@ -27,9 +30,10 @@ pub use api::KubeadmApi;
 pub use error::KubeadmError;
 pub use etcd::{KubeadmEtcd, check_stacked_release};
 use etcdha_model::{ClusterSpec, MemberSpec};
-pub use init::InitConfig;
-pub use join::{JoinConfig, NamedFile, render_join};
+pub use init::{InitConfig, NewMaster};
+pub use join::{JoinConfig, JoiningNode, render_join};
 pub use kubeconfig::{KubeconfigServerError, embedded_certificates, server_of, with_server};
+pub use kubelet::KubeletConfiguration;
 pub use merge::ClusterConfiguration;
 pub use user_config::{UserConfig, objects};
 

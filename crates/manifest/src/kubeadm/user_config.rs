@@ -137,6 +137,16 @@ impl UserConfig {
             .ok()
     }
 
+    /// The directory on each joining host that has the user's own patches for kubeadm.
+    pub fn join_patches(&self) -> Option<&str> {
+        self.document(JOIN)?["patches"]["directory"].as_str()
+    }
+
+    /// The taints that it gives joining nodes, if it names any.
+    pub fn join_taints(&self) -> Option<&Vec<Value>> {
+        self.document(JOIN)?["nodeRegistration"]["taints"].as_array()
+    }
+
     pub(super) fn document(&self, kind: &str) -> Option<&Value> {
         self.documents.iter().find(|it| it["kind"] == kind)
     }
@@ -163,7 +173,7 @@ impl UserConfig {
 }
 
 /// To kubeadm, a key without a value is a missing key.
-fn drop_nulls(value: &mut Value) {
+pub(super) fn drop_nulls(value: &mut Value) {
     if let Value::Object(fields) = value {
         fields.retain(|_, value| !value.is_null());
         fields.values_mut().for_each(drop_nulls);

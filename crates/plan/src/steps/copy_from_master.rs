@@ -20,6 +20,9 @@ pub struct CopyFromMaster {
     pub from: NodeName,
     /// Their paths on both hosts.
     pub paths: Vec<PathBuf>,
+    /// Directories that the pods mount and that must exist, even if they are empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub directories: Vec<PathBuf>,
 }
 
 impl fmt::Display for CopyFromMaster {
@@ -41,6 +44,10 @@ impl Operation for CopyFromMaster {
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let (source, target) = (context.node(self.from.as_str())?, context.node(on)?);
+        for directory in &self.directories {
+            let mode = stat::require(source.path(directory))?.mode;
+            files::ensure_dir(target.path(directory), mode & 0o777)?;
+        }
         for path in &self.paths {
             let (from, to) = (source.path(path), target.path(path));
             if !stat::exists(&to)? {

@@ -4,13 +4,13 @@
 //! file that only root can read, and both are deleted when kubeadm has ended.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use etcdha_clients::apiserver::{ApiAccess, BootstrapToken, Credentials, accepts_credentials};
 use etcdha_host::node::Node;
-use etcdha_host::stat;
+use etcdha_host::{files, stat};
 use etcdha_model::ApiserverUrl;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -26,9 +26,10 @@ use crate::context::Context;
 use crate::engine::{Progress, error_chain};
 use crate::poll::Poll;
 use crate::step::{Outcome, Reversibility, StepError};
+use crate::transient::Transient;
 
 /// A call of `kubeadm join`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct KubeadmJoin {
     /// What it does.
@@ -45,6 +46,12 @@ pub struct KubeadmJoin {
     pub config: String,
     /// Preflight checks whose errors are only warnings.
     pub ignored_checks: Vec<String>,
+    /// The files to put into [`KubeadmJoin::PATCHES`], by name. They may hold credentials.
+    #[serde(skip)]
+    pub patches: Transient<Vec<(String, String)>>,
+    /// A directory on the host whose files go there, too: kubeadm reads only one directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub more_patches: Option<PathBuf>,
 }
 
 /// The parts in which a host becomes a master. A worker needs only [`JoinPart::Node`].
@@ -55,7 +62,7 @@ pub enum JoinPart {
     Node,
     /// Writes the certificates, kubeconfigs and manifests of the control plane.
     ControlPlane,
-    /// Labels and taints the Node.
+    /// Labels and taints the Node. Only the receipts of releases before 0.3.0 have it.
     Mark,
 }
 
@@ -123,6 +130,9 @@ impl KubeadmJoin {
     /// The kubeconfig with the token, while kubeadm runs.
     pub const DISCOVERY: &str = "/run/etcdha-tool/discovery.conf";
 
+    /// The directory with the patches, while kubeadm runs.
+    pub const PATCHES: &str = "/run/etcdha-tool/patches";
+
     /// The manifests that [`JoinPart::ControlPlane`] writes, the apiserver's first.
     pub const MANIFESTS: [&str; 3] = [
         "/etc/kubernetes/manifests/kube-apiserver.yaml",
@@ -150,12 +160,32 @@ impl KubeadmJoin {
         let mut args = [&["kubeadm", "join"], phase, &["--config", KUBEADM_CONFIG]].concat();
         args.extend((!self.ignored_checks.is_empty()).then_some(ignored.as_str()));
         let discovery = self.discovery(access, token);
-        let files = [
+        let patches = self.patch_files(node)?;
+        let mut files = vec![
             (KUBEADM_CONFIG, self.config.as_bytes()),
             (Self::DISCOVERY, discovery.as_bytes()),
         ];
+        files.extend(patches.iter().map(|(path, text)| (&**path, &**text)));
         let call = || tool::run(node, &args, KUBEADM_TIMEOUT, Some(&token.text), progress);
         tool::with_files(node, &files, call)
+    }
+
+    /// Returns the paths and the contents of all patches.
+    fn patch_files(&self, node: &Node) -> Result<Vec<(String, Vec<u8>)>, StepError> {
+        let path_of = |name: &str| format!("{}/{name}", Self::PATCHES);
+        let mut patches = Vec::new();
+        for (name, text) in self.patches.get().into_iter().flatten() {
+            patches.push((path_of(name), text.clone().into_bytes()));
+        }
+        if let Some(directory) = &self.more_patches {
+            for name in files::list(node.path(directory))? {
+                let path = node.path(directory).join(&name);
+                if stat::is_file(&path)? {
+                    patches.push((path_of(&name), files::read(&path)?));
+                }
+            }
+        }
+        Ok(patches)
     }
 
     /// With a file, kubeadm need not wait until the controller manager has signed `cluster-info`.

@@ -24,6 +24,9 @@ pub(super) const ETCD_MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
 pub struct KubeadmReset {
     /// kubeadm's `certificatesDir`.
     pub certificates_dir: PathBuf,
+    /// The socket that the node's kubelet uses. kubeadm can't choose on a host that has two.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cri_socket: Option<String>,
 }
 
 impl fmt::Display for KubeadmReset {
@@ -51,7 +54,10 @@ impl Operation for KubeadmReset {
                 found: ETCD_MANIFEST.into(),
             });
         }
-        let command = [
+        let certificates = format!("--cert-dir={}", self.certificates_dir.display());
+        let socket = self.cri_socket.as_ref();
+        let socket = socket.map(|socket| format!("--cri-socket={socket}"));
+        let mut command = vec![
             "kubeadm",
             "reset",
             "--force",
@@ -59,8 +65,9 @@ impl Operation for KubeadmReset {
             "--skip-phases=remove-etcd-member",
             // With admin.conf it would wait for the host's apiserver, which has no etcd any more.
             "--kubeconfig=/dev/null",
-            &format!("--cert-dir={}", self.certificates_dir.display()),
+            &certificates,
         ];
+        command.extend(socket.as_deref());
         tool::run(node, &command, TIMEOUT, None, progress)?;
         // kubeadm only warns of what it fails to remove.
         if stat::exists(node.path(KUBELET_CONF))? {

@@ -5,6 +5,7 @@
 //! the list below.
 
 mod add_learner;
+mod allow_kubelet_access;
 mod apply_addon;
 mod backup;
 mod change_kernel;
@@ -20,6 +21,7 @@ mod delete_tokens;
 mod disarm;
 mod display;
 mod drain_node;
+mod edit_kube_proxy;
 mod enable_downgrade;
 mod enable_unit;
 mod expectation;
@@ -39,6 +41,7 @@ mod kubeadm_reset;
 mod make_ca;
 mod make_leaves;
 mod make_requests;
+mod mark_master;
 mod member_list;
 mod move_leader;
 mod packaged;
@@ -92,6 +95,7 @@ mod wait_api;
 mod wait_apiserver;
 mod wait_caught_up;
 mod wait_cluster_version;
+mod wait_component;
 mod wait_frontend;
 mod wait_lease;
 mod wait_published;
@@ -111,6 +115,7 @@ use std::fmt;
 use std::path::Path;
 
 pub use add_learner::AddLearner;
+pub use allow_kubelet_access::AllowKubeletAccess;
 pub use apply_addon::ApplyAddon;
 pub use change_kernel::ChangeKernel;
 pub use chown_files::ChownFiles;
@@ -124,6 +129,7 @@ pub use delete_node::DeleteNode;
 pub use delete_tokens::DeleteTokens;
 pub use disarm::Disarm;
 pub use drain_node::DrainNode;
+pub use edit_kube_proxy::{EditKubeProxy, KubeProxyEdit};
 pub use enable_downgrade::EnableDowngrade;
 pub use enable_unit::EnableUnit;
 pub use expectation::FileExpectation;
@@ -142,6 +148,7 @@ pub use kubeadm_reset::KubeadmReset;
 pub use make_ca::CaIssue;
 pub use make_leaves::{LeafIssue, LeafParams, MakeLeaves};
 pub use make_requests::{MakeRequests, RequestIssue};
+pub use mark_master::MarkMaster;
 pub use member_list::JoinTarget;
 pub use move_leader::MoveLeader;
 pub use place_certificates::{PlaceCertificates, ReadyPair};
@@ -193,6 +200,7 @@ pub use wait_api::WaitApi;
 pub use wait_apiserver::WaitApiserver;
 pub use wait_caught_up::WaitCaughtUp;
 pub use wait_cluster_version::WaitClusterVersion;
+pub use wait_component::WaitComponent;
 pub use wait_frontend::WaitFrontend;
 pub use wait_lease::WaitLease;
 pub use wait_published::WaitPublished;
@@ -458,6 +466,14 @@ actions! {
     VerifyOneOwner(VerifyOneOwner),
     /// Runs `kubeadm join`, or some of its phases.
     KubeadmJoin(Box<KubeadmJoin>),
+    /// Waits until a master's scheduler or controller manager serves.
+    WaitComponent(WaitComponent),
+    /// Creates the binding that a new apiserver may need to call the kubelets.
+    AllowKubeletAccess(AllowKubeletAccess),
+    /// Gives a Node the labels of a master.
+    MarkMaster(MarkMaster),
+    /// Changes a setting of kube-proxy.
+    EditKubeProxy(EditKubeProxy),
     /// Evicts the pods of a Node.
     DrainNode(DrainNode),
     /// Runs `kubeadm reset`.

@@ -27,9 +27,16 @@ pub(super) fn with_files(
     contents: &[(&str, &[u8])],
     call: impl FnOnce() -> Result<(), StepError>,
 ) -> Result<(), StepError> {
+    // kubeadm would apply the patches that a killed run has left.
+    files::remove_tree(node.path(DIRECTORY))?;
     files::ensure_dir(node.path(DIRECTORY), 0o700)?;
-    let write =
-        |(path, bytes): &(&str, &[u8])| Ok(files::write_atomic(node.path(path), bytes, 0o600)?);
+    let write = |(path, bytes): &(&str, &[u8])| {
+        let path = node.path(path);
+        if let Some(directory) = path.parent() {
+            files::ensure_dir(directory, 0o700)?;
+        }
+        Ok(files::write_atomic(path, bytes, 0o600)?)
+    };
     let result = contents.iter().try_for_each(write).and_then(|()| call());
     let removed = files::remove_tree(node.path(DIRECTORY));
     result?;

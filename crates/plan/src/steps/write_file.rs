@@ -83,7 +83,13 @@ impl WriteFile {
             .path
             .ancestors()
             .any(|it| it.ends_with("systemd/system"));
-        if is_unit && self.expect != FileExpectation::Absent && systemd::is_controllable(host)? {
+        // A new drop-in changes a unit that systemd has loaded already.
+        let directory = self
+            .path
+            .parent()
+            .and_then(|directory| directory.extension());
+        let is_edit = self.expect != FileExpectation::Absent || directory == Some("d".as_ref());
+        if is_unit && is_edit && systemd::is_controllable(host)? {
             systemd::systemctl(host, &["daemon-reload"])?;
         }
         Ok(())

@@ -4,7 +4,6 @@
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use etcdha_clients::apiserver::{
     EtcdFlags, ProcessIdentity, RunningApiserver, accepts_credentials,
@@ -30,9 +29,6 @@ const DEFAULT_PREFIX: &str = "/registry";
 
 /// The default port of an apiserver.
 const DEFAULT_PORT: u16 = 6443;
-
-/// Timeout of each request during observation.
-pub(crate) const OBSERVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The nodes that run an apiserver, in the file's order.
 pub fn control_plane(spec: &ClusterSpec) -> impl Iterator<Item = &MemberSpec> {
@@ -434,7 +430,7 @@ pub(crate) async fn select_credentials(
             process: settings.process.clone(),
             credentials,
         };
-        let Ok(access) = target.access(hosts, nodes, OBSERVE_TIMEOUT) else {
+        let Ok(access) = target.access(hosts, nodes, hosts.request_timeout()) else {
             continue;
         };
         if accepts_credentials(&access).await {

@@ -6,8 +6,7 @@ use etcdha_model::{ClientUrl, Host, MemberSpec};
 use etcdha_plan::WaitApiserver;
 
 use super::nodes::{
-    FoundManifest, OBSERVE_TIMEOUT, credential_candidates, find_manifest, running_flags,
-    select_credentials,
+    FoundManifest, credential_candidates, find_manifest, running_flags, select_credentials,
 };
 use crate::Cluster;
 
@@ -42,7 +41,7 @@ pub(crate) async fn observe(
     else {
         return Ok(None);
     };
-    let is_ready = match target.access(&spec.hosts, &nodes, OBSERVE_TIMEOUT) {
+    let is_ready = match target.access(&spec.hosts, &nodes, spec.hosts.request_timeout()) {
         Ok(access) if runs => ensure_ready(&access).await.is_ok(),
         _ => false,
     };

@@ -14,8 +14,8 @@ use tokio::task::JoinSet;
 
 use super::leases::{LeaseRow, allow_for_restarts, leases};
 use super::nodes::{
-    ApiserverManifest, FoundManifest, OBSERVE_TIMEOUT, control_plane, credential_candidates,
-    find_manifest, running_flags, select_credentials,
+    ApiserverManifest, FoundManifest, control_plane, credential_candidates, find_manifest,
+    running_flags, select_credentials,
 };
 use crate::Cluster;
 use crate::cluster::second_cluster::Stray;
@@ -198,7 +198,7 @@ async fn row(
     let access = match on_host {
         Ok(places) => {
             let target = select_credentials(hosts, member, settings, places, nodes).await;
-            target.and_then(|target| target.access(hosts, nodes, OBSERVE_TIMEOUT).ok())
+            target.and_then(|target| target.access(hosts, nodes, hosts.request_timeout()).ok())
         }
         Err(error) => {
             row.manifest_problem = Some(format!("{error}: {}", error.source));
@@ -232,7 +232,7 @@ fn fallback_access(
         url,
         credentials,
         hosts: hosts.clone(),
-        timeout: OBSERVE_TIMEOUT,
+        timeout: hosts.request_timeout(),
     })
 }
 

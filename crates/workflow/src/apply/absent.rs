@@ -3,14 +3,16 @@
 //! Invariant: a host is reset only if it is seen to be that node of this cluster. An entry may stay
 //! in the file for years, while its address goes to another machine.
 
-use etcdha_clients::apiserver::ListedNode;
+use etcdha_clients::apiserver::{ListedNode, some_nodes_that_take};
 use etcdha_host::node::Node;
 use etcdha_host::stat;
-use etcdha_model::{MemberSpec, NodeName, Role};
+use etcdha_model::{MemberSpec, NodeName, Role, file_text};
 use etcdha_plan::{Action, DeleteNode, DrainNode, KUBELET_CONF, Step, Target};
+use serde_json::Value;
 
 use super::facts::{AbsentFacts, AbsentHost, Facts};
-use super::observe::has_other_ca;
+use super::kubelet::KubeletFacts;
+use super::observe::{self, has_other_ca};
 use super::{ApplyRequest, wipe};
 use crate::apiserver::nodes::ADMIN_CONF;
 use crate::certs::last_copies::keeping_last_copies;
@@ -20,7 +22,7 @@ use crate::{Cluster, ObserveError, node};
 
 /// Observes an absent node, given the Nodes that no other entry has and the cluster's CA.
 pub(super) fn observe(
-    spec: &Cluster,
+    request: &ApplyRequest,
     member: &MemberSpec,
     listed: &[ListedNode],
     ca: Option<&[u8]>,
@@ -31,10 +33,13 @@ pub(super) fn observe(
             rest.is_empty() || (rest.starts_with('.') && is_node_of(member, it))
         })
     };
-    let own = listed.iter().find(is_named);
-    let has_successor = own.is_none() && listed.iter().any(|it| is_node_of(member, it));
-    let spec = with_member(spec, member);
+    let spec = with_member(&request.spec, member);
     let is_reached = node::identity::ensure(&spec, [member]).is_ok() && spec.host(member).can_run();
+    let mut own = listed.iter().find(is_named);
+    if is_reached && let Some(name) = certified_name(request, &spec, member, ca)? {
+        own = listed.iter().find(|node| node.name == name);
+    }
+    let has_successor = own.is_none() && listed.iter().any(|it| is_node_of(member, it));
     let host = if is_reached && !has_successor {
         observe_host(&spec.node(member), ca)?
     } else {
@@ -45,6 +50,51 @@ pub(super) fn observe(
         listed: own.cloned(),
         host,
     })
+}
+
+/// Returns the name of the host's Node, if the host is known to be the member's: the operator has
+/// just named it, or it runs the etcd member of that name.
+fn certified_name(
+    request: &ApplyRequest,
+    spec: &Cluster,
+    member: &MemberSpec,
+    ca: Option<&[u8]>,
+) -> Result<Option<String>, ObserveError> {
+    let node = spec.node(member);
+    let manifest = node.read(&etcd_manifest())?.unwrap_or_default();
+    let name_flag = format!("--name={}", member.etcd_name());
+    let has_member = file_text(&manifest)
+        .split_whitespace()
+        .any(|word| word == name_flag);
+    if !(request.are_absent_named || has_member) || has_other_ca(&node, ca)? {
+        return Ok(None);
+    }
+    Ok(KubeletFacts::observe(&node)?.node_name)
+}
+
+/// Warns if the nodes that leave are the last ones that take pods. A node that has yet to join may
+/// take their place.
+pub(super) async fn warn_of_last_node(
+    request: &ApplyRequest,
+    facts: &Facts,
+) -> Result<Option<String>, ObserveError> {
+    let leaving = facts.absent.iter().filter(|absent| absent.has_joined());
+    let leaving: Vec<_> = leaving
+        .filter_map(|absent| absent.listed.as_ref())
+        .collect();
+    if leaving.is_empty() || facts.nodes.iter().any(|node| !node.has_joined()) {
+        return Ok(None);
+    }
+    let access = observe::access(request, facts)?;
+    let open = some_nodes_that_take(&access, &Value::Null, leaving.len() + 1).await;
+    let open = open.map_err(|error| observe::no_apiserver(&[error.to_string()]))?;
+    let is_leaving = |name: &String| leaving.iter().any(|node| node.name == *name);
+    Ok((!open.is_empty() && open.iter().all(is_leaving)).then(|| {
+        format!(
+            "Only {} takes pods. Afterwards they have no node, unless you remove a taint elsewhere.",
+            open.join(", ")
+        )
+    }))
 }
 
 fn observe_host(node: &Node, ca: Option<&[u8]>) -> Result<AbsentHost, ObserveError> {
@@ -69,8 +119,8 @@ pub(super) fn with_member(spec: &Cluster, member: &MemberSpec) -> Cluster {
     spec
 }
 
-/// Deletes the Nodes whose kubelets are gone. This comes first, because the restart of kube-proxy
-/// would wait for them.
+/// Deletes the Nodes whose kubelets are gone. This comes first, because they would count as nodes
+/// that lack the front end.
 pub(super) fn delete_nodes(facts: &Facts) -> Vec<Step> {
     let gone = facts.absent.iter().filter(|it| match it.host {
         AbsentHost::Joined { .. } => false,

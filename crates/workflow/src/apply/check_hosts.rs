@@ -8,14 +8,10 @@ use etcdha_host::node::check::{Rule, evaluate};
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{kubeadm, parallel_map};
-use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{KubernetesVersion, MemberSpec, Severity};
-use etcdha_plan::KubeadmJoin;
 
 use super::facts::{AbsentFacts, Facts, NodeFacts};
 use super::{ApplyRequest, shared_files};
-use crate::apiserver::nodes::OBSERVE_TIMEOUT;
-use crate::config::init::apiserver_settings;
 use crate::frontend::proxy;
 use crate::node::check::{KUBELET_PORT, SlowProbes, observe_hosts};
 use crate::packages::Packages;
@@ -34,12 +30,7 @@ pub(super) async fn check(request: &ApplyRequest, facts: &Facts) -> Result<(), O
     for (node, found) in new.iter().zip(programs) {
         check_programs(&node.member, found?, cluster.as_ref())?;
         if let Some(listed) = node.listed.as_ref().filter(|_| !node.has_joined()) {
-            check_old_node(spec, &node.member, listed).await?;
-        }
-    }
-    if new.iter().any(|node| node.is_new_master()) {
-        for master in facts.masters().filter(|node| node.is_marked()) {
-            check_running_master(spec, facts, &master.member)?;
+            check_old_node(request, &node.member, listed).await?;
         }
     }
     if !new.is_empty() {
@@ -52,7 +43,7 @@ pub(super) async fn check(request: &ApplyRequest, facts: &Facts) -> Result<(), O
     if !request.inputs.addons.is_empty() && packaged.is_none() {
         check_kubectl(spec, facts, "apply the add-ons")?;
     }
-    check_leaving(spec, facts).await?;
+    check_leaving(request, facts).await?;
     proxy::check(spec, &facts.names())?;
     check_vip(spec, facts)
 }
@@ -70,9 +61,12 @@ pub(super) fn versions(
     )
 }
 
-pub(super) async fn check_leaving(spec: &Cluster, facts: &Facts) -> Result<(), ObserveError> {
+pub(super) async fn check_leaving(
+    request: &ApplyRequest,
+    facts: &Facts,
+) -> Result<(), ObserveError> {
     for absent in &facts.absent {
-        check_absent(spec, facts, absent).await?;
+        check_absent(request, facts, absent).await?;
     }
     Ok(())
 }
@@ -88,14 +82,15 @@ fn check_kubectl(spec: &Cluster, facts: &Facts, purpose: &str) -> Result<(), Obs
 }
 
 async fn check_absent(
-    spec: &Cluster,
+    request: &ApplyRequest,
     facts: &Facts,
     absent: &AbsentFacts,
 ) -> Result<(), ObserveError> {
+    let spec = &request.spec;
     let member = &absent.member;
     if !absent.has_joined() {
         if let Some(listed) = &absent.listed {
-            check_old_node(spec, member, listed).await?;
+            check_old_node(request, member, listed).await?;
         }
         return Ok(());
     }
@@ -104,7 +99,7 @@ async fn check_absent(
     for source in spec.nodes(spec.member(&facts.source)) {
         // The reset must not delete the last copy of a CA's key.
         if !member.is_worker() {
-            shared_files::list(spec, &source, &facts.kubeadm.config)?;
+            shared_files::list(spec, &source, &facts.kubeadm.config, &[])?;
         }
     }
     Ok(())
@@ -135,7 +130,7 @@ pub(super) fn check_programs(
 /// The Node of a host that has not joined is deleted, so no kubelet may be using it. A Node stays
 /// ready for up to a minute after its kubelet has gone.
 async fn check_old_node(
-    spec: &Cluster,
+    request: &ApplyRequest,
     member: &MemberSpec,
     listed: &ListedNode,
 ) -> Result<(), Refusal> {
@@ -146,7 +141,13 @@ async fn check_old_node(
         .address
         .filter(|it| member.addresses().any(|ip| ip == *it));
     if let Some(address) = own {
-        let found = tcp::probe(&spec.hosts, address, KUBELET_PORT, OBSERVE_TIMEOUT).await;
+        let found = tcp::probe(
+            &request.spec.hosts,
+            address,
+            KUBELET_PORT,
+            request.access.timeout,
+        )
+        .await;
         if found == TcpProbeResult::Refused {
             return Ok(());
         }
@@ -156,43 +157,6 @@ async fn check_old_node(
     let fix = "correct its name, address or ssh: in the cluster file; if the Node's machine is \
                gone, wait a minute";
     Err(Refusal::new("node-name-taken", what, fix))
-}
-
-/// kubeadm writes a new master's manifests from its ConfigMap. An apiserver that lacks the others'
-/// encryption or authentication flags would be ready, and answer wrongly.
-fn check_running_master(
-    spec: &Cluster,
-    facts: &Facts,
-    member: &MemberSpec,
-) -> Result<(), ObserveError> {
-    let (name, config) = (&member.name, &facts.kubeadm.config);
-    let manifest = spec.node(member).read(KubeadmJoin::MANIFESTS[0].as_ref())?;
-    let pod = StaticPod::parse(&manifest.unwrap_or_default()).map_err(|error| {
-        let what = format!("{name}: {}: {error}", KubeadmJoin::MANIFESTS[0]);
-        Refusal::new("host-unexpected", what, "repair that file")
-    })?;
-    let (version, flags) = apiserver_settings(&pod);
-    if let Some((own, cluster)) = version.zip(config.version())
-        && own.minor() != cluster.minor()
-    {
-        let what = format!("{name} runs {own}, and new masters would run {cluster}");
-        let fix = "finish kubeadm upgrade on all masters first";
-        return Err(Refusal::new("release-differs", what, fix).into());
-    }
-    let lacking = flags
-        .iter()
-        .filter(|it| config.apiserver_flag(&it.name).is_none());
-    let lacking: Vec<_> = lacking.map(|flag| format!("--{}", flag.name)).collect();
-    if lacking.is_empty() {
-        return Ok(());
-    }
-    let what = format!(
-        "the apiserver of {name} has {}, which new masters would not get",
-        lacking.join(", ")
-    );
-    let fix = "put that under apiServer.extraArgs, and its files under extraVolumes: kubectl -n \
-               kube-system edit configmap kubeadm-config";
-    Err(Refusal::new("kubeadm-config-incomplete", what, fix).into())
 }
 
 /// Refuses the errors of `node check` that `node prepare` does not correct.

@@ -7,8 +7,9 @@ use etcdha_plan::{
 };
 
 use super::endpoint::shared_endpoint;
-use super::facts::{Facts, NodeFacts};
-use crate::control_plane::endpoint_owner;
+use super::facts::{ConfigMapFacts, Facts, NodeFacts};
+use super::kube_proxy;
+use crate::control_plane::{ConfigMap, endpoint_owner};
 use crate::member::add::KubeletRedirect;
 
 /// Longest wait for the endpoint, in seconds. An apiserver that misses the change of its
@@ -17,6 +18,9 @@ const ENDPOINT_TIMEOUT: u64 = 120;
 
 const OUTSIDE_NOTE: &str = "etcdha does not change kubeconfigs on other machines, nor a network \
                             plugin's own setting of the apiserver's address.";
+
+const JOIN_NOTE: &str = "From now on a plain kubeadm join needs the front end on that host. Add nodes \
+                         with apply, or run etcdha frontend install for them first.";
 
 pub(super) fn plan(spec: &ClusterSpec, facts: &Facts) -> Plan {
     let endpoint = shared_endpoint(spec);
@@ -35,23 +39,18 @@ pub(super) fn plan(spec: &ClusterSpec, facts: &Facts) -> Plan {
             ..Plan::default()
         };
     };
-    let maps = facts.config_maps.iter();
-    let maps: Vec<_> = maps
-        .filter(|it| it.server != endpoint || it.is_restart_due)
-        .collect();
-    for found in &maps {
-        let [namespace, name, key] = found.map.location().map(str::to_owned);
-        let step = SetConfigMapServer {
-            api: facts.api.clone(),
-            namespace,
-            name,
-            key,
-            from: (&found.server).into(),
-            to: (&endpoint).into(),
-        };
-        let action = Action::SetConfigMapServer(Box::new(step));
-        changes.push(Step::new(Target::Cluster, action));
-    }
+    let removal = kube_proxy::fallback_removal(spec, facts);
+    let is_due = |found: &&ConfigMapFacts| {
+        let is_edited = removal.is_some() && found.map == ConfigMap::KubeProxy;
+        found.server != endpoint || found.is_restart_due || is_edited
+    };
+    let maps: Vec<_> = facts.config_maps.iter().filter(is_due).collect();
+    let is_moving = maps.iter().any(|found| found.server != endpoint);
+    changes.extend(removal);
+    changes.extend(
+        maps.iter()
+            .map(|found| set_config_map_server(facts, found, &endpoint)),
+    );
     // Nothing uses the endpoint before it has worked on that node.
     let uses_it = |node: &&NodeFacts| {
         let mut own = changes.iter().map(|step| &step.on);
@@ -61,11 +60,30 @@ pub(super) fn plan(spec: &ClusterSpec, facts: &Facts) -> Plan {
     let waits = nodes.map(|node| wait(facts, node, (&endpoint).into(), ENDPOINT_TIMEOUT));
     let mut steps: Vec<_> = waits.collect();
     steps.append(&mut changes);
-    Plan {
+    let mut plan = Plan {
         steps,
-        notes: Vec::from_iter((!maps.is_empty()).then(|| OUTSIDE_NOTE.to_owned())),
         ..Plan::default()
+    };
+    if is_moving {
+        plan.add_detail(OUTSIDE_NOTE);
+        plan.notes
+            .extend(spec.frontend.vip.map(|_| JOIN_NOTE.to_owned()));
     }
+    plan
+}
+
+/// A step that gives a ConfigMap's kubeconfig a server. For kube-proxy it also restarts the pods.
+pub(super) fn set_config_map_server(facts: &Facts, found: &ConfigMapFacts, to: &Endpoint) -> Step {
+    let [namespace, name, key] = found.map.location().map(str::to_owned);
+    let step = SetConfigMapServer {
+        api: facts.api.clone(),
+        namespace,
+        name,
+        key,
+        from: (&found.server).into(),
+        to: to.into(),
+    };
+    Step::new(Target::Cluster, Action::SetConfigMapServer(Box::new(step)))
 }
 
 /// A step that waits until a node reaches a ready apiserver at `url`.

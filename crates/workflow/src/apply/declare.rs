@@ -4,15 +4,19 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use etcdha_clients::apiserver::accepts_credentials;
 use etcdha_host::{files, stat};
-use etcdha_manifest::member_lists::{with_ca, with_setting};
+use etcdha_manifest::member_lists::{with_accepted_codes, with_ca, with_setting};
 use etcdha_model::{CaFiles, ClusterSpec, Endpoint, MemberSpec};
 use etcdha_pki::ca_paths_of;
 use etcdha_plan::{FileExpectation, WriteFile};
 
-use super::endpoint::default_endpoint;
+use super::endpoint::{default_endpoint, observe_name};
+use super::observe::find_source;
+use super::{ApplyRequest, preflight};
 use crate::certs::issuing::ca_files;
 use crate::config::writable::ensure_writable;
+use crate::frontend::files::CONFIG_DIR;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// What the file lacks.
@@ -22,21 +26,48 @@ pub(super) struct Defaults {
     pub(super) endpoint: Option<(Endpoint, IpAddr)>,
     /// Where etcd's CA is going to be, as the file names it.
     pub(super) ca: Option<CaFiles>,
+    /// The status codes that the front ends' checks have to accept.
+    pub(super) accept: Option<Vec<u16>>,
 }
+
+/// The answer of an apiserver that refuses anonymous requests.
+const UNAUTHORIZED: u16 = 401;
+
+/// Returns true if the front ends' checks would be refused. They are anonymous, unless the operator
+/// has given the nodes a client certificate for them.
+pub(super) async fn are_checks_refused(request: &ApplyRequest) -> Result<bool, ObserveError> {
+    let spec = &request.spec;
+    let reachable = preflight::reachable(spec);
+    let (node, _, mut access) = find_source(spec, &reachable, request.access.timeout).await?;
+    access.credentials.identity = None;
+    access.credentials.token = None;
+    let certificate = node.path(CONFIG_DIR).join("client.crt");
+    Ok(!accepts_credentials(&access).await && !stat::exists(certificate)?)
+}
+
+/// The warning that goes with [`Defaults::accept`].
+pub(super) const BLIND_CHECKS: &str = "The apiservers refuse anonymous requests, so the front ends count any that answers as ready. \
+     For better checks, see client.crt in docs/frontend-install.md.";
 
 /// Gives `spec` the defaults that it needs, and returns the same edit of its file at `path`.
 pub(super) fn defaults(
     spec: &mut Cluster,
     path: &Path,
     is_new: bool,
+    are_checks_refused: bool,
 ) -> Result<Option<WriteFile>, ObserveError> {
     // A CA from `certs gen` stays where it is.
     let needs_ca = is_new && spec.pki.ca.is_none() && !stat::exists(ca_files(&spec.pki).cert)?;
     let holder = spec.etcd_members().next().filter(|_| needs_ca).cloned();
     let on_host =
         |holder: &MemberSpec, file: PathBuf| format!("{}:{}", holder.name, file.display());
+    let endpoint = default_endpoint(spec, observe_name(spec)?);
+    let has_frontend = endpoint.is_some() || spec.frontend.vip.is_some();
+    let accepted = &spec.frontend.accept;
+    let lacks_code = are_checks_refused && has_frontend && !accepted.contains(&UNAUTHORIZED);
     let defaults = Defaults {
-        endpoint: default_endpoint(spec),
+        endpoint,
+        accept: lacks_code.then(|| [accepted.as_slice(), &[UNAUTHORIZED]].concat()),
         ca: holder
             .as_ref()
             .map(|it| ca_on_host(spec, |file| on_host(it, file).into())),
@@ -55,6 +86,10 @@ pub(super) fn defaults(
             cert.display(),
             key.display()
         ));
+    }
+    if let Some(codes) = &defaults.accept {
+        names.push("frontend.accept".to_owned());
+        fixes.push(format!("frontend.accept: {codes:?}"));
     }
     if names.is_empty() {
         return Ok(None);
@@ -114,6 +149,9 @@ impl Defaults {
         if let Some(ca) = &self.ca {
             text = with_ca(&text, ca.cert.to_str()?, ca.key.to_str()?)?;
         }
+        if let Some(codes) = &self.accept {
+            text = with_accepted_codes(&text, codes)?;
+        }
         (ClusterSpec::parse(&text).ok()?.spec == wanted).then_some(text)
     }
 
@@ -124,6 +162,9 @@ impl Defaults {
         }
         if let Some(ca) = &self.ca {
             spec.pki.ca = Some(ca.clone());
+        }
+        if let Some(codes) = &self.accept {
+            spec.frontend.accept.clone_from(codes);
         }
     }
 }

@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use std::time::Duration;
+
 use etcdha_clients::apiserver::{ApiAccess, ApiError, Pages, config_map_path};
 use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
 use futures_util::{StreamExt, stream};
@@ -33,11 +35,11 @@ struct Workload {
 }
 
 /// Returns a warning for each setting that names a master, or for the failure to look.
-pub async fn dependents(spec: &Cluster) -> Vec<String> {
+pub async fn dependents(spec: &Cluster, timeout: Duration) -> Vec<String> {
     let Some(endpoint) = shared_endpoint(spec) else {
         return Vec::new();
     };
-    let found = match observe::find_source(spec, &preflight::reachable(spec)).await {
+    let found = match observe::find_source(spec, &preflight::reachable(spec), timeout).await {
         Ok((.., access)) => search(spec, &endpoint, &access)
             .await
             .map_err(|error| error.to_string()),

@@ -2,7 +2,7 @@
 //! `kubeadm init`. Kubernetes would move them only five minutes after that master's death.
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, ClusterDns, nodes_that_take};
-use etcdha_plan::{Action, ApiClient, Plan, SpreadDns, Step, Target};
+use etcdha_plan::{Action, Plan, SpreadDns, Step, Target};
 use jiff::{SignedDuration, Timestamp};
 
 use super::ApplyRequest;
@@ -33,17 +33,7 @@ pub(super) async fn plan(request: &ApplyRequest, facts: &Facts) -> Result<Plan, 
         let what = format!("the pods of cluster DNS can't be read: {why}");
         Refusal::new("no-apiserver", what, "etcdha status shows what is wrong")
     };
-    let spec = &request.spec;
-    let credentials = facts
-        .api
-        .credentials
-        .load(&spec.nodes(spec.member(&facts.source)));
-    let access = ApiAccess {
-        url: facts.api.url.clone(),
-        hosts: spec.hosts.clone(),
-        credentials: credentials.map_err(|error| unreadable(error.to_string()))?,
-        timeout: ApiClient::TIMEOUT.max(request.access.timeout),
-    };
+    let access = super::observe::access(request, facts)?;
     let observed = observe(&access, request, facts).await;
     let observed = observed.map_err(|error| unreadable(error.to_string()))?;
     let mut plan = Plan::default();

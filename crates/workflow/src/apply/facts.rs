@@ -1,14 +1,16 @@
 //! What `apply` has observed of Kubernetes and the hosts.
 
+use std::fmt;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 
 use etcdha_clients::apiserver::ListedNode;
 use etcdha_manifest::kubeadm::{ClusterConfiguration, KubeadmApi};
 use etcdha_model::{Endpoint, MemberSpec, NodeName, Role};
-use etcdha_plan::{ApiClient, KUBELET_CONF, Plan};
+use etcdha_plan::{ApiClient, KUBELET_CONF, KubeProxyEdit, Plan};
 use serde_json::Value;
 
+use super::kubelet::KubeletFacts;
+use super::newcomers::Newcomers;
 use crate::control_plane::ConfigMap;
 
 /// The input of every phase.
@@ -21,6 +23,7 @@ pub(crate) struct Facts {
     pub(super) kubeadm: KubeadmFacts,
     /// The ConfigMaps that hold a kubeconfig.
     pub(super) config_maps: Vec<ConfigMapFacts>,
+    pub(super) kube_proxy: KubeProxyFacts,
     /// The digests of the add-ons that were applied, by name.
     pub(super) addons: Value,
     /// The Nodes that are neither among `nodes` nor among `absent`.
@@ -32,6 +35,29 @@ pub(crate) struct Facts {
     /// The hosts of etcd that can be reached, and whether each was set up.
     pub(super) etcd_hosts: Vec<(MemberSpec, bool)>,
     pub(super) absent: Vec<AbsentFacts>,
+    /// What the hosts that join are given. Only the phases that use it observe it.
+    pub(super) newcomers: Newcomers,
+}
+
+/// kube-proxy's objects. Each is null if it does not exist.
+#[derive(Clone, Default)]
+pub(super) struct KubeProxyFacts {
+    pub(super) config_map: Value,
+    pub(super) daemon_set: Value,
+}
+
+/// The DaemonSet's variables may hold the password of an HTTP proxy.
+impl fmt::Debug for KubeProxyFacts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("KubeProxyFacts").finish_non_exhaustive()
+    }
+}
+
+impl KubeProxyFacts {
+    /// Returns true if the edit would change something.
+    pub(super) fn lacks(&self, edit: &KubeProxyEdit) -> bool {
+        edit.is_due(&self.config_map, &self.daemon_set)
+    }
 }
 
 /// A node with `state: absent`.
@@ -65,6 +91,10 @@ impl AbsentFacts {
 pub(super) struct KubeadmFacts {
     /// Its endpoint now.
     pub(super) endpoint: Option<Endpoint>,
+    /// True if that endpoint is a name that was seen to lead to a single master.
+    pub(super) leads_to_one_master: bool,
+    /// Its text now.
+    pub(super) text: String,
     /// The plan of `kubeadm update`.
     pub(super) update: Plan,
     /// Its configuration after that plan.
@@ -84,7 +114,7 @@ pub(super) struct ConfigMapFacts {
 #[derive(Clone, Debug)]
 pub(super) struct NodeFacts {
     pub(super) member: MemberSpec,
-    /// The Node with its name or its address.
+    /// The Node that its kubelet is, or else the one with its name or its address.
     pub(super) listed: Option<ListedNode>,
     /// The kubeconfigs that should name the endpoint, each with its server.
     pub(super) kubeconfigs: Vec<(&'static str, Endpoint)>,
@@ -102,8 +132,8 @@ pub(super) struct NodeFacts {
     pub(super) is_restart_due: bool,
     /// The apiservers that a killed run has left drained in its front end.
     pub(super) drained: Vec<SocketAddr>,
-    /// For a new master, the shared files that it lacks.
-    pub(super) missing_files: Vec<PathBuf>,
+    /// Its kubelet, if it has joined.
+    pub(super) kubelet: KubeletFacts,
 }
 
 /// False for a host that runs only etcd.
@@ -120,6 +150,13 @@ impl Facts {
         Vec::from_iter(self.nodes.iter().map(|node| node.member.name.clone()))
     }
 
+    /// kube-proxy's ConfigMap, unless a network plugin has taken kube-proxy's place.
+    pub(super) fn kube_proxy_map(&self) -> Option<&ConfigMapFacts> {
+        let mut maps = self.config_maps.iter();
+        let found = maps.find(|found| found.map == ConfigMap::KubeProxy);
+        found.filter(|_| !self.kube_proxy.daemon_set.is_null())
+    }
+
     /// True for a host on which `apply` is going to start the kubelet.
     pub(crate) fn is_to_join(&self, name: &NodeName) -> bool {
         let mut nodes = self.nodes.iter();
@@ -129,8 +166,19 @@ impl Facts {
 
 impl NodeFacts {
     pub(super) fn has_joined(&self) -> bool {
+        self.kubelet_server().is_some()
+    }
+
+    /// The server in its kubelet's kubeconfig.
+    pub(super) fn kubelet_server(&self) -> Option<&Endpoint> {
         let mut files = self.kubeconfigs.iter();
-        files.any(|(path, _)| *path == KUBELET_CONF)
+        let (_, server) = files.find(|(path, _)| *path == KUBELET_CONF)?;
+        Some(server)
+    }
+
+    /// True if it has yet to become a node, or a master.
+    pub(super) fn is_joining(&self) -> bool {
+        !self.has_joined() || (!self.member.is_worker() && !self.is_marked())
     }
 
     pub(super) fn has_apiserver(&self) -> bool {
@@ -150,6 +198,9 @@ impl NodeFacts {
     /// The name that its Node has, or will have.
     pub(super) fn node_name(&self) -> &str {
         let listed = self.listed.as_ref().filter(|_| self.has_joined());
-        listed.map_or(self.member.name.as_str(), |it| &it.name)
+        let known = listed
+            .map(|node| &node.name)
+            .or(self.kubelet.node_name.as_ref());
+        known.map_or(self.member.name.as_str(), String::as_str)
     }
 }

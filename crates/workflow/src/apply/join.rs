@@ -1,21 +1,23 @@
 //! Plans the calls of kubeadm that make a host a node, and a node a master. Pure.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
-use etcdha_manifest::kubeadm::{JoinConfig, render_join};
+use etcdha_manifest::kubeadm::{JoinConfig, NewMaster, render_join};
 use etcdha_model::{ClusterSpec, Topology};
 use etcdha_plan::{
-    Action, CopyFromMaster, DeleteNode, DeleteTokens, InitFiles, InitPart, JoinPart, KubeadmInit,
-    KubeadmJoin, Step, Target, Transient,
+    Action, AllowKubeletAccess, CopyFromMaster, DeleteNode, DeleteTokens, InitFiles, InitPart,
+    JoinPart, KubeadmInit, KubeadmJoin, MarkMaster, PullImage, Step, Target, Transient,
+    WaitComponent,
 };
 
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts};
 use super::{ApplyRequest, clients, observe};
-use crate::control_plane::ConfigMap;
+use crate::control_plane::{ConfigMap, ELECTED};
 
-/// Longest wait for a new apiserver, in seconds. Its images are there by then.
-const APISERVER_TIMEOUT: u64 = 300;
+/// Longest wait for a new component, in seconds. Its image is there by then.
+const COMPONENT_TIMEOUT: u64 = 300;
 
 /// The checks that a host fails if kubeadm has started its kubelet.
 const KUBELET_CHECKS: [&str; 3] = [
@@ -42,13 +44,13 @@ pub(super) fn preflight(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
     // Once it has etcd, it has passed these checks, and would now fail them.
     let is_due =
         |it: &&NodeFacts| it.is_new_master() && !it.has_etcd && !it.manifests.contains(&true);
-    let step = |node: &NodeFacts| {
-        let config = facts.kubeadm.config.preflight(
-            (&request.inputs.kubeadm, facts.kubeadm.api),
-            node.node_name(),
-            SocketAddr::new(node.member.address, spec.apiserver.port),
-            &spec.etcd.image,
-        );
+    let steps_of = |node: &NodeFacts| {
+        let newcomer = facts.newcomers.of(node);
+        let master = NewMaster {
+            cri_socket: newcomer.join.cri_socket.as_deref(),
+            ..new_master(request, facts, node)
+        };
+        let config = facts.kubeadm.config.preflight(&master, &spec.etcd.image);
         // etcdha has checked etcd's directory.
         let data_dir = spec.etcd.data_dir.to_string_lossy().replace('/', "-");
         let data_dir = format!("DirAvailable-{data_dir}");
@@ -61,9 +63,32 @@ pub(super) fn preflight(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
             ),
             files: Transient::new(InitFiles { config, etcd: None }),
         };
-        Step::new(&node.member.name, Action::KubeadmInit(init)).independent()
+        let pulls = newcomer.images.into_iter();
+        let pulls = pulls.map(|image| Action::PullImage(PullImage { image }));
+        let actions = [Action::KubeadmInit(init)].into_iter().chain(pulls);
+        Vec::from_iter(actions.map(|action| Step::new(&node.member.name, action).independent()))
     };
-    facts.nodes.iter().filter(is_due).map(step).collect()
+    facts
+        .nodes
+        .iter()
+        .filter(is_due)
+        .flat_map(steps_of)
+        .collect()
+}
+
+/// A new master, as kubeadm's phases of `init` need it.
+pub(super) fn new_master<'a>(
+    request: &'a ApplyRequest,
+    facts: &Facts,
+    node: &'a NodeFacts,
+) -> NewMaster<'a> {
+    NewMaster {
+        user: &request.inputs.kubeadm,
+        api: facts.kubeadm.api,
+        name: node.node_name(),
+        apiserver: SocketAddr::new(node.member.address, request.spec.apiserver.port),
+        cri_socket: None,
+    }
 }
 
 /// The images without which a node that joins would not work. kubeadm alone knows the tags of the
@@ -87,6 +112,7 @@ pub(super) fn images(spec: &ClusterSpec, facts: &Facts, node: &NodeFacts) -> Vec
         .filter_map(|it| facts.kubeadm.config.image(it));
     images
         .chain(has_etcd.then(|| spec.etcd.image.clone()))
+        .chain(facts.newcomers.of(node).images)
         .collect()
 }
 
@@ -108,12 +134,21 @@ pub(super) fn nodes(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
     let mut steps = Vec::new();
     for node in &facts.nodes {
         let step = |action| Step::new(&node.member.name, action).independent();
-        if !node.missing_files.is_empty() {
+        let newcomer = facts.newcomers.of(node);
+        let missing = newcomer.missing;
+        if !missing.files.is_empty() || !missing.directories.is_empty() {
             steps.push(step(Action::CopyFromMaster(CopyFromMaster {
-                from: facts.source.clone(),
-                paths: node.missing_files.clone(),
+                from: missing.from.unwrap_or_else(|| facts.source.clone()),
+                paths: missing.files,
+                directories: missing.directories,
             })));
         }
+        steps.extend(
+            newcomer
+                .kubelet_environment
+                .map(Action::WriteFile)
+                .map(step),
+        );
     }
     let bare = || facts.nodes.iter().filter(|node| !node.has_joined());
     for node in bare() {
@@ -135,30 +170,65 @@ pub(super) fn nodes(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
     steps
 }
 
-/// Masters are marked only after all new apiservers are ready, so that a failure can be undone.
+/// Masters are marked only after all their components serve, so that a failure can be undone.
 pub(super) fn control_planes(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
     let unmarked = || facts.masters().filter(|node| !node.is_marked());
-    let start = |node| kubeadm(request, facts, node, JoinPart::ControlPlane).independent();
-    let starts = unmarked().filter(|node| node.is_new_master()).map(start);
-    let waits = unmarked().map(|node| {
+    let mut steps = Vec::new();
+    for node in unmarked() {
+        let step = |action| Step::new(&node.member.name, action).independent();
+        if node.is_new_master() {
+            steps.push(kubeadm(request, facts, node, JoinPart::ControlPlane).independent());
+        }
+        let certificates = facts.kubeadm.config.certificates_dir();
+        steps.push(step(Action::AllowKubeletAccess(AllowKubeletAccess {
+            api: facts.api.clone(),
+            certificate: certificates.join("apiserver-kubelet-client.crt"),
+        })));
         let own = observe::api_of(&request.spec, &node.member, &facts.source);
-        clients::wait(facts, node, own.url, APISERVER_TIMEOUT)
-    });
-    let marks = unmarked().map(|node| kubeadm(request, facts, node, JoinPart::Mark));
-    starts.chain(waits).chain(marks).collect()
+        steps.push(clients::wait(facts, node, own.url, COMPONENT_TIMEOUT));
+        for component in ELECTED {
+            steps.push(step(Action::WaitComponent(WaitComponent {
+                program: component.name.to_owned(),
+                port: component.port,
+                deadline_seconds: COMPONENT_TIMEOUT,
+            })));
+        }
+    }
+    for node in unmarked() {
+        let mark = MarkMaster {
+            api: facts.api.clone(),
+            node: node.node_name().to_owned(),
+            labels: facts.newcomers.of(node).labels,
+        };
+        steps.push(Step::new(&node.member.name, Action::MarkMaster(mark)));
+    }
+    steps
 }
 
 fn kubeadm(request: &ApplyRequest, facts: &Facts, node: &NodeFacts, part: JoinPart) -> Step {
     let (spec, member) = (&request.spec, &node.member);
     let is_node = part == JoinPart::Node;
+    let newcomer = facts.newcomers.of(node);
+    let patches = if is_node {
+        newcomer.kubelet_patches
+    } else {
+        newcomer.pod_patches
+    };
+    let has_patches = !patches.is_empty();
     let config = render_join(&JoinConfig {
         api: facts.kubeadm.api,
         user: &request.inputs.kubeadm,
         name: node.node_name(),
         discovery: KubeadmJoin::DISCOVERY,
-        is_tainted: !member.is_worker(),
+        node: &newcomer.join,
+        patches: has_patches.then_some(KubeadmJoin::PATCHES),
         apiserver: (!is_node).then(|| SocketAddr::new(member.address, spec.apiserver.port)),
     });
+    let more_patches = request
+        .inputs
+        .kubeadm
+        .join_patches()
+        .filter(|_| has_patches);
     // etcdha has checked the CA.
     let ignored_checks =
         ignored_checks(request, node, &["FileAvailable--etc-kubernetes-pki-ca.crt"]);
@@ -170,6 +240,8 @@ fn kubeadm(request: &ApplyRequest, facts: &Facts, node: &NodeFacts, part: JoinPa
         api: facts.api.clone(),
         config,
         ignored_checks: if is_node { ignored_checks } else { Vec::new() },
+        patches: Transient::new(patches),
+        more_patches: more_patches.map(PathBuf::from),
     };
     Step::new(&member.name, Action::KubeadmJoin(Box::new(join)))
 }

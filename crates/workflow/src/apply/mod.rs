@@ -17,14 +17,20 @@ mod dns;
 mod endpoint;
 mod etcd_changes;
 mod facts;
+mod http_proxy;
 mod inputs;
 mod join;
+mod kube_proxy;
+mod kubelet;
+mod newcomers;
 mod observe;
 mod order;
 mod preflight;
 pub mod reset;
+mod resolve;
 mod shared_files;
 mod stage;
+mod still_used;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -41,12 +47,14 @@ use etcdha_model::counted;
 use etcdha_plan::{Context, Events, Plan, Receipt, WriteFile};
 pub(crate) use facts::Facts;
 pub use inputs::Inputs;
+use newcomers::Newcomers;
 pub use stage::Stage;
 pub use verify::verify;
 
 use crate::cluster::access::{AccessRequest, cluster_access};
 use crate::member::add::MemberAddRequest;
 use crate::member::expected::Expected;
+use crate::member::health::ensure_user_is_accepted;
 use crate::member::phases::{MemberChange, Phase};
 use crate::member::remove::MemberRemoveRequest;
 use crate::packages::Packages;
@@ -77,6 +85,9 @@ pub struct ApplyRequest {
     pub add: MemberAddRequest,
     /// The options for members that leave.
     pub remove: MemberRemoveRequest,
+    /// True if the operator has just named the absent nodes, as with `reset`. Their hosts are then
+    /// known to be theirs, whatever their Nodes are called.
+    pub are_absent_named: bool,
     /// The run that is continued, if it was restarting members in turn.
     pub interrupted: Option<Box<Receipt>>,
 }
@@ -88,7 +99,6 @@ impl ApplyRequest {
         let absent = self.spec.absent.iter();
         let absent = absent.filter(|it| named.contains(&(&it.name).into()));
         context.nodes.extend(self.spec.nodes(absent));
-        context.timeout = self.access.timeout;
         context.packages = self
             .packages
             .as_ref()
@@ -130,7 +140,11 @@ pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
     let skipped = preflight::check_access(&request.spec)?;
     let is_new = create::is_due(&request.spec, &skipped)?;
     let mut spec = request.spec.clone();
-    request.declaration = declare::defaults(&mut spec, &request.file, is_new)?;
+    // An interrupted restart may have left the only apiserver down, and a later check waits for it.
+    let is_serving = !is_new && request.interrupted.is_none();
+    let are_checks_refused = is_serving && Box::pin(declare::are_checks_refused(&request)).await?;
+    request.declaration = declare::defaults(&mut spec, &request.file, is_new, are_checks_refused)?;
+    let gets_blind_checks = spec.frontend.accept != request.spec.frontend.accept;
     request.set_spec(spec.clone());
     let (mut plan, work) = if is_new {
         let creation = Box::pin(Creation::plan(request)).await?;
@@ -139,6 +153,8 @@ pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
         let change = Box::pin(plan_change(request, false)).await?;
         (change.plan.clone(), Work::Change(Box::new(change)))
     };
+    plan.notes
+        .extend(gets_blind_checks.then(|| declare::BLIND_CHECKS.to_owned()));
     let size = format!(
         "{}, {}",
         counted(spec.control_planes().count(), "master"),
@@ -159,11 +175,17 @@ async fn plan_change(request: ApplyRequest, is_new: bool) -> Result<MemberChange
         // This waits for the member and the apiserver whose turn it was.
         maintenance::observe(&request.rolling(), &request.etcd()?).await?;
     }
-    let facts = Box::pin(observe::observe(&request.spec)).await?;
+    let mut facts = Box::pin(observe::observe(&request)).await?;
     let mut notes = preflight::check(&request.spec, &facts, &skipped)?;
     Box::pin(check_hosts::check(&request, &facts)).await?;
+    still_used::ensure_unused(&request.spec, &facts, still_used::Servers::Declared)?;
+    notes.extend(Box::pin(absent::warn_of_last_node(&request, &facts)).await?);
+    facts.newcomers = Box::pin(Newcomers::observe(&request, &facts)).await?;
+    notes.extend(facts.newcomers.warnings.iter().cloned());
+    let differences = facts.newcomers.differences.clone();
     let access = request.etcd()?;
     let view = etcd::observe_settled(&access).await?;
+    ensure_user_is_accepted(&view)?;
     let (mut changes, request) = (etcd_changes::due(&request, &view)?, Arc::new(request));
     let mut phases = order::phases(&request, &facts, &view, is_new);
     let changes_members = is_new
@@ -189,6 +211,7 @@ async fn plan_change(request: ApplyRequest, is_new: bool) -> Result<MemberChange
         MemberChange::plan_from(expected, COMMAND, phases, Vec::new(), &access).await?;
     change.plan.notes.splice(0..0, notes);
     change.plan.postponed = Box::pin(etcd_changes::postponed(&request, &view, &access)).await?;
+    change.plan.differences.extend(differences);
     Ok(change)
 }
 

@@ -1,25 +1,30 @@
 //! Collects the facts for `apply` from Kubernetes and the hosts. Read-only.
 
 use std::path::Path;
+use std::time::Duration;
 
 use etcdha_clients::apiserver::{
     ApiAccess, ApiError, BootstrapToken, KubeadmConfigMap, ListedNode, config_map_path,
-    ensure_ready, list_nodes,
+    ensure_ready_with_retries, list_nodes,
 };
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{files, parallel_map, stat};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
+use etcdha_manifest::proxy_variables::bypass;
 use etcdha_model::{ApiserverUrl, Host, MemberSpec, NodeName, Role, Topology};
 use etcdha_plan::{
-    Action, ApiClient, ApplyAddon, CredentialFiles, KUBELET_CONF, KubeadmJoin, Plan,
+    Action, ApiClient, ApplyAddon, CredentialFiles, KUBELET_CONF, KubeProxyEdit, KubeadmJoin, Plan,
     SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig,
 };
 
 use super::endpoint::shared_endpoint;
-use super::facts::{ConfigMapFacts, Facts, KubeadmFacts, NodeFacts, is_node};
-use super::{absent, preflight, shared_files};
-use crate::apiserver::nodes::{ADMIN_CONF, OBSERVE_TIMEOUT};
+use super::facts::{ConfigMapFacts, Facts, KubeProxyFacts, KubeadmFacts, NodeFacts, is_node};
+use super::kubelet::KubeletFacts;
+use super::newcomers::Newcomers;
+use super::resolve::{NameUse, name_use};
+use super::{ApplyRequest, absent, preflight};
+use crate::apiserver::nodes::ADMIN_CONF;
 use crate::control_plane::{ConfigMap, is_node_of, named_server};
 use crate::frontend::files::installed_addresses;
 use crate::kubeadm::update;
@@ -35,11 +40,12 @@ pub(super) const NODE_CA: &str = "/etc/kubernetes/pki/ca.crt";
 const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 
 /// Observes the cluster, whose hosts have passed the identity check.
-pub(super) async fn observe(spec: &Cluster) -> Result<Facts, ObserveError> {
+pub(super) async fn observe(request: &ApplyRequest) -> Result<Facts, ObserveError> {
+    let spec = &request.spec;
     let members = preflight::reachable(spec);
-    let (source, api, access) = find_source(spec, &members).await?;
+    let (source, api, access) = find_source(spec, &members, request.access.timeout).await?;
     let addons = config_map_path("kube-system", ApplyAddon::RECORD);
-    let (config, listed, config_maps, addons, has_tokens) = tokio::try_join!(
+    let (config, listed, (config_maps, kube_proxy), addons, has_tokens) = tokio::try_join!(
         KubeadmConfigMap::read(&access),
         list_nodes(&access),
         config_maps(&access),
@@ -47,24 +53,24 @@ pub(super) async fn observe(spec: &Cluster) -> Result<Facts, ObserveError> {
         BootstrapToken::any_exists(&access),
     )
     .map_err(|error| no_apiserver(&[error.to_string()]))?;
-    let kubeadm = kubeadm(spec, &api, config.as_ref().map(KubeadmConfigMap::text))?;
+    let mut kubeadm = kubeadm(spec, &api, config.as_ref().map(KubeadmConfigMap::text))?;
+    if let Some(live) = &kubeadm.endpoint
+        && kubeadm.endpoint != shared_endpoint(spec)
+    {
+        kubeadm.leads_to_one_master = name_use(spec, live)? != NameUse::Shared;
+    }
     let ca = source.read(Path::new(NODE_CA))?;
     let nodes = parallel_map(members.iter().filter(|it| is_node(it)), |member| {
         observe_node(&spec.node(member), member, &listed, ca.as_deref())
     });
     let mut nodes = nodes.into_iter().collect::<Result<Vec<_>, _>>()?;
-    // Of a host of another cluster, preflight has more to say than that its files differ.
-    let is_new = |node: &NodeFacts| node.is_new_master() && !node.has_other_ca;
-    if nodes.iter().any(is_new) {
-        let files = shared_files::list(spec, &source, &kubeadm.config)?;
-        for node in nodes.iter_mut().filter(|node| is_new(node)) {
-            node.missing_files = shared_files::missing(&files, &spec.node(&node.member))?;
-        }
+    for node in &mut nodes {
+        node.is_restart_due |= needs_restart_for_proxy(spec, node);
     }
     let mut other_nodes = listed;
     other_nodes.retain(|it| nodes.iter().all(|node| node.listed.as_ref() != Some(it)));
     let absent = parallel_map(&spec.absent, |member| {
-        absent::observe(spec, member, &other_nodes, ca.as_deref())
+        absent::observe(request, member, &other_nodes, ca.as_deref())
     });
     let absent = absent.into_iter().collect::<Result<Vec<_>, _>>()?;
     other_nodes.retain(|it| absent.iter().all(|node| node.listed.as_ref() != Some(it)));
@@ -74,11 +80,34 @@ pub(super) async fn observe(spec: &Cluster) -> Result<Facts, ObserveError> {
         api,
         kubeadm,
         config_maps,
+        kube_proxy,
+        newcomers: Newcomers::default(),
         addons: addons.unwrap_or_default()["data"].clone(),
         etcd_hosts: etcd_hosts(spec, &members)?,
         other_nodes,
         has_tokens,
         nodes,
+    })
+}
+
+/// A kubelet that uses the front end's name has to restart if its process lacks that name in
+/// `NO_PROXY`, also if its server stays the same.
+fn needs_restart_for_proxy(spec: &Cluster, node: &NodeFacts) -> bool {
+    let endpoint = shared_endpoint(spec).filter(|_| spec.frontend.vip.is_some());
+    let used = endpoint.filter(|endpoint| node.kubelet_server() == Some(endpoint));
+    used.is_some_and(|used| bypass(&node.kubelet.proxy_variables, &[used.host]).is_some())
+}
+
+/// Returns access to the source's apiserver.
+pub(super) fn access(request: &ApplyRequest, facts: &Facts) -> Result<ApiAccess, Refusal> {
+    let spec = &request.spec;
+    let holder = spec.nodes(spec.member(&facts.source));
+    let credentials = facts.api.credentials.load(&holder);
+    Ok(ApiAccess {
+        url: facts.api.url.clone(),
+        hosts: spec.hosts.clone(),
+        credentials: credentials.map_err(|error| no_apiserver(&[error.to_string()]))?,
+        timeout: ApiClient::TIMEOUT.max(request.access.timeout),
     })
 }
 
@@ -116,6 +145,7 @@ pub(super) fn api_of(spec: &Cluster, member: &MemberSpec, holder: &NodeName) -> 
 pub(super) async fn find_source(
     spec: &Cluster,
     reachable: &[&MemberSpec],
+    timeout: Duration,
 ) -> Result<(Node, ApiClient, ApiAccess), ObserveError> {
     let mut reasons = Vec::new();
     for member in spec.control_planes() {
@@ -132,12 +162,12 @@ pub(super) async fn find_source(
             url: api.url.clone(),
             hosts: spec.hosts.clone(),
             credentials,
-            timeout: OBSERVE_TIMEOUT,
+            timeout,
         });
         let why = match access {
-            Ok(mut access) => match ensure_ready(&access).await {
+            Ok(mut access) => match ensure_ready_with_retries(&access).await {
                 Ok(()) => {
-                    access.timeout = ApiClient::TIMEOUT;
+                    access.timeout = ApiClient::TIMEOUT.max(timeout);
                     return Ok((node, api, access));
                 }
                 Err(why) => why,
@@ -149,7 +179,7 @@ pub(super) async fn find_source(
     Err(no_apiserver(&reasons).into())
 }
 
-fn no_apiserver(reasons: &[String]) -> Refusal {
+pub(super) fn no_apiserver(reasons: &[String]) -> Refusal {
     if reasons.is_empty() {
         let what = format!("no master of the cluster file has {ADMIN_CONF}");
         let fix = "correct the cluster file; etcdha apply creates a cluster on bare hosts";
@@ -159,8 +189,11 @@ fn no_apiserver(reasons: &[String]) -> Refusal {
     Refusal::new("no-apiserver", what, "etcdha status shows what is wrong")
 }
 
-async fn config_maps(access: &ApiAccess) -> Result<Vec<ConfigMapFacts>, ApiError> {
+async fn config_maps(
+    access: &ApiAccess,
+) -> Result<(Vec<ConfigMapFacts>, KubeProxyFacts), ApiError> {
     let mut found = Vec::new();
+    let mut kube_proxy = KubeProxyFacts::default();
     for map in [ConfigMap::ClusterInfo, ConfigMap::KubeProxy] {
         let [namespace, name, key] = map.location();
         let path = config_map_path(namespace, name);
@@ -178,8 +211,15 @@ async fn config_maps(access: &ApiAccess) -> Result<Vec<ConfigMapFacts>, ApiError
             server,
             is_restart_due: !marker.is_null(),
         });
+        if map == ConfigMap::KubeProxy {
+            let daemon_set = access.object(KubeProxyEdit::DAEMON_SET).await?;
+            kube_proxy = KubeProxyFacts {
+                config_map: object,
+                daemon_set: daemon_set.unwrap_or_default(),
+            };
+        }
     }
-    Ok(found)
+    Ok((found, kube_proxy))
 }
 
 /// Parses kubeadm's configuration, and merges the cluster file into it if that has an endpoint.
@@ -221,6 +261,8 @@ pub(super) fn kubeadm(
     };
     Ok(KubeadmFacts {
         endpoint: named_server(spec, ConfigMap::KubeadmConfig, text).map_err(unread)?,
+        leads_to_one_master: false,
+        text: text.to_owned(),
         update,
         config,
         api,
@@ -251,12 +293,20 @@ pub(super) fn observe_node(
     let exists = |path: &str| stat::exists(node.path(path));
     let [apiserver, controller_manager, scheduler] = KubeadmJoin::MANIFESTS.map(exists);
     let drained = files::list(node.path(SetDrained::MARKS))?;
-    let by_name = listed.iter().find(|it| it.name == member.name.as_str());
+    let has_joined = kubeconfigs.iter().any(|(path, _)| *path == KUBELET_CONF);
+    let kubelet = has_joined
+        .then(|| KubeletFacts::observe(node))
+        .transpose()?;
+    let kubelet = kubelet.unwrap_or_default();
+    let named = |name: &str| listed.iter().find(|listed| listed.name == name);
+    let own = match &kubelet.node_name {
+        Some(name) => named(name),
+        None => named(member.name.as_str())
+            .or_else(|| listed.iter().find(|listed| is_node_of(member, listed))),
+    };
     Ok(NodeFacts {
         member: member.clone(),
-        listed: by_name
-            .or_else(|| listed.iter().find(|it| is_node_of(member, it)))
-            .cloned(),
+        listed: own.cloned(),
         kubeconfigs,
         has_other_ca: has_other_ca(node, ca)?,
         frontend: installed_addresses(node)?,
@@ -265,6 +315,6 @@ pub(super) fn observe_node(
         has_kubelet_flags: exists(KUBELET_FLAGS)?,
         is_restart_due: exists(SetServer::RESTART_DUE)?,
         drained: Vec::from_iter(drained.iter().filter_map(|name| name.parse().ok())),
-        missing_files: Vec::new(),
+        kubelet,
     })
 }

@@ -30,6 +30,8 @@ pub(super) fn phases(
         Stage::Declare,
         Stage::DeleteNodes,
         Stage::Configure,
+        Stage::BypassProxy,
+        Stage::KubeProxy,
         Stage::Frontend,
         Stage::Clients,
         Stage::Join,
@@ -193,12 +195,18 @@ pub(super) fn repoint(request: &ApplyRequest) -> RepointRequest {
     }
 }
 
-/// The cluster, with the names that kubeadm requires of each stacked member's certificates. It has
-/// one list for all of them.
+/// The cluster, with the names that kubeadm requires of each stacked member's certificates: the
+/// list in its configuration, and the name of the member's Node.
 pub(super) fn with_etcd_names(spec: &Cluster, facts: &Facts) -> Cluster {
     let mut spec = spec.clone();
     let names = facts.kubeadm.config.etcd_names();
     spec.pki.extra_names.extend(names.map(str::to_owned));
+    for member in &mut spec.members {
+        let master = facts.masters().find(|it| it.member.name == member.name);
+        let name = master.map(NodeFacts::node_name);
+        let name = name.filter(|name| *name != member.name.as_str());
+        member.extra_names.extend(name.map(str::to_owned));
+    }
     spec
 }
 

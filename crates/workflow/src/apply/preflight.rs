@@ -1,13 +1,17 @@
 //! What `apply` refuses about the cluster as a whole. `check_hosts.rs` checks the hosts that join.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
+use etcdha_clients::apiserver::ListedNode;
 use etcdha_host::parallel_map;
-use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, Role, Topology};
+use etcdha_manifest::kubeadm::kube_proxy::{CONFIG_KEY, uses_ipvs};
+use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, OutsideProxy, Role, Topology};
 
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts, is_node};
-use crate::control_plane::{ConfigMap, endpoint_owner, is_node_of, some_of};
+use super::kube_proxy;
+use crate::control_plane::{endpoint_owner, is_node_of, some_of};
 use crate::{Cluster, Refusal, node};
 
 /// The members whose hosts can be logged in to. The others are left alone: a large cluster always
@@ -66,11 +70,14 @@ pub(super) fn check(
     skipped: &[MemberSpec],
 ) -> Result<Vec<String>, Refusal> {
     check_nodes(facts)?;
+    check_distinct_nodes(facts)?;
     check_endpoint(spec, facts)?;
     check_virtual_addresses(spec, facts)?;
     check_masters_reachable(spec, facts, skipped)?;
-    let has_node = |member| facts.other_nodes.iter().any(|it| is_node_of(member, it));
-    if let Some(member) = skipped.iter().find(|it| is_node(it) && !has_node(it)) {
+    let has_node = |member: &MemberSpec| facts.other_nodes.iter().any(|it| is_node_of(member, it));
+    let is_new_master =
+        |member: &&MemberSpec| is_node(member) && !member.is_worker() && !has_node(member);
+    if let Some(member) = skipped.iter().find(is_new_master) {
         let what = format!("{} is to join, and can't be reached by ssh", member.name);
         let fix = "etcdha node check says why";
         return Err(Refusal::new("host-root-missing", what, fix));
@@ -87,37 +94,87 @@ pub(super) fn check(
             format!("add {name} under members:; to remove it from the cluster, with state: absent");
         return Err(Refusal::new("node-undeclared", what, fix));
     }
+    check_kube_proxy(spec, facts, &undeclared)?;
     let undeclared = some_of(undeclared.iter().map(|it| it.name.as_str()));
     let skipped = some_of(skipped.iter().map(|it| it.name.as_str()));
-    let leaving = facts.absent.iter().filter(|it| it.has_joined());
-    let without_frontend = leaving.flat_map(|it| &it.listed).chain(&facts.other_nodes);
-    let names = some_of(without_frontend.map(|it| it.name.as_str()));
-    if !names.is_empty() && kube_proxy_gets_frontend(spec, facts) {
-        let what = format!("kube-proxy is to use the front end, which {names} would not have");
-        let fix = "for this run, every node that still runs must be in the cluster file, present \
-                   and reachable by ssh; give one that is gone state: absent";
-        return Err(Refusal::new("node-undeclared", what, fix));
-    }
     let notes = [
-        ("Not in the cluster file, and left alone", undeclared),
-        ("Not reachable, and left alone", skipped),
+        ("Not in the cluster file, and left alone", undeclared, ""),
+        (
+            "Not reachable, and left alone",
+            skipped,
+            " Run apply again when that has changed.",
+        ),
     ];
-    let notes = notes.into_iter().filter(|(_, names)| !names.is_empty());
+    let notes = notes.into_iter().filter(|(_, names, _)| !names.is_empty());
     Ok(notes
-        .map(|(why, names)| format!("{why}: {names}."))
+        .map(|(why, names, advice)| format!("{why}: {names}.{advice}"))
         .collect())
 }
 
-fn kube_proxy_gets_frontend(spec: &ClusterSpec, facts: &Facts) -> bool {
+/// All nodes share kube-proxy's ConfigMap, so those that get no front end need the fallback of
+/// `kube_proxy.rs`. That is no help to a node that leaves together with the old server. A running
+/// node that is merely missing from the file is better added to it.
+fn check_kube_proxy(
+    spec: &ClusterSpec,
+    facts: &Facts,
+    undeclared: &[ListedNode],
+) -> Result<(), Refusal> {
+    let Some(config_map) = facts.kube_proxy_map() else {
+        return Ok(());
+    };
+    let config = facts.kube_proxy.config_map["data"][CONFIG_KEY].as_str();
+    if spec.frontend.proxy.program == Some(OutsideProxy::Lvs) && config.is_some_and(uses_ipvs) {
+        let what = "kube-proxy runs in the mode ipvs, and would remove the virtual service of lvs";
+        let fix = "set frontend.proxy.program to haproxy or nginx";
+        return Err(Refusal::new("host-unfit", what, fix));
+    }
     let endpoint = shared_endpoint(spec).filter(|_| spec.frontend.vip.is_some());
-    let mut maps = facts.config_maps.iter();
-    endpoint.is_some_and(|new| maps.any(|it| it.map == ConfigMap::KubeProxy && it.server != new))
+    let Some(endpoint) = endpoint.filter(|endpoint| config_map.server != *endpoint) else {
+        return Ok(());
+    };
+    let can_fall_back = kube_proxy::can_fall_back(spec, &endpoint);
+    let is_blocking =
+        |node: &&ListedNode| !can_fall_back || (node.is_ready && undeclared.contains(node));
+    let leaving = facts.absent.iter().filter(|absent| absent.has_joined());
+    let leaving = leaving.flat_map(|absent| &absent.listed);
+    let blocking = leaving.chain(facts.other_nodes.iter().filter(is_blocking));
+    let names = some_of(blocking.map(|node| node.name.as_str()));
+    if names.is_empty() {
+        return Ok(());
+    }
+    let what = format!("kube-proxy is to use the front end, which {names} would not have");
+    let fix = if can_fall_back {
+        "for this run, every node that still runs must be in the cluster file, without state: absent"
+    } else {
+        "for this run, every node that still runs must be in the cluster file, present and \
+         reachable by ssh; give one that is gone state: absent"
+    };
+    Err(Refusal::new("node-undeclared", what, fix))
+}
+
+/// A worker that `discover` has listed may be the host of a `--member`, under another name.
+fn check_distinct_nodes(facts: &Facts) -> Result<(), Refusal> {
+    let mut members = BTreeMap::new();
+    for node in &facts.nodes {
+        let (Some(certified), name) = (&node.kubelet.node_name, &node.member.name) else {
+            continue;
+        };
+        if let Some(first) = members.insert(certified, name) {
+            let what = format!("{first} and {name} are both the Node {certified}");
+            let fix = "delete one of the two from the cluster file";
+            return Err(Refusal::new("host-unexpected", what, fix));
+        }
+    }
+    Ok(())
 }
 
 /// An outdated cluster file must not take the cluster's endpoint away.
 fn check_endpoint(spec: &ClusterSpec, facts: &Facts) -> Result<(), Refusal> {
     let live = facts.kubeadm.endpoint.as_ref();
     let live = live.filter(|it| endpoint_owner(spec, it).is_none());
+    // Such a name is replaced, like a master's address, if the file has an endpoint for that.
+    let is_replaced = facts.kubeadm.leads_to_one_master && shared_endpoint(spec).is_some();
+    let live = live.filter(|_| !is_replaced);
     let Some(live) = live.filter(|it| Some(*it) != shared_endpoint(spec).as_ref()) else {
         return Ok(());
     };

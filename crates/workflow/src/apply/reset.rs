@@ -9,18 +9,18 @@ use std::path::Path;
 use std::sync::Arc;
 
 use etcdha_clients::etcd::{self, ClusterAccess};
-use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
 use etcdha_plan::{Events, KUBELET_CONF, Plan, Step};
 
-use super::facts::{Facts, is_node};
+use super::facts::is_node;
 use super::observe::{NODE_CA, has_other_ca};
-use super::{ApplyRequest, check_hosts, observe, order, preflight, stage, wipe};
+use super::still_used::{self, Servers};
+use super::{ApplyRequest, absent, check_hosts, observe, order, preflight, stage, wipe};
 use crate::certs::last_copies::keeping_last_copies;
 use crate::cluster::declared_members::is_listed_as;
-use crate::control_plane::endpoint_owner;
 use crate::member::expected::Expected;
+use crate::member::health::ensure_user_is_accepted;
 use crate::member::phases::MemberChange;
 use crate::node::clean::{self, Prepared};
 use crate::run::{ActiveRun, RunError};
@@ -56,8 +56,7 @@ impl Reset {
         let (mut has_data, mut is_used) = (false, false);
         for member in &members {
             let node = spec.node(member);
-            has_data |=
-                !member.is_worker() && node.data_dir(&spec.etcd.data_dir)? != DataDirState::Empty;
+            has_data |= wipe::has_data(&request, member)?;
             is_used |= has_data || stat::exists(node.path(KUBELET_CONF))?;
         }
         let ends = spec.control_planes().all(|it| members.contains(it));
@@ -87,8 +86,8 @@ impl Reset {
         COMMAND.clone_into(&mut reset.plan.command);
         reset.plan.headline = reset.headline(ends);
         reset.plan.notes.extend((ends && is_used).then(|| {
-            "The cluster ends, and its CAs are deleted. A snapshot is of use only with them and the \
-             encryption configuration: copy /etc/kubernetes from a master first."
+            "The cluster ends. Its keys are kept on the hosts, in /var/lib/etcdha/backups. A snapshot \
+             is of use only with them and the encryption configuration."
                 .to_owned()
         }));
         Ok(reset)
@@ -217,28 +216,6 @@ pub(super) fn ensure_all_members(
     Err(Refusal::new("etcd-partly-reset", what, fix))
 }
 
-/// kubeadm gives a cluster without an endpoint the first master's address.
-pub(super) fn ensure_not_endpoint(
-    spec: &ClusterSpec,
-    members: &[MemberSpec],
-    facts: &Facts,
-) -> Result<(), Refusal> {
-    let servers = facts.config_maps.iter().map(|map| &map.server);
-    let mut owners = servers.filter_map(|server| endpoint_owner(spec, server));
-    let Some(owner) = owners.find(|it| members.contains(it)) else {
-        return Ok(());
-    };
-    let what = format!(
-        "the cluster's clients use {}, and would lose the API",
-        owner.name
-    );
-    Err(Refusal::new(
-        "endpoint-in-use",
-        what,
-        "give the cluster an endpoint first: etcdha apply",
-    ))
-}
-
 /// With an outdated file, the reset would take the quorum from members that are meant to stay. A
 /// cluster that does not answer has nothing to lose that way.
 async fn ensure_all_declared(request: &ApplyRequest) -> Result<(), Refusal> {
@@ -271,15 +248,21 @@ async fn plan_leaving(
     spec.members.retain(|it| !members.contains(it));
     spec.absent = members.to_vec();
     request.set_spec(spec);
+    request.are_absent_named = true;
     let (spec, access) = (&request.spec, request.etcd()?);
-    let facts = Box::pin(observe::observe(spec)).await?;
-    ensure_not_endpoint(whole, members, &facts)?;
-    check_hosts::check_leaving(spec, &facts).await?;
+    let facts = Box::pin(observe::observe(&request)).await?;
+    still_used::ensure_unused(spec, &facts, Servers::Present)?;
+    check_hosts::check_leaving(&request, &facts).await?;
+    let warning = Box::pin(absent::warn_of_last_node(&request, &facts)).await?;
     let view = etcd::observe_settled(&access).await?;
+    ensure_user_is_accepted(&view)?;
     let phases = order::leaving(&Arc::new(request), &facts, &view);
     let expected = Expected {
         control_plane: Some(facts),
         ..Expected::default()
     };
-    MemberChange::plan_from(expected, COMMAND, phases, Vec::new(), &access).await
+    let mut change =
+        MemberChange::plan_from(expected, COMMAND, phases, Vec::new(), &access).await?;
+    change.plan.notes.extend(warning);
+    Ok(change)
 }

@@ -1,8 +1,8 @@
-//! Finds the files that all masters share: keys, and what the control plane's flags name.
+//! Finds the files that all masters share: keys, and what the running control plane's pods read.
 //!
 //! They are compared by digests that each host computes, so their contents stay there.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
@@ -10,22 +10,41 @@ use etcdha_host::node::Node;
 use etcdha_host::program::digest;
 use etcdha_host::stat::{self, FileKind};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
-use etcdha_model::node_path;
+use etcdha_manifest::kubeadm::component::{ComponentPod, HostVolume};
+use etcdha_model::{NodeName, node_path};
 
 use crate::certs::issuing::ca_files;
 use crate::{Cluster, ObserveError, Refusal};
 
-/// The files by path. One with a digest must be the same on all masters; the others are only in the
-/// same volume, and are copied if they are missing.
-pub(super) type SharedFiles = BTreeMap<PathBuf, Option<String>>;
+/// What a running master has, and a new one needs.
+#[derive(Clone, Debug, Default)]
+pub(super) struct SharedFiles {
+    /// The files by path. One with a digest must be the same on all masters; the others are only in
+    /// the same volume, and are copied if they are missing.
+    files: BTreeMap<PathBuf, Option<String>>,
+    /// The volumes of the pods, other than kubeadm's own.
+    volumes: Vec<HostVolume>,
+    /// The sockets in those volumes at which another program on the host serves, as a KMS plugin.
+    sockets: BTreeSet<PathBuf>,
+}
 
-/// Lists the files of a master.
+/// What a new master lacks of that.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Missing {
+    /// The master that has it, unless that is the source of all other facts.
+    pub(super) from: Option<NodeName>,
+    pub(super) files: Vec<PathBuf>,
+    pub(super) directories: Vec<PathBuf>,
+}
+
+/// Lists the keys of a master, and what its `pods` read.
 pub(super) fn list(
     spec: &Cluster,
     source: &Node,
     config: &ClusterConfiguration,
+    pods: &[ComponentPod],
 ) -> Result<SharedFiles, ObserveError> {
-    let mut found = SharedFiles::new();
+    let mut found = SharedFiles::default();
     let mut keys = config.shared_keys();
     if let Some(key) = config.etcd_ca_key() {
         let declared = ca_files(&spec.pki).key;
@@ -38,48 +57,155 @@ pub(super) fn list(
             let fix = "masters can't join or leave without it: copy it there from another master";
             return Err(Refusal::new("shared-file-missing", what, fix).into());
         };
-        found.insert(path, Some(digest));
+        found.files.insert(path, Some(digest));
     }
-    for file in config.named_files() {
-        if stat::is_file(source.path(&file.path))? {
-            if let Some(volume) = &file.volume {
-                add_directory(source, volume, &mut found)?;
+    for pod in pods {
+        found.add_pod(source, pod, config.certificates_dir())?;
+    }
+    Ok(found)
+}
+
+impl SharedFiles {
+    fn add_pod(&mut self, source: &Node, pod: &ComponentPod, pki: &Path) -> Result<(), FileError> {
+        for file in pod.named_files(pki) {
+            if stat::is_file(source.path(&file.path))? {
+                if let Some(volume) = &file.volume {
+                    for path in files_below(source, volume)? {
+                        self.files.entry(path).or_default();
+                    }
+                }
+                let digest = digest(source.path(&file.path))?;
+                self.files.insert(file.path, digest);
             }
-            let digest = digest(source.path(&file.path))?;
-            found.insert(file.path, digest);
+        }
+        for path in pod.trusted_files() {
+            if stat::is_file(source.path(path))? {
+                self.files.entry(path.to_owned()).or_default();
+            }
+        }
+        for volume in pod.host_volumes(pki) {
+            // A sidecar may serve the socket, and it comes with the pod.
+            if !pod.has_sidecar() {
+                self.sockets.extend(sockets_at(source, &volume.path)?);
+            }
+            self.volumes.push(volume);
+        }
+        Ok(())
+    }
+}
+
+/// Returns true if a host has a path, or a writable file system for it.
+pub(super) fn can_have(node: &Node, path: &Path) -> Result<bool, FileError> {
+    Ok(stat::exists(node.path(path))? || !node.is_read_only(path)?)
+}
+
+/// Returns what a new master lacks, and refuses what it has in another form or can't be given.
+pub(super) fn missing(
+    shared: &SharedFiles,
+    source: &Node,
+    node: &Node,
+) -> Result<Missing, ObserveError> {
+    let name = &node.name;
+    let mut files = BTreeSet::new();
+    for (path, expected) in &shared.files {
+        let found = digest(node.path(path))?;
+        if found.is_none() {
+            files.insert(path.clone());
+        } else if expected.is_some() && found != *expected {
+            let what = format!(
+                "{name} has another {} than the running masters",
+                path.display()
+            );
+            let fix = format!("move it away on {name}: etcdha copies the right one");
+            return Err(Refusal::new("shared-file-differs", what, fix).into());
+        }
+    }
+    for socket in &shared.sockets {
+        if !stat::exists(node.path(socket))? {
+            let (socket, old) = (socket.display(), &source.name);
+            let what =
+                format!("the control plane of {old} uses the socket {socket}, which {name} lacks");
+            let fix = format!("start the program that serves it, such as a KMS plugin, on {name}");
+            return Err(Refusal::new("master-not-reproducible", what, fix).into());
+        }
+    }
+    let mut directories = Vec::new();
+    for volume in &shared.volumes {
+        let path = &volume.path;
+        // A volume that the host has already, such as /usr/share/zoneinfo, is the host's own.
+        if files.contains(path) || stat::exists(node.path(path))? {
+            continue;
+        }
+        match stat::at(source.path(path))?.map(|found| found.kind) {
+            Some(FileKind::Dir) if volume.is_read_only => {
+                directories.push(path.clone());
+                files.extend(files_below(source, path)?);
+            }
+            Some(FileKind::Dir) if volume.path_type == "Directory" => {
+                directories.push(path.clone());
+            }
+            Some(FileKind::File) if volume.is_read_only => files.extend([path.clone()]),
+            // The kubelet would make a directory in the place of a file that has no type.
+            Some(FileKind::File) if volume.path_type != "FileOrCreate" => {
+                let path = path.display();
+                let what = format!("the control plane writes to {path}, which {name} lacks");
+                let fix = format!("create that file on {name}");
+                return Err(Refusal::new("shared-file-missing", what, fix).into());
+            }
+            _ => {}
+        }
+    }
+    directories.sort();
+    directories.dedup();
+    let volumes = shared.volumes.iter();
+    let volumes = volumes.filter(|volume| !volume.is_for_flex_volumes());
+    for path in files.iter().chain(volumes.map(|volume| &volume.path)) {
+        if !can_have(node, path)? {
+            let (path, old) = (path.display(), &source.name);
+            let what = format!(
+                "the control plane of {old} uses {path}, which would be on a read-only file system on {name}"
+            );
+            let fix =
+                format!("put it into the image of {name}, or move it on {old}, such as to /etc");
+            return Err(Refusal::new("master-not-reproducible", what, fix).into());
+        }
+    }
+    Ok(Missing {
+        from: Some(source.name.clone()),
+        files: files.into_iter().collect(),
+        directories,
+    })
+}
+
+fn files_below(source: &Node, directory: &Path) -> Result<Vec<PathBuf>, FileError> {
+    let mut found = Vec::new();
+    if !stat::is_dir(source.path(directory))? {
+        return Ok(found);
+    }
+    for name in files::list(source.path(directory))? {
+        let path = directory.join(name);
+        match stat::link_at(source.path(&path))?.map(|found| found.kind) {
+            Some(FileKind::Dir) => found.extend(files_below(source, &path)?),
+            Some(FileKind::File) => found.push(path),
+            _ => {}
         }
     }
     Ok(found)
 }
 
-fn add_directory(source: &Node, path: &Path, found: &mut SharedFiles) -> Result<(), FileError> {
-    if !stat::is_dir(source.path(path))? {
-        return Ok(());
+/// The sockets that a volume is, or has directly in it.
+fn sockets_at(source: &Node, volume: &Path) -> Result<Vec<PathBuf>, FileError> {
+    let mut paths = vec![volume.to_owned()];
+    if stat::is_dir(source.path(volume))? {
+        let names = files::list(source.path(volume))?.into_iter();
+        paths = names.map(|name| volume.join(name)).collect();
     }
-    for name in files::list(source.path(path))? {
-        let path = path.join(name);
-        match stat::link_at(source.path(&path))?.map(|it| it.kind) {
-            Some(FileKind::Dir) => add_directory(source, &path, found)?,
-            Some(FileKind::File) => drop(found.entry(path).or_default()),
-            _ => {}
+    let mut sockets = Vec::new();
+    for path in paths {
+        let kind = stat::link_at(source.path(&path))?.map(|found| found.kind);
+        if kind == Some(FileKind::Other) {
+            sockets.push(path);
         }
     }
-    Ok(())
-}
-
-/// Returns the files that a new master lacks, and refuses one that differs.
-pub(super) fn missing(shared: &SharedFiles, node: &Node) -> Result<Vec<PathBuf>, ObserveError> {
-    let mut missing = Vec::new();
-    for (path, expected) in shared {
-        let found = digest(node.path(path))?;
-        if found.is_none() {
-            missing.push(path.clone());
-        } else if expected.is_some() && found != *expected {
-            let (name, path) = (&node.name, path.display());
-            let what = format!("{name} has another {path} than the running masters");
-            let fix = format!("move it away on {name}: etcdha copies the right one");
-            return Err(Refusal::new("shared-file-differs", what, fix).into());
-        }
-    }
-    Ok(missing)
+    Ok(sockets)
 }

@@ -5,7 +5,8 @@ use etcdha_plan::{Action, MakeLeaves, Plan, Step, Target};
 
 use super::endpoint::shared_endpoint;
 use super::facts::Facts;
-use super::{ApplyRequest, absent, addons, clients, dns, join, observe};
+use super::newcomers::Newcomers;
+use super::{ApplyRequest, absent, addons, clients, dns, http_proxy, join, kube_proxy, observe};
 use crate::frontend::files::{FrontendKind, drain_step};
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
@@ -28,8 +29,13 @@ pub enum Stage {
     Preflight,
     /// Prepares the hosts that have not joined.
     Prepare,
-    /// Puts the endpoint into kubeadm's configuration and the apiservers' certificates.
+    /// Puts the endpoint into kubeadm's configuration and the apiservers' certificates, and readies
+    /// the running masters for others.
     Configure,
+    /// Keeps the kubelets' requests for the API away from an HTTP proxy.
+    BypassProxy,
+    /// Prepares kube-proxy for the front end and the endpoint.
+    KubeProxy,
     /// Installs the front end.
     Frontend,
     /// Points kubeconfigs and ConfigMaps at the endpoint.
@@ -64,7 +70,7 @@ impl Stage {
         let spec = &request.spec;
         let facts = match initial {
             Some(facts) => facts,
-            None => &Box::pin(observe::observe(spec)).await?,
+            None => &Box::pin(self.observe(request)).await?,
         };
         let (headline, mut plan) = match self {
             Self::Packages => ("install the packages", packages(request, facts)?),
@@ -85,6 +91,14 @@ impl Stage {
             ),
             Self::Prepare => ("prepare the new hosts", prepare(spec, facts)?),
             Self::Configure => ("give the masters the endpoint", configure(spec, facts)?),
+            Self::BypassProxy => (
+                "extend the kubelets' NO_PROXY",
+                of_steps(http_proxy::plan(spec, facts)?),
+            ),
+            Self::KubeProxy => (
+                "prepare kube-proxy",
+                kube_proxy::before_frontend(spec, facts),
+            ),
             Self::Frontend => ("install the front end", frontend(spec, facts, &[])?),
             Self::Clients => ("let clients use the endpoint", clients::plan(spec, facts)),
             Self::Join => ("join the nodes", of_steps(join::nodes(request, facts))),
@@ -104,6 +118,33 @@ impl Stage {
         };
         plan.headline = headline.to_owned();
         Ok(plan)
+    }
+
+    /// Returns true if earlier phases can give it work that its prediction does not have. Otherwise
+    /// a phase that is predicted to be empty need not observe the cluster again.
+    pub(crate) fn may_gain_work(&self, request: &ApplyRequest) -> bool {
+        match self {
+            Self::Preflight
+            | Self::Declare
+            | Self::DeleteNodes
+            | Self::KubeProxy
+            | Self::Proxy
+            | Self::Addons
+            | Self::Undrain => false,
+            Self::Prepare | Self::BypassProxy => request.packages.is_some(),
+            _ => true,
+        }
+    }
+
+    async fn observe(&self, request: &ApplyRequest) -> Result<Facts, ObserveError> {
+        let mut facts = Box::pin(observe::observe(request)).await?;
+        if matches!(
+            self,
+            Self::Preflight | Self::Configure | Self::Join | Self::ControlPlane
+        ) {
+            facts.newcomers = Box::pin(Newcomers::observe(request, &facts)).await?;
+        }
+        Ok(facts)
     }
 }
 
@@ -180,6 +221,12 @@ pub(super) fn prepare(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveErro
 
 fn configure(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
     let mut plan = facts.kubeadm.update.clone();
+    plan.notes
+        .retain(|note| !facts.newcomers.outdated_notes.contains(note));
+    let record = facts.newcomers.kubeadm_config.clone();
+    let record = record.map(|step| Step::new(Target::Cluster, Action::UpdateKubeadmConfig(step)));
+    plan.steps.extend(record);
+    plan.steps.extend(facts.newcomers.elections.iter().cloned());
     let Some(endpoint) = shared_endpoint(spec) else {
         return Ok(plan);
     };
@@ -226,6 +273,7 @@ pub(super) fn frontend(
     let mut nodes = install::observe(&request)?;
     for node in &mut nodes {
         node.serves |= serving.contains(&&node.name);
+        node.may_take_name = true;
     }
     // A host that was reset by hand may have another cluster's CA in its old front end. Only a
     // prediction for a new cluster finds no CA at all.

@@ -3,8 +3,11 @@
 use etcdha_clients::apiserver::ListedNode;
 use etcdha_model::{ClusterSpec, MemberSpec};
 use etcdha_plan::{KUBELET_CONF, Step};
+use serde_json::json;
 
-use super::facts::{AbsentFacts, AbsentHost, ConfigMapFacts, NodeFacts};
+use super::facts::{AbsentFacts, AbsentHost, ConfigMapFacts, KubeProxyFacts, NodeFacts};
+use super::resolve::{NameUse, Resolved};
+use super::shared_files::Missing;
 use super::*;
 use crate::apiserver::nodes::ADMIN_CONF;
 use crate::control_plane::ConfigMap;
@@ -20,8 +23,11 @@ const M1: &str = "10.0.0.11:6443";
 
 pub(super) fn spec() -> Cluster {
     let defaults = declare::Defaults {
-        endpoint: endpoint::default_endpoint(&ClusterSpec::parse(HEAD).unwrap().spec),
-        ca: None,
+        endpoint: endpoint::default_endpoint(
+            &ClusterSpec::parse(HEAD).unwrap().spec,
+            NameUse::Shared,
+        ),
+        ..declare::Defaults::default()
     };
     let text = defaults.edited(HEAD).unwrap();
     ClusterSpec::parse(&text).unwrap().spec.into()
@@ -48,7 +54,7 @@ fn bare(member: &MemberSpec) -> NodeFacts {
         has_kubelet_flags: false,
         is_restart_due: false,
         drained: Vec::new(),
-        missing_files: Vec::from_iter((!member.is_worker()).then(|| "/ca.key".into())),
+        kubelet: kubelet::KubeletFacts::default(),
     }
 }
 
@@ -58,12 +64,11 @@ fn join(node: &mut NodeFacts, server: &str, is_master: bool) {
     if is_master {
         node.kubeconfigs.push((ADMIN_CONF, server.parse().unwrap()));
         (node.manifests, node.has_etcd) = ([true; 3], true);
-        node.missing_files.clear();
     }
 }
 
 /// A stock cluster of m1 and the workers m3 and w1. m2 is bare.
-fn stock() -> Facts {
+pub(super) fn stock() -> Facts {
     let spec = spec();
     let source = spec.members[0].name.clone();
     let api = observe::api_of(&spec, &spec.members[0], &source);
@@ -77,7 +82,20 @@ fn stock() -> Facts {
         server: M1.parse().unwrap(),
         is_restart_due: false,
     };
+    let mut newcomers = Newcomers::default();
+    for node in &nodes[1..3] {
+        let missing = Missing {
+            files: vec!["/ca.key".into()],
+            ..Missing::default()
+        };
+        newcomers.expect_missing(&node.member.name, missing);
+    }
     Facts {
+        newcomers,
+        kube_proxy: KubeProxyFacts {
+            config_map: json!({"data": {"config.conf": "mode: ''"}}),
+            daemon_set: json!({"spec": {"template": {"spec": {"containers": [{}]}}}}),
+        },
         source,
         kubeadm: observe::kubeadm(&spec, &api, Some(config)).unwrap(),
         api,
@@ -102,12 +120,16 @@ fn finished() -> Facts {
     for map in &mut facts.config_maps {
         map.server = ENDPOINT.parse().unwrap();
     }
+    for node in &mut facts.nodes {
+        node.frontend = vec!["169.254.247.1:6443".parse().unwrap()];
+    }
+    facts.newcomers = Newcomers::default();
     facts.kubeadm.endpoint = ENDPOINT.parse().ok();
     facts
 }
 
-fn steps(facts: &Facts) -> String {
-    let request = ApplyRequest {
+pub(super) fn request() -> ApplyRequest {
+    ApplyRequest {
         spec: spec(),
         file: PathBuf::new(),
         declaration: None,
@@ -121,12 +143,18 @@ fn steps(facts: &Facts) -> String {
             timeout: std::time::Duration::ZERO,
         },
         ignored_checks: Vec::new(),
+        are_absent_named: false,
         interrupted: None,
         add: add_request(),
         remove: remove_request("m1"),
-    };
+    }
+}
+
+fn steps(facts: &Facts) -> String {
+    let request = request();
     let steps = [
         join::preflight(&request, facts),
+        kube_proxy::before_frontend(&request.spec, facts).steps,
         clients::plan(&request.spec, facts).steps,
         join::nodes(&request, facts),
         join::control_planes(&request, facts),
@@ -153,11 +181,17 @@ fn the_endpoint_is_tried_on_every_node_before_anything_uses_it() {
     m3 copy 1 shared file from m1
     m2 kubeadm: join the cluster
     m2 kubeadm: start the control plane
-    m3 kubeadm: start the control plane
+    m2 let its apiserver call the kubelets
     m2 wait for 10.0.0.12:6443 (≤ 5m)
+    m2 wait until kube-controller-manager serves
+    m2 wait until kube-scheduler serves
+    m3 kubeadm: start the control plane
+    m3 let its apiserver call the kubelets
     m3 wait for 10.0.0.13:6443 (≤ 5m)
-    m2 kubeadm: mark it as a master
-    m3 kubeadm: mark it as a master
+    m3 wait until kube-controller-manager serves
+    m3 wait until kube-scheduler serves
+    m2 mark it as a master
+    m3 mark it as a master
     ");
     assert_eq!(steps(&finished()), "");
 }
@@ -175,7 +209,8 @@ fn what_a_killed_run_has_left_is_finished() {
     w1 restart the kubelet
     all restart kube-proxy with the endpoint
     all delete the join tokens of an earlier run
-    m2 kubeadm: mark it as a master
+    m2 let its apiserver call the kubelets
+    m2 mark it as a master
     ");
 }
 
@@ -256,7 +291,8 @@ fn a_host_that_is_down_is_skipped_unless_it_is_needed() {
         facts.other_nodes.extend(down.listed);
         preflight::check(&spec(), &facts, &[down.member]).map_err(|it| it.id)
     };
-    let note = "Not reachable, and left alone: m2.".to_owned();
+    let note =
+        "Not reachable, and left alone: m2. Run apply again when that has changed.".to_owned();
     assert_eq!(check(finished()), Ok(vec![note]));
     assert_eq!(check(stock()), Err("host-root-missing"));
     let mut facts = stock();
@@ -317,7 +353,7 @@ fn an_absent_master_is_no_member_and_no_endpoint() {
     let text = format!("{text}apiserver: {{controlPlaneEndpoint: '{M1}'}}\n");
     let spec = ClusterSpec::parse(&text).unwrap().spec;
     assert_eq!((spec.members.len(), spec.absent.len()), (3, 1));
-    let (endpoint, _) = endpoint::default_endpoint(&spec).unwrap();
+    let (endpoint, _) = endpoint::default_endpoint(&spec, NameUse::Shared).unwrap();
     assert_eq!(endpoint.to_string(), ENDPOINT);
 }
 
@@ -326,15 +362,28 @@ fn a_reset_takes_neither_the_endpoint_nor_a_part_of_etcd() {
     let spec = spec();
     let [m1, m2] = [0, 1].map(|index| [spec.members[index].clone()]);
     let id = |result: Result<(), crate::Refusal>| result.err().map(|it| it.id);
-    assert_eq!(
-        id(reset::ensure_not_endpoint(&spec, &m1, &stock())),
-        Some("endpoint-in-use")
-    );
-    assert_eq!(id(reset::ensure_not_endpoint(&spec, &m2, &stock())), None);
-    assert_eq!(
-        id(reset::ensure_not_endpoint(&spec, &m1, &finished())),
-        None
-    );
+    let leaving = |master: &[MemberSpec; 1], facts: &Facts, server: &str, address: &str| {
+        let way = Resolved {
+            node: spec.members[3].clone(),
+            server: server.parse().unwrap(),
+            addresses: vec![address.parse().unwrap()],
+        };
+        id(still_used::ensure_not_endpoint(
+            &spec,
+            facts,
+            &master[0],
+            &[way],
+        ))
+    };
+    let in_use = Some("endpoint-in-use");
+    assert_eq!(leaving(&m1, &stock(), M1, "10.0.0.11"), in_use);
+    assert_eq!(leaving(&m1, &stock(), "k8s.corp:6443", "10.0.0.11"), in_use);
+    assert_eq!(leaving(&m2, &stock(), M1, "10.0.0.11"), None);
+    assert_eq!(leaving(&m1, &finished(), ENDPOINT, "169.254.247.1"), None);
+    let mut facts = with_fallback();
+    facts.other_nodes.push(listed("w2", false));
+    assert_eq!(leaving(&m1, &facts, ENDPOINT, "169.254.247.1"), in_use);
+    assert_eq!(leaving(&m2, &facts, ENDPOINT, "169.254.247.1"), None);
     assert_eq!(
         id(reset::ensure_all_members(&spec, &m1, true)),
         Some("etcd-partly-reset")
@@ -366,7 +415,8 @@ fn kubeadm_and_the_kubelet_must_suit_the_cluster() {
 #[test]
 fn only_several_masters_without_an_endpoint_get_the_default() {
     let default = |text: &str| {
-        let found = endpoint::default_endpoint(&ClusterSpec::parse(text).unwrap().spec);
+        let found =
+            endpoint::default_endpoint(&ClusterSpec::parse(text).unwrap().spec, NameUse::Shared);
         found.map(|(endpoint, vip)| format!("{endpoint} {vip}"))
     };
     let stock = Some(format!("{ENDPOINT} 169.254.247.1"));
@@ -382,13 +432,106 @@ fn only_several_masters_without_an_endpoint_get_the_default() {
 fn the_defaults_can_be_added_to_a_generated_file() {
     let generated = ClusterSpec::parse(HEAD).unwrap().spec;
     let defaults = declare::Defaults {
-        endpoint: endpoint::default_endpoint(&generated),
+        endpoint: endpoint::default_endpoint(&generated, NameUse::Shared),
         ca: Some(etcdha_model::CaFiles {
             cert: "m1:/a,b/ca.crt".into(),
             key: "m1:/ca.key".into(),
         }),
+        accept: Some(vec![401]),
     };
     let before = generated.render();
     let after = defaults.edited(&before).unwrap();
-    assert_eq!(after.lines().count(), before.lines().count() + 3);
+    assert_eq!(after.lines().count(), before.lines().count() + 4);
+}
+
+/// The cluster after an `apply` that could not reach a worker.
+fn with_fallback() -> Facts {
+    let mut facts = finished();
+    let aliases = json!([{"ip": "10.0.0.11", "hostnames": ["api.prod.internal"]}]);
+    facts.kube_proxy.daemon_set["spec"]["template"]["spec"]["hostAliases"] = aliases;
+    facts
+}
+
+fn kube_proxy_steps(facts: &Facts) -> String {
+    let planned = steps(facts);
+    let lines = planned.lines().filter(|line| line.starts_with("all "));
+    Vec::from_iter(lines).join("\n")
+}
+
+#[test]
+fn masters_without_a_front_end_are_no_reason_to_restart_kube_proxy() {
+    let mut facts = finished();
+    facts.nodes[0].frontend.clear();
+    assert_eq!(steps(&facts), "");
+}
+
+#[test]
+fn a_worker_that_is_off_does_not_block_the_growth_and_is_finished_later() {
+    let mut facts = stock();
+    let off = facts.nodes.remove(3);
+    let skipped = [off.member];
+    assert_eq!(
+        preflight::check(&spec(), &facts, &skipped).unwrap().len(),
+        1
+    );
+    facts.other_nodes.extend(off.listed);
+    assert_eq!(
+        preflight::check(&spec(), &facts, &skipped).unwrap().len(),
+        1
+    );
+    insta::assert_snapshot!(kube_proxy_steps(&facts), @r"
+    all let kube-proxy fall back to 10.0.0.11
+    all restart kube-proxy with the endpoint
+    all put the endpoint into cluster-info
+    all restart kube-proxy with the endpoint
+    ");
+
+    let mut facts = with_fallback();
+    insta::assert_snapshot!(kube_proxy_steps(&facts), @r"
+    all remove kube-proxy's fallback address
+    all restart kube-proxy with the endpoint
+    ");
+    let off = facts.nodes.remove(3);
+    facts.other_nodes.extend(off.listed);
+    assert_eq!(steps(&facts), "");
+}
+
+#[test]
+fn kube_proxy_is_prepared_and_restarted_before_anything_uses_the_front_end() {
+    let mut facts = stock();
+    facts.kube_proxy.config_map["data"]["config.conf"] = "mode: ipvs".into();
+    let container = json!({"env": [{"name": "HTTPS_PROXY", "value": "http://proxy"}]});
+    facts.kube_proxy.daemon_set["spec"]["template"]["spec"]["containers"] = json!([container]);
+    insta::assert_snapshot!(kube_proxy_steps(&facts), @r"
+    all add the front end to ipvs.excludeCIDRs
+    all add the endpoint to kube-proxy's NO_PROXY
+    all restart kube-proxy with the endpoint
+    all put the endpoint into cluster-info
+    all restart kube-proxy with the endpoint
+    ");
+}
+
+#[test]
+fn a_name_that_leads_to_one_master_gets_the_front_end() {
+    let text = format!("{HEAD}apiserver: {{controlPlaneEndpoint: 'k8s.corp:6443'}}\n");
+    let declared = ClusterSpec::parse(&text).unwrap().spec;
+    let endpoint = |name_use| endpoint::default_endpoint(&declared, name_use);
+    let name = |name_use| endpoint(name_use).map(|(endpoint, _)| endpoint.to_string());
+    assert_eq!(name(NameUse::OneMaster).unwrap(), "k8s.corp:6443");
+    assert_eq!(name(NameUse::HostName).unwrap(), ENDPOINT);
+    assert_eq!(name(NameUse::Shared), None);
+    // kube-proxy keeps its server, and must still restart to see the name's new address.
+    let mut facts = finished();
+    facts.nodes[3].frontend.clear();
+    assert_eq!(steps(&facts), "all record that kube-proxy has to restart");
+}
+
+#[test]
+fn two_entries_for_one_node_are_refused() {
+    let mut facts = stock();
+    for index in [2, 3] {
+        facts.nodes[index].kubelet.node_name = Some("pi-3".to_owned());
+    }
+    let refusal = preflight::check(&spec(), &facts, &[]).unwrap_err();
+    assert_eq!(refusal.what, "m3 and w1 are both the Node pi-3");
 }

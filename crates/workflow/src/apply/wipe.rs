@@ -4,6 +4,7 @@ use std::path::Path;
 
 use etcdha_host::node::DataDirState;
 use etcdha_host::{files, stat};
+use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{ClusterId, MemberId, MemberSpec, PkiLayout, Role, Topology};
 use etcdha_plan::{
     Action, CleanFrontend, FileExpectation, KUBELET_CONF, KubeadmReset, RemoveDir, RetireMember,
@@ -11,6 +12,8 @@ use etcdha_plan::{
 };
 
 use super::ApplyRequest;
+use super::kubelet::{self, KubeletFacts};
+use super::newcomers::read_pod;
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
 use crate::member::files::MemberFiles;
@@ -26,13 +29,7 @@ pub(super) fn etcd(
     if !member.roles.contains(&Role::Etcd) {
         return Ok(Vec::new());
     }
-    let found = MemberFiles::locate(spec, member, &request.remove.backup_dir)?.map_err(|why| {
-        Refusal::new(
-            "host-unexpected",
-            format!("{}: {why}", member.name),
-            "move that file away",
-        )
-    })?;
+    let found = locate(request, member)?;
     let service = &spec.etcd.service;
     let manifest = found.pod.as_ref().map(|pod| &pod.path);
     let manifest = manifest
@@ -76,14 +73,34 @@ pub(super) fn etcd(
     Ok(actions)
 }
 
+/// Returns true if the member's host has data where its etcd really keeps it.
+pub(super) fn has_data(request: &ApplyRequest, member: &MemberSpec) -> Result<bool, ObserveError> {
+    if !member.roles.contains(&Role::Etcd) {
+        return Ok(false);
+    }
+    let data_dir = locate(request, member)?.data_dir;
+    Ok(request.spec.node(member).data_dir(&data_dir)? != DataDirState::Empty)
+}
+
+fn locate(request: &ApplyRequest, member: &MemberSpec) -> Result<MemberFiles, ObserveError> {
+    let found = MemberFiles::locate(&request.spec, member, &request.remove.backup_dir)?;
+    found.map_err(|why| {
+        let what = format!("{}: {why}", member.name);
+        Refusal::new("host-unexpected", what, "move that file away").into()
+    })
+}
+
 /// Removes the proxies, the front end and Kubernetes. kubeadm comes last: after it, nothing shows
 /// that the host was this cluster's.
 pub(super) fn node(
     spec: &Cluster,
     member: &MemberSpec,
-    certificates_dir: &Path,
+    usual_certificates_dir: &Path,
 ) -> Result<Vec<Action>, ObserveError> {
     let node = spec.node(member);
+    let apiserver = read_pod(&node, Component::Apiserver).ok();
+    let mounted = apiserver.and_then(|(pod, _)| pod.certificates_dir());
+    let certificates_dir = mounted.as_deref().unwrap_or(usual_certificates_dir);
     let mut actions = proxy::plan_removal(&node)?;
     let request = InstallRequest {
         spec: spec.with_spec(etcdha_model::ClusterSpec {
@@ -105,10 +122,14 @@ pub(super) fn node(
             .any(|name| name != "etcd")
         || (spec.topology == Topology::Stacked
             && stat::exists(node.path(certificates_dir).join("etcd"))?);
-    actions.extend(has_kubernetes.then(|| {
-        Action::KubeadmReset(KubeadmReset {
+    actions.extend(kubelet::drop_in_removals(&node)?);
+    if has_kubernetes {
+        actions.push(Action::KubeadmReset(KubeadmReset {
             certificates_dir: certificates_dir.to_owned(),
-        })
-    }));
+            cri_socket: KubeletFacts::observe(&node)?
+                .cri_socket()
+                .map(str::to_owned),
+        }));
+    }
     Ok(actions)
 }

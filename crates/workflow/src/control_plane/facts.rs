@@ -8,14 +8,14 @@ use etcdha_model::{Endpoint, Host, NodeName};
 
 /// A component that works on one master at a time.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Component {
+pub(crate) struct Component {
     /// The name of its program and of its manifest.
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// The default port of its health checks.
-    pub(super) port: u16,
+    pub(crate) port: u16,
 }
 
-pub(super) const ELECTED: [Component; 2] = [
+pub(crate) const ELECTED: [Component; 2] = [
     Component {
         name: "kube-controller-manager",
         port: 10257,

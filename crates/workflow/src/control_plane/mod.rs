@@ -17,8 +17,8 @@ use etcdha_clients::apiserver::ListedNode;
 use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
 pub(crate) use evaluate::some_of;
 pub use evaluate::{ControlPlaneStatus, Weakness, evaluate};
-pub(crate) use facts::ConfigMap;
 pub use facts::ControlPlaneFacts;
+pub(crate) use facts::{ConfigMap, ELECTED};
 pub(crate) use observe::named_server;
 pub use observe::observe;
 

@@ -277,7 +277,9 @@ impl MemberChange {
         let mut results: Vec<PhaseResult> = Vec::new();
         let mut phases = self.phases.into_iter();
         while let Some((phase, mut planned)) = phases.next() {
-            if results.iter().any(|result| !result.outcomes.is_empty()) {
+            let stays_empty = planned.plan.is_empty()
+                && matches!(&phase, Phase::Apply(request, stage) if !stage.may_gain_work(request));
+            if !stays_empty && results.iter().any(|result| !result.outcomes.is_empty()) {
                 let mut real = Expected::default();
                 let planning = Box::pin(phase.plan(&self.access, &mut real));
                 (run, planned) = run.plan_next(planning).await?;

@@ -11,10 +11,9 @@ use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod};
 use etcdha_manifest::{EtcdService, EtcdSettings, settings_of_process};
 use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec, PairFiles};
-use zeroize::Zeroizing;
 
 use super::etcd_service;
-use super::files::{MANIFEST_DIR, if_readable};
+use super::files::{MANIFEST_DIR, environment_of};
 
 /// The files that start a member.
 #[derive(Clone, Debug)]
@@ -169,16 +168,11 @@ impl EtcdSetup {
     ) -> Result<Option<(Process, EtcdSettings)>, FileError> {
         let config = self.service.as_ref().and_then(EtcdService::config_path);
         for process in node.processes("etcd")? {
-            let path = PathBuf::from(format!("/proc/{}/environ", process.pid));
-            let Some(bytes) = if_readable(node.read(&path))?.flatten().map(Zeroizing::new) else {
+            let Some(variables) = environment_of(node, &process)? else {
                 continue;
             };
-            let entries = bytes.split(|byte| *byte == 0).filter_map(|entry| {
-                let (name, value) = str::from_utf8(entry).ok()?.split_once('=')?;
-                Some((name.to_owned(), value.to_owned()))
-            });
             let arguments = process.argv.get(1..).unwrap_or_default();
-            let started = settings_of_process(arguments, &entries.collect()).unwrap_or_default();
+            let started = settings_of_process(arguments, &variables).unwrap_or_default();
             let shares = |flag| {
                 started
                     .get(flag)

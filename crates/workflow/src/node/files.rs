@@ -1,10 +1,11 @@
 //! Where a member's files are on its host, and what the cluster file says about its pod.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
-use etcdha_host::node::Node;
+use etcdha_host::node::{Node, Process};
 use etcdha_manifest::kubeadm::{KubeconfigServerError, server_of};
 use etcdha_manifest::{
     ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, UnitConfig, UrlForms,
@@ -59,6 +60,22 @@ pub(crate) fn kubeconfig_server(
     // It may hold a private key.
     let text = node.read(Path::new(path))?.map(Zeroizing::new);
     Ok(text.map(|text| server_of(&text)))
+}
+
+/// Returns the variables that a process was started with; `None` if they can't be read.
+pub(crate) fn environment_of(
+    node: &Node,
+    process: &Process,
+) -> Result<Option<BTreeMap<String, String>>, FileError> {
+    let path = PathBuf::from(format!("/proc/{}/environ", process.pid));
+    let bytes = if_readable(node.read(&path))?.flatten().map(Zeroizing::new);
+    Ok(bytes.map(|bytes| {
+        let entries = bytes.split(|byte| *byte == 0).filter_map(|entry| {
+            let (name, value) = str::from_utf8(entry).ok()?.split_once('=')?;
+            Some((name.to_owned(), value.to_owned()))
+        });
+        entries.collect()
+    }))
 }
 
 /// Returns the step that removes a file of a node and keeps a backup; `None` if there is no such file.

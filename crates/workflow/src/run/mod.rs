@@ -10,6 +10,7 @@ mod unfinished;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
 
 pub use active::ActiveRun;
 use baseline::Baseline;
@@ -34,6 +35,8 @@ pub struct Invocation {
     pub arguments: Vec<String>,
     /// The receipt that `resume` continues.
     pub resumed: Option<Receipt>,
+    /// The value of `--timeout`; zero for a command that has no such flag.
+    pub timeout: Duration,
 }
 
 /// The state of one command.

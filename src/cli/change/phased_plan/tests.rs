@@ -32,6 +32,8 @@ fn join(node: &str, part: JoinPart) -> Step {
         server: api().url,
         config: String::new(),
         ignored_checks: Vec::new(),
+        patches: etcdha_plan::Transient::default(),
+        more_patches: None,
     };
     Step::new(node, Action::KubeadmJoin(Box::new(join)))
 }
@@ -59,6 +61,7 @@ fn departure(node: &str) -> [Plan; 2] {
     });
     let reset = Action::KubeadmReset(KubeadmReset {
         certificates_dir: "/etc/kubernetes/pki".into(),
+        cri_socket: None,
     });
     let delete = Action::DeleteNode(DeleteNode {
         api: api(),
@@ -90,6 +93,7 @@ fn change(workers: usize) -> Plan {
     let copy = Action::CopyFromMaster(CopyFromMaster {
         from: "m1".parse().unwrap(),
         paths: vec!["/pki/ca.key".into(), "/pki/sa.key".into()],
+        directories: Vec::new(),
     });
     let joins = names("new").map(|name| join(&name, JoinPart::Node));
     let first = [Step::new("m2", copy), join("m2", JoinPart::Node)];

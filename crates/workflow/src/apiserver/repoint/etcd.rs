@@ -7,7 +7,6 @@ use etcdha_model::ClientUrl;
 use etcdha_plan::EtcdUse;
 
 use super::observed::{EtcdProbe, Migration};
-use crate::apiserver::nodes::OBSERVE_TIMEOUT;
 
 /// Key prefixes that their writers renew within seconds, or that nothing relies on.
 const EPHEMERAL_PREFIXES: [&str; 3] = ["leases/", "masterleases/", "events/"];
@@ -21,7 +20,7 @@ pub(super) async fn probe_servers(
     urls: &[ClientUrl],
     stand_in: impl Fn(&ClientUrl) -> Option<ClientUrl>,
 ) -> Vec<(ClientUrl, Result<EtcdProbe, String>)> {
-    let access = etcd.access(hosts, node, OBSERVE_TIMEOUT);
+    let access = etcd.access(hosts, node, hosts.request_timeout());
     let mut found = Vec::new();
     for url in urls {
         let other = stand_in(url);
@@ -57,7 +56,7 @@ async fn probe(url: &ClientUrl, access: &ClusterAccess) -> Result<EtcdProbe, Clu
 
 /// Client URLs of every member of an etcd.
 pub(super) async fn listed_urls(hosts: &Hosts, node: &Node, etcd: &EtcdUse) -> Vec<ClientUrl> {
-    let Ok(access) = etcd.access(hosts, node, OBSERVE_TIMEOUT) else {
+    let Ok(access) = etcd.access(hosts, node, hosts.request_timeout()) else {
         return Vec::new();
     };
     let view = etcd::observe(&access).await;
@@ -94,7 +93,7 @@ async fn first_connection(
     etcd: &EtcdUse,
 ) -> Result<Connection, String> {
     let access = etcd
-        .access(hosts, node, OBSERVE_TIMEOUT)
+        .access(hosts, node, hosts.request_timeout())
         .map_err(|error| error.to_string())?;
     let mut last = "it has no etcd server".to_owned();
     for url in &access.endpoints {

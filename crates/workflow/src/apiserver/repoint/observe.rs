@@ -20,9 +20,8 @@ use super::{RepointRequest, ServerSelection, desired};
 use crate::ObserveError;
 use crate::Refusal;
 use crate::apiserver::nodes::{
-    ApiserverManifest, ApiserverSettings, FoundManifest, OBSERVE_TIMEOUT, control_plane,
-    credential_candidates, file_problems, find_manifest, read_manifest, running_flags,
-    select_credentials,
+    ApiserverManifest, ApiserverSettings, FoundManifest, control_plane, credential_candidates,
+    file_problems, find_manifest, read_manifest, running_flags, select_credentials,
 };
 use crate::node::files::operator_node;
 use crate::receipts::owner::is_for_other_cluster;
@@ -195,7 +194,7 @@ impl Observer<'_> {
 
     async fn ready(&self, target: &ApiserverTarget) -> Result<(), String> {
         let access = target
-            .access(self.hosts, self.nodes, OBSERVE_TIMEOUT)
+            .access(self.hosts, self.nodes, self.hosts.request_timeout())
             .map_err(|error| error.to_string())?;
         ensure_ready(&access).await
     }

@@ -13,7 +13,8 @@ use etcdha_plan::{
 use observe::Bare;
 pub(super) use observe::is_due;
 
-use super::{ApplyRequest, COMMAND, addons, check_hosts, join, stage};
+use super::shared_files::Missing;
+use super::{ApplyRequest, COMMAND, addons, check_hosts, http_proxy, join, stage};
 use crate::ObserveError;
 use crate::frontend::proxy;
 use crate::run::{ActiveRun, RunError};
@@ -132,7 +133,11 @@ impl Phase {
                 steps.retain(|_| !bare.is_resumed);
                 ("check the masters", stage::of_steps(steps))
             }
-            Self::Prepare => ("prepare the hosts", stage::prepare(spec, facts)?),
+            Self::Prepare => {
+                let mut plan = stage::prepare(spec, facts)?;
+                plan.steps.extend(http_proxy::plan(spec, facts)?);
+                ("prepare the hosts", plan)
+            }
             Self::Declare => ("complete the cluster file", stage::declare(request)),
             Self::EtcdCertificates => {
                 let plan;
@@ -184,8 +189,12 @@ fn init(bare: &Bare, part: InitPart) -> Step {
 fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Plan, ObserveError> {
     let mut facts = bare.facts.clone();
     facts.nodes.retain(|node| node.member.name != facts.source);
-    for node in facts.nodes.iter_mut().filter(|it| it.is_new_master()) {
-        node.missing_files = facts.kubeadm.config.shared_keys();
+    for node in facts.nodes.iter().filter(|it| it.is_new_master()) {
+        let missing = Missing {
+            files: facts.kubeadm.config.shared_keys(),
+            ..Missing::default()
+        };
+        facts.newcomers.expect_missing(&node.member.name, missing);
     }
     let phases = [
         ("join the nodes", join::nodes(request, &facts)),

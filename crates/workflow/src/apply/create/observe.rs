@@ -4,6 +4,7 @@ use std::path::Path;
 
 use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat};
+use etcdha_manifest::kubeadm::component::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi};
 use etcdha_model::{KubernetesVersion, MemberSpec, Topology};
 use etcdha_plan::{FirstMember, KubeadmInit, Plan};
@@ -11,10 +12,11 @@ use serde_json::Value;
 
 use super::etcd::{self, EtcdHost};
 use crate::apiserver::nodes::ADMIN_CONF;
-use crate::apply::facts::{Facts, KubeadmFacts, NodeFacts, is_node};
+use crate::apply::facts::{Facts, KubeProxyFacts, KubeadmFacts, NodeFacts, is_node};
 use crate::apply::inputs::unusable_config;
+use crate::apply::newcomers::Newcomers;
 use crate::apply::observe::{NODE_CA, api_of, etcd_hosts, observe_node};
-use crate::apply::{ApplyRequest, absent, check_hosts, preflight};
+use crate::apply::{ApplyRequest, absent, check_hosts, preflight, shared_files};
 use crate::kubeadm::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
 use crate::{Cluster, ObserveError, Refusal};
 
@@ -79,7 +81,7 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
         }
     }
     for member in &spec.absent {
-        if absent::observe(spec, member, &[], None)?.has_joined() {
+        if absent::observe(request, member, &[], None)?.has_joined() {
             return Err(has_cluster(member, "is a node of a cluster").into());
         }
     }
@@ -99,11 +101,15 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
         api: api_of(spec, first, &first.name),
         kubeadm: KubeadmFacts {
             endpoint: spec.control_plane_endpoint(),
+            leads_to_one_master: false,
+            text: String::new(),
             update: Plan::default(),
             config: config.cluster.clone(),
             api,
         },
         config_maps: Vec::new(),
+        kube_proxy: KubeProxyFacts::default(),
+        newcomers: Newcomers::default(),
         addons: Value::Null,
         other_nodes: Vec::new(),
         has_tokens: false,
@@ -113,6 +119,7 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     };
     preflight::check_nodes(&facts)?;
     ensure_named_files(spec, first, &config)?;
+    ensure_flex_volume_dir(spec, first, &config)?;
     Ok(Bare {
         facts,
         config,
@@ -198,4 +205,23 @@ fn ensure_named_files(
         }
     }
     Ok(())
+}
+
+/// Without that directory, the kubelet would never start the controller manager.
+fn ensure_flex_volume_dir(
+    spec: &Cluster,
+    first: &MemberSpec,
+    config: &InitConfig,
+) -> Result<(), ObserveError> {
+    let path = config.cluster.flex_volume_dir();
+    if shared_files::can_have(&spec.node(first), &path)? {
+        return Ok(());
+    }
+    let (name, path) = (&first.name, path.display());
+    let what = format!("the controller manager needs {path}, which is read-only on {name}");
+    let fix = format!(
+        "in the file under kubeadm.config, set {FLEX_VOLUME_FLAG} in controllerManager.extraArgs \
+         to {WRITABLE_FLEX_VOLUME_DIR}"
+    );
+    Err(Refusal::new("host-unexpected", what, fix).into())
 }

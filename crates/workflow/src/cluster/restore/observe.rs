@@ -31,8 +31,8 @@ use super::observed::{
 };
 use super::{bootstrap_guard, etcd_pod, etcd_unit, running, undeclared, urls};
 use crate::apiserver::nodes::{
-    FoundManifest, OBSERVE_TIMEOUT, control_plane, credential_candidates, find_manifest,
-    find_manifest_in, select_credentials,
+    FoundManifest, control_plane, credential_candidates, find_manifest, find_manifest_in,
+    select_credentials,
 };
 use crate::node::files::{MANIFEST_DIR, operator_node};
 use crate::snapshot;
@@ -336,7 +336,7 @@ async fn apiserver(
         select_credentials(&spec.hosts, member, &manifest.settings, candidates, &nodes).await;
     seen.ready = match &seen.target {
         None => Err("there is no CA to verify it with".to_owned()),
-        Some(target) => match target.access(&spec.hosts, &nodes, OBSERVE_TIMEOUT) {
+        Some(target) => match target.access(&spec.hosts, &nodes, spec.hosts.request_timeout()) {
             Ok(access) => ensure_ready(&access).await,
             Err(error) => Err(error.to_string()),
         },

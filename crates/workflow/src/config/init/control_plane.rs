@@ -124,16 +124,6 @@ pub(super) fn read(files: &ControlPlaneFiles<'_>) -> ControlPlaneFacts {
     facts
 }
 
-/// The release of an apiserver's manifest, and its flags other than kubeadm's own.
-pub(crate) fn apiserver_settings(pod: &StaticPod) -> (Option<KubernetesVersion>, Vec<ExtraArg>) {
-    let facts = read(&ControlPlaneFiles {
-        apiserver: pod,
-        controller_manager: None,
-        admin_conf: None,
-    });
-    (facts.version, facts.extra_args)
-}
-
 impl ControlPlaneFacts {
     /// Adopts the names and the DNS domain in the apiserver's certificate.
     ///

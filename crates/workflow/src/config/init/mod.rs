@@ -20,7 +20,6 @@ mod urls;
 mod workers;
 mod write;
 
-pub(crate) use control_plane::apiserver_settings;
 pub use error::InitError;
 pub use host::{HostReading, finish, read_host, read_hosts};
 pub use merge::Contradiction;

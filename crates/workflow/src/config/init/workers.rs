@@ -5,14 +5,13 @@ use etcdha_model::{ClusterSpec, MemberSpec, Role};
 
 use crate::Cluster;
 use crate::apiserver::api::Api;
-use crate::apiserver::nodes::OBSERVE_TIMEOUT;
 use crate::control_plane::is_node_of;
 
 /// Adds to `spec` the workers that it does not name yet, and returns notes for the operator.
 /// `found` is the cluster as it was read from its hosts. An API that is down is only noted: the
 /// cluster file is needed most on such a day.
 pub async fn add_workers(found: &Cluster, spec: &mut ClusterSpec) -> Vec<String> {
-    let nodes = match Api::find(found, None, OBSERVE_TIMEOUT) {
+    let nodes = match Api::find(found, None, found.hosts.request_timeout()) {
         Ok(Some(api)) => {
             api.query(|access| async move { list_nodes(&access).await })
                 .await

@@ -1,9 +1,11 @@
 //! The `/etc/hosts` entry for the control plane's name: on a worker it resolves to the virtual
 //! address, on a master to the master itself.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostName, HostsError};
+use etcdha_manifest::frontend::hosts_lines;
 use etcdha_model::{ClusterSpec, Host, MemberSpec, NodeName, Role, file_text};
 
 use super::NodeFile;
@@ -106,13 +108,31 @@ pub(crate) fn name_conflict(
     }))
 }
 
+/// Returns the hosts file in which no line outside the block maps one of the names to a master.
+///
+/// # Errors
+/// If a block marker lacks its counterpart.
+pub(crate) fn without_masters_lines(
+    spec: &ClusterSpec,
+    found: &[u8],
+    names: &[HostName],
+) -> Result<Vec<u8>, HostsError> {
+    let is_masters = |address: IpAddr| {
+        let mut masters = spec.control_planes().chain(&spec.absent);
+        address.is_loopback() || masters.any(|master| master.addresses().any(|own| own == address))
+    };
+    let mut conflicts = hosts::conflicts(BlockKind::Frontend, found, names)?;
+    conflicts.retain(|conflict| conflict.address.parse().is_ok_and(is_masters));
+    Ok(hosts_lines::take_over(found, &conflicts))
+}
+
 /// Returns the hosts file with `names` in its block, or without the block if `names` is empty.
 ///
 /// # Errors
 /// If a block marker lacks its counterpart.
 pub(crate) fn hosts(found: &[u8], names: &[HostName]) -> Result<NodeFile, HostsError> {
     let bytes = match names {
-        [] => hosts::without_block(BlockKind::Frontend, found)?,
+        [] => hosts_lines::give_back(&hosts::without_block(BlockKind::Frontend, found)?),
         names => hosts::with_block(BlockKind::Frontend, found, names)?,
     };
     let what = match names {

@@ -23,6 +23,7 @@ use etcdha_model::{ClusterSpec, Frontend, MemberSpec, NodeName, PlaneChoice, dec
 use etcdha_plan::{Action, SetDrained, Step};
 pub(crate) use hosts::{
     HOSTS, hosts, is_first_master, name_conflict, names, port_differs, resolves_to_self,
+    without_masters_lines,
 };
 pub use proxies::ProxyKind;
 pub(crate) use proxies::{ProxyRequest, proxy_configuration, proxy_files};

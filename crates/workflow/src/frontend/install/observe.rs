@@ -54,6 +54,8 @@ pub struct ObservedNode {
     pub has_ip_vs: Option<bool>,
     /// True if it has a kube-apiserver manifest.
     pub serves: bool,
+    /// True if lines of `/etc/hosts` that map the endpoint's name to a master may lose that name.
+    pub may_take_name: bool,
     /// True if another node's apiserver accepts its connections. Tried only from the first master,
     /// and only if no apiserver was found on the hosts.
     pub reaches_apiserver: bool,
@@ -298,6 +300,7 @@ fn observe_node(node: &Node) -> Result<ObservedNode, FileError> {
         has_client: has(CONFIG_DIR, "client.crt")? && has(CONFIG_DIR, "client.key")?,
         has_ip_vs: has_ip_vs(&node.path("/lib/modules"))?,
         serves: has(MANIFEST_DIR, "kube-apiserver.yaml")?,
+        may_take_name: false,
         reaches_apiserver: false,
         kubelet_server: if_readable(kubeconfig_server(node, KUBELET_CONF))?
             .flatten()

@@ -362,6 +362,14 @@ impl NodePlanner<'_> {
         let found = self.node.files.get(Path::new(HOSTS));
         let found = found.map_or(&empty, |found| &found.bytes);
         let broken_block = |error: hosts::HostsError| hosts_unusable(self.node, &error);
+        let freed = |text: &[u8]| {
+            if !self.node.may_take_name {
+                return Ok(text.to_owned());
+            }
+            frontend::files::without_masters_lines(&self.request.spec, text, &names)
+                .map_err(broken_block)
+        };
+        let found = &freed(found)?;
         if let Some(refusal) = frontend::files::name_conflict(
             hosts::BlockKind::Frontend,
             &self.node.name,
@@ -379,7 +387,8 @@ impl NodePlanner<'_> {
         let mut steps = Vec::from_iter(self.write(&file)?);
         for (path, template) in &self.node.files {
             if is_hosts_file(path) && *path != file.path {
-                let file = frontend::files::hosts(&template.bytes, &names).map_err(broken_block)?;
+                let file = frontend::files::hosts(&freed(&template.bytes)?, &names)
+                    .map_err(broken_block)?;
                 steps.extend(self.write(&at_path(file, path))?);
             }
         }

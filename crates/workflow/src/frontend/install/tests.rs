@@ -40,6 +40,7 @@ fn nodes(request: &InstallRequest) -> Vec<ObservedNode> {
         has_client: false,
         has_ip_vs: Some(true),
         serves: member.name.as_str() == "m1",
+        may_take_name: false,
         reaches_apiserver: false,
         kubelet_server: None,
         has_joined: false,

@@ -1,0 +1,171 @@
+//! Finds what a component's pod needs on its host.
+
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use super::{ComponentPod, TRUST_STORES, flag_values, items};
+
+/// The certificates that each master has of its own, below `certificatesDir`.
+const OWN_CERTIFICATES: [&str; 9] = [
+    "apiserver.crt",
+    "apiserver.key",
+    "apiserver-etcd-client.crt",
+    "apiserver-etcd-client.key",
+    "apiserver-kubelet-client.crt",
+    "apiserver-kubelet-client.key",
+    "front-proxy-client.crt",
+    "front-proxy-client.key",
+    "etcd",
+];
+
+/// The kubeconfigs that kubeadm writes for each master.
+const OWN_KUBECONFIGS: [&str; 3] = [
+    "/etc/kubernetes/admin.conf",
+    "/etc/kubernetes/controller-manager.conf",
+    "/etc/kubernetes/scheduler.conf",
+];
+
+/// Flags that name what a component writes.
+const OUTPUT_FLAGS: [&str; 4] = ["audit-log-path", "cert-dir", "log-dir", "log-file"];
+
+/// A file that a flag of a control plane component names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NamedFile {
+    /// Its path on the host.
+    pub path: PathBuf,
+    /// The read-only volume that it is in. It may refer to other files there.
+    pub volume: Option<PathBuf>,
+}
+
+/// A path of the host that is mounted into a container.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HostVolume {
+    /// The volume's name.
+    pub name: String,
+    /// The path on the host.
+    pub path: PathBuf,
+    /// The path in the container.
+    pub mount_path: PathBuf,
+    /// True if the container can't write to it.
+    pub is_read_only: bool,
+    /// Its `hostPath.type`, which is empty if nothing is checked or created.
+    pub path_type: String,
+}
+
+impl ComponentPod {
+    /// The host's paths that its containers mount, other than those that kubeadm provides.
+    pub fn host_volumes(&self, certificates_dir: &Path) -> Vec<HostVolume> {
+        let containers = self.containers();
+        let mut volumes: Vec<_> = containers
+            .flat_map(|container| self.mounts(container))
+            .collect();
+        volumes.retain(|volume| {
+            let mut provided = TRUST_STORES.iter().chain(&OWN_KUBECONFIGS);
+            !certificates_dir.starts_with(&volume.path)
+                && !is_own(&volume.path, certificates_dir)
+                && !provided.any(|path| volume.path == Path::new(path))
+        });
+        volumes
+    }
+
+    /// The files that the flags of its containers name, and that all masters must have.
+    pub fn named_files(&self, certificates_dir: &Path) -> Vec<NamedFile> {
+        let mut files = Vec::new();
+        for container in self.containers() {
+            let words = items(&container["command"]).chain(items(&container["args"]));
+            let mut flags = flag_values(words.filter_map(Value::as_str));
+            if container["name"] == self.component.name() {
+                flags.clone_from(&self.flags);
+            }
+            let volumes = self.mounts(container);
+            for (name, values) in &flags {
+                for value in values {
+                    files.extend(files_named_by(name, value, &volumes, certificates_dir));
+                }
+            }
+        }
+        files
+    }
+
+    /// The files in the host's trust stores that its flags name.
+    pub fn trusted_files(&self) -> impl Iterator<Item = &Path> {
+        let paths = self.flags.values().flatten().map(Path::new);
+        paths.filter(|path| TRUST_STORES.iter().any(|store| path.starts_with(store)))
+    }
+
+    /// The directory on the host that has the cluster's CA.
+    pub fn certificates_dir(&self) -> Option<PathBuf> {
+        let volumes = self.mounts(self.container());
+        let volume = volumes
+            .into_iter()
+            .find(|volume| volume.name == "k8s-certs");
+        volume.map(|volume| volume.path)
+    }
+
+    pub(super) fn mounts(&self, container: &Value) -> Vec<HostVolume> {
+        let mounts = items(&container["volumeMounts"]).filter_map(|mount| {
+            let mut volumes = items(&self.document["spec"]["volumes"]);
+            let source = &volumes.find(|volume| volume["name"] == mount["name"])?["hostPath"];
+            let mut path = PathBuf::from(source["path"].as_str()?);
+            path.extend(mount["subPath"].as_str());
+            Some(HostVolume {
+                name: mount["name"].as_str()?.to_owned(),
+                path,
+                mount_path: mount["mountPath"].as_str()?.into(),
+                is_read_only: mount["readOnly"] == true,
+                path_type: source["type"].as_str().unwrap_or_default().to_owned(),
+            })
+        });
+        mounts.collect()
+    }
+}
+
+/// Follows the paths in a flag's value through the volumes to the host. The files that kubeadm
+/// makes for each master are left out.
+pub(in crate::kubeadm) fn files_named_by(
+    flag: &str,
+    value: &str,
+    volumes: &[HostVolume],
+    certificates_dir: &Path,
+) -> Vec<NamedFile> {
+    if OUTPUT_FLAGS.contains(&flag) {
+        return Vec::new();
+    }
+    // Some flags take lists, such as CERT,KEY:NAME.
+    let paths = value.split([',', ':']).map(Path::new);
+    let files = paths.filter_map(|path| on_host(path, volumes, certificates_dir));
+    files
+        .filter(|file| !is_own(&file.path, certificates_dir))
+        .collect()
+}
+
+fn on_host(in_pod: &Path, volumes: &[HostVolume], certificates_dir: &Path) -> Option<NamedFile> {
+    let containing = volumes
+        .iter()
+        .filter_map(|volume| Some((volume, in_pod.strip_prefix(&volume.mount_path).ok()?)));
+    let Some((volume, rest)) = containing.min_by_key(|(_, rest)| rest.components().count()) else {
+        return in_pod.starts_with(certificates_dir).then(|| NamedFile {
+            path: in_pod.to_owned(),
+            volume: None,
+        });
+    };
+    if TRUST_STORES
+        .iter()
+        .any(|store| volume.path == Path::new(store))
+    {
+        return None;
+    }
+    let is_shared = volume.is_read_only && !certificates_dir.starts_with(&volume.path);
+    Some(NamedFile {
+        // A volume may be the file itself.
+        path: volume.path.components().chain(rest.components()).collect(),
+        volume: is_shared.then(|| volume.path.clone()),
+    })
+}
+
+fn is_own(path: &Path, certificates_dir: &Path) -> bool {
+    let mut certificates = OWN_CERTIFICATES.iter();
+    certificates.any(|name| path.starts_with(certificates_dir.join(name)))
+        || OWN_KUBECONFIGS.iter().any(|own| path == Path::new(own))
+}

@@ -1,0 +1,55 @@
+//! Gives a Node the labels of a master, which is the last step of its join.
+//!
+//! kubeadm's own phase for this would also taint the Node and exclude it from load balancers. That
+//! would take the pods and the traffic away from a node that has been a worker.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::Operation;
+use crate::apiserver::ApiClient;
+use crate::context::Context;
+use crate::engine::Progress;
+use crate::step::{Outcome, Reversibility, StepError};
+
+/// The Node and its new labels. Its other labels and its taints stay.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MarkMaster {
+    /// The apiserver to use.
+    pub api: ApiClient,
+    /// The name of the Node.
+    pub node: String,
+    /// The labels to set.
+    pub labels: BTreeMap<String, String>,
+}
+
+impl fmt::Display for MarkMaster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "mark it as a master")
+    }
+}
+
+impl Operation for MarkMaster {
+    fn reversibility(&self) -> Reversibility {
+        Reversibility::Irreversible("etcdha reset")
+    }
+
+    async fn run(
+        &self,
+        context: &mut Context,
+        _on: &str,
+        _progress: &dyn Fn(Progress),
+    ) -> Result<Outcome, StepError> {
+        let path = format!("/api/v1/nodes/{}", self.node);
+        let patch = json!({"metadata": {"labels": self.labels}});
+        self.api.access(context)?.patch(&path, &patch).await?;
+        Ok(Outcome::Plain)
+    }
+
+    async fn undo(&self, _: &Context, on: &str, _: &Outcome) -> Result<(), StepError> {
+        Err(StepError::Missing(format!("{on} may be a master by now")))
+    }
+}

@@ -1,0 +1,264 @@
+//! Reads the running master that new ones are to be like.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::Path;
+
+use etcdha_clients::apiserver::{ApiAccess, ApiError, config_map_entry};
+use etcdha_host::node::Node;
+use etcdha_host::probe;
+use etcdha_manifest::kubeadm::KubeletConfiguration;
+use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
+use etcdha_manifest::patch::{Edit, patch};
+use etcdha_model::{KubernetesVersion, MemberSpec, file_text};
+use etcdha_plan::{Action, FileExpectation, Step, WaitLease, WriteFile};
+use serde_json::Value;
+
+use crate::apply::ApplyRequest;
+use crate::apply::facts::{Facts, NodeFacts};
+use crate::apply::kubelet::{self, KubeletFacts};
+use crate::apply::observe::{self, no_apiserver};
+use crate::apply::shared_files::{self, SharedFiles};
+use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE};
+use crate::{ObserveError, Refusal};
+
+/// Longest wait for a component that has restarted to renew its lease, in seconds.
+const ELECTION_TIMEOUT: u64 = 180;
+
+/// The running master. Only `member`, `kubelet` and `shared_kubelet` are read for workers alone.
+pub(super) struct Model {
+    pub(super) member: MemberSpec,
+    /// The name of its Node.
+    pub(super) node_name: String,
+    /// The Nodes of all masters that have joined, by the names of the Nodes.
+    pub(super) nodes: BTreeMap<String, Value>,
+    /// Its pods, in the order of [`Component::ALL`].
+    pub(super) pods: Vec<ComponentPod>,
+    pub(super) kubelet: KubeletFacts,
+    /// The variables that its kubelet's unit sets.
+    pub(super) kubelet_variables: BTreeMap<String, String>,
+    /// The configuration that kubeadm gives the kubelet of each new node.
+    pub(super) shared_kubelet: KubeletConfiguration,
+    /// The addresses in its flags that its host has and the cluster file lacks.
+    pub(super) other_addresses: Vec<IpAddr>,
+    /// Its manifests that are neither etcd's, the control plane's nor etcdha's.
+    pub(super) other_manifests: Vec<String>,
+    pub(super) files: SharedFiles,
+    /// The steps that switch leader election on, wherever a running master has it off.
+    pub(super) elections: Vec<Step>,
+}
+
+impl Model {
+    pub(super) async fn observe(
+        request: &ApplyRequest,
+        facts: &Facts,
+    ) -> Result<Self, ObserveError> {
+        let access = &observe::access(request, facts)?;
+        let spec = &request.spec;
+        let master = choose(facts)?;
+        let unanswered = |error: ApiError| no_apiserver(&[error.to_string()]);
+        let mut model = Self {
+            member: master.member.clone(),
+            node_name: master.node_name().to_owned(),
+            nodes: BTreeMap::new(),
+            pods: Vec::new(),
+            kubelet: master.kubelet.clone(),
+            kubelet_variables: BTreeMap::new(),
+            shared_kubelet: shared_kubelet(facts, access).await.map_err(unanswered)?,
+            other_addresses: Vec::new(),
+            other_manifests: Vec::new(),
+            files: SharedFiles::default(),
+            elections: Vec::new(),
+        };
+        if !facts.masters().any(NodeFacts::is_joining) {
+            return Ok(model);
+        }
+        for master in facts.masters().filter(|master| master.has_joined()) {
+            let name = master.node_name();
+            let object = access.object(&format!("/api/v1/nodes/{name}")).await;
+            let object = object.map_err(unanswered)?.unwrap_or_default();
+            model.nodes.insert(name.to_owned(), object);
+        }
+        let node = spec.node(&master.member);
+        model.read_host(&node, facts)?;
+        model.files = shared_files::list(spec, &node, &facts.kubeadm.config, &model.pods)?;
+        for master in facts.masters().filter(|master| master.is_marked()) {
+            let node = spec.node(&master.member);
+            ensure_same_release(&node, facts)?;
+            model.elections.extend(elections(&node, facts)?);
+        }
+        Ok(model)
+    }
+
+    /// Its Node.
+    pub(super) fn node(&self) -> &Value {
+        self.nodes.get(&self.node_name).unwrap_or(&Value::Null)
+    }
+
+    fn read_host(&mut self, node: &Node, facts: &Facts) -> Result<(), ObserveError> {
+        for component in Component::ALL {
+            let (pod, _) = read_pod(node, component)?;
+            if facts.masters().any(NodeFacts::is_new_master) {
+                ensure_runs_as_written(node, &pod)?;
+            }
+            self.pods.push(pod);
+        }
+        let in_kubelet = self.kubelet.flags.values().flatten();
+        let in_kubelet = in_kubelet.filter_map(|value| value.parse().ok());
+        let in_pods = self.pods.iter().flat_map(ComponentPod::flag_addresses);
+        for address in in_pods.chain(in_kubelet) {
+            let is_known = self.member.addresses().any(|own| own == address);
+            let is_everywhere = address.is_loopback() || address.is_unspecified();
+            if !is_known && !is_everywhere && probe::can_listen(&node.host, address)? {
+                self.other_addresses.push(address);
+            }
+        }
+        self.kubelet_variables = kubelet::service(node)?.environment();
+        self.other_manifests = node.manifests(Path::new(MANIFEST_DIR))?;
+        self.other_manifests.retain(|file| {
+            let stem = file.trim_end_matches(".yaml");
+            let is_component = Component::ALL.iter().any(|known| known.name() == stem);
+            !is_component && stem != "etcd" && !stem.starts_with("etcdha")
+        });
+        Ok(())
+    }
+}
+
+/// The source serves, so it is preferred. It may be a new master that a killed run has left.
+fn choose(facts: &Facts) -> Result<&NodeFacts, Refusal> {
+    let masters = facts
+        .masters()
+        .filter(|master| !master.manifests.contains(&false));
+    let best =
+        masters.min_by_key(|master| (!master.is_marked(), master.member.name != facts.source));
+    best.ok_or_else(|| {
+        let what = format!("{} lacks a manifest of its control plane", facts.source);
+        let fix = "put it back, or run there: kubeadm upgrade node phase control-plane";
+        Refusal::new("host-unexpected", what, fix)
+    })
+}
+
+/// Before 1.24, the ConfigMap's name ends with the minor release.
+async fn shared_kubelet(
+    facts: &Facts,
+    access: &ApiAccess,
+) -> Result<KubeletConfiguration, ApiError> {
+    let version = facts.kubeadm.config.version();
+    let versioned = version.map(|version| format!("kubelet-config-1.{}", version.minor()));
+    for name in ["kubelet-config".to_owned()].into_iter().chain(versioned) {
+        if let Some(text) = config_map_entry(access, "kube-system", &name, "kubelet").await? {
+            return KubeletConfiguration::parse(&text).map_err(|reason| ApiError::Unreadable {
+                request: format!("GET the ConfigMap {name}"),
+                reason,
+            });
+        }
+    }
+    Ok(KubeletConfiguration::default())
+}
+
+/// Reads a component's pod, and returns it with the text of its manifest.
+pub(in crate::apply) fn read_pod(
+    node: &Node,
+    component: Component,
+) -> Result<(ComponentPod, String), ObserveError> {
+    let path = component.manifest();
+    let bytes = node.read(Path::new(&path))?.unwrap_or_default();
+    let pod = ComponentPod::parse(component, &bytes).map_err(|error| {
+        let what = format!("{}: {path}: {error}", node.name);
+        let fix = "edit that file so that it starts the component as kubeadm's manifest does";
+        Refusal::new("host-unexpected", what, fix)
+    })?;
+    Ok((pod, file_text(&bytes)))
+}
+
+/// A copy of the manifest in the same directory, such as `kube-apiserver.yaml.bak`, can keep the
+/// kubelet from ever starting an edited one. The edit is then untested, and must not be passed on.
+fn ensure_runs_as_written(node: &Node, pod: &ComponentPod) -> Result<(), ObserveError> {
+    let program = pod.component().name();
+    let mut stale = None;
+    for process in node.processes(program)? {
+        let running = flag_values(process.argv.iter().skip(1).map(String::as_str));
+        let mut names = running.keys().chain(pod.flags().keys());
+        let differing = names.find(|name| {
+            let written = pod.flags().get(*name);
+            // The kubelet expands variables.
+            let has_variable = written
+                .into_iter()
+                .flatten()
+                .any(|value| value.contains('$'));
+            !has_variable && written != running.get(*name)
+        });
+        match differing {
+            Some(name) => stale = Some(name.clone()),
+            None => return Ok(()),
+        }
+    }
+    let Some(flag) = stale else {
+        return Ok(());
+    };
+    let name = &node.name;
+    let what = format!("on {name}, the running {program} and its manifest differ in --{flag}");
+    let fix = format!(
+        "if the manifest was just edited, wait for the new pod; otherwise move its copies out of \
+         {MANIFEST_DIR}, and see journalctl -u kubelet on {name}"
+    );
+    Err(Refusal::new("host-unexpected", what, fix).into())
+}
+
+fn ensure_same_release(node: &Node, facts: &Facts) -> Result<(), ObserveError> {
+    let (pod, _) = read_pod(node, Component::Apiserver)?;
+    let running = pod.images().next().and_then(KubernetesVersion::from_image);
+    if let Some((own, cluster)) = running.zip(facts.kubeadm.config.version())
+        && own.minor() != cluster.minor()
+    {
+        let what = format!(
+            "{} runs {own}, and new masters would run {cluster}",
+            node.name
+        );
+        let fix = "finish kubeadm upgrade on all masters first";
+        return Err(Refusal::new("release-differs", what, fix).into());
+    }
+    Ok(())
+}
+
+/// Without election, the old master's scheduler and controllers would act beside the new leader's.
+fn elections(node: &Node, facts: &Facts) -> Result<Vec<Step>, ObserveError> {
+    let mut steps = Vec::new();
+    for component in [Component::ControllerManager, Component::Scheduler] {
+        let (pod, text) = read_pod(node, component)?;
+        if !pod.has_election_off() {
+            continue;
+        }
+        let program = component.name().to_owned();
+        let edit = Edit::SetFlag {
+            container: program.clone(),
+            name: "leader-elect".to_owned(),
+            value: "true".to_owned(),
+        };
+        let contents = patch(&text, &[edit]).map_err(|error| {
+            let what = format!(
+                "{program} on {} has --leader-elect=false: {error}",
+                node.name
+            );
+            let fix = format!("set it to true in {}", component.manifest());
+            Refusal::new("master-not-reproducible", what, fix)
+        })?;
+        let write = WriteFile {
+            what: format!("--leader-elect=true for {program}"),
+            path: component.manifest().into(),
+            mode: MANIFEST_MODE,
+            contents,
+            expect: FileExpectation::of_text(&text),
+            starts: None,
+        };
+        let wait = WaitLease {
+            api: facts.api.clone(),
+            program,
+            node: None,
+            deadline_seconds: ELECTION_TIMEOUT,
+        };
+        let actions = [Action::WriteFile(write), Action::WaitLease(wait)];
+        steps.extend(actions.map(|action| Step::new(&node.name, action)));
+    }
+    Ok(steps)
+}
