@@ -30,6 +30,7 @@ targets! {
     cfssl_json
     cluster_file
     containerd_dump
+    component_pod
     duration
     encryption_config
     etcd_records
