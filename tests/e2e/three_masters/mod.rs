@@ -7,6 +7,7 @@ mod endpoint;
 mod expired;
 mod frontend;
 mod frontend_load;
+mod in_use;
 mod maintenance;
 mod other_releases;
 mod repoint;

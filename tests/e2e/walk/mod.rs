@@ -19,7 +19,7 @@ mod invariants;
 mod maintenance;
 mod moves;
 mod operators;
-mod random;
+pub(crate) mod random;
 mod settings;
 mod transcript;
 mod view;

@@ -4,11 +4,11 @@
 //! of `rand` and `proptest` don't promise.
 
 /// A sequence of random choices.
-pub(super) struct Random(u64);
+pub(crate) struct Random(u64);
 
 impl Random {
     /// Each move has its own sequence, so that one more retry does not change all later moves.
-    pub(super) fn for_move(seed: u64, number: usize) -> Random {
+    pub(crate) fn for_move(seed: u64, number: usize) -> Random {
         Random(Random(seed).next().wrapping_add(number as u64))
     }
 
@@ -25,7 +25,7 @@ impl Random {
     }
 
     /// True in this percentage of the calls.
-    pub(super) fn chance(&mut self, percent: usize) -> bool {
+    pub(crate) fn chance(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }
 
