@@ -117,12 +117,14 @@ fn members_under_an_intermediate_ca_are_renewed_and_replaced() {
         cluster.assert_word("first");
         assert!(read(e3, "ca.crt") == root);
         let new = read(e3, "peer.crt");
-        assert!(new[0].serial != old[0].serial && new[0].subject == old[0].subject);
+        assert!(new[0].serial != old[0].serial);
         assert!(new[1..] == old[1..]);
     };
     etcdha(hosts, 0, "certs renew --yes");
     assert_intact();
+    assert!(read(e3, "peer.crt")[0].subject == old[0].subject);
 
+    // The old subject goes with the certificates, so the new ones have that of the templates.
     cluster.lose_data("e3");
     etcdha(hosts, 0, "member replace e3 --dry-run");
     shell(e3, &format!("rm -r {PKI}"));
