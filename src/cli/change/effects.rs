@@ -25,8 +25,7 @@ pub(super) struct Effects {
 impl Effects {
     pub(super) fn of(plan: &Plan) -> Self {
         let two_voters = passes_two_voters(&plan.steps).then(|| {
-            "Two etcd members vote until the third has joined: losing either stops writes."
-                .to_owned()
+            "Until the third etcd member votes, losing one of the two stops writes.".to_owned()
         });
         Self {
             differences: differences(plan),
@@ -114,7 +113,9 @@ fn differences(plan: &Plan) -> Vec<String> {
             Action::KubeadmJoin(_) if !masters.contains(name) => {
                 phrases.add("New workers: {names}.", name);
             }
-            Action::Promote(_) => phrases.add("New etcd members: {names}.", name),
+            Action::Promote(_) if !masters.contains(name) => {
+                phrases.add("New etcd members: {names}.", name);
+            }
             Action::RemoveMember(_) => phrases.add("Removed from etcd: {names}.", name),
             Action::RetireMember(_) => {
                 phrases.add("etcd's data on {names} is set aside.", name);

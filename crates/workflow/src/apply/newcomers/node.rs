@@ -84,19 +84,13 @@ pub(super) fn explain(
     let (open, tainted): (Vec<_>, Vec<_>) = facts.masters().partition(takes_pods);
     let names =
         |masters: &[&NodeFacts]| some_of(masters.iter().map(|node| node.member.name.as_str()));
-    let has_workers = facts.nodes.iter().any(|node| node.member.is_worker());
-    let workers = if has_workers || !facts.other_nodes.is_empty() {
-        " The workers keep their taints."
-    } else {
-        ""
-    };
     newcomers
         .differences
         .push(match (open.is_empty(), tainted.is_empty()) {
-            (true, _) => format!("All masters are tainted and take no ordinary pods.{workers}"),
-            (_, true) => format!("Pods can run on {}.{workers}", names(&open)),
+            (true, _) => "All masters are tainted and take no ordinary pods.".to_owned(),
+            (_, true) => format!("All masters take pods: {}.", names(&open)),
             _ => format!(
-                "Pods can run on {}; taints keep them off {}.{workers}",
+                "Masters that take pods: {}. Taints keep pods off {}.",
                 names(&open),
                 names(&tainted)
             ),

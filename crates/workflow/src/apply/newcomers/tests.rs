@@ -123,7 +123,7 @@ fn a_worker_keeps_its_pods_and_its_traffic_and_a_bare_host_is_like_the_model() {
         Vec::from_iter(worker.labels.keys()),
         ["node-role.kubernetes.io/control-plane"]
     );
-    insta::assert_snapshot!(newcomers.differences.join("\n"), @"Pods can run on m3; taints keep them off m1, m2. The workers keep their taints.");
+    insta::assert_snapshot!(newcomers.differences.join("\n"), @"Masters that take pods: m3. Taints keep pods off m1, m2.");
 
     let mut model = model();
     let labels = json!({"ingress": "yes", "topology.kubernetes.io/zone": "a"});
@@ -136,7 +136,7 @@ fn a_worker_keeps_its_pods_and_its_traffic_and_a_bare_host_is_like_the_model() {
     assert!(kubelet_flags(&bare).ends_with("--node-labels=ingress=yes"));
     let said = [newcomers.differences, newcomers.warnings].concat();
     insta::assert_snapshot!(said.join("\n"), @r"
-    Pods can run on m1, m2, m3. The workers keep their taints.
+    All masters take pods: m1, m2, m3.
     These labels of m1 may describe its own hardware, so they are not copied: topology.kubernetes.io/zone.
     ");
 }
@@ -166,7 +166,7 @@ fn edits_of_all_three_pods_are_patched_recorded_and_explained() {
     insta::assert_snapshot!(said.join("\n"), @r"
     New masters get what m1 has beyond kubeadm-config: kube-apiserver (--profiling, resources); kube-controller-manager (--profiling); kube-scheduler (--profiling, image).
     kubeadm-config gets the flags and volumes that it lacks, so that upgrades keep them.
-    Pods can run on m3; taints keep them off m1, m2. The workers keep their taints.
+    Masters that take pods: m3. Taints keep pods off m1, m2.
     kubeadm-config can't hold these, so kubeadm upgrade keeps them only with --patches: kube-apiserver (resources).
     m1 has more static pods, which are not copied: kube-vip.yaml. If the API needs one, set it up on the new masters.
     ");
