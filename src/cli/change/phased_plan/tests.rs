@@ -135,7 +135,7 @@ fn the_summary_is_as_long_for_500_workers_as_for_5() {
     assert_has(
         &summary,
         &[
-            "- New masters: m2. - New workers: new1, new2, new3 and 497 more.",
+            "- New workers: new1, new2, new3 and 497 more. - New masters: m2.",
             "- No longer in the cluster: old1, old2, old3 and 497 more. - m2 takes pods.",
             "drain a node 500 old1, old2, old3 and 497 more",
             "restart etcd later m1",
