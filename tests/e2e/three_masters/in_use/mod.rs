@@ -44,6 +44,8 @@ fn two_workers_become_masters_and_one_leaves_again() {
     assert_eq!(play(&cluster), Expect::Yes);
 
     let masters = &cluster.masters;
+    masters.host("m3").power_on().unwrap();
+    power_off::wait_until_back(&cluster, "m3");
     traits::add_second_runtime(masters.host("m2"));
     masters.run_expecting(0, &["reset", "m2", "--yes", "--allow-quorum-risk"]);
     let nodes = cluster.kubectl("m1", "get nodes --output=name").unwrap();

@@ -9,7 +9,7 @@ use super::build::{Cluster, NODES};
 use crate::kubernetes::masters::{ETCD, READY};
 use crate::three_masters::NAMES;
 
-/// Returns the first thing that does not work without some master.
+/// Returns the first thing that does not work without some master. The last one stays off.
 pub(super) fn each_master(cluster: &Cluster) -> Result<()> {
     for name in NAMES {
         cluster.host(name).power_off().unwrap();
@@ -22,7 +22,7 @@ pub(super) fn each_master(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn wait_until_back(cluster: &Cluster, name: &'static str) {
+pub(super) fn wait_until_back(cluster: &Cluster, name: &'static str) {
     cluster.masters.kubectl(name).wait_ready(READY).unwrap();
     // Until its kubelet has reported, its pods of DNS seem to be ready without running.
     wait::until("the answer to be yes again", READY, || {
