@@ -6,10 +6,8 @@
 //! Source: the documentation of `golang.org/x/net/http/httpproxy`.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
-use etcdha_model::Host;
-use ipnet::IpNet;
+use etcdha_model::{Host, no_proxy_covers};
 
 /// Go uses the first of these that is not empty.
 const PROXY_VARIABLES: [&str; 2] = ["HTTPS_PROXY", "https_proxy"];
@@ -34,7 +32,8 @@ pub fn bypass(environment: &BTreeMap<String, String>, hosts: &[Host]) -> Option<
         first_set(environment, BYPASS_VARIABLES).unwrap_or((BYPASS_VARIABLES[0], ""));
     let mut after = before.to_owned();
     for host in hosts {
-        if host.is_loopback() || after.split(',').any(|entry| covers(entry, host)) {
+        // An entry with a port does not count, because a second one for the host does no harm.
+        if host.is_loopback() || after.split(',').any(|entry| no_proxy_covers(entry, host)) {
             continue;
         }
         if !after.is_empty() {
@@ -62,29 +61,6 @@ fn first_set<'a>(
         let value = environment.get(name)?;
         (!value.is_empty()).then_some((name, value.as_str()))
     })
-}
-
-/// An entry with a port does not count, because a second entry for the same host does no harm.
-fn covers(entry: &str, host: &Host) -> bool {
-    let entry = entry.trim().to_ascii_lowercase();
-    if entry == "*" {
-        return true;
-    }
-    match host {
-        Host::Ip(address) => {
-            let network = entry.parse::<IpNet>();
-            network.is_ok_and(|network| network.contains(address))
-                || entry.parse::<IpAddr>() == Ok(*address)
-        }
-        Host::Dns(name) => {
-            let name = name.to_ascii_lowercase();
-            let domain = entry.strip_prefix("*.").or(entry.strip_prefix('.'));
-            match domain {
-                Some(domain) => name.ends_with(&format!(".{domain}")),
-                None => name == entry || name.ends_with(&format!(".{entry}")),
-            }
-        }
-    }
 }
 
 #[cfg(test)]

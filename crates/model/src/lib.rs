@@ -15,6 +15,7 @@ mod ids;
 mod key_algorithm;
 mod kubernetes_version;
 mod metrics;
+mod no_proxy;
 mod node_name;
 mod remote_key;
 mod rules;
@@ -52,6 +53,7 @@ pub use metrics::{
     Metric, MetricFamily, MetricKind, MetricValues, Sample, render as render_metrics,
     render_families,
 };
+pub use no_proxy::no_proxy_covers;
 pub use node_name::{NodeName, NodeNameError};
 pub use remote_key::{RemoteKey, replace_private_keys};
 pub use secrets::{

@@ -3,10 +3,9 @@
 //! TLS runs through a tunnel (`CONNECT`, RFC 9110 section 9.3.6), so the proxy sees only the
 //! store's name. Invariant: the proxy's password appears in no error.
 
-use std::net::IpAddr;
-
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use etcdha_model::no_proxy_covers;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use url::{Host, Url};
@@ -54,48 +53,20 @@ impl ProxySettings {
     }
 
     fn is_direct(&self, host: &Host<&str>, port: u16) -> bool {
-        let is_loopback = match host {
-            Host::Domain(name) => *name == "localhost",
-            Host::Ipv4(address) => address.is_loopback(),
-            Host::Ipv6(address) => address.is_loopback(),
+        let host = match host {
+            Host::Domain(name) => etcdha_model::Host::Dns((*name).to_owned()),
+            Host::Ipv4(address) => etcdha_model::Host::Ip((*address).into()),
+            Host::Ipv6(address) => etcdha_model::Host::Ip((*address).into()),
         };
         let port_suffix = format!(":{port}");
         let mut entries = self.no_proxy.split(',').map(str::trim);
-        is_loopback
+        host.is_loopback()
             || entries.any(|entry| {
-                let without_port = entry.strip_suffix(&port_suffix);
-                covers(entry, host) || without_port.is_some_and(|entry| covers(entry, host))
+                let without_port = entry.strip_suffix(&port_suffix).unwrap_or(entry);
+                no_proxy_covers(entry, &host)
+                    || no_proxy_covers(without_port.trim_matches(['[', ']']), &host)
             })
     }
-}
-
-/// Returns true if an entry of `NO_PROXY` covers this host. A name also covers the names below it.
-fn covers(entry: &str, host: &Host<&str>) -> bool {
-    match host {
-        _ if entry == "*" => true,
-        Host::Ipv4(address) => is_in_network(IpAddr::V4(*address), entry),
-        Host::Ipv6(address) => is_in_network(IpAddr::V6(*address), entry),
-        Host::Domain(name) => {
-            let domain = entry.trim_start_matches(['*', '.']).to_ascii_lowercase();
-            !domain.is_empty() && (*name == domain || name.ends_with(&format!(".{domain}")))
-        }
-    }
-}
-
-/// `network` is an address, with or without the length of a prefix.
-fn is_in_network(address: IpAddr, network: &str) -> bool {
-    let (first, length) = network.split_once('/').unwrap_or((network, ""));
-    let equal_bits = match (address, first.trim_matches(['[', ']']).parse()) {
-        (_, Ok(first)) if address == first => return true,
-        (IpAddr::V4(address), Ok(IpAddr::V4(first))) => {
-            (address.to_bits() ^ first.to_bits()).leading_zeros()
-        }
-        (IpAddr::V6(address), Ok(IpAddr::V6(first))) => {
-            (address.to_bits() ^ first.to_bits()).leading_zeros()
-        }
-        _ => return false,
-    };
-    length.parse().is_ok_and(|length: u32| equal_bits >= length)
 }
 
 impl Proxy {
