@@ -110,6 +110,8 @@ fn members_under_an_intermediate_ca_are_renewed_and_replaced() {
     let hosts = &cluster.hosts;
     let e3 = hosts.host("e3");
     let root = read(e3, "ca.crt");
+    let root_key = hosts.host("e1").path(PKI).join("ca.key");
+    fs::copy(&root_key, root_key.with_file_name("root.key")).unwrap();
     insert_intermediate(&cluster);
     let old = read(e3, "peer.crt");
     let assert_intact = || {
@@ -130,6 +132,21 @@ fn members_under_an_intermediate_ca_are_renewed_and_replaced() {
     shell(e3, &format!("rm -r {PKI}"));
     etcdha(hosts, 0, "member replace e3 --yes");
     assert_intact();
+
+    // A move needs new certificates, too, and the root must not issue them.
+    fs::rename(root_key.with_file_name("root.key"), &root_key).unwrap();
+    edit(hosts, "etcdha.yaml", "/issuing.", "/ca.");
+    let address = format!("{}1", e3.address6());
+    shell(
+        e3,
+        &format!("ip address add {address}/64 dev eth0 nodad preferred_lft 0"),
+    );
+    let refused = etcdha(
+        hosts,
+        3,
+        &format!("member update e3 --address {address} --yes"),
+    );
+    assert_has(&refused, "would drop its chain");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 pub(crate) mod apiserver;
 pub mod ca_location;
+pub(crate) mod chain;
 pub mod check;
 pub mod check_running;
 pub mod csr;

@@ -18,6 +18,7 @@ use super::keys::{self, KeyState};
 use super::{CertsDestination, CertsRequest, Existing};
 use crate::Refusal;
 use crate::certs::ca_location::is_reachable;
+use crate::certs::chain::bypassed_issuer;
 use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::{IssuingError, ca_files, load_declared_authority, load_templates};
 use crate::certs::names_in_use::{NamesInUse, Retained};
@@ -314,9 +315,9 @@ fn inspect_node(
         let replaces = request.existing != Existing::Keep && state != PairState::Missing;
         let served = found.as_ref().filter(|_| kind.is_dialled());
         leaves.push(LeafState {
-            bypassed_issuer: found
-                .as_ref()
-                .and_then(|leaf| bypassed_issuer(leaf, &chain, criteria.trusted)),
+            bypassed_issuer: bytes
+                .as_deref()
+                .and_then(|file| bypassed_issuer(file, criteria.trusted)),
             names: served
                 .iter()
                 .flat_map(|it| it.extensions.names.iter())
@@ -364,18 +365,4 @@ fn trusts_all(
     let held = inspect::certificates(ca_file).unwrap_or_default();
     let is_trusted = |signer: &CertificateFacts| signer.is_trusted_by(&held, intermediates);
     !signers.is_empty() && signers.iter().all(is_trusted)
-}
-
-/// Returns the name of the intermediate CA that `leaf` presents as its issuer, if a root is to sign
-/// its successor.
-fn bypassed_issuer(
-    leaf: &CertificateFacts,
-    chain: &[CertificateFacts],
-    signers: &[CertificateFacts],
-) -> Option<String> {
-    let issuer = chain
-        .iter()
-        .find(|ca| !ca.is_root() && inspect::signed_by(leaf, ca).is_ok())?;
-    let is_other_root = |ca: &CertificateFacts| ca.is_root() && !ca.is_same_ca(issuer);
-    (!signers.is_empty() && signers.iter().all(is_other_root)).then(|| issuer.subject.text.clone())
 }

@@ -8,6 +8,7 @@ use super::keys::{KeyNotes, KeyState};
 use super::observe::{CaState, LeafState, NodeCerts, Observed};
 use super::{CertsRequest, Existing};
 use crate::Refusal;
+use crate::certs::chain::chain_would_drop;
 use crate::certs::issuing::{LeafDestination, ca_issue, leaf_issue, names_of};
 use crate::certs::on_host::PairState;
 use crate::certs::signer::ca_fallback_note;
@@ -32,7 +33,9 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
         for leaf in &node.leaves {
             if let Some(replace) = should_issue(request.existing, leaf) {
                 if request.existing.only_renews() {
-                    ensure_chain_stays(node, leaf)?;
+                    if let Some(issuer) = &leaf.bypassed_issuer {
+                        return Err(chain_would_drop(&node.name, &leaf.paths.cert, issuer));
+                    }
                 }
                 let mut issue = issue(request, observed, node, leaf, replace)?;
                 if replace {
@@ -140,22 +143,6 @@ fn ensure_no_foreign_ca(node: &NodeCerts, observed: &Observed) -> Result<(), Ref
             ))
         }
     }
-}
-
-/// Refuses to renew an intermediate CA's leaf with the root's key. Clients may trust only that
-/// intermediate CA.
-fn ensure_chain_stays(node: &NodeCerts, leaf: &LeafState) -> Result<(), Refusal> {
-    let Some(issuer) = &leaf.bypassed_issuer else {
-        return Ok(());
-    };
-    let what = format!(
-        "{}: {} was issued by the intermediate CA {issuer}, and pki.ca names a root, so a renewal \
-         would drop its chain",
-        node.name,
-        leaf.paths.cert.display()
-    );
-    let fix = "name that CA and its key under pki.ca, or have its owner renew the certificate";
-    Err(Refusal::new("foreign-ca", what, fix))
 }
 
 /// Decides whether the key of a replaced pair is reused.

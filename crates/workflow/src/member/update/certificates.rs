@@ -7,19 +7,21 @@ use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::LeafIssue;
 use jiff::Timestamp;
 
+use crate::certs::chain::{bypassed_issuer, chain_would_drop};
 use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::{LeafDestination, leaf_issue, load_templates};
 use crate::certs::names_in_use::NamesInUse;
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
-use crate::certs::signer::trusted;
+use crate::certs::signer::{Signer, trusted};
 use crate::node::files::{kinds_of, pair_in};
 use crate::{Cluster, ObserveError, Refusal};
 
-/// Describes the new certificates of a member.
+/// Describes the new certificates of a member, which `signer` is to issue.
 pub(super) fn needed(
     spec: &Cluster,
     member: &MemberSpec,
     access: &ClusterAccess,
+    signer: Option<&Signer>,
 ) -> Result<Vec<LeafIssue>, ObserveError> {
     let (node, trusted) = (spec.node(member), trusted(access));
     ensure_one_ca(spec, member, &trusted)??;
@@ -30,6 +32,8 @@ pub(super) fn needed(
         warn_days: 0,
     };
     let templates = load_templates(&spec.pki, Strictness::Lenient)?.value;
+    let signing = signer
+        .and_then(|signer| first_certificate(signer.authority.certificate_pem().as_bytes()).ok());
     let (in_use, mut leaves) = (NamesInUse::read(spec, &node)?, Vec::new());
     for kind in kinds_of(spec, member) {
         let directory = &spec.pki.host_dir;
@@ -38,8 +42,11 @@ pub(super) fn needed(
             PairState::Valid => continue,
             state => state != PairState::Missing,
         };
-        let old = first_certificate(&node.read(&paths.cert)?.unwrap_or_default());
-        let retained = old
+        let old = node.read(&paths.cert)?.unwrap_or_default();
+        if let Some(issuer) = bypassed_issuer(&old, signing.as_slice()) {
+            return Err(chain_would_drop(&member.name, &paths.cert, &issuer).into());
+        }
+        let retained = first_certificate(&old)
             .map(|it| in_use.retained(spec, member, kind, &it))
             .unwrap_or_default();
         let destination = LeafDestination {

@@ -90,9 +90,9 @@ pub async fn observe(
     let known = [access.endpoints.clone(), former_urls(spec, member)].concat();
     let view = etcd::observe_settled(&access.with_endpoints(known)).await?;
     node::identity::ensure_running(spec, [member])?;
-    let certificates = certificates::needed(spec, member, access)?;
     let passphrase = request.passphrase.as_deref().map(String::as_str);
     let signer = signer(spec, passphrase, &trusted(access));
+    let certificates = certificates::needed(spec, member, access, signer.as_ref().ok())?;
     let restart = restart(request, member)?;
     let stranded = match &restart {
         Ok(restart) if !restart.dropped_urls.is_empty() => {

@@ -9,6 +9,7 @@ use etcdha_host::node::{Node, service_file};
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{probe, systemd};
 use etcdha_manifest::EtcdService;
+use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{Endpoint, Host, MemberId, MemberSpec, NodeName};
 use etcdha_pki::CertificateAuthority;
@@ -17,6 +18,7 @@ use etcdha_plan::LeafIssue;
 use super::MARKER;
 use crate::certs::signer::{signer, trusted};
 use crate::frontend::files::{CONFIG_DIR, CONFIG_FILE};
+use crate::member::config::ensure_restart_keeps_members;
 use crate::member::update::{MemberUpdateRequest, certificates};
 use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::{MANIFEST_DIR, kubeconfig_server};
@@ -138,7 +140,7 @@ pub async fn observe(
         };
         let files = node_files(node, member)?;
         if has_etcd && let Some(mut moved) = find_move(spec, member, access).await? {
-            moved.certificates = certificates::needed(spec, member, access)?;
+            moved.certificates = certificates::needed(spec, member, access, signer.as_ref().ok())?;
             if let (Err(why), [_, ..]) = (&signer, &moved.certificates[..]) {
                 return Err(certificates::no_ca(member, why).into());
             }
@@ -198,6 +200,9 @@ async fn find_move(
             "write its present address into the cluster file: ip address on {name} shows it"
         );
         return Err(Refusal::new("host-unreachable", what, fix).into());
+    }
+    if spec.etcd_members().count() > 1 {
+        ensure_restart_keeps_members(name, &setup, &FlagChanges::new())?;
     }
     let files = match &setup.service {
         Some(service) => service.files().cloned().collect(),
