@@ -9,6 +9,7 @@ use etcdha_clients::etcd::{ClusterAccess, Rejection};
 use etcdha_pki::Name;
 use etcdha_pki::inspect::first_certificate;
 
+use super::ClusterRestoreRequest;
 use super::observed::Observed;
 use crate::Refusal;
 use crate::cluster::access::rejected_by;
@@ -24,14 +25,30 @@ pub(super) fn user_of(access: &ClusterAccess) -> Option<String> {
     Name::from_der(&subject.der).ok()?.common_name()
 }
 
-/// Refuses if a running member rejects this client, so that it is unknown what would be lost.
-pub(super) fn ensure_members_can_be_asked(observed: &Observed) -> Result<(), Refusal> {
+/// Refuses if a running member rejects this client, so that it is unknown what would be lost. A
+/// majority that answers with other errors may have a quorum, too.
+pub(super) fn ensure_members_can_be_asked(
+    request: &ClusterRestoreRequest,
+    observed: &Observed,
+) -> Result<(), Refusal> {
     for member in &observed.unreadable {
         if let Some(rejection) = member.rejection {
             let mut refusal = rejected_by(member.name.as_str(), rejection, &member.error);
             refusal.fix += "; to replace the data without asking, stop every member first";
             return Err(refusal);
         }
+    }
+    let is_majority = observed.unreadable.len() > request.spec.etcd_members().count() / 2;
+    if let Some(member) = observed.unreadable.first()
+        && is_majority
+        && !request.replace_running
+    {
+        let what = format!(
+            "{} runs, but does not tell its state: {}",
+            member.name, member.error
+        );
+        let fix = "try a longer --timeout; to replace the cluster anyway: --replace-running";
+        return Err(Refusal::new("quorum-unknown", what, fix));
     }
     Ok(())
 }

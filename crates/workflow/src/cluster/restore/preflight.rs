@@ -52,7 +52,7 @@ pub(super) fn check_hosts(
     ensure_distinct_roots(observed)?;
     undeclared::check(request, observed)?;
     ensure_left_out_are_down(observed, request)?;
-    access::ensure_members_can_be_asked(observed)?;
+    access::ensure_members_can_be_asked(request, observed)?;
     for member in &observed.members {
         self::member(request, member)?;
     }

@@ -47,6 +47,16 @@ fn a_member_that_serves_nobody_is_replaced_but_not_left_out() {
 }
 
 #[test]
+fn a_majority_that_answers_with_errors_is_replaced_only_on_request() {
+    let mut request = request();
+    let mut found = observed(&request);
+    found.unreadable = vec![answering("m2", None), answering("m3", None)];
+    assert_eq!(id(&request, &found), "quorum-unknown");
+    request.replace_running = true;
+    plan(&request, &found).unwrap();
+}
+
+#[test]
 fn a_snapshot_with_authentication_needs_one_of_its_users() {
     let request = request();
     let mut observed = observed(&request);
