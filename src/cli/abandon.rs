@@ -4,7 +4,7 @@ use clap::Args;
 use etcdha_plan::RunResult;
 
 use super::args::ChangeArgs;
-use super::change::{ChangeResult, StateArgs, list, nothing_to_do, run_error};
+use super::change::{ChangeResult, StateArgs, nothing_to_do, run_error, still_in_effect};
 use super::cluster_args::ClusterArgs;
 use super::cluster_source;
 use super::error::Outcome;
@@ -38,11 +38,10 @@ pub(super) fn run(args: &AbandonArgs, session: &Session, output: &Output) -> Out
     let Some(unfinished) = session.run.unfinished() else {
         return nothing_to_do("no change is unfinished", output);
     };
-    output.warn(format!(
-        "{}. These steps stay in effect: {}.",
-        sanitize(&unfinished.to_string()),
-        list(&unfinished.receipt.in_effect())
-    ));
+    let receipt = &unfinished.receipt;
+    let steps = receipt.plan.numbered(&receipt.in_effect());
+    let what = sanitize(&unfinished.to_string()).into_owned();
+    output.warn(format!("{what}\n{}", still_in_effect(&steps)));
     if output.consent(args.change, "Abandon it?")? == Consent::DryRun {
         output.emit(&ChangeResult::Unchanged)?;
         return Ok(ExitCode::Done);
