@@ -1,8 +1,10 @@
 //! Finds the files that all masters share: keys, and what the running control plane's pods read.
 //!
-//! They are compared by digests that each host computes, so their contents stay there.
+//! They are compared by digests that each host computes. Only configuration files are read here,
+//! because they may name further files.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
@@ -12,9 +14,17 @@ use etcdha_host::stat::{self, FileKind};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::kubeadm::component::{ComponentPod, HostVolume};
 use etcdha_model::{NodeName, node_path};
+use zeroize::Zeroizing;
 
 use crate::certs::issuing::ca_files;
 use crate::{Cluster, ObserveError, Refusal};
+
+/// Files with these extensions hold keys, certificates or tokens. They name no other file, so they
+/// are not read.
+const KEY_EXTENSIONS: [&str; 5] = ["crt", "csv", "key", "pem", "pub"];
+
+/// Paths with `..` can lead in a circle without repeating, so the search needs a limit.
+const MAX_NAMED_FILES: usize = 64;
 
 /// What a running master has, and a new one needs.
 #[derive(Clone, Debug, Default)]
@@ -74,6 +84,7 @@ impl SharedFiles {
                         self.files.entry(path).or_default();
                     }
                 }
+                self.add_files_named_in(source, pod, &file.path, pki)?;
                 let digest = digest(source.path(&file.path))?;
                 self.files.insert(file.path, digest);
             }
@@ -89,6 +100,36 @@ impl SharedFiles {
                 self.sockets.extend(sockets_at(source, &volume.path)?);
             }
             self.volumes.push(volume);
+        }
+        Ok(())
+    }
+
+    /// Follows the paths in a configuration file, and those in the files that they lead to.
+    fn add_files_named_in(
+        &mut self,
+        source: &Node,
+        pod: &ComponentPod,
+        file: &Path,
+        pki: &Path,
+    ) -> Result<(), FileError> {
+        let mut seen = BTreeSet::from([file.to_owned()]);
+        let mut unread = vec![file.to_owned()];
+        while let Some(file) = unread.pop() {
+            let extension = file.extension().and_then(OsStr::to_str);
+            if extension.is_some_and(|extension| KEY_EXTENSIONS.contains(&extension)) {
+                continue;
+            }
+            let bytes = Zeroizing::new(source.read(&file)?.unwrap_or_default());
+            let text = str::from_utf8(&bytes).unwrap_or_default();
+            for path in pod.files_named_in(&file, text, pki) {
+                if seen.len() < MAX_NAMED_FILES
+                    && stat::is_file(source.path(&path))?
+                    && seen.insert(path.clone())
+                {
+                    self.files.entry(path.clone()).or_default();
+                    unread.push(path);
+                }
+            }
         }
         Ok(())
     }

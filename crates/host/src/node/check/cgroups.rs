@@ -46,14 +46,17 @@ impl KubeletCgroups {
         Some(Self::parse(kubeadm_config)?.or(default))
     }
 
-    /// The settings in the file that kubeadm writes on every node of a cluster; `None` if this
-    /// node has none, or an invalid one.
+    /// The settings that a master's kubelet runs with, and that `apply` gives a new host; `None` if
+    /// this node has no configuration file, or an invalid one.
     ///
     /// # Errors
     /// The file can't be read.
     pub fn of_cluster(node: &Node) -> Result<Option<Self>, FileError> {
         let config = text(node, kubelet::CONFIG)?;
-        Ok(Self::parse(&config).filter(|_| !config.is_empty()))
+        let Some(file) = Self::parse(&config).filter(|_| !config.is_empty()) else {
+            return Ok(None);
+        };
+        Ok(Some(Self::of_flags(&Arguments::read(node)?).or(file)))
     }
 
     fn parse(yaml: &str) -> Option<Self> {

@@ -34,6 +34,8 @@ pub struct HostChange<'a> {
     pub other_addresses: &'a [IpAddr],
     /// The hosts that must be reached without an HTTP proxy.
     pub direct_hosts: &'a [Host],
+    /// True if the new master gets an etcd member of its own.
+    pub is_stacked: bool,
 }
 
 /// A flag that can't be given to the new master.
@@ -108,10 +110,15 @@ impl ComponentPod {
     /// [`NotAdaptable`].
     pub fn adapted(&self, change: &HostChange<'_>, rendered: &Self) -> Result<Self, NotAdaptable> {
         let mut pod = self.clone();
-        // The apiserver may advertise an address that the cluster file does not have.
+        // The apiserver may advertise an address that the cluster file does not have, or that leads
+        // to its host through NAT. Only the endpoint's address is the same on all masters.
         let advertised = self.flag("advertise-address");
         let advertised = advertised.and_then(|text| text.parse().ok());
-        let advertised = advertised.filter(|address| change.other_addresses.contains(address));
+        let advertised = advertised.filter(|address: &IpAddr| {
+            !address.is_unspecified()
+                && !change.old_addresses.contains(address)
+                && !change.direct_hosts.contains(&Host::Ip(*address))
+        });
         let substitute = advertised.zip(change.new_addresses.first().copied());
         for (name, values) in &mut pod.flags {
             for value in values {
@@ -173,9 +180,8 @@ impl ComponentPod {
     /// list names the members of today, so kubeadm's is used, as `apiserver repoint` expects.
     fn adapt_etcd_servers(&mut self, change: &HostChange<'_>, rendered: &Self) {
         let is_local = |url: &str| server_of(url).is_some_and(|(_, at)| at.host.is_loopback());
-        let is_stacked = rendered.flag("etcd-servers").is_some_and(is_local);
         let single = self.flag("etcd-servers");
-        let single = single.filter(|list| is_stacked && !list.contains(','));
+        let single = single.filter(|list| change.is_stacked && !list.contains(','));
         let own = single.and_then(|url| {
             let kept = is_local(url).then(|| url.to_owned());
             kept.or_else(|| change.own_url(url))
@@ -238,7 +244,7 @@ fn urls(value: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the scheme and the server of a URL.
-fn server_of(url: &str) -> Option<(&str, Endpoint)> {
+pub(super) fn server_of(url: &str) -> Option<(&str, Endpoint)> {
     let (scheme, rest) = url.split_once("://")?;
     let authority = rest.split('/').next()?;
     let with_port = |_| format!("{authority}:443").parse();

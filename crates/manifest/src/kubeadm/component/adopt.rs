@@ -9,6 +9,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
+use super::adapt::server_of;
 use super::{Component, ComponentPod, Difference, HostVolume, items};
 use crate::flags::parse_bool;
 use crate::kubeadm::merge::flags;
@@ -75,6 +76,10 @@ impl ClusterConfiguration {
         masters: &[IpAddr],
     ) -> Result<Vec<String>, String> {
         let is_address = |value: &str| value.parse().is_ok_and(|ip| masters.contains(&ip));
+        let is_one_member = |list: &str| {
+            !list.contains(',')
+                && server_of(list).is_some_and(|(_, server)| is_address(&server.host.bare()))
+        };
         let mut left = Vec::new();
         for component in Component::ALL {
             let (dropped, kept): (Vec<_>, Vec<_>) = self
@@ -84,7 +89,9 @@ impl ClusterConfiguration {
                     (name == "advertise-address" && is_address(value))
                         || (name == "leader-elect" && parse_bool(value) == Some(false))
                 });
-            let with_address = kept.iter().filter(|(_, value)| is_address(value));
+            let with_address = kept.iter().filter(|(name, value)| {
+                is_address(value) || (name == "etcd-servers" && is_one_member(value))
+            });
             left.extend(with_address.map(|(name, _)| format!("{} --{name}", component.name())));
             for (name, _) in &dropped {
                 let section = component.section();

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use serde_json::Value;
 
 use super::{ComponentPod, TRUST_STORES, flag_values, items};
+use crate::kubeadm::merge::parse_value;
 
 /// The certificates that each master has of its own, below `certificatesDir`.
 const OWN_CERTIFICATES: [&str; 9] = [
@@ -28,6 +29,19 @@ const OWN_KUBECONFIGS: [&str; 3] = [
 
 /// Flags that name what a component writes.
 const OUTPUT_FLAGS: [&str; 4] = ["audit-log-path", "cert-dir", "log-dir", "log-file"];
+
+/// How the names of fields with a path end in Kubernetes' configuration files, in lower case and
+/// without hyphens.
+const PATH_FIELDS: [&str; 8] = [
+    "cabundle",
+    "certificateauthority",
+    "clientcert",
+    "clientcertificate",
+    "clientkey",
+    "file",
+    "kubeconfig",
+    "path",
+];
 
 /// A file that a flag of a control plane component names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +102,24 @@ impl ComponentPod {
         files
     }
 
+    /// The files on the host that a configuration file names in turn, such as the settings of an
+    /// admission plugin or the certificates of a webhook's kubeconfig. `file` is its path there.
+    pub fn files_named_in(&self, file: &Path, text: &str, certificates_dir: &Path) -> Vec<PathBuf> {
+        let document = parse_value(text).unwrap_or_default();
+        let volumes = self.mounts(self.container());
+        let resolve = |path: &Path| {
+            if path.is_absolute() {
+                on_host(path, &volumes, certificates_dir).map(|found| found.path)
+            } else {
+                Some(file.parent()?.join(path).components().collect())
+            }
+        };
+        let paths = path_values(&document).into_iter().filter_map(resolve);
+        paths
+            .filter(|path| !is_own(path, certificates_dir))
+            .collect()
+    }
+
     /// The files in the host's trust stores that its flags name.
     pub fn trusted_files(&self) -> impl Iterator<Item = &Path> {
         let paths = self.flags.values().flatten().map(Path::new);
@@ -138,6 +170,24 @@ pub(in crate::kubeadm) fn files_named_by(
     files
         .filter(|file| !is_own(&file.path, certificates_dir))
         .collect()
+}
+
+/// Returns the values of the fields whose names say that they are paths.
+fn path_values(document: &Value) -> Vec<&Path> {
+    let Some(fields) = document.as_object() else {
+        return items(document).flat_map(path_values).collect();
+    };
+    let mut paths = Vec::new();
+    for (name, value) in fields {
+        let name = name.to_ascii_lowercase().replace('-', "");
+        match value.as_str() {
+            Some(path) if PATH_FIELDS.iter().any(|ending| name.ends_with(ending)) => {
+                paths.push(Path::new(path));
+            }
+            _ => paths.extend(path_values(value)),
+        }
+    }
+    paths
 }
 
 fn on_host(in_pod: &Path, volumes: &[HostVolume], certificates_dir: &Path) -> Option<NamedFile> {

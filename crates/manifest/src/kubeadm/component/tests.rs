@@ -51,6 +51,7 @@ fn adapted(pod: &ComponentPod) -> Result<ComponentPod, NotAdaptable> {
         new_addresses: &address("10.0.0.12"),
         other_addresses: &address("192.168.5.11"),
         direct_hosts: &["api.prod.internal".parse().unwrap()],
+        is_stacked: true,
     };
     pod.adapted(&change, &rendered(pod.component))
 }
@@ -154,7 +155,8 @@ fn an_address_to_listen_at_is_replaced_and_a_server_is_not() {
             "https://10.0.0.11:5556",
         ),
         ("advertise-address=192.168.5.11", "10.0.0.12"),
-        ("advertise-address=10.0.0.100", "10.0.0.100"),
+        ("advertise-address=203.0.113.7", "10.0.0.12"),
+        ("advertise-address=0.0.0.0", "0.0.0.0"),
         ("leader-elect=0", "true"),
     ] {
         let (name, _) = flag.split_once('=').unwrap();
@@ -306,4 +308,16 @@ proptest! {
             wanted.named_files(Path::new(PKI));
         }
     }
+}
+
+#[test]
+fn a_configuration_file_names_other_files() {
+    let text = "plugins:\n- {name: EventRateLimit, path: ./limits.yaml}\n\
+                - configuration: {kubeConfigFile: /audit/hook.conf, client-key: apiserver.key}\n\
+                - {name: not.a.path, path: /not/mounted}\n";
+    let file = Path::new(PKI).join("admission.yaml");
+    let found = edited_apiserver().files_named_in(&file, text, Path::new(PKI));
+    assert_eq!(found.len(), 2, "{found:?}");
+    assert_eq!(found[0], Path::new(PKI).join("limits.yaml"));
+    assert!(found[1].ends_with("hook.conf") && !found[1].starts_with("/audit"));
 }

@@ -22,6 +22,9 @@ use crate::Refusal;
 use crate::apply::facts::Facts;
 use crate::apply::http_proxy::direct_hosts;
 use crate::apply::kubelet::{ENVIRONMENT_DROP_IN, drop_in};
+use crate::apply::observe::NODE_CA;
+use crate::control_plane::some_of;
+use crate::node::files::MANIFEST_DIR;
 
 /// The flags that kubeadm or this module set for each node, and those that identify one.
 const OWN_FLAGS: [&str; 12] = [
@@ -37,6 +40,21 @@ const OWN_FLAGS: [&str; 12] = [
     "pod-infra-container-image",
     "provider-id",
     "register-with-taints",
+];
+
+/// The flags whose values add up if they are repeated. Of any other flag, the last value counts.
+const ACCUMULATING_FLAGS: [&str; 11] = [
+    "allowed-unsafe-sysctls",
+    "cluster-dns",
+    "enforce-node-allocatable",
+    "eviction-hard",
+    "eviction-minimum-reclaim",
+    "eviction-soft",
+    "eviction-soft-grace-period",
+    "feature-gates",
+    "kube-reserved",
+    "system-reserved",
+    "tls-cipher-suites",
 ];
 
 /// The settings that name a directory which the kubelet creates by itself.
@@ -58,11 +76,14 @@ const DEFAULT_RESOLV_CONF: &str = "/etc/resolv.conf";
 /// The paths that the settings for a new kubelet may name, and that must exist for it to work.
 pub(super) fn named_paths(model: &Model) -> Vec<String> {
     let edits = config_edits(model);
-    let flags = extra_flags(model).map(|(_, value)| value);
+    let flags: Vec<_> = extra_flags(model).collect();
+    let flags = flags.iter().map(|(_, value)| value.as_str());
     let fields = edits.fields.values().filter_map(Value::as_str);
     let others = [socket_path(model), model.shared_kubelet.text("resolvConf")];
     let values = flags.chain(fields).chain(others.into_iter().flatten());
-    let paths = values.filter(|value| value.starts_with('/'));
+    // kubeadm puts these two in place when the host joins.
+    let paths =
+        values.filter(|value| value.starts_with('/') && ![NODE_CA, MANIFEST_DIR].contains(value));
     paths.map(str::to_owned).collect()
 }
 
@@ -81,7 +102,8 @@ pub(super) fn give(
     if socket_path(model).is_some_and(|path| !host.lacking_paths.contains(path)) {
         newcomer.join.cri_socket = model.kubelet.cri_socket().map(str::to_owned);
     }
-    let mut flags = Vec::from_iter(node_ip(model, host).map(|list| ("node-ip".to_owned(), list)));
+    let node_ip = node_ip(model, host)?;
+    let mut flags = Vec::from_iter(node_ip.map(|list| ("node-ip".to_owned(), list)));
     let mut resolv_conf = model.shared_kubelet.text("resolvConf").map(str::to_owned);
     if host.is_bare_master() {
         let mut edits = config_edits(model);
@@ -92,6 +114,9 @@ pub(super) fn give(
         resolv_conf = edits.text("resolvConf").map(str::to_owned).or(resolv_conf);
         newcomer.kubelet_patches = Vec::from_iter(config_patch(facts, model, host, &edits)?);
         newcomer.kubelet_environment = environment(spec, facts, model, host);
+    } else if let Some(driver) = own_cgroup_driver(model) {
+        // A worker's runtime was compared with this driver, too.
+        flags.push(("cgroup-driver".to_owned(), driver.to_owned()));
     }
     // kubeadm stores the first master's path for all nodes. Without that file, no pod starts.
     let is_lacking = resolv_conf.is_some_and(|path| host.lacking_paths.contains(&path));
@@ -131,10 +156,18 @@ pub(super) fn explain(model: &Model, newcomers: &mut Newcomers) {
     }
 }
 
-fn extra_flags(model: &Model) -> impl Iterator<Item = (&str, &str)> {
+/// Returns each flag once, because kubeadm would reorder or drop the values of a repeated one.
+fn extra_flags(model: &Model) -> impl Iterator<Item = (&str, String)> {
     let flags = model.kubelet.flags.iter();
     let extra = flags.filter(|(name, _)| !OWN_FLAGS.contains(&name.as_str()));
-    extra.flat_map(|(name, values)| values.iter().map(|value| (name.as_str(), value.as_str())))
+    extra.filter_map(|(name, values)| {
+        let value = if ACCUMULATING_FLAGS.contains(&name.as_str()) {
+            values.join(",")
+        } else {
+            values.last()?.clone()
+        };
+        Some((name.as_str(), value))
+    })
 }
 
 fn config_edits(model: &Model) -> KubeletConfiguration {
@@ -159,19 +192,55 @@ fn socket_path(model: &Model) -> Option<&str> {
 
 /// Without this flag, a kubelet registers the address of the interface with the default route. A
 /// Node gets a second address only in a cluster whose Nodes have both families.
-fn node_ip(model: &Model, host: &NewHost<'_>) -> Option<String> {
+fn node_ip(model: &Model, host: &NewHost<'_>) -> Result<Option<String>, Refusal> {
     let main = host.facts.member.address;
     if !host.addresses.contains(&main) {
-        return None;
+        return Ok(None);
     }
     let is_dual_stack = model
         .kubelet
         .flag("node-ip")
         .is_some_and(|list| list.contains(','));
     let is_second = |address: &&IpAddr| is_dual_stack && address.is_ipv4() != main.is_ipv4();
-    Some(match host.addresses.iter().find(is_second) {
-        Some(second) => format!("{main},{second}"),
-        None => main.to_string(),
+    match host.addresses.iter().find(is_second) {
+        Some(second) => Ok(Some(format!("{main},{second}"))),
+        None if is_dual_stack && host.is_bare_master() => {
+            let why = "its kubelet's --node-ip has an IPv4 and an IPv6 address";
+            let fix = format!(
+                "in the cluster file, put the other address of {} under its extraAddresses",
+                host.facts.member.name
+            );
+            Err(not_transferable(model, host.facts, why, fix))
+        }
+        None => Ok(Some(main.to_string())),
+    }
+}
+
+/// The model's cgroup driver, if it is not the one that kubeadm gives a new node.
+fn own_cgroup_driver(model: &Model) -> Option<&str> {
+    let in_file = || model.kubelet.config.as_ref()?.text("cgroupDriver");
+    let own = model.kubelet.flag("cgroup-driver").or_else(in_file)?;
+    (Some(own) != model.shared_kubelet.text("cgroupDriver")).then_some(own)
+}
+
+/// Such a kubelet serves no logs until somebody has approved its request for a certificate.
+pub(super) fn approval_warning(model: &Model, hosts: &[NewHost<'_>]) -> Option<String> {
+    let asks = |config: &KubeletConfiguration| {
+        config.fields.get("serverTLSBootstrap") == Some(&Value::Bool(true))
+    };
+    let model_asks = model.kubelet.config.iter().any(asks)
+        || model.kubelet.flag("rotate-server-certificates") == Some("true");
+    let waits = |host: &&NewHost<'_>| {
+        (asks(&model.shared_kubelet) && !host.facts.has_joined())
+            || (model_asks && host.is_bare_master())
+    };
+    let names = hosts.iter().filter(waits);
+    let names = some_of(names.map(|host| host.facts.member.name.as_str()));
+    (!names.is_empty()).then(|| {
+        format!(
+            "The kubelets of {names} will request serving certificates. Logs and exec fail there \
+             until those are approved: kubectl get csr; kubectl certificate approve NAME."
+        )
     })
 }
 
@@ -198,7 +267,7 @@ fn adapted_flags(
             );
             return Err(not_transferable(model, host.facts, &why, fix));
         }
-        flags.push((name.to_owned(), adapted(model, host, change, name, value)?));
+        flags.push((name.to_owned(), adapted(model, host, change, name, &value)?));
     }
     Ok(flags)
 }

@@ -124,6 +124,9 @@ impl Newcomers {
             pods::explain(spec, facts, model, pods, &mut newcomers)?;
         }
         newcomers.warnings.extend(pods::flex_volume_warning(hosts));
+        newcomers
+            .warnings
+            .extend(kubelet::approval_warning(model, hosts));
         if hosts.iter().any(NewHost::is_bare_master) {
             kubelet::explain(model, &mut newcomers);
         }

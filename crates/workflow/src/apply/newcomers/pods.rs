@@ -10,7 +10,7 @@ use etcdha_manifest::kubeadm::component::{
     WRITABLE_FLEX_VOLUME_DIR,
 };
 use etcdha_manifest::proxy_variables::{bypass, is_proxy_variable};
-use etcdha_model::{ClusterSpec, Host, MemberSpec, counted};
+use etcdha_model::{ClusterSpec, Host, MemberSpec, Topology, counted};
 use etcdha_plan::{Action, UpdateKubeadmConfig};
 
 use super::host::NewHost;
@@ -49,6 +49,7 @@ pub(super) fn with_host_change<T>(
         new_addresses: &addresses(&node.member),
         other_addresses: &model.other_addresses,
         direct_hosts: &Vec::from_iter(endpoint.into_iter().chain(nodes)),
+        is_stacked: spec.topology == Topology::Stacked,
     })
 }
 
@@ -184,7 +185,13 @@ fn record(
     config.changes.clear();
     config.skipped.clone_from(&facts.kubeadm.update.notes);
     let masters = spec.control_planes().chain(&spec.absent);
-    let addresses: Vec<IpAddr> = masters.flat_map(MemberSpec::addresses).collect();
+    let mut addresses: Vec<IpAddr> = masters.flat_map(MemberSpec::addresses).collect();
+    // An address that was replaced for the new master is the model's, too.
+    for pod in pods {
+        let kept: Vec<_> = pod.wanted.flag_addresses().collect();
+        let running = pod.running.flag_addresses();
+        addresses.extend(running.filter(|address| !kept.contains(address)));
+    }
     let with_address = config.drop_single_master_flags(api, &addresses)?;
     let mut lost = Vec::new();
     for pod in pods {

@@ -221,3 +221,69 @@ fn an_address_that_the_host_does_not_have_is_not_given_to_its_kubelet() {
     let newcomers = compared(&model(), |host| host.addresses.clear()).unwrap();
     assert_eq!(kubelet_flags(&given(&newcomers)[0]), "");
 }
+
+#[test]
+fn a_repeated_flag_of_the_kubelet_keeps_its_meaning() {
+    let mut model = model();
+    let flags = "--max-pods=50 --feature-gates=A=true --max-pods=250 --feature-gates=B=true \
+                 --client-ca-file=/etc/kubernetes/pki/ca.crt";
+    model.kubelet.flags = flag_values(flags.split(' '));
+    assert_eq!(kubelet::named_paths(&model), ["/run/resolv.conf"]);
+    let [bare, _] = given(&compared(&model, |_| {}).unwrap());
+    let flags = kubelet_flags(&bare);
+    assert!(
+        flags.ends_with("--feature-gates=A=true,B=true --max-pods=250"),
+        "{flags}"
+    );
+}
+
+#[test]
+fn a_bare_master_of_a_dual_stack_cluster_needs_both_addresses() {
+    let mut model = model();
+    model.kubelet.flags = flag_values(["--node-ip=10.0.0.11,fd00::11"]);
+    assert!(
+        compared(&model, |_| {})
+            .unwrap_err()
+            .fix
+            .contains("extraAddresses")
+    );
+    let both = compared(&model, |host| {
+        host.addresses.push("fd00::12".parse().unwrap())
+    });
+    let [bare, _] = given(&both.unwrap());
+    assert_eq!(kubelet_flags(&bare), "--node-ip=10.0.0.12,fd00::12");
+}
+
+#[test]
+fn serving_certificates_that_need_approval_are_announced() {
+    let mut model = model();
+    model.kubelet.config = KubeletConfiguration::parse("serverTLSBootstrap: true").ok();
+    let warnings = compared(&model, |_| {}).unwrap().warnings;
+    assert!(
+        warnings[0].starts_with("The kubelets of m2 will request"),
+        "{warnings:?}"
+    );
+}
+
+#[test]
+fn no_new_master_gets_the_models_public_address_or_its_member() {
+    let mut model = model();
+    let member = "--etcd-servers=https://10.0.0.11:2379";
+    let with_member = |text: &str| text.replace("--etcd-servers=https://127.0.0.1:2379", member);
+    model.pods = pods(|text| {
+        let text = text.replace("10.0.0.12", "10.0.0.11");
+        with_member(&text).replace(
+            "--advertise-address=10.0.0.11",
+            "--advertise-address=203.0.113.7",
+        )
+    });
+    let newcomers = compared(&model, |host| host.rendered = Some(pods(with_member))).unwrap();
+    let [bare, _] = given(&newcomers);
+    let (_, patch) = &bare.pod_patches[0];
+    assert!(
+        patch.contains("--etcd-servers=https://10.0.0.12:2379"),
+        "{patch}"
+    );
+    assert!(patch.contains("--advertise-address=10.0.0.12"), "{patch}");
+    assert!(newcomers.kubeadm_config.is_none());
+}
