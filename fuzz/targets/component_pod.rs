@@ -8,11 +8,14 @@ const STOCK: &[u8] = include_bytes!("../../tests/data/control-plane/kube-apiserv
 
 pub(crate) fn run(bytes: &[u8]) {
     let parse = |bytes| ComponentPod::parse(Component::Apiserver, bytes);
-    let (Ok(pod), Ok(stock)) = (parse(bytes), parse(STOCK)) else {
+    let pki = Path::new("/etc/kubernetes/pki");
+    let stock = parse(STOCK).expect("the stock manifest is valid");
+    stock.files_named_in(pki, &String::from_utf8_lossy(bytes), pki);
+    let Ok(pod) = parse(bytes) else {
         return;
     };
     assert!(pod.differences(&pod).is_empty());
-    pod.named_files(Path::new("/etc/kubernetes/pki"));
+    pod.named_files(pki);
     let change = HostChange {
         old_name: "m2",
         new_name: "m3",
@@ -20,6 +23,7 @@ pub(crate) fn run(bytes: &[u8]) {
         new_addresses: &[[10, 0, 0, 13].into()],
         other_addresses: &[],
         direct_hosts: &[],
+        is_stacked: true,
     };
     if let Ok(wanted) = pod.adapted(&change, &stock) {
         wanted.differences(&stock);

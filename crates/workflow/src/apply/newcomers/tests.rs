@@ -248,7 +248,7 @@ fn a_bare_master_of_a_dual_stack_cluster_needs_both_addresses() {
             .contains("extraAddresses")
     );
     let both = compared(&model, |host| {
-        host.addresses.push("fd00::12".parse().unwrap())
+        host.addresses.push("fd00::12".parse().unwrap());
     });
     let [bare, _] = given(&both.unwrap());
     assert_eq!(kubelet_flags(&bare), "--node-ip=10.0.0.12,fd00::12");

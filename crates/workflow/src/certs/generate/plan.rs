@@ -32,10 +32,10 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
         }
         for leaf in &node.leaves {
             if let Some(replace) = should_issue(request.existing, leaf) {
-                if request.existing.only_renews() {
-                    if let Some(issuer) = &leaf.bypassed_issuer {
-                        return Err(chain_would_drop(&node.name, &leaf.paths.cert, issuer));
-                    }
+                if request.existing.only_renews()
+                    && let Some(issuer) = &leaf.bypassed_issuer
+                {
+                    return Err(chain_would_drop(&node.name, &leaf.paths.cert, issuer));
                 }
                 let mut issue = issue(request, observed, node, leaf, replace)?;
                 if replace {
