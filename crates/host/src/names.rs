@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use super::process::{self, CapturedOutput};
 
 /// The system's own limit is five seconds for each name server.
-const TIMEOUT: Duration = Duration::from_secs(6);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The exit code of getent(1) for an unknown name.
 const NOT_FOUND: i32 = 2;
 
 /// Resolves all names in parallel. A name whose lookup times out has no addresses.
-pub(super) fn resolve_all(names: &[String]) -> Vec<Vec<IpAddr>> {
+pub(super) fn resolve_all(names: &[String], timeout: Duration) -> Vec<Vec<IpAddr>> {
     let (sender, receiver) = mpsc::channel();
     for (index, name) in names.iter().enumerate() {
         let (name, sender) = (name.clone(), sender.clone());
@@ -31,7 +31,7 @@ pub(super) fn resolve_all(names: &[String]) -> Vec<Vec<IpAddr>> {
         });
     }
     drop(sender);
-    let (mut all, deadline) = (vec![Vec::new(); names.len()], Instant::now() + TIMEOUT);
+    let (mut all, deadline) = (vec![Vec::new(); names.len()], Instant::now() + timeout);
     let left = || deadline.saturating_duration_since(Instant::now());
     while let Ok((index, found)) = receiver.recv_timeout(left()) {
         all[index] = found;

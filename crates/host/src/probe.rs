@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::files::{FileError, failed};
 use super::host::Host;
+use super::names;
 use super::remote::Request;
 
 /// A host's clock, relative to this machine's.
@@ -30,6 +31,8 @@ pub struct ProbeRequest {
     pub disk: Option<PathBuf>,
     /// Host names to resolve.
     pub names: Vec<String>,
+    /// How long a name may take to resolve. The default allows for a name server that is down.
+    pub name_timeout: Option<Duration>,
     /// Servers to connect to.
     pub servers: Vec<SocketAddr>,
     /// True if no answer is expected, so that it is not waited for as long.
@@ -179,7 +182,10 @@ pub(super) fn run_local(request: &ProbeRequest) -> ProbeReport {
             .iter()
             .map(|server| scope.spawn(|| try_connect(server, request.expects_silence)))
             .collect();
-        let names = super::names::resolve_all(&request.names);
+        let names = names::resolve_all(
+            &request.names,
+            request.name_timeout.unwrap_or(names::TIMEOUT),
+        );
         let lost = |_| ConnectResult::Silent("the attempt was aborted".to_owned());
         let servers = servers
             .into_iter()
@@ -255,6 +261,7 @@ mod tests {
                 names: Vec::new(),
                 servers: vec![open],
                 expects_silence: false,
+                name_timeout: None,
             },
         );
         let found = found.unwrap();

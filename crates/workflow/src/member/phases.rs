@@ -276,10 +276,11 @@ impl MemberChange {
     ) -> Result<(ActiveRun<'r>, Vec<PhaseResult>), RunError> {
         let mut results: Vec<PhaseResult> = Vec::new();
         let mut phases = self.phases.into_iter();
+        let mut has_changed = false;
         while let Some((phase, mut planned)) = phases.next() {
             let stays_empty = planned.plan.is_empty()
                 && matches!(&phase, Phase::Apply(request, stage) if !stage.may_gain_work(request));
-            if !stays_empty && results.iter().any(|result| !result.outcomes.is_empty()) {
+            if !stays_empty && has_changed {
                 let mut real = Expected::default();
                 let planning = Box::pin(phase.plan(&self.access, &mut real));
                 (run, planned) = run.plan_next(planning).await?;
@@ -293,6 +294,9 @@ impl MemberChange {
             let outcomes = run
                 .apply(planned.plan, later.collect(), planned.context, events)
                 .await?;
+            // The checks of new masters leave everything that a plan depends on as it was.
+            has_changed |=
+                !outcomes.is_empty() && !matches!(phase, Phase::Apply(_, Stage::Preflight));
             results.push(PhaseResult {
                 summary: planned.summary,
                 outcomes,

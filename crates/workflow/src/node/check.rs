@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::check::{CheckedHost, Finding, Roles, Rule, evaluate, facts, listeners};
@@ -11,6 +12,10 @@ use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Ro
 
 use super::files::if_readable;
 use crate::{Cluster, Refusal, node};
+
+/// A host that takes longer to resolve a node's name is better off with a line in `/etc/hosts`, so
+/// `node prepare` does not wait for a name server that is down.
+const USABLE_NAME_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Port of every kubelet.
 pub(crate) const KUBELET_PORT: u16 = 10250;
@@ -210,6 +215,7 @@ fn observe_host(
             .then(|| nearest_existing(&node.host, &spec.etcd.data_dir))
             .transpose()?,
         names: names.iter().map(|(name, _)| name.clone()).collect(),
+        name_timeout: (probes == SlowProbes::Names).then_some(USABLE_NAME_TIMEOUT),
         servers: servers.iter().map(|(server, ..)| *server).collect(),
         expects_silence: false,
     };
