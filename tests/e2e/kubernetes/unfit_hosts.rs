@@ -76,16 +76,23 @@ fn another_cgroup_driver_is_refused(masters: &Masters) {
 }
 
 fn the_plan_fits_on_a_screen(masters: &Masters) {
-    let summary = etcdha(masters, 0, "apply --dry-run");
+    let on_one_line = |text: &str| Vec::from_iter(text.split_whitespace()).join(" ");
+    let summary = masters.run_expecting(0, &["apply", "--dry-run"]).stdout;
     assert!(summary.lines().count() <= 30, "{summary}");
+    let summary = on_one_line(&summary);
     assert!(summary.contains("etcd on m1"), "{summary}");
-    assert!(!summary.contains("(twice)"), "{summary}");
+    assert!(!summary.contains("etcd on m1 (twice)"), "{summary}");
 
     // A setting that m1 lacks takes a restart of its own.
     let setting = "  quotaBackendBytes: 3Gi\n";
     add_to_cluster_file(masters, "  version:", setting);
-    let full = etcdha(masters, 0, "apply --dry-run -o wide");
-    for words in ["promote m3", "/pki/sa.key", "(twice)", "1 of 1 healthy"] {
+    let full = on_one_line(&etcdha(masters, 0, "apply --dry-run -o wide"));
+    for words in [
+        "promote m3",
+        "/pki/sa.key",
+        "etcd on m1 (twice)",
+        "1 of 1 healthy",
+    ] {
         assert!(full.contains(words), "{words}: {full}");
     }
     assert!(!full.contains("3 of 3 healthy"), "{full}");

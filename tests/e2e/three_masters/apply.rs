@@ -84,12 +84,16 @@ fn absent_nodes_leave_whether_they_run_or_are_gone() {
     assert!(output.contains("--no-restart postpones"), "{output}");
     assert!(!output.contains("Nothing to do"), "{output}");
     assert!(output.contains("left alone: w1"), "{output}");
+    let install =
+        "snapshot schedule install --as systemd /var/backups/etcd --every 6h --nodes m1 --yes";
+    masters.run_expecting(0, &Vec::from_iter(install.split(' ')));
     let output = apply(3, &[("m1", absent), ("m2", ""), ("m3", "")]);
     assert!(output.contains("--allow-quorum-risk"), "{output}");
 
     // m1 runs, and has the CA that the file names.
     let w1 = ("w1", &*format!("{worker}\n  {absent}"));
-    apply(0, &[("m1", absent), ("m2", ""), ("m3", ""), ("m4", ""), w1]);
+    let output = apply(0, &[("m1", absent), ("m2", ""), ("m3", ""), ("m4", ""), w1]);
+    assert!(output.contains("Only m1 saves scheduled"), "{output}");
     has_only(masters, &["m2", "m3", "m4"]);
     for host in [masters.host("m1"), masters.host("w1")] {
         assert!(!host.path("/etc/kubernetes/kubelet.conf").exists());

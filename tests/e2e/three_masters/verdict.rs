@@ -29,18 +29,16 @@ fn the_answer_rests_on_what_the_cluster_does() {
     let applied = masters
         .run_expecting(0, &["apply", "--yes", "--no-restart"])
         .stdout;
-    assert!(
-        applied.contains("start CoreDNS on a second node"),
-        "{applied}"
-    );
+    assert!(applied.contains("spread CoreDNS"), "{applied}");
     assert!(
         applied.contains("May any one master die?  yes"),
         "{applied}"
     );
     assert_eq!(dns_nodes(masters).len(), 2, "{applied}");
     let again = masters.run_expecting(0, &["apply", "--no-restart"]).stdout;
-    assert!(again.contains("Nothing to do"), "{again}");
+    assert!(again.contains("Only restarts are left"), "{again}");
 
+    a_daemon_that_names_a_master_is_not_proven(masters);
     workloads_need_a_second_node(masters);
     firewalls_are_noticed(masters);
     components_must_be_able_to_take_over(masters);
@@ -180,6 +178,31 @@ fn a_kube_proxy_that_does_not_sync_is_rolled_back(masters: &Masters) {
     repair_kube_proxy(masters);
 }
 
+fn a_daemon_that_names_a_master_is_not_proven(masters: &Masters) {
+    let m1 = masters.host("m1");
+    let host = serde_json::json!({"name": "KUBERNETES_SERVICE_HOST", "value": m1.address()});
+    let labels = serde_json::json!({"app": "plugin"});
+    let plugin = serde_json::json!({
+        "apiVersion": "apps/v1",
+        "kind": "DaemonSet",
+        "metadata": {"name": "plugin"},
+        "spec": {"selector": {"matchLabels": labels}, "template": {
+            "metadata": {"labels": labels},
+            "spec": {"containers": [{"name": "agent", "image": "agent", "env": [host]}]},
+        }},
+    });
+    m1.write("/root/plugin.json", &plugin.to_string()).unwrap();
+    kubectl(masters, "apply --filename=/root/plugin.json");
+    wait::until("the answer to be not proven", READY, || {
+        let answer = capture(&mut masters.etcdha(&["status"]))?.stdout;
+        let is_named = answer.contains("not proven") && answer.contains("kube-system/plugin");
+        anyhow::ensure!(is_named, "{answer}");
+        Ok(())
+    })
+    .unwrap();
+    kubectl(masters, "delete daemonset plugin");
+}
+
 fn workloads_need_a_second_node(masters: &Masters) {
     let pinned =
         r#"{"spec":{"template":{"spec":{"nodeSelector":{"kubernetes.io/hostname":"m1"}}}}}"#;
@@ -198,7 +221,7 @@ fn workloads_need_a_second_node(masters: &Masters) {
     );
     // No other node may run these pods, so there is nothing to try.
     let applied = masters.run_expecting(5, &["apply", "--no-restart"]).stdout;
-    assert!(applied.contains("Nothing to do"), "{applied}");
+    assert!(applied.contains("Only restarts are left"), "{applied}");
     kubectl(masters, "uncordon w1");
     kubectl(masters, "scale deployment coredns --replicas=0");
     expect(masters, &[]);

@@ -179,9 +179,12 @@ impl ProxySync {
         let error = log.lines().rfind(|line| line.starts_with(['E', 'W']));
         let explained = |why: &str| match error {
             Some(line) => {
+                // The cause is at the end of the error, and only source locations follow it.
+                let line = line.split(" logger=").next().unwrap_or(line);
                 let skipped = line.chars().count().saturating_sub(MAX_QUOTE);
                 let quote: String = line.chars().skip(skipped).collect();
-                Self::NotSynced(format!("{why}; it has logged: {quote}"))
+                let cut = if skipped > 0 { "…" } else { "" };
+                Self::NotSynced(format!("{why}; it has logged: {cut}{quote}"))
             }
             None => Self::NotSynced(why.to_owned()),
         };
@@ -240,7 +243,8 @@ mod tests {
             assert_eq!(failing.clone().with_log(log), failing);
         }
         assert_eq!(unknown().with_log("I1 a later line"), unknown());
-        let stuck = unknown().with_log("I1 Waiting for caches to sync\nE1 Service Unavailable");
+        let stuck = unknown()
+            .with_log("I1 Waiting for caches to sync\nE1 Service Unavailable logger=\"x\"");
         let why = "it has not received the Services; it has logged: E1 Service Unavailable";
         assert_eq!(stuck, ProxySync::NotSynced(why.to_owned()));
     }

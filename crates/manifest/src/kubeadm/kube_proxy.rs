@@ -17,6 +17,9 @@ use crate::proxy_variables::bypass;
 /// The key of the KubeProxyConfiguration in the ConfigMap `kube-proxy`.
 pub const CONFIG_KEY: &str = "config.conf";
 
+/// The annotation that keeps the DaemonSet's update strategy while its rollout is paused.
+const SAVED_STRATEGY: &str = "etcdha.dev/update-strategy";
+
 /// Returns true if a KubeProxyConfiguration selects the mode `ipvs`.
 pub fn uses_ipvs(config: &str) -> bool {
     parse_value(config).is_ok_and(|document| document["mode"] == "ipvs")
@@ -89,9 +92,57 @@ pub fn aliases_with(daemon_set: &Value, name: &str, address: Option<IpAddr>) -> 
     Some(aliases.into())
 }
 
+/// Returns a merge patch that changes these fields of the DaemonSet's pods, and pauses its rollout.
+/// Kubernetes would otherwise replace all pods without looking whether a new one works.
+pub fn paused_edit(daemon_set: &Value, pod: &Value) -> Value {
+    let mut patch = json!({
+        "metadata": {"resourceVersion": daemon_set["metadata"]["resourceVersion"]},
+        "spec": {"template": {"spec": pod}},
+    });
+    let strategy = &daemon_set["spec"]["updateStrategy"];
+    if strategy["type"] == "RollingUpdate" {
+        patch["metadata"]["annotations"] = json!({SAVED_STRATEGY: strategy.to_string()});
+        patch["spec"]["updateStrategy"] = json!({"type": "OnDelete", "rollingUpdate": null});
+    }
+    patch
+}
+
+/// Returns the merge patch that gives a paused DaemonSet its own update strategy back.
+pub fn end_of_pause(daemon_set: &Value) -> Option<Value> {
+    let saved = daemon_set["metadata"]["annotations"][SAVED_STRATEGY].as_str()?;
+    let mut patch = json!({"metadata": {"annotations": {SAVED_STRATEGY: null}}});
+    // If somebody has set another strategy since, theirs stays.
+    if daemon_set["spec"]["updateStrategy"]["type"] == "OnDelete" {
+        let strategy = serde_json::from_str(saved).ok().filter(Value::is_object);
+        let strategy = strategy.unwrap_or_else(|| json!({"type": "RollingUpdate"}));
+        patch["spec"] = json!({"updateStrategy": strategy});
+    }
+    Some(patch)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_edit_pauses_the_rollout_and_the_strategy_comes_back() {
+        let strategy = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "10%"}});
+        let rolling = json!({"spec": {"updateStrategy": strategy}});
+        let pod = json!({"hostAliases": []});
+        assert_eq!(end_of_pause(&rolling), None);
+
+        let mut paused = paused_edit(&rolling, &pod);
+        assert_eq!(paused["spec"]["updateStrategy"]["type"], "OnDelete");
+        let resumed = end_of_pause(&paused).unwrap();
+        assert_eq!(resumed["spec"]["updateStrategy"], strategy);
+
+        // A second edit must not save the pause as the operator's strategy.
+        let second = paused_edit(&paused, &pod);
+        assert_eq!(second["metadata"].get("annotations"), None);
+
+        paused["spec"]["updateStrategy"] = json!({"type": "RollingUpdate"});
+        assert_eq!(end_of_pause(&paused).unwrap().get("spec"), None);
+    }
 
     fn daemon_set(pod: &Value) -> Value {
         json!({"spec": {"template": {"spec": pod}}})

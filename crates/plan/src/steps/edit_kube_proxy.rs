@@ -1,4 +1,5 @@
-//! Changes a setting of kube-proxy. A later step restarts it.
+//! Changes a setting of kube-proxy. A later step restarts it; until then the DaemonSet's own
+//! rollout is paused.
 //!
 //! The step records what is wanted and not the objects, because the DaemonSet's variables may hold
 //! the password of an HTTP proxy.
@@ -138,10 +139,7 @@ impl EditKubeProxy {
             return Ok(());
         };
         if let Some(pod) = self.edit.pod(&daemon_set) {
-            let patch = json!({
-                "metadata": {"resourceVersion": daemon_set["metadata"]["resourceVersion"]},
-                "spec": {"template": {"spec": pod}},
-            });
+            let patch = kube_proxy::paused_edit(&daemon_set, &pod);
             access.patch(KubeProxyEdit::DAEMON_SET, &patch).await?;
         }
         Ok(())

@@ -3,11 +3,13 @@
 use std::fmt;
 
 use etcdha_clients::apiserver::{ApiAccess, config_map_path};
+use etcdha_manifest::kubeadm::kube_proxy::end_of_pause;
 use etcdha_model::ApiserverUrl;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::Operation;
+use super::edit_kube_proxy::KubeProxyEdit;
 pub(super) use super::kube_proxy::restart_kube_proxy;
 use super::kube_proxy::roll_back_kube_proxy;
 use super::set_server::swapped;
@@ -37,7 +39,9 @@ pub struct SetConfigMapServer {
 
 impl fmt::Display for SetConfigMapServer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.is_kube_proxy() {
+        if self.is_kube_proxy() && self.from == self.to {
+            write!(f, "restart kube-proxy")
+        } else if self.is_kube_proxy() {
             write!(f, "restart kube-proxy with the endpoint")
         } else {
             write!(f, "put the endpoint into {}", self.name)
@@ -66,7 +70,7 @@ impl Operation for SetConfigMapServer {
         }
         if self.is_kube_proxy() {
             restart_kube_proxy(&access, progress).await?;
-            self.clear_mark(&access).await?;
+            self.finish_restart(&access).await?;
         }
         Ok(Outcome::Plain)
     }
@@ -76,7 +80,7 @@ impl Operation for SetConfigMapServer {
         let previous = self.previous_server(&access).await?;
         if self.swap(&access, &self.to, &previous).await? && self.is_kube_proxy() {
             roll_back_kube_proxy(&access).await?;
-            self.clear_mark(&access).await?;
+            self.finish_restart(&access).await?;
         }
         Ok(())
     }
@@ -106,7 +110,12 @@ impl SetConfigMapServer {
         Ok(marked.unwrap_or_else(|| self.from.clone()))
     }
 
-    async fn clear_mark(&self, access: &ApiAccess) -> Result<(), StepError> {
+    /// Ends the pause of the DaemonSet's rollout, and then removes the mark that it is due.
+    async fn finish_restart(&self, access: &ApiAccess) -> Result<(), StepError> {
+        let daemon_set = access.object(KubeProxyEdit::DAEMON_SET).await?;
+        if let Some(patch) = daemon_set.as_ref().and_then(end_of_pause) {
+            access.patch(KubeProxyEdit::DAEMON_SET, &patch).await?;
+        }
         let patch = json!({"metadata": {"annotations": {Self::RESTART_DUE: null}}});
         Ok(access.patch(&self.path(), &patch).await?)
     }

@@ -4,6 +4,7 @@
 //! in the file for years, while its address goes to another machine.
 
 use etcdha_clients::apiserver::{ListedNode, some_nodes_that_take};
+use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_model::{MemberSpec, NodeName, Role, file_text};
@@ -18,6 +19,7 @@ use crate::apiserver::nodes::ADMIN_CONF;
 use crate::certs::last_copies::keeping_last_copies;
 use crate::control_plane::is_node_of;
 use crate::node::files::etcd_manifest;
+use crate::snapshot::schedule::status::has_schedule;
 use crate::{Cluster, ObserveError, node};
 
 /// Observes an absent node, given the Nodes that no other entry has and the cluster's CA.
@@ -72,9 +74,42 @@ fn certified_name(
     Ok(KubeletFacts::observe(&node)?.node_name)
 }
 
+/// Returns a warning for each job that only the leaving nodes do.
+pub(super) async fn warnings(
+    request: &ApplyRequest,
+    facts: &Facts,
+) -> Result<Vec<String>, ObserveError> {
+    let pods = warn_of_last_node(request, facts).await?;
+    let snapshots = warn_of_last_schedule(&request.spec, facts)?;
+    Ok(pods.into_iter().chain(snapshots).collect())
+}
+
+/// Warns if a leaving host saves scheduled snapshots, and no host that stays is seen to.
+fn warn_of_last_schedule(spec: &Cluster, facts: &Facts) -> Result<Option<String>, FileError> {
+    let mut leaving = Vec::new();
+    for absent in facts.absent.iter().filter(|absent| absent.has_joined()) {
+        if has_schedule(&spec.node(&absent.member))? {
+            leaving.push(absent.member.name.as_str());
+        }
+    }
+    if leaving.is_empty() {
+        return Ok(None);
+    }
+    for node in node::identity::reachable(spec, spec.all_but_workers()) {
+        if has_schedule(&node)? {
+            return Ok(None);
+        }
+    }
+    Ok(Some(format!(
+        "Only {} saves scheduled snapshots. Give the members that stay a schedule with etcdha \
+         snapshot schedule install.",
+        leaving.join(", ")
+    )))
+}
+
 /// Warns if the nodes that leave are the last ones that take pods. A node that has yet to join may
 /// take their place.
-pub(super) async fn warn_of_last_node(
+async fn warn_of_last_node(
     request: &ApplyRequest,
     facts: &Facts,
 ) -> Result<Option<String>, ObserveError> {

@@ -12,7 +12,6 @@ mod check_hosts;
 mod clients;
 mod create;
 mod declare;
-mod dependents;
 mod dns;
 mod endpoint;
 mod etcd_changes;
@@ -32,7 +31,7 @@ mod shared_files;
 mod stage;
 mod still_used;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod verify;
 mod wipe;
 
@@ -40,7 +39,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use create::Creation;
-pub use dependents::dependents;
 pub use etcd_changes::EtcdChange;
 use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_model::counted;
@@ -49,7 +47,7 @@ pub(crate) use facts::Facts;
 pub use inputs::Inputs;
 use newcomers::Newcomers;
 pub use stage::Stage;
-pub use verify::verify;
+pub use verify::{dependents, verify};
 
 use crate::cluster::access::{AccessRequest, cluster_access};
 use crate::member::add::MemberAddRequest;
@@ -179,7 +177,7 @@ async fn plan_change(request: ApplyRequest, is_new: bool) -> Result<MemberChange
     let mut notes = preflight::check(&request.spec, &facts, &skipped)?;
     Box::pin(check_hosts::check(&request, &facts)).await?;
     still_used::ensure_unused(&request.spec, &facts, still_used::Servers::Declared)?;
-    notes.extend(Box::pin(absent::warn_of_last_node(&request, &facts)).await?);
+    notes.extend(Box::pin(absent::warnings(&request, &facts)).await?);
     facts.newcomers = Box::pin(Newcomers::observe(&request, &facts)).await?;
     notes.extend(facts.newcomers.warnings.iter().cloned());
     let differences = facts.newcomers.differences.clone();

@@ -18,6 +18,7 @@ use super::observe::{NODE_CA, has_other_ca};
 use super::still_used::{self, Servers};
 use super::{ApplyRequest, absent, check_hosts, observe, order, preflight, stage, wipe};
 use crate::certs::last_copies::keeping_last_copies;
+use crate::cluster::access::rejected_by;
 use crate::cluster::declared_members::is_listed_as;
 use crate::member::expected::Expected;
 use crate::member::health::ensure_user_is_accepted;
@@ -217,15 +218,21 @@ pub(super) fn ensure_all_members(
 }
 
 /// With an outdated file, the reset would take the quorum from members that are meant to stay. A
-/// cluster that does not answer has nothing to lose that way.
+/// cluster that does not answer has nothing to lose that way, but one that rejects the client runs.
 async fn ensure_all_declared(request: &ApplyRequest) -> Result<(), Refusal> {
     let spec = &request.spec;
     let Ok(access) = request.etcd() else {
         return Ok(());
     };
-    let members = etcd::observe(&access).await.map(|view| view.members);
+    let members = match etcd::observe(&access).await {
+        Ok(view) => view.members,
+        Err(error) => {
+            let refuse = |rejection| Err(rejected_by("etcd", rejection, &error.to_string()));
+            return error.rejection().map_or(Ok(()), refuse);
+        }
+    };
     let is_declared = |listed: &_| spec.etcd_members().any(|it| is_listed_as(spec, it, listed));
-    let Some(other) = members.into_iter().flatten().find(|it| !is_declared(it)) else {
+    let Some(other) = members.into_iter().find(|it| !is_declared(it)) else {
         return Ok(());
     };
     let what = format!(
@@ -253,7 +260,7 @@ async fn plan_leaving(
     let facts = Box::pin(observe::observe(&request)).await?;
     still_used::ensure_unused(spec, &facts, Servers::Present)?;
     check_hosts::check_leaving(&request, &facts).await?;
-    let warning = Box::pin(absent::warn_of_last_node(&request, &facts)).await?;
+    let warnings = Box::pin(absent::warnings(&request, &facts)).await?;
     let view = etcd::observe_settled(&access).await?;
     ensure_user_is_accepted(&view)?;
     let phases = order::leaving(&Arc::new(request), &facts, &view);
@@ -263,6 +270,6 @@ async fn plan_leaving(
     };
     let mut change =
         MemberChange::plan_from(expected, COMMAND, phases, Vec::new(), &access).await?;
-    change.plan.notes.extend(warning);
+    change.plan.notes.extend(warnings);
     Ok(change)
 }

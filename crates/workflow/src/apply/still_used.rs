@@ -46,6 +46,7 @@ pub(super) fn ensure_unused(
     let ways = ways.into_iter().collect::<Result<Vec<_>, _>>()?.concat();
     for master in leaving {
         ensure_not_endpoint(spec, facts, master, &ways)?;
+        ensure_name_keeps_a_master(spec, facts, master, &ways, servers)?;
         if let Some(address) = held_address(spec, facts, master, &ways)? {
             let name = &master.name;
             let what = format!(
@@ -108,6 +109,36 @@ pub(super) fn ensure_not_endpoint(
         return Err(Refusal::new("endpoint-in-use", what, fix));
     }
     Ok(())
+}
+
+/// A name may have the addresses of several masters, all of which leave or have left. Pure.
+pub(super) fn ensure_name_keeps_a_master(
+    spec: &ClusterSpec,
+    facts: &Facts,
+    master: &MemberSpec,
+    ways: &[Resolved],
+    servers: Servers,
+) -> Result<(), Refusal> {
+    // Only `apply` sets a bare master up before the others leave.
+    let bare = facts
+        .masters()
+        .filter(|node| servers == Servers::Present && !node.has_apiserver());
+    let gone = spec.absent.iter().chain(bare.map(|node| &node.member));
+    let gone: Vec<_> = gone.flat_map(MemberSpec::addresses).collect();
+    let is_stranded = |way: &&Resolved| {
+        master.addresses().any(|own| way.addresses.contains(&own))
+            && way.addresses.iter().all(|address| gone.contains(address))
+    };
+    let Some(way) = ways.iter().find(is_stranded) else {
+        return Ok(());
+    };
+    let (node, host) = (&way.node.name, &way.server.host);
+    let what = format!(
+        "{node} uses {host}, which leads to no master that stays, and would lose the API with {}",
+        master.name
+    );
+    let fix = format!("give the name {host} the address of a master that stays");
+    Err(Refusal::new("endpoint-in-use", what, fix))
 }
 
 /// Finds an address in use that is not in the cluster file, and that only this master has.

@@ -8,6 +8,7 @@ use serde_json::json;
 use super::facts::{AbsentFacts, AbsentHost, ConfigMapFacts, KubeProxyFacts, NodeFacts};
 use super::resolve::{NameUse, Resolved};
 use super::shared_files::Missing;
+use super::still_used::Servers;
 use super::*;
 use crate::apiserver::nodes::ADMIN_CONF;
 use crate::control_plane::ConfigMap;
@@ -21,7 +22,7 @@ const HEAD: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n
 const ENDPOINT: &str = "api.prod.internal:6443";
 const M1: &str = "10.0.0.11:6443";
 
-pub(super) fn spec() -> Cluster {
+pub(crate) fn spec() -> Cluster {
     let defaults = declare::Defaults {
         endpoint: endpoint::default_endpoint(
             &ClusterSpec::parse(HEAD).unwrap().spec,
@@ -207,7 +208,7 @@ fn what_a_killed_run_has_left_is_finished() {
     let changes: Vec<_> = planned.lines().filter(|it| !it.contains("wait")).collect();
     insta::assert_snapshot!(changes.join("\n"), @r"
     w1 restart the kubelet
-    all restart kube-proxy with the endpoint
+    all restart kube-proxy
     all delete the join tokens of an earlier run
     m2 let its apiserver call the kubelets
     m2 mark it as a master
@@ -358,6 +359,29 @@ fn an_absent_master_is_no_member_and_no_endpoint() {
 }
 
 #[test]
+fn the_last_masters_behind_a_name_do_not_leave() {
+    let mut spec = spec();
+    let way = Resolved {
+        node: spec.members[3].clone(),
+        server: "k8s.corp:6443".parse().unwrap(),
+        addresses: vec![spec.members[0].address, spec.members[1].address],
+    };
+    let m1 = spec.members[0].clone();
+    let is_refused = |spec: &ClusterSpec, facts: &Facts, servers| {
+        let ways = std::slice::from_ref(&way);
+        still_used::ensure_name_keeps_a_master(spec, facts, &m1, ways, servers).is_err()
+    };
+    spec.absent.push(m1.clone());
+    assert!(!is_refused(&spec, &finished(), Servers::Present));
+    // m2 is bare, and only apply would set it up first.
+    assert!(is_refused(&spec, &stock(), Servers::Present));
+    assert!(!is_refused(&spec, &stock(), Servers::Declared));
+    let m2 = spec.members[1].clone();
+    spec.absent.push(m2);
+    assert!(is_refused(&spec, &finished(), Servers::Declared));
+}
+
+#[test]
 fn a_reset_takes_neither_the_endpoint_nor_a_part_of_etcd() {
     let spec = spec();
     let [m1, m2] = [0, 1].map(|index| [spec.members[index].clone()]);
@@ -481,7 +505,7 @@ fn a_worker_that_is_off_does_not_block_the_growth_and_is_finished_later() {
     );
     insta::assert_snapshot!(kube_proxy_steps(&facts), @r"
     all let kube-proxy fall back to 10.0.0.11
-    all restart kube-proxy with the endpoint
+    all restart kube-proxy
     all put the endpoint into cluster-info
     all restart kube-proxy with the endpoint
     ");
@@ -489,7 +513,7 @@ fn a_worker_that_is_off_does_not_block_the_growth_and_is_finished_later() {
     let mut facts = with_fallback();
     insta::assert_snapshot!(kube_proxy_steps(&facts), @r"
     all remove kube-proxy's fallback address
-    all restart kube-proxy with the endpoint
+    all restart kube-proxy
     ");
     let off = facts.nodes.remove(3);
     facts.other_nodes.extend(off.listed);
@@ -505,7 +529,7 @@ fn kube_proxy_is_prepared_and_restarted_before_anything_uses_the_front_end() {
     insta::assert_snapshot!(kube_proxy_steps(&facts), @r"
     all add the front end to ipvs.excludeCIDRs
     all add the endpoint to kube-proxy's NO_PROXY
-    all restart kube-proxy with the endpoint
+    all restart kube-proxy
     all put the endpoint into cluster-info
     all restart kube-proxy with the endpoint
     ");

@@ -6,6 +6,8 @@ use etcdha_clients::etcd::{ClusterAccess, ClusterError};
 use jiff::Timestamp;
 use tokio::time::{Instant, sleep};
 
+use super::endpoint::shared_endpoint;
+use super::{observe, preflight};
 use crate::cluster::inspect::observe_status;
 use crate::control_plane::{self, ControlPlaneStatus};
 use crate::run::Run;
@@ -57,4 +59,22 @@ pub async fn verify(
         }
         sleep(INTERVAL).await;
     }
+}
+
+/// Returns a warning for each setting of a workload that names a master, or for the failure to look.
+pub async fn dependents(spec: &Cluster, timeout: Duration) -> Vec<String> {
+    if shared_endpoint(spec).is_none() {
+        return Vec::new();
+    }
+    let found = match observe::find_source(spec, &preflight::reachable(spec), timeout).await {
+        Ok((.., access)) => control_plane::pinned_workloads(spec, &access)
+            .await
+            .map_err(|error| error.to_string()),
+        Err(_) => Err("no apiserver can be used".to_owned()),
+    };
+    found.unwrap_or_else(|why| {
+        vec![format!(
+            "the settings of DaemonSets and Deployments were not checked: {why}"
+        )]
+    })
 }

@@ -20,6 +20,9 @@ use crate::member::files::MemberFiles;
 use crate::node::files::{MANIFEST_DIR, removal};
 use crate::{Cluster, ObserveError, Refusal};
 
+/// kubeadm's default directory for certificates.
+const KUBEADM_PKI: &str = "/etc/kubernetes/pki";
+
 /// Stops the member and sets its data aside. An external one also loses its unit and certificates.
 pub(super) fn etcd(
     request: &ApplyRequest,
@@ -100,7 +103,13 @@ pub(super) fn node(
     let node = spec.node(member);
     let apiserver = read_pod(&node, Component::Apiserver).ok();
     let mounted = apiserver.and_then(|(pod, _)| pod.certificates_dir());
-    let certificates_dir = mounted.as_deref().unwrap_or(usual_certificates_dir);
+    // A worker's only certificate has a fixed place. With cfssl's names, the usual one is etcd's.
+    let fallback = if member.is_worker() || spec.pki.layout == PkiLayout::Cfssl {
+        Path::new(KUBEADM_PKI)
+    } else {
+        usual_certificates_dir
+    };
+    let certificates_dir = mounted.as_deref().unwrap_or(fallback);
     let mut actions = proxy::plan_removal(&node)?;
     let request = InstallRequest {
         spec: spec.with_spec(etcdha_model::ClusterSpec {

@@ -23,10 +23,15 @@ pub(super) fn judge(facts: &ControlPlaneFacts, status: &mut ControlPlaneStatus) 
     components(facts, status);
     // Without it, the facts say why the API could not be read.
     let Some(behaviour) = &facts.behaviour else {
+        status.has_unanswered = true;
         return;
     };
     for line in &behaviour.unanswered {
         status.add_unanswered(line.clone());
+    }
+    for setting in &behaviour.pinned_daemons {
+        let line = format!("whether the cluster needs a DaemonSet without its master: {setting}");
+        status.unchecked.push(line);
     }
     secrets(behaviour, status);
     kubelets(behaviour, status);
@@ -266,6 +271,7 @@ fn kube_proxies(behaviour: &Behaviour, status: &mut ControlPlaneStatus) {
             }
         }
     }
+    failed.sort();
     if let Some((_, why)) = failed.first() {
         let nodes = some_of(failed.iter().map(|(node, _)| *node));
         status.add_weakness(

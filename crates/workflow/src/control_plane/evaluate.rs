@@ -332,7 +332,9 @@ impl Evaluation<'_> {
         };
         // The server is the right one already, but its name leads to one master.
         let fix = if self.endpoint.as_ref() == Some(server) {
-            format!("etcdha frontend install, or correct the name's address on {nodes}")
+            format!(
+                "etcdha frontend install, or correct the name's address on {nodes}; then restart kube-proxy"
+            )
         } else {
             fix
         };
@@ -362,7 +364,7 @@ impl Evaluation<'_> {
             if master.certificate.is_none() || master.etcd_servers.is_none() {
                 let line =
                     format!("the certificate or the etcd servers of the apiserver on {name}");
-                self.status.unchecked.push(line);
+                self.status.add_unanswered(line);
             }
         }
     }

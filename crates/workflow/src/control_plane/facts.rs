@@ -49,6 +49,8 @@ pub struct ControlPlaneFacts {
 /// The results of the probes. A field is `None` if `unanswered` says why.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Behaviour {
+    /// A sentence for each setting of a running DaemonSet that names a master.
+    pub(super) pinned_daemons: Vec<String>,
     /// The member of the cluster file that each Node is, by the Node's name.
     pub(super) members: BTreeMap<String, NodeName>,
     /// One entry for each ready apiserver.

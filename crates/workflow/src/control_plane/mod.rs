@@ -5,6 +5,7 @@
 //! an address that etcdha does not manage, is listed as unchecked.
 
 mod behaviour;
+mod dependents;
 mod evaluate;
 mod facts;
 mod observe;
@@ -13,6 +14,7 @@ mod route;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use dependents::pinned_workloads;
 use etcdha_clients::apiserver::ListedNode;
 use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
 pub(crate) use evaluate::some_of;

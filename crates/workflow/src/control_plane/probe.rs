@@ -16,6 +16,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
 
+use super::dependents::pinned_daemons;
 use super::facts::{ApiserverProbes, Behaviour, Component, Master};
 use super::is_node_of;
 use crate::Cluster;
@@ -51,15 +52,17 @@ pub(super) async fn behaviour(
     };
     let kubelets = kubelets_to_try(&found, masters, listed, nodes);
     let ready = masters.iter().filter(|master| master.is_ready);
-    let (apiservers, service, dns, pod_nodes, proxies) = tokio::join!(
+    let (apiservers, service, dns, pod_nodes, proxies, pinned) = tokio::join!(
         join_all(ready.map(|master| probe_apiserver(access, master, &kubelets))),
         kubernetes_service_addresses(access),
         ClusterDns::read(access),
         nodes_that_take(access, &Value::Null),
         kube_proxies(access, &found, nodes),
+        pinned_daemons(spec, access),
     );
     found.apiservers = apiservers;
     found.service = found.keep("the Service kubernetes", service);
+    found.pinned_daemons = found.keep("the DaemonSets", pinned).unwrap_or_default();
     found.dns = found.keep("cluster DNS", dns);
     found.pod_nodes = found.keep("which nodes take pods", pod_nodes);
     (found.kube_proxies, found.missing_proxies) =

@@ -63,6 +63,7 @@ fn sound_behaviour() -> Behaviour {
     };
     let synced = ProxySync::Synced(Some(server("api.test:6443")));
     Behaviour {
+        pinned_daemons: Vec::new(),
         members: nodes
             .map(|node| (node.to_owned(), node.parse().unwrap()))
             .into(),

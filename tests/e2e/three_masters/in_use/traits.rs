@@ -3,10 +3,11 @@
 
 use std::fs;
 
-use etcdha_testbed::Host;
+use etcdha_testbed::{Host, wait};
 use serde_json::{Value, json};
 
 use super::build::{COMPONENTS, Cluster, Pods, Setup, command_line, manifest_path, push};
+use crate::kubernetes::masters::READY;
 use crate::three_masters::NAMES;
 use crate::three_masters::apply::read;
 
@@ -118,7 +119,9 @@ pub(super) static ALL: &[Trait] = &[
                     .unwrap();
             }
             if !is_bare(cluster, "m3") {
-                cluster.host("m3").write("/etc/hosts", &line).unwrap();
+                let m3 = cluster.host("m3");
+                m3.write("/etc/hosts", &(read(m3, "/etc/hosts") + &line))
+                    .unwrap();
             }
         },
         check: |cluster| {
@@ -152,6 +155,9 @@ pub(super) static ALL: &[Trait] = &[
                 let manifest = read(cluster.host(name), &manifest_path(COMPONENTS[APISERVER]));
                 assert!(manifest.contains("HTTPS_PROXY"), "{name}");
             }
+            let get = "get daemonset kube-proxy --namespace=kube-system \
+                       --output=jsonpath={.spec.updateStrategy.type}";
+            assert_eq!(cluster.kubectl("m1", get).unwrap(), "RollingUpdate");
         },
         ..PLAIN
     },
@@ -387,7 +393,8 @@ pub(super) static ALL: &[Trait] = &[
                 APISERVER,
                 "--admission-control-config-file=/etc/admission/config.yaml",
             );
-            pods.mount(APISERVER, "/etc/admission", "Directory", true);
+            // This is not read-only, so only the configuration says that the limits are needed.
+            pods.mount(APISERVER, "/etc/admission", "Directory", false);
         },
         check: |cluster| all_run_with(cluster, APISERVER, "NodeRestriction,EventRateLimit"),
         ..PLAIN
@@ -458,11 +465,17 @@ pub(super) static ALL: &[Trait] = &[
             let m1 = cluster.host("m1");
             let path = manifest_path(COMPONENTS[SCHEDULER]);
             let text = read(m1, &path);
+            let old = command_line(m1, "kube-scheduler");
             shell(m1, "systemctl stop kubelet");
             m1.write(&format!("{path}.bak"), &text).unwrap();
             m1.write(&path, &text.replace("--leader-elect=true", "--v=2"))
                 .unwrap();
             shell(m1, "systemctl start kubelet");
+            wait::until_true("the scheduler of the copy", READY, || {
+                let now = command_line(m1, "kube-scheduler");
+                now.lines().count() == 1 && now != old
+            })
+            .unwrap();
         },
         ..PLAIN
     },

@@ -92,6 +92,11 @@ pub fn check(spec: Option<&Cluster>, now: Timestamp) -> Findings {
     findings
 }
 
+/// Returns true if a schedule is installed on the host.
+pub(crate) fn has_schedule(node: &Node) -> Result<bool, FileError> {
+    Ok(!observe(node)?.is_empty())
+}
+
 fn unchecked(host: &str, error: &FileError) -> String {
     let cause = &error.source;
     format!("{host}: snapshot schedules could not be checked: {error}: {cause}")

@@ -3,17 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use std::time::Duration;
-
 use etcdha_clients::apiserver::{ApiAccess, ApiError, Pages, config_map_path};
 use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
 
-use super::endpoint::shared_endpoint;
-use super::{observe, preflight};
-use crate::Cluster;
-use crate::control_plane::some_of;
+use super::{endpoint_owner, some_of};
+
+const DAEMON_SETS: &str = "/apis/apps/v1/daemonsets";
+const KUBE_PROXY: &str = "DaemonSet kube-system/kube-proxy";
 
 /// How many ConfigMaps are read at a time.
 const PARALLEL: usize = 8;
@@ -23,6 +21,8 @@ struct Workload {
     /// Its kind, namespace and name.
     label: String,
     namespace: String,
+    /// True for a DaemonSet that has at least one node to run on.
+    is_scheduled: bool,
     /// True if its pods have the node's `/etc/hosts`, which is where the endpoint's name is.
     is_on_host_network: bool,
     /// The variables and arguments of its containers, each with a name.
@@ -34,36 +34,41 @@ struct Workload {
     searched: BTreeSet<String>,
 }
 
-/// Returns a warning for each setting that names a master, or for the failure to look.
-pub async fn dependents(spec: &Cluster, timeout: Duration) -> Vec<String> {
-    let Some(endpoint) = shared_endpoint(spec) else {
-        return Vec::new();
-    };
-    let found = match observe::find_source(spec, &preflight::reachable(spec), timeout).await {
-        Ok((.., access)) => search(spec, &endpoint, &access)
-            .await
-            .map_err(|error| error.to_string()),
-        Err(_) => Err("no apiserver can be used".to_owned()),
-    };
-    found.unwrap_or_else(|why| {
-        vec![format!(
-            "the settings of DaemonSets and Deployments were not checked: {why}"
-        )]
-    })
-}
-
-async fn search(
+/// Returns a warning for each setting of a DaemonSet or a Deployment that names a master.
+pub(crate) async fn pinned_workloads(
     spec: &ClusterSpec,
-    endpoint: &Endpoint,
     access: &ApiAccess,
 ) -> Result<Vec<String>, ApiError> {
-    let list =
-        |kind, path| Pages::new(access, path).collect(move |object| Workload::of(kind, object));
     let (mut workloads, deployments) = tokio::try_join!(
-        list("DaemonSet", "/apis/apps/v1/daemonsets"),
-        list("Deployment", "/apis/apps/v1/deployments"),
+        list(access, "DaemonSet", DAEMON_SETS),
+        list(access, "Deployment", "/apis/apps/v1/deployments"),
     )?;
     workloads.extend(deployments);
+    Ok(search(spec, access, &workloads).await)
+}
+
+/// Returns those warnings only for the DaemonSets that have pods, since one of them may be the
+/// network plugin. kube-proxy has checks of its own.
+pub(super) async fn pinned_daemons(
+    spec: &ClusterSpec,
+    access: &ApiAccess,
+) -> Result<Vec<String>, ApiError> {
+    let mut daemons = list(access, "DaemonSet", DAEMON_SETS).await?;
+    daemons.retain(|daemon| daemon.is_scheduled && daemon.label != KUBE_PROXY);
+    Ok(search(spec, access, &daemons).await)
+}
+
+async fn list(access: &ApiAccess, kind: &str, path: &str) -> Result<Vec<Workload>, ApiError> {
+    let pages = Pages::new(access, path);
+    pages.collect(|object| Workload::of(kind, object)).await
+}
+
+async fn search(spec: &ClusterSpec, access: &ApiAccess, workloads: &[Workload]) -> Vec<String> {
+    // Without an endpoint, there is nothing better that a workload could name.
+    let endpoint = spec.control_plane_endpoint();
+    let Some(endpoint) = &endpoint.filter(|server| endpoint_owner(spec, server).is_none()) else {
+        return Vec::new();
+    };
     let mut warnings = BTreeSet::new();
     let mut check = |place: &str, name: &str, value: &str, users: &[&Workload]| {
         if let Some(master) = named_master(spec, name, value) {
@@ -75,7 +80,7 @@ async fn search(
         }
     };
     let mut maps = BTreeMap::new();
-    for workload in &workloads {
+    for workload in workloads {
         for (name, value) in &workload.settings {
             check(&workload.label, name, value, &[workload]);
         }
@@ -103,7 +108,7 @@ async fn search(
             Err(error) => unread.push(format!("the {place} was not checked: {error}")),
         }
     }
-    Ok(warnings.into_iter().chain(unread).collect())
+    warnings.into_iter().chain(unread).collect()
 }
 
 impl Workload {
@@ -132,6 +137,7 @@ impl Workload {
         Self {
             label: format!("{kind} {namespace}/{}", text(&object["metadata"]["name"])),
             namespace: namespace.to_owned(),
+            is_scheduled: object["status"]["desiredNumberScheduled"].as_u64() > Some(0),
             is_on_host_network: pod["hostNetwork"] == true,
             settings,
             searched: if kind == "DaemonSet" {
@@ -226,8 +232,8 @@ mod tests {
 
     #[test]
     fn the_advice_suits_the_setting_and_the_network_of_its_pods() {
-        let spec = super::super::tests::spec();
-        let endpoint = shared_endpoint(&spec).unwrap();
+        let spec = crate::apply::tests::spec();
+        let endpoint = spec.control_plane_endpoint().unwrap();
         let agent = workload("DaemonSet", true);
         let controller = workload("Deployment", false);
         assert_eq!(agent.searched, controller.config_maps);
@@ -251,7 +257,7 @@ mod tests {
 
     #[test]
     fn only_a_single_masters_apiserver_counts() {
-        let spec = super::super::tests::spec();
+        let spec = crate::apply::tests::spec();
         for (name, value, expected) in [
             ("KUBERNETES_SERVICE_HOST", "10.0.0.11", Some("m1")),
             ("k8s-service-host", "m2", Some("m2")),
