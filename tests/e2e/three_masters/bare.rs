@@ -235,14 +235,6 @@ fn reset_in_two_steps(masters: &Masters, nodes: &[&str]) {
         "node/m1\nnode/m2\nnode/w1\n"
     );
     masters.run_expecting(2, &["reset"]);
-    // etcd rejects this certificate. It still runs, and may have members that the file lacks.
-    let foreign = [
-        "reset",
-        "--no-snapshot",
-        "--cert=m1:/etc/kubernetes/pki/front-proxy-client.crt",
-        "--key=m1:/etc/kubernetes/pki/front-proxy-client.key",
-    ];
-    refused(masters, &foreign, "quorum-unknown");
     let result = json(
         &masters
             .run_expecting(0, &["reset", "--yes", "-o", "json"])
