@@ -122,11 +122,16 @@ impl PkiLayout {
     }
 }
 
+impl PkiSpec {
+    /// kubeadm's default directory for certificates.
+    pub const KUBEADM_DIR: &str = "/etc/kubernetes/pki";
+}
+
 impl Default for PkiSpec {
     fn default() -> Self {
         Self {
             dir: PathBuf::from("pki"),
-            host_dir: PathBuf::from("/etc/kubernetes/pki"),
+            host_dir: PathBuf::from(Self::KUBEADM_DIR),
             layout: PkiLayout::default(),
             files: PkiFiles::default(),
             ca: None,

@@ -5,7 +5,7 @@ use std::path::Path;
 use etcdha_host::node::DataDirState;
 use etcdha_host::{files, stat};
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::{ClusterId, MemberId, MemberSpec, PkiLayout, Role, Topology};
+use etcdha_model::{ClusterId, MemberId, MemberSpec, PkiLayout, PkiSpec, Role, Topology};
 use etcdha_plan::{
     Action, CleanFrontend, FileExpectation, KUBELET_CONF, KubeadmReset, RemoveDir, RetireMember,
     Supervisor,
@@ -19,9 +19,6 @@ use crate::frontend::proxy;
 use crate::member::files::MemberFiles;
 use crate::node::files::{MANIFEST_DIR, removal};
 use crate::{Cluster, ObserveError, Refusal};
-
-/// kubeadm's default directory for certificates.
-const KUBEADM_PKI: &str = "/etc/kubernetes/pki";
 
 /// Stops the member and sets its data aside. An external one also loses its unit and certificates.
 pub(super) fn etcd(
@@ -105,7 +102,7 @@ pub(super) fn node(
     let mounted = apiserver.and_then(|(pod, _)| pod.certificates_dir());
     // A worker's only certificate has a fixed place. With cfssl's names, the usual one is etcd's.
     let fallback = if member.is_worker() || spec.pki.layout == PkiLayout::Cfssl {
-        Path::new(KUBEADM_PKI)
+        Path::new(PkiSpec::KUBEADM_DIR)
     } else {
         usual_certificates_dir
     };
@@ -141,4 +138,50 @@ pub(super) fn node(
         }));
     }
     Ok(actions)
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_model::ClusterSpec;
+
+    use super::*;
+
+    /// Returns the certificate directory that `kubeadm reset` is given for a host with these files,
+    /// in a cluster whose usual one is `/srv/usual`.
+    fn certificates_dir(roles: &str, contents: &[(&str, &str)]) -> String {
+        let root = tempfile::tempdir().unwrap();
+        for (path, text) in [&[(KUBELET_CONF, "")], contents].concat() {
+            let path = root.path().join(path.trim_start_matches('/'));
+            files::ensure_dir(path.parent().unwrap(), 0o755).unwrap();
+            files::write_atomic(&path, text.as_bytes(), 0o600).unwrap();
+        }
+        let text = format!(
+            "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\netcd: {{version: 3.5.30}}\n\
+             members:\n- {{name: m1, address: 10.0.0.11}}\n\
+             - {{name: n2, address: 10.0.0.12, root: {}{roles}}}\n",
+            root.path().display()
+        );
+        let spec: Cluster = ClusterSpec::parse(&text).unwrap().spec.into();
+        let actions = node(&spec, &spec.members[1], Path::new("/srv/usual")).unwrap();
+        let Some(Action::KubeadmReset(reset)) = actions.last() else {
+            panic!("{actions:?}");
+        };
+        reset.certificates_dir.display().to_string()
+    }
+
+    #[test]
+    fn a_node_is_reset_with_the_certificate_directory_that_it_has() {
+        let stock = include_str!("../../../../tests/data/control-plane/kube-apiserver.yaml");
+        let moved = stock.replace(PkiSpec::KUBEADM_DIR, "/etc/kubernetes/ssl");
+        let manifest = Component::Apiserver.manifest();
+        assert_eq!(
+            certificates_dir("", &[(&manifest, &moved)]),
+            "/etc/kubernetes/ssl"
+        );
+        assert_eq!(certificates_dir("", &[]), "/srv/usual");
+        assert_eq!(
+            certificates_dir(", roles: [worker]", &[]),
+            PkiSpec::KUBEADM_DIR
+        );
+    }
 }

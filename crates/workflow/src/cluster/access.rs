@@ -12,16 +12,13 @@ use etcdha_clients::etcd::{ClusterAccess, Credentials, Rejection, TlsMaterial};
 use etcdha_host::HostPath;
 use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
-use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, Scheme};
+use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, PkiSpec, Scheme};
 use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths};
 
 use crate::certs::files_in_use::with_files_in_use;
 use crate::node;
 use crate::node::files::{ca_in, pair_in};
 use crate::{Cluster, Refusal};
-
-/// Where kubeadm keeps certificates.
-const KUBEADM_PKI: &str = "/etc/kubernetes/pki";
 
 /// The client pair, then the server pair as a last resort: it is also a client certificate.
 pub(crate) const CLIENT_KINDS: [CertificateKind; 2] =
@@ -175,7 +172,7 @@ impl SearchPaths {
         }
         let pairs = CLIENT_KINDS.map(|kind| leaf_paths(layout, kind, 1));
         paths.add(
-            |file| HostPath::from(KUBEADM_PKI).join(file),
+            |file| HostPath::from(PkiSpec::KUBEADM_DIR).join(file),
             ca_paths(layout).cert,
             pairs,
         );
