@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use etcdha_host::named_paths;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, HostChange};
 
 const STOCK: &[u8] = include_bytes!("../../tests/data/control-plane/kube-apiserver.yaml");
@@ -10,7 +11,9 @@ pub(crate) fn run(bytes: &[u8]) {
     let parse = |bytes| ComponentPod::parse(Component::Apiserver, bytes);
     let pki = Path::new("/etc/kubernetes/pki");
     let stock = parse(STOCK).expect("the stock manifest is valid");
-    stock.files_named_in(pki, &String::from_utf8_lossy(bytes), pki);
+    for path in named_paths::in_text(&String::from_utf8_lossy(bytes)) {
+        stock.file_named_in(pki, &path, pki);
+    }
     let Ok(pod) = parse(bytes) else {
         return;
     };

@@ -17,6 +17,7 @@ mod links;
 pub mod lock;
 pub mod machine;
 pub mod metrics_file;
+pub mod named_paths;
 mod names;
 pub mod node;
 pub mod pairs;

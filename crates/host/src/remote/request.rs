@@ -15,7 +15,8 @@ use crate::files::{self, FileError, failed};
 use crate::pairs::{self, Pair, SecretBytes};
 use crate::walk::{self, WalkedFile};
 use crate::{
-    Host, bulk, kernel, probe, processes, program, records, space, staged_dir, stat, transfer,
+    Host, bulk, kernel, named_paths, probe, processes, program, records, space, staged_dir, stat,
+    transfer,
 };
 
 /// A request to an agent. Paths are absolute paths on its host.
@@ -67,6 +68,8 @@ pub(crate) enum Request {
     Probe(probe::ProbeRequest),
     /// [`files::write_atomic`].
     Write(PathBuf, u32),
+    /// [`named_paths::in_file`].
+    NamedPaths(PathBuf),
     /// [`program::digest`].
     Digest(PathBuf),
     /// [`program::version`].
@@ -226,6 +229,7 @@ impl Request {
                 let bytes = keys::with_keys(store, &bytes).map_err(failed("write", &path))?;
                 encode(&files::write_new(&path, &bytes, mode)?)
             }
+            Self::NamedPaths(path) => encode(&named_paths::in_file(&path)?),
             Self::Digest(path) => encode(&program::digest(&path)?),
             Self::Version(path) => encode(&program::version(&path)?),
             Self::CopyProgram(src, to, mode) => encode(&program::copy_with_mode(&src, &to, mode)?),

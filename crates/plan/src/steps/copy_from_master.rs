@@ -3,6 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use etcdha_host::node::Node;
 use etcdha_host::{files, program, stat, transfer};
 use etcdha_model::NodeName;
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,18 @@ pub struct CopyFromMaster {
     /// Directories that the pods mount and that must exist, even if they are empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub directories: Vec<PathBuf>,
+}
+
+impl CopyFromMaster {
+    /// The name of the file that is in each of the directories until all files are copied.
+    pub const UNFINISHED: &str = ".etcdha-copying";
+
+    fn remove_markers(&self, target: &Node) -> Result<(), StepError> {
+        for directory in &self.directories {
+            files::remove(target.path(directory.join(Self::UNFINISHED)))?;
+        }
+        Ok(())
+    }
 }
 
 impl fmt::Display for CopyFromMaster {
@@ -47,6 +60,7 @@ impl Operation for CopyFromMaster {
         for directory in &self.directories {
             let mode = stat::require(source.path(directory))?.mode;
             files::ensure_dir(target.path(directory), mode & 0o777)?;
+            files::write_atomic(target.path(directory.join(Self::UNFINISHED)), b"", 0o600)?;
         }
         for path in &self.paths {
             let (from, to) = (source.path(path), target.path(path));
@@ -66,6 +80,7 @@ impl Operation for CopyFromMaster {
                 });
             }
         }
+        self.remove_markers(target)?;
         Ok(Outcome::Plain)
     }
 
@@ -77,6 +92,6 @@ impl Operation for CopyFromMaster {
                 files::remove(target.path(path))?;
             }
         }
-        Ok(())
+        self.remove_markers(target)
     }
 }

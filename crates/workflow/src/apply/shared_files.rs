@@ -1,30 +1,23 @@
 //! Finds the files that all masters share: keys, and what the running control plane's pods read.
 //!
-//! They are compared by digests that each host computes. Only configuration files are read here,
-//! because they may name further files.
+//! None of them is read here, because many hold secrets. Each host computes their digests, and lists
+//! the further files that they name.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
+use etcdha_host::named_paths;
 use etcdha_host::node::Node;
 use etcdha_host::program::digest;
 use etcdha_host::stat::{self, FileKind};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::kubeadm::component::{ComponentPod, HostVolume};
 use etcdha_model::{NodeName, node_path};
-use zeroize::Zeroizing;
+use etcdha_plan::CopyFromMaster;
 
 use crate::certs::issuing::ca_files;
 use crate::{Cluster, ObserveError, Refusal};
-
-/// Files with these extensions hold keys, certificates or tokens. They name no other file, so they
-/// are not read.
-const KEY_EXTENSIONS: [&str; 5] = ["crt", "csv", "key", "pem", "pub"];
-
-/// Paths with `..` can lead in a circle without repeating, so the search needs a limit.
-const MAX_NAMED_FILES: usize = 64;
 
 /// What a running master has, and a new one needs.
 #[derive(Clone, Debug, Default)]
@@ -115,14 +108,8 @@ impl SharedFiles {
         let mut seen = BTreeSet::from([file.to_owned()]);
         let mut unread = vec![file.to_owned()];
         while let Some(file) = unread.pop() {
-            let extension = file.extension().and_then(OsStr::to_str);
-            if extension.is_some_and(|extension| KEY_EXTENSIONS.contains(&extension)) {
-                continue;
-            }
-            let bytes = Zeroizing::new(source.read(&file)?.unwrap_or_default());
-            let text = str::from_utf8(&bytes).unwrap_or_default();
-            for path in pod.files_named_in(&file, text, pki) {
-                if seen.len() < MAX_NAMED_FILES
+            for named in named_paths::in_file(source.path(&file))? {
+                if let Some(path) = pod.file_named_in(&file, &named, pki)
                     && stat::is_file(source.path(&path))?
                     && seen.insert(path.clone())
                 {
@@ -173,8 +160,7 @@ pub(super) fn missing(
     let mut directories = Vec::new();
     for volume in &shared.volumes {
         let path = &volume.path;
-        // A volume that the host has already, such as /usr/share/zoneinfo, is the host's own.
-        if files.contains(path) || stat::exists(node.path(path))? {
+        if files.contains(path) || is_own(volume, source, node)? {
             continue;
         }
         match stat::at(source.path(path))?.map(|found| found.kind) {
@@ -218,6 +204,34 @@ pub(super) fn missing(
     })
 }
 
+/// A volume that a new master has already, such as /usr/share/zoneinfo, is that host's own. That is
+/// not so for a directory that an earlier run has begun to fill, or has emptied again in a rollback.
+fn is_own(volume: &HostVolume, source: &Node, node: &Node) -> Result<bool, FileError> {
+    let path = &volume.path;
+    if !stat::is_dir(node.path(path))? {
+        return stat::exists(node.path(path));
+    }
+    if stat::exists(node.path(path.join(CopyFromMaster::UNFINISHED)))? {
+        return Ok(false);
+    }
+    Ok(!volume.is_read_only || has_contents(node, path)? || !has_contents(source, path)?)
+}
+
+/// Returns true if there is anything but directories below a directory.
+fn has_contents(node: &Node, directory: &Path) -> Result<bool, FileError> {
+    if !stat::is_dir(node.path(directory))? {
+        return Ok(false);
+    }
+    for name in files::list(node.path(directory))? {
+        let path = directory.join(name);
+        let kind = stat::link_at(node.path(&path))?.map(|found| found.kind);
+        if kind != Some(FileKind::Dir) || has_contents(node, &path)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 fn files_below(source: &Node, directory: &Path) -> Result<Vec<PathBuf>, FileError> {
     let mut found = Vec::new();
     if !stat::is_dir(source.path(directory))? {
@@ -249,4 +263,47 @@ fn sockets_at(source: &Node, volume: &Path) -> Result<Vec<PathBuf>, FileError> {
         }
     }
     Ok(sockets)
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_host::Host;
+
+    use super::*;
+
+    #[test]
+    fn a_volume_is_copied_unless_the_new_master_has_its_own() {
+        let roots = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let [source, new] = roots.each_ref().map(|root| Node {
+            name: "m1".parse().unwrap(),
+            host: Host::at(root.path()),
+        });
+        let write = |node: &Node, name: &str| {
+            files::ensure_dir(node.path("/etc/hooks/inner"), 0o755).unwrap();
+            files::write_atomic(node.path("/etc/hooks").join(name), b"", 0o644).unwrap();
+        };
+        let shared = SharedFiles {
+            volumes: vec![HostVolume {
+                name: "hooks".to_owned(),
+                path: "/etc/hooks".into(),
+                mount_path: "/hooks".into(),
+                is_read_only: true,
+                path_type: String::new(),
+            }],
+            ..SharedFiles::default()
+        };
+        let copied = || missing(&shared, &source, &new).unwrap().files.len();
+        write(&source, "a");
+        write(&source, "inner/b");
+        assert_eq!(copied(), 2);
+
+        // A rollback leaves the directories.
+        files::ensure_dir(new.path("/etc/hooks/inner"), 0o755).unwrap();
+        assert_eq!(copied(), 2);
+
+        write(&new, "a");
+        assert_eq!(copied(), 0);
+        write(&new, CopyFromMaster::UNFINISHED);
+        assert_eq!(copied(), 2);
+    }
 }

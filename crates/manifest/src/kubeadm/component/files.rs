@@ -1,11 +1,10 @@
 //! Finds what a component's pod needs on its host.
 
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use serde_json::Value;
 
 use super::{ComponentPod, TRUST_STORES, flag_values, items};
-use crate::kubeadm::merge::parse_value;
 
 /// The certificates that each master has of its own, below `certificatesDir`.
 const OWN_CERTIFICATES: [&str; 9] = [
@@ -29,19 +28,6 @@ const OWN_KUBECONFIGS: [&str; 3] = [
 
 /// Flags that name what a component writes.
 const OUTPUT_FLAGS: [&str; 4] = ["audit-log-path", "cert-dir", "log-dir", "log-file"];
-
-/// How the names of fields with a path end in Kubernetes' configuration files, in lower case and
-/// without hyphens.
-const PATH_FIELDS: [&str; 8] = [
-    "cabundle",
-    "certificateauthority",
-    "clientcert",
-    "clientcertificate",
-    "clientkey",
-    "file",
-    "kubeconfig",
-    "path",
-];
 
 /// A file that a flag of a control plane component names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -102,22 +88,21 @@ impl ComponentPod {
         files
     }
 
-    /// The files on the host that a configuration file names in turn, such as the settings of an
-    /// admission plugin or the certificates of a webhook's kubeconfig. `file` is its path there.
-    pub fn files_named_in(&self, file: &Path, text: &str, certificates_dir: &Path) -> Vec<PathBuf> {
-        let document = parse_value(text).unwrap_or_default();
-        let volumes = self.mounts(self.container());
-        let resolve = |path: &Path| {
-            if path.is_absolute() {
-                on_host(path, &volumes, certificates_dir).map(|found| found.path)
-            } else {
-                Some(file.parent()?.join(path).components().collect())
-            }
+    /// Returns the file on the host that a configuration file names by `path`, such as the settings
+    /// of an admission plugin or a webhook's certificate. `file` is that file's path on the host.
+    pub fn file_named_in(
+        &self,
+        file: &Path,
+        path: &Path,
+        certificates_dir: &Path,
+    ) -> Option<PathBuf> {
+        let found = if path.is_absolute() {
+            let volumes = self.mounts(self.container());
+            on_host(&cleaned(path), &volumes, certificates_dir)?.path
+        } else {
+            cleaned(&file.parent()?.join(path))
         };
-        let paths = path_values(&document).into_iter().filter_map(resolve);
-        paths
-            .filter(|path| !is_own(path, certificates_dir))
-            .collect()
+        (!is_own(&found, certificates_dir)).then_some(found)
     }
 
     /// The files in the host's trust stores that its flags name.
@@ -172,22 +157,17 @@ pub(in crate::kubeadm) fn files_named_by(
         .collect()
 }
 
-/// Returns the values of the fields whose names say that they are paths.
-fn path_values(document: &Value) -> Vec<&Path> {
-    let Some(fields) = document.as_object() else {
-        return items(document).flat_map(path_values).collect();
-    };
-    let mut paths = Vec::new();
-    for (name, value) in fields {
-        let name = name.to_ascii_lowercase().replace('-', "");
-        match value.as_str() {
-            Some(path) if PATH_FIELDS.iter().any(|ending| name.ends_with(ending)) => {
-                paths.push(Path::new(path));
-            }
-            _ => paths.extend(path_values(value)),
+/// Removes `.` and `..` from a path without following links, as Kubernetes does.
+fn cleaned(path: &Path) -> PathBuf {
+    let mut cleaned = PathBuf::new();
+    for part in path.components() {
+        if part == Component::ParentDir {
+            cleaned.pop();
+        } else {
+            cleaned.push(part);
         }
     }
-    paths
+    cleaned
 }
 
 fn on_host(in_pod: &Path, volumes: &[HostVolume], certificates_dir: &Path) -> Option<NamedFile> {

@@ -312,12 +312,14 @@ proptest! {
 
 #[test]
 fn a_configuration_file_names_other_files() {
-    let text = "plugins:\n- {name: EventRateLimit, path: ./limits.yaml}\n\
-                - configuration: {kubeConfigFile: /audit/hook.conf, client-key: apiserver.key}\n\
-                - {name: not.a.path, path: /not/mounted}\n";
-    let file = Path::new(PKI).join("admission.yaml");
-    let found = edited_apiserver().files_named_in(&file, text, Path::new(PKI));
-    assert_eq!(found.len(), 2, "{found:?}");
-    assert_eq!(found[0], Path::new(PKI).join("limits.yaml"));
-    assert!(found[1].ends_with("hook.conf") && !found[1].starts_with("/audit"));
+    let pki = Path::new(PKI);
+    let (pod, file) = (edited_apiserver(), pki.join("admission.yaml"));
+    let named = |path: &str| pod.file_named_in(&file, Path::new(path), pki);
+    assert_eq!(named("./limits.yaml"), Some(pki.join("limits.yaml")));
+    // A file that names itself must not look like a new one each time.
+    assert_eq!(named("../pki/admission.yaml"), Some(file.clone()));
+    let hook = named("/audit/hook.conf").unwrap();
+    assert!(hook.ends_with("hook.conf") && !hook.starts_with("/audit"));
+    assert_eq!(named("apiserver.key"), None);
+    assert_eq!(named("/not/mounted"), None);
 }
