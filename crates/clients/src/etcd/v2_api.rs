@@ -1,15 +1,10 @@
 //! Asks a running cluster whether clients keep keys in etcd's v2 API, which is JSON over HTTP.
 
-use std::time::Duration;
-
 use etcdha_host::http::request::{HttpTls, get};
 use etcdha_model::ClientUrl;
 use serde::Deserialize;
 
 use super::access::ClusterAccess;
-
-/// A member answers from its memory, and the answer only leads to a warning.
-const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What the v2 API of a cluster shows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +32,7 @@ struct ListedKey {
 /// `None` if none of them shows a key, which does not prove that there is none.
 pub async fn v2_contents(members: &[ClientUrl], access: &ClusterAccess) -> Option<V2Contents> {
     let tls = access.tls.as_ref().map(HttpTls::from);
-    let timeout = TIMEOUT.min(access.timeout);
+    let timeout = access.timeout;
     for member in members {
         let path = "/v2/keys/?sorted=true";
         let Ok(response) = get(&access.hosts, &member.0, path, tls.as_ref(), timeout).await else {

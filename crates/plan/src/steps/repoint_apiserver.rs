@@ -74,9 +74,10 @@ async fn repoint(
     repoint: &Repoint,
     progress: &dyn Fn(Progress),
 ) -> Result<Outcome, StepError> {
+    let timeout = context.request_timeout(REQUEST_TIMEOUT);
     let access = repoint
         .etcd
-        .access(&context.hosts, context.node(on)?, REQUEST_TIMEOUT)?;
+        .access(&context.hosts, context.node(on)?, timeout)?;
     for endpoint in &access.endpoints {
         Connection::open(endpoint, &access).await?.status().await?;
     }

@@ -54,7 +54,14 @@ impl Operation for VerifyServed {
                 .concat();
             let check = async || {
                 Ok(
-                    match tls_probe::probe(&context.hosts, host, *port, REQUEST_TIMEOUT).await {
+                    match tls_probe::probe(
+                        &context.hosts,
+                        host,
+                        *port,
+                        context.request_timeout(REQUEST_TIMEOUT),
+                    )
+                    .await
+                    {
                         Ok(found) if found.chain.iter().eq(wanted.iter().map(|it| &it.der)) => {
                             Ok(())
                         }

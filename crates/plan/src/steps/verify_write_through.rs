@@ -226,7 +226,7 @@ async fn read_stored(
     etcd: &EtcdUse,
     key: &str,
 ) -> Result<Result<Option<Vec<u8>>, String>, StepError> {
-    let access = etcd.access(hosts, node, REQUEST_TIMEOUT)?;
+    let access = etcd.access(hosts, node, REQUEST_TIMEOUT.max(hosts.request_timeout()))?;
     let connections = match connect_all(&access).await {
         Ok(connections) => connections,
         Err(error) => return Ok(Err(error.to_string())),
@@ -266,7 +266,7 @@ async fn write_directly_once(
     node: &Node,
     etcd: &EtcdUse,
 ) -> Result<usize, StepError> {
-    let access = etcd.access(hosts, node, REQUEST_TIMEOUT)?;
+    let access = etcd.access(hosts, node, REQUEST_TIMEOUT.max(hosts.request_timeout()))?;
     let key = format!("{DIRECT_KEY_PREFIX}/{}", node.name);
     let token = token()?;
     let mut connections = Vec::new();

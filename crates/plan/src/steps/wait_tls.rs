@@ -51,8 +51,13 @@ impl Operation for WaitTls {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         let check = async || {
-            let found =
-                tls_probe::probe(&context.hosts, &self.host, self.port, REQUEST_TIMEOUT).await;
+            let found = tls_probe::probe(
+                &context.hosts,
+                &self.host,
+                self.port,
+                context.request_timeout(REQUEST_TIMEOUT),
+            )
+            .await;
             Ok(found
                 .map(|_| Outcome::Plain)
                 .map_err(|error| error_chain(&error)))
