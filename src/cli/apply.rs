@@ -145,6 +145,8 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
     request.add.replace_certificates = args.existing.replace_certificates;
     request.add.existing = args.existing.options(session.run.state());
     request.remove.allow_quorum_risk = args.allow_quorum_risk;
+    // The last steps of that run may still be taking effect.
+    let is_continued = session.run.interrupted().is_some();
     // While another run changes the hosts, their state would lead to misleading refusals.
     let scope = Scope::cluster(&request.spec).and("frontend").and("nodes");
     ensure_unlocked(&session.run, &scope, args.change)?;
@@ -191,7 +193,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
                 &spec,
                 &access,
                 &session.run,
-                receipt.is_some()
+                receipt.is_some() || is_continued
             )),
             Box::pin(apply::dependents(&spec, access.timeout)),
         );

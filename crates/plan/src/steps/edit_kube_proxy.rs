@@ -100,7 +100,13 @@ impl fmt::Display for EditKubeProxy {
 
 impl Operation for EditKubeProxy {
     fn reversibility(&self) -> Reversibility {
-        Reversibility::Leaves("the setting stays")
+        Reversibility::Leaves(match self.edit {
+            KubeProxyEdit::Exclude(_) | KubeProxyEdit::Restart => "the setting stays",
+            KubeProxyEdit::Bypass(_) | KubeProxyEdit::Alias { .. } => {
+                "the setting stays; if kube-proxy was not restarted, its update strategy is \
+                 OnDelete until the next apply"
+            }
+        })
     }
 
     async fn run(

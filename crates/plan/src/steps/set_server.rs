@@ -110,6 +110,10 @@ impl SetServer {
             files::write_atomic(&path, edited.as_bytes(), stat::require(&path)?.mode)?;
         }
         if self.kubelet.is_some() {
+            // A run may have been killed between an edit of the unit and its reload.
+            if systemd::property(&node.host, "kubelet", "NeedDaemonReload")? == ["yes"] {
+                systemd::systemctl(&node.host, &["daemon-reload"])?;
+            }
             systemd::systemctl(&node.host, &["restart", "kubelet"])?;
             files::remove(&marker)?;
         }

@@ -186,7 +186,10 @@ fn ensure_runs_as_written(node: &Node, pod: &ComponentPod) -> Result<(), Observe
                 .into_iter()
                 .flatten()
                 .any(|value| value.contains('$'));
-            !has_variable && written != running.get(*name)
+            // An interrupted run may just have switched the election on.
+            let is_own_edit =
+                *name == "leader-elect" && written.is_some() && !pod.has_election_off();
+            !has_variable && !is_own_edit && written != running.get(*name)
         });
         match differing {
             Some(name) => stale = Some(name.clone()),
