@@ -126,7 +126,7 @@ async fn warn_of_last_node(
     let is_leaving = |name: &String| leaving.iter().any(|node| node.name == *name);
     Ok((!open.is_empty() && open.iter().all(is_leaving)).then(|| {
         format!(
-            "Only {} takes pods. Afterwards they have no node, unless you remove a taint elsewhere.",
+            "No node but {} takes pods. Afterwards they have none, unless you remove a taint elsewhere.",
             open.join(", ")
         )
     }))

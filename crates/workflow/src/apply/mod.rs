@@ -178,6 +178,7 @@ async fn plan_change(request: ApplyRequest, is_new: bool) -> Result<MemberChange
     Box::pin(check_hosts::check(&request, &facts)).await?;
     still_used::ensure_unused(&request.spec, &facts, still_used::Servers::Declared)?;
     notes.extend(Box::pin(absent::warnings(&request, &facts)).await?);
+    notes.extend(still_used::single_holder_warning(&request.spec, &facts)?);
     facts.newcomers = Box::pin(Newcomers::observe(&request, &facts)).await?;
     notes.extend(facts.newcomers.warnings.iter().cloned());
     let differences = facts.newcomers.differences.clone();

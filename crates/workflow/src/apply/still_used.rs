@@ -1,4 +1,4 @@
-//! Refuses to remove a master through which the nodes that stay reach the API.
+//! Finds the masters through which the nodes reach the API, and refuses to remove them.
 
 use std::net::IpAddr;
 
@@ -59,6 +59,28 @@ pub(super) fn ensure_unused(
         }
     }
     Ok(())
+}
+
+/// Warns, before masters join, if the endpoint's address would stay with a single one of them.
+pub(super) fn single_holder_warning(
+    spec: &Cluster,
+    facts: &Facts,
+) -> Result<Option<String>, ObserveError> {
+    let endpoint = shared_endpoint(spec).filter(|_| spec.frontend.vip.is_none());
+    let Some(endpoint) = endpoint.filter(|_| facts.masters().any(NodeFacts::is_new_master)) else {
+        return Ok(None);
+    };
+    for master in facts.masters().filter(|master| master.has_apiserver()) {
+        let way = Resolved::observe(spec, &master.member, &endpoint)?;
+        if let Some(address) = held_address(spec, facts, &master.member, &[way])? {
+            let name = &master.member.name;
+            return Ok(Some(format!(
+                "Only {name} has the endpoint's address {address}, so the nodes would lose the API \
+                 with {name}. Run keepalived or kube-vip on the other masters too."
+            )));
+        }
+    }
+    Ok(None)
 }
 
 fn servers_of(
@@ -159,7 +181,7 @@ fn held_address(
         if !probe::can_listen(&spec.host(master), address)? {
             continue;
         }
-        for other in facts.masters() {
+        for other in facts.masters().filter(|other| other.member != *master) {
             let node = spec.node(&other.member);
             let mut may_take_it = probe::can_listen(&node.host, address)?;
             for program in ADDRESS_MOVERS {

@@ -559,3 +559,22 @@ fn two_entries_for_one_node_are_refused() {
     let refusal = preflight::check(&spec(), &facts, &[]).unwrap_err();
     assert_eq!(refusal.what, "m3 and w1 are both the Node pi-3");
 }
+
+#[test]
+fn the_plan_says_that_a_plain_join_will_need_the_front_end() {
+    let mentions_it = |facts: &Facts| {
+        let notes = clients::plan(&spec(), facts).notes;
+        notes.iter().any(|note| note.contains("plain kubeadm join"))
+    };
+    assert!(mentions_it(&stock()) && !mentions_it(&finished()));
+}
+
+#[test]
+fn lvs_is_refused_beside_kube_proxy_in_the_mode_ipvs() {
+    let (mut spec, mut facts) = (spec(), stock());
+    spec.frontend.proxy.program = Some(etcdha_model::OutsideProxy::Lvs);
+    preflight::check(&spec, &facts, &[]).unwrap();
+    facts.kube_proxy.config_map["data"]["config.conf"] = "mode: ipvs".into();
+    let refusal = preflight::check(&spec, &facts, &[]).unwrap_err();
+    assert!(refusal.fix.contains("haproxy or nginx"), "{refusal:?}");
+}

@@ -270,6 +270,14 @@ pub(super) mod tests {
     }
 
     #[test]
+    fn a_new_host_gets_the_driver_that_a_masters_flag_names() {
+        let flag = "KUBELET_EXTRA_ARGS=--cgroup-driver=cgroupfs\n";
+        let (_root, master) = host_with(&[SYSTEMD, ("/etc/default/kubelet", flag)]);
+        let found = KubeletCgroups::of_cluster(&master).unwrap().unwrap();
+        assert_eq!(found.driver, Some(CgroupDriver::Cgroupfs));
+    }
+
+    #[test]
     fn a_host_that_has_not_joined_is_compared_with_its_cluster() {
         let mut bare = host(false, 34, &[]);
         assert_eq!((bare.config, bare.mismatch()), (None, None));

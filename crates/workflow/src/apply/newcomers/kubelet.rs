@@ -4,7 +4,7 @@
 //! variables of its unit. What the new host's own unit sets takes precedence. A node that has joined
 //! keeps its kubelet as it is.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use etcdha_manifest::kubeadm::KubeletConfiguration;
@@ -154,6 +154,30 @@ pub(super) fn explain(model: &Model, newcomers: &mut Newcomers) {
             "The kubelet of {name} has a provider ID, which names its machine. Set one on each new master if your cloud needs it."
         ));
     }
+}
+
+/// Names the model's own settings that a worker lacks, since it keeps its kubelet as a master.
+pub(super) fn kept_by_workers(model: &Model, hosts: &[NewHost<'_>]) -> Option<String> {
+    let (mut workers, mut settings) = (Vec::new(), BTreeSet::new());
+    for host in hosts.iter().filter(|host| host.facts.has_joined()) {
+        let own = &host.facts.kubelet;
+        let flags = extra_flags(model).map(|(name, _)| name);
+        let flags = flags.filter(|name| own.flags.get(*name) != model.kubelet.flags.get(*name));
+        let mut differing: Vec<_> = flags.map(|name| format!("--{name}")).collect();
+        let fields =
+            config_edits(model).beyond(own.config.as_ref().unwrap_or(&model.shared_kubelet));
+        differing.extend(fields.fields.into_iter().map(|(name, _)| name));
+        workers.extend((!differing.is_empty()).then_some(host.facts.member.name.as_str()));
+        settings.extend(differing);
+    }
+    (!workers.is_empty()).then(|| {
+        format!(
+            "The kubelets that run on {} stay as they are, and differ from {}'s in: {}.",
+            some_of(workers),
+            model.member.name,
+            Vec::from_iter(settings).join(", ")
+        )
+    })
 }
 
 /// Returns each flag once, because kubeadm would reorder or drop the values of a repeated one.

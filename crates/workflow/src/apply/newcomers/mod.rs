@@ -130,6 +130,9 @@ impl Newcomers {
         if hosts.iter().any(NewHost::is_bare_master) {
             kubelet::explain(model, &mut newcomers);
         }
+        newcomers
+            .differences
+            .extend(kubelet::kept_by_workers(model, hosts));
         node::explain(request, facts, model, &mut newcomers);
         Ok(newcomers)
     }

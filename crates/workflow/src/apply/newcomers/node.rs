@@ -65,7 +65,8 @@ fn is_operators(model: &Model, (name, value): &(String, String)) -> bool {
     !name.contains('/') && *value != model.node_name
 }
 
-/// Says which masters take pods afterwards, and which of the model's labels are not copied.
+/// Says which masters take pods afterwards, and which of the model's labels and annotations are not
+/// copied.
 pub(super) fn explain(
     request: &ApplyRequest,
     facts: &Facts,
@@ -99,12 +100,21 @@ pub(super) fn explain(
         let mut handled = AUTOMATIC_LABELS.iter().chain([&ROLE_PREFIX]);
         !is_operators(model, label) && !handled.any(|prefix| label.0.starts_with(prefix))
     };
-    let left_out: Vec<_> = labels(model.node()).filter(is_left_out).collect();
+    let left_out = labels(model.node()).filter(is_left_out);
+    let mut left_out: Vec<_> = left_out.map(|(name, _)| name).collect();
+    let annotations = model.node()["metadata"]["annotations"].as_object();
+    let annotations = annotations.into_iter().flat_map(|fields| fields.keys());
+    // Kubernetes sets its own annotations for each Node.
+    left_out.extend(
+        annotations
+            .filter(|name| !name.contains("kubernetes.io/"))
+            .cloned(),
+    );
     if !left_out.is_empty() && facts.masters().any(|master| !master.has_joined()) {
         newcomers.warnings.push(format!(
-            "These labels of {} may describe its own hardware, so they are not copied: {}.",
+            "These labels and annotations may describe only {}, so they are not copied: {}.",
             model.member.name,
-            some_of(left_out.iter().map(|(name, _)| name.as_str()))
+            some_of(left_out.iter().map(String::as_str))
         ));
     }
 }

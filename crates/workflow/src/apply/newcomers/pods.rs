@@ -170,8 +170,8 @@ pub(super) fn explain(
         let sentence = "Leader election is switched on where it is off.";
         newcomers.differences.push(sentence.to_owned());
     }
-    newcomers.warnings.extend(dependencies(facts, model));
-    Ok(())
+    newcomers.warnings.extend(dependencies(model));
+    ensure_reaches_new_kubelets(facts, model)
 }
 
 /// `kubeadm upgrade` writes all manifests again from its configuration.
@@ -238,8 +238,8 @@ fn record(
     Ok(())
 }
 
-/// Warns of what the new masters still need the model for, and of what the model can't reach.
-fn dependencies(facts: &Facts, model: &Model) -> Vec<String> {
+/// Warns of what the new masters still need the model for.
+fn dependencies(model: &Model) -> Vec<String> {
     let name = &model.member.name;
     let mut warnings = Vec::new();
     let addresses: Vec<_> = model.member.addresses().collect();
@@ -258,20 +258,28 @@ fn dependencies(facts: &Facts, model: &Model) -> Vec<String> {
             "{name} has more static pods, which are not copied: {files}. If the API needs one, set it up on the new masters."
         ));
     }
+    warnings
+}
+
+/// An apiserver that calls a kubelet through an HTTP proxy usually can't serve its logs. The edit is
+/// left to the operator, because it restarts what may be the only apiserver.
+fn ensure_reaches_new_kubelets(facts: &Facts, model: &Model) -> Result<(), Refusal> {
     let bare = facts.nodes.iter().filter(|node| !node.has_joined());
     let bare: Vec<_> = bare.map(|node| Host::Ip(node.member.address)).collect();
     let apiserver = model
         .pods
         .iter()
         .find(|pod| pod.component() == Component::Apiserver);
-    if let Some(change) = apiserver.and_then(|pod| bypass(&pod.environment(), &bare)) {
-        let missing = change.after[change.before.len()..].trim_start_matches(',');
-        warnings.push(format!(
-            "The apiserver of {name} would call the new kubelets through its HTTP proxy. Add {missing} to {} in its manifest.",
-            change.variable
-        ));
-    }
-    warnings
+    let Some(change) = apiserver.and_then(|pod| bypass(&pod.environment(), &bare)) else {
+        return Ok(());
+    };
+    let (name, variable) = (&model.member.name, change.variable);
+    let missing = change.after[change.before.len()..].trim_start_matches(',');
+    let what =
+        format!("the apiserver of {name} would call the new kubelets through its HTTP proxy");
+    let manifest = Component::Apiserver.manifest();
+    let fix = format!("on {name}, add {missing} to {variable} in {manifest}");
+    Err(Refusal::new("host-unexpected", what, fix))
 }
 
 fn list(differences: &BTreeSet<Difference>) -> String {

@@ -127,9 +127,11 @@ fn a_worker_keeps_its_pods_and_its_traffic_and_a_bare_host_is_like_the_model() {
 
     let mut model = model();
     let labels = json!({"ingress": "yes", "topology.kubernetes.io/zone": "a"});
-    model
-        .nodes
-        .insert("m1".to_owned(), json!({"metadata": {"labels": labels}}));
+    let annotations = json!({"node.alpha.kubernetes.io/ttl": "0", "example.com/rack": "7"});
+    model.nodes.insert(
+        "m1".to_owned(),
+        json!({"metadata": {"labels": labels, "annotations": annotations}}),
+    );
     let newcomers = compared(&model, |_| {}).unwrap();
     let [bare, _] = given(&newcomers);
     assert!(bare.join.taints.is_empty());
@@ -137,7 +139,7 @@ fn a_worker_keeps_its_pods_and_its_traffic_and_a_bare_host_is_like_the_model() {
     let said = [newcomers.differences, newcomers.warnings].concat();
     insta::assert_snapshot!(said.join("\n"), @r"
     All masters take pods: m1, m2, m3.
-    These labels of m1 may describe its own hardware, so they are not copied: topology.kubernetes.io/zone.
+    These labels and annotations may describe only m1, so they are not copied: topology.kubernetes.io/zone, example.com/rack.
     ");
 }
 
@@ -286,4 +288,37 @@ fn no_new_master_gets_the_models_public_address_or_its_member() {
     );
     assert!(patch.contains("--advertise-address=10.0.0.12"), "{patch}");
     assert!(newcomers.kubeadm_config.is_none());
+}
+
+#[test]
+fn the_settings_that_a_workers_kubelet_does_not_get_are_named() {
+    let mut model = model();
+    model.kubelet.flags = flag_values(["--registry-qps=7", "--node-ip=10.0.0.11"]);
+    model.kubelet.config = KubeletConfiguration::parse("maxPods: 201").ok();
+    let said = compared(&model, |_| {}).unwrap().differences;
+    let expected = "The kubelets that run on m3 stay as they are, and differ from m1's in: \
+                    --registry-qps, maxPods.";
+    assert!(said.contains(&expected.to_owned()), "{said:?}");
+}
+
+#[test]
+fn an_apiserver_that_would_call_a_new_kubelet_through_its_proxy_is_refused() {
+    let with_no_proxy = |list: &str| {
+        let variables = format!(
+            "    env:\n    - {{name: HTTPS_PROXY, value: 'http://proxy'}}\n\
+             \x20   - {{name: NO_PROXY, value: '{list}'}}\n    image: "
+        );
+        let mut model = model();
+        model.pods = pods(|text| {
+            let text = text.replace("10.0.0.12", "10.0.0.11");
+            text.replace("    image: ", &variables)
+        });
+        compared(&model, |_| {})
+    };
+    let refusal = with_no_proxy(".svc").unwrap_err();
+    assert!(
+        refusal.fix.contains("add 10.0.0.12 to NO_PROXY"),
+        "{refusal:?}"
+    );
+    with_no_proxy(".svc,10.0.0.0/24").unwrap();
 }
