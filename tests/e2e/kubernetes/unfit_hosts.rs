@@ -1,8 +1,10 @@
 //! `apply` beside one real master, on hosts with another cgroup driver, a read-only `/usr/local`,
-//! or a firewall that drops VRRP. Its plan and progress are checked on the way.
+//! or a firewall that drops VRRP. Its plan and progress, and what `reset` checks, are tested on the
+//! way.
 
-use std::fs;
 use std::net::Ipv4Addr;
+use std::time::Duration;
+use std::{fs, thread};
 
 use etcdha_testbed::{BedConfig, Host};
 
@@ -16,6 +18,9 @@ fn what_would_break_a_new_host_is_found_or_avoided() {
     masters.declare_stacked(&["m1", "m2", "m3"]);
     another_cgroup_driver_is_refused(&masters);
     the_plan_fits_on_a_screen(&masters);
+    a_slow_apiserver_gets_the_time_of_the_flag(&masters);
+    an_address_that_only_one_master_has_is_named(&masters);
+    a_reset_believes_the_host_and_asks_etcd(&masters);
 
     let m2 = masters.host("m2");
     mount_read_only(m2, "/usr/local");
@@ -106,6 +111,62 @@ fn the_plan_fits_on_a_screen(masters: &Masters) {
         "{postponed}"
     );
     masters.declare_stacked(&["m1", "m2", "m3"]);
+}
+
+fn a_slow_apiserver_gets_the_time_of_the_flag(masters: &Masters) {
+    let signal = |name: &str| {
+        shell(
+            masters.host("m1"),
+            &format!("pkill -{name} -x kube-apiserver"),
+        )
+    };
+    signal("STOP");
+    etcdha(masters, 3, "apply --dry-run --timeout=1s");
+    thread::scope(|scope| {
+        let apply = scope.spawn(|| etcdha(masters, 0, "apply --dry-run --timeout=60s"));
+        // The default is five seconds.
+        thread::sleep(Duration::from_secs(12));
+        signal("CONT");
+        apply.join().unwrap();
+    });
+}
+
+fn an_address_that_only_one_master_has_is_named(masters: &Masters) {
+    let m1 = masters.host("m1");
+    let address = Ipv4Addr::from_bits(m1.address().to_bits() + 101);
+    let endpoint = format!("apiserver: {{controlPlaneEndpoint: '{address}:6443'}}\n");
+    add_to_cluster_file(masters, "members:", &endpoint);
+    shell(m1, &format!("ip address add {address}/32 dev eth0"));
+    let said = etcdha(masters, 0, "apply --dry-run");
+    assert!(
+        said.contains("Only m1 has the endpoint's address"),
+        "{said}"
+    );
+    shell(m1, &format!("ip address del {address}/32 dev eth0"));
+    masters.declare_stacked(&["m1", "m2", "m3"]);
+}
+
+fn a_reset_believes_the_host_and_asks_etcd(masters: &Masters) {
+    add_to_cluster_file(
+        masters,
+        "  version:",
+        "  dataDir: /var/lib/before-the-move\n",
+    );
+    let said = etcdha(masters, 0, "reset --dry-run");
+    assert!(said.contains("First a snapshot is saved"), "{said}");
+    masters.declare_stacked(&["m1", "m2", "m3"]);
+
+    let reset = "reset --no-snapshot --dry-run --cert=other.crt --key=other.key";
+    assert!(etcdha(masters, 1, reset).contains("other.crt"));
+    for extension in ["crt", "key"] {
+        let path = format!("/etc/kubernetes/pki/front-proxy-client.{extension}");
+        let text = fs::read_to_string(masters.host("m1").path(path)).unwrap();
+        masters
+            .operator()
+            .write(&format!("other.{extension}"), &text)
+            .unwrap();
+    }
+    assert!(etcdha(masters, 3, reset).contains("[quorum-unknown]"));
 }
 
 /// m2 joins as a worker, and runs the proxies together with m1.

@@ -32,6 +32,10 @@ fn status_tells_when_any_one_master_may_die() {
         "{found}"
     );
 
+    let reset = ["reset", "m1", "--dry-run", "--allow-quorum-risk"];
+    let said = masters.run_expecting(3, &reset).stderr;
+    assert!(said.contains("[endpoint-in-use]"), "{said}");
+
     give_the_endpoint_by_hand(masters);
     wait_for(masters, &[]);
     masters.wait_healthy();

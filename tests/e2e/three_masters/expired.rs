@@ -31,6 +31,11 @@ fn reboot_and_renew(masters: &Masters, pod: &str) -> String {
         &etcdha(masters, 3, "certs renew-ca --yes"),
         "[certificates-expired]",
     );
+    let reset = "reset --no-snapshot --dry-run";
+    // In this round m3's member still runs, so a reset must be able to ask it who else is a member.
+    if pod == "leaves" {
+        assert_has(&etcdha(masters, 3, reset), "etcdha certs check");
+    }
     let report = etcdha(masters, 5, "doctor");
     assert!(
         report
@@ -46,6 +51,7 @@ fn reboot_and_renew(masters: &Masters, pod: &str) -> String {
     let time = format!("{pod}: a new pod after {:.0?}", begin.elapsed());
     wait_for_all(masters);
     etcdha(masters, 0, "certs check");
+    assert_has(&etcdha(masters, 0, reset), "end cluster");
     assert_has(&etcdha(masters, 0, "certs renew --all"), "Nothing to do");
     time
 }

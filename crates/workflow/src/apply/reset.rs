@@ -18,7 +18,7 @@ use super::observe::{NODE_CA, has_other_ca};
 use super::still_used::{self, Servers};
 use super::{ApplyRequest, absent, check_hosts, observe, order, preflight, stage, wipe};
 use crate::certs::last_copies::keeping_last_copies;
-use crate::cluster::access::rejected_by;
+use crate::cluster::access::{AccessError, cluster_access, rejected_by};
 use crate::cluster::declared_members::is_listed_as;
 use crate::member::expected::Expected;
 use crate::member::health::ensure_user_is_accepted;
@@ -219,16 +219,20 @@ pub(super) fn ensure_all_members(
 
 /// With an outdated file, the reset would take the quorum from members that are meant to stay. A
 /// cluster that does not answer has nothing to lose that way, but one that rejects the client runs.
-async fn ensure_all_declared(request: &ApplyRequest) -> Result<(), Refusal> {
+async fn ensure_all_declared(request: &ApplyRequest) -> Result<(), ObserveError> {
     let spec = &request.spec;
-    let Ok(access) = request.etcd() else {
-        return Ok(());
+    let access = match cluster_access(request.access.clone(), Some(spec)) {
+        // No host has etcd's CA, so no member can be running.
+        Err(AccessError::NoCa { .. }) => return Ok(()),
+        access => access?,
     };
     let members = match etcd::observe(&access).await {
         Ok(view) => view.members,
         Err(error) => {
-            let refuse = |rejection| Err(rejected_by("etcd", rejection, &error.to_string()));
-            return error.rejection().map_or(Ok(()), refuse);
+            let Some(rejection) = error.rejection() else {
+                return Ok(());
+            };
+            return Err(rejected_by("etcd", rejection, &error.to_string()).into());
         }
     };
     let is_declared = |listed: &_| spec.etcd_members().any(|it| is_listed_as(spec, it, listed));
@@ -239,11 +243,7 @@ async fn ensure_all_declared(request: &ApplyRequest) -> Result<(), Refusal> {
         "the member {} is not in the cluster file",
         other.info.display_name()
     );
-    Err(Refusal::new(
-        "node-undeclared",
-        what,
-        "add it under members:",
-    ))
+    Err(Refusal::new("node-undeclared", what, "add it under members:").into())
 }
 
 async fn plan_leaving(
