@@ -5,6 +5,8 @@
 
 mod observe;
 mod plan;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use std::path::PathBuf;
 

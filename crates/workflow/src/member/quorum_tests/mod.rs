@@ -3,9 +3,8 @@
 //! The real planners get random clusters. Their steps are simulated on a model that only counts
 //! votes and is independent of `etcd::quorum`.
 //!
-//! It plays the commands that change the members, and `member restart`, whose `Rolling` also plans
-//! the turns of upgrades, `defrag` and changes of a CA. It does not play `certs enable-tls`, which
-//! plans its own restarts.
+//! It plays the commands that change the members, `certs enable-tls`, and `member restart`, whose
+//! `Rolling` also plans the turns of upgrades, `defrag` and changes of a CA.
 
 mod model;
 mod planners;
@@ -43,6 +42,7 @@ enum Command {
     Shrink(usize),
     RestartOne(u64),
     RestartAll,
+    EnableTls,
 }
 
 fn cases() -> impl Strategy<Value = (Cluster, Command)> {
@@ -58,7 +58,7 @@ fn cases() -> impl Strategy<Value = (Cluster, Command)> {
         });
         let [who, with] = [who, with].map(|die| 1 + u64::from(die) % (count + 1));
         let (allow_risk, size) = (flag % 4 == 0, 1 + 2 * usize::from(flag % 3));
-        let command = match kind % 10 {
+        let command = match kind % 11 {
             0 => Command::Add(who.max(voters + 1)),
             1 => Command::Promote(who.max(voters + 1)),
             2 => Command::MoveLeader(who),
@@ -68,7 +68,8 @@ fn cases() -> impl Strategy<Value = (Cluster, Command)> {
             6 => Command::Grow(size),
             7 => Command::Shrink(size),
             8 => Command::RestartOne(who),
-            _ => Command::RestartAll,
+            9 => Command::RestartAll,
+            _ => Command::EnableTls,
         };
         (Cluster(members.collect()), command)
     })
@@ -103,6 +104,7 @@ impl Simulation<'_> {
                 self.apply(planners.restart(&self.now, &[planners.name(who)]))
             }
             Command::RestartAll => self.apply(planners.restart(&self.now, &[])),
+            Command::EnableTls => self.apply(planners.enable_tls(&self.now)),
             Command::Grow(size) => {
                 let names = joining(&planners.spec, &view, size).ok()?;
                 self.apply(planners.add(&self.now, &names))
@@ -136,11 +138,14 @@ impl Simulation<'_> {
             if self.now.fails(&step.action) {
                 return None;
             }
-            self.now.apply(&step.action);
+            self.now.apply(&step);
             self.steps += 1;
-            let printed = step.voters.unwrap();
-            assert_eq!(printed.voters, self.now.voters(), "{}", step.action);
-            assert!(printed.tolerates <= self.now.tolerates().unwrap_or(0));
+            // The plan of `certs enable-tls` has no column for the voters.
+            if self.command != Command::EnableTls {
+                let printed = step.voters.unwrap();
+                assert_eq!(printed.voters, self.now.voters(), "{}", step.action);
+                assert!(printed.tolerates <= self.now.tolerates().unwrap_or(0));
+            }
             let is_restart = matches!(step.action, Action::RestartMember(_));
             self.restarts += usize::from(is_restart);
             // `member update` must leave room for a failure even while its member restarts.
@@ -226,9 +231,16 @@ fn no_plan_loses_the_quorum_whoever_fails_next() {
     // Guard against passing only because the planners refused everything.
     let started = started.into_inner();
     let are_many = started.values().all(|count| *count >= 10);
-    assert!(started.len() == 10 && are_many, "{started:?}");
+    assert!(started.len() == 11 && are_many, "{started:?}");
     let restarting = restarting.into_inner();
-    for kind in ["Add", "Grow", "RestartAll", "RestartOne", "Update"] {
+    for kind in [
+        "Add",
+        "EnableTls",
+        "Grow",
+        "RestartAll",
+        "RestartOne",
+        "Update",
+    ] {
         assert!(restarting.contains(kind), "{kind} is not in {restarting:?}");
     }
 }

@@ -2,7 +2,7 @@
 
 use etcdha_clients::etcd::ClusterView;
 use etcdha_model::NodeName;
-use etcdha_plan::Action;
+use etcdha_plan::{Action, Step};
 
 use crate::member::remove::tests::view;
 
@@ -62,7 +62,8 @@ impl Cluster {
         matches!(action, Action::VerifyMembers(_)) && self.0.iter().any(|member| !member.works)
     }
 
-    pub(super) fn apply(&mut self, action: &Action) {
+    pub(super) fn apply(&mut self, step: &Step) {
+        let action = &step.action;
         match action {
             Action::AddLearner(add) if !add.listed => self.0.push(Member {
                 id: number(&add.member.name),
@@ -77,6 +78,10 @@ impl Cluster {
             Action::RestartMember(restart) => self.member(restart.id.0).works = false,
             Action::WaitPublished(wait) => self.member(wait.id.0).works = true,
             Action::WaitRestarted(wait) => self.member(wait.id.0).works = true,
+            Action::WaitTls(_) => {
+                let name = step.on.to_string().parse().unwrap();
+                self.member(number(&name)).works = true;
+            }
             Action::MoveLeader(lead) => {
                 let mut candidates = self.0.iter().filter(|member| match lead.to {
                     Some(next) => member.id == next.0,

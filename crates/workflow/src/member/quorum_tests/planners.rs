@@ -6,6 +6,7 @@ use etcdha_plan::Plan;
 
 use super::HOSTS;
 use super::model::Cluster;
+use crate::certs::enable_tls;
 use crate::member::add::tests::facts;
 use crate::member::config::tests::first_member;
 use crate::member::kubernetes_view::KubernetesView;
@@ -84,6 +85,11 @@ impl Planners {
             member.listed = listed.clone();
         }
         maintenance::restart::plan(&request, &observed, names).ok()
+    }
+
+    pub(super) fn enable_tls(&self, cluster: &Cluster) -> Option<Plan> {
+        let (request, observed) = enable_tls::tests::plain_cluster(&self.spec, cluster.view());
+        enable_tls::plan(&request, &observed, Plan::default()).ok()
     }
 
     pub(super) fn promote(&self, cluster: &Cluster, who: u64) -> Option<Plan> {
