@@ -8,6 +8,7 @@ qemu-system-x86_64 qemu-system-x86
 dash dash
 cpio cpio
 depmod kmod
+mkfs.ext4 e2fsprogs
 ipvsadm ipvsadm
 curl curl
 ip iproute2

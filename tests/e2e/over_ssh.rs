@@ -314,10 +314,8 @@ fn a_frozen_host_times_out(fixture: &Fixture) {
     let (status, printed) = growth.end();
     signal("-CONT");
     assert_eq!(status.code(), Some(4), "{printed}");
-    assert!(
-        printed.contains("write the CA certificate on m2"),
-        "{printed}"
-    );
+    // An earlier run has left the CA certificate there.
+    assert!(printed.contains("write 4 certificates on m2"), "{printed}");
 }
 
 /// Reconnecting is impossible. The changes on that host remain, and are reported as remaining.

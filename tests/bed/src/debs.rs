@@ -117,6 +117,13 @@ impl Binaries {
         self.program("etcd-new", "etcd", "etcd-server")
     }
 
+    /// Returns the directory with Debian's unpacked kernel package.
+    pub(crate) fn guest_kernel(&self) -> Result<PathBuf> {
+        let path = self.root.join("guest-kernel");
+        path.canonicalize()
+            .with_context(|| format!("{} is missing: run scripts/fetch guest", path.display()))
+    }
+
     /// Returns the etcd of a minor release that Debian lacks: `3.6` or `3.7`.
     ///
     /// # Errors

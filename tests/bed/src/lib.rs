@@ -46,7 +46,7 @@ mod writer;
 pub use bed::{Bed, BedConfig};
 pub use debs::{Binaries, EtcdRelease, etcd_version, require_tool};
 pub use exec::{Output, capture, run};
-pub use host::{Daemon, Host, HostConfig};
+pub use host::{Daemon, Host, HostConfig, VirtualMachine};
 pub use kubelet::{ContainerStatus, KubeletConfig, PodStatus, Status};
 pub use logins::set_up_ssh;
 pub use offline::go_offline;

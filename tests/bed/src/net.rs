@@ -146,10 +146,15 @@ impl Names {
         self.make_host(name, index)
     }
 
+    /// The address of the hosts' default gateway, which does not exist.
+    pub(crate) fn gateway(self) -> Ipv4Addr {
+        Ipv4Addr::new(198, 18, self.slot, 254)
+    }
+
     /// Gives a host the default route that kubeadm takes its address from. Nobody has the gateway's
     /// hardware address, so nothing leaves the bed.
     pub(crate) fn add_gateway(self, name: &str) -> Result<()> {
-        let gateway = Ipv4Addr::new(198, 18, self.slot, 254);
+        let gateway = self.gateway();
         let lines = [
             format!("neigh add {gateway} lladdr 02:00:00:00:00:fe nud permanent dev {HOST_LINK}"),
             format!("route add default via {gateway}"),

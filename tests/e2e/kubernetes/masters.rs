@@ -132,6 +132,18 @@ impl Masters {
         wait::until("a healthy cluster", READY, || self.run_quietly(&["status"])).unwrap();
     }
 
+    /// Waits until `etcdha status` also proves that any master may die. Shortly after a boot or a
+    /// rollout, it can exit with 0 before it is able to.
+    pub(crate) fn wait_proven(&self) {
+        wait::until("a proven answer", READY, || {
+            let output = capture(&mut self.etcdha(&["status"]))?;
+            let is_proven = output.stdout.contains("May any one master die?  yes");
+            anyhow::ensure!(output.status.success() && is_proven, "{output:?}");
+            Ok(())
+        })
+        .unwrap();
+    }
+
     /// Writes the cluster file with etcd's topology and the hosts, each with an optional line
     /// besides its name and address, such as `topology: stacked`.
     pub(crate) fn declare(&self, topology: &str, members: &[(&str, &str)]) {

@@ -192,6 +192,7 @@ fn killed_in_every_step_the_same_command_finishes() {
 fn with_a_host_lost_in_every_step_the_same_command_finishes() {
     let masters = &stock(&["m1", "m2", "m3", "w1"]);
     interrupt_every_step(masters, "apply", Fault::HostLost);
+    masters.wait_proven();
     is_complete(masters);
 }
 
@@ -404,9 +405,17 @@ fn a_missing_image_changes_nothing(masters: &Masters) {
 
 /// Starts a pod on w1 through a master's apiserver, and returns its container's ID.
 pub(super) fn run_pod(masters: &Masters, through: &str, name: &str) -> String {
-    let images = masters
-        .host("w1")
-        .check(&["ctr", "-n=k8s.io", "images", "ls", "-q"]);
+    run_pod_with(masters, through, name, masters.host("w1"))
+}
+
+/// As [`run_pod`], with the name that the pod's image has on another host.
+pub(super) fn run_pod_with(
+    masters: &Masters,
+    through: &str,
+    name: &str,
+    images_of: &Host,
+) -> String {
+    let images = images_of.check(&["ctr", "-n=k8s.io", "images", "ls", "-q"]);
     let images = images.unwrap().stdout;
     let pause = images.lines().find(|it| it.contains("/pause:")).unwrap();
     let image = format!("--image={pause}");

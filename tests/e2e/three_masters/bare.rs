@@ -3,6 +3,7 @@
 use std::fs;
 use std::net::Ipv4Addr;
 
+use etcdha_testbed::documents::ensure_keeps_shape;
 use etcdha_testbed::kubernetes::{Kubernetes, SHARED_MACHINE};
 use etcdha_testbed::{BedConfig, Output, capture, wait};
 use serde_json::Value;
@@ -227,6 +228,11 @@ fn three_masters_are_created_reached_from_outside_and_reset() {
 
 fn reset_in_two_steps(masters: &Masters, nodes: &[&str]) {
     refused(masters, &["reset", "m3"], "quorum-at-risk");
+    let plan = masters.run_expecting(0, &["reset", "w1", "w2", "--dry-run"]);
+    assert!(
+        plan.stdout.contains("No node but w1, w2 takes pods"),
+        "{plan:?}"
+    );
     masters.run_expecting(0, &["reset", "w2", "m3", "--allow-quorum-risk", "--yes"]);
     is_bare(masters, "w2");
     is_bare(masters, "m3");
@@ -310,6 +316,8 @@ fn bad_input_changes_nothing(masters: &Masters, outside: Ipv4Addr) {
         plan.contains("create cluster prod") && plan.contains("New masters: m1, m2, m3."),
         "{plan}"
     );
+    let plan = masters.run_expecting(0, &["apply", "--dry-run", "-o", "json"]);
+    ensure_keeps_shape("cc048fb/output/apply-dry-run.json", &json(&plan.stdout)).unwrap();
     assert_eq!(fs::read(masters.file("etcdha.yaml")).unwrap(), before);
     assert!(!masters.host("m1").path("/etc/kubernetes/pki").exists());
 }
@@ -479,5 +487,6 @@ fn with_a_host_lost_in_every_step_the_creation_finishes() {
     let nodes = ["m1", "m2", "m3", "w1"];
     let masters = &bare(&nodes);
     interrupt_every_step(masters, "apply", Fault::HostLost);
+    masters.wait_proven();
     is_complete(masters, &nodes);
 }

@@ -74,7 +74,7 @@ fn change_authorities(masters: &Masters, run: &dyn Fn(&str)) {
         .check(&["kubeadm", "certs", "renew", "etcd-peer"])
         .unwrap();
     etcdha(masters, 0, "certs check");
-    masters.wait_healthy();
+    masters.wait_proven();
     is_complete(masters, &NODES);
     run_pod(masters, "m3", "after");
 }
@@ -140,7 +140,7 @@ fn kill_in_each_kind_of_step(commands: Commands) {
         assert!(seen.len() > 3, "{seen:?}");
     };
     commands(masters, &run);
-    masters.wait_healthy();
+    masters.wait_proven();
     is_complete(masters, &NODES);
 }
 

@@ -8,6 +8,7 @@ mod expired;
 mod frontend;
 mod frontend_load;
 mod in_use;
+mod ipvs_worker;
 mod maintenance;
 mod other_releases;
 mod repoint;

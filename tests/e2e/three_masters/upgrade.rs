@@ -44,7 +44,12 @@ fn kubeadm_upgrades_the_cluster_and_apply_has_nothing_to_do() {
         host.check(&["sh", "-ec", "rm /etc/systemd/system/kubelet.service.d/old.conf; systemctl daemon-reload; systemctl restart kubelet"])
             .unwrap();
     }
-    masters.wait_healthy();
+    let rollout = "-n kube-system rollout status daemonset kube-proxy --timeout=240s";
+    masters
+        .kubectl("m1")
+        .run(&Vec::from_iter(rollout.split(' ')))
+        .unwrap();
+    masters.wait_proven();
     is_complete(masters, &NODES);
     assert!(masters.manifest("m3").contains(&version));
 }

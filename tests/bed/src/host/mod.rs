@@ -13,8 +13,10 @@ mod pods;
 mod service;
 mod sshd;
 mod systemd;
+mod vm;
 
 pub(crate) use boot::enter;
 pub use config::HostConfig;
 pub use daemon::Daemon;
 pub use machine::Host;
+pub use vm::VirtualMachine;

@@ -5,7 +5,6 @@ use anyhow::{Result, ensure};
 use super::history::{Fixture, TIMEOUT};
 use crate::demo::fixture::{HOSTS, LATE_WORKERS, WORKER};
 use crate::demo::show;
-use crate::exec::Output;
 use crate::kubernetes::Kubectl;
 use crate::wait;
 
@@ -95,8 +94,10 @@ async fn join_worker(fixture: &Fixture, name: &str) -> Result<()> {
 /// Waits until `etcdha status` finds nothing wrong.
 async fn wait_healthy(fixture: &Fixture) -> Result<()> {
     wait::until_async("a healthy cluster", TIMEOUT, async || {
-        let Output { status, stderr, .. } = fixture.capture_etcdha("status").await?;
-        ensure!(status.success(), "{stderr}");
+        let output = fixture.capture_etcdha("status").await?;
+        // Just after a boot, it exits with 0 although it can't prove the answer yet.
+        let is_proven = output.stdout.contains("May any one master die?  yes");
+        ensure!(output.status.success() && is_proven, "{output:?}");
         Ok(())
     })
     .await
