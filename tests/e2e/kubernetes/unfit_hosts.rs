@@ -118,7 +118,7 @@ fn a_slow_apiserver_gets_the_time_of_the_flag(masters: &Masters) {
         shell(
             masters.host("m1"),
             &format!("pkill -{name} -x kube-apiserver"),
-        )
+        );
     };
     signal("STOP");
     etcdha(masters, 3, "apply --dry-run --timeout=1s");

@@ -222,7 +222,7 @@ pub(super) fn ensure_all_members(
 async fn ensure_all_declared(request: &ApplyRequest) -> Result<(), ObserveError> {
     let spec = &request.spec;
     let access = match cluster_access(request.access.clone(), Some(spec)) {
-        // No host has etcd's CA, so no member can be running.
+        // Without etcd's CA no member can be asked. That is the case on bare hosts.
         Err(AccessError::NoCa { .. }) => return Ok(()),
         access => access?,
     };
