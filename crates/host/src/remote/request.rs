@@ -1,7 +1,7 @@
 //! The requests that an agent serves. Each stands for the function of this crate that the agent
 //! calls.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use etcdha_model::RemoteKey;
@@ -180,12 +180,9 @@ impl Request {
         bytes: Vec<u8>,
     ) -> Result<(Payload, Vec<u8>), FileError> {
         let bytes = Zeroizing::new(bytes);
+        let contents = |path: &Path| keys::with_keys(store, &bytes).map_err(failed("write", path));
         let response = match self {
-            Self::Read(path) => {
-                let found = files::read_optional(&path)?;
-                let (exists, found) = (encode(&found.is_some()), found.unwrap_or_default());
-                return Ok((exists, keys::without_keys(store, &path, found)));
-            }
+            Self::Read(path) => return read_response(store, &path),
             Self::ReadEncrypted(path, recipient) => {
                 return Ok((encode(&()), transfer::read_encrypted(&path, &recipient)?));
             }
@@ -222,12 +219,10 @@ impl Request {
             Self::Probe(probe_request) => encode(&probe::run_local(&probe_request)),
             Self::Records(path) => encode(&records::digests(&path)?),
             Self::Write(path, mode) => {
-                let bytes = keys::with_keys(store, &bytes).map_err(failed("write", &path))?;
-                encode(&files::write_atomic(&path, &bytes, mode)?)
+                encode(&files::write_atomic(&path, &contents(&path)?, mode)?)
             }
             Self::WriteNew(path, mode) => {
-                let bytes = keys::with_keys(store, &bytes).map_err(failed("write", &path))?;
-                encode(&files::write_new(&path, &bytes, mode)?)
+                encode(&files::write_new(&path, &contents(&path)?, mode)?)
             }
             Self::NamedPaths(path) => encode(&named_paths::in_file(&path)?),
             Self::Digest(path) => encode(&program::digest(&path)?),
@@ -261,6 +256,12 @@ impl Request {
         };
         Ok((response, Vec::new()))
     }
+}
+
+fn read_response(store: &KeyStore, path: &Path) -> Result<(Payload, Vec<u8>), FileError> {
+    let found = files::read_optional(path)?;
+    let (exists, found) = (encode(&found.is_some()), found.unwrap_or_default());
+    Ok((exists, keys::without_keys(store, path, found)))
 }
 
 fn walk_response(store: &KeyStore, mut files: Vec<WalkedFile>) -> (Payload, Vec<u8>) {
