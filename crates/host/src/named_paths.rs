@@ -102,10 +102,19 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_value_of_another_field_is_never_returned(
-            text in "( *(- )?(path: /a|token: secret|a: &x|b: \\*x|c:|file: \\[secret\\])\n){0,8}",
+        fn paths_are_found_at_any_depth_and_other_values_never(
+            wrappers in prop::collection::vec(0..4_usize, 0..8),
         ) {
-            prop_assert!(in_text(&text).iter().all(|path| !path.ends_with("secret")));
+            let mut text = "{path: /a, token: secret}".to_owned();
+            for wrapper in wrappers {
+                text = match wrapper {
+                    0 => format!("[secret, {text}]"),
+                    1 => format!("{{token: secret, inner: {text}}}"),
+                    2 => format!("{{file: [secret], path: {text}}}"),
+                    _ => format!("{{client-key-data: secret, kubeconfig: [{text}]}}"),
+                };
+            }
+            prop_assert_eq!(in_text(&text), BTreeSet::from([PathBuf::from("/a")]));
         }
     }
 }
