@@ -43,7 +43,7 @@ fn certificates_dir<'a>(config: &KubeadmConfig<'a>) -> Result<&'a str, KubeadmEr
     let pki = &config.spec.pki;
     match (&config.etcd, pki.layout) {
         (_, PkiLayout::Kubeadm) => path_for_flags(&pki.host_dir),
-        (KubeadmEtcd::External { .. }, PkiLayout::Cfssl) => Ok("/etc/kubernetes/pki"),
+        (KubeadmEtcd::External { .. }, PkiLayout::Cfssl) => Ok(PkiSpec::KUBEADM_DIR),
         (KubeadmEtcd::Local { .. }, PkiLayout::Cfssl) => Err(KubeadmError::Layout),
     }
 }

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use etcdha_model::KubernetesVersion;
+use etcdha_model::{KubernetesVersion, PkiSpec};
 use serde_json::{Value, json};
 
 use super::component::{Component, HostVolume, NamedFile, files_named_by, items};
@@ -161,7 +161,7 @@ impl ClusterConfiguration {
     /// Where masters have their certificates.
     pub fn certificates_dir(&self) -> &Path {
         let declared = self.document["certificatesDir"].as_str();
-        Path::new(declared.unwrap_or("/etc/kubernetes/pki"))
+        Path::new(declared.unwrap_or(PkiSpec::KUBEADM_DIR))
     }
 }
 

@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 use std::path::Path;
 
+use etcdha_model::PkiSpec;
 use serde_json::{Value, json};
 
 use super::KubeadmApi;
@@ -235,7 +236,7 @@ impl ClusterConfiguration {
             return None;
         }
         let text = |pointer| self.document.pointer(pointer).and_then(Value::as_str);
-        let certificates = Path::new(text("/certificatesDir").unwrap_or("/etc/kubernetes/pki"));
+        let certificates = Path::new(text("/certificatesDir").unwrap_or(PkiSpec::KUBEADM_DIR));
         let path = Path::new(value);
         let is_mounted = if pointer.starts_with("/etcd") {
             let data = text("/etcd/local/dataDir").unwrap_or("/var/lib/etcd");
