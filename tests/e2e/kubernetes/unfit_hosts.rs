@@ -156,6 +156,13 @@ fn a_reset_believes_the_host_and_asks_etcd(masters: &Masters) {
     assert!(said.contains("First a snapshot is saved"), "{said}");
     masters.declare_stacked(&["m1", "m2", "m3"]);
 
+    let ca = masters.host("m1").path("/etc/kubernetes/pki/etcd/ca.crt");
+    let moved = ca.with_extension("moved");
+    fs::rename(&ca, &moved).unwrap();
+    let said = etcdha(masters, 3, "reset --no-snapshot --dry-run");
+    assert!(said.contains("without its CA certificate"), "{said}");
+    fs::rename(&moved, &ca).unwrap();
+
     let reset = "reset --no-snapshot --dry-run --cert=other.crt --key=other.key";
     assert!(etcdha(masters, 1, reset).contains("other.crt"));
     for extension in ["crt", "key"] {

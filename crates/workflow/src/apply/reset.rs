@@ -222,8 +222,7 @@ pub(super) fn ensure_all_members(
 async fn ensure_all_declared(request: &ApplyRequest) -> Result<(), ObserveError> {
     let spec = &request.spec;
     let access = match cluster_access(request.access.clone(), Some(spec)) {
-        // Without etcd's CA no member can be asked. That is the case on bare hosts.
-        Err(AccessError::NoCa { .. }) => return Ok(()),
+        Err(AccessError::NoCa { .. }) => return ensure_no_member_runs(spec),
         access => access?,
     };
     let members = match etcd::observe(&access).await {
@@ -244,6 +243,21 @@ async fn ensure_all_declared(request: &ApplyRequest) -> Result<(), ObserveError>
         other.info.display_name()
     );
     Err(Refusal::new("node-undeclared", what, "add it under members:").into())
+}
+
+/// Without etcd's CA no member can be asked. That is harmless only if none runs, as on bare hosts.
+fn ensure_no_member_runs(spec: &Cluster) -> Result<(), ObserveError> {
+    for member in spec.etcd_members() {
+        if spec.node(member).runs("etcd")? {
+            let name = &member.name;
+            let what = format!(
+                "etcd runs on {name}, but without its CA certificate it can't be asked for its members"
+            );
+            let fix = format!("name that file with --cacert, or stop etcd on {name}");
+            return Err(Refusal::new("quorum-unknown", what, fix).into());
+        }
+    }
+    Ok(())
 }
 
 async fn plan_leaving(
