@@ -214,7 +214,7 @@ fn is_own(volume: &HostVolume, source: &Node, node: &Node) -> Result<bool, FileE
     if stat::exists(node.path(path.join(CopyFromMaster::UNFINISHED)))? {
         return Ok(false);
     }
-    Ok(!volume.is_read_only || has_contents(node, path)? || !has_contents(source, path)?)
+    Ok(!volume.is_read_only || has_contents(node, path)? || files_below(source, path)?.is_empty())
 }
 
 /// Returns true if there is anything but directories below a directory.
@@ -292,7 +292,15 @@ mod tests {
             }],
             ..SharedFiles::default()
         };
-        let copied = || missing(&shared, &source, &new).unwrap().files.len();
+        // Links are not copied, so an empty directory, which may be read-only, is left alone.
+        for node in [&source, &new] {
+            files::ensure_dir(node.path("/etc/hooks"), 0o755).unwrap();
+        }
+        std::os::unix::fs::symlink("a", roots[0].path().join("etc/hooks/link")).unwrap();
+        let lacking = || missing(&shared, &source, &new).unwrap();
+        assert!(lacking().directories.is_empty());
+
+        let copied = || lacking().files.len();
         write(&source, "a");
         write(&source, "inner/b");
         assert_eq!(copied(), 2);
