@@ -145,8 +145,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
     request.add.replace_certificates = args.existing.replace_certificates;
     request.add.existing = args.existing.options(session.run.state());
     request.remove.allow_quorum_risk = args.allow_quorum_risk;
-    // The last steps of that run may still be taking effect.
-    let is_continued = session.run.interrupted().is_some();
+    let is_continued = request.is_continued;
     // While another run changes the hosts, their state would lead to misleading refusals.
     let scope = Scope::cluster(&request.spec).and("frontend").and("nodes");
     ensure_unlocked(&session.run, &scope, args.change)?;
@@ -232,6 +231,7 @@ pub(super) fn request(
         access: etcd::request(etcd, Some(&spec))?,
         ignored_checks: Vec::new(),
         are_absent_named: false,
+        is_continued: run.interrupted().is_some(),
         interrupted: run
             .interrupted()
             .filter(|it| has_begun_turns(it))

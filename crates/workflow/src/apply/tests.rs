@@ -145,6 +145,7 @@ pub(super) fn request() -> ApplyRequest {
         },
         ignored_checks: Vec::new(),
         are_absent_named: false,
+        is_continued: false,
         interrupted: None,
         add: add_request(),
         remove: remove_request("m1"),

@@ -101,6 +101,7 @@ impl Newcomers {
         model: &Model,
         hosts: &[NewHost<'_>],
     ) -> Result<Self, Refusal> {
+        pods::ensure_reaches_new_kubelets(facts, model)?;
         let mut newcomers = Self::default();
         let spec: &ClusterSpec = &request.spec;
         let mut compared = Vec::new();

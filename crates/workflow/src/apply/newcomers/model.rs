@@ -70,7 +70,10 @@ impl Model {
             files: SharedFiles::default(),
             elections: Vec::new(),
         };
+        let node = spec.node(&master.member);
         if !facts.masters().any(NodeFacts::is_joining) {
+            // New workers only depend on the apiserver, which calls their kubelets.
+            model.pods.push(read_pod(&node, Component::Apiserver)?.0);
             return Ok(model);
         }
         for master in facts.masters().filter(|master| master.has_joined()) {
@@ -79,8 +82,7 @@ impl Model {
             let object = object.map_err(unanswered)?.unwrap_or_default();
             model.nodes.insert(name.to_owned(), object);
         }
-        let node = spec.node(&master.member);
-        model.read_host(&node, facts)?;
+        model.read_host(&node, facts, request.is_continued)?;
         model.files = shared_files::list(spec, &node, &facts.kubeadm.config, &model.pods)?;
         for master in facts.masters().filter(|master| master.is_marked()) {
             let node = spec.node(&master.member);
@@ -95,11 +97,16 @@ impl Model {
         self.nodes.get(&self.node_name).unwrap_or(&Value::Null)
     }
 
-    fn read_host(&mut self, node: &Node, facts: &Facts) -> Result<(), ObserveError> {
+    fn read_host(
+        &mut self,
+        node: &Node,
+        facts: &Facts,
+        is_continued: bool,
+    ) -> Result<(), ObserveError> {
         for component in Component::ALL {
             let (pod, _) = read_pod(node, component)?;
             if facts.masters().any(NodeFacts::is_new_master) {
-                ensure_runs_as_written(node, &pod)?;
+                ensure_runs_as_written(node, &pod, is_continued)?;
             }
             self.pods.push(pod);
         }
@@ -173,7 +180,11 @@ pub(in crate::apply) fn read_pod(
 
 /// A copy of the manifest in the same directory, such as `kube-apiserver.yaml.bak`, can keep the
 /// kubelet from ever starting an edited one. The edit is then untested, and must not be passed on.
-fn ensure_runs_as_written(node: &Node, pod: &ComponentPod) -> Result<(), ObserveError> {
+fn ensure_runs_as_written(
+    node: &Node,
+    pod: &ComponentPod,
+    is_continued: bool,
+) -> Result<(), ObserveError> {
     let program = pod.component().name();
     let mut stale = None;
     for process in node.processes(program)? {
@@ -187,8 +198,10 @@ fn ensure_runs_as_written(node: &Node, pod: &ComponentPod) -> Result<(), Observe
                 .flatten()
                 .any(|value| value.contains('$'));
             // An interrupted run may just have switched the election on.
-            let is_own_edit =
-                *name == "leader-elect" && written.is_some() && !pod.has_election_off();
+            let is_own_edit = is_continued
+                && *name == "leader-elect"
+                && written.is_some()
+                && !pod.has_election_off();
             !has_variable && !is_own_edit && written != running.get(*name)
         });
         match differing {

@@ -171,7 +171,7 @@ pub(super) fn explain(
         newcomers.differences.push(sentence.to_owned());
     }
     newcomers.warnings.extend(dependencies(model));
-    ensure_reaches_new_kubelets(facts, model)
+    Ok(())
 }
 
 /// `kubeadm upgrade` writes all manifests again from its configuration.
@@ -263,7 +263,7 @@ fn dependencies(model: &Model) -> Vec<String> {
 
 /// An apiserver that calls a kubelet through an HTTP proxy usually can't serve its logs. The edit is
 /// left to the operator, because it restarts what may be the only apiserver.
-fn ensure_reaches_new_kubelets(facts: &Facts, model: &Model) -> Result<(), Refusal> {
+pub(super) fn ensure_reaches_new_kubelets(facts: &Facts, model: &Model) -> Result<(), Refusal> {
     let bare = facts.nodes.iter().filter(|node| !node.has_joined());
     let bare: Vec<_> = bare.map(|node| Host::Ip(node.member.address)).collect();
     let apiserver = model
@@ -278,7 +278,7 @@ fn ensure_reaches_new_kubelets(facts: &Facts, model: &Model) -> Result<(), Refus
     let what =
         format!("the apiserver of {name} would call the new kubelets through its HTTP proxy");
     let manifest = Component::Apiserver.manifest();
-    let fix = format!("on {name}, add {missing} to {variable} in {manifest}");
+    let fix = format!("on each master, add {missing} to {variable} in {manifest}");
     Err(Refusal::new("host-unexpected", what, fix))
 }
 
