@@ -292,11 +292,11 @@ mod tests {
             }],
             ..SharedFiles::default()
         };
-        // Links are not copied, so an empty directory, which may be read-only, is left alone.
+        // With no file to copy, an empty directory, which may be read-only, is left alone.
         for node in [&source, &new] {
             files::ensure_dir(node.path("/etc/hooks"), 0o755).unwrap();
         }
-        std::os::unix::fs::symlink("a", roots[0].path().join("etc/hooks/link")).unwrap();
+        std::os::unix::fs::symlink("gone", roots[0].path().join("etc/hooks/link")).unwrap();
         let lacking = || missing(&shared, &source, &new).unwrap();
         assert!(lacking().directories.is_empty());
 
