@@ -24,6 +24,7 @@ use crate::member::expected::Expected;
 use crate::member::health::ensure_user_is_accepted;
 use crate::member::phases::MemberChange;
 use crate::node::clean::{self, Prepared};
+use crate::node::files::MANIFEST_DIR;
 use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, Refusal, node};
 
@@ -253,7 +254,10 @@ fn ensure_no_member_runs(spec: &Cluster) -> Result<(), ObserveError> {
             let what = format!(
                 "etcd runs on {name}, but without its CA certificate it can't be asked for its members"
             );
-            let fix = format!("name that file with --cacert, or stop etcd on {name}");
+            let fix = format!(
+                "name that file with --cacert, or stop etcd on {name}: move its manifest out of \
+                 {MANIFEST_DIR}, or stop its service"
+            );
             return Err(Refusal::new("quorum-unknown", what, fix).into());
         }
     }

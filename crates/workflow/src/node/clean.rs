@@ -4,7 +4,7 @@
 //! Invariant: a host that runs pods or etcd stays prepared. Without IP forwarding, its pods would
 //! immediately lose connectivity.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use etcdha_host::kernel::KernelChange;
@@ -226,13 +226,15 @@ fn plan(hosts: &[HostToClean]) -> Result<Plan, Refusal> {
             vec![files, Vec::from_iter(frontend), kernel.collect()],
         ));
     }
+    let steps = interleave(stages_by_host);
+    let changed_hosts: BTreeSet<_> = steps.iter().map(|step| step.on.to_string()).collect();
     Ok(Plan {
         command: COMMAND.into(),
         headline: format!(
             "revert node prepare on {}",
-            counted(stages_by_host.len(), "host")
+            counted(changed_hosts.len(), "host")
         ),
-        steps: interleave(stages_by_host),
+        steps,
         checked: Vec::new(),
         notes,
         ..Plan::default()
@@ -321,7 +323,14 @@ mod tests {
                 .map(|(path, text)| (path.to_owned(), 0o644, text.into_bytes()))
                 .collect(),
         };
-        let cleanup = plan(&[host.clone()]).unwrap();
+        let already_clean = HostToClean {
+            name: "m2".parse().unwrap(),
+            kernel: Vec::new(),
+            files: Vec::new(),
+            ..host.clone()
+        };
+        let cleanup = plan(&[host.clone(), already_clean]).unwrap();
+        assert_eq!(cleanup.headline, "revert node prepare on 1 host");
         insta::assert_snapshot!(render(&cleanup), @r"
         remove /etc/modules-load.d/90-etcdha-node.conf
         remove /etc/sysctl.d/90-etcdha-node.conf
