@@ -10,7 +10,7 @@ use etcdha_host::probe;
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
 use etcdha_manifest::patch::{Edit, patch};
-use etcdha_model::{KubernetesVersion, MemberSpec, file_text};
+use etcdha_model::{KubernetesVersion, MemberSpec, NodeName, file_text};
 use etcdha_plan::{Action, FileExpectation, Step, WaitLease, WriteFile};
 use serde_json::Value;
 
@@ -25,7 +25,8 @@ use crate::{ObserveError, Refusal};
 /// Longest wait for a component that has restarted to renew its lease, in seconds.
 const ELECTION_TIMEOUT: u64 = 180;
 
-/// The running master. Only `member`, `kubelet` and `shared_kubelet` are read for workers alone.
+/// The running master. If only workers join, nothing is read but `member`, `kubelet`,
+/// `shared_kubelet` and `apiservers`.
 pub(super) struct Model {
     pub(super) member: MemberSpec,
     /// The name of its Node.
@@ -34,6 +35,8 @@ pub(super) struct Model {
     pub(super) nodes: BTreeMap<String, Value>,
     /// Its pods, in the order of [`Component::ALL`].
     pub(super) pods: Vec<ComponentPod>,
+    /// The apiserver of each master that has one. All of them will call the new kubelets.
+    pub(super) apiservers: Vec<(NodeName, ComponentPod)>,
     pub(super) kubelet: KubeletFacts,
     /// The variables that its kubelet's unit sets.
     pub(super) kubelet_variables: BTreeMap<String, String>,
@@ -62,6 +65,7 @@ impl Model {
             node_name: master.node_name().to_owned(),
             nodes: BTreeMap::new(),
             pods: Vec::new(),
+            apiservers: Vec::new(),
             kubelet: master.kubelet.clone(),
             kubelet_variables: BTreeMap::new(),
             shared_kubelet: shared_kubelet(facts, access).await.map_err(unanswered)?,
@@ -71,9 +75,11 @@ impl Model {
             elections: Vec::new(),
         };
         let node = spec.node(&master.member);
+        for master in facts.masters().filter(|master| master.has_apiserver()) {
+            let (pod, _) = read_pod(&spec.node(&master.member), Component::Apiserver)?;
+            model.apiservers.push((master.member.name.clone(), pod));
+        }
         if !facts.masters().any(NodeFacts::is_joining) {
-            // New workers only depend on the apiserver, which calls their kubelets.
-            model.pods.push(read_pod(&node, Component::Apiserver)?.0);
             return Ok(model);
         }
         for master in facts.masters().filter(|master| master.has_joined()) {

@@ -266,14 +266,13 @@ fn dependencies(model: &Model) -> Vec<String> {
 pub(super) fn ensure_reaches_new_kubelets(facts: &Facts, model: &Model) -> Result<(), Refusal> {
     let bare = facts.nodes.iter().filter(|node| !node.has_joined());
     let bare: Vec<_> = bare.map(|node| Host::Ip(node.member.address)).collect();
-    let apiserver = model
-        .pods
-        .iter()
-        .find(|pod| pod.component() == Component::Apiserver);
-    let Some(change) = apiserver.and_then(|pod| bypass(&pod.environment(), &bare)) else {
+    let mut apiservers = model.apiservers.iter();
+    let behind_proxy =
+        apiservers.find_map(|(name, pod)| Some((name, bypass(&pod.environment(), &bare)?)));
+    let Some((name, change)) = behind_proxy else {
         return Ok(());
     };
-    let (name, variable) = (&model.member.name, change.variable);
+    let variable = change.variable;
     let missing = change.after[change.before.len()..].trim_start_matches(',');
     let what =
         format!("the apiserver of {name} would call the new kubelets through its HTTP proxy");

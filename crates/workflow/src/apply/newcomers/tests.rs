@@ -44,6 +44,7 @@ fn model() -> Model {
         node_name: "m1".to_owned(),
         nodes: [("m1".to_owned(), node), ("m3".to_owned(), json!({}))].into(),
         pods: pods(|text| text.replace("10.0.0.12", "10.0.0.11")),
+        apiservers: Vec::new(),
         kubelet: KubeletFacts {
             config: Some(config.clone()),
             ..KubeletFacts::default()
@@ -303,22 +304,27 @@ fn the_settings_that_a_workers_kubelet_does_not_get_are_named() {
 
 #[test]
 fn an_apiserver_that_would_call_a_new_kubelet_through_its_proxy_is_refused() {
-    let with_no_proxy = |list: &str| {
+    let apiserver = |name: &str, no_proxy: &str| {
         let variables = format!(
             "    env:\n    - {{name: HTTPS_PROXY, value: 'http://proxy'}}\n\
-             \x20   - {{name: NO_PROXY, value: '{list}'}}\n    image: "
+             \x20   - {{name: NO_PROXY, value: '{no_proxy}'}}\n    image: "
         );
+        let mut pods = pods(|text| text.replace("    image: ", &variables));
+        (name.parse().unwrap(), pods.remove(0))
+    };
+    let with_lists = |of_model: &str, of_other: &str| {
         let mut model = model();
-        model.pods = pods(|text| {
-            let text = text.replace("10.0.0.12", "10.0.0.11");
-            text.replace("    image: ", &variables)
-        });
+        model.apiservers = vec![apiserver("m1", of_model), apiserver("m4", of_other)];
         compared(&model, |_| {})
     };
-    let refusal = with_no_proxy(".svc").unwrap_err();
-    assert!(
-        refusal.fix.contains("add 10.0.0.12 to NO_PROXY"),
-        "{refusal:?}"
-    );
-    with_no_proxy(".svc,10.0.0.0/24").unwrap();
+    let complete = ".svc,10.0.0.0/24";
+    for (of_model, of_other, name) in [(".svc", complete, "m1"), (complete, ".svc", "m4")] {
+        let refusal = with_lists(of_model, of_other).unwrap_err();
+        assert!(refusal.what.contains(name), "{refusal:?}");
+        assert!(
+            refusal.fix.contains("add 10.0.0.12 to NO_PROXY"),
+            "{refusal:?}"
+        );
+    }
+    with_lists(complete, complete).unwrap();
 }
