@@ -8,6 +8,8 @@ use std::fmt::{self, Write as _};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use etcdha_model::RefusalId;
+
 use super::exit_code::ExitCode;
 use super::output::{Style, sanitize};
 
@@ -39,8 +41,8 @@ enum Kind {
     Failed,
     Usage,
     Warning,
-    Refused { id: &'static str },
-    InvalidInput { id: &'static str },
+    Refused { id: RefusalId },
+    InvalidInput { id: RefusalId },
     Declined,
     Partial { receipt: PathBuf },
     Interrupted,
@@ -75,7 +77,7 @@ impl CliError {
     }
 
     /// etcdha checked and decided not to act; `id` is documented in `docs/refusals.md`. Exit 3.
-    pub fn refused(id: &'static str, why: impl Into<String>) -> Self {
+    pub fn refused(id: RefusalId, why: impl Into<String>) -> Self {
         Self::new(Kind::Refused { id }, "nothing was changed").detail(why)
     }
 
@@ -93,7 +95,7 @@ impl CliError {
 
     /// Marks this error as a failed check of the input. Exit 5.
     #[must_use]
-    pub fn as_invalid_input(mut self, id: &'static str) -> Self {
+    pub fn as_invalid_input(mut self, id: RefusalId) -> Self {
         self.kind = Kind::InvalidInput { id };
         self
     }
@@ -313,7 +315,7 @@ impl<E: StdError + 'static> From<E> for CliError {
             // No connection to a host that the plan would have needed.
             let lost = cause.downcast_ref::<io::Error>();
             if let Some(lost) = lost.filter(|it| it.kind() == io::ErrorKind::NotConnected) {
-                return Self::refused("host-root-missing", error.to_string())
+                return Self::refused(RefusalId::HostRootMissing, error.to_string())
                     .detail(lost.to_string())
                     .fix("try ssh by hand");
             }
@@ -348,7 +350,7 @@ mod tests {
 
     #[test]
     fn a_refusal_names_its_id_and_that_nothing_changed() {
-        let error = CliError::refused("quorum-at-risk", "m2 has not answered for 41 s.")
+        let error = CliError::refused(RefusalId::QuorumAtRisk, "m2 has not answered for 41 s.")
             .fix("repair m2 first");
         assert_eq!(error.exit_code(), ExitCode::Refused);
         insta::assert_snapshot!(shown(&error), @r"
@@ -365,7 +367,8 @@ mod tests {
                 .after("remove m4", Path::new("/2.json"))
                 .after("remove m5", Path::new("/1.json"))
         };
-        let refused = || CliError::refused("quorum-at-risk", "m2 is down").fix("repair m2 first");
+        let refused =
+            || CliError::refused(RefusalId::QuorumAtRisk, "m2 is down").fix("repair m2 first");
         insta::assert_snapshot!(shown(&after(refused())), @r"
         error: the rest is refused [quorum-at-risk]
           m2 is down

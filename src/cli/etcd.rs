@@ -1,7 +1,7 @@
 //! Builds the etcd connection settings from flags and the cluster file.
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, NO_CLIENT_CERTIFICATE, Rejection};
-use etcdha_model::{ClientUrl, ClusterId};
+use etcdha_model::{ClientUrl, ClusterId, RefusalId};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::ObserveError;
 use etcdha_workflow::cluster::access::{AccessError, AccessRequest, cluster_access, rejected_by};
@@ -131,7 +131,7 @@ pub(super) fn observe_error(error: ObserveError) -> CliError {
 fn several_clusters(found: &[(ClusterId, Vec<ClientUrl>)]) -> CliError {
     let what = format!("the endpoints belong to {} clusters", found.len());
     let shown = found.iter().fold(
-        CliError::refused("two-clusters", what),
+        CliError::refused(RefusalId::TwoClusters, what),
         |shown, (cluster, urls)| {
             let urls: Vec<_> = urls.iter().map(ToString::to_string).collect();
             shown.detail(format!("{cluster}: {}", urls.join(", ")))

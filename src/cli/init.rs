@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::Host;
-use etcdha_model::{CheckedSpec, ClusterSpec, ServiceSpec, counted};
+use etcdha_model::{CheckedSpec, ClusterSpec, RefusalId, ServiceSpec, counted};
 use etcdha_workflow::Refusal;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::config::init::{
@@ -293,7 +293,7 @@ pub(super) fn host_error(error: InitError) -> CliError {
             "run it on a control plane node, name its root (--root DIR), or name the members: \
              --member m1=10.0.0.11",
         ),
-        InitError::Removed { .. } => CliError::refused("member-removed", error.to_string())
+        InitError::Removed { .. } => CliError::refused(RefusalId::MemberRemoved, error.to_string())
             .fix("read a host that is a member; this one joins again with etcdha member add"),
         InitError::NoPods { .. } => {
             usage.fix("name a host that runs etcd or a control plane, or its root: --root DIR")
@@ -315,7 +315,11 @@ pub(super) fn host_error(error: InitError) -> CliError {
             } else {
                 "make them equal (or finish the upgrade that is under way), or read fewer hosts"
             };
-            CliError::refusal(Refusal::new("hosts-disagree", lines.join("\n"), fix))
+            CliError::refusal(Refusal::new(
+                RefusalId::HostsDisagree,
+                lines.join("\n"),
+                fix,
+            ))
         }
         InitError::File(_) => CliError::from(error),
     }

@@ -7,7 +7,7 @@ use etcdha::cli::{ExitCode, reference};
 use etcdha_formats::snapshot::verify;
 use etcdha_host::node;
 use etcdha_manifest::lint;
-use etcdha_model::ClusterSpec;
+use etcdha_model::{ClusterSpec, RefusalId};
 use etcdha_pki::check::Rule;
 use serde_json::Value;
 
@@ -105,6 +105,17 @@ fn document_section(page: &mut String, root: &Value, path: &str, schema: &Value)
     for (key, value) in keys {
         document_section(page, root, &format!("{path}.{key}"), value);
     }
+}
+
+#[test]
+fn every_refusal_is_explained_once_and_no_other_is() {
+    let rows = include_str!("../../docs/refusals.md").lines();
+    let mut explained: Vec<_> = rows
+        .filter_map(|row| Some(row.strip_prefix("| `")?.split_once("` |")?.0))
+        .collect();
+    explained.sort_unstable();
+    let ids: Vec<_> = RefusalId::ALL.iter().map(|id| id.as_str()).collect();
+    assert_eq!(explained, ids);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use etcdha::cli::tree;
 use etcdha_formats::bundle::Bundle;
-use etcdha_model::is_recorded_as;
+use etcdha_model::{RefusalId, is_recorded_as};
 use etcdha_plan::Receipt;
 use etcdha_testbed::documents::ensure_keeps_shape;
 use etcdha_workflow::frontend::local;
@@ -201,13 +201,11 @@ fn other_cluster_files_of_a_release_load_without_loss() {
     assert!(loaded >= 4);
 }
 
-/// Another test checks that this page has exactly the refusals of the code.
 #[test]
 fn every_refusal_of_a_release_keeps_its_id() {
-    let page = include_str!("../../docs/refusals.md");
     let ids = include_str!("../released/cc048fb/refusal-ids.txt");
     assert!(ids.lines().count() > 100);
-    let is_gone = |id: &&str| !page.contains(&format!("`{id}`"));
+    let is_gone = |id: &&str| RefusalId::ALL.iter().all(|known| known.as_str() != *id);
     assert_eq!(Vec::from_iter(ids.lines().filter(is_gone)), [""; 0]);
 }
 

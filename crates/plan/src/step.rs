@@ -5,7 +5,7 @@ use std::fmt;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use etcdha_model::{MemberId, NodeName};
+use etcdha_model::{MemberId, NodeName, RefusalId};
 use serde::{Deserialize, Serialize};
 
 use super::steps::Action;
@@ -453,8 +453,7 @@ pub enum StepError {
     /// ends as a refusal.
     #[error("{what}")]
     Refused {
-        /// The refusal's id.
-        id: &'static str,
+        id: RefusalId,
         /// What was found.
         what: String,
         /// What to do about it.

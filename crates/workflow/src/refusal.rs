@@ -1,11 +1,12 @@
 //! Refusals: etcdha checked and decided not to act. Nothing was changed.
 
+use etcdha_model::RefusalId;
+
 /// A refusal with a stable id that `docs/refusals.md` explains.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{what}")]
 pub struct Refusal {
-    /// Stable kebab-case id.
-    pub id: &'static str,
+    pub id: RefusalId,
     /// What was found, in one or more lines.
     pub what: String,
     /// What to do about it.
@@ -13,8 +14,7 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// Makes a refusal.
-    pub fn new(id: &'static str, what: impl Into<String>, fix: impl Into<String>) -> Self {
+    pub fn new(id: RefusalId, what: impl Into<String>, fix: impl Into<String>) -> Self {
         Self {
             id,
             what: what.into(),

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use etcdha_model::RefusalId;
 use etcdha_pki::{RevocationList, RevocationReason, Serial, parse_lifetime};
 use etcdha_plan::Context;
 use etcdha_workflow::Refusal;
@@ -226,7 +227,11 @@ fn build_options(args: &RevokeArgs, session: &Session) -> Result<RevokeOptions, 
             fallback.node
         );
         let fix = "name the current list, or the file for a first one: --crl FILE";
-        return Err(CliError::refusal(Refusal::new("ca-unusable", what, fix)));
+        return Err(CliError::refusal(Refusal::new(
+            RefusalId::CaUnusable,
+            what,
+            fix,
+        )));
     }
     Ok(RevokeOptions {
         pki,

@@ -2,7 +2,7 @@
 
 use etcdha_host::lock::LockError;
 use etcdha_host::trust::InsecurePermissions;
-use etcdha_model::node_path;
+use etcdha_model::{RefusalId, node_path};
 use etcdha_plan::{Failure, StepError};
 use etcdha_workflow::run::{Run, RunError, Unfinished};
 
@@ -14,10 +14,11 @@ use crate::cli::etcd::observe_error;
 pub(in crate::cli) fn run_error(error: RunError, run: &Run) -> CliError {
     match error {
         RunError::Observe(error) => observe_error(error),
-        RunError::Lock(LockError::Held { holder, .. }) => {
-            CliError::refused("locked", format!("another run holds the lock: {holder}"))
-                .fix("wait for it to end; a run that was killed holds no lock")
-        }
+        RunError::Lock(LockError::Held { holder, .. }) => CliError::refused(
+            RefusalId::Locked,
+            format!("another run holds the lock: {holder}"),
+        )
+        .fix("wait for it to end; a run that was killed holds no lock"),
         RunError::Lock(LockError::InsecurePermissions(error)) | RunError::InsecureState(error) => {
             insecure_state_error(&error)
         }
@@ -28,11 +29,13 @@ pub(in crate::cli) fn run_error(error: RunError, run: &Run) -> CliError {
             };
             CliError::from(error).fix(fix)
         }
-        RunError::Stale(ref receipt) => CliError::refused("changed-meanwhile", error.to_string())
-            .detail(format!("its receipt: {}", receipt.display()))
-            .fix("run it again to get a new plan"),
+        RunError::Stale(ref receipt) => {
+            CliError::refused(RefusalId::ChangedMeanwhile, error.to_string())
+                .detail(format!("its receipt: {}", receipt.display()))
+                .fix("run it again to get a new plan")
+        }
         RunError::Unfinished(unfinished) => {
-            let refused = CliError::refused("unfinished-run", unfinished.to_string());
+            let refused = CliError::refused(RefusalId::UnfinishedRun, unfinished.to_string());
             with_ways_out(
                 refused.detail(format!("its receipt: {}", unfinished.path)),
                 run,
@@ -62,7 +65,7 @@ pub(in crate::cli) fn ways_out(run: &Run) -> [String; 3] {
 
 /// Returns the refusal for state files with insecure ownership or permissions.
 pub(in crate::cli) fn insecure_state_error(error: &InsecurePermissions) -> CliError {
-    CliError::refused("state-not-trusted", error.to_string())
+    CliError::refused(RefusalId::StateNotTrusted, error.to_string())
         .detail("whoever writes there can have this run change files and members")
         .fix(format!(
             "check what is in it; if that is all right: {}",

@@ -6,6 +6,7 @@ use clap::Args;
 use etcdha_balancer::controller;
 use etcdha_host::Hosts;
 use etcdha_host::node::Process;
+use etcdha_model::RefusalId;
 use etcdha_plan::Context;
 use etcdha_workflow::Refusal;
 use etcdha_workflow::frontend::files::HEALTH;
@@ -119,7 +120,7 @@ fn manual_controller_refusal(processes: &[Process]) -> Refusal {
         "the controller answers at {HEALTH}, and neither a pod nor a unit of this node starts it: it would \
          restore what is removed"
     );
-    Refusal::new("care-runs", what, how)
+    Refusal::new(RefusalId::CareRuns, what, how)
 }
 
 pub(super) fn run(args: &CleanArgs, session: &Session, output: &Output) -> Outcome {
@@ -178,7 +179,6 @@ mod tests {
         );
         let refusal = manual_controller_refusal(&found[..1]);
         assert_eq!(refusal.fix, "end that process first");
-        let known = include_str!("../../../docs/refusals.md");
-        assert!(known.contains(&format!("| `{}` |", refusal.id)));
+        assert_eq!(refusal.id.as_str(), "care-runs");
     }
 }

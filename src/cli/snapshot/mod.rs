@@ -15,7 +15,7 @@ mod store_args;
 mod verify;
 
 use clap::{Args, Subcommand};
-use etcdha_model::shell_word;
+use etcdha_model::{RefusalId, shell_word};
 use etcdha_workflow::Refusal;
 use etcdha_workflow::snapshot::inspect::SnapshotReadError;
 use etcdha_workflow::snapshot::source::Source;
@@ -103,7 +103,7 @@ fn show<T, R: Report>(
 /// Converts a refusal. One about a damaged file gets the exit code of `snapshot verify`.
 fn refused(refusal: Refusal) -> CliError {
     match refusal.id {
-        "snapshot-damaged" | "digest-mismatch" | "digest-missing" => {
+        RefusalId::SnapshotDamaged | RefusalId::DigestMismatch | RefusalId::DigestMissing => {
             CliError::invalid_input(refusal)
         }
         _ => CliError::refusal(refusal),

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_formats::snapshot::packing::UnpackError;
-use etcdha_model::SnapshotLocation;
+use etcdha_model::{RefusalId, SnapshotLocation};
 use etcdha_workflow::snapshot;
 use etcdha_workflow::snapshot::inspect::COPY_INSTEAD;
 use etcdha_workflow::snapshot::source::{Source, SourceError, SourceProgress, SourceRequest};
@@ -80,7 +80,7 @@ impl OpenError {
     /// Converts to an error. Damage gets the exit code of `snapshot verify`.
     pub(super) fn into_cli_error(self) -> CliError {
         if self.is_damage {
-            self.error.as_invalid_input("snapshot-damaged")
+            self.error.as_invalid_input(RefusalId::SnapshotDamaged)
         } else {
             self.error
         }

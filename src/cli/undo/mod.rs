@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::machine;
-use etcdha_model::shell_word;
+use etcdha_model::{RefusalId, shell_word};
 use etcdha_plan::Journal;
 use etcdha_plan::{
     Action, ClusterRecord, Context, Receipt, ReceiptError, RolledBack, Target, roll_back,
@@ -144,7 +144,7 @@ pub(super) fn run(args: &UndoArgs, session: &Session, output: &Output) -> Outcom
 }
 
 fn nothing_undoable(found: &FoundReceipt, rollback: Rollback) -> CliError {
-    CliError::refused("no-way-back", "none of its steps can be undone")
+    CliError::refused(RefusalId::NoWayBack, "none of its steps can be undone")
         .detail(
             rollback
                 .why
@@ -283,10 +283,13 @@ fn needs_file(receipt: &Receipt) -> bool {
 }
 
 fn other_cluster_error(path: &Path, other: &str) -> CliError {
-    CliError::refused("other-cluster", "the receipt is about another cluster")
-        .detail(path.display().to_string())
-        .found(other)
-        .fix("name that cluster's file: etcdha --config FILE undo RECEIPT")
+    CliError::refused(
+        RefusalId::OtherCluster,
+        "the receipt is about another cluster",
+    )
+    .detail(path.display().to_string())
+    .found(other)
+    .fix("name that cluster's file: etcdha --config FILE undo RECEIPT")
 }
 
 /// Lists the receipts in the state directory, and warns about unreadable ones.

@@ -3,7 +3,9 @@
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-use etcdha_model::{ClusterSpec, Host, MemberSpec, NodeName, ProbeTrust, ProxySpec, ServiceKey};
+use etcdha_model::{
+    ClusterSpec, Host, MemberSpec, NodeName, ProbeTrust, ProxySpec, RefusalId, ServiceKey,
+};
 
 /// A name that kubeadm, k3s and kubespray put into every apiserver's certificate. haproxy matches
 /// certificates only against DNS names, so an IP address would not work.
@@ -55,15 +57,20 @@ pub enum SetupError {
 impl SetupError {
     /// The stable id of the refusal.
     pub fn id(&self) -> &'static str {
+        self.refusal_id().as_str()
+    }
+
+    /// The same id as a value.
+    pub fn refusal_id(&self) -> RefusalId {
         match self {
-            Self::NoApiserver => "no-control-plane-members",
-            Self::NoVip => "no-vip",
-            Self::PortTaken { .. } => "proxy-port-taken",
-            Self::VipInsideNode(_) => "vip-inside-node",
-            Self::NoInterface(_) => "no-interface",
-            Self::NotAProxy(_) => "not-a-proxy-node",
-            Self::NoAddress { .. } => "no-address-of-family",
-            Self::TooMany(_) => "too-many-proxy-nodes",
+            Self::NoApiserver => RefusalId::NoControlPlaneMembers,
+            Self::NoVip => RefusalId::NoVip,
+            Self::PortTaken { .. } => RefusalId::ProxyPortTaken,
+            Self::VipInsideNode(_) => RefusalId::VipInsideNode,
+            Self::NoInterface(_) => RefusalId::NoInterface,
+            Self::NotAProxy(_) => RefusalId::NotAProxyNode,
+            Self::NoAddress { .. } => RefusalId::NoAddressOfFamily,
+            Self::TooMany(_) => RefusalId::TooManyProxyNodes,
         }
     }
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use etcdha_clients::etcd::{Connection, observe_settled};
 use etcdha_formats::datadir::{SnapFile, read_snap};
 use etcdha_host::{HostPath, files};
-use etcdha_model::NodeName;
+use etcdha_model::{NodeName, RefusalId};
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 
@@ -106,7 +106,7 @@ fn ensure_no_v2_data(name: &NodeName, snap: &SnapFile) -> Result<(), StepError> 
     }
     keys.truncate(5);
     Err(StepError::Refused {
-        id: "v2-data",
+        id: RefusalId::V2Data,
         what: format!(
             "{name} holds keys of the v2 API, with which etcd 3.6 does not \
              start: {}",

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use etcdha_formats::datadir::wal::SEGMENT_NAME;
 use etcdha_host::files;
 use etcdha_host::node::Node;
+use etcdha_model::RefusalId;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -163,10 +164,10 @@ fn refusal(on: &str, error: StepError) -> StepError {
             "correct etcd.version or the image repository, let {on} reach the registry, or bring \
              the images with --packages"
         );
-        ("image-missing", fix)
+        (RefusalId::ImageMissing, fix)
     } else if what.contains("[ERROR ") {
         let fix = format!("correct that on {on}, or accept it: --ignore-preflight-errors NAME");
-        ("host-unfit", fix)
+        (RefusalId::HostUnfit, fix)
     } else {
         return error;
     };

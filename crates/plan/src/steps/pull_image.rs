@@ -4,6 +4,7 @@ use std::fmt;
 
 use etcdha_host::containerd::{self, CTR, IMAGE_TIMEOUT};
 use etcdha_host::kubeadm;
+use etcdha_model::RefusalId;
 use serde::{Deserialize, Serialize};
 
 use super::Operation;
@@ -63,7 +64,7 @@ impl Operation for PullImage {
         };
         match pulled {
             Err(StepError::Missing(why)) => Err(StepError::Refused {
-                id: "image-missing",
+                id: RefusalId::ImageMissing,
                 what: format!("{on} can't get the image {image}\n{why}"),
                 fix: "import it there, or name another with --image of upgrade or downgrade"
                     .to_owned(),

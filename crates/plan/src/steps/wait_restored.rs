@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Connection, Rejection};
-use etcdha_model::{ClientUrl, ClusterId, MemberId, NodeName};
+use etcdha_model::{ClientUrl, ClusterId, MemberId, NodeName, RefusalId};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
@@ -118,7 +118,7 @@ async fn serving(
             && rejection.is_about_user()
         {
             return Err(StepError::Refused {
-                id: "user-needed",
+                id: RefusalId::UserNeeded,
                 what: format!("{} runs on the restored data, but: {last}", member.on),
                 fix: "set ETCDHA_USER=NAME:PASSWORD as it was when the snapshot was taken, for a \
                       user with the role root; if the running members have another password, stop \

@@ -8,7 +8,7 @@ use etcdha_host::node::check::{Rule, evaluate};
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{kubeadm, parallel_map};
-use etcdha_model::{KubernetesVersion, MemberSpec, Severity};
+use etcdha_model::{KubernetesVersion, MemberSpec, RefusalId, Severity};
 
 use super::facts::{AbsentFacts, Facts, NodeFacts};
 use super::{ApplyRequest, shared_files};
@@ -75,7 +75,9 @@ fn check_kubectl(spec: &Cluster, facts: &Facts, purpose: &str) -> Result<(), Obs
     for source in spec.nodes(spec.member(&facts.source)) {
         if !kubeadm::has_kubectl(&source.host)? {
             let what = format!("{} has no kubectl to {purpose}", source.name);
-            return Err(Refusal::new("kubernetes-missing", what, "install it there").into());
+            return Err(
+                Refusal::new(RefusalId::KubernetesMissing, what, "install it there").into(),
+            );
         }
     }
     Ok(())
@@ -116,12 +118,12 @@ pub(super) fn check_programs(
         let fix = format!("install {program} {release} on {name}, or bring it with --packages");
         let Some(found) = found else {
             let what = format!("{name} has no {program}");
-            return Err(Refusal::new("kubernetes-missing", what, fix));
+            return Err(Refusal::new(RefusalId::KubernetesMissing, what, fix));
         };
         let behind = cluster.map(|it| it.minor().checked_sub(found.minor()));
         if behind.is_some_and(|behind| behind.is_none_or(|minors| minors > skew)) {
             let what = format!("{name} has {program} {found}, and the cluster runs {release}");
-            return Err(Refusal::new("release-differs", what, fix));
+            return Err(Refusal::new(RefusalId::ReleaseDiffers, what, fix));
         }
     }
     Ok(())
@@ -156,7 +158,7 @@ async fn check_old_node(
     let what = format!("the Node {node} is ready, but its kubelet was not found on {name}");
     let fix = "correct its name, address or ssh: in the cluster file; if the Node's machine is \
                gone, wait a minute";
-    Err(Refusal::new("node-name-taken", what, fix))
+    Err(Refusal::new(RefusalId::NodeNameTaken, what, fix))
 }
 
 /// Refuses the errors of `node check` that `node prepare` does not correct.
@@ -190,7 +192,7 @@ fn check_findings(
         .iter()
         .map(|it| format!("{}: {}", it.location, it.message));
     let fix = format!("on {}: {}", first.location, first.fix);
-    Err(Refusal::new("host-unfit", Vec::from_iter(lines).join("\n"), fix).into())
+    Err(Refusal::new(RefusalId::HostUnfit, Vec::from_iter(lines).join("\n"), fix).into())
 }
 
 /// A front end would hide whatever serves at its address already.
@@ -216,5 +218,5 @@ fn check_vip(spec: &Cluster, facts: &Facts) -> Result<(), ObserveError> {
     let what = format!("something answers at {address}, as seen from {}", node.name);
     let fix = "choose another frontend.vip; if that is your load balancer, name it under \
                apiserver.controlPlaneEndpoint instead";
-    Err(Refusal::new("vip-in-use", what, fix).into())
+    Err(Refusal::new(RefusalId::VipInUse, what, fix).into())
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use etcdha_clients::apiserver::accepts_credentials;
 use etcdha_host::{files, stat};
 use etcdha_manifest::member_lists::{with_accepted_codes, with_ca, with_setting};
-use etcdha_model::{CaFiles, ClusterSpec, Endpoint, MemberSpec};
+use etcdha_model::{CaFiles, ClusterSpec, Endpoint, MemberSpec, RefusalId};
 use etcdha_pki::ca_paths_of;
 use etcdha_plan::{FileExpectation, WriteFile};
 
@@ -99,7 +99,7 @@ pub(super) fn defaults(
     let contents = text.and_then(|text| defaults.edited(text)).ok_or_else(|| {
         let what = format!("{names} can't be added to {}", path.display());
         Refusal::new(
-            "endpoint-by-hand",
+            RefusalId::EndpointByHand,
             what,
             format!("set {}", fixes.join(", ")),
         )

@@ -2,6 +2,7 @@
 //! `kubeadm init`. Kubernetes would move them only five minutes after that master's death.
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, ClusterDns, nodes_that_take};
+use etcdha_model::RefusalId;
 use etcdha_plan::{Action, Plan, SpreadDns, Step, Target};
 use jiff::{SignedDuration, Timestamp};
 
@@ -31,7 +32,11 @@ pub(super) async fn plan(request: &ApplyRequest, facts: &Facts) -> Result<Plan, 
     }
     let unreadable = |why: String| {
         let what = format!("the pods of cluster DNS can't be read: {why}");
-        Refusal::new("no-apiserver", what, "etcdha status shows what is wrong")
+        Refusal::new(
+            RefusalId::NoApiserver,
+            what,
+            "etcdha status shows what is wrong",
+        )
     };
     let access = super::observe::access(request, facts)?;
     let observed = observe(&access, request, facts).await;

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files;
 use etcdha_manifest::kubeadm::{UserConfig, objects};
-use etcdha_model::{ClusterSpec, Sha256, hex};
+use etcdha_model::{ClusterSpec, RefusalId, Sha256, hex};
 use zeroize::Zeroizing;
 
 use crate::Refusal;
@@ -39,7 +39,11 @@ impl Inputs {
             let added = inputs.add(path);
             added.map_err(|why| {
                 let fix = "correct that file, or addons in the cluster file";
-                Refusal::new("addon-unusable", format!("{}: {why}", path.display()), fix)
+                Refusal::new(
+                    RefusalId::AddonUnusable,
+                    format!("{}: {why}", path.display()),
+                    fix,
+                )
             })?;
         }
         Ok(inputs)
@@ -82,5 +86,5 @@ pub(super) fn unusable_config(spec: &ClusterSpec, why: &str) -> Refusal {
             "correct the cluster file",
         ),
     };
-    Refusal::new("kubeadm-config-unusable", what, fix)
+    Refusal::new(RefusalId::KubeadmConfigUnusable, what, fix)
 }

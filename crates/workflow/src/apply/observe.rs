@@ -12,7 +12,7 @@ use etcdha_host::node::Node;
 use etcdha_host::{files, parallel_map, stat};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
 use etcdha_manifest::proxy_variables::bypass;
-use etcdha_model::{ApiserverUrl, Host, MemberSpec, NodeName, Role, Topology};
+use etcdha_model::{ApiserverUrl, Host, MemberSpec, NodeName, RefusalId, Role, Topology};
 use etcdha_plan::{
     Action, ApiClient, ApplyAddon, CredentialFiles, KUBELET_CONF, KubeProxyEdit, KubeadmJoin, Plan,
     SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig,
@@ -183,10 +183,14 @@ pub(super) fn no_apiserver(reasons: &[String]) -> Refusal {
     if reasons.is_empty() {
         let what = format!("no master of the cluster file has {ADMIN_CONF}");
         let fix = "correct the cluster file; etcdha apply creates a cluster on bare hosts";
-        return Refusal::new("no-apiserver", what, fix);
+        return Refusal::new(RefusalId::NoApiserver, what, fix);
     }
     let what = format!("no apiserver can be used\n{}", reasons.join("\n"));
-    Refusal::new("no-apiserver", what, "etcdha status shows what is wrong")
+    Refusal::new(
+        RefusalId::NoApiserver,
+        what,
+        "etcdha status shows what is wrong",
+    )
 }
 
 async fn config_maps(
@@ -232,7 +236,7 @@ pub(super) fn kubeadm(
         let what = format!("the ConfigMap kubeadm-config can't be read: {why}");
         let fix = "apply works on clusters of kubeadm; upload that cluster's configuration: kubeadm \
                    init phase upload-config kubeadm --config FILE";
-        Refusal::new("kubeadm-config-unread", what, fix)
+        Refusal::new(RefusalId::KubeadmConfigUnread, what, fix)
     };
     let text = text.ok_or_else(|| unread("it does not exist".into()))?;
     let (live, api) = ClusterConfiguration::parse(text).map_err(unread)?;
@@ -286,7 +290,7 @@ pub(super) fn observe_node(
     for path in KUBECONFIGS {
         let server = kubeconfig_server(node, path)?.transpose().map_err(|why| {
             let what = format!("{}: {path}: {why}", node.name);
-            Refusal::new("kubeconfig-unreadable", what, "repair that file")
+            Refusal::new(RefusalId::KubeconfigUnreadable, what, "repair that file")
         })?;
         kubeconfigs.extend(server.map(|server| (path, server)));
     }

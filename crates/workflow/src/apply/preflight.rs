@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use etcdha_clients::apiserver::ListedNode;
 use etcdha_host::parallel_map;
 use etcdha_manifest::kubeadm::kube_proxy::{CONFIG_KEY, uses_ipvs};
-use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, OutsideProxy, Role, Topology};
+use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, OutsideProxy, RefusalId, Role, Topology};
 
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts, is_node};
@@ -47,13 +47,13 @@ pub(super) fn ensure_can_run(spec: &Cluster, members: &[MemberSpec]) -> Result<(
     };
     let what = format!("{}: only its files are available here", member.name);
     let fix = "set ssh: for it in the cluster file";
-    Err(Refusal::new("host-files-only", what, fix))
+    Err(Refusal::new(RefusalId::HostFilesOnly, what, fix))
 }
 
 pub(super) fn topology_differs(source: &str) -> Refusal {
     let what = format!("{source} does not agree with the cluster file's topology");
     let fix = "stacked etcd runs on exactly the masters; finish a move to another topology first";
-    Refusal::new("topology-differs", what, fix)
+    Refusal::new(RefusalId::TopologyDiffers, what, fix)
 }
 
 pub(super) fn check_nodes(facts: &Facts) -> Result<(), Refusal> {
@@ -80,7 +80,7 @@ pub(super) fn check(
     if let Some(member) = skipped.iter().find(is_new_master) {
         let what = format!("{} is to join, and can't be reached by ssh", member.name);
         let fix = "etcdha node check says why";
-        return Err(Refusal::new("host-root-missing", what, fix));
+        return Err(Refusal::new(RefusalId::HostRootMissing, what, fix));
     }
     let mut undeclared = facts.other_nodes.clone();
     undeclared.retain(|node| !skipped.iter().any(|member| is_node_of(member, node)));
@@ -92,7 +92,7 @@ pub(super) fn check(
         let what = format!("the master {name} is not in the cluster file");
         let fix =
             format!("add {name} under members:; to remove it from the cluster, with state: absent");
-        return Err(Refusal::new("node-undeclared", what, fix));
+        return Err(Refusal::new(RefusalId::NodeUndeclared, what, fix));
     }
     check_kube_proxy(spec, facts, &undeclared)?;
     let undeclared = some_of(undeclared.iter().map(|it| it.name.as_str()));
@@ -126,7 +126,7 @@ fn check_kube_proxy(
     if spec.frontend.proxy.program == Some(OutsideProxy::Lvs) && config.is_some_and(uses_ipvs) {
         let what = "kube-proxy runs in the mode ipvs, and would remove the virtual service of lvs";
         let fix = "set frontend.proxy.program to haproxy or nginx";
-        return Err(Refusal::new("host-unfit", what, fix));
+        return Err(Refusal::new(RefusalId::HostUnfit, what, fix));
     }
     let endpoint = shared_endpoint(spec).filter(|_| spec.frontend.vip.is_some());
     let Some(endpoint) = endpoint.filter(|endpoint| config_map.server != *endpoint) else {
@@ -149,7 +149,7 @@ fn check_kube_proxy(
         "for this run, every node that still runs must be in the cluster file, present and \
          reachable by ssh; give one that is gone state: absent"
     };
-    Err(Refusal::new("node-undeclared", what, fix))
+    Err(Refusal::new(RefusalId::NodeUndeclared, what, fix))
 }
 
 /// A worker that `discover` has listed may be the host of a `--member`, under another name.
@@ -162,7 +162,7 @@ fn check_distinct_nodes(facts: &Facts) -> Result<(), Refusal> {
         if let Some(first) = members.insert(certified, name) {
             let what = format!("{first} and {name} are both the Node {certified}");
             let fix = "delete one of the two from the cluster file";
-            return Err(Refusal::new("host-unexpected", what, fix));
+            return Err(Refusal::new(RefusalId::HostUnexpected, what, fix));
         }
     }
     Ok(())
@@ -181,7 +181,7 @@ fn check_endpoint(spec: &ClusterSpec, facts: &Facts) -> Result<(), Refusal> {
     let what = format!("the cluster's endpoint is {live}, and the cluster file does not say so");
     let fix = "set apiserver.controlPlaneEndpoint to that; to give the cluster another one, set \
                that and run etcdha kubeadm update first";
-    Err(Refusal::new("endpoint-differs", what, fix))
+    Err(Refusal::new(RefusalId::EndpointDiffers, what, fix))
 }
 
 /// With such a file, the front ends would never learn of a master that joins or leaves.
@@ -197,7 +197,7 @@ fn check_virtual_addresses(spec: &ClusterSpec, facts: &Facts) -> Result<(), Refu
                 "set frontend.vip: {vip}; to change or drop it, run etcdha frontend install \
                  (--remove) first"
             );
-            return Err(Refusal::new("endpoint-differs", what, fix));
+            return Err(Refusal::new(RefusalId::EndpointDiffers, what, fix));
         }
     }
     Ok(())
@@ -219,7 +219,7 @@ fn check_masters_reachable(
     let name = &master.name;
     let what = format!("{name} can't be reached by ssh, and needs a certificate for {endpoint}");
     let fix = "etcdha node check says why; if it is gone for good, give it state: absent";
-    Err(Refusal::new("host-root-missing", what, fix))
+    Err(Refusal::new(RefusalId::HostRootMissing, what, fix))
 }
 
 fn check_node(facts: &Facts, node: &NodeFacts) -> Result<(), Refusal> {
@@ -227,7 +227,7 @@ fn check_node(facts: &Facts, node: &NodeFacts) -> Result<(), Refusal> {
     let reset = format!("correct the cluster file; to wipe that host, run kubeadm reset on {name}");
     if node.has_other_ca {
         let what = format!("{name} has another Kubernetes CA than {}", facts.source);
-        return Err(Refusal::new("host-of-other-cluster", what, reset));
+        return Err(Refusal::new(RefusalId::HostOfOtherCluster, what, reset));
     }
     let has_manifest = node.has_etcd || node.manifests.contains(&true);
     let (what, fix) = if has_manifest && !node.has_joined() {
@@ -244,7 +244,7 @@ fn check_node(facts: &Facts, node: &NodeFacts) -> Result<(), Refusal> {
         return Ok(());
     };
     Err(Refusal::new(
-        "host-unexpected",
+        RefusalId::HostUnexpected,
         format!("{name} {what}"),
         fix,
     ))

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_host::{parallel_map, stat};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted};
 use etcdha_plan::{Events, KUBELET_CONF, Plan, Step};
 
 use super::facts::is_node;
@@ -190,7 +190,7 @@ fn ensure_one_cluster(spec: &Cluster, members: &[MemberSpec]) -> Result<(), Obse
                     "correct the cluster file, or run kubeadm reset on {}",
                     node.name
                 );
-                return Err(Refusal::new("host-of-other-cluster", what, fix).into());
+                return Err(Refusal::new(RefusalId::HostOfOtherCluster, what, fix).into());
             }
         }
         break;
@@ -215,7 +215,7 @@ pub(super) fn ensure_all_members(
         other.name
     );
     let fix = "name all of them or none, or run etcdha member remove first";
-    Err(Refusal::new("etcd-partly-reset", what, fix))
+    Err(Refusal::new(RefusalId::EtcdPartlyReset, what, fix))
 }
 
 /// With an outdated file, the reset would take the quorum from members that are meant to stay. A
@@ -243,7 +243,7 @@ async fn ensure_all_declared(request: &ApplyRequest) -> Result<(), ObserveError>
         "the member {} is not in the cluster file",
         other.info.display_name()
     );
-    Err(Refusal::new("node-undeclared", what, "add it under members:").into())
+    Err(Refusal::new(RefusalId::NodeUndeclared, what, "add it under members:").into())
 }
 
 /// Without etcd's CA no member can be asked. That is harmless only if none runs, as on bare hosts.
@@ -258,7 +258,7 @@ fn ensure_no_member_runs(spec: &Cluster) -> Result<(), ObserveError> {
                 "name that file with --cacert, or stop etcd on {name}: move its manifest out of \
                  {MANIFEST_DIR}, or stop its service"
             );
-            return Err(Refusal::new("quorum-unknown", what, fix).into());
+            return Err(Refusal::new(RefusalId::QuorumUnknown, what, fix).into());
         }
     }
     Ok(())

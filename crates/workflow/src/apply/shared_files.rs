@@ -13,7 +13,7 @@ use etcdha_host::program::digest;
 use etcdha_host::stat::{self, FileKind};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::kubeadm::component::{ComponentPod, HostVolume};
-use etcdha_model::{NodeName, node_path};
+use etcdha_model::{NodeName, RefusalId, node_path};
 use etcdha_plan::CopyFromMaster;
 
 use crate::certs::issuing::ca_files;
@@ -58,7 +58,7 @@ pub(super) fn list(
         let Some(digest) = digest(source.path(&path))? else {
             let what = format!("{} has no {}", source.name, path.display());
             let fix = "masters can't join or leave without it: copy it there from another master";
-            return Err(Refusal::new("shared-file-missing", what, fix).into());
+            return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix).into());
         };
         found.files.insert(path, Some(digest));
     }
@@ -145,7 +145,7 @@ pub(super) fn missing(
                 path.display()
             );
             let fix = format!("move it away on {name}: etcdha copies the right one");
-            return Err(Refusal::new("shared-file-differs", what, fix).into());
+            return Err(Refusal::new(RefusalId::SharedFileDiffers, what, fix).into());
         }
     }
     for socket in &shared.sockets {
@@ -154,7 +154,7 @@ pub(super) fn missing(
             let what =
                 format!("the control plane of {old} uses the socket {socket}, which {name} lacks");
             let fix = format!("start the program that serves it, such as a KMS plugin, on {name}");
-            return Err(Refusal::new("master-not-reproducible", what, fix).into());
+            return Err(Refusal::new(RefusalId::MasterNotReproducible, what, fix).into());
         }
     }
     let mut directories = Vec::new();
@@ -177,7 +177,7 @@ pub(super) fn missing(
                 let path = path.display();
                 let what = format!("the control plane writes to {path}, which {name} lacks");
                 let fix = format!("create that file on {name}");
-                return Err(Refusal::new("shared-file-missing", what, fix).into());
+                return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix).into());
             }
             _ => {}
         }
@@ -194,7 +194,7 @@ pub(super) fn missing(
             );
             let fix =
                 format!("put it into the image of {name}, or move it on {old}, such as to /etc");
-            return Err(Refusal::new("master-not-reproducible", what, fix).into());
+            return Err(Refusal::new(RefusalId::MasterNotReproducible, what, fix).into());
         }
     }
     Ok(Missing {

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use etcdha_host::files::FileError;
 use etcdha_host::{parallel_map, probe};
 use etcdha_manifest::kubeadm::kube_proxy::alias_of;
-use etcdha_model::{ClusterSpec, Endpoint, MemberSpec};
+use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, RefusalId};
 
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts};
@@ -55,7 +55,7 @@ pub(super) fn ensure_unused(
             let fix = format!(
                 "run keepalived or kube-vip on the other masters too, or move {address} to one of them"
             );
-            return Err(Refusal::new("endpoint-in-use", what, fix).into());
+            return Err(Refusal::new(RefusalId::EndpointInUse, what, fix).into());
         }
     }
     Ok(())
@@ -117,7 +117,7 @@ pub(super) fn ensure_not_endpoint(
         let what =
             format!("{node} uses {server}, which leads only to {name}, and would lose the API");
         let fix = "give the cluster an endpoint first: etcdha apply";
-        return Err(Refusal::new("endpoint-in-use", what, fix));
+        return Err(Refusal::new(RefusalId::EndpointInUse, what, fix));
     }
     let endpoint = shared_endpoint(spec).map(|endpoint| endpoint.host.bare());
     let fallback = endpoint.and_then(|name| alias_of(&facts.kube_proxy.daemon_set, &name));
@@ -128,7 +128,7 @@ pub(super) fn ensure_not_endpoint(
             "make {nodes} reachable by ssh or give it state: absent, and run etcdha apply while \
              {name} is still present"
         );
-        return Err(Refusal::new("endpoint-in-use", what, fix));
+        return Err(Refusal::new(RefusalId::EndpointInUse, what, fix));
     }
     Ok(())
 }
@@ -160,7 +160,7 @@ pub(super) fn ensure_name_keeps_a_master(
         master.name
     );
     let fix = format!("give the name {host} the address of a master that stays");
-    Err(Refusal::new("endpoint-in-use", what, fix))
+    Err(Refusal::new(RefusalId::EndpointInUse, what, fix))
 }
 
 /// Finds an address in use that is not in the cluster file, and that only this master has.

@@ -5,7 +5,9 @@ use std::path::Path;
 use etcdha_host::node::DataDirState;
 use etcdha_host::{files, stat};
 use etcdha_manifest::kubeadm::component::Component;
-use etcdha_model::{ClusterId, MemberId, MemberSpec, PkiLayout, PkiSpec, Role, Topology};
+use etcdha_model::{
+    ClusterId, MemberId, MemberSpec, PkiLayout, PkiSpec, RefusalId, Role, Topology,
+};
 use etcdha_plan::{
     Action, CleanFrontend, FileExpectation, KUBELET_CONF, KubeadmReset, RemoveDir, RetireMember,
     Supervisor,
@@ -86,7 +88,7 @@ fn locate(request: &ApplyRequest, member: &MemberSpec) -> Result<MemberFiles, Ob
     let found = MemberFiles::locate(&request.spec, member, &request.remove.backup_dir)?;
     found.map_err(|why| {
         let what = format!("{}: {why}", member.name);
-        Refusal::new("host-unexpected", what, "move that file away").into()
+        Refusal::new(RefusalId::HostUnexpected, what, "move that file away").into()
     })
 }
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcdha_host::node::Node;
 use etcdha_host::pairs::SecretBytes;
-use etcdha_model::NodeName;
+use etcdha_model::{NodeName, RefusalId};
 use etcdha_pki::inspect;
 use etcdha_plan::{
     Action, FileExpectation, PlaceCertificates, Plan, ReadyPair, Step, Transient, WriteFile,
@@ -37,7 +37,7 @@ pub fn plan(opened: &OpenedBundle, replace: bool) -> Result<Plan, BundlingError>
             member.name, spec.name, member.address
         );
         return Err(Refusal::new(
-            "bundle-of-another",
+            RefusalId::BundleOfAnother,
             what,
             format!("apply it on {}", member.name),
         )
@@ -113,7 +113,7 @@ fn certificates(
             ca.path.display()
         );
         let fix = "issue the certificates with this cluster's CA (pki.ca); if that file is only left over, move it away";
-        return Err(Refusal::new("bundle-of-another", what, fix).into());
+        return Err(Refusal::new(RefusalId::BundleOfAnother, what, fix).into());
     }
     let mut install = PlaceCertificates {
         ca: found.is_none().then(|| {
@@ -192,7 +192,7 @@ fn ensure_names_stay(
         "correct the address or extraNames of {node} in the cluster file, then: \
          etcdha certs renew {node} --operator; etcdha bundle create {node}"
     );
-    Err(Refusal::new("name-dropped", what, fix))
+    Err(Refusal::new(RefusalId::NameDropped, what, fix))
 }
 
 fn expectation(found: Option<&[u8]>) -> FileExpectation {
@@ -202,7 +202,7 @@ fn expectation(found: Option<&[u8]>) -> FileExpectation {
 fn exists(path: &Path, how: &str) -> Refusal {
     let what = format!("{} exists and {how}", path.display());
     Refusal::new(
-        "file-exists",
+        RefusalId::FileExists,
         what,
         "--replace writes the bundle's, and keeps a copy",
     )

@@ -7,7 +7,7 @@ use etcdha_formats::bundle::{Bundle, BundleFile};
 use etcdha_formats::snapshot::packing::{PackOptions, pack};
 use etcdha_host::files;
 use etcdha_manifest::ClusterState;
-use etcdha_model::{ClusterSpec, MemberSpec, SshSpec, hex, shell_word};
+use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, SshSpec, hex, shell_word};
 
 use super::{BundlingError, ensure_valid};
 use crate::Refusal;
@@ -60,7 +60,7 @@ pub fn make(request: &CreateRequest<'_>, member: &MemberSpec) -> Result<Bundle, 
     }
     etcd(spec, member, &mut bundle).map_err(|why| {
         Refusal::new(
-            "manifest-impossible",
+            RefusalId::ManifestImpossible,
             why,
             "correct the cluster file: etcdha config check",
         )
@@ -85,7 +85,7 @@ pub fn make(request: &CreateRequest<'_>, member: &MemberSpec) -> Result<Bundle, 
             file.path.display()
         );
         return Err(Refusal::new(
-            "certificate-invalid",
+            RefusalId::CertificateInvalid,
             what,
             "keep the key in a file of its own",
         )
@@ -123,7 +123,7 @@ fn certificates(
         let contents = files::read_optional(&source)?.ok_or_else(|| {
             let what = format!("{} does not exist", source.display());
             Refusal::new(
-                "certificates-missing",
+                RefusalId::CertificatesMissing,
                 what,
                 format!("etcdha certs gen {name}"),
             )

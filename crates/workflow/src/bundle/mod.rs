@@ -16,7 +16,7 @@ pub use create::{CreateRequest, FrontendOptions, file_name, make, store};
 use etcdha_formats::bundle::Bundle;
 use etcdha_formats::snapshot::packing::IdentityError;
 use etcdha_host::files::FileError;
-use etcdha_model::{ClusterSpec, MemberSpec};
+use etcdha_model::{ClusterSpec, MemberSpec, RefusalId};
 use etcdha_pki::check::TreeFile;
 use etcdha_pki::inspect::{self, CertificateFacts};
 use jiff::Timestamp;
@@ -85,7 +85,7 @@ fn ensure_valid(bundle: &Bundle, spec: &ClusterSpec, member: &MemberSpec) -> Res
         let name = &member.name;
         let what = format!("the {kind} certificate of {name}: {why}");
         let fix = format!("etcdha certs gen {name} --replace, then etcdha bundle create {name}");
-        return Err(Refusal::new("certificate-invalid", what, fix));
+        return Err(Refusal::new(RefusalId::CertificateInvalid, what, fix));
     }
     Ok(())
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use etcdha_formats::bundle::{Bundle, MAX_BYTES};
 use etcdha_formats::snapshot::packing::{Identities, Layer, decrypt, recognise};
 use etcdha_host::files::{self, FileError};
-use etcdha_model::{ClusterSpec, MemberSpec, Sha256, hex};
+use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, Sha256, hex};
 use zeroize::Zeroizing;
 
 use super::{BundlingError, ensure_valid};
@@ -41,7 +41,11 @@ pub fn open(
 ) -> Result<OpenedBundle, BundlingError> {
     let damaged = |why: &dyn Display| {
         let fix = "copy it again, or create it again: etcdha bundle create";
-        Refusal::new("bundle-damaged", format!("{}: {why}", path.display()), fix)
+        Refusal::new(
+            RefusalId::BundleDamaged,
+            format!("{}: {why}", path.display()),
+            fix,
+        )
     };
     let mut bytes = Zeroizing::new(Vec::new());
     let read = files::open_regular(path)?
@@ -63,7 +67,7 @@ pub fn open(
     if let Some(typed) = expected.filter(|it| it.len() != 64) {
         let what = format!("--sha256 has {} characters, expected 64", typed.len());
         return Err(Refusal::new(
-            "bundle-damaged",
+            RefusalId::BundleDamaged,
             what,
             "copy the whole digest that bundle create printed",
         )
@@ -81,7 +85,7 @@ pub fn open(
                 damaged(&error)
             } else {
                 Refusal::new(
-                    "bundle-encrypted",
+                    RefusalId::BundleEncrypted,
                     format!("{}: {error}", path.display()),
                     "name its secret key: --identity FILE",
                 )

@@ -1,6 +1,6 @@
 //! Adds a name or an address to the certificate of an apiserver.
 
-use etcdha_model::{Host, KeyAlgorithm, MemberSpec};
+use etcdha_model::{Host, KeyAlgorithm, MemberSpec, RefusalId};
 use etcdha_pki::inspect::{CLIENT_AUTH, CertificateFacts, covers, first_certificate};
 use etcdha_pki::{ExtendedUsage, KeyUsage, LeafRequest, Name, Profile, San, Usages};
 use etcdha_plan::{FileExpectation, LeafIssue, LeafParams, Transient};
@@ -21,7 +21,7 @@ pub(crate) fn with_host(
         let (name, host) = (&member.name, host.bare());
         let what = format!("the apiserver of {name} needs a certificate for {host}: {why}");
         let fix = format!("have apiserver.crt issued with {host} added, then run this again");
-        Refusal::new("ca-unusable", what, fix)
+        Refusal::new(RefusalId::CaUnusable, what, fix)
     })
 }
 

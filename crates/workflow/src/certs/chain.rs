@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use etcdha_model::NodeName;
+use etcdha_model::{NodeName, RefusalId};
 use etcdha_pki::inspect::{self, CertificateFacts};
 
 use crate::Refusal;
@@ -27,5 +27,5 @@ pub(crate) fn chain_would_drop(node: &NodeName, certificate: &Path, issuer: &str
         certificate.display()
     );
     let fix = "name that CA and its key under pki.ca, or have its owner renew the certificate";
-    Refusal::new("foreign-ca", what, fix)
+    Refusal::new(RefusalId::ForeignCa, what, fix)
 }

@@ -9,7 +9,7 @@ use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, stat};
-use etcdha_model::{KeyAlgorithm, NodeName, counted};
+use etcdha_model::{KeyAlgorithm, NodeName, RefusalId, counted};
 use etcdha_pki::{
     CertificateKind, LeafRequest, PairPaths, PublicKey, SigningRequest, TemplateFinding,
     request_path,
@@ -243,7 +243,7 @@ pub fn plan(request: &CertsRequest, observation: &CsrObservation) -> Result<Plan
 fn key_unusable(pair: &ObservedPair, why: &str) -> Refusal {
     let what = format!("{}: {}: {why}", pair.node, pair.paths.key.display());
     Refusal::new(
-        "key-unusable",
+        RefusalId::KeyUnusable,
         what,
         "move it away, and a new key is made; or put an unencrypted key with mode 0600 there",
     )

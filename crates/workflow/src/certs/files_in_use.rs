@@ -2,7 +2,7 @@
 
 use etcdha_host::files::FileError;
 use etcdha_host::parallel_map;
-use etcdha_model::{MemberSpec, PairFiles, Role};
+use etcdha_model::{MemberSpec, PairFiles, RefusalId, Role};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::inspect::{self, CertificateFacts};
 
@@ -109,5 +109,7 @@ pub(crate) fn ensure_one_ca(
     };
     let fix = "append the clients' CA to that file on every member, and restart them one at a time";
     let found = separate_peer_ca(spec, member, &setup, signers)?;
-    Ok(found.map_or(Ok(()), |what| Err(Refusal::new("foreign-ca", what, fix))))
+    Ok(found.map_or(Ok(()), |what| {
+        Err(Refusal::new(RefusalId::ForeignCa, what, fix))
+    }))
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{Hosts, stat};
-use etcdha_model::{CaFiles, PkiSpec, counted, node_path};
+use etcdha_model::{CaFiles, PkiSpec, RefusalId, counted, node_path};
 use etcdha_pki::inspect::{self, CertificateFacts, RequestFacts, ValidityStatus};
 use etcdha_pki::{
     CertificateAuthority, CertificateKind, CsrError, IssueError, PairPaths, Profile, San,
@@ -198,7 +198,7 @@ fn read(path: &Path) -> Result<SigningRequest, SignError> {
 pub(crate) fn ca_unusable(why: String) -> Refusal {
     let fix = "name certificate and key of the CA: --pki-ca-cert FILE --pki-ca-key FILE, or pki.ca \
                in the cluster file; a passphrase goes into ETCDHA_CA_PASSPHRASE";
-    Refusal::new("ca-unusable", why, fix)
+    Refusal::new(RefusalId::CaUnusable, why, fix)
 }
 
 struct Signer<'a> {
@@ -233,7 +233,7 @@ impl Signer<'_> {
                 path.display()
             );
             Refusal::new(
-                "request-refused",
+                RefusalId::RequestRefused,
                 what,
                 "make the request again: etcdha certs csr",
             )
@@ -299,7 +299,7 @@ impl Signer<'_> {
         );
         let fix = "sign with that CA (--pki-ca-cert, --pki-ca-key), add the new one to the file, or \
                    write elsewhere (--out DIR)";
-        Err(Refusal::new("foreign-ca", what, fix).into())
+        Err(Refusal::new(RefusalId::ForeignCa, what, fix).into())
     }
 
     fn existing(
@@ -392,7 +392,7 @@ fn ensure_matching_key(
     let (key, csr) = (pair.key.display(), path.display());
     let what = format!("{key} is not the key that {csr} was made with");
     let fix = "make the request again from that key: etcdha certs csr";
-    Err(Refusal::new("key-mismatch", what, fix).into())
+    Err(Refusal::new(RefusalId::KeyMismatch, what, fix).into())
 }
 
 /// Maps a malformed request to an input error, and one that the rules reject to a refusal.
@@ -406,7 +406,12 @@ fn refused(path: &Path, error: CsrError) -> SignError {
         CsrError::Issue(
             IssueError::IssuerExpired { .. } | IssueError::IssuerNotYetValid { .. },
         ) => {
-            return Refusal::new("ca-unusable", what, "sign with a CA that is valid now").into();
+            return Refusal::new(
+                RefusalId::CaUnusable,
+                what,
+                "sign with a CA that is valid now",
+            )
+            .into();
         }
         CsrError::Issue(_) => "correct the request (etcdha certs csr), the names or the profile",
         _ => {
@@ -414,7 +419,7 @@ fn refused(path: &Path, error: CsrError) -> SignError {
             return SignError::Input { path, error };
         }
     };
-    Refusal::new("request-refused", what, fix).into()
+    Refusal::new(RefusalId::RequestRefused, what, fix).into()
 }
 
 /// Plans one step per signature, so that the operator sees every name before confirming.

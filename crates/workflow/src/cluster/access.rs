@@ -12,7 +12,7 @@ use etcdha_clients::etcd::{ClusterAccess, Credentials, Rejection, TlsMaterial};
 use etcdha_host::HostPath;
 use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
-use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, PkiSpec, Scheme};
+use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, PkiSpec, RefusalId, Scheme};
 use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths};
 
 use crate::certs::files_in_use::with_files_in_use;
@@ -85,9 +85,9 @@ pub fn cluster_access(
 /// has answered.
 pub fn rejected_by(member: &str, rejection: Rejection, error: &str) -> Refusal {
     let id = if rejection.is_about_user() {
-        "user-needed"
+        RefusalId::UserNeeded
     } else {
-        "quorum-unknown"
+        RefusalId::QuorumUnknown
     };
     let what = format!("{member} runs, but {}\n{error}", rejection.cause());
     Refusal::new(id, what, rejection.fix())

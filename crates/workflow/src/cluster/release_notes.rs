@@ -3,6 +3,7 @@
 use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_model::{
     ClusterSpec, EtcdSpec, EtcdVersion, FORGOTTEN_PROMOTIONS, FaultScope, PROMOTION_REPAIR_RELEASE,
+    RefusalId,
 };
 
 use crate::Refusal;
@@ -29,7 +30,7 @@ pub(crate) fn require_supported(view: &ClusterView) -> Result<(), Refusal> {
         if let Some(problem) = problem {
             let what = format!("{}: {problem}", member.info.display_name());
             let fix = "use an etcdha that manages it; status and snapshot save work with this one";
-            return Err(Refusal::new("version-mismatch", what, fix));
+            return Err(Refusal::new(RefusalId::VersionMismatch, what, fix));
         }
     }
     Ok(())
@@ -150,7 +151,7 @@ mod tests {
     fn an_unknown_release_is_shown_and_not_changed() {
         require_quorum(&running(["3.7.1"; 3])).unwrap();
         let refusal = require_quorum(&running(["3.7.1", "3.8.0", "3.7.1"])).unwrap_err();
-        assert_eq!(refusal.id, "version-mismatch");
+        assert_eq!(refusal.id.as_str(), "version-mismatch");
         assert!(
             refusal.what.starts_with("m2: etcd 3.8.0 is newer"),
             "{refusal:?}"

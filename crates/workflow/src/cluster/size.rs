@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use etcdha_clients::etcd::{ClusterAccess, observe_settled};
 use etcdha_clients::etcd::{ClusterView, MemberView};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted};
 
 use crate::ObserveError;
 use crate::Refusal;
@@ -98,7 +98,7 @@ pub(crate) fn joining(
             counted(candidates.len(), "host"),
         );
         let fix = "add hosts under members: with name and address";
-        return Err(Refusal::new("too-few-hosts", what, fix));
+        return Err(Refusal::new(RefusalId::TooFewHosts, what, fix));
     }
     let joining = candidates.into_iter().take(missing);
     Ok(joining.map(|member| member.name.clone()).collect())
@@ -161,7 +161,7 @@ mod tests {
         with_learner.members[1].info.is_learner = true;
         assert_eq!(names(&with_learner, 3).unwrap(), ["n4", "n1"]);
         let refusal = names(&one, 5).unwrap_err();
-        assert_eq!(refusal.id, "too-few-hosts");
+        assert_eq!(refusal.id.as_str(), "too-few-hosts");
         assert!(refusal.what.starts_with("4 more"), "{}", refusal.what);
     }
 

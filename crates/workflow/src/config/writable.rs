@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use etcdha_host::files;
+use etcdha_model::RefusalId;
 
 use crate::Refusal;
 
@@ -19,6 +20,6 @@ pub(crate) fn ensure_writable(path: &Path) -> Result<(), Refusal> {
         );
         let fix = "make the file and its directory writable for this user, or name a copy that is: \
                    -c FILE";
-        Refusal::new("cluster-file-read-only", what, fix)
+        Refusal::new(RefusalId::ClusterFileReadOnly, what, fix)
     })
 }

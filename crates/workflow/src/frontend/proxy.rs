@@ -11,7 +11,7 @@ use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::{parallel_map, stat, systemd};
 use etcdha_manifest::frontend::{is_ours, render_proxy_unit};
 use etcdha_manifest::proxy_pod::ProxyProgram;
-use etcdha_model::{MemberSpec, NodeName, OutsideProxy, Role, Sha256, hex};
+use etcdha_model::{MemberSpec, NodeName, OutsideProxy, RefusalId, Role, Sha256, hex};
 use etcdha_plan::{
     Action, FileExpectation, InstallService, PackageManager, ReloadService, SetService, Step,
     Target, VerifyOneOwner, WriteFile,
@@ -87,20 +87,25 @@ pub(crate) fn check(spec: &Cluster, names: &[NodeName]) -> Result<(), ObserveErr
         if !member.is_worker() && !member.roles.contains(&Role::ControlPlane) {
             let what = format!("{name} runs only etcd, and lacks the CA that a proxy needs");
             let fix = "name masters or workers under frontend.proxy.nodes";
-            return Err(Refusal::new("not-a-proxy-node", what, fix).into());
+            return Err(Refusal::new(RefusalId::NotAProxyNode, what, fix).into());
         }
         let needs_ip_vs = proxy.program == Some(OutsideProxy::Lvs) && names.contains(name);
         if needs_ip_vs && has_ip_vs(&spec.node(member).path("/lib/modules"))? == Some(false) {
             let what = format!("the kernel of {name} has no module ip_vs");
-            return Err(Refusal::new("host-unfit", what, "install it, or use haproxy").into());
+            return Err(
+                Refusal::new(RefusalId::HostUnfit, what, "install it, or use haproxy").into(),
+            );
         }
         let interface = proxy.interface.as_deref().unwrap_or_default();
         let settings = Path::new("/proc/sys/net/ipv4/conf").join(interface);
         if names.contains(name) && !stat::exists(spec.node(member).path(settings))? {
             let what = format!("{name} has no interface {interface}");
-            return Err(
-                Refusal::new("no-interface", what, "correct frontend.proxy.interface").into(),
-            );
+            return Err(Refusal::new(
+                RefusalId::NoInterface,
+                what,
+                "correct frontend.proxy.interface",
+            )
+            .into());
         }
     }
     let first = names.first().and_then(|name| spec.member(name));
@@ -126,7 +131,12 @@ fn ensure_free(from: &Node, outside: SocketAddr) -> Result<(), ObserveError> {
         outside.ip(),
         from.name
     );
-    Err(Refusal::new("vip-in-use", what, "choose another frontend.proxy.address").into())
+    Err(Refusal::new(
+        RefusalId::VipInUse,
+        what,
+        "choose another frontend.proxy.address",
+    )
+    .into())
 }
 
 /// The steps that stop and remove a node's proxies.
@@ -223,13 +233,18 @@ fn package(node: &Node, program: ProxyProgram) -> Result<Option<Action>, Observe
         "{} has no /usr/sbin/{name}, and neither apt-get nor dnf",
         node.name
     );
-    Err(Refusal::new("program-missing", what, format!("install {name} there")).into())
+    Err(Refusal::new(
+        RefusalId::ProgramMissing,
+        what,
+        format!("install {name} there"),
+    )
+    .into())
 }
 
 fn service(node: &Node, request: &ProxyRequest<'_>) -> Result<Vec<Action>, ObserveError> {
     let kind = request.kind;
     let refusal = |error: etcdha_manifest::frontend::SetupError| {
-        Refusal::new(error.id(), error.to_string(), error.fix())
+        Refusal::new(error.refusal_id(), error.to_string(), error.fix())
     };
     let configuration = proxy_configuration(request).map_err(refusal)?;
     let proxy = &request.spec.frontend.proxy;
@@ -257,7 +272,7 @@ fn service(node: &Node, request: &ProxyRequest<'_>) -> Result<Vec<Action>, Obser
                 node.name,
                 path.display()
             );
-            return Err(Refusal::new("front-end-file-foreign", what, "move it away").into());
+            return Err(Refusal::new(RefusalId::FrontEndFileForeign, what, "move it away").into());
         }
         actions.extend((found.as_deref() != Some(contents.as_bytes())).then(|| {
             Action::WriteFile(WriteFile {

@@ -6,6 +6,7 @@ use std::path::Path;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_manifest::proxy_pod::ProxyProgram;
+use etcdha_model::RefusalId;
 
 use crate::{ObserveError, Refusal};
 
@@ -40,7 +41,7 @@ pub(super) fn ensure_allowed(node: &Node, programs: &[ProxyProgram]) -> Result<(
         off.join(", ")
     );
     let fix = format!("on {name}: setsebool -P {}=1", off.join("=1 "));
-    Err(Refusal::new("host-unfit", what, fix).into())
+    Err(Refusal::new(RefusalId::HostUnfit, what, fix).into())
 }
 
 /// Reads a switch of the kernel. A boolean's file has its current value, and then the pending one.

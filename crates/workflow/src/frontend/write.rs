@@ -7,7 +7,7 @@ use etcdha_host::files::{self as fs, FileError};
 use etcdha_host::{HostPath, stat};
 use etcdha_manifest::frontend::hosts::{BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend_job::{self, FrontendJobError};
-use etcdha_model::{MemberSpec, file_bytes};
+use etcdha_model::{MemberSpec, RefusalId, file_bytes};
 use etcdha_plan::{Action, FileExpectation, Plan, Step, Target, WriteFile};
 
 use super::files::{
@@ -113,7 +113,11 @@ pub fn rendered(request: &WriteRequest<'_>) -> Result<Vec<NodeFile>, WriteError>
                 ca: ca.as_deref(),
             });
             files.map_err(|error| {
-                WriteError::Refused(Refusal::new(error.id(), error.to_string(), error.fix()))
+                WriteError::Refused(Refusal::new(
+                    error.refusal_id(),
+                    error.to_string(),
+                    error.fix(),
+                ))
             })
         }
     }
@@ -291,7 +295,7 @@ fn default_ca(request: &WriteRequest<'_>) -> Result<HostPath, WriteError> {
     );
     let fix = "name the certificate of the cluster's CA: --ca FILE; its key is not needed";
     Err(WriteError::Refused(Refusal::new(
-        "no-apiserver-ca",
+        RefusalId::NoApiserverCa,
         what,
         fix,
     )))
@@ -299,7 +303,7 @@ fn default_ca(request: &WriteRequest<'_>) -> Result<HostPath, WriteError> {
 
 fn no_vip_refusal() -> Refusal {
     Refusal::new(
-        "no-vip",
+        RefusalId::NoVip,
         "the cluster file has no frontend.vip, or no member with the role control-plane",
         format!(
             "set frontend.vip, for instance to {}",
@@ -310,7 +314,7 @@ fn no_vip_refusal() -> Refusal {
 
 fn foreign(path: &HostPath) -> Refusal {
     Refusal::new(
-        "file-exists",
+        RefusalId::FileExists,
         format!("{path} already exists, and was not written by etcdha"),
         "check it with etcdha frontend lint and move it away, or name another directory: --dir DIR",
     )

@@ -8,7 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use etcdha_clients::apiserver::{ApiAccess, Credentials, ensure_ready};
 use etcdha_host::Hosts;
-use etcdha_model::{ApiserverUrl, Endpoint, Host, KeyAlgorithm};
+use etcdha_model::{ApiserverUrl, Endpoint, Host, KeyAlgorithm, RefusalId};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_pki::{
     ExtendedUsage, KeyUsage, LeafRequest, Name, PrivateKey, Profile, Usages, issue_leaf,
@@ -71,7 +71,7 @@ pub async fn admin_kubeconfig(
             reasons.concat()
         );
         Refusal::new(
-            "ca-unusable",
+            RefusalId::CaUnusable,
             what,
             "one must be reachable, with admin.conf and ca.key",
         )

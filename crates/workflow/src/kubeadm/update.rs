@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcdha_host::files::FileError;
 use etcdha_manifest::kubeadm::ClusterConfiguration;
-use etcdha_model::{ClusterSpec, NodeName, Topology, counted, recorded_text};
+use etcdha_model::{ClusterSpec, NodeName, RefusalId, Topology, counted, recorded_text};
 use etcdha_plan::{Action, Plan, Step, Target, UpdateKubeadmConfig};
 
 use super::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
@@ -51,7 +51,7 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
     let by_hand = |why: String| {
         let what = format!("the ClusterConfiguration can't be edited: {why}");
         let fix = "edit it yourself: kubectl -n kube-system edit configmap kubeadm-config";
-        Refusal::new("kubeadm-config-by-hand", what, fix)
+        Refusal::new(RefusalId::KubeadmConfigByHand, what, fix)
     };
     let (mut live, api) = ClusterConfiguration::parse(&config.before).map_err(by_hand)?;
     if live.is_external() != (spec.topology == Topology::External) {
@@ -95,7 +95,7 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
 pub(crate) fn unread(why: &str) -> Refusal {
     let what = format!("the ConfigMap kubeadm-config can't be read: {why}");
     let fix = "check the apiservers with etcdha apiserver status, or name a --kubeconfig";
-    Refusal::new("kubeadm-config-unread", what, fix)
+    Refusal::new(RefusalId::KubeadmConfigUnread, what, fix)
 }
 
 /// Cuts a note off before the value of a flag or a field if that may hold a secret.
@@ -123,7 +123,7 @@ fn ensure_moved(spec: &ClusterSpec, observed: &Observed) -> Result<(), Refusal> 
             "the cluster file says topology: {topology}, kubeadm does not, and {node} {why}"
         );
         let fix = "finish the move and remove the old members first, or correct the cluster file";
-        return Err(Refusal::new("topology-differs", what, fix));
+        return Err(Refusal::new(RefusalId::TopologyDiffers, what, fix));
     }
     Ok(())
 }
@@ -166,7 +166,10 @@ mod tests {
                 .is_empty()
         );
         let external = "{external: {endpoints: ['https://e1:2379']}}";
-        assert_eq!(planned(external, false).unwrap_err().id, "topology-differs");
+        assert_eq!(
+            planned(external, false).unwrap_err().id.as_str(),
+            "topology-differs"
+        );
         let moved = planned(external, true).unwrap();
         assert!(moved.steps.len() == 1 && moved.notes[0].starts_with("etcd: {\"local\""));
     }

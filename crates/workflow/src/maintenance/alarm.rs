@@ -6,7 +6,7 @@ use etcdha_clients::etcd::{
     Alarm, ClusterAccess, ClusterError, ClusterView, Connection, NOSPACE, observe_settled,
     verify_consistency,
 };
-use etcdha_model::ClusterSpec;
+use etcdha_model::{ClusterSpec, RefusalId};
 use etcdha_plan::{Action, Disarm, Plan, Step, Target};
 
 pub use crate::member::health::alarm_fix;
@@ -48,7 +48,7 @@ pub async fn plan_disarm(spec: &ClusterSpec, access: &ClusterAccess) -> Result<P
         match verify_consistency(access, &view.live_endpoints()).await {
             Err(error @ ClusterError::Inconsistent { .. }) => {
                 return Err(Refusal::new(
-                    "alarm-raised",
+                    RefusalId::AlarmRaised,
                     error.to_string(),
                     alarm_fix(&view, alarm),
                 )

@@ -1,7 +1,7 @@
 //! `compact`: drops old revisions.
 
 use etcdha_clients::etcd::{ClusterAccess, Connection, observe_settled};
-use etcdha_model::{ClusterSpec, Revision};
+use etcdha_model::{ClusterSpec, RefusalId, Revision};
 use etcdha_plan::{Action, Compact, Plan, Step, Target};
 
 use crate::member::health::require_quorum;
@@ -25,7 +25,7 @@ pub async fn plan(
     if revision > now {
         let what = format!("found revision {revision}, expected at most the cluster's, {now}");
         return Err(Refusal::new(
-            "revision-ahead",
+            RefusalId::RevisionAhead,
             what,
             "to drop all history: etcdha compact --keep-revisions 0",
         )

@@ -1,7 +1,7 @@
 //! `defrag`: gives the free pages of the databases back, and ends the alarm NOSPACE. Pure.
 
 use etcdha_clients::etcd::{MemberStatus, NOSPACE};
-use etcdha_model::{KILLED_WHILE_DEFRAGMENTING, NodeName, bytes, counted};
+use etcdha_model::{KILLED_WHILE_DEFRAGMENTING, NodeName, RefusalId, bytes, counted};
 use etcdha_plan::{Action, Compact, Defragment, Disarm, Plan, Target};
 
 use super::observe::Member;
@@ -31,7 +31,7 @@ pub fn plan(
     if observed.is_full {
         let what = "the alarm NOSPACE is raised, which defragmenting alone does not end";
         return Err(Refusal::new(
-            "alarm-raised",
+            RefusalId::AlarmRaised,
             what,
             "etcdha defrag --nospace",
         ));
@@ -116,7 +116,7 @@ fn step(
              defragmented"
         );
         return Err(Refusal::new(
-            "defrag-unsafe",
+            RefusalId::DefragUnsafe,
             what,
             "first: etcdha upgrade --to VERSION, with a late 3.5",
         ));
@@ -131,7 +131,7 @@ fn step(
                 bytes(needed)
             );
             return Err(Refusal::new(
-                "disk-space",
+                RefusalId::DiskSpace,
                 what,
                 "free up space there, or drop the history first: etcdha compact --keep-revisions 0",
             ));

@@ -10,7 +10,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{Node, service_file};
 use etcdha_host::{parallel_map, space, stat, systemd};
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{MemberSpec, NodeName};
+use etcdha_model::{MemberSpec, NodeName, RefusalId};
 use etcdha_plan::{Action, SetDrained};
 
 use super::RollingRequest;
@@ -134,7 +134,7 @@ impl Observed {
         own.all(|it| match &it.host {
             Ok(host) => it.listed.is_healthy() && host.process.is_some(),
             // A failed login is not repeated, so waiting would only delay the refusal.
-            Err(why) => it.listed.is_healthy() || why.id == "host-root-missing",
+            Err(why) => it.listed.is_healthy() || why.id == RefusalId::HostRootMissing,
         })
     }
 }
@@ -179,7 +179,7 @@ fn member(request: &RollingRequest, listed: &MemberView) -> Result<Member, Obser
     let declared = declared.ok_or_else(|| {
         let what = format!("{} is not in the cluster file", listed.info.display_name());
         Refusal::new(
-            "unknown-member",
+            RefusalId::UnknownMember,
             what,
             "add it under members:, or remove it",
         )
@@ -211,7 +211,7 @@ fn rule_out_if_lost(request: &RollingRequest, member: &mut Member) -> Result<(),
             }
             format!("{log} does not exist")
         }
-        Err(why) if why.id == "update-by-hand" => why.what.clone(),
+        Err(why) if why.id == RefusalId::UpdateByHand => why.what.clone(),
         Err(_) => return Ok(()),
     };
     let mut refusal = unhealthy(request, member);
@@ -238,7 +238,7 @@ pub(crate) fn member_host(spec: &Cluster, member: &MemberSpec) -> Result<MemberH
             member.name
         );
         Refusal::new(
-            "update-by-hand",
+            RefusalId::UpdateByHand,
             what,
             "check ssh: and etcd.service in the cluster file",
         )

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::etcd_release::{changes, merged, settings_of};
-use etcdha_model::{ClusterSpec, EtcdSpec, EtcdVersion, NodeName, counted};
+use etcdha_model::{ClusterSpec, EtcdSpec, EtcdVersion, NodeName, RefusalId, counted};
 use etcdha_plan::{Action, Plan, Receipt};
 
 use super::edit::MemberEdit;
@@ -115,8 +115,13 @@ pub(crate) fn declared_changes(
     // The file names paths on the host, which a pod may have mounted elsewhere.
     wanted.retain(|flag, value| setup.file(flag) != Some(Path::new(value)));
     let new = merged(&setup.settings, &wanted, release);
-    let new =
-        new.map_err(|why| Refusal::new("flag-unsupported", why, "remove it from etcd.extraArgs"))?;
+    let new = new.map_err(|why| {
+        Refusal::new(
+            RefusalId::FlagUnsupported,
+            why,
+            "remove it from etcd.extraArgs",
+        )
+    })?;
     Ok(changes(&setup.settings, &new))
 }
 

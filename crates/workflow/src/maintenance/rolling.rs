@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use etcdha_clients::etcd::{MemberView, QuorumStatus};
-use etcdha_model::{Host, MemberId, NodeName};
+use etcdha_model::{Host, MemberId, NodeName, RefusalId};
 use etcdha_plan::{Action, Plan, RestartMember, Target, VerifyMembers, WaitRestarted};
 
 use super::RollingRequest;
@@ -47,7 +47,7 @@ impl Observed {
             .find(|name| members.iter().all(|it| it.spec.name != **name))
         {
             return Err(Refusal::new(
-                "unknown-member",
+                RefusalId::UnknownMember,
                 format!("{name} is not a member of the cluster"),
                 "etcdha member list shows the members",
             ));
@@ -118,7 +118,7 @@ impl<'a> Rolling<'a> {
         ensure_restart_keeps_members(name, &host.setup, &edit.flags)?;
         let by_hand = |why: String| {
             Refusal::new(
-                "update-by-hand",
+                RefusalId::UpdateByHand,
                 format!("the etcd of {name} can't be restarted: {why}"),
                 "correct that, and run this again",
             )
@@ -276,7 +276,7 @@ impl<'a> Rolling<'a> {
         if let Some(learner) = self.observed.view.learners().next() {
             let what = format!("{} is a learner", learner.info.display_name());
             return Err(Refusal::new(
-                "learner-limit",
+                RefusalId::LearnerLimit,
                 what,
                 "finish or remove it first: etcdha member promote, or etcdha member remove",
             ));
@@ -311,7 +311,7 @@ impl<'a> Rolling<'a> {
     fn accept_pause(&mut self, what: &str) -> Result<(), Refusal> {
         if !self.request.allow_quorum_risk && !self.observed.is_full {
             return Err(Refusal::new(
-                "quorum-at-risk",
+                RefusalId::QuorumAtRisk,
                 what,
                 "accept that with --allow-quorum-risk",
             ));
@@ -344,7 +344,11 @@ impl<'a> Rolling<'a> {
 
 pub(crate) fn unhealthy(request: &RollingRequest, member: &Member) -> Refusal {
     // Its host may have shown the cause.
-    if let Some(known) = member.host().err().filter(|it| it.id == "member-unhealthy") {
+    if let Some(known) = member
+        .host()
+        .err()
+        .filter(|it| it.id == RefusalId::MemberUnhealthy)
+    {
         return known;
     }
     let what = format!(
@@ -353,7 +357,7 @@ pub(crate) fn unhealthy(request: &RollingRequest, member: &Member) -> Refusal {
         member.listed.problem().unwrap_or_default()
     );
     Refusal::new(
-        "member-unhealthy",
+        RefusalId::MemberUnhealthy,
         what,
         format!(
             "repair it first: {}etcdha status looks for the cause",

@@ -105,7 +105,7 @@ fn no_member_restarts_with_force_new_cluster() {
         let refusal = restart::plan(&request, &observed, &[]).err();
         assert_eq!(refusal.is_some(), is_refused, "{end_of_command}");
         if let Some(refusal) = refusal {
-            assert_eq!(refusal.id, "lint-error");
+            assert_eq!(refusal.id.as_str(), "lint-error");
             assert!(refusal.fix.starts_with("on m3: "), "{refusal:?}");
         }
         assert!(restart::plan(&request, &observed, &m2).is_ok());
@@ -129,7 +129,10 @@ fn a_cordoned_node_is_not_counted_on() {
     let m2 = ["m2".parse().unwrap()];
     observed.kubernetes.nodes = m2.clone().map(|it| (it, NodeState::Cordoned)).into();
     assert_eq!(
-        restart::plan(&request, &observed, &[]).unwrap_err().id,
+        restart::plan(&request, &observed, &[])
+            .unwrap_err()
+            .id
+            .as_str(),
         "node-about-to-fail"
     );
     assert!(restart::plan(&request, &observed, &m2).is_ok());
@@ -149,6 +152,9 @@ fn a_member_is_defragmented_where_it_pays_and_is_safe() {
         (status.db_size, status.db_in_use, status.version) =
             (size << 20, in_use << 20, release.to_owned());
         let plan = defrag::plan(&request, &observed, &["m2".parse().unwrap()], false);
-        assert_eq!(plan.map(|it| !it.is_empty()).map_err(|it| it.id), expected);
+        assert_eq!(
+            plan.map(|it| !it.is_empty()).map_err(|it| it.id.as_str()),
+            expected
+        );
     }
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use etcdha_host::files::{self, FileError};
 use etcdha_manifest::{ClusterState, RenderError, UnitError, UnitFiles, render, render_unit};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PeerUrl, ServiceSpec};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PeerUrl, RefusalId, ServiceSpec};
 
 use crate::Refusal;
 use crate::node::files::{MANIFEST_MODE, UNIT_MODE, pod_config, unit_config};
@@ -133,7 +133,7 @@ pub(crate) fn store_document(
         Err(error) if error.source.kind() == io::ErrorKind::AlreadyExists => {
             let what = format!("{} exists already and differs", path.display());
             let fix = "--force replaces it; without an output path, the text is printed";
-            Ok(Err(Refusal::new("file-exists", what, fix)))
+            Ok(Err(Refusal::new(RefusalId::FileExists, what, fix)))
         }
         written => written.map(Ok),
     }

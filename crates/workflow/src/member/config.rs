@@ -13,7 +13,7 @@ use etcdha_manifest::bootstrap::{
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::lint::errors_of_running;
 use etcdha_manifest::pod::StaticPod;
-use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName};
+use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, RefusalId};
 use etcdha_plan::{FileExpectation, WriteFile};
 
 use crate::Cluster;
@@ -221,7 +221,7 @@ pub fn ensure_no_lint_errors(configs: &[MemberConfig], ignored: &[String]) -> Re
         first.fix, first.rule
     );
     let what = lines.collect::<Vec<_>>().join("\n");
-    Err(Refusal::new("lint-error", what, fix))
+    Err(Refusal::new(RefusalId::LintError, what, fix))
 }
 
 /// Refuses to restart a member that would remove all others when it starts. `changes` are the edits
@@ -257,7 +257,7 @@ pub(crate) fn ensure_restart_keeps_members(
         "{node} would restart with --{FORCE_FLAG}, which removes all other members \
          [{FORCE_NEW_CLUSTER}]"
     );
-    Err(Refusal::new("lint-error", what, fix))
+    Err(Refusal::new(RefusalId::LintError, what, fix))
 }
 
 /// Returns the problems and the notes for `status`. A single member can't cause a split, and one

@@ -1,7 +1,7 @@
 //! Health checks shared by the commands that change members. Pure.
 
 use etcdha_clients::etcd::{Alarm, ClusterView, MemberView, NOSPACE, QuorumStatus, Rejection};
-use etcdha_model::{ClusterSpec, NO_ADDITION_WITH_ONE_DOWN};
+use etcdha_model::{ClusterSpec, NO_ADDITION_WITH_ONE_DOWN, RefusalId};
 
 use crate::Refusal;
 use crate::cluster::access::rejected_by;
@@ -63,7 +63,7 @@ pub(crate) fn no_quorum(quorum_status: QuorumStatus) -> Refusal {
         quorum_status.quorum().needed()
     );
     let fix = "start the missing members; if their data is lost: etcdha cluster recover";
-    Refusal::new("no-quorum", what, fix)
+    Refusal::new(RefusalId::NoQuorum, what, fix)
 }
 
 /// Refuses if an alarm is raised. Every member reports an alarm as its own error, so without this
@@ -79,7 +79,11 @@ pub(crate) fn ensure_no_alarm(view: &ClusterView) -> Result<(), Refusal> {
         .member(alarm.member)
         .map_or_else(|| alarm.member.to_string(), |it| it.info.display_name());
     let what = format!("member {name} has raised the alarm {}", alarm.kind);
-    Err(Refusal::new("alarm-raised", what, alarm_fix(view, alarm)))
+    Err(Refusal::new(
+        RefusalId::AlarmRaised,
+        what,
+        alarm_fix(view, alarm),
+    ))
 }
 
 /// What ends an alarm.
@@ -126,7 +130,7 @@ pub(crate) fn ensure_no_loopback_peer(
     found.map_or(Ok(()), |(name, url)| {
         let what = format!("{name} is listed at {url}, where no other host can reach it");
         Err(Refusal::new(
-            "peer-url-loopback",
+            RefusalId::PeerUrlLoopback,
             what,
             format!("etcdha member update {name}"),
         ))
@@ -149,17 +153,21 @@ pub(crate) fn ensure_can_add_member(
         if member.info.is_learner {
             let what = format!("{name} is a learner already, and etcd allows one at a time");
             let fix = "finish or remove it first: etcdha member promote, or etcdha member remove";
-            return Err(Refusal::new("learner-limit", what, fix));
+            return Err(Refusal::new(RefusalId::LearnerLimit, what, fix));
         }
         if let Some(refusal) = rejection_of(member) {
-            return Err(Refusal::new("member-unhealthy", refusal.what, refusal.fix));
+            return Err(Refusal::new(
+                RefusalId::MemberUnhealthy,
+                refusal.what,
+                refusal.fix,
+            ));
         }
         if let Some(why) = member.problem() {
             let rule = fault_of(view, NO_ADDITION_WITH_ONE_DOWN)
                 .unwrap_or_else(|| "a member joins only while all others work".to_owned());
             let what = format!("{name} is not healthy: {why}\n{rule}");
             let fix = format!("repair it first, or remove it: etcdha member remove {name}");
-            return Err(Refusal::new("member-unhealthy", what, fix));
+            return Err(Refusal::new(RefusalId::MemberUnhealthy, what, fix));
         }
     }
     Ok(())
@@ -175,13 +183,13 @@ mod tests {
     #[test]
     fn an_alarm_is_not_taken_for_a_lost_quorum() {
         let mut view = view(&[(1, false), (2, false), (3, false)]);
-        assert_eq!(require_quorum(&view).unwrap_err().id, "no-quorum");
+        assert_eq!(require_quorum(&view).unwrap_err().id.as_str(), "no-quorum");
         view.alarms.push(Alarm {
             member: MemberId(2),
             kind: "CORRUPT".into(),
         });
         let refusal = require_quorum(&view).unwrap_err();
-        assert_eq!(refusal.id, "alarm-raised");
+        assert_eq!(refusal.id.as_str(), "alarm-raised");
         assert!(refusal.fix.ends_with("member replace m2"), "{refusal:?}");
     }
 
@@ -196,7 +204,7 @@ mod tests {
             ensure_can_add_member(&view, |_| false).unwrap_err(),
         ];
         for refusal in refusals {
-            assert_eq!(refusal.id, "user-needed");
+            assert_eq!(refusal.id.as_str(), "user-needed");
             assert!(refusal.fix.contains("ETCDHA_USER"), "{refusal:?}");
         }
     }
@@ -206,7 +214,9 @@ mod tests {
         let id_with = |members: &[(u64, bool)]| {
             let mut view = view(members);
             view.members[1].status = Err("received fatal alert: UnknownCA".into());
-            require_quorum(&view).err().map(|refusal| refusal.id)
+            require_quorum(&view)
+                .err()
+                .map(|refusal| refusal.id.as_str())
         };
         assert_eq!(id_with(&[(1, true), (2, false), (3, true)]), None);
         assert_eq!(

@@ -12,7 +12,7 @@ use etcdha_clients::etcd::{ClusterView, MemberView};
 
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::member_lists::{external_endpoints, with_external_endpoints};
-use etcdha_model::{ClientUrl, ClusterSpec, MemberId, MemberSpec, NodeName, Topology};
+use etcdha_model::{ClientUrl, ClusterSpec, MemberId, MemberSpec, NodeName, RefusalId, Topology};
 use etcdha_plan::{
     Action, CredentialFiles, Plan, SetKubeadmState, Step, Target, UpdateKubeadmConfig,
 };
@@ -188,7 +188,7 @@ impl KubernetesView {
             at_risk.join(", ")
         );
         let fix = "finish the maintenance there (kubectl uncordon), or --allow-quorum-risk";
-        Refusal::new("node-about-to-fail", what, fix)
+        Refusal::new(RefusalId::NodeAboutToFail, what, fix)
     }
 
     /// Inserts a step at index `at` that updates kubeadm's list of etcd endpoints. A list that

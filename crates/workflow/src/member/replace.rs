@@ -4,7 +4,7 @@
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_clients::etcd::{ClusterView, MemberView, Quorum};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId};
 
 use super::add::MemberAddRequest;
 use super::add::check_can_join;
@@ -15,11 +15,6 @@ use super::remove::MemberRemoveRequest;
 use crate::ObserveError;
 use crate::Refusal;
 use crate::cluster::second_cluster;
-
-/// The refusals that neither `member add` nor `member remove` has; `docs/refusals.md` explains
-/// each.
-#[cfg(test)]
-pub(crate) const REFUSALS: [&str; 2] = ["member-lives", "already-member"];
 
 /// The command's name in plans and receipts.
 pub const COMMAND: &str = "member replace";
@@ -70,7 +65,8 @@ pub(crate) enum ReplaceStrategy {
 /// Decides how `new` takes the place of `old`, which may be the same node.
 ///
 /// # Errors
-/// One of `REFUSALS`, or a refusal that the addition would get once the old member is gone.
+/// `member-lives`, `already-member`, or a refusal that the addition would get once the old member
+/// is gone.
 pub(crate) fn choose_strategy(
     spec: &ClusterSpec,
     view: &ClusterView,
@@ -137,7 +133,7 @@ fn still_healthy(name: &NodeName) -> Refusal {
         "name one with --with NAME; to rebuild its data anyway: etcdha member remove {name}, then \
          etcdha member add {name}"
     );
-    Refusal::new("member-lives", what, fix)
+    Refusal::new(RefusalId::MemberLives, what, fix)
 }
 
 fn already_member(old: &NodeName, new: &NodeName) -> Refusal {
@@ -147,7 +143,7 @@ fn already_member(old: &NodeName, new: &NodeName) -> Refusal {
     let fix = format!(
         "name a host that is not a member; to do without {old}: etcdha member remove {old}"
     );
-    Refusal::new("already-member", what, fix)
+    Refusal::new(RefusalId::AlreadyMember, what, fix)
 }
 
 #[cfg(test)]
@@ -162,7 +158,7 @@ mod tests {
         let node = |name: &str| spec.member(&name.parse().unwrap()).unwrap();
         match choose_strategy(&spec, &view(&members), (node(old), node(new)), earlier) {
             Ok(strategy) => format!("{strategy:?}").replace('"', ""),
-            Err(refusal) => refusal.id.to_owned(),
+            Err(refusal) => refusal.id.to_string(),
         }
     }
 
@@ -219,7 +215,7 @@ mod tests {
             }
             let m2 = &spec.members[1];
             let found = choose_strategy(&spec, &view, (m2, m2), &PendingRemovals::default());
-            found.err().map(|refusal| refusal.id)
+            found.err().map(|refusal| refusal.id.as_str())
         };
         let (any, old) = (
             "auto-compaction-retention",

@@ -1,7 +1,7 @@
 //! Plans `member move-leader` and `member promote`. Pure: the facts come from `etcd::observe`.
 
 use etcdha_clients::etcd::{ClusterView, MemberView, MembershipChange, QuorumStatus};
-use etcdha_model::{ClusterSpec, MemberId, NodeName};
+use etcdha_model::{ClusterSpec, MemberId, NodeName, RefusalId};
 use etcdha_plan::{
     Action, JoinTarget, MoveLeader, Plan, Promote, Step, Target, VerifyMembers, VotersAfter,
     WaitCaughtUp,
@@ -11,18 +11,6 @@ use super::health::require_quorum;
 use super::kubernetes_view::KubernetesView;
 use crate::Refusal;
 use crate::cluster::declared_members::is_listed_as;
-
-/// Every refusal of the two commands; `docs/refusals.md` explains each.
-#[cfg(test)]
-pub(crate) const REFUSALS: [&str; 7] = [
-    "unknown-member",
-    "alarm-raised",
-    "no-quorum",
-    "member-unhealthy",
-    "no-other-voter",
-    "not-started",
-    "two-voters",
-];
 
 /// Finds a listed member by its node's name in the cluster file (through the peer URL), or by its
 /// etcd name or ID.
@@ -46,7 +34,11 @@ fn find<'v>(
         let members = view.members.iter();
         let names: Vec<_> = members.map(|member| member.info.display_name()).collect();
         let fix = format!("name one of {}", names.join(", "));
-        Refusal::new("unknown-member", format!("{who} is not a member"), fix)
+        Refusal::new(
+            RefusalId::UnknownMember,
+            format!("{who} is not a member"),
+            fix,
+        )
     })
 }
 
@@ -115,13 +107,13 @@ pub fn move_leader(
                 let why = why.unwrap_or_else(|| "it does not vote".to_owned());
                 let what = format!("{} can't lead: {why}", member.info.display_name());
                 let fix = "name another, or none";
-                return Err(Refusal::new("member-unhealthy", what, fix));
+                return Err(Refusal::new(RefusalId::MemberUnhealthy, what, fix));
             }
             member
         }
         None => successor(view, at_risk).ok_or_else(|| {
             let fix = "add members (etcdha member add), or start those that are down";
-            Refusal::new("no-other-voter", "no other member can lead", fix)
+            Refusal::new(RefusalId::NoOtherVoter, "no other member can lead", fix)
         })?,
     };
     let is_leader_already = leader == Some(to.info.id);
@@ -209,7 +201,7 @@ pub fn promote(
     ) else {
         let what = format!("learner {display_name} has not started");
         let fix = "start its etcd; or remove it: etcdha member remove";
-        return Err(Refusal::new("not-started", what, fix));
+        return Err(Refusal::new(RefusalId::NotStarted, what, fix));
     };
     if view
         .check_change(MembershipChange::Join, member, &[])
@@ -218,17 +210,21 @@ pub fn promote(
         let why = member.problem().unwrap_or_default();
         let what =
             format!("the vote of {display_name} would count, but it is not able to vote: {why}");
-        return Err(Refusal::new("member-unhealthy", what, "start its etcd"));
+        return Err(Refusal::new(
+            RefusalId::MemberUnhealthy,
+            what,
+            "start its etcd",
+        ));
     }
     let after = quorum_status.with(true);
     if after.voters == 2 && !options.allow_two {
         let what = "the cluster would have two voting members: both must be up for any write";
         let fix = "add two members at once: etcdha member add NAME NAME (or --allow-two)";
-        return Err(Refusal::new("two-voters", what, fix));
+        return Err(Refusal::new(RefusalId::TwoVoters, what, fix));
     }
     let name: NodeName = display_name.parse().or_else(|_| who.parse()).map_err(|_| {
         let what = format!("{display_name} is not a name that etcdha can use");
-        Refusal::new("unknown-member", what, "name it by its id")
+        Refusal::new(RefusalId::UnknownMember, what, "name it by its id")
     })?;
     let on = name.to_string();
     let target = JoinTarget {

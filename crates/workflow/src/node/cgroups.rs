@@ -4,7 +4,7 @@
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::check::{CgroupFacts, KubeletCgroups};
 use etcdha_host::parallel_map;
-use etcdha_model::MemberSpec;
+use etcdha_model::{MemberSpec, RefusalId};
 
 use super::files::if_readable;
 use super::identity;
@@ -62,7 +62,7 @@ pub(crate) fn ensure_same_drivers(
         if let Some(mismatch) = host.as_ref().and_then(CgroupFacts::mismatch) {
             let what = format!("{}: {}", node.name, mismatch.message);
             let fix = format!("on {}: {}", node.name, mismatch.fix);
-            return Err(Refusal::new("host-unfit", what, fix).into());
+            return Err(Refusal::new(RefusalId::HostUnfit, what, fix).into());
         }
     }
     Ok(())

@@ -11,7 +11,7 @@ use etcdha_host::kernel::KernelChange;
 use etcdha_host::node::check::{MODULES_FILE, SETTINGS_FILE, swap_drop_ins};
 use etcdha_host::{files, parallel_map, stat, sysctl};
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostsError};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, file_text};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted, file_text};
 use etcdha_plan::{
     Action, ChangeKernel, CleanFrontend, ClusterRecord, DependsOn, FileExpectation, Plan, Receipt,
     RemoveFile, WriteFile,
@@ -204,7 +204,7 @@ fn plan(hosts: &[HostToClean]) -> Result<Plan, Refusal> {
         for (path, mode, found) in &host.files {
             files.extend(revert_file(path, *mode, found).map_err(|error| {
                 Refusal::new(
-                    "hosts-block-torn",
+                    RefusalId::HostsBlockTorn,
                     format!("{name}: {path}: {error}"),
                     "repair that line",
                 )

@@ -13,7 +13,7 @@ use etcdha_host::node::check::{
 };
 use etcdha_host::{parallel_map, stat};
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostName};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, file_text};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted, file_text};
 use etcdha_plan::{Action, ChangeKernel, FileExpectation, Plan, Step, WriteFile};
 
 use super::check::{HostObservations, NodeCheckError, SlowProbes, observe_hosts};
@@ -59,7 +59,7 @@ pub fn observe(spec: &Cluster, only: &[NodeName]) -> Result<Vec<HostToPrepare>, 
         let what =
             format!("{name}: only its files are available here, so its kernel can't be changed");
         let fix = "run this on that host, or set ssh: in the cluster file";
-        return Err(Refusal::new("host-files-only", what, fix).into());
+        return Err(Refusal::new(RefusalId::HostFilesOnly, what, fix).into());
     }
     let findings = evaluate(&checked);
     let host = |checked: CheckedHost| {
@@ -135,7 +135,7 @@ fn ensure_not_masked(host: &HostToPrepare, stages: &[Vec<Action>]) -> Result<(),
         host.checked.name
     );
     let fix = "remove that link, or make these changes in a file of your own";
-    Err(Refusal::new("file-masked", what, fix))
+    Err(Refusal::new(RefusalId::FileMasked, what, fix))
 }
 
 /// The steps of hosts that don't depend on each other, listed stage by stage.
@@ -215,7 +215,7 @@ fn settings(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
                 host.checked.name
             );
             let fix = format!("remove that line: {SETTINGS_FILE} is read before it");
-            return Err(Refusal::new("setting-overruled", what, fix));
+            return Err(Refusal::new(RefusalId::SettingOverruled, what, fix));
         }
         let lines = settings
             .iter()
@@ -257,7 +257,7 @@ fn swap(host: &HostToPrepare) -> Result<Vec<Action>, Refusal> {
         let name = &host.checked.name;
         let what = format!("{name}: {path} is not valid, and may allow the swap that it has");
         return Err(Refusal::new(
-            "swap-policy-unknown",
+            RefusalId::SwapPolicyUnknown,
             what,
             "repair that file",
         ));
@@ -373,7 +373,7 @@ fn names(spec: &ClusterSpec, host: &HostToPrepare) -> Result<Option<Action>, Ref
     let found = host.hosts.as_deref();
     let broken_block = |error: hosts::HostsError| {
         let what = format!("{}: {HOSTS}: {error}", host.checked.name);
-        Refusal::new("hosts-block-torn", what, "repair that line")
+        Refusal::new(RefusalId::HostsBlockTorn, what, "repair that line")
     };
     let before = found.unwrap_or_default();
     let wrong = misdirected(spec, host).into_iter();
@@ -545,7 +545,7 @@ pub(crate) mod tests {
 
     #[test]
     fn conflicting_configuration_by_others_is_refused() {
-        let refused = |host: HostToPrepare| plan(&spec(), &[host]).unwrap_err().id;
+        let refused = |host: HostToPrepare| plan(&spec(), &[host]).unwrap_err().id.as_str();
         let mut overruled = fresh();
         overruled.checked.facts.settings[0].overridden_by = Some("/etc/sysctl.conf".into());
         assert_eq!(refused(overruled), "setting-overruled");

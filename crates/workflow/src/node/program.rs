@@ -10,7 +10,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat::{self, FileKind};
 use etcdha_host::{program, systemd};
-use etcdha_model::NodeName;
+use etcdha_model::{NodeName, RefusalId};
 use etcdha_plan::InstallProgram;
 
 use crate::Refusal;
@@ -60,7 +60,7 @@ impl HostProgram {
         );
         let directory = path.parent().unwrap_or(path).display();
         let fix = format!("on {node}: make {directory} writable, or put etcdha there yourself");
-        Err(Refusal::new("host-unfit", what, fix))
+        Err(Refusal::new(RefusalId::HostUnfit, what, fix))
     }
 
     /// Returns what the operator should know about it.

@@ -17,7 +17,7 @@ use etcdha_host::containerd::Exported;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::HOST_STATE;
 use etcdha_host::{Host, HostPath, containerd, kubeadm, program, stat, systemd};
-use etcdha_model::KubernetesVersion;
+use etcdha_model::{KubernetesVersion, RefusalId};
 use etcdha_plan::Progress;
 
 use super::observe::architecture_of;
@@ -99,7 +99,7 @@ fn release(request: &CollectRequest) -> Result<KubernetesVersion, ObserveError> 
     let missing = |program| {
         let what = format!("{name}: {}", PackagesError::Incomplete(program));
         let fix = "install it there, or name another host: --from HOST";
-        ObserveError::from(Refusal::new("packages-incomplete", what, fix))
+        ObserveError::from(Refusal::new(RefusalId::PackagesIncomplete, what, fix))
     };
     let [kubeadm, kubelet] = kubeadm::versions(host)?;
     let kubeadm = kubeadm.ok_or_else(|| missing("kubeadm"))?;
@@ -110,7 +110,7 @@ fn release(request: &CollectRequest) -> Result<KubernetesVersion, ObserveError> 
     if kubeadm != kubelet {
         let what = format!("{name} has kubeadm {kubeadm} and kubelet {kubelet}");
         let fix = "install the same release of both there";
-        return Err(Refusal::new("release-differs", what, fix).into());
+        return Err(Refusal::new(RefusalId::ReleaseDiffers, what, fix).into());
     }
     Ok(kubeadm)
 }
@@ -150,7 +150,7 @@ fn list_images(
     } else {
         format!("on {name}: ctr --namespace=k8s.io images pull {first}")
     };
-    Err(Refusal::new("packages-incomplete", what, fix).into())
+    Err(Refusal::new(RefusalId::PackagesIncomplete, what, fix).into())
 }
 
 fn layers_missing(host: &str, image: &str) -> Refusal {
@@ -163,7 +163,7 @@ fn layers_missing(host: &str, image: &str) -> Refusal {
          fetch {}",
         etcdha_model::shell_word(image)
     );
-    Refusal::new("packages-incomplete", what, fix)
+    Refusal::new(RefusalId::PackagesIncomplete, what, fix)
 }
 
 fn list_files(host: &Host, cni_dirs: &[String]) -> Result<BTreeSet<PathBuf>, FileError> {

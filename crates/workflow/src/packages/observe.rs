@@ -7,7 +7,7 @@ use etcdha_formats::packages::{ELF_HEADER_BYTES, Index, PackageFile, architectur
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{Host, containerd, kubeadm, parallel_map, program, stat, systemd};
-use etcdha_model::{MemberSpec, NodeName};
+use etcdha_model::{MemberSpec, NodeName, RefusalId};
 use etcdha_plan::KUBELET_CONF;
 
 use super::{KUBELET_UNIT, Packages, RUNTIME_UNIT};
@@ -78,12 +78,12 @@ fn observe_host(index: &Index, node: &Node) -> Result<ObservedHost, ObserveError
     if !host.can_run() {
         let what = format!("{name}: only its files are available here, so nothing can be started");
         let fix = "run this on that host, or set ssh: in the cluster file";
-        return Err(Refusal::new("host-files-only", what, fix).into());
+        return Err(Refusal::new(RefusalId::HostFilesOnly, what, fix).into());
     }
     if !systemd::is_controllable(host)? {
         let what = format!("{name} does not run systemd, or etcdha is not root there");
         let fix = "run etcdha as root; without systemd, install Kubernetes there yourself";
-        return Err(Refusal::new("packages-unfit", what, fix).into());
+        return Err(Refusal::new(RefusalId::PackagesUnfit, what, fix).into());
     }
     let (mut files, mut units, mut shadowing) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
     for file in &index.files {

@@ -9,6 +9,7 @@ use std::str::FromStr;
 use etcdha_clients::download::{DownloadUrl, download};
 use etcdha_formats::packages::{self, Digesting, PackagesError};
 use etcdha_host::{files, stat};
+use etcdha_model::RefusalId;
 use etcdha_plan::Progress;
 
 use super::{Packages, Reporting, directory, failed, spool};
@@ -59,7 +60,7 @@ pub async fn open(
             if sha256.is_some() {
                 let what = format!("{source} is a directory, so it has no digest to compare");
                 let fix = "name the archive, or leave out the digest";
-                return Err(Refusal::new("packages-damaged", what, fix).into());
+                return Err(Refusal::new(RefusalId::PackagesDamaged, what, fix).into());
             }
             return directory::open(path, progress);
         }
@@ -104,7 +105,7 @@ fn unpack(
     if let Some(expected) = sha256.filter(|it| !it.eq_ignore_ascii_case(&found)) {
         let what = format!("{name}: its SHA-256 is {found}, expected {expected}");
         let fix = "copy it again, or correct the digest";
-        return Err(Refusal::new("packages-damaged", what, fix).into());
+        return Err(Refusal::new(RefusalId::PackagesDamaged, what, fix).into());
     }
     Ok(Packages::spooled(index, spool, &entries))
 }
@@ -113,7 +114,9 @@ fn unpack(
 pub(super) fn refusal(source: impl AsRef<Path>, error: &PackagesError, fix: &str) -> Refusal {
     let what = format!("{}: {error}", source.as_ref().display());
     match error {
-        PackagesError::Incomplete(_) => Refusal::new("packages-incomplete", what, "add it there"),
-        _ => Refusal::new("packages-damaged", what, fix),
+        PackagesError::Incomplete(_) => {
+            Refusal::new(RefusalId::PackagesIncomplete, what, "add it there")
+        }
+        _ => Refusal::new(RefusalId::PackagesDamaged, what, fix),
     }
 }

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::path::Path;
 
 use etcdha_formats::packages::{ImageArchive, Index, image_name};
-use etcdha_model::{bytes, counted};
+use etcdha_model::{RefusalId, bytes, counted};
 use etcdha_plan::{Action, EnableUnit, FileToInstall, ImportImages, InstallFiles, Plan};
 
 use super::observe::{ObservedHost, PLACES, Runtime};
@@ -128,12 +128,12 @@ pub(crate) fn ensure_images(
     let what = format!("neither {name} nor the packages have these images:\n{missing}");
     let fix = "correct the versions in the cluster file, or add each to the packages: etcdha \
                bundle packages --image NAME";
-    Err(Refusal::new("image-missing", what, fix))
+    Err(Refusal::new(RefusalId::ImageMissing, what, fix))
 }
 
 fn ensure_fit(packages: &Packages, host: &ObservedHost) -> Result<(), Refusal> {
     let (name, index) = (&host.name, &packages.index);
-    let unfit = |what, fix: &str| Err(Refusal::new("packages-unfit", what, fix));
+    let unfit = |what, fix: &str| Err(Refusal::new(RefusalId::PackagesUnfit, what, fix));
     if host.architecture != index.architecture {
         let (found, expected) = (host.architecture, &index.architecture);
         let what = format!("{name} is {found}, and the packages are for {expected}");
@@ -156,7 +156,7 @@ fn ensure_fit(packages: &Packages, host: &ObservedHost) -> Result<(), Refusal> {
     let mut shadowing = host.shadowing.iter();
     match shadowing.find(|path| !Part::of(path).is_in_use(host)) {
         Some(path) => Err(Refusal::new(
-            "program-shadowed",
+            RefusalId::ProgramShadowed,
             format!(
                 "{name}: {} would be run in the place of the packages' own",
                 path.display()
@@ -218,7 +218,7 @@ fn enable(
     if is_wanted && state.starts_with("masked") {
         let what = format!("{}: {unit} is masked", host.name);
         let fix = format!("on {}: systemctl unmask {unit}", host.name);
-        return Err(Refusal::new("file-masked", what, fix));
+        return Err(Refusal::new(RefusalId::FileMasked, what, fix));
     }
     // The other states, such as `static`, are those of units that can't be enabled.
     let enable = matches!(state, "" | "disabled" | "linked" | "enabled-runtime");
@@ -257,7 +257,7 @@ fn ensure_writable(host: &ObservedHost, installs: &[Option<InstallFiles>]) -> Re
         directory.display()
     );
     let fix = "make the packages from a host of the same distribution, or mount that read-write";
-    Err(Refusal::new("packages-unfit", what, fix))
+    Err(Refusal::new(RefusalId::PackagesUnfit, what, fix))
 }
 
 fn ensure_space(
@@ -276,7 +276,11 @@ fn ensure_space(
         if free < needed {
             let (name, free, needed) = (&host.name, bytes(free), bytes(needed));
             let what = format!("{name}: {place} has {free} free, and the packages need {needed}");
-            return Err(Refusal::new("disk-space", what, "free some space there"));
+            return Err(Refusal::new(
+                RefusalId::DiskSpace,
+                what,
+                "free some space there",
+            ));
         }
     }
     Ok(())

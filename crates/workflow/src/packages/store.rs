@@ -6,6 +6,7 @@ use std::path::Path;
 use etcdha_formats::packages::{self, Entry};
 use etcdha_host::staged::StagedFile;
 use etcdha_host::{program, stat};
+use etcdha_model::RefusalId;
 use etcdha_plan::Progress;
 
 use super::{Packages, Reporting, failed};
@@ -20,7 +21,12 @@ pub fn ensure_absent(file: &Path) -> Result<(), ObserveError> {
         return Ok(());
     }
     let what = format!("{} already exists", file.display());
-    Err(Refusal::new("file-exists", what, "name another file, or remove it").into())
+    Err(Refusal::new(
+        RefusalId::FileExists,
+        what,
+        "name another file, or remove it",
+    )
+    .into())
 }
 
 /// Writes a new archive, and returns its SHA-256.

@@ -142,7 +142,7 @@ fn a_host_on_which_they_would_not_work_is_refused() {
     let refused = |change: fn(&mut ObservedHost)| {
         let mut host = bare();
         change(&mut host);
-        plan(&packages(), &[bare(), host]).unwrap_err().id
+        plan(&packages(), &[bare(), host]).unwrap_err().id.as_str()
     };
     assert_eq!(refused(|it| it.architecture = "arm64"), "packages-unfit");
     assert_eq!(
@@ -161,7 +161,7 @@ fn a_host_on_which_they_would_not_work_is_refused() {
     let mut without_runtime = packages();
     without_runtime.index.files.remove(5);
     let refusal = plan(&without_runtime, &[bare()]).unwrap_err();
-    assert_eq!(refusal.id, "packages-unfit");
+    assert_eq!(refusal.id.as_str(), "packages-unfit");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn a_read_only_directory_is_refused_only_if_a_file_has_to_go_there() {
         plan(&packages(), &[host])
     };
     let refusal = with_read_only(bare()).unwrap_err();
-    assert_eq!(refusal.id, "packages-unfit");
+    assert_eq!(refusal.id.as_str(), "packages-unfit");
     assert!(refusal.what.contains("/usr/bin, which is read-only"));
     with_read_only(installed("new")).unwrap();
 }

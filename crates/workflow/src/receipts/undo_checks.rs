@@ -10,7 +10,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::probe;
 use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_model::{EtcdUrl, Host, counted};
+use etcdha_model::{EtcdUrl, Host, RefusalId, counted};
 use etcdha_plan::{Action, Receipt, Step, StepRecord, Target};
 
 use super::rollback::Rollback;
@@ -45,7 +45,7 @@ pub fn unreachable_hosts(
             let member = members.iter().find(|member| member.name.as_str() == host);
             let why = match member.map(|member| node::identity::ensure_running(spec, [*member])) {
                 None => format!("{host} is not in the cluster file"),
-                Some(Err(refusal)) if refusal.id == "host-root-missing" => {
+                Some(Err(refusal)) if refusal.id == RefusalId::HostRootMissing => {
                     refused.insert(refusal).what.clone()
                 }
                 Some(_) => continue,
@@ -93,7 +93,7 @@ pub async fn check_old_addresses(
             let name = &node.name;
             let what = format!("{name} no longer has {address}, so its etcd could not run there");
             let fix = format!("give {name} that address again, beside the new one");
-            return Ok(Some(Refusal::new("host-unreachable", what, fix)));
+            return Ok(Some(Refusal::new(RefusalId::HostUnreachable, what, fix)));
         }
     }
     Ok(None)

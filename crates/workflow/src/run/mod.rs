@@ -18,6 +18,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::lock::{LockError, RunLock, holder};
 use etcdha_host::trust::{InsecurePermissions, ensure_trusted};
 use etcdha_host::{Hosts, locked, machine};
+use etcdha_model::RefusalId;
 use etcdha_plan::{ClusterRecord, Failure, Plan, Receipt, ReceiptError, Request, RunResult};
 pub use scope::Scope;
 pub use unfinished::Unfinished;
@@ -254,7 +255,7 @@ impl Run {
             "run `etcdha {}` again yourself, with the cluster file of {other}",
             receipt.command()
         );
-        Err(Refusal::new("other-cluster", what, fix))
+        Err(Refusal::new(RefusalId::OtherCluster, what, fix))
     }
 
     /// Fails if anyone other than root and this user could have written to the state directory.

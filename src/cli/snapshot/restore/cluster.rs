@@ -1,7 +1,7 @@
 //! `etcdha snapshot restore --cluster`.
 
 use etcdha_clients::etcd::ClusterAccess;
-use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_model::{ClusterSpec, NodeName, RefusalId};
 use etcdha_plan::{Action, Context};
 use etcdha_workflow::cluster::restore::{
     ClusterRestoreRequest, DEFAULT_BUMP, Observed, PlannedRestore, observe, observe_snapshot, plan,
@@ -124,7 +124,7 @@ impl ClusterRestore {
 
 /// Suggests `--without` for a missing root: a permanently lost host can't be mounted.
 fn suggest_without(mut refusal: Refusal) -> Refusal {
-    if refusal.id == "host-root-missing" {
+    if refusal.id == RefusalId::HostRootMissing {
         refusal
             .fix
             .push_str("; if the host is lost for good: --without NAME");

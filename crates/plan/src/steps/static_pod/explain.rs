@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use etcdha_host::node::{Node, pod_log};
 use etcdha_host::{files, stat, systemd};
+use etcdha_model::RefusalId;
 
 use super::pod::{ETCD, MANIFESTS, Pod};
 use super::{kubelet_is_down, may_signal};
@@ -52,7 +53,7 @@ pub(in crate::steps) fn rejected_peer(node: &Node, since: SystemTime) -> Option<
     };
     let (on, source) = (&node.name, pod_log::rejected_peer(&log)?);
     Some(StepError::Refused {
-        id: "source-address",
+        id: RefusalId::SourceAddress,
         what: format!(
             "{on} rejects a member that connects from {source}, which its peer certificate lacks"
         ),

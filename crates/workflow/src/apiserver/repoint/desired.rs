@@ -5,7 +5,7 @@ use std::path::Path;
 use etcdha_clients::etcd::ClusterView;
 use etcdha_manifest::apiserver::{EtcdEndpoints, repoint};
 use etcdha_manifest::node_address::with_node_address;
-use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec};
+use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, RefusalId};
 use etcdha_pki::CertificateKind;
 
 use super::{RepointRequest, ServerSelection};
@@ -48,7 +48,7 @@ pub(super) fn text(
         );
         let fix =
             "write that part as plain YAML, or change the flags there by hand and run it again";
-        Refusal::new("manifest-not-editable", what, fix)
+        Refusal::new(RefusalId::ManifestNotEditable, what, fix)
     })
 }
 
@@ -75,7 +75,7 @@ fn servers(
             if servers.is_empty() {
                 let what = format!("no voting member of etcd that stays runs on {name}");
                 let fix = "use all members: --servers all";
-                return Err(Refusal::new("no-etcd-servers", what, fix));
+                return Err(Refusal::new(RefusalId::NoEtcdServers, what, fix));
             }
         }
     }
@@ -87,7 +87,7 @@ fn servers(
 }
 
 fn no_voters_refusal(spec: &ClusterSpec) -> Refusal {
-    let id = "no-etcd-servers";
+    let id = RefusalId::NoEtcdServers;
     match spec.leaving_members().next() {
         None => Refusal::new(
             id,

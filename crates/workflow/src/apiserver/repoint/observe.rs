@@ -9,7 +9,7 @@ use etcdha_clients::etcd::{self, ClusterAccess, ClusterView};
 use etcdha_host::Hosts;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{Node, backup_name};
-use etcdha_model::{ClientUrl, ClusterId, Host, MemberSpec};
+use etcdha_model::{ClientUrl, ClusterId, Host, MemberSpec, RefusalId};
 use etcdha_plan::{ApiserverTarget, ClusterRecord};
 use futures_util::future::join_all;
 
@@ -279,7 +279,11 @@ impl Observer<'_> {
             );
             let fix =
                 "point it where you want it instead: etcdha apiserver repoint --servers URL,…";
-            return Ok(Some(Err(Refusal::new("manifest-changed", what, fix))));
+            return Ok(Some(Err(Refusal::new(
+                RefusalId::ManifestChanged,
+                what,
+                fix,
+            ))));
         }
         let copy = backup_name(&current.path, &last.old_sha256);
         let copy = node.backups(&self.request.backup_dir).join(copy);
@@ -290,7 +294,11 @@ impl Observer<'_> {
             );
             let fix =
                 "point it where you want it instead: etcdha apiserver repoint --servers URL,…";
-            return Ok(Some(Err(Refusal::new("manifest-changed", what, fix))));
+            return Ok(Some(Err(Refusal::new(
+                RefusalId::ManifestChanged,
+                what,
+                fix,
+            ))));
         };
         Ok(Some(Ok(String::from_utf8_lossy(&bytes).into_owned())))
     }
@@ -390,7 +398,7 @@ impl Observer<'_> {
 fn unreadable(member: &MemberSpec, why: &str) -> Refusal {
     let what = format!("the new manifest of {} can't be read: {why}", member.name);
     let fix = "correct it by hand and run it again";
-    Refusal::new("manifest-not-editable", what, fix)
+    Refusal::new(RefusalId::ManifestNotEditable, what, fix)
 }
 
 /// Returns the hashes of manifests that failed to start on the node.

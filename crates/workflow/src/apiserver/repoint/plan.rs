@@ -5,7 +5,7 @@
 
 use etcdha_manifest::patch::{Edit, patch};
 use etcdha_manifest::{ATTEMPT_ANNOTATION, attempt_of};
-use etcdha_model::{Topology, counted};
+use etcdha_model::{RefusalId, Topology, counted};
 use etcdha_plan::{
     Action, ApiserverTarget, FileExpectation, Plan, Repoint, Step, VerifyWriteThrough,
     WaitApiserver, WriteFile,
@@ -161,7 +161,7 @@ fn with_attempt_number(
                 node.name
             );
             let fix = "give its metadata annotations of one line each";
-            Refusal::new("manifest-not-editable", what, fix)
+            Refusal::new(RefusalId::ManifestNotEditable, what, fix)
         })?;
     }
     Ok(text)

@@ -1,6 +1,6 @@
 //! Preflight checks of a repoint, which run before anything is changed.
 
-use etcdha_model::ClusterId;
+use etcdha_model::{ClusterId, RefusalId};
 
 use super::RepointRequest;
 use super::observed::{DesiredManifest, Observed, ObservedNode, Serving};
@@ -53,7 +53,7 @@ fn ensure_single_manifest(node: &ObservedNode) -> Result<(), Refusal> {
         FoundManifest::None => {
             let what = format!("{name} has no kube-apiserver in its manifest directory");
             let fix = "name the nodes that have one, or correct roles: in the cluster file";
-            Err(Refusal::new("apiserver-manifest-missing", what, fix))
+            Err(Refusal::new(RefusalId::ApiserverManifestMissing, what, fix))
         }
         FoundManifest::Several(paths) => {
             let paths: Vec<_> = paths
@@ -62,7 +62,11 @@ fn ensure_single_manifest(node: &ObservedNode) -> Result<(), Refusal> {
                 .collect();
             let what = format!("{name} has several kube-apiservers: {}", paths.join(", "));
             let fix = "the kubelet runs every file there: move all but one out of the directory";
-            Err(Refusal::new("apiserver-manifest-ambiguous", what, fix))
+            Err(Refusal::new(
+                RefusalId::ApiserverManifestAmbiguous,
+                what,
+                fix,
+            ))
         }
         FoundManifest::OtherNode(path, address) => {
             let path = path.display();
@@ -72,12 +76,12 @@ fn ensure_single_manifest(node: &ObservedNode) -> Result<(), Refusal> {
             };
             let fix = "say how to reach each host: ssh: or root: in the cluster file, or \
                        --member-root NAME=DIR; or name only the nodes that are here";
-            Err(Refusal::new("apiserver-manifest-foreign", what, fix))
+            Err(Refusal::new(RefusalId::ApiserverManifestForeign, what, fix))
         }
         FoundManifest::Unreadable(path, why) => {
             let what = format!("{} on {name} can't be read: {why}", path.display());
             let fix = "correct it first: etcdha manifest lint shows its lines";
-            Err(Refusal::new("manifest-not-editable", what, fix))
+            Err(Refusal::new(RefusalId::ManifestNotEditable, what, fix))
         }
     }
 }
@@ -108,7 +112,7 @@ fn ensure_files_in_pod(node: &ObservedNode, desired: &DesiredManifest) -> Result
             "run it as root, or repair the file",
         ),
     };
-    Err(Refusal::new("file-not-in-pod", what, fix))
+    Err(Refusal::new(RefusalId::FileNotInPod, what, fix))
 }
 
 fn ensure_apiserver_verifiable(node: &ObservedNode) -> Result<(), Refusal> {
@@ -116,14 +120,14 @@ fn ensure_apiserver_verifiable(node: &ObservedNode) -> Result<(), Refusal> {
     let fix = "name a kubeconfig of an administrator: --kubeconfig /etc/kubernetes/admin.conf";
     if node.target.is_none() {
         let what = format!("there is no CA to verify the apiserver of {name} with");
-        return Err(Refusal::new("apiserver-unverifiable", what, fix));
+        return Err(Refusal::new(RefusalId::ApiserverUnverifiable, what, fix));
     }
     // It responds but rejects us, so its readiness could not be checked later either.
     let Err(why) = &node.ready else { return Ok(()) };
     let is_unknown = why.contains("answers 401") || why.contains("invalid peer certificate");
     if is_unknown {
         let what = format!("the apiserver of {name}: {why}");
-        Err(Refusal::new("apiserver-unverifiable", what, fix))
+        Err(Refusal::new(RefusalId::ApiserverUnverifiable, what, fix))
     } else {
         Ok(())
     }
@@ -134,7 +138,7 @@ fn ensure_servers_usable(node: &ObservedNode, desired: &DesiredManifest) -> Resu
     if let Some(server) = desired.settings.unreadable.first() {
         let what = format!("{server:?} in the manifest of {name} is not a URL of an etcd server");
         let fix = "write it as https://HOST:2379";
-        return Err(Refusal::new("etcd-server-unusable", what, fix));
+        return Err(Refusal::new(RefusalId::EtcdServerUnusable, what, fix));
     }
     let mut ids: Vec<(ClusterId, String)> = Vec::new();
     for (url, answer) in &desired.probes {
@@ -142,12 +146,12 @@ fn ensure_servers_usable(node: &ObservedNode, desired: &DesiredManifest) -> Resu
             let what = format!("with the files of {name}'s apiserver, {url} can't be used: {why}");
             let fix = "start it, or leave it out (--servers URL,…); name the files that it accepts: \
                        --etcd-cafile, --etcd-certfile, --etcd-keyfile";
-            Refusal::new("etcd-server-unusable", what, fix)
+            Refusal::new(RefusalId::EtcdServerUnusable, what, fix)
         })?;
         if answer.is_learner {
             let what = format!("{url} is a learner and serves no reads");
             let fix = "promote it first, or leave it out: --servers URL,…";
-            return Err(Refusal::new("etcd-server-learner", what, fix));
+            return Err(Refusal::new(RefusalId::EtcdServerLearner, what, fix));
         }
         ids.push((answer.cluster_id, url.to_string()));
     }
@@ -157,12 +161,12 @@ fn ensure_servers_usable(node: &ObservedNode, desired: &DesiredManifest) -> Resu
              apiserver, and with them {why}"
         );
         let fix = "choose files that they accept as well, or remove the override first";
-        return Err(Refusal::new("override-unusable", what, fix));
+        return Err(Refusal::new(RefusalId::OverrideUnusable, what, fix));
     }
     let Some((first, first_url)) = ids.first() else {
         let what = format!("the manifest of {name} would name no etcd server");
         let fix = "name them: --servers https://HOST:2379,…";
-        return Err(Refusal::new("no-etcd-servers", what, fix));
+        return Err(Refusal::new(RefusalId::NoEtcdServers, what, fix));
     };
     match ids.iter().find(|(id, _)| id != first) {
         Some((other, url)) => {
@@ -170,7 +174,7 @@ fn ensure_servers_usable(node: &ObservedNode, desired: &DesiredManifest) -> Resu
                 "the servers are of two clusters: {first_url} of {first}, {url} of {other}"
             );
             let fix = "name servers of one cluster: an apiserver mixes the data of both";
-            Err(Refusal::new("two-clusters", what, fix))
+            Err(Refusal::new(RefusalId::TwoClusters, what, fix))
         }
         None => Ok(()),
     }
@@ -195,7 +199,7 @@ fn ensure_same_data(
             );
             let fix = "bring that etcd back first; an apiserver that gets another cluster's data \
                        shows an empty or an old cluster";
-            return Err(Refusal::new("etcd-unknown", what, fix));
+            return Err(Refusal::new(RefusalId::EtcdUnknown, what, fix));
         }
     };
     if !request.migrate {
@@ -205,7 +209,7 @@ fn ensure_same_data(
         );
         let fix = "name servers of the same cluster; if the data was moved there on purpose: \
                    --migrate";
-        return Err(Refusal::new("foreign-etcd", what, fix));
+        return Err(Refusal::new(RefusalId::ForeignEtcd, what, fix));
     }
     ensure_lossless_migration(node, *current, target)
 }
@@ -233,5 +237,5 @@ fn ensure_lossless_migration(
         Some(Err(why)) => format!("clusters {current} and {target} can't be compared: {why}"),
         None => format!("clusters {current} and {target} were not compared"),
     };
-    Err(Refusal::new("migration-differs", what, fix))
+    Err(Refusal::new(RefusalId::MigrationDiffers, what, fix))
 }

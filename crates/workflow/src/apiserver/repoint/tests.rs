@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use etcdha_clients::apiserver::EtcdFlags;
 use etcdha_clients::etcd::Changes;
 use etcdha_manifest::ATTEMPT_ANNOTATION;
-use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, MemberSpec, Revision};
+use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, MemberSpec, RefusalId, Revision};
 use etcdha_plan::{
     Action, ApiserverTarget, CredentialFiles, FileExpectation, Plan, Repoint, Reversibility,
     VerifyWriteThrough,
@@ -356,7 +356,7 @@ fn every_refusal() -> Vec<Refusal> {
             o.nodes[1].manifest = FoundManifest::Unreadable("/a.yaml".into(), "no pod".into());
         }),
         refusal(|_, o| {
-            let changed = Refusal::new("manifest-changed", "changed since", "fix it");
+            let changed = Refusal::new(RefusalId::ManifestChanged, "changed since", "fix it");
             o.nodes[1].desired = Some(Err(changed));
         }),
         refusal(|_, o| {
@@ -436,17 +436,13 @@ fn each_refusal_says_what_was_found() {
 }
 
 #[test]
-fn every_refusal_is_documented() {
-    let found: BTreeSet<_> = every_refusal().iter().map(|refusal| refusal.id).collect();
+fn every_listed_refusal_has_a_case() {
+    let found: BTreeSet<_> = every_refusal()
+        .iter()
+        .map(|refusal| refusal.id.as_str())
+        .collect();
     let listed: BTreeSet<_> = REFUSALS.into();
     assert_eq!(found, listed);
-    let document = include_str!("../../../../../docs/refusals.md");
-    for id in REFUSALS {
-        assert!(
-            document.contains(&format!("| `{id}` |")),
-            "{id} is not in docs/refusals.md"
-        );
-    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use etcdha_host::node::{Account, DataDirState};
 use etcdha_host::{parallel_map, stat, systemd};
 use etcdha_manifest::bootstrap::joining_pod;
 use etcdha_manifest::{ClusterState, render, render_unit};
-use etcdha_model::{MemberSpec, Topology};
+use etcdha_model::{MemberSpec, RefusalId, Topology};
 use etcdha_pki::{CertificateAuthority, Strictness};
 use etcdha_plan::{
     Action, AddLearner, FileExpectation, FirstMember, JoinTarget, Plan, PrepareDataDir, Promote,
@@ -80,11 +80,11 @@ pub(super) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, ObserveError> {
         if spec.etcd.static_pod {
             let what = "etcd.staticPod is set, and a new external etcd is only created as units";
             let fix = "start etcd yourself first, or remove etcd.staticPod";
-            return Err(Refusal::new("host-unfit", what, fix).into());
+            return Err(Refusal::new(RefusalId::HostUnfit, what, fix).into());
         }
         let (unit, environment) = (service.unit.display(), service.environment_file.display());
         let what = format!("{} has another {unit} or {environment}", host.member.name);
-        return Err(Refusal::new("host-unexpected", what, "move it away").into());
+        return Err(Refusal::new(RefusalId::HostUnexpected, what, "move it away").into());
     }
     for host in hosts.iter().filter(|_| foreign.is_none()) {
         let (node, name) = (spec.node(&host.member), &host.member.name);
@@ -92,7 +92,9 @@ pub(super) fn observe(spec: &Cluster) -> Result<Vec<EtcdHost>, ObserveError> {
         check_service_host(spec, name, has_binary, host.account.is_some())?;
         if !service.manage || !systemd::is_controllable(&node.host)? {
             let what = format!("etcdha may not start units on {name}");
-            return Err(Refusal::new("host-unfit", what, "start etcd yourself first").into());
+            return Err(
+                Refusal::new(RefusalId::HostUnfit, what, "start etcd yourself first").into(),
+            );
         }
     }
     Ok(hosts)
@@ -134,7 +136,7 @@ pub(super) fn first_member(
 
 fn unrenderable(error: impl std::fmt::Display) -> Refusal {
     let fix = "correct the cluster file: etcdha config check";
-    Refusal::new("manifest-impossible", error.to_string(), fix)
+    Refusal::new(RefusalId::ManifestImpossible, error.to_string(), fix)
 }
 
 /// The hosts whose members `apply` starts: none if somebody else has set up that etcd.

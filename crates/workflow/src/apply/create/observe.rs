@@ -6,7 +6,7 @@ use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat};
 use etcdha_manifest::kubeadm::component::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi};
-use etcdha_model::{KubernetesVersion, MemberSpec, Topology};
+use etcdha_model::{KubernetesVersion, MemberSpec, RefusalId, Topology};
 use etcdha_plan::{FirstMember, KubeadmInit, Plan};
 use serde_json::Value;
 
@@ -51,7 +51,12 @@ pub(in crate::apply) fn is_due(
             "{} can't be reached by ssh, and may have a cluster",
             member.name
         );
-        return Err(Refusal::new("host-root-missing", what, "etcdha node check says why").into());
+        return Err(Refusal::new(
+            RefusalId::HostRootMissing,
+            what,
+            "etcdha node check says why",
+        )
+        .into());
     }
     Ok(true)
 }
@@ -63,7 +68,7 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
             "the cluster file has no master",
             "give a member the role control-plane",
         );
-        Refusal::new("no-control-plane-members", what, fix)
+        Refusal::new(RefusalId::NoControlPlaneMembers, what, fix)
     })?;
     let node = spec.node(first);
     let is_resumed = stat::exists(node.path(KubeadmInit::UNFINISHED))?;
@@ -87,9 +92,12 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     }
     if spec.etcd_members().count() == 2 && !request.add.allow_two {
         let what = "etcd would have two voting members: both must be up for any write";
-        return Err(
-            Refusal::new("two-voters", what, "declare one or three, or --allow-two").into(),
-        );
+        return Err(Refusal::new(
+            RefusalId::TwoVoters,
+            what,
+            "declare one or three, or --allow-two",
+        )
+        .into());
     }
     let founder = nodes.iter().find(|node| node.member == *first);
     let installed = founder
@@ -147,7 +155,7 @@ pub(super) fn has_cluster(member: &MemberSpec, found: &str) -> Refusal {
     let what = format!("no master has {ADMIN_CONF}, but {} {found}", member.name);
     let fix = "to keep that cluster, correct the cluster file or restore its masters; to start a new \
                one, run etcdha reset, and move any other files out of etcd's data directory";
-    Refusal::new("cluster-exists", what, fix)
+    Refusal::new(RefusalId::ClusterExists, what, fix)
 }
 
 /// Without a declared release, kubeadm would ask the internet for the latest.
@@ -201,7 +209,7 @@ fn ensure_named_files(
                 file.path.display()
             );
             let fix = "put it there; etcdha copies it to the other masters";
-            return Err(Refusal::new("shared-file-missing", what, fix).into());
+            return Err(Refusal::new(RefusalId::SharedFileMissing, what, fix).into());
         }
     }
     Ok(())
@@ -223,5 +231,5 @@ fn ensure_flex_volume_dir(
         "in the file under kubeadm.config, set {FLEX_VOLUME_FLAG} in controllerManager.extraArgs \
          to {WRITABLE_FLEX_VOLUME_DIR}"
     );
-    Err(Refusal::new("host-unexpected", what, fix).into())
+    Err(Refusal::new(RefusalId::HostUnexpected, what, fix).into())
 }

@@ -9,6 +9,7 @@ use etcdha_host::node::Node;
 use etcdha_host::{kubeadm, probe, stat};
 use etcdha_manifest::kubeadm::NewMaster;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
+use etcdha_model::RefusalId;
 use etcdha_model::systemd::Service;
 
 use super::kubelet::named_paths;
@@ -104,7 +105,7 @@ fn render(
         let what =
             format!("kubeadm on {name} can't write a control plane from kubeadm-config: {why}");
         let fix = "correct that: kubectl -n kube-system edit configmap kubeadm-config";
-        Refusal::new("kubeadm-config-unusable", what, fix)
+        Refusal::new(RefusalId::KubeadmConfigUnusable, what, fix)
     };
     let paths = Component::ALL.map(Component::manifest);
     let manifests = kubeadm::render_control_plane(&renderer.host, &config, &paths);

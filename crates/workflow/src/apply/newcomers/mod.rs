@@ -20,7 +20,7 @@ use std::fmt;
 
 use etcdha_host::parallel_map;
 use etcdha_manifest::kubeadm::JoiningNode;
-use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_model::{ClusterSpec, NodeName, RefusalId};
 use etcdha_plan::{Step, UpdateKubeadmConfig, WriteFile};
 use host::NewHost;
 use model::Model;
@@ -154,5 +154,5 @@ impl Newcomers {
 fn not_transferable(model: &Model, node: &NodeFacts, why: &str, fix: impl Into<String>) -> Refusal {
     let (new, old) = (&node.member.name, &model.member.name);
     let what = format!("{new} can't be set up like {old}: {why}");
-    Refusal::new("master-not-reproducible", what, fix)
+    Refusal::new(RefusalId::MasterNotReproducible, what, fix)
 }

@@ -10,7 +10,7 @@ use etcdha_host::probe;
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
 use etcdha_manifest::patch::{Edit, patch};
-use etcdha_model::{KubernetesVersion, MemberSpec, NodeName, file_text};
+use etcdha_model::{KubernetesVersion, MemberSpec, NodeName, RefusalId, file_text};
 use etcdha_plan::{Action, FileExpectation, Step, WaitLease, WriteFile};
 use serde_json::Value;
 
@@ -147,7 +147,7 @@ fn choose(facts: &Facts) -> Result<&NodeFacts, Refusal> {
     best.ok_or_else(|| {
         let what = format!("{} lacks a manifest of its control plane", facts.source);
         let fix = "put it back, or run there: kubeadm upgrade node phase control-plane";
-        Refusal::new("host-unexpected", what, fix)
+        Refusal::new(RefusalId::HostUnexpected, what, fix)
     })
 }
 
@@ -179,7 +179,7 @@ pub(in crate::apply) fn read_pod(
     let pod = ComponentPod::parse(component, &bytes).map_err(|error| {
         let what = format!("{}: {path}: {error}", node.name);
         let fix = "edit that file so that it starts the component as kubeadm's manifest does";
-        Refusal::new("host-unexpected", what, fix)
+        Refusal::new(RefusalId::HostUnexpected, what, fix)
     })?;
     Ok((pod, file_text(&bytes)))
 }
@@ -224,7 +224,7 @@ fn ensure_runs_as_written(
         "if the manifest was just edited, wait for the new pod; otherwise move its copies out of \
          {MANIFEST_DIR}, and see journalctl -u kubelet on {name}"
     );
-    Err(Refusal::new("host-unexpected", what, fix).into())
+    Err(Refusal::new(RefusalId::HostUnexpected, what, fix).into())
 }
 
 fn ensure_same_release(node: &Node, facts: &Facts) -> Result<(), ObserveError> {
@@ -238,7 +238,7 @@ fn ensure_same_release(node: &Node, facts: &Facts) -> Result<(), ObserveError> {
             node.name
         );
         let fix = "finish kubeadm upgrade on all masters first";
-        return Err(Refusal::new("release-differs", what, fix).into());
+        return Err(Refusal::new(RefusalId::ReleaseDiffers, what, fix).into());
     }
     Ok(())
 }
@@ -263,7 +263,7 @@ fn elections(node: &Node, facts: &Facts) -> Result<Vec<Step>, ObserveError> {
                 node.name
             );
             let fix = format!("set it to true in {}", component.manifest());
-            Refusal::new("master-not-reproducible", what, fix)
+            Refusal::new(RefusalId::MasterNotReproducible, what, fix)
         })?;
         let write = WriteFile {
             what: format!("--leader-elect=true for {program}"),

@@ -10,7 +10,7 @@ use etcdha_manifest::kubeadm::component::{
     WRITABLE_FLEX_VOLUME_DIR,
 };
 use etcdha_manifest::proxy_variables::{bypass, is_proxy_variable};
-use etcdha_model::{ClusterSpec, Host, MemberSpec, Topology, counted};
+use etcdha_model::{ClusterSpec, Host, MemberSpec, RefusalId, Topology, counted};
 use etcdha_plan::{Action, UpdateKubeadmConfig};
 
 use super::host::NewHost;
@@ -115,7 +115,7 @@ pub(super) fn give(
             );
             let fix = "upgrade Kubernetes to 1.22, whose kubeadm takes patches, or put the settings \
                        into its configuration: kubectl -n kube-system edit configmap kubeadm-config";
-            return Err(Refusal::new("kubeadm-config-incomplete", what, fix));
+            return Err(Refusal::new(RefusalId::KubeadmConfigIncomplete, what, fix));
         }
         // kubeadm applies patches in the order of their names, so this follows the user's own.
         let file = format!("{name}zz-etcdha+strategic.json");
@@ -163,7 +163,7 @@ pub(super) fn explain(
     record(spec, facts, pods, newcomers).map_err(|why| {
         let what = format!("the ClusterConfiguration can't be edited: {why}");
         let fix = "edit it yourself: kubectl -n kube-system edit configmap kubeadm-config";
-        Refusal::new("kubeadm-config-by-hand", what, fix)
+        Refusal::new(RefusalId::KubeadmConfigByHand, what, fix)
     })?;
     newcomers.elections.clone_from(&model.elections);
     if !model.elections.is_empty() {
@@ -278,7 +278,7 @@ pub(super) fn ensure_reaches_new_kubelets(facts: &Facts, model: &Model) -> Resul
         format!("the apiserver of {name} would call the new kubelets through its HTTP proxy");
     let manifest = Component::Apiserver.manifest();
     let fix = format!("on each master, add {missing} to {variable} in {manifest}");
-    Err(Refusal::new("host-unexpected", what, fix))
+    Err(Refusal::new(RefusalId::HostUnexpected, what, fix))
 }
 
 fn list(differences: &BTreeSet<Difference>) -> String {

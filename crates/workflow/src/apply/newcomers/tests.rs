@@ -214,7 +214,7 @@ fn a_file_of_the_models_kubelet_that_the_host_lacks_is_refused_by_name() {
     assert!(kubelet::named_paths(&model).contains(&"/etc/own.key".to_owned()));
     let lacking = |host: &mut NewHost<'_>| host.lacking_paths = ["/etc/own.key".to_owned()].into();
     let refusal = compared(&model, lacking).unwrap_err();
-    assert_eq!(refusal.id, "master-not-reproducible");
+    assert_eq!(refusal.id.as_str(), "master-not-reproducible");
     assert!(refusal.what.contains("tls-private-key-file"), "{refusal:?}");
     assert!(compared(&model, |_| {}).is_ok());
 }

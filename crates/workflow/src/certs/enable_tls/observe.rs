@@ -4,7 +4,7 @@ use etcdha_clients::etcd::{self, ClusterAccess, ClusterView, MemberView};
 use etcdha_host::node::{Account, service_file};
 use etcdha_host::tls_probe;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{EtcdUrl, EtcdVersion, MemberSpec, NodeName, Scheme};
+use etcdha_model::{EtcdUrl, EtcdVersion, MemberSpec, NodeName, RefusalId, Scheme};
 
 use super::EnableTlsRequest;
 use crate::apiserver::nodes::{FoundManifest, find_manifest};
@@ -105,7 +105,7 @@ async fn member(
         .find(|it| is_listed_as(spec, it, listed))
         .ok_or_else(|| {
             Refusal::new(
-                "unknown-member",
+                RefusalId::UnknownMember,
                 format!("{name} is not in the cluster file"),
                 "add it under members:, or remove it",
             )

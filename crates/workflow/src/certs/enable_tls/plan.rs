@@ -5,7 +5,7 @@ use etcdha_manifest::etcd_edit::{FlagChanges, pod_with};
 use etcdha_manifest::etcd_tls::{Changes, Round};
 use etcdha_manifest::member_lists::with_scalar;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ClusterSpec, Scheme};
+use etcdha_model::{ClusterSpec, RefusalId, Scheme};
 use etcdha_plan::{
     Action, Plan, RestartMember, Step, Target, UpdateMember, VerifyMembers, WaitPublished, WaitTls,
     WriteFile,
@@ -80,7 +80,7 @@ fn check(request: &EnableTlsRequest, observed: &Observed, voters: usize) -> Resu
     if voters < 3 && !request.allow_quorum_risk {
         let what = "writes stop during each restart, because fewer than three members vote";
         return Err(Refusal::new(
-            "quorum-at-risk",
+            RefusalId::QuorumAtRisk,
             what,
             "accept that with --allow-quorum-risk",
         ));
@@ -92,7 +92,7 @@ fn check(request: &EnableTlsRequest, observed: &Observed, voters: usize) -> Resu
     {
         let what = format!("the apiserver of {node} reaches etcd without TLS");
         return Err(Refusal::new(
-            "address-in-use",
+            RefusalId::AddressInUse,
             what,
             "first: etcdha certs enable-tls, then etcdha apiserver repoint",
         ));
@@ -133,7 +133,7 @@ fn turn(
         actions.extend(account.and_then(|it| chown_files(spec, &member.spec, it, Vec::new())));
         let file = edit(member, &changes).map_err(|why| {
             Refusal::new(
-                "update-by-hand",
+                RefusalId::UpdateByHand,
                 format!("the etcd of {name} can't be changed: {why}"),
                 "correct that, and run this again",
             )
@@ -259,7 +259,7 @@ fn declaration(file: &ServiceFile, for_clients: bool) -> Result<Option<WriteFile
         });
     let text = edited.filter(has_tls).ok_or_else(|| {
         Refusal::new(
-            "update-by-hand",
+            RefusalId::UpdateByHand,
             format!("{} can't be edited", file.path.display()),
             "save it as UTF-8, without aliases under etcd:",
         )

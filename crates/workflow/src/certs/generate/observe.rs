@@ -6,7 +6,7 @@ use std::thread;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, pairs, parallel_map, stat};
-use etcdha_model::{CaFiles, MemberSpec, NodeName};
+use etcdha_model::{CaFiles, MemberSpec, NodeName, RefusalId};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{
     CertificateAuthority, CertificateKind, PairPaths, TemplateFinding, TemplateSet, check_issuer,
@@ -198,7 +198,7 @@ fn ensure_ca_host(request: &CertsRequest, files: &CaFiles) -> Result<(), Refusal
         files.key.display()
     );
     let fix = "wait for that host, or point pki.ca at a copy of the CA";
-    Err(Refusal::new("ca-unusable", what, fix))
+    Err(Refusal::new(RefusalId::CaUnusable, what, fix))
 }
 
 fn ca_state(

@@ -1,6 +1,6 @@
 //! Which certificates are made, in which order. Pure: facts in, plan or refusal out.
 
-use etcdha_model::{KeyAlgorithm, counted};
+use etcdha_model::{KeyAlgorithm, RefusalId, counted};
 use etcdha_pki::KeyKind;
 use etcdha_plan::{Action, CaTarget, InstallCa, LeafIssue, MakeLeaves, Plan, Step, Target};
 
@@ -62,7 +62,7 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
         CaState::Absent if request.existing.only_renews() && needs_ca => {
             let what = format!("there is no CA at {}", observed.ca_files.cert.display());
             let fix = "name it: pki.ca in the cluster file";
-            return Err(Refusal::new("ca-unusable", what, fix));
+            return Err(Refusal::new(RefusalId::CaUnusable, what, fix));
         }
         CaState::Absent if creates_ca => {
             let ca = ca_issue(&request.spec, &observed.templates).map_err(unusable)?;
@@ -114,12 +114,12 @@ fn ca_unusable(why: &str, observed: &Observed) -> Refusal {
     } else {
         "correct pki.ca in the cluster file, or put certificate and key of the CA there"
     };
-    Refusal::new("ca-unusable", why, fix)
+    Refusal::new(RefusalId::CaUnusable, why, fix)
 }
 
 fn unusable(error: impl std::fmt::Display) -> Refusal {
     let fix = "correct the template or the cluster file";
-    Refusal::new("template-unusable", error.to_string(), fix)
+    Refusal::new(RefusalId::TemplateUnusable, error.to_string(), fix)
 }
 
 /// Refuses a node that has another CA's certificate. If the CA is yet to be created, any existing
@@ -137,7 +137,7 @@ fn ensure_no_foreign_ca(node: &NodeCerts, observed: &Observed) -> Result<(), Ref
                 }
             };
             Err(Refusal::new(
-                "foreign-ca",
+                RefusalId::ForeignCa,
                 format!("{}: {why}", node.name),
                 fix,
             ))
@@ -234,7 +234,7 @@ fn issue(
 ) -> Result<LeafIssue, Refusal> {
     let member = request.spec.member(&node.name).ok_or_else(|| {
         let what = format!("{} is not in the cluster file", node.name);
-        Refusal::new("unknown-member", what, "add it under members:")
+        Refusal::new(RefusalId::UnknownMember, what, "add it under members:")
     })?;
     let place = LeafDestination {
         on: &node.on,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use etcdha_model::NodeName;
+use etcdha_model::{NodeName, RefusalId};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{CertificateAuthority, reissue};
 use etcdha_plan::certificate_file::Chain;
@@ -169,7 +169,7 @@ impl Successors {
 
 pub(super) fn cannot_sign(why: &dyn std::fmt::Display) -> Refusal {
     Refusal::new(
-        "ca-unusable",
+        RefusalId::CaUnusable,
         format!("a certificate can't be signed: {why}"),
         "correct that, and run this again",
     )

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, Process};
 use etcdha_host::{parallel_map, probe, stat, systemd};
-use etcdha_model::{MemberSpec, NodeName, Role};
+use etcdha_model::{MemberSpec, NodeName, RefusalId, Role};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{CertificateAuthority, ca_paths_of};
 use etcdha_plan::{KUBELET_CONF, Starter};
@@ -189,7 +189,7 @@ impl Observed {
             .find_map(|it| self.expired(&it.name).next())
         {
             Some(file) => Err(Refusal::new(
-                "certificates-expired",
+                RefusalId::CertificatesExpired,
                 format!("{} has expired", file.host_path()),
                 "first: etcdha certs renew --all",
             )),
@@ -204,7 +204,7 @@ fn ensure_usable(file: &CertificateFile, now: Timestamp) -> Result<(), Refusal> 
         let fix =
             "restore it, or reissue it: etcdha certs renew for etcd's, kubeadm for the others";
         return Err(Refusal::new(
-            "certificate-unreadable",
+            RefusalId::CertificateUnreadable,
             format!("{path}: {why}"),
             fix,
         ));
@@ -219,7 +219,7 @@ fn ensure_usable(file: &CertificateFile, now: Timestamp) -> Result<(), Refusal> 
                 early.not_before
             );
             Err(Refusal::new(
-                "clock-skew",
+                RefusalId::ClockSkew,
                 what,
                 "correct the clocks; if they are right, reissue that certificate",
             ))
@@ -234,9 +234,12 @@ fn ensure_clock(node: &Node) -> Result<SignedDuration, ObserveError> {
     if !node.host.can_run() {
         let what =
             format!("only the files of {name} are in reach, so nothing can be restarted there");
-        return Err(
-            Refusal::new("host-files-only", what, "give it ssh: in the cluster file").into(),
-        );
+        return Err(Refusal::new(
+            RefusalId::HostFilesOnly,
+            what,
+            "give it ssh: in the cluster file",
+        )
+        .into());
     }
     let ahead = SignedDuration::from_secs(probe::clock(&node.host)?.ahead / 1000);
     if ahead.abs() < BACKDATE {
@@ -248,7 +251,7 @@ fn ensure_clock(node: &Node) -> Result<SignedDuration, ObserveError> {
         ahead.abs()
     );
     Err(Refusal::new(
-        "clock-skew",
+        RefusalId::ClockSkew,
         what,
         "correct the wrong clock, then: etcdha certs check",
     )

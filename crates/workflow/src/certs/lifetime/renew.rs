@@ -1,7 +1,7 @@
 //! `certs renew --all` and `certs renew-ca`: later expiries for the same keys.
 
 use etcdha_clients::etcd::ClusterAccess;
-use etcdha_model::NodeName;
+use etcdha_model::{NodeName, RefusalId};
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_plan::{Action, Plan, SetClusterInfoCa, Step};
 use jiff::{SignedDuration, Timestamp};
@@ -248,7 +248,7 @@ impl Draft<'_> {
         }
         let what = [&[what][..], &self.observed.key_errors].concat().join("\n");
         Err(Refusal::new(
-            "ca-unusable",
+            RefusalId::CaUnusable,
             what,
             "put that key beside its certificate on a master, or have the issuer renew it",
         ))

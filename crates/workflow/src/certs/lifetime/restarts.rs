@@ -2,7 +2,7 @@
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_manifest::etcd_edit::FlagChanges;
-use etcdha_model::{ApiserverUrl, Host, NodeName};
+use etcdha_model::{ApiserverUrl, Host, NodeName, RefusalId};
 use etcdha_plan::{
     Action, ApiClient, CredentialFiles, RestartProgram, Step, Target, WaitApi, WaitLease,
 };
@@ -89,7 +89,7 @@ impl Draft<'_> {
         for (name, _) in self.observed.programs.keys().filter(|(_, it)| *it == ETCD) {
             if cluster.members.iter().all(|it| it.spec.name != *name) {
                 return Err(Refusal::new(
-                    "unknown-member",
+                    RefusalId::UnknownMember,
                     format!("{name} has an etcd that is not a member of the cluster"),
                     format!(
                         "if it is a former member, set its data aside: {}etcdha member remove {name}",

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_host::node::check::clients;
-use etcdha_model::{MemberSpec, Scheme};
+use etcdha_model::{MemberSpec, RefusalId, Scheme};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::inspect::{CertificateFacts, first_certificate, signed_by};
 use etcdha_plan::certificate_file::{Chain, pem};
@@ -284,7 +284,7 @@ impl Planner<'_> {
                 });
             let (chain, key) = found.ok_or_else(|| {
                 Refusal::new(
-                    "certificate-unreadable",
+                    RefusalId::CertificateUnreadable,
                     format!("{} has no certificate to probe {url} with", member.name),
                     "etcdha certs gen --hosts",
                 )
@@ -374,5 +374,5 @@ fn other_clients(
     }
     let fix = "if the old CA has its key and no pathlen 0, --keep-old gives them time; to go on \
              all the same: --allow-other-clients";
-    Err(Refusal::new("other-clients", what, fix).into())
+    Err(Refusal::new(RefusalId::OtherClients, what, fix).into())
 }

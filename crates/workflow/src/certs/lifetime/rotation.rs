@@ -9,7 +9,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::pairs::SecretBytes;
 use etcdha_host::{HostPath, stat};
-use etcdha_model::{CaFiles, PkiLayout, Topology};
+use etcdha_model::{CaFiles, PkiLayout, RefusalId, Topology};
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_pki::{CaRequest, CertificateAuthority, Strictness, Subject, ca_paths_of, issue_ca};
 use etcdha_plan::certificate_file::{chains, pem};
@@ -52,7 +52,7 @@ pub(crate) fn rotation_file(spec: &Cluster) -> Result<Option<HostPath>, FileErro
 pub fn ensure_no_rotation(spec: &Cluster) -> Result<(), ObserveError> {
     if let Some(file) = rotation_file(spec)? {
         return Err(Refusal::new(
-            "ca-rotating",
+            RefusalId::CaRotating,
             format!("etcd's CA is being rotated, as {file} shows"),
             "finish that first: etcdha certs rotate-ca",
         )
@@ -72,7 +72,7 @@ impl Rotation {
                 declared.key.display()
             );
             let fix = "name the same paths on a member under pki.ca";
-            return Err(Refusal::new("ca-unusable", what, fix).into());
+            return Err(Refusal::new(RefusalId::CaUnusable, what, fix).into());
         }
         let ((holder, key), (other, cert)) =
             (locate(spec, &declared.key), locate(spec, &declared.cert));
@@ -227,7 +227,7 @@ fn in_use(observed: &Observed) -> Result<Vec<CertificateFacts>, Refusal> {
 
 fn unusable(why: &str) -> Refusal {
     Refusal::new(
-        "ca-unusable",
+        RefusalId::CaUnusable,
         format!("etcd's CA can't be rotated: {why}"),
         "if it only expires: etcdha certs renew-ca",
     )

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use etcdha_model::NodeName;
+use etcdha_model::{NodeName, RefusalId};
 
 use super::backups::{Backup, newest_backup};
 use super::earlier::EarlierRecovery;
@@ -102,7 +102,7 @@ impl Rescued {
         if self.sha256.as_ref().is_some_and(|saved| saved != found) {
             let file = self.file.display();
             return Err(Refusal::new(
-                "changed-meanwhile",
+                RefusalId::ChangedMeanwhile,
                 format!("{file} is not the file that the earlier run saved"),
                 "put that file back; or run etcdha undo, move this one away and recover again",
             ));

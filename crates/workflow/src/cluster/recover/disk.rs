@@ -12,7 +12,7 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::scratch_dir::{ScratchDir, leftovers};
 use etcdha_host::staged_dir::{create_file, make_dir};
 use etcdha_host::{HostPath, parallel_map, space, stat};
-use etcdha_model::{NodeName, bytes};
+use etcdha_model::{NodeName, RefusalId, bytes};
 use jiff::Timestamp;
 
 use super::database::{Database, mark_disputed};
@@ -188,7 +188,7 @@ pub fn collect(survivors: &[Survivor], scratch: &Path) -> Result<DiskCopies, Col
         if read_log_end(&survivor.log_dir)?.unwrap_or_default() > survivor.end {
             let what = format!("the log of {} grew while it was copied", survivor.node);
             let fix = "the quorum may be back: etcdha status";
-            return Err(Refusal::new("quorum-unknown", what, fix).into());
+            return Err(Refusal::new(RefusalId::QuorumUnknown, what, fix).into());
         }
     }
     Ok(DiskCopies {
@@ -223,7 +223,7 @@ fn check_space(survivors: &[Survivor], scratch: &Path) -> Result<(), CollectErro
         bytes(needed)
     );
     let fix = "free up space, or name another directory: --scratch DIR";
-    Err(Refusal::new("disk-space", what, fix).into())
+    Err(Refusal::new(RefusalId::DiskSpace, what, fix).into())
 }
 
 fn names(directory: &HostPath, suffix: &str) -> Result<Vec<String>, FileError> {
@@ -362,7 +362,7 @@ fn copy_database(
     }
     let what = format!("the etcd on {} keeps writing its database", survivor.node);
     let fix = "stop it there, and run this again";
-    Err(Refusal::new("member-runs", what, fix).into())
+    Err(Refusal::new(RefusalId::MemberRuns, what, fix).into())
 }
 
 /// Copies a host's file to a new file on this machine.

@@ -29,8 +29,6 @@ pub use course::{Course, course};
 pub use disk::{CollectError, Disk, DiskCopies, collect};
 pub use earlier::{EarlierRecovery, PastEvents, unused_name};
 pub use observe::{RecoveryObservation, Survivor, observe};
-#[cfg(test)]
-pub(crate) use plan::REFUSALS;
 pub use plan::{check_disks, ensure_no_v2_keys};
 pub use rescue::{Rescue, RescueEvents, Rescued};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use etcdha_formats::datadir::wal::{Effect, Fragment};
-use etcdha_model::{ClusterId, NodeName};
+use etcdha_model::{ClusterId, NodeName, RefusalId};
 
 use super::backups::Backup;
 use super::disk::Disk;
@@ -11,20 +11,6 @@ use super::history::fragments;
 use super::observe::RecoveryObservation;
 use crate::Refusal;
 use crate::snapshot::v2_keys;
-
-/// Every refusal of this command; `docs/refusals.md` explains each.
-#[cfg(test)]
-pub(crate) const REFUSALS: [&str; 9] = [
-    "v2-data",
-    "user-needed",
-    "host-not-given-up",
-    "quorum-lives",
-    "nothing-left",
-    "two-clusters",
-    "member-runs",
-    "quorum-unknown",
-    "etcd-release-differs",
-];
 
 /// Checks that every running member can be asked. One that rejects this client may have a quorum,
 /// and its log does not grow while nobody writes. It could not be verified after a restore, either.
@@ -48,7 +34,7 @@ pub(super) fn check(observation: &RecoveryObservation) -> Result<(), Refusal> {
         ))?;
         let fix = "replace the members that are down: etcdha member replace";
         return Err(Refusal::new(
-            "quorum-lives",
+            RefusalId::QuorumLives,
             "a majority of the members works: nothing is lost",
             fix,
         ));
@@ -58,7 +44,7 @@ pub(super) fn check(observation: &RecoveryObservation) -> Result<(), Refusal> {
             "the log of {node} grows, so there is a leader, but its etcd can't be queried: {why}"
         );
         let fix = "name the files that it accepts: --cacert, --cert, --key; then etcdha status";
-        return Err(Refusal::new("quorum-unknown", what, fix));
+        return Err(Refusal::new(RefusalId::QuorumUnknown, what, fix));
     }
     Ok(())
 }
@@ -76,7 +62,7 @@ pub fn check_disks(disks: &[Disk]) -> Result<(), Refusal> {
     ensure_no_lone_member(&voters)?;
     let refuse = |what: String| {
         let fix = "leave one of them out of the cluster file";
-        Err(Refusal::new("two-clusters", what, fix))
+        Err(Refusal::new(RefusalId::TwoClusters, what, fix))
     };
     let clusters = with_data.filter_map(|it| Some((&it.node, it.log.identity?.cluster_id)));
     let clusters: Vec<_> = clusters.map(|(node, id)| (node, ClusterId(id))).collect();
@@ -124,7 +110,7 @@ pub fn ensure_no_v2_keys(keys: &[String]) -> Result<(), Refusal> {
     );
     let fix = "add --drop-v2-keys; the old data is kept, and docs/restore.md shows how to copy the \
                keys from there";
-    Err(Refusal::new("v2-data", what, fix))
+    Err(Refusal::new(RefusalId::V2Data, what, fix))
 }
 
 fn find_pair<T>(all: &[T], predicate: impl Fn(&T, &T) -> bool) -> Option<(&T, &T)> {
@@ -160,7 +146,7 @@ fn ensure_no_lone_member(members: &[(&NodeName, BTreeSet<u64>)]) -> Result<(), R
         "if {alone} has started on an empty disk, add --started-empty {alone}; if {other} was removed \
          earlier, take it out of the cluster file"
     );
-    Err(Refusal::new("two-clusters", what, fix))
+    Err(Refusal::new(RefusalId::TwoClusters, what, fix))
 }
 
 /// The refusal for when no history can be assembled, or none boots. `why` has one line per attempt.
@@ -177,7 +163,7 @@ pub(super) fn nothing_left(why: &[String], backup: Option<&Backup>) -> Refusal {
         Some(backup) => format!("restore {}: {}", backup.describe(), backup.advice()),
         None => "restore the newest snapshot: etcdha snapshot restore --cluster FILE".to_owned(),
     };
-    Refusal::new("nothing-left", what, fix)
+    Refusal::new(RefusalId::NothingLeft, what, fix)
 }
 
 /// Returns the members that the restored cluster won't have: those that the operator gives up, and
@@ -206,7 +192,7 @@ pub(super) fn left_out(
             "make sure that no etcd runs there again, then add --without {}",
             unreachable.join(",")
         );
-        return Err(Refusal::new("host-not-given-up", what, fix));
+        return Err(Refusal::new(RefusalId::HostNotGivenUp, what, fix));
     }
     let bare = observation
         .without_etcd_files

@@ -7,7 +7,7 @@ use std::path::Path;
 use etcdha_host::files;
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::StaticPod;
-use etcdha_model::{EtcdVersion, MemberSpec, NodeName};
+use etcdha_model::{EtcdVersion, MemberSpec, NodeName, RefusalId};
 
 use super::disk::{DiskCopies, copy};
 use super::history::databases;
@@ -92,7 +92,8 @@ pub(super) fn choose_program(
     if let Some(named) = named {
         let fix = format!("leave out --etcd to use the members' own, or name an {required}");
         let fitting = check(named.clone(), false);
-        let fitting = fitting.map_err(|what| Refusal::new("etcd-release-differs", what, fix))?;
+        let fitting =
+            fitting.map_err(|what| Refusal::new(RefusalId::EtcdReleaseDiffers, what, fix))?;
         return Ok((fitting, None));
     }
     let mut tried = Vec::new();
@@ -118,7 +119,7 @@ pub(super) fn choose_program(
     let fix = format!(
         "download {required} from https://github.com/etcd-io/etcd/releases, and name it: --etcd FILE"
     );
-    Err(Refusal::new("etcd-missing", what, fix))
+    Err(Refusal::new(RefusalId::EtcdMissing, what, fix))
 }
 
 /// The image of a member's static pod, and the paths that its program may have in there.

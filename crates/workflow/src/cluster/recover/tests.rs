@@ -310,15 +310,15 @@ fn unrecoverable_states_are_refused() {
         has_quorum: true,
         ..observation(vec![survivor(1, 1, 1), survivor(2, 1, 1)], 0)
     };
-    assert_eq!(check(&with_quorum).unwrap_err().id, "quorum-lives");
+    assert_eq!(check(&with_quorum).unwrap_err().id.as_str(), "quorum-lives");
     with_quorum.survivors[0].members = [1].into();
-    assert_eq!(check(&with_quorum).unwrap_err().id, "two-clusters");
+    assert_eq!(check(&with_quorum).unwrap_err().id.as_str(), "two-clusters");
     let silent = RecoveryObservation {
         unresponsive: Some(("m1".parse().unwrap(), "unknown CA".into())),
         ..observation(vec![survivor(1, 1, 1)], 2)
     };
-    assert_eq!(check(&silent).unwrap_err().id, "quorum-unknown");
-    assert_eq!(nothing_left(&[], None).id, "nothing-left");
+    assert_eq!(check(&silent).unwrap_err().id.as_str(), "quorum-unknown");
+    assert_eq!(nothing_left(&[], None).id.as_str(), "nothing-left");
 
     type Change = fn(&mut Disk);
     let changes: [(&str, Change); 4] = [
@@ -340,13 +340,8 @@ fn unrecoverable_states_are_refused() {
         check_disks(&disks).unwrap();
         change(&mut disks[1]);
         let refusal = check_disks(&disks).unwrap_err();
-        assert_eq!(refusal.id, "two-clusters");
+        assert_eq!(refusal.id.as_str(), "two-clusters");
         assert!(refusal.what.contains(words), "{refusal:?}");
-    }
-    let document = include_str!("../../../../../docs/refusals.md");
-    for id in REFUSALS {
-        let row = format!("| `{id}` | ");
-        assert_eq!(document.matches(&row).count(), 1, "{id}");
     }
 }
 
@@ -359,7 +354,7 @@ fn an_unreachable_host_is_left_out_only_by_name() {
         ..RecoveryObservation::default()
     };
     assert_eq!(
-        left_out(&observation, &m3).unwrap_err().id,
+        left_out(&observation, &m3).unwrap_err().id.as_str(),
         "host-not-given-up"
     );
     assert_eq!(left_out(&observation, &m2).unwrap(), [m2, m3].concat());

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use etcdha_clients::etcd::{ClusterAccess, Rejection};
+use etcdha_model::RefusalId;
 use etcdha_pki::Name;
 use etcdha_pki::inspect::first_certificate;
 
@@ -48,7 +49,7 @@ pub(super) fn ensure_members_can_be_asked(
             member.name, member.error
         );
         let fix = "try a longer --timeout; to replace the cluster anyway: --replace-running";
-        return Err(Refusal::new("quorum-unknown", what, fix));
+        return Err(Refusal::new(RefusalId::QuorumUnknown, what, fix));
     }
     Ok(())
 }
@@ -71,5 +72,9 @@ pub(super) fn ensure_snapshot_knows_user(
         "etcd's authentication is on in the snapshot, and {problem}: the restored members could \
          not be verified"
     );
-    Err(Refusal::new("user-needed", what, Rejection::NoUser.fix()))
+    Err(Refusal::new(
+        RefusalId::UserNeeded,
+        what,
+        Rejection::NoUser.fix(),
+    ))
 }

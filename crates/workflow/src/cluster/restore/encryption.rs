@@ -14,6 +14,7 @@ use etcdha_host::node::Node;
 use etcdha_manifest::encryption_config::EncryptionConfig;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod};
+use etcdha_model::RefusalId;
 use zeroize::Zeroizing;
 
 use super::ClusterRestoreRequest;
@@ -135,7 +136,7 @@ pub(super) fn check(
                after the present ones; for values that are not encrypted, add the provider identity \
                last. If a key is lost, see docs/restore.md";
     Err(Refusal::new(
-        "encryption-key-missing",
+        RefusalId::EncryptionKeyMissing,
         problems.join("\n"),
         fix,
     ))

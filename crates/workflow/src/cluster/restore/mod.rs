@@ -44,8 +44,6 @@ pub(crate) use observed::{
 pub use observed::{MemberSupervisor, Observed};
 pub use plan::{PlannedRestore, plan};
 #[cfg(test)]
-pub(crate) use preflight::REFUSALS;
-#[cfg(test)]
 pub(crate) use undeclared::UndeclaredMember;
 pub(crate) use undeclared::read as members_in;
 

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use etcdha_manifest::patch::{Edit, patch};
 use etcdha_manifest::{ATTEMPT_ANNOTATION, attempt_of};
-use etcdha_model::{ClusterId, NodeName};
+use etcdha_model::{ClusterId, NodeName, RefusalId};
 use etcdha_plan::{
     Action, ApiserverTarget, DataSwap, Plan, RestoredCluster, SetService, StageData, StartPod,
     StartService, Step, StopPod, StopService, Target, VerifyRestored, VerifyWriteThrough,
@@ -63,7 +63,7 @@ pub fn plan(
     let Some(expected_hash) = &observed.snapshot.expected_hash else {
         let what = format!("{}: its keys can't be read", request.snapshot.display());
         let fix = "use another snapshot: etcdha snapshot verify shows all that is wrong";
-        return Err(Refusal::new("snapshot-damaged", what, fix));
+        return Err(Refusal::new(RefusalId::SnapshotDamaged, what, fix));
     };
     let revisions = Revisions {
         snapshot: snapshot.summary.revision,
@@ -411,6 +411,6 @@ fn with_next_attempt(name: &NodeName, text: &str) -> Result<String, Refusal> {
     patch(text, &[edit]).map_err(|error| {
         let what = format!("a manifest of {name} can't be marked as another attempt: {error}");
         let fix = "give its metadata annotations of one line each";
-        Refusal::new("manifest-not-editable", what, fix)
+        Refusal::new(RefusalId::ManifestNotEditable, what, fix)
     })
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use etcdha_host::Host;
-use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, bytes};
+use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, RefusalId, bytes};
 
 use super::observed::{
     EtcdPod, FoundEtcd, MemberSupervisor, Observed, ObservedApiserver, ObservedMember,
@@ -15,31 +15,6 @@ use crate::Refusal;
 use crate::apiserver::nodes::FoundManifest;
 use crate::snapshot::restore::RestoredIds;
 use crate::snapshot::v2_keys::describe as describe_v2_keys;
-
-/// Ids of the refusals, beside those of `snapshot restore` for one member.
-#[cfg(test)]
-pub(crate) const REFUSALS: [&str; 20] = [
-    "encryption-key-missing",
-    "user-needed",
-    "quorum-unknown",
-    "host-root-missing",
-    "hosts-share-root",
-    "members-unnamed",
-    "two-clusters",
-    "left-out-lives",
-    "etcd-manifest-missing",
-    "etcd-manifest-ambiguous",
-    "etcd-manifest-differs",
-    "manifest-not-editable",
-    "file-not-in-pod",
-    "apiserver-manifest-ambiguous",
-    "apiserver-manifest-foreign",
-    "apiserver-unverifiable",
-    "no-etcd-servers",
-    "restored-before",
-    "cluster-lives",
-    "bump-too-small",
-];
 
 /// How many revisions a running cluster may write between being observed and being stopped.
 const MARGIN: i64 = 1_000_000;
@@ -74,7 +49,7 @@ fn ensure_distinct_roots(observed: &Observed) -> Result<(), Refusal> {
         {
             let what = format!("{other} and {name} have one root directory: {host}");
             let fix = "say how to reach each host: ssh: HOST or root: DIR at each member";
-            return Err(Refusal::new("hosts-share-root", what, fix));
+            return Err(Refusal::new(RefusalId::HostsShareRoot, what, fix));
         }
         seen.push((name, host));
     }
@@ -99,7 +74,7 @@ fn ensure_left_out_are_down(
         "{name} is to be left out, but its {what} answers: its clients would go on with the old data"
     );
     let fix = format!("switch {name} off, or restore it as well: leave it out of --without");
-    Err(Refusal::new("left-out-lives", what, fix))
+    Err(Refusal::new(RefusalId::LeftOutLives, what, fix))
 }
 
 fn member(request: &ClusterRestoreRequest, member: &ObservedMember) -> Result<(), Refusal> {
@@ -107,7 +82,7 @@ fn member(request: &ClusterRestoreRequest, member: &ObservedMember) -> Result<()
     let Some(supervisor) = &member.supervisor else {
         let what = format!("{name}: its root {} is not there", member.host);
         let fix = format!("mount it; or, if {name} is lost for good: --without {name}");
-        return Err(Refusal::new("host-root-missing", what, fix));
+        return Err(Refusal::new(RefusalId::HostRootMissing, what, fix));
     };
     let pod = match supervisor {
         MemberSupervisor::Service {
@@ -121,7 +96,7 @@ fn member(request: &ClusterRestoreRequest, member: &ObservedMember) -> Result<()
                 "put it back, or write one: etcdha manifest systemd {name}; or leave {name} out: \
                  --without {name}"
             );
-            return Err(Refusal::new("etcd-manifest-missing", what, fix));
+            return Err(Refusal::new(RefusalId::EtcdManifestMissing, what, fix));
         }
         MemberSupervisor::Pod(FoundEtcd::One(pod)) => pod,
         MemberSupervisor::Pod(FoundEtcd::None) => {
@@ -130,18 +105,18 @@ fn member(request: &ClusterRestoreRequest, member: &ObservedMember) -> Result<()
                 "put it back there, or write one: etcdha manifest etcd {name}; or leave {name} out: \
                  --without {name}"
             );
-            return Err(Refusal::new("etcd-manifest-missing", what, fix));
+            return Err(Refusal::new(RefusalId::EtcdManifestMissing, what, fix));
         }
         MemberSupervisor::Pod(FoundEtcd::Several(paths)) => {
             let paths: Vec<_> = paths.iter().map(|p| p.display().to_string()).collect();
             let what = format!("{name} has several manifests of etcd: {}", paths.join(", "));
             let fix = "move all but one out of the directory";
-            return Err(Refusal::new("etcd-manifest-ambiguous", what, fix));
+            return Err(Refusal::new(RefusalId::EtcdManifestAmbiguous, what, fix));
         }
         MemberSupervisor::Pod(FoundEtcd::Unreadable(path, why)) => {
             let what = format!("{} on {name} can't be read: {why}", path.display());
             return Err(Refusal::new(
-                "manifest-not-editable",
+                RefusalId::ManifestNotEditable,
                 what,
                 "correct it by hand",
             ));
@@ -159,7 +134,7 @@ fn pod(
     let (name, path) = (&member.name, pod.path.display());
     let differs = |what: String| {
         let fix = "make the cluster file and the manifest say the same";
-        Err(Refusal::new("etcd-manifest-differs", what, fix))
+        Err(Refusal::new(RefusalId::EtcdManifestDiffers, what, fix))
     };
     let spec = request.spec.member(name);
     let stated = pod.name.as_deref().unwrap_or("default");
@@ -170,7 +145,7 @@ fn pod(
         let fix = format!(
             "if that is etcd's name for {name}, say so in the cluster file: etcdName: {stated} at {name}"
         );
-        return Err(Refusal::new("etcd-manifest-differs", what, fix));
+        return Err(Refusal::new(RefusalId::EtcdManifestDiffers, what, fix));
     }
     if pod.data_dir.is_none() {
         return differs(format!(
@@ -189,7 +164,7 @@ fn ensure_files(name: &NodeName, missing: &[String]) -> Result<(), Refusal> {
         missing.join(" ")
     );
     let fix = "put them back, or issue them: etcdha certs gen; see etcdha certs check";
-    Err(Refusal::new("file-not-in-pod", what, fix))
+    Err(Refusal::new(RefusalId::FileNotInPod, what, fix))
 }
 
 fn apiserver(
@@ -205,12 +180,16 @@ fn apiserver(
             let paths: Vec<_> = paths.iter().map(|p| p.display().to_string()).collect();
             let what = format!("{name} has several apiservers: {}", paths.join(", "));
             let fix = "move all but one out of the directory";
-            return Err(Refusal::new("apiserver-manifest-ambiguous", what, fix));
+            return Err(Refusal::new(
+                RefusalId::ApiserverManifestAmbiguous,
+                what,
+                fix,
+            ));
         }
         FoundManifest::Unreadable(path, why) => {
             let what = format!("{} on {name} can't be read: {why}", path.display());
             return Err(Refusal::new(
-                "manifest-not-editable",
+                RefusalId::ManifestNotEditable,
                 what,
                 "correct it by hand",
             ));
@@ -218,7 +197,7 @@ fn apiserver(
         FoundManifest::OtherNode(path, address) => {
             let what = format!("{} of {name} advertises {address}", path.display());
             let fix = "name each host's root: root: DIR at each member";
-            return Err(Refusal::new("apiserver-manifest-foreign", what, fix));
+            return Err(Refusal::new(RefusalId::ApiserverManifestForeign, what, fix));
         }
     };
     let is_served = manifest.settings.etcd.dial.iter().any(|url| {
@@ -235,12 +214,12 @@ fn apiserver(
             manifest.settings.etcd.flags.servers.join(",")
         );
         let fix = "correct --etcd-servers in its manifest, or the cluster file";
-        return Err(Refusal::new("no-etcd-servers", what, fix));
+        return Err(Refusal::new(RefusalId::NoEtcdServers, what, fix));
     }
     if apiserver.target.is_none() {
         let what = format!("there is nothing to verify the apiserver of {name} with");
         let fix = "name an administrator's kubeconfig: --kubeconfig FILE";
-        return Err(Refusal::new("apiserver-unverifiable", what, fix));
+        return Err(Refusal::new(RefusalId::ApiserverUnverifiable, what, fix));
     }
     Ok(())
 }
@@ -282,7 +261,7 @@ pub(super) fn ensure_not_restored_before(
         // The others have no quorum to replace anybody with.
         fix = format!("{fix}; to keep it: etcdha cluster recover FILE");
     }
-    Err(Refusal::new("restored-before", what, fix))
+    Err(Refusal::new(RefusalId::RestoredBefore, what, fix))
 }
 
 /// The member's ID, if it holds data of this cluster.
@@ -330,7 +309,7 @@ pub(super) fn check_running_cluster(
             .unwrap_or(DEFAULT_BUMP)
             .max(DEFAULT_BUMP);
         let fix = format!("--bump-revision {bump} --mark-compacted");
-        return Err(Refusal::new("bump-too-small", what, fix));
+        return Err(Refusal::new(RefusalId::BumpTooSmall, what, fix));
     }
     // Members that lost their data bootstrap a new cluster on their own, which has nothing to lose.
     let is_ahead = others().any(|member| member.has_quorum && member.revision.0 > snapshot);
@@ -357,7 +336,7 @@ pub(super) fn check_running_cluster(
         losses.join(" and ")
     );
     fix += "; to replace it anyway: --replace-running";
-    Err(Refusal::new("cluster-lives", what, fix))
+    Err(Refusal::new(RefusalId::ClusterLives, what, fix))
 }
 
 /// Revision of an etcd that nobody has written to.
@@ -388,7 +367,7 @@ fn ensure_single_cluster<'a>(
     );
     let fix = "take those of the other cluster out of the cluster file; or, if all are to become one, stop \
                the etcd of those whose data is not wanted";
-    Err(Refusal::new("two-clusters", what, fix))
+    Err(Refusal::new(RefusalId::TwoClusters, what, fix))
 }
 
 /// Requires a larger bump if the snapshot predates an earlier restore, which also bumped the
@@ -417,7 +396,7 @@ pub(super) fn ensure_beyond_earlier_restores(
         "--bump-revision {} --mark-compacted",
         required.saturating_sub(snapshot)
     );
-    Err(Refusal::new("bump-too-small", what, fix))
+    Err(Refusal::new(RefusalId::BumpTooSmall, what, fix))
 }
 
 /// The revisions that the checks compare.

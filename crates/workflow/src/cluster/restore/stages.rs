@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use etcdha_host::node::Node;
-use etcdha_model::{EtcdVersion, Host, MemberSpec, PeerUrl};
+use etcdha_model::{EtcdVersion, Host, MemberSpec, PeerUrl, RefusalId};
 use etcdha_plan::{DataSwap, InitialPeer, RestoreDataDir, RestoredMember, StageData, SwapPaths};
 
 use super::ClusterRestoreRequest;
@@ -40,8 +40,13 @@ pub(super) fn validated_snapshot<'a>(
         self_ids: observed.self_ids,
     };
     snapshot::restore::restore_step(&options, &seen)?;
-    let unread =
-        |why: &String| Refusal::new("snapshot-damaged", why.clone(), "use another snapshot");
+    let unread = |why: &String| {
+        Refusal::new(
+            RefusalId::SnapshotDamaged,
+            why.clone(),
+            "use another snapshot",
+        )
+    };
     observed.snapshot.contents.as_ref().map_err(unread)
 }
 
@@ -99,7 +104,7 @@ fn release(observed: &Observed, member: &ObservedMember) -> Option<EtcdVersion> 
 
 /// Says on which host the release is too old, and how that is known.
 fn on_host(mut refusal: Refusal, observed: &Observed, member: &ObservedMember) -> Refusal {
-    if refusal.id == "snapshot-newer" {
+    if refusal.id == RefusalId::SnapshotNewer {
         refusal.what = format!("{}: {}", member.name, refusal.what);
         if release(observed, member).is_none() {
             refusal.what.push_str(", according to the cluster file");
@@ -118,7 +123,7 @@ fn member_restore(
     let Some(data) = &member.data else {
         let what = format!("{}: its data directory is not known", member.name);
         return Err(Refusal::new(
-            "etcd-manifest-differs",
+            RefusalId::EtcdManifestDiffers,
             what,
             "correct its manifest",
         ));
@@ -212,7 +217,7 @@ fn swap(
     let (Some(data), Some(spec)) = (&member.data, request.spec.member(&member.name)) else {
         let what = format!("{} is not in the cluster file", member.name);
         return Err(Refusal::new(
-            "unknown-member",
+            RefusalId::UnknownMember,
             what,
             "add it under members:",
         ));
@@ -248,7 +253,7 @@ fn swap(
 fn ids_of(params: &RestoreDataDir) -> Result<RestoredIds, Refusal> {
     snapshot::restore::ids(params).map_err(|error| {
         let fix = "give every member its own name and address";
-        Refusal::new("hosts-share-root", error.to_string(), fix)
+        Refusal::new(RefusalId::HostsShareRoot, error.to_string(), fix)
     })
 }
 
@@ -314,7 +319,7 @@ pub(super) fn ensure_backup_path_free(
                 data.data_dir.path.display()
             );
             let fix = format!("check both, and move {} away", before.display());
-            return Err(Refusal::new("data-dir-occupied", what, fix));
+            return Err(Refusal::new(RefusalId::DataDirOccupied, what, fix));
         }
     }
     Ok(())

@@ -14,7 +14,7 @@ use etcdha_host::HostPath;
 use etcdha_host::files::FileError;
 use etcdha_host::node::HostFile;
 use etcdha_host::tcp::{TcpProbeResult, probe};
-use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, EtcdUrl, Host};
+use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, EtcdUrl, Host, RefusalId};
 use tokio::task::JoinSet;
 
 use super::ClusterRestoreRequest;
@@ -249,7 +249,7 @@ pub(super) fn check(request: &ClusterRestoreRequest, observed: &Observed) -> Res
             "add those that still exist to members: in the cluster file; for those that are lost: --without {}",
             names.join(" --without ")
         );
-        return Err(Refusal::new("members-unnamed", what, fix));
+        return Err(Refusal::new(RefusalId::MembersUnnamed, what, fix));
     }
     let mut running = observed.undeclared.iter();
     let running = running.find_map(|it| Some((&it.name, it.answers_at.as_ref()?)));
@@ -261,7 +261,7 @@ pub(super) fn check(request: &ClusterRestoreRequest, observed: &Observed) -> Res
     );
     let fix =
         format!("switch {name} off, or restore it as well: add it to members: in the cluster file");
-    Err(Refusal::new("left-out-lives", what, fix))
+    Err(Refusal::new(RefusalId::LeftOutLives, what, fix))
 }
 
 #[cfg(test)]

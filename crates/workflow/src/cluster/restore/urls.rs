@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use etcdha_host::node::Node;
-use etcdha_model::{ClientUrl, EtcdUrl, Host, MemberSpec, PeerUrl, Scheme};
+use etcdha_model::{ClientUrl, EtcdUrl, Host, MemberSpec, PeerUrl, RefusalId, Scheme};
 use etcdha_pki::inspect::first_certificate;
 
 use super::ClusterRestoreRequest;
@@ -98,7 +98,7 @@ pub(super) fn peer_urls(
     };
     let refusal = |problem: String, fix: &str| {
         let what = format!("{} on {} {problem}", settings.file.display(), member.name);
-        Refusal::new("etcd-manifest-differs", what, fix)
+        Refusal::new(RefusalId::EtcdManifestDiffers, what, fix)
     };
     let correct = "correct --initial-advertise-peer-urls there";
     let urls: Result<Vec<PeerUrl>, _> = texts.iter().map(|text| text.parse()).collect();

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use etcdha_host::files::{self, FileError};
+use etcdha_model::RefusalId;
 
 use crate::Refusal;
 
@@ -26,7 +27,7 @@ pub fn write_cluster_file(
         Err(error) if error.source.kind() == io::ErrorKind::AlreadyExists => {
             let what = format!("{} exists already", path.display());
             let fix = "--force replaces it; -c FILE writes elsewhere; --dry-run only shows";
-            Ok(Err(Refusal::new("file-exists", what, fix)))
+            Ok(Err(Refusal::new(RefusalId::FileExists, what, fix)))
         }
         written => written.map(Ok),
     }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend::hosts_lines;
-use etcdha_model::{ClusterSpec, Host, MemberSpec, NodeName, Role, file_text};
+use etcdha_model::{ClusterSpec, Host, MemberSpec, NodeName, RefusalId, Role, file_text};
 
 use super::NodeFile;
 use crate::Refusal;
@@ -71,7 +71,7 @@ pub(crate) fn port_differs(spec: &ClusterSpec) -> Option<Refusal> {
         "set frontend.port to {}, or the endpoint's port to {port}",
         endpoint.port
     );
-    Some(Refusal::new("endpoint-port-differs", what, fix))
+    Some(Refusal::new(RefusalId::EndpointPortDiffers, what, fix))
 }
 
 /// True if the control plane's name resolves to the node itself: a master that has an apiserver
@@ -104,7 +104,7 @@ pub(crate) fn name_conflict(
             conflict.line, conflict.name, conflict.address
         );
         let fix = "remove that line: the block of etcdha takes its place";
-        Refusal::new("hosts-name-taken", what, fix)
+        Refusal::new(RefusalId::HostsNameTaken, what, fix)
     }))
 }
 

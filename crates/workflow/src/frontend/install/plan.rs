@@ -5,7 +5,7 @@ use std::path::Path;
 
 use etcdha_manifest::frontend::hosts;
 use etcdha_manifest::frontend_job;
-use etcdha_model::{Frontend, Host, MemberSpec, Role, counted, file_bytes};
+use etcdha_model::{Frontend, Host, MemberSpec, RefusalId, Role, counted, file_bytes};
 use etcdha_pki::inspect;
 use etcdha_plan::{
     Action, FileExpectation, Plan, RemoveFile, SetKernel, SetService, StartService, Step,
@@ -53,7 +53,7 @@ pub(crate) fn plan_with_ca(
     if frontend.services.is_empty() {
         let what = "The cluster file has no virtual address, or no control plane of its family.";
         let fix = format!("set frontend.vip, such as {}", etcdha_model::DEFAULT_VIP);
-        return Err(Refusal::new("no-services", what, fix));
+        return Err(Refusal::new(RefusalId::NoServices, what, fix));
     }
     if let Some(refusal) = frontend::files::port_differs(&request.spec) {
         return Err(refusal);
@@ -276,7 +276,7 @@ impl NodePlanner<'_> {
     fn files(&self) -> Result<Vec<NodeFile>, Refusal> {
         frontend::files::files(&self.node_request()).map_err(|error| {
             let fix = "correct --image or --binary";
-            Refusal::new("front-end-unrenderable", error.to_string(), fix)
+            Refusal::new(RefusalId::FrontEndUnrenderable, error.to_string(), fix)
         })
     }
 
@@ -315,7 +315,7 @@ impl NodePlanner<'_> {
             path.display()
         );
         let fix = "check it, and move it away";
-        Refusal::new("front-end-file-foreign", what, fix)
+        Refusal::new(RefusalId::FrontEndFileForeign, what, fix)
     }
 
     /// Returns a step that sets up this host's kernel, unless a controller already manages it.
@@ -552,7 +552,7 @@ pub(super) fn removal(path: &Path, found: &super::FoundFile) -> Action {
 
 pub(super) fn hosts_unusable(node: &ObservedNode, error: &hosts::HostsError) -> Refusal {
     let what = format!("{}: {HOSTS}: {error}", node.name);
-    Refusal::new("hosts-block-torn", what, "repair that line")
+    Refusal::new(RefusalId::HostsBlockTorn, what, "repair that line")
 }
 
 /// Ensures that every node has its own host, and that its root directory exists.
@@ -564,7 +564,7 @@ pub(super) fn ensure_distinct_roots(
             let root = member.root().display();
             let what = format!("{}: there is no directory {root}", node.name);
             return Err(Refusal::new(
-                "host-root-missing",
+                RefusalId::HostRootMissing,
                 what,
                 "mount its root there",
             ));
@@ -578,7 +578,7 @@ pub(super) fn ensure_distinct_roots(
                 "root: at each, or the one that is this host: --nodes {}",
                 node.name
             );
-            return Err(Refusal::new("hosts-share-root", what, fix));
+            return Err(Refusal::new(RefusalId::HostsShareRoot, what, fix));
         }
     }
     Ok(())
@@ -599,12 +599,12 @@ fn select_ca(nodes: &[ObservedNode], named: Option<&str>) -> Result<String, Refu
         let what =
             "No node has /etc/kubernetes/pki/ca.crt, so probes could not verify any apiserver.";
         let fix = "name the certificate of the cluster's CA: --ca FILE; its key is not needed";
-        return Err(Refusal::new("no-apiserver-ca", what, fix));
+        return Err(Refusal::new(RefusalId::NoApiserverCa, what, fix));
     };
     if let Err(error) = inspect::first_certificate(ca.as_bytes()) {
         let what = format!("The apiservers' CA can't be read: {error}");
         return Err(Refusal::new(
-            "no-apiserver-ca",
+            RefusalId::NoApiserverCa,
             what,
             "name another: --ca FILE",
         ));
@@ -614,7 +614,7 @@ fn select_ca(nodes: &[ObservedNode], named: Option<&str>) -> Result<String, Refu
             "{name} has a different CA for apiservers: it belongs to another cluster, or one was renewed"
         );
         let fix = "put the same ca.crt on every node, or name the right one's file and move that node's away";
-        return Err(Refusal::new("apiserver-ca-differs", what, fix));
+        return Err(Refusal::new(RefusalId::ApiserverCaDiffers, what, fix));
     }
     Ok(ca.to_owned())
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use etcdha_balancer::dataplane::plan::DesiredState;
 use etcdha_balancer::dataplane::{KernelService, KernelState};
 use etcdha_host::files::{self, FileError};
-use etcdha_model::{Drains, DrainsError, Frontend, RealServer, ServiceKey};
+use etcdha_model::{Drains, DrainsError, Frontend, RealServer, RefusalId, ServiceKey};
 
 use crate::Refusal;
 
@@ -82,7 +82,7 @@ pub fn matching_servers(
     };
     let names: Vec<_> = known.iter().map(ToString::to_string).collect();
     Err(Refusal::new(
-        "unknown-server",
+        RefusalId::UnknownServer,
         format!("{named} is not one of the front end's servers."),
         if names.is_empty() {
             "there are none".to_owned()
@@ -120,7 +120,7 @@ pub fn ensure_server_remains(
                 "{key} would have no server left that answers: the others are drained, or do not answer."
             );
             let fix = "undrain or repair another one first, or --allow-last: it then gets connections as long as nothing else answers";
-            return Err(Refusal::new("last-server", what, fix));
+            return Err(Refusal::new(RefusalId::LastServer, what, fix));
         }
     }
     Ok(())
@@ -289,7 +289,7 @@ mod tests {
             ["10.0.0.1:7443".parse().unwrap()]
         );
         let refusal = matching_servers(&known, (ip, Some(1))).unwrap_err();
-        assert_eq!(refusal.id, "unknown-server");
+        assert_eq!(refusal.id.as_str(), "unknown-server");
         assert!(refusal.fix.contains("10.0.0.2:6443"), "{}", refusal.fix);
     }
 
@@ -303,7 +303,8 @@ mod tests {
         let all: BTreeSet<_> = [1, 2, 3].map(address).into();
         drains.add(address(1), Default::default());
         let demand = |drains: &Drains, new, responding: &BTreeSet<_>| {
-            ensure_server_remains(&frontend, drains, &[new], responding).map_err(|it| it.id)
+            ensure_server_remains(&frontend, drains, &[new], responding)
+                .map_err(|it| it.id.as_str())
         };
         assert_eq!(demand(&drains, address(1), &all), Ok(()));
         let two: BTreeSet<_> = [1, 2].map(address).into();

@@ -9,7 +9,7 @@ use etcdha_balancer::dataplane::plan::{self, DesiredState, Operation};
 use etcdha_balancer::dataplane::{DataPlane, DataPlaneError, KernelState, desired_state};
 use etcdha_host::Hosts;
 use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_model::{Drains, Frontend, PlaneChoice, ServiceKey, VirtualService};
+use etcdha_model::{Drains, Frontend, PlaneChoice, RefusalId, ServiceKey, VirtualService};
 use tokio::task::JoinSet;
 
 use super::drains::ServerOverrides;
@@ -65,7 +65,7 @@ pub fn plan_change(
             "{vip} is an address of this node's link {link}: connections would get it as their source, and no reply would reach them."
         );
         let fix = format!("ip address delete {vip} dev {link}, or choose another virtual address");
-        return Err(Refusal::new("vip-is-an-address", what, fix).into());
+        return Err(Refusal::new(RefusalId::VipIsAnAddress, what, fix).into());
     }
     refuse_node_networks(frontend, &mut change.data_plane)?;
     Ok(change)
@@ -85,7 +85,7 @@ pub(super) fn compare(
             etcdha_model::DEFAULT_VIP
         );
         return Err(Refusal::new(
-            "no-services",
+            RefusalId::NoServices,
             "There is no virtual address to balance.",
             fix,
         )
@@ -287,7 +287,7 @@ fn refuse_node_networks(
             IpAddr::V6(_) => etcdha_model::DEFAULT_VIP6.into(),
         };
         let fix = format!("choose a virtual address that no network has, such as {free}");
-        return Err(Refusal::new("vip-in-node-network", what, fix).into());
+        return Err(Refusal::new(RefusalId::VipInNodeNetwork, what, fix).into());
     }
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::path::Path;
 use etcdha_manifest::etcd_release::{image_of, settings_of, translated};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::member_lists::{with_binary, with_extra_args, with_scalar};
-use etcdha_model::{ClusterSpec, EtcdSpec, EtcdVersion};
+use etcdha_model::{ClusterSpec, EtcdSpec, EtcdVersion, RefusalId};
 use etcdha_plan::{Action, Target, UpdateKubeadmConfig};
 
 use super::ReleaseRequest;
@@ -38,7 +38,7 @@ pub(super) fn kubeadm(
     let refuse = |why: String| {
         let what = format!("kubeadm's next join or upgrade would fail with {image}: {why}");
         Refusal::new(
-            "kubeadm-config-by-hand",
+            RefusalId::KubeadmConfigByHand,
             what,
             "choose another release or image, or correct the ConfigMap kubeadm-config",
         )
@@ -90,7 +90,7 @@ pub(super) fn cluster_file(
     let text = text.ok_or_else(|| {
         let what = format!("{} can't be edited for etcd {to}", file.path.display());
         Refusal::new(
-            "update-by-hand",
+            RefusalId::UpdateByHand,
             what,
             "save it as UTF-8, without aliases under etcd:, and without extraArgs that this \
              release lacks",

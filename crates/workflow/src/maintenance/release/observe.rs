@@ -10,7 +10,7 @@ use etcdha_manifest::etcd_release::image_of;
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{NodeName, Topology};
+use etcdha_model::{NodeName, RefusalId, Topology};
 use etcdha_plan::UpdateKubeadmConfig;
 
 use super::ReleaseRequest;
@@ -71,7 +71,11 @@ pub(super) async fn observe(
                 .await
                 .map_err(|why| {
                     let what = format!("{} does not tell the cluster's version: {why}", node.name);
-                    Refusal::new("member-unhealthy", what, "run this again when it does")
+                    Refusal::new(
+                        RefusalId::MemberUnhealthy,
+                        what,
+                        "run this again when it does",
+                    )
                 })?;
             facts.cluster_version = facts.cluster_version.max(found.cluster);
         }
@@ -101,7 +105,7 @@ fn source(request: &ReleaseRequest, node: &Node, host: &MemberHost) -> Result<St
         let what =
             format!("only the files of {name} are in reach, so it can't be checked for etcd {to}");
         return Err(Refusal::new(
-            "host-files-only",
+            RefusalId::HostFilesOnly,
             what,
             "give it ssh: in the cluster file",
         ));
@@ -115,7 +119,7 @@ fn source(request: &ReleaseRequest, node: &Node, host: &MemberHost) -> Result<St
             let what =
                 format!("the image of {name} does not show what that of etcd {to} is called");
             Refusal::new(
-                "image-missing",
+                RefusalId::ImageMissing,
                 what,
                 "name it with --image of upgrade or downgrade",
             )
@@ -124,7 +128,7 @@ fn source(request: &ReleaseRequest, node: &Node, host: &MemberHost) -> Result<St
     let own = service.program().ok_or_else(|| {
         let what = format!("the unit of {name} does not start etcd itself");
         Refusal::new(
-            "update-by-hand",
+            RefusalId::UpdateByHand,
             what,
             "change its release with the tool that has installed it",
         )
@@ -141,7 +145,7 @@ fn source(request: &ReleaseRequest, node: &Node, host: &MemberHost) -> Result<St
                  downgrade: --binary /opt/etcd-{to}/etcd"
             );
             Err(Refusal::new(
-                "release-differs",
+                RefusalId::ReleaseDiffers,
                 format!("{program} on {name} is {found}, expected etcd {to}"),
                 fix,
             ))

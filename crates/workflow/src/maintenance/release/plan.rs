@@ -1,7 +1,7 @@
 //! The order of steps of a change of release. Pure.
 
 use etcdha_manifest::etcd_release::{changes, translated};
-use etcdha_model::{ClusterSpec, EtcdVersion};
+use etcdha_model::{ClusterSpec, EtcdVersion, RefusalId};
 use etcdha_plan::{
     Action, EnableDowngrade, ForceRaftSnapshot, Plan, PullImage, Step, Target, WaitClusterVersion,
 };
@@ -105,7 +105,7 @@ fn edit(member: &Member, to: &EtcdVersion, source: &str) -> Result<MemberEdit, R
         let fix = "switch it off in etcd.extraArgs, or remove it from the members' files; then: \
              etcdha member restart --settings";
         Refusal::new(
-            "flag-unsupported",
+            RefusalId::FlagUnsupported,
             format!("{}: {why}", member.spec.name),
             fix,
         )
@@ -142,7 +142,7 @@ fn ensure_can_downgrade(to: &EtcdVersion) -> Result<(), Refusal> {
     }
     let what = "the cluster's version is 3.5, which etcd has no call to lower";
     Err(Refusal::new(
-        "version-mismatch",
+        RefusalId::VersionMismatch,
         what,
         "stay on 3.5, or set up 3.4 and restore the snapshot from before the upgrade",
     ))

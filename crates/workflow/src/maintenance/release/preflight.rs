@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use etcdha_clients::etcd::ClusterView;
 use etcdha_formats::datadir::schema::MemberJson;
-use etcdha_model::{EtcdVersion, FaultScope, MemberId, NodeName, PROMOTION_REPAIR_RELEASE};
+use etcdha_model::{
+    EtcdVersion, FaultScope, MemberId, NodeName, PROMOTION_REPAIR_RELEASE, RefusalId,
+};
 
 use super::ReleaseRequest;
 use crate::Refusal;
@@ -13,7 +15,7 @@ use crate::cluster::release_notes::{END_DOWNGRADE, pending_downgrade, releases};
 /// Checks that the target is one step away from what each member runs, in the right direction.
 pub(super) fn check_releases(request: &ReleaseRequest, view: &ClusterView) -> Result<(), Refusal> {
     let to = &request.to;
-    let refuse = |what: String, fix: &str| Err(Refusal::new("version-mismatch", what, fix));
+    let refuse = |what: String, fix: &str| Err(Refusal::new(RefusalId::VersionMismatch, what, fix));
     if let Some(what) = to.too_new() {
         return refuse(what, "use an etcdha that manages it");
     }
@@ -70,7 +72,7 @@ pub(super) fn check_stored(
         let Some(members) = members else {
             let what = format!("the database of {name} can't be read");
             return Err(Refusal::new(
-                "stored-members-differ",
+                RefusalId::StoredMembersDiffer,
                 what,
                 "run this again; etcdha status shows where its data is expected",
             ));
@@ -79,11 +81,11 @@ pub(super) fn check_stored(
             .iter()
             .find_map(|it| match view.member(MemberId(it.id)) {
                 None => Some((
-                    "stored-members-differ",
+                    RefusalId::StoredMembersDiffer,
                     format!("still lists the removed member {:x}", it.id),
                 )),
                 Some(listed) if it.is_learner && !listed.info.is_learner => Some((
-                    "promotions-forgotten",
+                    RefusalId::PromotionsForgotten,
                     format!("still calls {} a learner", listed.info.display_name()),
                 )),
                 Some(_) => None,
@@ -94,7 +96,7 @@ pub(super) fn check_stored(
             .find(|listed| members.iter().all(|it| it.id != listed.info.id.0));
         let missing = missing.map(|it| {
             (
-                "stored-members-differ",
+                RefusalId::StoredMembersDiffer,
                 format!("lacks {}", it.info.display_name()),
             )
         });
@@ -172,7 +174,7 @@ mod tests {
     fn a_database_must_list_the_real_members() {
         let check = |text: &str| {
             let stored = [("m1".parse().unwrap(), serde_json::from_str(text).unwrap())];
-            check_stored(&stored.into(), &running(["3.5.16"; 2])).map_err(|it| it.id)
+            check_stored(&stored.into(), &running(["3.5.16"; 2])).map_err(|it| it.id.as_str())
         };
         assert_eq!(check(r#"[{"id":1},{"id":2}]"#), Ok(()));
         assert_eq!(

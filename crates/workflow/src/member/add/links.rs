@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use etcdha_host::files::FileError;
 use etcdha_host::parallel_map;
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
-use etcdha_model::{Host, MemberSpec, NodeName};
+use etcdha_model::{Host, MemberSpec, NodeName, RefusalId};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::inspect::{covers, first_certificate};
 
@@ -71,7 +71,7 @@ impl Links {
             if let Some(why) = &link.failure {
                 let what = format!("{from} can't reach {to}: {why}");
                 let fix = "check address, network and firewall; members must reach each other";
-                return Err(Refusal::new("host-unreachable", what, fix));
+                return Err(Refusal::new(RefusalId::HostUnreachable, what, fix));
             }
             if let Some(source) = link.uncertified.filter(|_| link.has_certificate) {
                 let what = format!(
@@ -80,7 +80,7 @@ impl Links {
                 let fix = format!(
                     "add {source} to extraNames of {from} in the cluster file, then: etcdha certs renew {from}"
                 );
-                return Err(Refusal::new("source-address", what, fix));
+                return Err(Refusal::new(RefusalId::SourceAddress, what, fix));
             }
         }
         Ok(())

@@ -10,7 +10,7 @@
 use etcdha_clients::etcd::{MemberView, Quorum};
 use etcdha_host::node::DataDirState;
 use etcdha_manifest::{self as manifest, EtcdPodConfig};
-use etcdha_model::{MemberSpec, PeerUrl, bytes, counted};
+use etcdha_model::{MemberSpec, PeerUrl, RefusalId, bytes, counted};
 use etcdha_plan::{
     Action, AddLearner, CaTarget, FileExpectation, InstallCa, JoinTarget, MakeLeaves, Plan,
     PrepareDataDir, Promote, Step, Target, VerifyMembers, VotersAfter, WaitCaughtUp, WaitStarted,
@@ -170,7 +170,7 @@ impl<'a> Builder<'a> {
             let leaf = leaf_issue(&self.request.spec, templates, spec, *kind, index, &more);
             leaves.push(leaf.map_err(|error| {
                 let fix = "correct the template or the cluster file";
-                Refusal::new("template-unusable", error.to_string(), fix)
+                Refusal::new(RefusalId::TemplateUnusable, error.to_string(), fix)
             })?);
         }
         if !leaves.is_empty() {
@@ -259,7 +259,7 @@ impl<'a> Builder<'a> {
         let render = |config: &EtcdPodConfig| {
             manifest::render(config).map_err(|error| {
                 let fix = "correct the cluster file: etcdha config check";
-                Refusal::new("manifest-impossible", error.to_string(), fix)
+                Refusal::new(RefusalId::ManifestImpossible, error.to_string(), fix)
             })
         };
         let old = target.manifest.as_deref();

@@ -3,7 +3,7 @@
 use etcdha_clients::etcd::MemberView;
 use etcdha_host::node::DataDirState;
 use etcdha_manifest::is_unit_of;
-use etcdha_model::{MemberSpec, PeerUrl, bytes, shell_word};
+use etcdha_model::{MemberSpec, PeerUrl, RefusalId, bytes, shell_word};
 
 use super::MemberAddRequest;
 use super::observed::{CaFileState, ConsistencyError, Observed, ObservedTarget, PortState};
@@ -112,7 +112,7 @@ pub(super) fn check(request: &MemberAddRequest, observed: &Observed) -> Result<(
 
 fn unknown(target: &ObservedTarget) -> Refusal {
     Refusal::new(
-        "unknown-member",
+        RefusalId::UnknownMember,
         format!("{} is not in the cluster file", target.name),
         "add it under members: with its name and address",
     )
@@ -131,7 +131,7 @@ fn check_cluster_identity(observed: &Observed) -> Result<(), Refusal> {
         "start {name} and check etcdha status; then keep one cluster in the file. Where that data is only left \
          over, move it away"
     );
-    Err(Refusal::new("two-clusters", what, fix))
+    Err(Refusal::new(RefusalId::TwoClusters, what, fix))
 }
 
 fn check_cluster_health(request: &MemberAddRequest, observed: &Observed) -> Result<(), Refusal> {
@@ -151,12 +151,12 @@ fn check_cluster_health(request: &MemberAddRequest, observed: &Observed) -> Resu
         Ok(_) => {}
         Err(ConsistencyError::Differ(why)) => {
             let fix = "find the member that differs and replace it before growing";
-            return Err(Refusal::new("data-inconsistent", why.clone(), fix));
+            return Err(Refusal::new(RefusalId::DataInconsistent, why.clone(), fix));
         }
         Err(ConsistencyError::NotCompared(why)) => {
             let fix = "run it again, with a longer --timeout where a member was slow; where a user was refused, \
                        name one with the role root: ETCDHA_USER=NAME:PASSWORD";
-            return Err(Refusal::new("not-compared", why.clone(), fix));
+            return Err(Refusal::new(RefusalId::NotCompared, why.clone(), fix));
         }
     }
     releases::check_compatible(request, observed)?;
@@ -182,7 +182,7 @@ fn check_clock_skew(observed: &Observed) -> Result<(), Refusal> {
     let side = if *skew > 0 { "ahead of" } else { "behind" };
     let what = format!("the clock of {name} is {} s {side} this host's", skew.abs());
     Err(Refusal::new(
-        "clock-skew",
+        RefusalId::ClockSkew,
         what,
         "synchronise the clocks (chrony, systemd-timesyncd)",
     ))
@@ -203,7 +203,7 @@ fn check_name_and_url_unused(
         let fix = format!(
             "give {node} an address of its own in the cluster file; if that is its name in etcd: etcdName: {taken} at {node}"
         );
-        return Err(Refusal::new("peer-url-in-use", what, fix));
+        return Err(Refusal::new(RefusalId::PeerUrlInUse, what, fix));
     }
     let namesake = observed
         .view
@@ -222,7 +222,7 @@ fn check_name_and_url_unused(
             urls.join(", ")
         );
         let fix = "choose another name, or correct the address in the cluster file";
-        return Err(Refusal::new("name-in-use", what, fix));
+        return Err(Refusal::new(RefusalId::NameInUse, what, fix));
     }
     Ok(())
 }
@@ -291,7 +291,7 @@ fn check_data_dir(
              has stopped, move the data away"
         );
     }
-    Err(Refusal::new("data-dir-occupied", what, fix))
+    Err(Refusal::new(RefusalId::DataDirOccupied, what, fix))
 }
 
 fn check_port(
@@ -310,13 +310,13 @@ fn check_port(
                 "stop it: ss -tlnp 'sport = :{port}' on {} names it",
                 spec.name
             );
-            Err(Refusal::new("port-in-use", what, fix))
+            Err(Refusal::new(RefusalId::PortInUse, what, fix))
         }
         PortState::Unreachable(_) if resuming => Ok(()),
         PortState::Unreachable(why) => {
             let what = format!("{} ({}) does not answer: {why}", spec.name, spec.address);
             let fix = "check address, network and firewall; members must reach each other";
-            Err(Refusal::new("host-unreachable", what, fix))
+            Err(Refusal::new(RefusalId::HostUnreachable, what, fix))
         }
     }
 }
@@ -330,7 +330,7 @@ fn check_manifest(
     if let Some(other) = target.other_etcd_manifests.first() {
         let what = format!("{other} on {name} holds an etcd pod as well");
         let fix = "the kubelet reads every file there: move it out of the manifest directory";
-        return Err(Refusal::new("manifest-present", what, fix));
+        return Err(Refusal::new(RefusalId::ManifestPresent, what, fix));
     }
     if let (Some(service), false) = (&target.service, resuming) {
         let spec = &request.spec.etcd.service;
@@ -343,7 +343,7 @@ fn check_manifest(
             let unit = spec.unit.file_name().unwrap_or_default().display();
             let what = format!("{unit} is masked on {name}");
             let fix = format!("on {name}: systemctl unmask {unit}");
-            return Err(Refusal::new("manifest-present", what, fix));
+            return Err(Refusal::new(RefusalId::ManifestPresent, what, fix));
         }
         if service.inherited.is_some() {
             return Ok(());
@@ -353,12 +353,12 @@ fn check_manifest(
         let Some(found) = found else { return Ok(()) };
         let what = format!("{name} has {} although it is not a member", found.display());
         let fix = "stop that etcd and move the file away first";
-        return Err(Refusal::new("manifest-present", what, fix));
+        return Err(Refusal::new(RefusalId::ManifestPresent, what, fix));
     }
     if target.manifest.is_some() && !resuming {
         let what = format!("{name} has an etcd manifest although it is not a member");
         let fix = "move etcd.yaml out of the manifest directory first";
-        return Err(Refusal::new("manifest-present", what, fix));
+        return Err(Refusal::new(RefusalId::ManifestPresent, what, fix));
     }
     Ok(())
 }
@@ -393,7 +393,7 @@ fn check_service_is_unused(
         let [old, new] = ["member", ".etcdha-unused"].map(|it| shell_word(data.join(it)));
         fix += &format!(" && mv {old} {new}");
     }
-    Err(Refusal::new("manifest-present", what, fix))
+    Err(Refusal::new(RefusalId::ManifestPresent, what, fix))
 }
 
 fn check_kubelet(target: &ObservedTarget) -> Result<(), Refusal> {
@@ -406,7 +406,7 @@ fn check_kubelet(target: &ObservedTarget) -> Result<(), Refusal> {
         "on {name}: systemctl start kubelet; if it keeps restarting because the host is new, join \
          it to the cluster first (kubeadm join)"
     );
-    Err(Refusal::new("kubelet-down", what, fix))
+    Err(Refusal::new(RefusalId::KubeletDown, what, fix))
 }
 
 /// Checks that the etcd binary and the service's user exist.
@@ -436,13 +436,13 @@ pub(crate) fn check_service_host(
             "install etcd {} there, or set etcd.service.binary",
             spec.etcd.version
         );
-        return Err(Refusal::new("program-missing", what, fix));
+        return Err(Refusal::new(RefusalId::ProgramMissing, what, fix));
     }
     if !has_user {
         let user = &service.user;
         let what = format!("{name} has no user {user}, who is to run etcd");
         let fix = format!("on {name}: useradd --system --no-create-home {user}");
-        return Err(Refusal::new("user-unknown", what, fix));
+        return Err(Refusal::new(RefusalId::UserUnknown, what, fix));
     }
     Ok(())
 }
@@ -459,7 +459,7 @@ fn check_certificates(
             target.name
         );
         let fix = "move it away: etcdha puts the right one there";
-        return Err(Refusal::new("certificate-invalid", what, fix));
+        return Err(Refusal::new(RefusalId::CertificateInvalid, what, fix));
     }
     for (kind, state) in &target.certificates {
         match state {
@@ -473,14 +473,14 @@ fn check_certificates(
                     why.join("; ")
                 );
                 let fix = "--replace-certificates reissues it";
-                return Err(Refusal::new("certificate-invalid", what, fix));
+                return Err(Refusal::new(RefusalId::CertificateInvalid, what, fix));
             }
         }
     }
     match &observed.ca {
         Err(why) if must_issue => {
             let fix = "name the CA's certificate and key under pki.ca, or put valid certificates in place";
-            Err(Refusal::new("ca-unusable", why.clone(), fix))
+            Err(Refusal::new(RefusalId::CaUnusable, why.clone(), fix))
         }
         _ => Ok(()),
     }
@@ -510,7 +510,7 @@ fn check_disk_space(
         bytes(needed)
     );
     Err(Refusal::new(
-        "disk-space",
+        RefusalId::DiskSpace,
         what,
         "free up space, or put the data directory elsewhere",
     ))
@@ -524,7 +524,7 @@ fn check_final_voter_count(request: &MemberAddRequest, observed: &Observed) -> R
     let what = "the cluster would have two voting members: both must be up for any write, which \
                 is worse than one";
     let fix = "add two members at once: etcdha member add NAME NAME (or --allow-two)";
-    Err(Refusal::new("two-voters", what, fix))
+    Err(Refusal::new(RefusalId::TwoVoters, what, fix))
 }
 
 /// The number of voters once all members are added.

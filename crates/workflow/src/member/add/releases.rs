@@ -2,7 +2,7 @@
 
 use etcdha_clients::etcd::ClusterView;
 use etcdha_manifest::{ClusterState, render, render_unit};
-use etcdha_model::{ClusterSpec, EtcdVersion, FORGOTTEN_PROMOTIONS, MemberSpec};
+use etcdha_model::{ClusterSpec, EtcdVersion, FORGOTTEN_PROMOTIONS, MemberSpec, RefusalId};
 
 use super::MemberAddRequest;
 use super::observed::Observed;
@@ -34,7 +34,7 @@ pub(crate) fn check_can_join(
     };
     let fix = "correct the cluster file: etcdha config check";
     error.map_or(Ok(()), |what| {
-        Err(Refusal::new("manifest-impossible", what, fix))
+        Err(Refusal::new(RefusalId::ManifestImpossible, what, fix))
     })
 }
 
@@ -55,7 +55,11 @@ fn compatible(
     require_supported(view)?;
     if let Some(target) = pending_downgrade(view) {
         let what = format!("a downgrade to etcd {target} is enabled and not finished");
-        return Err(Refusal::new("version-mismatch", what, END_DOWNGRADE));
+        return Err(Refusal::new(
+            RefusalId::VersionMismatch,
+            what,
+            END_DOWNGRADE,
+        ));
     }
     let Some(cluster) = lowest else {
         return Ok(());
@@ -65,7 +69,7 @@ fn compatible(
     if ours != theirs && ours != (theirs.0, theirs.1 + 1) {
         let what = format!("the cluster runs etcd {cluster}, the cluster file asks for {joining}");
         let fix = format!("set etcd.version to {cluster} in the cluster file, or --etcd-version");
-        return Err(Refusal::new("version-mismatch", what, fix));
+        return Err(Refusal::new(RefusalId::VersionMismatch, what, fix));
     }
     let mut running = releases(view).into_iter();
     let forgets = running.find(|release| release.has_fault(FORGOTTEN_PROMOTIONS));
@@ -80,7 +84,7 @@ fn compatible(
         "first {}; or grow with etcd {forgets}: --etcd-version {forgets}",
         release_notes::remedy()
     );
-    Err(Refusal::new("promotions-forgotten", what, fix))
+    Err(Refusal::new(RefusalId::PromotionsForgotten, what, fix))
 }
 
 /// A plan note, if the promotions will get in the way of a later upgrade.

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::node::{Account, DataDirState};
 use etcdha_manifest as manifest;
-use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl};
+use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, RefusalId};
 
 use etcdha_plan::{
     Action, ChownFiles, FileExpectation, JoinTarget, SetService, StartService, WaitTried, WriteFile,
@@ -132,7 +132,7 @@ impl Builder<'_> {
         let config = unit_config(cluster, spec, members, manifest::ClusterState::Existing);
         let files = manifest::render_unit(&config).map_err(|error| {
             let fix = "correct the cluster file: etcdha config check";
-            Refusal::new("manifest-impossible", error.to_string(), fix)
+            Refusal::new(RefusalId::ManifestImpossible, error.to_string(), fix)
         })?;
         if let Some(inherited) = target.inherited() {
             return inherited_files(inherited, config.etcd, member);
@@ -166,7 +166,7 @@ fn inherited_files(
 let name = &member.name;
 let what = format!("the service for {name} can't be set up: {why}");
 let fix = format!("give {name} a unit that sets --name={} and its URLs as plain flags or variables, and don't start it", config.member);
-Refusal::new("manifest-impossible", what, fix)
+Refusal::new(RefusalId::ManifestImpossible, what, fix)
 })?;
     let files = etcd.files().filter_map(|file| {
         let old = inherited.present.iter().find(|it| it.path == file.path);

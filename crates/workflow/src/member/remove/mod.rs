@@ -22,8 +22,6 @@ use etcdha_plan::{Plan, VotersAfter};
 pub(crate) use observe::ObservedHost;
 pub(crate) use observe::{Host, Observed, observe};
 pub(crate) use plan::plan;
-#[cfg(test)]
-pub(crate) use preflight::REFUSALS;
 use preflight::name_of;
 
 /// The command's name in plans.

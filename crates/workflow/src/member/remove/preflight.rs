@@ -1,25 +1,12 @@
 //! The preflight checks of `member remove`.
 
 use etcdha_clients::etcd::{MembershipChange, QuorumRisk, QuorumStatus};
+use etcdha_model::RefusalId;
 
 use super::MemberRemoveRequest;
 use super::observe::{Host, Observed, find_by_data};
 use crate::Refusal;
 use crate::member::health::{no_quorum, require_quorum};
-
-/// Every refusal of this command besides those of `apiserver repoint`; `docs/refusals.md` explains
-/// each.
-#[cfg(test)]
-pub(crate) const REFUSALS: [&str; 8] = [
-    "unknown-member",
-    "alarm-raised",
-    "no-quorum",
-    "last-member",
-    "quorum-at-risk",
-    "node-about-to-fail",
-    "two-clusters",
-    "member-differs",
-];
 
 /// The member's name for messages.
 pub(crate) fn name_of(request: &MemberRemoveRequest, observed: &Observed) -> String {
@@ -52,7 +39,7 @@ pub(super) fn check(request: &MemberRemoveRequest, observed: &Observed) -> Resul
         Err(QuorumRisk::LastMember) => {
             let what = format!("{name} is the only voting member: its data is the cluster");
             let fix = "save it first (etcdha snapshot save), then remove the whole cluster by hand";
-            Err(Refusal::new("last-member", what, fix))
+            Err(Refusal::new(RefusalId::LastMember, what, fix))
         }
         Err(QuorumRisk::NoFaultTolerance | QuorumRisk::MembersAtRisk)
             if request.allow_quorum_risk =>
@@ -84,7 +71,7 @@ fn check_member_known(request: &MemberRemoveRequest, observed: &Observed) -> Res
         request.who
     );
     let fix = format!("name one of {}", names.join(", "));
-    Err(Refusal::new("unknown-member", what, fix))
+    Err(Refusal::new(RefusalId::UnknownMember, what, fix))
 }
 
 /// Checks that the host does not run an unrelated cluster, which would be stopped.
@@ -109,7 +96,7 @@ fn check_cluster_identity(
             let what =
                 format!("{name} holds data of cluster {cluster}, and cluster {running} answers");
             let fix = "correct the address in the cluster file; where that data is only left over, move it away";
-            Err(Refusal::new("two-clusters", what, fix))
+            Err(Refusal::new(RefusalId::TwoClusters, what, fix))
         }
         _ => Ok(()),
     }
@@ -149,7 +136,7 @@ fn check_member_identity(
         "correct the address in the cluster file, or name the member by its id: etcdha member remove {}",
         other.info.id
     );
-    Err(Refusal::new("member-differs", what, fix))
+    Err(Refusal::new(RefusalId::MemberDiffers, what, fix))
 }
 
 fn at_risk(name: &str, after: QuorumStatus, risk: QuorumRisk) -> Refusal {
@@ -169,5 +156,5 @@ fn at_risk(name: &str, after: QuorumStatus, risk: QuorumRisk) -> Refusal {
             "add another member first (etcdha member add), or --allow-quorum-risk",
         ),
     };
-    Refusal::new("quorum-at-risk", what, fix)
+    Refusal::new(RefusalId::QuorumAtRisk, what, fix)
 }

@@ -216,23 +216,19 @@ fn a_listed_member_is_never_mistaken_for_a_removed_one() {
         host: Host::Unreachable("no route".into()),
         ..five.clone()
     };
-    assert_eq!(plan(&request, &unknown).unwrap_err().id, "member-differs");
+    assert_eq!(
+        plan(&request, &unknown).unwrap_err().id.as_str(),
+        "member-differs"
+    );
     // The address is m2's, and the data m3's.
     let mixed = Observed {
         host: found(3, 7),
         ..five
     };
-    assert_eq!(plan(&request, &mixed).unwrap_err().id, "member-differs");
-}
-
-#[test]
-fn every_refusal_is_explained_once() {
-    let document = include_str!("../../../../../docs/refusals.md");
-    let all = REFUSALS.into_iter().chain(crate::member::roles::REFUSALS);
-    for id in all.chain(crate::member::replace::REFUSALS) {
-        let row = format!("| `{id}` | ");
-        assert_eq!(document.matches(&row).count(), 1, "{id}");
-    }
+    assert_eq!(
+        plan(&request, &mixed).unwrap_err().id.as_str(),
+        "member-differs"
+    );
 }
 
 #[test]

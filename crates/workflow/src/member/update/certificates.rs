@@ -1,7 +1,7 @@
 //! Reissues the certificates that are not valid for a member's new address.
 
 use etcdha_clients::etcd::ClusterAccess;
-use etcdha_model::MemberSpec;
+use etcdha_model::{MemberSpec, RefusalId};
 use etcdha_pki::Strictness;
 use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::LeafIssue;
@@ -57,7 +57,7 @@ pub(super) fn needed(
         let leaf = leaf_issue(spec, &templates, member, kind, destination, &retained);
         leaves.push(leaf.map_err(|error| {
             let fix = "correct the template or the cluster file";
-            Refusal::new("template-unusable", error.to_string(), fix)
+            Refusal::new(RefusalId::TemplateUnusable, error.to_string(), fix)
         })?);
     }
     Ok(leaves)
@@ -65,5 +65,5 @@ pub(super) fn needed(
 
 pub(super) fn no_ca(member: &MemberSpec, why: &str) -> Refusal {
     let what = format!("{} needs a certificate for its address: {why}", member.name);
-    Refusal::new("ca-unusable", what, "name the CA's files: pki.ca")
+    Refusal::new(RefusalId::CaUnusable, what, "name the CA's files: pki.ca")
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use etcdha_host::{files, stat};
 use etcdha_manifest::member_lists::{with_addresses, with_setting};
-use etcdha_model::{ClusterSpec, Host, NodeName};
+use etcdha_model::{ClusterSpec, Host, NodeName, RefusalId};
 use etcdha_plan::{FileExpectation, WriteFile};
 
 use crate::ObserveError;
@@ -82,7 +82,7 @@ pub fn declare(
     let contents = edit().ok_or_else(|| {
         let what = format!("{} can't be edited: expected UTF-8, and at {name} neither an alias nor a comment within [ ]", path.display());
         let fix = format!("write address: {address} there, and the old one under extraAddresses:; then leave out --address");
-        Refusal::new("update-by-hand", what, fix)
+        Refusal::new(RefusalId::UpdateByHand, what, fix)
     })?;
     if contents.is_some() {
         ensure_writable(path)?;

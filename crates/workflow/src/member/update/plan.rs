@@ -1,7 +1,7 @@
 //! The order of steps. Pure: facts in, plan or refusal out.
 
 use etcdha_clients::etcd::{MemberView, MembershipChange, QuorumRisk};
-use etcdha_model::{MemberSpec, Role, UPDATE_PROMOTES};
+use etcdha_model::{MemberSpec, RefusalId, Role, UPDATE_PROMOTES};
 use etcdha_plan::{
     Action, FileExpectation, MakeLeaves, Plan, RestartMember, StartService, Target, UpdateMember,
     VerifyMembers, WaitPublished,
@@ -103,7 +103,7 @@ fn restart(
         let what = format!("the etcd of {on} can't be changed: {why}");
         let fix = "let it listen at the new address as well (--listen-client-urls, --listen-peer-urls) and advertise that, \
                    restart it, then: etcdctl member update";
-        Refusal::new("update-by-hand", what, fix)
+        Refusal::new(RefusalId::UpdateByHand, what, fix)
     })?;
     let client_url = request.spec.client_url(member);
     let is_written = restart.file.expect == FileExpectation::of_text(&restart.file.contents);
@@ -172,7 +172,7 @@ fn check_addresses(request: &MemberUpdateRequest, observed: &Observed) -> Result
     if let Some(why) = &observed.address_error {
         let what = format!("nothing answers at the new address of {name}: {why}");
         return Err(Refusal::new(
-            "host-unreachable",
+            RefusalId::HostUnreachable,
             what,
             "give the host that address first, beside the old one",
         ));
@@ -181,7 +181,7 @@ fn check_addresses(request: &MemberUpdateRequest, observed: &Observed) -> Result
         let what =
             format!("the apiserver of {node} uses an address of {name} that would be dropped");
         return Err(Refusal::new(
-            "address-in-use",
+            RefusalId::AddressInUse,
             what,
             "first: etcdha apiserver repoint",
         ));
@@ -199,7 +199,7 @@ fn at_risk(observed: &Observed, name: &str, risk: QuorumRisk) -> Refusal {
         _ => format!("writes stop while {name} restarts, because fewer than three members vote"),
     };
     let fix = "accept that for the duration of a restart with --allow-quorum-risk, or grow to five members first";
-    Refusal::new("quorum-at-risk", what, fix)
+    Refusal::new(RefusalId::QuorumAtRisk, what, fix)
 }
 
 /// The step that updates the peer URL in the member list, or `None` if it is up to date.
@@ -235,7 +235,7 @@ fn check<'o>(member: &MemberSpec, observed: &'o Observed) -> Result<&'o MemberVi
     let Some(listed) = &observed.listed else {
         let what = format!("no member is at an address of {name}");
         let fix = "keep its old address in the cluster file until this is done: extraAddresses";
-        return Err(Refusal::new("unknown-member", what, fix));
+        return Err(Refusal::new(RefusalId::UnknownMember, what, fix));
     };
     if listed.info.is_learner {
         let what = match fault_of(&observed.view, UPDATE_PROMOTES) {
@@ -243,7 +243,7 @@ fn check<'o>(member: &MemberSpec, observed: &'o Observed) -> Result<&'o MemberVi
             None => format!("{name} is a learner, so its addition is not finished"),
         };
         return Err(Refusal::new(
-            "member-is-learner",
+            RefusalId::MemberIsLearner,
             what,
             "etcdha member promote first",
         ));
@@ -257,7 +257,7 @@ fn check<'o>(member: &MemberSpec, observed: &'o Observed) -> Result<&'o MemberVi
     if let Some((unhealthy, why)) = unhealthy {
         let what = format!("{unhealthy} is not healthy ({why}), and {name} has to restart");
         let fix = "repair it first; with another member down, writes would stop";
-        return Err(Refusal::new("member-unhealthy", what, fix));
+        return Err(Refusal::new(RefusalId::MemberUnhealthy, what, fix));
     }
     Ok(listed)
 }

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 
 use etcdha_host::Host;
-use etcdha_model::{ClusterSpec, MemberSpec};
+use etcdha_model::{ClusterSpec, MemberSpec, RefusalId};
 
 use super::claims::{Claim, ClaimMatch, Source, is_distinct, same_name};
 use crate::Refusal;
@@ -159,7 +159,7 @@ impl IdentityCheck<'_> {
         } else {
             format!("{}{stale}", self.connect_advice())
         };
-        Refusal::new("host-is-another", what, fix)
+        Refusal::new(RefusalId::HostIsAnother, what, fix)
     }
 
     /// The name is right and the address is not: another cluster's host, or one that has moved.
@@ -174,7 +174,7 @@ impl IdentityCheck<'_> {
             "correct the address of {name} in the cluster file; if this machine is {name} and its address \
              has changed, say so: root: / at {name} (--member-root {name}=/)"
         );
-        Refusal::new("host-is-another", what, fix)
+        Refusal::new(RefusalId::HostIsAnother, what, fix)
     }
 
     fn unverified_refusal(&self) -> Refusal {
@@ -193,7 +193,7 @@ impl IdentityCheck<'_> {
             "{}; if it is {name} after all: --member-root {name}=/",
             self.connect_advice()
         );
-        Refusal::new("host-unproven", what, fix)
+        Refusal::new(RefusalId::HostUnproven, what, fix)
     }
 
     fn connect_advice(&self) -> String {

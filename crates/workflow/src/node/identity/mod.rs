@@ -17,23 +17,14 @@ use std::path::Path;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{Host, files, machine, parallel_map, stat};
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId};
 
 use crate::{Cluster, Refusal};
-
-/// Ids of the refusals.
-#[cfg(test)]
-pub(crate) const REFUSALS: [&str; 4] = [
-    "host-root-missing",
-    "host-is-another",
-    "host-unproven",
-    "hosts-share-root",
-];
 
 /// Ensures that each member's host is that member, and that no two are the same machine.
 ///
 /// # Errors
-/// A [`Refusal`] with one of `REFUSALS`.
+/// A [`Refusal`]: `host-root-missing`, `host-is-another`, `host-unproven` or `hosts-share-root`.
 pub fn ensure<'m>(
     spec: &Cluster,
     members: impl IntoIterator<Item = &'m MemberSpec>,
@@ -154,7 +145,7 @@ impl PartialEq for RootId {
 fn ensure_accessible(member: &MemberSpec, host: &Host) -> Result<(), Refusal> {
     if let Some(error) = host.login_error() {
         let what = format!("{}: {}", member.name, error.what);
-        return Err(Refusal::new("host-root-missing", what, &error.fix));
+        return Err(Refusal::new(RefusalId::HostRootMissing, what, &error.fix));
     }
     let Host::Mounted(root) = host else {
         return Ok(());
@@ -193,14 +184,14 @@ fn unreadable_refusal(member: &MemberSpec, error: &FileError) -> Refusal {
     let name = &member.name;
     let what = format!("{name}: {error}: {}", error.source);
     let fix = format!("restore the access to {name}, then run this again");
-    Refusal::new("host-root-missing", what, fix)
+    Refusal::new(RefusalId::HostRootMissing, what, fix)
 }
 
 fn missing_root_refusal(member: &MemberSpec, root: &Path, why: &str) -> Refusal {
     let name = &member.name;
     let what = format!("{name}: its root directory {} {why}", root.display());
     let fix = format!("mount the root directory of {name} there");
-    Refusal::new("host-root-missing", what, fix)
+    Refusal::new(RefusalId::HostRootMissing, what, fix)
 }
 
 fn ensure_distinct(hosts: &[(&MemberSpec, Host)]) -> Result<(), Refusal> {
@@ -229,5 +220,5 @@ fn shared_root_refusal([first, second]: [&MemberSpec; 2], hosts: [&Host; 2]) -> 
     };
     let fix = "say how to reach each host: ssh: HOST or root: DIR at each member; or name \
                only the member that is this machine";
-    Refusal::new("hosts-share-root", what, fix)
+    Refusal::new(RefusalId::HostsShareRoot, what, fix)
 }

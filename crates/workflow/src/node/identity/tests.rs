@@ -71,7 +71,7 @@ fn mounted(host_name: Option<&str>, claims: Vec<Claim>) -> HostFacts {
 
 fn verdict(spec: &ClusterSpec, facts: &HostFacts) -> &'static str {
     let member = spec.member(&"m2".parse().unwrap()).unwrap();
-    evaluate(spec, member, facts).map_or_else(|refusal| refusal.id, |()| "m2")
+    evaluate(spec, member, facts).map_or_else(|refusal| refusal.id.as_str(), |()| "m2")
 }
 
 const ANOTHER: &str = "host-is-another";
@@ -268,7 +268,7 @@ fn a_host_without_a_connection_is_not_taken_for_blank() {
     let member = spec.member(&"m2".parse().unwrap()).unwrap();
     assert!(observe(&spec, member, spec.host(member)).is_err());
     let refusal = super::ensure(&spec, [member]).unwrap_err();
-    assert_eq!(refusal.id, "host-root-missing");
+    assert_eq!(refusal.id.as_str(), "host-root-missing");
 }
 
 #[test]
@@ -330,7 +330,7 @@ fn two_names_are_never_one_machine() {
     let id = |first: Option<&Path>, second: Option<&Path>| {
         let (first, second) = (member("m1", first), member("m2", second));
         let hosts = [&first, &second].map(|member| (member, Host::at(member.root())));
-        super::ensure_distinct(&hosts).map_err(|refusal| refusal.id)
+        super::ensure_distinct(&hosts).map_err(|refusal| refusal.id.as_str())
     };
     let missing = dir.path().join("m9");
     assert_eq!(id(Some(&root), Some(&missing)), Ok(()));
@@ -394,12 +394,4 @@ fn data_may_record_a_former_address_of_its_member() {
         ANOTHER,
         "nothing else says that it is m2"
     );
-}
-
-#[test]
-fn every_refusal_is_documented() {
-    let page = include_str!("../../../../../docs/refusals.md");
-    for id in super::REFUSALS {
-        assert!(page.contains(&format!("| `{id}` |")), "{id}");
-    }
 }

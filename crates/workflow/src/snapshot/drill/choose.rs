@@ -1,7 +1,7 @@
 //! Selects the snapshot to drill.
 
 use etcdha_clients::s3::S3Access;
-use etcdha_model::SnapshotLocation;
+use etcdha_model::{RefusalId, SnapshotLocation};
 use jiff::Timestamp;
 
 use crate::Refusal;
@@ -31,12 +31,12 @@ pub async fn choose(
     let Some(stored) = newest_at(source, store, now).await? else {
         let what = format!("{source} holds no snapshot (*.db)");
         let fix = "save one: etcdha snapshot save DIR; or name another directory";
-        return Err(Refusal::new("no-snapshot", what, fix).into());
+        return Err(Refusal::new(RefusalId::NoSnapshot, what, fix).into());
     };
     if let State::Damaged(why) = &stored.state {
         let what = format!("{}: {why}", stored.location);
         let fix = "save another one now; etcdha snapshot verify shows all that is wrong";
-        return Err(Refusal::new("snapshot-damaged", what, fix).into());
+        return Err(Refusal::new(RefusalId::SnapshotDamaged, what, fix).into());
     }
     Ok(stored)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use etcdha_formats::datadir::wal::SEGMENT_BYTES;
 use etcdha_formats::snapshot::restore::SnapshotSummary;
-use etcdha_model::{EtcdVersion, bytes as size};
+use etcdha_model::{EtcdVersion, RefusalId, bytes as size};
 use etcdha_plan::RestoreDataDir;
 
 use super::observe::Observed;
@@ -90,7 +90,7 @@ pub fn plan(
             size(needed_bytes)
         );
         let fix = "free up space, or name another directory: --scratch DIR";
-        return Err(Refusal::new("disk-space", what, fix));
+        return Err(Refusal::new(RefusalId::DiskSpace, what, fix));
     }
     Ok(DrillPlan {
         sha256: snapshot.sha256,
@@ -112,8 +112,8 @@ pub fn plan(
 /// Replaces the advice of a restore, whose override flags would defeat the purpose of a drill.
 fn with_drill_advice(refusal: Refusal) -> Refusal {
     let fix = match refusal.id {
-        "snapshot-newer" => "name an etcd of the snapshot's release: --etcd PATH",
-        "digest-missing" | "digest-mismatch" | "snapshot-damaged" => {
+        RefusalId::SnapshotNewer => "name an etcd of the snapshot's release: --etcd PATH",
+        RefusalId::DigestMissing | RefusalId::DigestMismatch | RefusalId::SnapshotDamaged => {
             "save another one now; etcdha snapshot verify shows all that is wrong"
         }
         _ => return refusal,
@@ -138,7 +138,7 @@ fn check_matches_record(
         stored.location, record.sha256, snapshot.sha256
     );
     let fix = "find the file that matches the record, or save another snapshot";
-    Err(Refusal::new("snapshot-damaged", what, fix))
+    Err(Refusal::new(RefusalId::SnapshotDamaged, what, fix))
 }
 
 /// The minor release that wrote the snapshot, and its version string.
@@ -167,7 +167,11 @@ fn check_release(
     };
     if version.minor() < (major, minor) {
         let what = format!("the snapshot is of etcd {text}, and etcd {version} is to run on it");
-        return Err(with_drill_advice(Refusal::new("snapshot-newer", what, "")));
+        return Err(with_drill_advice(Refusal::new(
+            RefusalId::SnapshotNewer,
+            what,
+            "",
+        )));
     }
     if version.minor() <= (major, minor.saturating_add(1)) {
         return Ok(());
@@ -180,7 +184,7 @@ fn check_release(
         "name an etcd {major}.{minor} or {major}.{}: --etcd PATH",
         minor + 1
     );
-    Err(Refusal::new("etcd-too-new", what, fix))
+    Err(Refusal::new(RefusalId::EtcdTooNew, what, fix))
 }
 
 fn warnings(
@@ -321,7 +325,7 @@ mod tests {
             file: Arc::new(File::open("/dev/null").unwrap()),
             layers: Vec::new(),
         };
-        plan(&request, stored(), source, program, observed).map_err(|refusal| refusal.id)
+        plan(&request, stored(), source, program, observed).map_err(|refusal| refusal.id.as_str())
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use etcdha_host::process::{CapturedOutput, find_in_path, run_captured};
-use etcdha_model::EtcdVersion;
+use etcdha_model::{EtcdVersion, RefusalId};
 
 use crate::Refusal;
 
@@ -39,7 +39,7 @@ pub fn find_program(named: Option<&Path>, search: Option<&OsStr>) -> Result<Etcd
         Some(path) => existing(path)?,
         None => find_in_path("etcd", search).ok_or_else(|| {
             Refusal::new(
-                "etcd-missing",
+                RefusalId::EtcdMissing,
                 "no directory of PATH holds etcd",
                 INSTALL_ADVICE,
             )
@@ -56,7 +56,7 @@ pub fn find_program(named: Option<&Path>, search: Option<&OsStr>) -> Result<Etcd
 /// Makes the path absolute, because etcd is started in another directory, and checks that it
 /// exists.
 fn existing(path: &Path) -> Result<PathBuf, Refusal> {
-    let missing = |what: String| Refusal::new("etcd-missing", what, INSTALL_ADVICE);
+    let missing = |what: String| Refusal::new(RefusalId::EtcdMissing, what, INSTALL_ADVICE);
     let path = std::path::absolute(path)
         .map_err(|error| missing(format!("--etcd {}: {error}", path.display())))?;
     if path.is_file() {
@@ -68,7 +68,7 @@ fn existing(path: &Path) -> Result<PathBuf, Refusal> {
 
 fn not_etcd(path: &Path, why: &str) -> Refusal {
     let what = format!("{} is not an etcd that can be run: {why}", path.display());
-    Refusal::new("not-etcd", what, INSTALL_ADVICE)
+    Refusal::new(RefusalId::NotEtcd, what, INSTALL_ADVICE)
 }
 
 fn version_of(output: &CapturedOutput) -> Result<EtcdVersion, String> {

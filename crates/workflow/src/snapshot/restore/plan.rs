@@ -1,7 +1,7 @@
 //! Whether and how a member is restored. Pure: facts in, plan or refusal out.
 
 use etcdha_formats::datadir::wal::SEGMENT_BYTES;
-use etcdha_model::{ClusterId, EtcdVersion, MemberId, bytes as size};
+use etcdha_model::{ClusterId, EtcdVersion, MemberId, RefusalId, bytes as size};
 use etcdha_plan::{Action, Context, OwnerIds, Plan, RestoreDataDir, Step, StepError, TargetDir};
 
 use super::observe::{Digest, Observed, ObservedDir, ObservedSnapshot, Occupancy};
@@ -97,7 +97,7 @@ fn trusted<'a>(
     let file = request.snapshot.display();
     let snapshot = observed.snapshot.as_ref().map_err(|why| {
         let fix = "use another snapshot, or the data directory of a running member";
-        Refusal::new("snapshot-damaged", format!("{file}: {why}"), fix)
+        Refusal::new(RefusalId::SnapshotDamaged, format!("{file}: {why}"), fix)
     })?;
     if request.skip_hash_check {
         return Ok(snapshot);
@@ -110,7 +110,7 @@ fn trusted<'a>(
                 snapshot.sha256
             );
             let fix = "use another snapshot; --skip-hash-check takes this one as it is";
-            Err(Refusal::new("digest-mismatch", what, fix))
+            Err(Refusal::new(RefusalId::DigestMismatch, what, fix))
         }
         Digest::Missing => {
             let what = format!(
@@ -121,13 +121,13 @@ fn trusted<'a>(
                 "{COPY_INSTEAD}; --skip-hash-check takes a copy of member/snap/db as it is, without the last writes \
                  that are in its log alone"
             );
-            Err(Refusal::new("digest-missing", what, fix))
+            Err(Refusal::new(RefusalId::DigestMissing, what, fix))
         }
         Digest::Unknown { bytes } => {
             let what =
                 format!("{file}: {bytes} bytes follow the pages, and are not a 32-byte digest");
             let fix = "copy the snapshot again; --skip-hash-check takes this one as it is";
-            Err(Refusal::new("digest-missing", what, fix))
+            Err(Refusal::new(RefusalId::DigestMissing, what, fix))
         }
     }
 }
@@ -149,12 +149,12 @@ fn check_version(request: &RestoreRequest, snapshot: &ObservedSnapshot) -> Resul
         Some((minor, text)) if minor > target.minor() => {
             let what = format!("the snapshot is of etcd {text}, and etcd {target} is to run on it");
             let fix = "run the newer etcd; --allow-newer restores anyway";
-            Err(Refusal::new("snapshot-newer", what, fix))
+            Err(Refusal::new(RefusalId::SnapshotNewer, what, fix))
         }
         _ => target.too_new().map_or(Ok(()), |too_new| {
             let what = format!("{too_new}, and may not start from the files that it writes");
             let fix = "upgrade etcdha; or, if etcdha snapshot drill passes with that etcd, add --allow-newer";
-            Err(Refusal::new("version-mismatch", what, fix))
+            Err(Refusal::new(RefusalId::VersionMismatch, what, fix))
         }),
     }
 }
@@ -179,7 +179,7 @@ fn first_revision(
                 i64::MAX
             );
             Err(Refusal::new(
-                "revision-overflow",
+                RefusalId::RevisionOverflow,
                 what,
                 format!("bump by {check_free_space} at most; 1000000000 is plenty"),
             ))
@@ -193,7 +193,7 @@ fn owner(request: &RestoreRequest, observed: &Observed) -> Result<Option<OwnerId
     let owner = observed.owner.as_ref().map_err(|who| {
         let what = format!("{name} has no {who}");
         Refusal::new(
-            "user-unknown",
+            RefusalId::UserUnknown,
             what,
             "make it there first, or name another: --owner USER[:GROUP]",
         )
@@ -216,7 +216,7 @@ fn owner(request: &RestoreRequest, observed: &Observed) -> Result<Option<OwnerId
     }
     let what = format!("only root may change the owner of files to {uid}:{gid}");
     Err(Refusal::new(
-        "owner-needs-root",
+        RefusalId::OwnerNeedsRoot,
         what,
         "run it as root, or as that user",
     ))
@@ -232,7 +232,7 @@ fn ensure_empty(dir: &ObservedDir, what: &str, flag: &str) -> Result<(), Refusal
     let what = format!("the {what} {path} holds {holds}");
     let fix =
         format!("stop etcd and move it away: mv {path} {path}.old; or name another: {flag} DIR");
-    Err(Refusal::new("data-dir-occupied", what, fix))
+    Err(Refusal::new(RefusalId::DataDirOccupied, what, fix))
 }
 
 /// Refuses if there is not enough free space for the new files.
@@ -255,7 +255,7 @@ pub(crate) fn check_free_space(
                 size(bytes)
             );
             return Err(Refusal::new(
-                "disk-space",
+                RefusalId::DiskSpace,
                 what,
                 "free up space, or name another directory",
             ));

@@ -67,7 +67,7 @@ fn observed() -> Observed {
 }
 
 fn id(request: &RestoreRequest, observed: &Observed) -> &'static str {
-    plan(request, observed).unwrap_err().id
+    plan(request, observed).unwrap_err().id.as_str()
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use etcdha_clients::etcd::{ClusterView, MemberView};
-use etcdha_model::{ClientUrl, MemberId};
+use etcdha_model::{ClientUrl, MemberId, RefusalId};
 
 use crate::Refusal;
 use crate::member::health::ensure_user_is_accepted;
@@ -64,7 +64,7 @@ pub(super) fn pinned(
         None => {
             ensure_user_is_accepted(view)?;
             Err(Refusal::new(
-                "no-healthy-member",
+                RefusalId::NoHealthyMember,
                 format!(
                     "the member {member} at {endpoint} is not a healthy voting member of this cluster"
                 ),
@@ -109,7 +109,7 @@ fn no_candidate(view: &ClusterView) -> Refusal {
         })
         .collect();
     Refusal::new(
-        "no-healthy-member",
+        RefusalId::NoHealthyMember,
         format!(
             "no voting member can provide a snapshot: {}",
             why.join("; ")
@@ -200,7 +200,10 @@ mod tests {
         let mut alone = member(2, 90, true);
         alone.read = Err("no leader".into());
         let mut view = view(vec![member(1, 90, false), alone]);
-        assert_eq!(candidates(&view).unwrap_err().id, "no-healthy-member");
+        assert_eq!(
+            candidates(&view).unwrap_err().id.as_str(),
+            "no-healthy-member"
+        );
         view.has_quorum = false;
         assert_eq!(names(&candidates(&view).unwrap()), ["m2"]);
     }
@@ -213,7 +216,7 @@ mod tests {
         assert_eq!(found[0].endpoint, loopback);
         for other in [2, 7] {
             let refusal = pinned(&view, &loopback, MemberId(other)).unwrap_err();
-            assert_eq!(refusal.id, "no-healthy-member");
+            assert_eq!(refusal.id.as_str(), "no-healthy-member");
         }
     }
 }

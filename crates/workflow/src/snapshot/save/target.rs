@@ -2,7 +2,7 @@
 
 use etcdha_clients::etcd::ClusterView;
 use etcdha_formats::snapshot::packing::PackOptions;
-use etcdha_model::{SnapshotLocation, bytes};
+use etcdha_model::{RefusalId, SnapshotLocation, bytes};
 
 use super::choose::{self, Candidate};
 use super::fetch::SpoolAt;
@@ -43,7 +43,7 @@ pub struct SavePlan {
 pub fn plan(request: &SaveRequest, observed: Observed) -> Result<SavePlan, Refusal> {
     if let Some(taken) = observed.destinations.iter().find(|found| found.is_taken) {
         return Err(Refusal::new(
-            "file-exists",
+            RefusalId::FileExists,
             format!("{} already exists", taken.location),
             "name another file, or a directory: etcdha then makes a name with the time",
         ));
@@ -73,7 +73,7 @@ pub fn plan(request: &SaveRequest, observed: Observed) -> Result<SavePlan, Refus
     if needed > observed.free_bytes {
         let (needed, free) = (bytes(needed), bytes(observed.free_bytes));
         return Err(Refusal::new(
-            "disk-space",
+            RefusalId::DiskSpace,
             format!(
                 "{} has {free} free, and the snapshot needs up to {needed}",
                 observed.spool_dir.display()

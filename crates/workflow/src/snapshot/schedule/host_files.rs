@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::stat;
-use etcdha_model::{ClusterSpec, Sha256};
+use etcdha_model::{ClusterSpec, RefusalId, Sha256};
 use etcdha_plan::CopySecret;
 use zeroize::Zeroizing;
 
@@ -128,5 +128,5 @@ impl<'a> HostFiles<'a> {
 }
 
 fn refused(what: String, fix: &str) -> HostFilesError {
-    HostFilesError::Refused(Refusal::new("schedule-file-missing", what, fix))
+    HostFilesError::Refused(Refusal::new(RefusalId::ScheduleFileMissing, what, fix))
 }

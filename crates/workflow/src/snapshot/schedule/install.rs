@@ -12,6 +12,7 @@ use etcdha_host::node::Node;
 use etcdha_manifest::snapshot_job::{
     SnapshotJob, SnapshotJobError, is_ours, render_cron_job, render_static_pod, render_units,
 };
+use etcdha_model::RefusalId;
 use etcdha_plan::{
     Action, CopySecret, FileExpectation, FirstSnapshot, Plan, RemoveFile, SetService, Step, Target,
     WriteFile,
@@ -250,7 +251,7 @@ fn set_timer(runs: bool) -> Action {
 
 fn foreign(path: &HostPath) -> Refusal {
     Refusal::new(
-        "file-exists",
+        RefusalId::FileExists,
         format!("{path} already exists, and was not written by etcdha"),
         "move it away, or name another directory: --dir DIR",
     )

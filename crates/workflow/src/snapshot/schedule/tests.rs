@@ -203,8 +203,7 @@ fn a_file_is_copied_only_to_a_host_that_lacks_it_and_stays_out_of_the_plan() {
     let Err(HostFilesError::Refused(refusal)) = provide() else {
         panic!("nobody has the file");
     };
-    let known = include_str!("../../../../../docs/refusals.md");
-    assert!(known.contains(&format!("| `{}` |", refusal.id)));
+    assert_eq!(refusal.id.as_str(), "schedule-file-missing");
 
     put(&named);
     let (copy, steps) = provide().unwrap();

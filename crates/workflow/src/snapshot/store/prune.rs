@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use etcdha_formats::snapshot::{Reason, Retention};
-use etcdha_model::{SnapshotLocation, counted};
+use etcdha_model::{RefusalId, SnapshotLocation, counted};
 use etcdha_plan::{Action, Plan, RemoveSnapshot, RemoveUpload, Step, Target};
 use jiff::{SignedDuration, Timestamp};
 
@@ -56,7 +56,7 @@ pub async fn plan(
 ) -> Result<Pruning, Refusal> {
     if request.retention.is_empty() {
         return Err(Refusal::new(
-            "nothing-to-keep",
+            RefusalId::NothingToKeep,
             "no rule says what to keep, so every snapshot would be removed",
             "say how many to keep: --keep-last 7 --keep-daily 14 --keep-weekly 8",
         ));
@@ -355,7 +355,8 @@ mod tests {
         assert_eq!(
             block_on(plan(&request(), found, async |_: &StoredSnapshot| true))
                 .unwrap_err()
-                .id,
+                .id
+                .as_str(),
             "nothing-to-keep"
         );
     }

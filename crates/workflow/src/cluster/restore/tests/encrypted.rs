@@ -43,7 +43,7 @@ fn values_that_the_configuration_can_not_read_are_refused() {
         let refusal = plan(&request(), &holding(directory, key)).err();
         let expected = is_refused.then_some("encryption-key-missing");
         assert_eq!(
-            refusal.map(|refusal| refusal.id),
+            refusal.map(|refusal| refusal.id.as_str()),
             expected,
             "{directory} {key:?}"
         );

@@ -227,7 +227,7 @@ fn refusal(mutate: fn(&mut MemberAddRequest, &mut Observed)) -> Option<Refusal> 
 fn every_refusal_has_its_id_and_a_fix() {
     for (number, (id, mutate)) in CASES.iter().enumerate() {
         let refusal = refusal(*mutate);
-        let found = refusal.as_ref().map(|refusal| refusal.id);
+        let found = refusal.as_ref().map(|refusal| refusal.id.as_str());
         assert_eq!(found, Some(*id), "case {number}: {refusal:?}");
         let refusal = refusal.unwrap();
         assert!(!refusal.what.is_empty() && !refusal.fix.is_empty());
@@ -236,16 +236,11 @@ fn every_refusal_has_its_id_and_a_fix() {
 }
 
 #[test]
-fn list_cases_and_documentation_name_the_same_ids() {
+fn every_listed_refusal_has_a_case() {
     let listed: BTreeSet<_> = REFUSALS.into();
     assert_eq!(listed.len(), REFUSALS.len());
     let tested: BTreeSet<_> = CASES.iter().map(|(id, _)| *id).collect();
     assert_eq!(tested, listed, "each has a case");
-    let document = include_str!("../../../../../../docs/refusals.md");
-    for id in REFUSALS {
-        let row = format!("| `{id}` | ");
-        assert_eq!(document.matches(&row).count(), 1, "{id}");
-    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use etcdha_host::{probe, systemd};
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{Endpoint, Host, MemberId, MemberSpec, NodeName};
+use etcdha_model::{Endpoint, Host, MemberId, MemberSpec, NodeName, RefusalId};
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::LeafIssue;
 
@@ -199,7 +199,7 @@ async fn find_move(
         let fix = format!(
             "write its present address into the cluster file: ip address on {name} shows it"
         );
-        return Err(Refusal::new("host-unreachable", what, fix).into());
+        return Err(Refusal::new(RefusalId::HostUnreachable, what, fix).into());
     }
     if spec.etcd_members().count() > 1 {
         ensure_restart_keeps_members(name, &setup, &FlagChanges::new())?;

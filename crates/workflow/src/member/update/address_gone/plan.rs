@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcdha_manifest::another_attempt;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ApiserverUrl, Endpoint, Host, Sha256, hex, replace_word};
+use etcdha_model::{ApiserverUrl, Endpoint, Host, RefusalId, Sha256, hex, replace_word};
 use etcdha_plan::{
     Action, ApiClient, CredentialFiles, FileExpectation, KUBELET_CONF, MakeLeaves, Plan,
     RemoveFile, ReplaceAddress, SetServer, SetService, StartService, Step, Target, UpdateMember,
@@ -102,7 +102,7 @@ fn check(request: &MemberUpdateRequest, observed: &Observed, moved: &Move) -> Re
             heir.name
         );
         return Err(Refusal::new(
-            "address-in-use",
+            RefusalId::AddressInUse,
             what,
             format!("give {} an address that no member had", heir.name),
         ));
@@ -114,7 +114,7 @@ fn check(request: &MemberUpdateRequest, observed: &Observed, moved: &Move) -> Re
     let replace = format!("etcdha member replace {name}");
     match view.members.iter().find(|it| it.info.id == moved.id) {
         None => Err(Refusal::new(
-            "unknown-member",
+            RefusalId::UnknownMember,
             format!(
                 "the data on {name} is that of {}, which the cluster does not list",
                 moved.id
@@ -122,7 +122,7 @@ fn check(request: &MemberUpdateRequest, observed: &Observed, moved: &Move) -> Re
             replace,
         )),
         Some(listed) if listed.info.is_learner => Err(Refusal::new(
-            "member-is-learner",
+            RefusalId::MemberIsLearner,
             format!("{name} is a learner, so its addition is not finished"),
             replace,
         )),
@@ -416,7 +416,7 @@ fn by_hand(node: &NodeFiles, file: &ServiceFile, why: &str) -> Refusal {
         node.member.name
     );
     Refusal::new(
-        "update-by-hand",
+        RefusalId::UpdateByHand,
         what,
         "correct that file, and run this again",
     )
