@@ -12,7 +12,7 @@ use etcdha_plan::{Plan, PlanPhase};
 
 use super::{ApplyRequest, order};
 use crate::apiserver::repoint::plan_incomplete;
-use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::matching::is_listed_as;
 use crate::cluster::release_notes::releases;
 use crate::maintenance::release::{self, ReleaseRequest};
 use crate::maintenance::restart::{declared_changes, describe, plan_settings};

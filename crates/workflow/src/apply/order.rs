@@ -9,7 +9,7 @@ use super::facts::{AbsentFacts, AbsentHost, Facts, NodeFacts};
 use super::{ApplyRequest, Stage, absent, clients};
 use crate::Cluster;
 use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection};
-use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::matching::{MatchBy, is_listed_as};
 use crate::member::add::{MemberAddRequest, is_restart_due};
 use crate::member::phases::Phase;
 use crate::member::remove::MemberRemoveRequest;
@@ -106,11 +106,7 @@ fn listed<'v>(
     request: &ApplyRequest,
     absent: &AbsentFacts,
 ) -> Option<&'v MemberView> {
-    let (member, url) = (&absent.member, request.spec.peer_url(&absent.member));
-    view.members.iter().find(|it| {
-        let is_named = it.info.name == member.etcd_name() || !it.info.has_started();
-        is_named && it.info.peer_urls.contains(&url)
-    })
+    MatchBy::PeerUrlAndName.find(&request.spec, &absent.member, &view.members)
 }
 
 /// A removal touches no host that its cluster file does not name.

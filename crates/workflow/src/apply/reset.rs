@@ -19,7 +19,7 @@ use super::still_used::{self, Servers};
 use super::{ApplyRequest, absent, check_hosts, observe, order, preflight, stage, wipe};
 use crate::certs::last_copies::keeping_last_copies;
 use crate::cluster::access::{AccessError, cluster_access, rejected_by};
-use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::matching::is_listed_as;
 use crate::member::expected::Expected;
 use crate::member::health::ensure_user_is_accepted;
 use crate::member::phases::MemberChange;

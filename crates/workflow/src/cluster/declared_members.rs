@@ -1,9 +1,10 @@
 //! Compares the members in the cluster file with those that the cluster lists: which are missing on
 //! either side, and which belong to another cluster. Pure.
 
-use etcdha_clients::etcd::{ClusterView, MemberView};
+use etcdha_clients::etcd::ClusterView;
 use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, MemberSpec, Revision};
 
+use super::matching::is_listed_as;
 use super::second_cluster::Stray;
 use super::status::MemberRow;
 
@@ -29,13 +30,6 @@ pub struct OtherMembers {
     pub endpoints: Vec<ClientUrl>,
     /// Its revision.
     pub revision: Option<Revision>,
-}
-
-/// True if both are the same member. Matches by peer URL, or by name in case the host is spelled
-/// differently.
-pub(crate) fn is_listed_as(spec: &ClusterSpec, member: &MemberSpec, listed: &MemberView) -> bool {
-    let info = &listed.info;
-    info.peer_urls.contains(&spec.peer_url(member)) || info.name == member.etcd_name()
 }
 
 impl MemberDiff {

@@ -5,6 +5,7 @@ pub mod declared_members;
 pub mod diagnose;
 pub(crate) mod hosts;
 pub mod inspect;
+pub(crate) mod matching;
 pub mod overview;
 pub mod recover;
 pub(crate) mod release_notes;

@@ -5,7 +5,7 @@ use etcdha_clients::etcd::{
 };
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName};
 
-use super::declared_members::is_listed_as;
+use super::matching::is_listed_as;
 use crate::member::pending_removals::PendingRemovals;
 
 /// Why a host runs a second cluster.

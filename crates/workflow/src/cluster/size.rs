@@ -8,6 +8,7 @@ use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted};
 
 use crate::ObserveError;
 use crate::Refusal;
+use crate::cluster::matching::MatchBy;
 use crate::member::add::{MemberAddRequest, is_restart_due};
 use crate::member::pending_removals::PendingRemovals;
 use crate::member::phases::{MemberChange, Phase};
@@ -29,10 +30,7 @@ pub async fn grow(
     let mut names = joining(spec, &view, size)?;
     if names.is_empty() && is_restart_due(spec, &view, &add.existing.receipts, &add.backup_dir) {
         // Adding a member that already votes only performs the pending restarts.
-        let votes = |node: &&MemberSpec| {
-            let url = spec.peer_url(node);
-            view.voters().any(|it| it.info.peer_urls.contains(&url))
-        };
+        let votes = |node: &&MemberSpec| MatchBy::PeerUrl.find(spec, node, view.voters()).is_some();
         names.extend(spec.staying_members().find(votes).map(|it| it.name.clone()));
     }
     if names.is_empty() {
@@ -81,16 +79,14 @@ pub(crate) fn joining(
     size: usize,
 ) -> Result<Vec<NodeName>, Refusal> {
     let missing = size.saturating_sub(view.voters().count());
-    let is_voter = |member: &&MemberSpec| {
-        let url = spec.peer_url(member);
-        view.voters().any(|it| it.info.peer_urls.contains(&url))
-    };
+    let is_voter =
+        |member: &&MemberSpec| MatchBy::PeerUrl.find(spec, member, view.voters()).is_some();
     let mut candidates: Vec<_> = spec.staying_members().filter(|it| !is_voter(it)).collect();
     // An existing learner goes first: etcd does not accept a second one.
     candidates.sort_by_key(|member| {
-        let url = spec.peer_url(member);
-        let mut learners = view.learners();
-        !learners.any(|it| it.info.peer_urls.contains(&url))
+        MatchBy::PeerUrl
+            .find(spec, member, view.learners())
+            .is_none()
     });
     if candidates.len() < missing {
         let what = format!(
@@ -109,10 +105,8 @@ pub(crate) fn joining(
 /// long as possible.
 pub(crate) fn leaving(spec: &ClusterSpec, view: &ClusterView, size: usize) -> Vec<String> {
     let leader = view.leader().map(|member| member.info.id);
-    let is_at = |node: &MemberSpec, member: &MemberView| {
-        let url = spec.peer_url(node);
-        member.info.peer_urls.contains(&url)
-    };
+    let is_at =
+        |node: &MemberSpec, member: &MemberView| MatchBy::PeerUrl.matches(spec, node, &member.info);
     let mut voters: Vec<_> = view.voters().collect();
     let surplus = voters.len().saturating_sub(size);
     voters.sort_by_key(|member| {

@@ -17,7 +17,7 @@ use super::RollingRequest;
 use super::rolling::unhealthy;
 use crate::apiserver::serving::{self, Apiserver};
 use crate::certs::lifetime::rotation_file;
-use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::matching::is_listed_as;
 use crate::frontend::files::installed;
 use crate::frontend::local::servers;
 use crate::member::drift::changed_since_start;

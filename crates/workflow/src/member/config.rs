@@ -17,7 +17,7 @@ use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, RefusalId};
 use etcdha_plan::{FileExpectation, WriteFile};
 
 use crate::Cluster;
-use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::matching::is_listed_as;
 use crate::cluster::restore::{EtcdPod, EtcdUnit, FoundEtcd, find_etcd_pod, find_etcd_unit};
 use crate::node::etcd_setup::EtcdSetup;
 use crate::{Refusal, node};

@@ -18,7 +18,7 @@ use etcdha_plan::{
 };
 
 use crate::apiserver::api::Api;
-use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::matching::is_listed_as;
 use crate::{Cluster, Refusal};
 
 /// The members' state in Kubernetes; empty if there is no kubeconfig.

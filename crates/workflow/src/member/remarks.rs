@@ -6,7 +6,7 @@ use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClusterSpec, MemberId, Role};
 
 use super::kubernetes_view::KubernetesView;
-use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::matching::is_listed_as;
 use crate::cluster::status::ClusterStatus;
 
 /// What is unusual about a member.

@@ -14,6 +14,7 @@ use super::phases::{MemberChange, Phase};
 use super::remove::MemberRemoveRequest;
 use crate::ObserveError;
 use crate::Refusal;
+use crate::cluster::matching::MatchBy;
 use crate::cluster::second_cluster;
 
 /// The command's name in plans and receipts.
@@ -75,11 +76,7 @@ pub(crate) fn choose_strategy(
 ) -> Result<ReplaceStrategy, Refusal> {
     let quorum_status = require_quorum(view)?;
     check_can_join(spec, new, view)?;
-    let at = |node: &MemberSpec| {
-        let url = spec.peer_url(node);
-        let mut members = view.members.iter();
-        members.find(|member| member.info.peer_urls.contains(&url))
-    };
+    let at = |node: &MemberSpec| MatchBy::PeerUrl.find(spec, node, &view.members);
     // If the cluster file has given its name to another host, only its ID identifies it.
     let namesake = || {
         let mut members = view.members.iter();

@@ -10,17 +10,16 @@ use etcdha_plan::{
 use super::health::require_quorum;
 use super::kubernetes_view::KubernetesView;
 use crate::Refusal;
-use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::matching::{MatchBy, is_listed_as};
 
 /// Finds a listed member by its node's name in the cluster file (through the peer URL), or by its
 /// etcd name or ID.
 pub fn listed<'v>(spec: &ClusterSpec, view: &'v ClusterView, who: &str) -> Option<&'v MemberView> {
     let mut nodes = spec.etcd_members();
     let node = nodes.find(|node| node.name.as_str() == who);
-    let url = node.map(|node| spec.peer_url(node));
     let mut members = view.members.iter();
-    members.find(|member| match &url {
-        Some(url) => member.info.peer_urls.contains(url),
+    members.find(|member| match node {
+        Some(node) => MatchBy::PeerUrl.matches(spec, node, &member.info),
         None => member.info.name == who || member.info.id.to_string() == who,
     })
 }

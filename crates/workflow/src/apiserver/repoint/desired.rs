@@ -11,6 +11,7 @@ use etcdha_pki::CertificateKind;
 use super::{RepointRequest, ServerSelection};
 use crate::Refusal;
 use crate::apiserver::nodes::ApiserverManifest;
+use crate::cluster::matching::MatchBy;
 use crate::node::files::{ca_in, pair_in};
 
 /// Returns the node's manifest, edited to use the requested etcd servers and the TLS `files`.
@@ -114,10 +115,9 @@ fn voters<'a>(
 
 /// True if the member votes.
 pub(super) fn votes(spec: &ClusterSpec, view: &ClusterView, member: &MemberSpec) -> bool {
-    let (client, peer) = (spec.client_url(member), spec.peer_url(member));
-    view.voters().any(|voter| {
-        voter.info.client_urls.contains(&client) || voter.info.peer_urls.contains(&peer)
-    })
+    MatchBy::PeerOrClientUrl
+        .find(spec, member, view.voters())
+        .is_some()
 }
 
 /// CA, certificate and key.

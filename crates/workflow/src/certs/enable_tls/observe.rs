@@ -8,7 +8,7 @@ use etcdha_model::{EtcdUrl, EtcdVersion, MemberSpec, NodeName, RefusalId, Scheme
 
 use super::EnableTlsRequest;
 use crate::apiserver::nodes::{FoundManifest, find_manifest};
-use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::matching::is_listed_as;
 use crate::cluster::release_notes::releases;
 use crate::config::writable::ensure_writable;
 use crate::maintenance::member_host;

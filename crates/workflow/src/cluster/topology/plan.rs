@@ -12,6 +12,7 @@ use super::TopologyMoveRequest;
 use crate::Refusal;
 use crate::apiserver;
 use crate::apiserver::repoint::Observed as ObservedApiservers;
+use crate::cluster::matching::MatchBy;
 use crate::member;
 use crate::member::add::Observed as ObservedMembers;
 
@@ -61,12 +62,9 @@ pub(super) fn joined(spec: &ClusterSpec, add: Plan, repoint: Plan, left: &[Strin
 
 /// The leaving members that still vote, in the order of the cluster file.
 pub fn still_voting(spec: &ClusterSpec, view: &ClusterView) -> Vec<String> {
-    let votes = |url| {
-        view.voters()
-            .any(|voter| voter.info.peer_urls.contains(&url))
-    };
     let leaving = spec.leaving_members();
-    let voting = leaving.filter(|member| votes(spec.peer_url(member)));
+    let voting =
+        leaving.filter(|member| MatchBy::PeerUrl.find(spec, member, view.voters()).is_some());
     voting.map(|member| member.name.to_string()).collect()
 }
 

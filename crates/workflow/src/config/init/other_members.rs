@@ -16,6 +16,7 @@ use super::merge::absorb_member;
 use super::overrides::Overrides;
 use super::urls::other_host;
 use crate::cluster::access::{AccessRequest, cluster_access};
+use crate::cluster::matching::MatchBy;
 use crate::{Cluster, ssh};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -79,7 +80,7 @@ fn adopt_list(reading: &mut HostReading, listed: &[MemberInfo], overrides: &Over
     let guessed = std::mem::take(&mut reading.neighbours);
     let before = spec.clone();
     let is_at =
-        |member: &MemberSpec, info: &MemberInfo| info.peer_urls.contains(&before.peer_url(member));
+        |member: &MemberSpec, info: &MemberInfo| MatchBy::PeerUrl.matches(&before, member, info);
     // Those that are still right keep their places, which number cfssl's files.
     spec.members.retain(|member| {
         !guessed.contains(&member.name) || listed.iter().any(|info| is_at(member, info))
@@ -87,7 +88,7 @@ fn adopt_list(reading: &mut HostReading, listed: &[MemberInfo], overrides: &Over
     for info in listed {
         if spec
             .etcd_members()
-            .any(|it| is_at(it, info) || it.etcd_name() == info.name)
+            .any(|it| MatchBy::PeerUrlOrName.matches(&before, it, info))
         {
             continue;
         }

@@ -9,7 +9,7 @@ use etcdha_host::node::DataDirState;
 use etcdha_model::{ClusterId, NodeName};
 
 use super::MemberAddRequest;
-use crate::cluster::declared_members::is_listed_as;
+use crate::cluster::matching::is_listed_as;
 use crate::node;
 
 /// Returns each such member with the ID of the cluster whose data it holds.

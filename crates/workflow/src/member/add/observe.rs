@@ -37,6 +37,7 @@ use crate::certs::issuing::load_templates;
 use crate::certs::names_in_use::own_subject;
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
 use crate::certs::signer::{signer, trusted, use_renewed_cas};
+use crate::cluster::matching::MatchBy;
 use crate::member;
 use crate::member::expected::Expected;
 use crate::node;
@@ -177,10 +178,8 @@ async fn targets(
 
 /// Whether the member already votes, so that there is nothing to observe or do for it.
 fn is_voter(view: &ClusterView, request: &MemberAddRequest, member: &MemberSpec) -> bool {
-    let url = request.spec.peer_url(member);
-    let name = member.etcd_name();
-    view.voters()
-        .any(|voter| voter.info.name == name && voter.info.peer_urls.contains(&url))
+    let listed = MatchBy::PeerUrlAndName.find(&request.spec, member, view.voters());
+    listed.is_some_and(|voter| voter.info.has_started())
 }
 
 fn lowest_version(view: &ClusterView) -> Option<EtcdVersion> {

@@ -19,6 +19,7 @@ use crate::apiserver::repoint::{
     EtcdTlsFiles, RepointRequest, ServerSelection, Serving, unverified_first,
 };
 use crate::certs::ca_location::ca_key_holder;
+use crate::cluster::matching::MatchBy;
 use crate::cluster::second_cluster;
 use crate::member;
 use crate::member::expected::Expected;
@@ -145,9 +146,7 @@ fn find(
     let (spec, who) = (&request.spec, request.who.as_str());
     let listed = member::roles::listed(spec, view, who).cloned();
     let is_its_node = |node: &&MemberSpec| {
-        let url = spec.peer_url(node);
-        let mut listed = listed.iter();
-        node.name.as_str() == who || listed.any(|member| member.info.peer_urls.contains(&url))
+        node.name.as_str() == who || MatchBy::PeerUrl.find(spec, node, &listed).is_some()
     };
     // Search all nodes: the cluster file may already have dropped its etcd role.
     let node = spec.members.iter().find(is_its_node).cloned();

@@ -19,6 +19,7 @@ use crate::apiserver::nodes::apiservers_using;
 use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection, unverified_first};
 use crate::apiserver::serving::dependent_apiserver;
 use crate::certs::signer::{signer, trusted};
+use crate::cluster::matching::MatchBy;
 use crate::member::files::MemberFiles;
 use crate::member::health::loopback_peer;
 use crate::member::kubernetes_view::KubernetesView;
@@ -149,15 +150,8 @@ fn listed(
     member: &MemberSpec,
     view: &ClusterView,
 ) -> Option<MemberView> {
-    let at = |address| {
-        let mut host = member.clone();
-        host.address = address;
-        request.spec.peer_url(&host)
-    };
-    let urls: Vec<_> = member.addresses().map(at).collect();
-    let mut members = view.members.iter();
-    let found = members.find(|known| known.info.peer_urls.iter().any(|url| urls.contains(url)));
-    found
+    MatchBy::AnyAddress
+        .find(&request.spec, member, &view.members)
         .or(loopback_peer(view).filter(|it| it.info.name == member.etcd_name()))
         .cloned()
 }

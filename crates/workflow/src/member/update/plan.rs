@@ -11,6 +11,7 @@ use super::certificates::no_ca;
 use super::observe::former_urls;
 use super::{MemberUpdateRequest, Observed};
 use crate::certs::signer::ca_fallback_note;
+use crate::cluster::matching::MatchBy;
 use crate::cluster::release_notes::{fault_of, require_supported};
 use crate::member::health::ensure_no_alarm;
 use crate::member::roles::{move_leader_away, with_voters};
@@ -215,9 +216,8 @@ fn update(
         return None;
     }
     let others = spec.etcd_members().filter(|other| {
-        let url = spec.peer_url(other);
-        let mut members = observed.view.members.iter();
-        other.name != member.name && members.any(|known| known.info.peer_urls.contains(&url))
+        let entry = MatchBy::PeerUrl.find(spec, other, &observed.view.members);
+        other.name != member.name && entry.is_some()
     });
     Some(Action::UpdateMember(UpdateMember {
         id: listed.info.id,

@@ -14,6 +14,7 @@ use etcdha_plan::{
 use super::MARKER;
 use super::observe::{Move, NodeFiles, Observed};
 use crate::Refusal;
+use crate::cluster::matching::MatchBy;
 use crate::cluster::release_notes::require_supported;
 use crate::member::update::{COMMAND, MemberUpdateRequest};
 use crate::node::files::rewrite;
@@ -236,8 +237,8 @@ impl Builder<'_> {
             (&self.request.spec, self.observed, self.request.wait_seconds);
         let listed = || observed.view.iter().flat_map(|it| &it.members);
         let answering = spec.etcd_members().filter(|member| {
-            listed()
-                .any(|it| it.status.is_ok() && it.info.peer_urls.contains(&spec.peer_url(member)))
+            let entry = MatchBy::PeerUrl.find(spec, member, listed());
+            entry.is_some_and(|entry| entry.status.is_ok())
         });
         let others: Vec<_> = answering.map(|it| it.name.to_string()).collect();
         for Move {
