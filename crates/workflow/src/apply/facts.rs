@@ -11,6 +11,7 @@ use serde_json::Value;
 
 use super::kubelet::KubeletFacts;
 use super::newcomers::Newcomers;
+use crate::certs::ca_copy::CaCopy;
 use crate::control_plane::ConfigMap;
 
 /// The input of every phase.
@@ -118,8 +119,8 @@ pub(super) struct NodeFacts {
     pub(super) listed: Option<ListedNode>,
     /// The kubeconfigs that should name the endpoint, each with its server.
     pub(super) kubeconfigs: Vec<(&'static str, Endpoint)>,
-    /// True if it has the certificate of another CA than the source's.
-    pub(super) has_other_ca: bool,
+    /// How its Kubernetes CA relates to the source's, if it has one.
+    pub(super) ca: Option<CaCopy>,
     /// The virtual addresses of its front end.
     pub(super) frontend: Vec<SocketAddr>,
     /// Which of `KubeadmJoin::MANIFESTS` it has.

@@ -25,6 +25,7 @@ use super::newcomers::Newcomers;
 use super::resolve::{NameUse, name_use};
 use super::{ApplyRequest, absent, preflight};
 use crate::apiserver::nodes::ADMIN_CONF;
+use crate::certs::ca_copy::CaCopy;
 use crate::control_plane::{ConfigMap, is_node_of, named_server};
 use crate::frontend::files::installed_addresses;
 use crate::kubeadm::update;
@@ -273,11 +274,15 @@ pub(super) fn kubeadm(
     })
 }
 
-/// True if a node has a CA, and it is not the cluster's.
-pub(super) fn has_other_ca(node: &Node, ca: Option<&[u8]>) -> Result<bool, FileError> {
+/// Compares a node's Kubernetes CA with the cluster's, unless one of the two is missing.
+fn ca_copy(node: &Node, ca: Option<&[u8]>) -> Result<Option<CaCopy>, FileError> {
     let own = node.read(Path::new(NODE_CA))?;
-    let both = own.as_deref().zip(ca);
-    Ok(both.is_some_and(|(own, ca)| own.trim_ascii() != ca.trim_ascii()))
+    Ok(own.zip(ca).map(|(own, ca)| CaCopy::of_files(&own, ca)))
+}
+
+/// Returns true if a node has a CA, and it is not the cluster's.
+pub(super) fn has_other_ca(node: &Node, ca: Option<&[u8]>) -> Result<bool, FileError> {
+    Ok(ca_copy(node, ca)? == Some(CaCopy::Foreign))
 }
 
 pub(super) fn observe_node(
@@ -312,7 +317,7 @@ pub(super) fn observe_node(
         member: member.clone(),
         listed: own.cloned(),
         kubeconfigs,
-        has_other_ca: has_other_ca(node, ca)?,
+        ca: ca_copy(node, ca)?,
         frontend: installed_addresses(node)?,
         manifests: [apiserver?, controller_manager?, scheduler?],
         has_etcd: stat::exists(node.path(etcd_manifest()))?,

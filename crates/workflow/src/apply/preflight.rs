@@ -11,6 +11,7 @@ use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, OutsideProxy, RefusalId, R
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts, is_node};
 use super::kube_proxy;
+use crate::certs::ca_copy::CaCopy;
 use crate::control_plane::{endpoint_owner, is_node_of, some_of};
 use crate::{Cluster, Refusal, node};
 
@@ -97,7 +98,15 @@ pub(super) fn check(
     check_kube_proxy(spec, facts, &undeclared)?;
     let undeclared = some_of(undeclared.iter().map(|it| it.name.as_str()));
     let skipped = some_of(skipped.iter().map(|it| it.name.as_str()));
+    let nodes = facts.nodes.iter();
+    let outdated = nodes.filter(|node| node.ca == Some(CaCopy::Outdated));
+    let outdated = some_of(outdated.map(|node| node.member.name.as_str()));
     let notes = [
+        (
+            "These nodes have an older copy of the Kubernetes CA",
+            outdated,
+            " To update it, run: etcdha certs renew-ca",
+        ),
         ("Not in the cluster file, and left alone", undeclared, ""),
         (
             "Not reachable, and left alone",
@@ -225,7 +234,7 @@ fn check_masters_reachable(
 fn check_node(facts: &Facts, node: &NodeFacts) -> Result<(), Refusal> {
     let name = &node.member.name;
     let reset = format!("correct the cluster file; to wipe that host, run kubeadm reset on {name}");
-    if node.has_other_ca {
+    if node.ca == Some(CaCopy::Foreign) {
         let what = format!("{name} has another Kubernetes CA than {}", facts.source);
         return Err(Refusal::new(RefusalId::HostOfOtherCluster, what, reset));
     }

@@ -11,6 +11,7 @@ use super::shared_files::Missing;
 use super::still_used::Servers;
 use super::*;
 use crate::apiserver::nodes::ADMIN_CONF;
+use crate::certs::ca_copy::CaCopy;
 use crate::control_plane::ConfigMap;
 use crate::member::add::tests::facts::request as add_request;
 use crate::member::remove::tests::request as remove_request;
@@ -48,7 +49,7 @@ fn bare(member: &MemberSpec) -> NodeFacts {
         member: member.clone(),
         listed: None,
         kubeconfigs: Vec::new(),
-        has_other_ca: false,
+        ca: None,
         frontend: Vec::new(),
         manifests: [false; 3],
         has_etcd: false,
@@ -251,6 +252,15 @@ fn a_reinstalled_master_gets_a_new_node() {
 }
 
 #[test]
+fn a_node_that_has_missed_a_renewal_of_the_ca_is_accepted_and_named() {
+    let mut facts = stock();
+    facts.nodes[2].ca = Some(CaCopy::Outdated);
+    let notes = preflight::check(&spec(), &facts, &[]).unwrap().concat();
+    assert!(notes.contains("Kubernetes CA: m3."), "{notes}");
+    assert!(notes.ends_with("etcdha certs renew-ca"), "{notes}");
+}
+
+#[test]
 fn hosts_that_contradict_the_file_are_refused() {
     let refused = |id: &str, change: fn(&mut Facts)| {
         let mut facts = stock();
@@ -264,7 +274,7 @@ fn hosts_that_contradict_the_file_are_refused() {
         );
     };
     refused("host-of-other-cluster", |it| {
-        it.nodes[1].has_other_ca = true;
+        it.nodes[1].ca = Some(CaCopy::Foreign);
     });
     refused("host-unexpected", |it| it.nodes[1].has_etcd = true);
     refused("host-unexpected", |it| join(&mut it.nodes[3], M1, true));

@@ -1,6 +1,7 @@
 //! Workflows for certificates: issuing, checking, showing and revoking them.
 
 pub(crate) mod apiserver;
+pub(crate) mod ca_copy;
 pub mod ca_location;
 pub(crate) mod chain;
 pub mod check;

@@ -32,6 +32,7 @@ use super::observed::{
 };
 use crate::Cluster;
 use crate::ObserveError;
+use crate::certs::ca_copy::CaCopy;
 use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::load_templates;
 use crate::certs::names_in_use::own_subject;
@@ -377,10 +378,8 @@ fn ca_file(
         return Ok(CaFileState::Missing);
     };
     let held = inspect::certificates(&bytes).unwrap_or_default();
-    let all_there = trusted.iter().all(|ca| ca.is_covered_by(&held));
-    Ok(if all_there && !held.is_empty() {
-        CaFileState::Trusted
-    } else {
-        CaFileState::Foreign
+    Ok(match CaCopy::of(&held, trusted) {
+        CaCopy::Current => CaFileState::Trusted,
+        CaCopy::Outdated | CaCopy::Incomplete | CaCopy::Foreign => CaFileState::Foreign,
     })
 }
