@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError};
 use etcdha_model::{ApiserverUrl, Host, MemberSpec};
-use etcdha_plan::{CredentialFiles, Target};
+use etcdha_plan::CredentialFiles;
 use futures_util::future::select_ok;
 
-use super::nodes::{ADMIN_CONF, has_file};
+use super::credentials::{ADMIN_CONF, has_file, kubeconfigs};
 use crate::node::files::operator_node;
 use crate::{Cluster, node};
 
@@ -34,27 +34,22 @@ impl Api {
         if spec.control_planes().next().is_none() {
             return Ok(None);
         }
-        let (nodes, path) = match kubeconfig {
-            Some(path) => (vec![operator_node()], path.to_owned()),
-            None => (
-                node::identity::reachable(spec, spec.control_planes()),
-                ADMIN_CONF.into(),
-            ),
+        let nodes = match kubeconfig {
+            Some(_) => vec![operator_node()],
+            None => node::identity::reachable(spec, spec.control_planes()),
         };
         let mut unread = None;
-        let holder = nodes.iter().find(|node| {
-            Target::from(&node.name) == Target::Operator
-                || has_file(node, &path).unwrap_or_else(|error| {
-                    unread = Some(format!("{error}: {}", error.source));
-                    false
-                })
+        let holders = nodes.iter().filter(|node| {
+            has_file(node, Path::new(ADMIN_CONF)).unwrap_or_else(|error| {
+                unread = Some(format!("{error}: {}", error.source));
+                false
+            })
         });
-        let Some(holder) = holder else {
+        let best = kubeconfigs(kubeconfig, holders.map(|node| &node.name)).next();
+        let Some(files) = best else {
             // A host that did not answer may have the file.
             return unread.map_or(Ok(None), Err);
         };
-        let on = holder.name.to_string();
-        let files = CredentialFiles::Kubeconfig { on, path };
         let credentials = files.load(&nodes).map_err(|error| error.to_string())?;
         let addresses = spec.control_planes().flat_map(MemberSpec::addresses);
         let apiservers = addresses.map(|address| ApiAccess {

@@ -1,6 +1,7 @@
 //! Workflows for kube-apiservers: which etcd they use, and pointing them at another.
 
 pub(crate) mod api;
+pub(crate) mod credentials;
 pub mod leases;
 pub mod nodes;
 pub mod repoint;

@@ -1,28 +1,21 @@
-//! Finds the kube-apiservers of a cluster file: their manifests, addresses and credentials, and
-//! which etcd they use.
+//! Finds the kube-apiservers of a cluster file: their manifests and addresses, and which etcd they
+//! use.
 
-use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use etcdha_clients::apiserver::{
-    EtcdFlags, ProcessIdentity, RunningApiserver, accepts_credentials,
-};
+use etcdha_clients::apiserver::{EtcdFlags, ProcessIdentity, RunningApiserver};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_host::{Hosts, stat};
 use etcdha_manifest::apiserver::{ServersOverride, etcd_of};
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod, VolumeSource};
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, Role};
-use etcdha_plan::{ApiserverTarget, CredentialFiles, EtcdUse, Target};
+use etcdha_plan::EtcdUse;
 
 use crate::Cluster;
 use crate::node;
 use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE};
-
-/// Where kubeadm puts the administrator's kubeconfig.
-pub(crate) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
 
 /// The default etcd key prefix of an apiserver.
 const DEFAULT_PREFIX: &str = "/registry";
@@ -108,9 +101,9 @@ pub struct ApiserverSettings {
     /// The URL it serves at.
     pub url: ApiserverUrl,
     /// Host path of the client CA. With kubeadm, that CA also signs the serving certificate.
-    client_ca: Option<PathBuf>,
+    pub(super) client_ca: Option<PathBuf>,
     /// Host paths of its kubelet client certificate and key.
-    kubelet_pair: Option<(PathBuf, PathBuf)>,
+    pub(super) kubelet_pair: Option<(PathBuf, PathBuf)>,
 }
 
 /// Looks for the apiserver's manifest. The kubelet reads every file there, whatever its name.
@@ -361,84 +354,6 @@ fn file_problem(node: &Node, pod: &StaticPod, file: &str) -> Option<FileProblem>
     let elsewhere = pod.locate(container, &resolved_text);
     let is_mounted = matches!(elsewhere, PathInPod::Host { path, .. } if path == resolved_text);
     (!is_within_mount && !is_mounted).then_some(FileProblem::LinkOutsideMount(resolved))
-}
-
-/// True if a file with credentials is there. A user who is not root may be unable to see one on
-/// this machine.
-pub(crate) fn has_file(node: &Node, path: &Path) -> Result<bool, FileError> {
-    let is_here = node.host.remote().is_none();
-    match stat::is_file(node.path(path)) {
-        Err(error) if is_here && error.source.kind() == ErrorKind::PermissionDenied => Ok(false),
-        found => found,
-    }
-}
-
-/// Lists candidate credentials for an apiserver, best first. Only its own node has to answer.
-pub(crate) fn credential_candidates(
-    kubeconfig: Option<&Path>,
-    own_node: &Node,
-    nodes: &[Node],
-    settings: &ApiserverSettings,
-) -> Result<Vec<CredentialFiles>, FileError> {
-    if let Some(path) = kubeconfig {
-        return Ok(vec![CredentialFiles::Kubeconfig {
-            on: Target::Operator.to_string(),
-            path: path.to_owned(),
-        }]);
-    }
-    let admin = Path::new(ADMIN_CONF);
-    let own = has_file(own_node, admin)?.then_some(own_node);
-    let others = nodes.iter().filter(|node| node.name != own_node.name);
-    let mut candidates: Vec<_> = own
-        .into_iter()
-        .chain(others.filter(|node| matches!(has_file(node, admin), Ok(true))))
-        .map(|node| CredentialFiles::Kubeconfig {
-            on: node.name.to_string(),
-            path: admin.to_owned(),
-        })
-        .collect();
-    let ca = match &settings.client_ca {
-        Some(ca) if has_file(own_node, ca)? => ca.clone(),
-        _ => return Ok(candidates),
-    };
-    let on = own_node.name.to_string();
-    if let Some((cert, key)) = &settings.kubelet_pair
-        && has_file(own_node, cert)?
-        && has_file(own_node, key)?
-    {
-        let (on, ca, pair) = (on.clone(), ca.clone(), settings.kubelet_pair.clone());
-        candidates.push(CredentialFiles::Files { on, ca, pair });
-    }
-    candidates.push(CredentialFiles::Files { on, ca, pair: None });
-    Ok(candidates)
-}
-
-/// Returns the apiserver with the first credentials that it accepts or, if it accepts none, the
-/// first that are readable.
-pub(crate) async fn select_credentials(
-    hosts: &Hosts,
-    member: &MemberSpec,
-    settings: &ApiserverSettings,
-    candidates: Vec<CredentialFiles>,
-    nodes: &[Node],
-) -> Option<ApiserverTarget> {
-    let mut first = None;
-    for credentials in candidates {
-        let target = ApiserverTarget {
-            name: member.name.clone(),
-            url: settings.url.clone(),
-            process: settings.process.clone(),
-            credentials,
-        };
-        let Ok(access) = target.access(hosts, nodes, hosts.request_timeout()) else {
-            continue;
-        };
-        if accepts_credentials(&access).await {
-            return Some(target);
-        }
-        first.get_or_insert(target);
-    }
-    first
 }
 
 /// Returns the etcd flags of the apiserver process, if one is visible. Picks the newest of several:

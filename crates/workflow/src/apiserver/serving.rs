@@ -5,9 +5,8 @@ use etcdha_host::files::FileError;
 use etcdha_model::{ClientUrl, Host, MemberSpec};
 use etcdha_plan::WaitApiserver;
 
-use super::nodes::{
-    FoundManifest, credential_candidates, find_manifest, running_flags, select_credentials,
-};
+use super::credentials::{credential_candidates, select_credentials};
+use super::nodes::{FoundManifest, find_manifest, running_flags};
 use crate::Cluster;
 
 /// An apiserver that runs as a static pod.

@@ -8,15 +8,12 @@ use etcdha_clients::etcd::{self, ClusterAccess, ClusterView};
 use etcdha_host::node::Node;
 use etcdha_host::{Hosts, parallel_map};
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterId, ClusterSpec, Host, MemberSpec};
-use etcdha_plan::CredentialFiles;
 use jiff::Timestamp;
 use tokio::task::JoinSet;
 
+use super::credentials::{credential_candidates, kubeconfigs, select_credentials};
 use super::leases::{LeaseRow, allow_for_restarts, leases};
-use super::nodes::{
-    ApiserverManifest, FoundManifest, control_plane, credential_candidates, find_manifest,
-    running_flags, select_credentials,
-};
+use super::nodes::{ApiserverManifest, FoundManifest, control_plane, find_manifest, running_flags};
 use crate::Cluster;
 use crate::cluster::second_cluster::Stray;
 use crate::node;
@@ -215,19 +212,8 @@ fn fallback_access(
     nodes: &[Node],
     kubeconfig: Option<&Path>,
 ) -> Option<ApiAccess> {
-    let own = kubeconfig.map(|path| CredentialFiles::Kubeconfig {
-        on: operator_node().name.to_string(),
-        path: path.to_owned(),
-    });
-    let admin = nodes.iter().map(|node| CredentialFiles::Kubeconfig {
-        on: node.name.to_string(),
-        path: "/etc/kubernetes/admin.conf".into(),
-    });
-    let mut loaded = own
-        .into_iter()
-        .chain(admin)
-        .filter_map(|files| files.load(nodes).ok());
-    let credentials = loaded.next()?;
+    let masters = nodes.iter().map(|node| &node.name);
+    let credentials = kubeconfigs(kubeconfig, masters).find_map(|files| files.load(nodes).ok())?;
     Some(ApiAccess {
         url,
         credentials,

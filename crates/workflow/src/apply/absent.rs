@@ -15,7 +15,7 @@ use super::facts::{AbsentFacts, AbsentHost, Facts};
 use super::kubelet::KubeletFacts;
 use super::observe::{self, has_other_ca};
 use super::{ApplyRequest, wipe};
-use crate::apiserver::nodes::ADMIN_CONF;
+use crate::apiserver::credentials::ADMIN_CONF;
 use crate::certs::last_copies::keeping_last_copies;
 use crate::control_plane::is_node_of;
 use crate::node::files::etcd_manifest;

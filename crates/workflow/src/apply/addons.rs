@@ -5,7 +5,7 @@ use etcdha_plan::{Action, ApplyAddon, FileExpectation, Step};
 use super::ApplyRequest;
 use super::facts::Facts;
 use super::inputs::Addon;
-use crate::apiserver::nodes::ADMIN_CONF;
+use crate::apiserver::credentials::ADMIN_CONF;
 
 pub(super) fn plan(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
     let is_due = |it: &&Addon| facts.addons[&it.name] != it.sha256.as_str();

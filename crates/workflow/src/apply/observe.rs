@@ -14,7 +14,7 @@ use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
 use etcdha_manifest::proxy_variables::bypass;
 use etcdha_model::{ApiserverUrl, Host, MemberSpec, NodeName, RefusalId, Role, Topology};
 use etcdha_plan::{
-    Action, ApiClient, ApplyAddon, CredentialFiles, KUBELET_CONF, KubeProxyEdit, KubeadmJoin, Plan,
+    Action, ApiClient, ApplyAddon, KUBELET_CONF, KubeProxyEdit, KubeadmJoin, Plan,
     SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig,
 };
 
@@ -24,7 +24,7 @@ use super::kubelet::KubeletFacts;
 use super::newcomers::Newcomers;
 use super::resolve::{NameUse, name_use};
 use super::{ApplyRequest, absent, preflight};
-use crate::apiserver::nodes::ADMIN_CONF;
+use crate::apiserver::credentials::{ADMIN_CONF, admin_conf};
 use crate::certs::ca_copy::CaCopy;
 use crate::control_plane::{ConfigMap, is_node_of, named_server};
 use crate::frontend::files::installed_addresses;
@@ -135,10 +135,7 @@ pub(super) fn etcd_hosts(
 pub(super) fn api_of(spec: &Cluster, member: &MemberSpec, holder: &NodeName) -> ApiClient {
     ApiClient {
         url: ApiserverUrl::https(Host::Ip(member.address), spec.apiserver.port),
-        credentials: CredentialFiles::Kubeconfig {
-            on: holder.to_string(),
-            path: ADMIN_CONF.into(),
-        },
+        credentials: admin_conf(holder),
     }
 }
 

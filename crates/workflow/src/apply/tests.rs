@@ -10,7 +10,7 @@ use super::resolve::{NameUse, Resolved};
 use super::shared_files::Missing;
 use super::still_used::Servers;
 use super::*;
-use crate::apiserver::nodes::ADMIN_CONF;
+use crate::apiserver::credentials::ADMIN_CONF;
 use crate::certs::ca_copy::CaCopy;
 use crate::control_plane::ConfigMap;
 use crate::member::add::tests::facts::request as add_request;

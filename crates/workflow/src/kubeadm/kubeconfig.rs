@@ -13,13 +13,12 @@ use etcdha_pki::inspect::first_certificate;
 use etcdha_pki::{
     ExtendedUsage, KeyUsage, LeafRequest, Name, PrivateKey, Profile, Usages, issue_leaf,
 };
-use etcdha_plan::CredentialFiles;
 use futures_util::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::apiserver::nodes::ADMIN_CONF;
+use crate::apiserver::credentials::admin_conf;
 use crate::certs::issuing::load_authority;
 use crate::control_plane::endpoint_owner;
 use crate::{Cluster, Refusal, node};
@@ -162,11 +161,7 @@ fn issue(
     master: &etcdha_host::node::Node,
     validity: SignedDuration,
 ) -> Result<(Credentials, serde_json::Value, Timestamp), Box<dyn std::error::Error>> {
-    let files = CredentialFiles::Kubeconfig {
-        on: master.name.to_string(),
-        path: ADMIN_CONF.into(),
-    };
-    let admin = files.load(std::slice::from_ref(master))?;
+    let admin = admin_conf(&master.name).load(std::slice::from_ref(master))?;
     let (certificate, _) = admin
         .identity
         .as_ref()

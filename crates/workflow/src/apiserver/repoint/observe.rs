@@ -19,9 +19,10 @@ use super::observed::{DesiredManifest, Observed, ObservedNode, Serving};
 use super::{RepointRequest, ServerSelection, desired};
 use crate::ObserveError;
 use crate::Refusal;
+use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{
-    ApiserverManifest, ApiserverSettings, FoundManifest, control_plane, credential_candidates,
-    file_problems, find_manifest, read_manifest, running_flags, select_credentials,
+    ApiserverManifest, ApiserverSettings, FoundManifest, control_plane, file_problems,
+    find_manifest, read_manifest, running_flags,
 };
 use crate::node::files::operator_node;
 use crate::receipts::owner::is_for_other_cluster;

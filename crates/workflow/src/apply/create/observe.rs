@@ -11,7 +11,7 @@ use etcdha_plan::{FirstMember, KubeadmInit, Plan};
 use serde_json::Value;
 
 use super::etcd::{self, EtcdHost};
-use crate::apiserver::nodes::ADMIN_CONF;
+use crate::apiserver::credentials::ADMIN_CONF;
 use crate::apply::facts::{Facts, KubeProxyFacts, KubeadmFacts, NodeFacts, is_node};
 use crate::apply::inputs::unusable_config;
 use crate::apply::newcomers::Newcomers;

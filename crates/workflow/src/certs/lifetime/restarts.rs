@@ -3,12 +3,10 @@
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{ApiserverUrl, Host, NodeName, RefusalId};
-use etcdha_plan::{
-    Action, ApiClient, CredentialFiles, RestartProgram, Step, Target, WaitApi, WaitLease,
-};
+use etcdha_plan::{Action, ApiClient, RestartProgram, Step, WaitApi, WaitLease};
 
 use super::draft::Draft;
-use crate::apiserver::nodes::ADMIN_CONF;
+use crate::apiserver::credentials::{ADMIN_CONF, kubeconfigs};
 use crate::certs::inventory::{
     APISERVER, CONTROLLER_MANAGER, CertificateFile, ETCD, KUBELET, SCHEDULER,
 };
@@ -148,22 +146,15 @@ impl Draft<'_> {
     pub(super) fn api_of(&self, node: &NodeName) -> Option<ApiClient> {
         let spec = &self.request.spec;
         self.observed.programs.get(&(node.clone(), APISERVER))?;
-        // The master's own comes first: it is renewed, whereas the operator's may have expired.
-        let (on, path) = if self
-            .inventory
-            .on(node)
-            .any(|it| it.path.as_os_str() == ADMIN_CONF)
-        {
-            (node.to_string(), ADMIN_CONF.into())
-        } else {
-            (
-                Target::Operator.to_string(),
-                self.request.kubeconfig.clone()?,
-            )
-        };
+        // The master's own kubeconfig is renewed, whereas the operator's may have expired. So the
+        // operator's is only offered if the master has none.
+        let mut files = self.inventory.on(node);
+        let has_own = files.any(|file| file.path.as_os_str() == ADMIN_CONF);
+        let of_operator = self.request.kubeconfig.as_deref().filter(|_| !has_own);
+        let credentials = kubeconfigs(of_operator, has_own.then_some(node)).next()?;
         Some(ApiClient {
             url: ApiserverUrl::https(Host::Ip(spec.member(node)?.address), spec.apiserver.port),
-            credentials: CredentialFiles::Kubeconfig { on, path },
+            credentials,
         })
     }
 

@@ -30,10 +30,8 @@ use super::observed::{
     ObservedMember,
 };
 use super::{bootstrap_guard, etcd_pod, etcd_unit, running, undeclared, urls};
-use crate::apiserver::nodes::{
-    FoundManifest, control_plane, credential_candidates, find_manifest, find_manifest_in,
-    select_credentials,
-};
+use crate::apiserver::credentials::{credential_candidates, select_credentials};
+use crate::apiserver::nodes::{FoundManifest, control_plane, find_manifest, find_manifest_in};
 use crate::node::files::{MANIFEST_DIR, operator_node};
 use crate::snapshot;
 pub use crate::snapshot::restore::ObserveError;

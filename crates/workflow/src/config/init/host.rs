@@ -18,6 +18,7 @@ use super::merge::{format_args_sorted, merge, roles, shared_etcd_settings};
 use super::overrides::Overrides;
 use super::translate::{self, Translation};
 use super::{pki, service};
+use crate::apiserver::credentials::ADMIN_CONF;
 use crate::control_plane::endpoint_owner;
 use crate::frontend;
 use crate::node::etcd_setup::EtcdSetup;
@@ -25,9 +26,6 @@ use crate::node::files::if_readable;
 
 /// Where the kubelet of a kubeadm host looks for static pods.
 const MANIFESTS: &str = "/etc/kubernetes/manifests";
-
-/// The administrator's kubeconfig that kubeadm writes.
-const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
 
 /// What was read from one or more hosts, and the resulting cluster.
 #[derive(Clone, Debug)]
