@@ -144,9 +144,9 @@ fn with_flags<T>(
     let pod = StaticPod::parse(text.as_bytes()).map_err(|error| error.to_string())?;
     let container = Program::Etcd.container(&pod);
     let container = container.ok_or("no container of its manifest runs etcd")?;
-    let flags = Flags::of(container, Program::Etcd.dialect());
+    let flags = Program::Etcd.flags(container);
     if flags.in_shell() {
-        return Err("a shell starts its etcd".to_owned());
+        return Err("a shell script starts its etcd, and hides the flags".to_owned());
     }
     if flags.get("config-file").is_some() {
         return Err("its etcd reads --config-file".to_owned());
@@ -207,6 +207,21 @@ mod tests {
         let hidden = with(&["config-file=/etc/etcd.yaml"]);
         assert!(matches!(Bootstrap::of_pod(&hidden), Bootstrap::Unknown(_)));
         joining_pod(&hidden).unwrap_err();
+    }
+
+    #[test]
+    fn flags_in_a_shell_script_are_read_but_not_edited() {
+        let pod = |script: &str| {
+            format!(
+                "apiVersion: v1\nkind: Pod\nmetadata: {{name: etcd}}\nspec: {{containers: [{{name: \
+                 etcd, image: etcd, command: [sh, -c, '{script}']}}]}}\n"
+            )
+        };
+        let founding = pod("exec etcd --name=m1");
+        assert_eq!(Bootstrap::of_pod(&founding), Bootstrap::Founds);
+        joining_pod(&founding).unwrap_err();
+        let joining = pod("exec etcd --initial-cluster-state=existing");
+        assert_eq!(Bootstrap::of_pod(&joining), Bootstrap::NeedsOthers);
     }
 
     fn joining(settings: &str, file: &str) -> Result<String, String> {

@@ -1,7 +1,7 @@
 //! Identifies the program that a container runs, and how it parses its flags.
 
 use super::command::{command_program, file_name};
-use super::parse::Dialect;
+use super::parse::{Dialect, Flags};
 use crate::etcd_flags;
 use crate::pod::{Container, StaticPod};
 
@@ -57,6 +57,11 @@ impl Program {
         pod.containers
             .iter()
             .find(|container| Self::of(container) == Some(self))
+    }
+
+    /// Reads the flags that this program gets in `container`, also if a shell script passes them.
+    pub fn flags(self, container: &Container) -> Flags<'_> {
+        Flags::with_script(container, self.dialect(), self.name())
     }
 
     /// How it reads its flags.

@@ -15,7 +15,7 @@ use etcdha_plan::EtcdUse;
 
 use crate::Cluster;
 use crate::node;
-use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE};
+use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, NOT_UTF8};
 
 /// The default etcd key prefix of an apiserver.
 const DEFAULT_PREFIX: &str = "/registry";
@@ -117,9 +117,6 @@ pub(crate) fn find_manifest(
 ) -> Result<FoundManifest, FileError> {
     find_manifest_in(Path::new(MANIFEST_DIR), node, member, spec)
 }
-
-/// The reason for not editing a non-UTF-8 manifest, which the kubelet may still accept.
-pub(crate) const NOT_UTF8: &str = "it is not UTF-8; save it so, and it can be edited";
 
 /// As [`find_manifest`], in another directory of the node.
 ///

@@ -7,13 +7,14 @@ use std::path::Path;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_manifest::flags::{Flags, Program};
+use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec};
 use etcdha_pki::inspect::{self, CertificateFacts, covers};
 use etcdha_pki::{CertificateKind, Name, San, custom_leaf_paths};
 
 use crate::node::etcd_service;
+use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::MANIFEST_DIR;
 
 /// The etcd flags that hold its addresses. The last one is a name that peer certificates must have.
@@ -38,19 +39,17 @@ impl NamesInUse {
         let mut found = Self::default();
         let directory = Path::new(MANIFEST_DIR);
         for name in node.manifests(directory)? {
-            let bytes = node.read(&directory.join(name))?.unwrap_or_default();
+            let path = directory.join(name);
             // The kubelet does not run it either.
-            let Ok(pod) = StaticPod::parse(&bytes) else {
+            let Ok(pod) = StaticPod::parse(&node.read(&path)?.unwrap_or_default()) else {
                 continue;
             };
-            for (program, names) in [
-                (Program::Etcd, &ETCD_FLAGS[..]),
-                (Program::Apiserver, &["etcd-servers"]),
-            ] {
-                if let Some(container) = program.container(&pod) {
-                    let flags = Flags::of(container, program.dialect());
-                    found.add(names.iter().filter_map(|name| flags.value(name)));
-                }
+            if let Some(setup) = EtcdSetup::of_pod(path, &pod) {
+                found.add(ETCD_FLAGS.iter().filter_map(|flag| setup.value(flag)));
+            }
+            if let Some(container) = Program::Apiserver.container(&pod) {
+                let flags = Program::Apiserver.flags(container);
+                found.add(flags.value("etcd-servers").into_iter());
             }
         }
         if let Some((_, settings)) = etcd_service::settings(node, &spec.etcd.service)? {

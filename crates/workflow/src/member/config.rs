@@ -18,8 +18,9 @@ use etcdha_plan::{FileExpectation, WriteFile};
 
 use crate::Cluster;
 use crate::cluster::matching::is_listed_as;
-use crate::cluster::restore::{EtcdPod, EtcdUnit, FoundEtcd, find_etcd_pod, find_etcd_unit};
 use crate::node::etcd_setup::EtcdSetup;
+use crate::node::etcd_setup::pod::{self as etcd_pod, EtcdPod, FoundEtcd};
+use crate::node::etcd_setup::unit::{self as etcd_unit, EtcdUnit};
 use crate::{Refusal, node};
 
 /// The lint rule about `--force-new-cluster`.
@@ -101,11 +102,11 @@ impl MemberConfig {
         let node = spec.node(member);
         let unreadable = |error: FileError| format!("{error}: {}", error.source);
         if !spec.is_static_pod(member) {
-            let unit = find_etcd_unit(&node, &spec.etcd.service.unit).map_err(unreadable)?;
+            let unit = etcd_unit::find(&node, &spec.etcd.service.unit).map_err(unreadable)?;
             self.read_unit(&unit.ok_or("its unit was not found")?);
             return Ok(());
         }
-        match find_etcd_pod(&node, backup_dir).map_err(unreadable)? {
+        match etcd_pod::find(&node, backup_dir).map_err(unreadable)? {
             FoundEtcd::One(pod) if !pod.is_set_aside => self.read_pod(&pod),
             FoundEtcd::Unreadable(path, why) => return Err(format!("{}: {why}", path.display())),
             FoundEtcd::Several(paths) => {

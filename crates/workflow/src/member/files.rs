@@ -7,7 +7,8 @@ use etcdha_host::systemd;
 use etcdha_model::{ClusterId, MemberId, MemberSpec};
 
 use crate::Cluster;
-use crate::cluster::restore::{EtcdPod, FoundEtcd, find_etcd_pod, find_etcd_unit};
+use crate::node::etcd_setup::pod::{self as etcd_pod, EtcdPod, FoundEtcd};
+use crate::node::etcd_setup::unit as etcd_unit;
 
 /// A member's files.
 #[derive(Clone, Debug)]
@@ -38,7 +39,7 @@ impl MemberFiles {
         let (mut pod, mut unit) = (None, None);
         let (mut data_dir, mut wal_dir) = (None, None);
         if spec.is_static_pod(member) {
-            match find_etcd_pod(&node, backup_dir)? {
+            match etcd_pod::find(&node, backup_dir)? {
                 FoundEtcd::None => {}
                 FoundEtcd::One(found) => {
                     (data_dir, wal_dir) = (found.data_dir.clone(), found.wal_dir.clone());
@@ -57,7 +58,7 @@ impl MemberFiles {
             unit = Some((name.to_string_lossy().into_owned(), is_managed));
             let mut arguments = spec.etcd.extra_args.iter();
             let wal = arguments.find(|argument| argument.name == "wal-dir");
-            let stated = find_etcd_unit(&node, &service.unit)?.unwrap_or_default();
+            let stated = etcd_unit::find(&node, &service.unit)?.unwrap_or_default();
             // A unit that names its data directory would also name its WAL directory.
             let wal = wal.filter(|_| stated.data_dir.is_none());
             wal_dir = stated.wal_dir.or(wal.map(|wal| PathBuf::from(&wal.value)));

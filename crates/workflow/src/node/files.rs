@@ -24,6 +24,9 @@ pub(crate) const MANIFEST_DIR: &str = "/etc/kubernetes/manifests";
 /// Mode of manifests, as kubeadm writes them.
 pub(crate) const MANIFEST_MODE: u32 = 0o600;
 
+/// The reason for not editing a non-UTF-8 manifest, which the kubelet may still accept.
+pub(crate) const NOT_UTF8: &str = "it is not UTF-8; save it so, and it can be edited";
+
 /// Mode of unit files, as packages install them.
 pub(crate) const UNIT_MODE: u32 = 0o644;
 

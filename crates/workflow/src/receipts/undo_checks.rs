@@ -14,7 +14,7 @@ use etcdha_model::{EtcdUrl, Host, RefusalId, counted};
 use etcdha_plan::{Action, Receipt, Step, StepRecord, Target};
 
 use super::rollback::Rollback;
-use crate::cluster::restore::flag_in_file;
+use crate::node::etcd_setup::unit::flag_in_file;
 use crate::{Cluster, Refusal, node};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

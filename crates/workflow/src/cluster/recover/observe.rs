@@ -16,9 +16,10 @@ use rustix::io::Errno;
 use tokio::time::sleep;
 
 use crate::cluster::access::rejected_by;
-use crate::cluster::restore::{find_etcd_unit, members_in};
+use crate::cluster::restore::members_in;
 use crate::member::files::MemberFiles;
 use crate::member::health::ensure_user_is_accepted;
+use crate::node::etcd_setup::unit as etcd_unit;
 use crate::{Cluster, Refusal, node};
 
 /// How long a log is watched for growth. Kubernetes renews its leases more often than this.
@@ -102,7 +103,7 @@ pub async fn observe(
         let can_start = match &found.pod {
             Some(pod) => pod.missing.is_empty(),
             None if found.unit.is_none() => false,
-            None => find_etcd_unit(&spec.node(member), &spec.etcd.service.unit)?
+            None => etcd_unit::find(&spec.node(member), &spec.etcd.service.unit)?
                 .is_some_and(|unit| unit.missing.is_empty()),
         };
         let survivor = survivor(&spec.node(member), &found)?;

@@ -13,8 +13,8 @@ use super::disk::{DiskCopies, copy};
 use super::history::databases;
 use super::image_store;
 use super::observe::RecoveryObservation;
-use crate::cluster::restore::unit_program;
 use crate::member::files::MemberFiles;
+use crate::node::etcd_setup::unit as etcd_unit;
 use crate::snapshot::drill::{EtcdProgram, find_program};
 use crate::{Cluster, Refusal};
 
@@ -144,7 +144,8 @@ fn fetch(
     let node = spec.node(member);
     let path = if found.unit.is_some() {
         let service = &spec.etcd.service;
-        let started = unit_program(&node, &service.unit).filter(|path| path.ends_with("etcd"));
+        let started =
+            etcd_unit::program(&node, &service.unit).filter(|path| path.ends_with("etcd"));
         started.unwrap_or_else(|| service.binary.clone())
     } else {
         let (image, paths) = image(found).ok_or("no manifest names an image of etcd")?;

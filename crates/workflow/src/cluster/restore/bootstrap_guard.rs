@@ -9,9 +9,10 @@ use etcdha_model::Topology;
 use etcdha_plan::{Action, CredentialFiles, FileExpectation, SetKubeadmState, Step, Target};
 
 use super::ClusterRestoreRequest;
-use super::observed::{EtcdPod, FoundEtcd, MemberSupervisor, Observed, ObservedApiserver};
+use super::observed::{MemberSupervisor, Observed, ObservedApiserver};
 use crate::member::config::joining_unit;
 use crate::member::kubernetes_view::KubernetesView;
+use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
 
 /// The text that the pod is started with.
 pub(super) fn manifest(pod: &EtcdPod) -> String {

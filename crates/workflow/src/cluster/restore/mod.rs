@@ -1,7 +1,7 @@
 //! `snapshot restore --cluster`: restores every member of a cluster from one snapshot, in one plan.
 //!
-//! `observe.rs`, `running.rs`, `etcd_pod.rs` and `etcd_unit.rs` collect facts, `preflight.rs` has the refusals,
-//! `stages.rs` defines what is built on each host, and `plan.rs` orders the steps.
+//! `observe.rs` and `running.rs` collect facts, `preflight.rs` has the refusals, `stages.rs` defines
+//! what is built on each host, and `plan.rs` orders the steps.
 //!
 //! A restore is identified by the IDs of its cluster, which derive from the snapshot, the first
 //! revision and the members. On every host they show whether the data there belongs to this
@@ -11,8 +11,6 @@
 mod access;
 mod bootstrap_guard;
 mod encryption;
-mod etcd_pod;
-mod etcd_unit;
 mod late_writes;
 mod notes;
 mod observe;
@@ -30,12 +28,9 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-pub(crate) use etcd_pod::find as find_etcd_pod;
-pub(crate) use etcd_unit::{find as find_etcd_unit, flag_in_file, program as unit_program};
 use etcdha_model::{MemberSpec, NodeName};
 pub use late_writes::{LastWrites, last_writes};
 pub use observe::{ObserveError, observe, observe_snapshot, supervisor_of};
-pub(crate) use observed::{EtcdPod, EtcdUnit, FoundEtcd};
 #[cfg(test)]
 pub(crate) use observed::{
     InspectedSnapshot, ObservedApiserver, ObservedData, ObservedMember, RunningMember,

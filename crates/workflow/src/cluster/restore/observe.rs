@@ -26,12 +26,13 @@ use super::ClusterRestoreRequest;
 use super::access::user_of;
 use super::encryption::{self, FoundEncryption};
 use super::observed::{
-    FoundEtcd, InspectedSnapshot, MemberSupervisor, Observed, ObservedApiserver, ObservedData,
-    ObservedMember,
+    InspectedSnapshot, MemberSupervisor, Observed, ObservedApiserver, ObservedData, ObservedMember,
 };
-use super::{bootstrap_guard, etcd_pod, etcd_unit, running, undeclared, urls};
+use super::{bootstrap_guard, running, undeclared, urls};
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{FoundManifest, control_plane, find_manifest, find_manifest_in};
+use crate::node::etcd_setup::pod::{self as etcd_pod, FoundEtcd};
+use crate::node::etcd_setup::unit as etcd_unit;
 use crate::node::files::{MANIFEST_DIR, operator_node};
 use crate::snapshot;
 pub use crate::snapshot::restore::ObserveError;

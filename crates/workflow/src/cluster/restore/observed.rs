@@ -6,7 +6,6 @@ use std::path::PathBuf;
 use etcdha_clients::etcd::Rejection;
 use etcdha_formats::snapshot::{HashKv, ValueGroup};
 use etcdha_host::Host;
-use etcdha_manifest::EtcdService;
 use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, NodeName, Revision};
 use etcdha_plan::{ApiserverTarget, OwnerIds, RestoreMark};
 
@@ -14,6 +13,8 @@ use super::ClusterRestoreRequest;
 use super::encryption::FoundEncryption;
 use super::undeclared::UndeclaredMember;
 use crate::apiserver::nodes::FoundManifest;
+use crate::node::etcd_setup::pod::FoundEtcd;
+use crate::node::etcd_setup::unit::EtcdUnit;
 use crate::snapshot::restore::{ObservedDir, ObservedSnapshot};
 
 /// What was found.
@@ -131,73 +132,6 @@ impl MemberSupervisor {
             Self::Service { found, .. } => found.as_ref().map_or(&[], |unit| &unit.peer_urls),
         }
     }
-}
-
-/// A member's systemd unit. Settings that its files don't determine are left empty.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EtcdUnit {
-    /// The unit file.
-    pub path: PathBuf,
-    /// `--initial-advertise-peer-urls`.
-    pub peer_urls: Vec<String>,
-    /// `--advertise-client-urls`.
-    pub client_urls: Vec<String>,
-    /// `--cert-file`.
-    pub cert_file: Option<PathBuf>,
-    /// `--data-dir`.
-    pub data_dir: Option<PathBuf>,
-    /// `--wal-dir`.
-    pub wal_dir: Option<PathBuf>,
-    /// `User=`.
-    pub user: Option<String>,
-    /// The release of its program.
-    pub release: Option<EtcdVersion>,
-    /// Settings that name a file which is not there.
-    pub missing: Vec<String>,
-    /// Its whole configuration.
-    pub etcd: EtcdService,
-}
-
-/// What was found of etcd's static pod.
-#[derive(Clone, Debug)]
-pub enum FoundEtcd {
-    /// No pod that runs etcd, nor one that was set aside.
-    None,
-    /// Exactly one.
-    One(Box<EtcdPod>),
-    /// The kubelet would run them all.
-    Several(Vec<PathBuf>),
-    /// A file that can't be read as a pod.
-    Unreadable(PathBuf, String),
-}
-
-/// The manifest of a member.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EtcdPod {
-    /// Where it is, or was before it was set aside.
-    pub path: PathBuf,
-    /// Its permission bits.
-    pub mode: u32,
-    /// Its text.
-    pub text: String,
-    /// True if it was set aside.
-    pub is_set_aside: bool,
-    /// `--name`.
-    pub name: Option<String>,
-    /// `--initial-advertise-peer-urls`.
-    pub peer_urls: Vec<String>,
-    /// `--advertise-client-urls`.
-    pub client_urls: Vec<String>,
-    /// `--cert-file`, on the host.
-    pub cert_file: Option<PathBuf>,
-    /// The release that the image's tag names.
-    pub release: Option<EtcdVersion>,
-    /// The data directory on the host; `None` if it is not mounted from the host.
-    pub data_dir: Option<PathBuf>,
-    /// The separate WAL directory on the host.
-    pub wal_dir: Option<PathBuf>,
-    /// Flags that name a file which is not there, as `--flag=path`.
-    pub missing: Vec<String>,
 }
 
 /// The current state of a member's data.

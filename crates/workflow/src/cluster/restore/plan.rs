@@ -21,9 +21,7 @@ use etcdha_plan::{
 
 use super::ClusterRestoreRequest;
 use super::notes::{checked, headline, notes, old_data_dirs};
-use super::observed::{
-    EtcdPod, FoundEtcd, MemberSupervisor, Observed, ObservedApiserver, ObservedMember,
-};
+use super::observed::{MemberSupervisor, Observed, ObservedApiserver, ObservedMember};
 use super::preflight::{self, Revisions};
 use super::stages::{
     ensure_backup_path_free, ensure_free_space, ids, restored_members, stages, validated_snapshot,
@@ -31,6 +29,7 @@ use super::stages::{
 use super::{access, bootstrap_guard, encryption, late_writes};
 use crate::Refusal;
 use crate::apiserver::nodes::{ApiserverManifest, FoundManifest};
+use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
 
 /// A plan, and the cluster that results from applying it.
 #[derive(Clone, Debug)]

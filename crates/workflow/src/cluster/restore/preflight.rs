@@ -7,12 +7,12 @@ use etcdha_host::Host;
 use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, RefusalId, bytes};
 
 use super::observed::{
-    EtcdPod, FoundEtcd, MemberSupervisor, Observed, ObservedApiserver, ObservedMember,
-    RunningMember,
+    MemberSupervisor, Observed, ObservedApiserver, ObservedMember, RunningMember,
 };
 use super::{ClusterRestoreRequest, DEFAULT_BUMP, access, undeclared, urls};
 use crate::Refusal;
 use crate::apiserver::nodes::FoundManifest;
+use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
 use crate::snapshot::restore::RestoredIds;
 use crate::snapshot::v2_keys::describe as describe_v2_keys;
 

@@ -16,6 +16,8 @@ use etcdha_plan::{
 
 use super::*;
 use crate::apiserver::nodes::{ApiserverManifest, FoundManifest, read_manifest};
+use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
+use crate::node::etcd_setup::unit::EtcdUnit;
 use crate::snapshot::restore::{Digest, ObservedDir, ObservedSnapshot, Occupancy};
 
 const FILE: &str = "\

@@ -11,8 +11,9 @@ use etcdha_model::{ClientUrl, EtcdUrl, Host, MemberSpec, PeerUrl, RefusalId, Sch
 use etcdha_pki::inspect::first_certificate;
 
 use super::ClusterRestoreRequest;
-use super::observed::{FoundEtcd, MemberSupervisor, ObservedMember};
+use super::observed::{MemberSupervisor, ObservedMember};
 use crate::Refusal;
+use crate::node::etcd_setup::pod::FoundEtcd;
 
 /// What etcd advertises without the flag.
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";

@@ -98,7 +98,7 @@ pub(super) fn read(pod: &StaticPod, hints: &HostHints<'_>) -> Result<EtcdPodFact
                    init --member m1=10.0.0.11";
         Undetermined::new("no container runs etcd", fix)
     })?;
-    let flags = Flags::with_script(container, Program::Etcd.dialect(), "etcd");
+    let flags = Program::Etcd.flags(container);
     let image = container.image.as_ref().map(|image| image.value.clone());
     ensure_flags_visible(&flags, image.as_deref())?;
     let mut notes = Vec::new();

@@ -11,7 +11,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{Host, machine};
 use etcdha_manifest::EtcdSettings;
-use etcdha_manifest::flags::{Flags, Program};
+use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, MemberSpec, PkiLayout};
 use etcdha_pki::{CertificateKind, inspect};
@@ -20,6 +20,7 @@ use super::RootId;
 use super::claims::{Claim, Source};
 use super::evaluate::HostFacts;
 use crate::node::etcd_service;
+use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::{MANIFEST_DIR, if_readable, pair_in};
 
 /// Inspects the machine that would be treated as the member.
@@ -98,15 +99,14 @@ fn pods(node: &Node) -> Result<Vec<Claim>, FileError> {
 }
 
 fn pod_claim(pod: &StaticPod, path: PathBuf) -> Option<Claim> {
-    if let Some(container) = Program::Etcd.container(pod) {
-        let flags = Flags::of(container, Program::Etcd.dialect());
-        let mut urls = flags.list("initial-advertise-peer-urls");
-        urls.extend(flags.list("advertise-client-urls"));
-        let name = flags.value("name");
+    if let Some(setup) = EtcdSetup::of_pod(path.clone(), pod) {
+        let urls = ["initial-advertise-peer-urls", "advertise-client-urls"];
+        let urls = urls.map(|flag| setup.list(flag)).concat();
+        let urls = urls.iter().map(String::as_str);
+        let name = setup.value("name");
         return Some(Claim::of_member(Source::EtcdConfig, path, name, urls));
     }
-    let container = Program::Apiserver.container(pod)?;
-    let flags = Flags::of(container, Program::Apiserver.dialect());
+    let flags = Program::Apiserver.flags(Program::Apiserver.container(pod)?);
     let address = flags.value("advertise-address")?.parse().ok();
     Some(Claim::new(Source::Apiserver, path, [], address))
 }

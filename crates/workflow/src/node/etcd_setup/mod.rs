@@ -1,4 +1,13 @@
 //! Reads what a member is set up to run, from its static pod or its service, and what does run.
+//!
+//! [`EtcdSetup`] is the one reader of etcd's settings. `manifests.rs` finds the static pods, and
+//! `pod.rs` and `unit.rs` add what a command must know before it stops and starts a member.
+
+mod manifests;
+pub(crate) mod pod;
+#[cfg(test)]
+pub(crate) mod tests;
+pub(crate) mod unit;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -7,24 +16,42 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::processes::Process;
-use etcdha_manifest::flags::{Flags, Program};
+use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::{PathInPod, StaticPod};
-use etcdha_manifest::{EtcdService, EtcdSettings, settings_of_process};
+use etcdha_manifest::{EtcdService, EtcdSettings, names_a_file, settings_of_process};
 use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec, PairFiles};
+use manifests::EtcdManifests;
 
 use super::etcd_service;
 use super::files::{MANIFEST_DIR, environment_of};
 
+/// The flags that name a file without which etcd does not start.
+const REQUIRED_FILE_FLAGS: [&str; 6] = [
+    "cert-file",
+    "key-file",
+    "trusted-ca-file",
+    "peer-cert-file",
+    "peer-key-file",
+    "peer-trusted-ca-file",
+];
+
 /// The files that start a member.
 #[derive(Clone, Debug)]
 pub(crate) struct EtcdSetup {
-    /// Its manifest or unit.
+    /// The path of its manifest or unit.
     pub(crate) path: PathBuf,
-    /// Its service; `None` for a static pod.
+    /// Its service, or `None` for a static pod.
     pub(crate) service: Option<EtcdService>,
     /// The values of its flags, as far as the files determine them.
     pub(crate) settings: EtcdSettings,
-    /// Where the paths among them are on the host.
+    /// Other manifests that describe the same member, such as a backup in the manifest directory.
+    /// The kubelet may run any of them, so the files alone don't say what a restart would start.
+    pub(crate) copies: Vec<PathBuf>,
+    /// The image of a static pod.
+    image: Option<String>,
+    /// True if a shell script starts etcd in a way that hides its flags.
+    has_hidden_flags: bool,
+    /// The paths on the host of the files and directories that its flags name.
     files: BTreeMap<String, PathBuf>,
 }
 
@@ -35,58 +62,59 @@ impl EtcdSetup {
         member: &MemberSpec,
         node: &Node,
     ) -> Result<Option<Self>, FileError> {
+        let of_pod = || EtcdManifests::read(node, Path::new(MANIFEST_DIR))?.of_member(member, node);
         let of_service = || Self::read_service(node, &spec.etcd.service.unit);
         let found = |setup| Ok(Some(setup));
         if spec.is_static_pod(member) {
-            Self::read_pod(node)?.map_or_else(of_service, found)
+            of_pod()?.map_or_else(of_service, found)
         } else {
-            of_service()?.map_or_else(|| Self::read_pod(node), found)
+            of_service()?.map_or_else(of_pod, found)
         }
-    }
-
-    fn read_pod(node: &Node) -> Result<Option<Self>, FileError> {
-        let directory = Path::new(MANIFEST_DIR);
-        for name in node.manifests(directory)? {
-            let path = directory.join(name);
-            let pod = StaticPod::parse(&node.read(&path)?.unwrap_or_default());
-            if let Some(setup) = pod.ok().and_then(|pod| Self::of_pod(path, &pod)) {
-                return Ok(Some(setup));
-            }
-        }
-        Ok(None)
     }
 
     fn read_service(node: &Node, unit: &Path) -> Result<Option<Self>, FileError> {
         let found = etcd_service::find(node, unit)?;
-        let found = found.filter(|it| it.is_configured() || it.etcd.settings().is_err());
-        Ok(found.map(|found| {
-            let pod = found
-                .etcd
-                .as_pod()
-                .ok()
-                .and_then(|pod| Self::of_pod(PathBuf::new(), &pod));
-            Self {
-                path: found.path,
-                settings: found.etcd.settings().unwrap_or_default(),
-                files: pod.map(|it| it.files).unwrap_or_default(),
-                service: Some(found.etcd),
-            }
-        }))
+        let found = found.filter(|unit| unit.is_configured() || unit.etcd.settings().is_err());
+        Ok(found.map(|unit| Self::of_service(unit.path, unit.etcd)))
     }
 
-    /// `None` if the pod does not run etcd.
+    /// Reads a service. Its paths are resolved by way of an equivalent pod.
+    pub(crate) fn of_service(path: PathBuf, service: EtcdService) -> Self {
+        let pod = service.as_pod().ok();
+        let as_pod = pod.and_then(|pod| Self::of_pod(PathBuf::new(), &pod));
+        Self {
+            path,
+            settings: service.settings().unwrap_or_default(),
+            service: Some(service),
+            copies: Vec::new(),
+            image: None,
+            has_hidden_flags: false,
+            files: as_pod.map(|setup| setup.files).unwrap_or_default(),
+        }
+    }
+
+    /// Reads a static pod, or returns `None` if it does not run etcd.
     pub(crate) fn of_pod(path: PathBuf, pod: &StaticPod) -> Option<Self> {
         let container = Program::Etcd.container(pod)?;
-        let flags = Flags::with_script(container, Program::Etcd.dialect(), "etcd");
-        // etcd ignores its flags beside this one.
-        let names = flags
-            .names()
-            .into_iter()
-            .filter(|_| flags.get("config-file").is_none());
-        let settings: EtcdSettings = names
-            .filter_map(|name| Some((name.to_owned(), flags.value(name)?.to_owned())))
-            .collect();
-        let paths = settings.iter().filter(|(_, value)| value.starts_with('/'));
+        let flags = Program::Etcd.flags(container);
+        // A word that the shell computes may stand for any flags.
+        let is_computed = flags.stray().is_some() || flags.iter().any(|flag| flag.value.is_none());
+        let has_hidden_flags = flags.in_shell() || (flags.is_script() && is_computed);
+        let mut settings = EtcdSettings::new();
+        // With a configuration file, etcd ignores all other flags.
+        if flags.get("config-file").is_none() {
+            for name in flags.names() {
+                settings.extend(
+                    flags
+                        .value(name)
+                        .map(|value| (name.to_owned(), value.to_owned())),
+                );
+            }
+        }
+        let paths = settings.iter().filter(|(flag, value)| {
+            let takes_path = names_a_file(flag) || flag.ends_with("-dir");
+            value.starts_with('/') || (takes_path && !value.is_empty())
+        });
         let files = paths.filter_map(|(flag, value)| match pod.locate(container, value) {
             PathInPod::Host { path, .. } => Some((flag.clone(), path.into())),
             _ => None,
@@ -94,9 +122,25 @@ impl EtcdSetup {
         Some(Self {
             path,
             service: None,
+            copies: Vec::new(),
+            image: container.image.as_ref().map(|image| image.value.clone()),
+            has_hidden_flags,
             files: files.collect(),
             settings,
         })
+    }
+
+    /// Returns the value of a flag. etcd treats an empty one as unset.
+    pub(crate) fn value(&self, flag: &str) -> Option<&str> {
+        let value = self.settings.get(flag)?;
+        (!value.is_empty()).then_some(value)
+    }
+
+    /// Returns the comma-separated parts of a flag's value.
+    pub(crate) fn list(&self, flag: &str) -> Vec<String> {
+        let parts = self.value(flag).unwrap_or_default().split(',');
+        let parts = parts.map(str::trim).filter(|part| !part.is_empty());
+        parts.map(str::to_owned).collect()
     }
 
     /// The file or directory on the host that a flag names.
@@ -138,12 +182,8 @@ impl EtcdSetup {
 
     /// The URLs in a flag.
     pub(crate) fn urls(&self, flag: &str) -> Vec<EtcdUrl> {
-        let texts = self
-            .settings
-            .get(flag)
-            .into_iter()
-            .flat_map(|it| it.split(','));
-        texts.filter_map(|text| text.trim().parse().ok()).collect()
+        let texts = self.list(flag);
+        texts.iter().filter_map(|text| text.parse().ok()).collect()
     }
 
     /// The addresses at which it listens for peers or advertises itself to them, other than loopback.

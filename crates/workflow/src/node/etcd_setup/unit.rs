@@ -1,4 +1,4 @@
-//! Reads what a restore must know of a member's systemd unit, and which of its files are missing.
+//! Reads what a command must know before it starts a member's unit, such as which files are missing.
 //!
 //! If the unit's files do not determine etcd's settings, the cluster file's are used.
 
@@ -9,22 +9,47 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_manifest::EtcdService;
-use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::StaticPod;
-
+use etcdha_model::EtcdVersion;
 use etcdha_model::systemd::ServiceFile;
 
-use super::etcd_pod::REQUIRED_FILE_FLAGS;
-use super::observed::EtcdUnit;
+use super::{EtcdSetup, REQUIRED_FILE_FLAGS};
 use crate::node::etcd_service;
+
+/// A member's systemd unit. Settings that its files don't determine are left empty.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EtcdUnit {
+    /// The unit file.
+    pub path: PathBuf,
+    /// `--initial-advertise-peer-urls`.
+    pub peer_urls: Vec<String>,
+    /// `--advertise-client-urls`.
+    pub client_urls: Vec<String>,
+    /// `--cert-file`.
+    pub cert_file: Option<PathBuf>,
+    /// `--data-dir`.
+    pub data_dir: Option<PathBuf>,
+    /// `--wal-dir`.
+    pub wal_dir: Option<PathBuf>,
+    /// `User=`.
+    pub user: Option<String>,
+    /// The release of its program.
+    pub release: Option<EtcdVersion>,
+    /// Settings that name a file which is not there.
+    pub missing: Vec<String>,
+    /// Its whole configuration.
+    pub etcd: EtcdService,
+}
 
 /// Reads the unit with the name of `declared`; none if the host does not have it, or it is masked.
 pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<EtcdUnit>, FileError> {
     let Some(found) = etcd_service::find(node, declared)? else {
         return Ok(None);
     };
-    let (etcd, missing) = (found.etcd, found.missing_files.iter());
-    let mut missing: Vec<_> = missing.map(|it| format!("EnvironmentFile={it}")).collect();
+    let etcd = found.etcd;
+    let setup = EtcdSetup::of_service(found.path, etcd.clone());
+    let as_setting = |path: &String| format!("EnvironmentFile={path}");
+    let mut missing: Vec<_> = found.missing_files.iter().map(as_setting).collect();
     let is_missing = |path: &Path| match stat::exists(node.path(path)) {
         // An ordinary user may not look into the directory of the keys.
         Err(error) if error.source.kind() == ErrorKind::PermissionDenied => Ok(false),
@@ -42,13 +67,8 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<EtcdUnit>, Fil
     }
     let config = etcd.config_path().filter(|_| etcd.config.is_none());
     missing.extend(config.map(|path| format!("--config-file={}", path.display())));
-    let settings = etcd.settings().unwrap_or_default();
-    let value = |flag: &str| settings.get(flag).filter(|it| !it.is_empty());
-    let file = |flag: &str| value(flag).map(|path| etcd.service.working_directory.join(path));
-    let list = |flag| match value(flag) {
-        Some(list) => list.split(',').map(|it| it.trim().to_owned()).collect(),
-        None => Vec::new(),
-    };
+    // If the unit names no data directory, the cluster file's is more likely than etcd's default.
+    let file = |flag: &str| setup.value(flag).and(setup.file(flag)).map(Path::to_owned);
     for flag in REQUIRED_FILE_FLAGS {
         if let Some(path) = file(flag)
             && is_missing(&path)?
@@ -57,9 +77,9 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<EtcdUnit>, Fil
         }
     }
     Ok(Some(EtcdUnit {
-        path: found.path,
-        peer_urls: list("initial-advertise-peer-urls"),
-        client_urls: list("advertise-client-urls"),
+        path: setup.path.clone(),
+        peer_urls: setup.list("initial-advertise-peer-urls"),
+        client_urls: setup.list("advertise-client-urls"),
         cert_file: file("cert-file"),
         data_dir: file("data-dir"),
         wal_dir: file("wal-dir"),
@@ -89,8 +109,8 @@ pub(crate) fn flag_in_file(text: &str, flag: &str) -> Option<String> {
         };
         return EtcdService::flag_in(file, flag);
     };
-    let flags = Flags::of(Program::Etcd.container(&pod)?, Program::Etcd.dialect());
-    flags.value(flag).map(str::to_owned)
+    let setup = EtcdSetup::of_pod(PathBuf::new(), &pod)?;
+    setup.value(flag).map(str::to_owned)
 }
 
 #[cfg(test)]
