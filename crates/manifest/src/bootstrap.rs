@@ -19,6 +19,8 @@ pub const EXISTING: &str = "existing";
 
 /// The flag with which each start drops the other members.
 pub const FORCE_FLAG: &str = "force-new-cluster";
+/// The environment variable that sets [`FORCE_FLAG`].
+pub const FORCE_VARIABLE: &str = "ETCD_FORCE_NEW_CLUSTER";
 const STATE_VARIABLE: &str = "ETCD_INITIAL_CLUSTER_STATE";
 
 /// What a member does on an empty data directory.

@@ -21,6 +21,7 @@ mod observe_error;
 pub mod packages;
 pub mod receipts;
 mod refusal;
+mod rolling;
 pub mod run;
 pub mod snapshot;
 pub mod ssh;

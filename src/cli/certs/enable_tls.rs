@@ -9,6 +9,7 @@ use etcdha_workflow::certs::enable_tls::{EnableTlsRequest, observe, plan};
 use etcdha_workflow::certs::files_in_use::with_files_in_use;
 use etcdha_workflow::certs::generate::{self, CertsDestination, CertsRequest, Existing};
 use etcdha_workflow::certs::on_host::ExpiryThreshold;
+use etcdha_workflow::maintenance::RollingRequest;
 use jiff::Timestamp;
 
 use super::issue::{absolute, observe_error};
@@ -41,7 +42,7 @@ pub(super) struct EnableTlsArgs {
     #[arg(long, help_heading = "Behaviour")]
     close_plain: bool,
 
-    /// Restart one or two members, although writes stop meanwhile
+    /// Go on although fewer than three members vote, or another node is cordoned or not ready
     #[arg(long, help_heading = "Behaviour")]
     allow_quorum_risk: bool,
 
@@ -80,11 +81,15 @@ pub(super) fn run(args: &EnableTlsArgs, session: &Session, output: &Output) -> O
         }
     }
     let request = EnableTlsRequest {
-        spec: spec.clone(),
+        rolling: RollingRequest {
+            spec: spec.clone(),
+            allow_quorum_risk: args.allow_quorum_risk,
+            wait_seconds: args.wait.as_secs(),
+            kubeconfig: None,
+            interrupted: session.run.interrupted().cloned().map(Box::new),
+        },
         file: std::path::absolute(file.path)?,
         close_plain: args.close_plain,
-        allow_quorum_risk: args.allow_quorum_risk,
-        wait_seconds: args.wait.as_secs(),
     };
     block_on(async {
         let observed = observe(&request, &access)
@@ -108,13 +113,13 @@ pub(super) fn run(args: &EnableTlsArgs, session: &Session, output: &Output) -> O
         let context = Context {
             access: Some(access),
             authority: found.authority,
-            ..request.spec.context_for(&plan)
+            ..request.rolling.spec.context_for(&plan)
         };
         let change = Change {
             plan,
             args: args.change,
             run: &session.run,
-            scope: Scope::cluster(&request.spec).and("certs"),
+            scope: Scope::cluster(&request.rolling.spec).and("certs"),
         };
         match change.run_and_report(context, output).await? {
             Changed::DryRun => {}

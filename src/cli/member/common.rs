@@ -109,8 +109,7 @@ impl ExistingArgs {
     /// The options of the request.
     pub(in crate::cli) fn options(&self, state: &Path) -> ExistingMembers {
         ExistingMembers {
-            front_ends: Vec::new(),
-            kubelet_redirects: Vec::new(),
+            in_apply: None,
             ignore_lint: self.lint.ignore_lint.clone(),
             no_restart: self.no_restart,
             restart_follows: false,

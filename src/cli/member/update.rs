@@ -9,12 +9,12 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::NodeName;
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{Context, Plan};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::certs::files_in_use::with_files_in_use;
 use etcdha_workflow::cluster::recover;
 use etcdha_workflow::member::update::{
     COMMAND, MemberUpdateRequest, address_gone, declare, moved, observe, plan,
 };
-use etcdha_workflow::{Cluster, member};
 
 use super::add::etcd_member;
 use super::common::{CommonArgs, LintArgs};
@@ -190,6 +190,7 @@ fn request(
         wait_seconds: args.wait.as_secs(),
         declaration,
         allow_quorum_risk: args.allow_quorum_risk,
+        ignore_lint: args.lint.ignore_lint.clone(),
         kubeconfig: args.common.kubernetes.kubeconfig.clone(),
         receipts: receipts(&args.common.state.dir()),
         passphrase: secrets::ca_passphrase(),
@@ -209,11 +210,5 @@ async fn planned_move(
         .await
         .map_err(etcd::observe_error)?;
     let plan = plan(request, member, &found.observed).map_err(CliError::refusal)?;
-    if !plan.is_empty() {
-        let configs =
-            member::config::observe(&request.spec, &found.observed.view, &request.backup_dir);
-        member::config::ensure_no_lint_errors(&configs, &args.lint.ignore_lint)
-            .map_err(CliError::refusal)?;
-    }
     Ok((plan, found.access, found.authority))
 }

@@ -15,8 +15,10 @@ const CONTROL_PLANES: &str = "/api/v1/nodes?labelSelector=node-role.kubernetes.i
 pub enum NodeState {
     /// It is ready.
     Ready,
-    /// Its kubelet is not reporting, or reports a problem.
+    /// Its kubelet reports a problem. Every new node does, until its network plugin runs.
     NotReady,
+    /// Its kubelet has stopped reporting. kubectl shows that as `NotReady`, too.
+    Silent,
     /// It is marked unschedulable, as before a reboot.
     Cordoned,
     /// There is no such node.
@@ -53,25 +55,25 @@ impl NodeState {
 
     pub(super) fn of(node: &Value) -> Self {
         let mut conditions = items(&node["status"]["conditions"]);
-        if node["spec"]["unschedulable"] == true {
-            Self::Cordoned
-        } else if conditions.any(|it| it["type"] == "Ready" && it["status"] == "True") {
-            Self::Ready
-        } else {
-            Self::NotReady
+        let ready = conditions.find(|condition| condition["type"] == "Ready");
+        match ready.and_then(|condition| condition["status"].as_str()) {
+            _ if node["spec"]["unschedulable"] == true => Self::Cordoned,
+            Some("True") => Self::Ready,
+            Some("False") => Self::NotReady,
+            _ => Self::Silent,
         }
     }
 
     /// Returns true if its etcd member must be expected to fail soon.
     pub fn is_at_risk(self) -> bool {
-        matches!(self, Self::NotReady | Self::Cordoned)
+        matches!(self, Self::NotReady | Self::Silent | Self::Cordoned)
     }
 
     /// The name used in human-readable and JSON output.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Ready => "Ready",
-            Self::NotReady => "NotReady",
+            Self::NotReady | Self::Silent => "NotReady",
             Self::Cordoned => "Cordoned",
             Self::Missing => "Missing",
         }
@@ -101,7 +103,8 @@ mod tests {
             NodeState::among(&list, &[address.parse().unwrap()])
         };
         assert_eq!(state("True", false, "10.0.0.1"), NodeState::Ready);
-        assert_eq!(state("Unknown", false, "10.0.0.1"), NodeState::NotReady);
+        assert_eq!(state("False", false, "10.0.0.1"), NodeState::NotReady);
+        assert_eq!(state("Unknown", false, "10.0.0.1"), NodeState::Silent);
         assert_eq!(state("True", true, "10.0.0.1"), NodeState::Cordoned);
         assert_eq!(state("True", false, "10.0.0.2"), NodeState::Missing);
     }

@@ -55,15 +55,3 @@ pub(crate) async fn observe(
         },
     }))
 }
-
-/// Returns a step that waits for the node's apiserver, if that is ready and dependent.
-pub(crate) async fn dependent_apiserver(
-    spec: &Cluster,
-    member: &MemberSpec,
-    deadline_seconds: u64,
-) -> Result<Option<WaitApiserver>, FileError> {
-    let found = observe(spec, member, deadline_seconds).await?;
-    Ok(found
-        .filter(|it| it.is_dependent && it.is_ready)
-        .map(|it| it.wait))
-}

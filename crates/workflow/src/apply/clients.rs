@@ -10,7 +10,7 @@ use super::endpoint::shared_endpoint;
 use super::facts::{ConfigMapFacts, Facts, NodeFacts};
 use super::kube_proxy;
 use crate::control_plane::{ConfigMap, endpoint_owner};
-use crate::member::add::KubeletRedirect;
+use crate::rolling::KubeletRedirect;
 
 /// Longest wait for the endpoint, in seconds. An apiserver that misses the change of its
 /// certificate looks again every minute.

@@ -10,7 +10,7 @@ use super::{ApplyRequest, Stage, absent, clients};
 use crate::Cluster;
 use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection};
 use crate::cluster::matching::{MatchBy, is_listed_as};
-use crate::member::add::{MemberAddRequest, is_restart_due};
+use crate::member::add::{MemberAddRequest, RestartInApply, is_restart_due};
 use crate::member::phases::Phase;
 use crate::member::remove::MemberRemoveRequest;
 
@@ -156,12 +156,12 @@ fn growth(
             || spec.apiserver.control_plane_endpoint.is_none()
     };
     let front_ends = facts.nodes.iter().filter(|_| spec.frontend.vip.is_some());
-    restart.existing.front_ends = front_ends
-        .filter(balances)
-        .map(|it| it.member.name.clone())
-        .collect();
+    let front_ends = front_ends.filter(balances);
     let redirect = |node| clients::redirect_kubelet(spec, facts, node);
-    restart.existing.kubelet_redirects = facts.masters().filter_map(redirect).collect();
+    restart.existing.in_apply = Some(RestartInApply {
+        front_ends: front_ends.map(|node| node.member.name.clone()).collect(),
+        kubelet_redirects: facts.masters().filter_map(redirect).collect(),
+    });
     // With a member down, a repoint would be refused, and with it all other phases.
     let repoints = !add.existing.no_restart
         && spec.topology == Topology::External

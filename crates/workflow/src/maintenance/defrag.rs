@@ -5,9 +5,9 @@ use etcdha_model::{KILLED_WHILE_DEFRAGMENTING, NodeName, RefusalId, bytes, count
 use etcdha_plan::{Action, Compact, Defragment, Disarm, Plan, Target};
 
 use super::observe::Member;
-use super::rolling::{Rolling, unhealthy};
 use super::{Observed, RollingRequest};
 use crate::Refusal;
+use crate::rolling::Rolling;
 
 const COMMAND: &str = "defrag";
 
@@ -36,7 +36,7 @@ pub fn plan(
             "etcdha defrag --nospace",
         ));
     }
-    let (mut rolling, mut count) = (Rolling::new(request, observed)?, 0);
+    let (mut rolling, mut count) = (observed.rolling(request)?, 0);
     for member in observed.named(names)? {
         let status = member
             .listed
@@ -44,7 +44,7 @@ pub fn plan(
             .as_ref()
             .ok()
             .filter(|_| member.listed.is_healthy());
-        let status = status.ok_or_else(|| unhealthy(request, member))?;
+        let status = status.ok_or_else(|| member.unhealthy(request))?;
         let free = status.db_size.saturating_sub(status.db_in_use);
         rolling.note(format!(
             "{}: {} of {} are free.",
@@ -54,7 +54,7 @@ pub fn plan(
         ));
         if forced || (free >= MIN_FREE_BYTES && free >= status.db_size / 100 * MIN_FREE_PERCENT) {
             let work = step(&mut rolling, observed, member, status)?;
-            rolling.turn(member, work, [])?;
+            rolling.pause(&member.spec.name, &member.listed, work)?;
             count += 1;
         }
     }
@@ -67,7 +67,7 @@ pub fn plan(
 /// # Errors
 /// A [`Refusal`] if there is no quorum, or a member could be harmed.
 pub fn plan_nospace(request: &RollingRequest, observed: &Observed) -> Result<Plan, Refusal> {
-    let mut rolling = Rolling::new(request, observed)?;
+    let mut rolling = observed.rolling(request)?;
     if let Some(revision) = observed.view.revision().filter(|_| observed.is_full) {
         rolling.push(
             Target::Cluster,

@@ -1,6 +1,6 @@
 //! Work on a running cluster that takes one member at a time out of service.
 //!
-//! `observe.rs` collects the facts that all of it needs, and `rolling.rs` is the one routine.
+//! `observe.rs` collects the facts that all of it needs, and `turns.rs` hands them to `Rolling`.
 
 pub mod alarm;
 pub mod compact;
@@ -9,15 +9,15 @@ pub(crate) mod edit;
 mod observe;
 pub mod release;
 pub mod restart;
-pub(crate) mod rolling;
 #[cfg(test)]
 pub(crate) mod tests;
+mod turns;
 
 use std::path::PathBuf;
 
 use etcdha_model::NodeName;
 use etcdha_plan::{Action, Receipt};
-pub(crate) use observe::member_host;
+pub(crate) use observe::{Member, member_host};
 pub use observe::{Observed, observe};
 
 use crate::Cluster;
@@ -40,9 +40,7 @@ pub struct RollingRequest {
 impl RollingRequest {
     /// The start of advice that names another change, which an unfinished run would block.
     pub(crate) fn abandon_first(&self) -> &'static str {
-        self.interrupted
-            .as_ref()
-            .map_or("", |_| "etcdha abandon, then ")
+        crate::rolling::abandon_first(self.interrupted.is_some())
     }
 
     /// The advice for finishing a change of the CA without a member that is lost.

@@ -1,30 +1,24 @@
 //! Collects the facts for a rolling change: members, their files, apiservers and front ends.
 
-use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use etcdha_clients::apiserver::NodeState;
 use etcdha_clients::etcd::{ClusterAccess, ClusterView, MemberView, observe_settled};
-use etcdha_host::files::{self, FileError};
-use etcdha_host::node::{Node, service_file};
+use etcdha_host::files::FileError;
+use etcdha_host::node::service_file;
 use etcdha_host::{parallel_map, space, stat, systemd};
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{MemberSpec, NodeName, RefusalId};
-use etcdha_plan::{Action, SetDrained};
+use etcdha_model::{MemberSpec, RefusalId};
+use etcdha_plan::Action;
 
 use super::RollingRequest;
-use super::rolling::unhealthy;
-use crate::apiserver::serving::{self, Apiserver};
 use crate::certs::lifetime::rotation_file;
 use crate::cluster::matching::is_listed_as;
-use crate::frontend::files::installed;
-use crate::frontend::local::servers;
 use crate::member::drift::changed_since_start;
-use crate::member::kubernetes_view::KubernetesView;
 use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::if_readable;
 use crate::node::identity;
+use crate::rolling::Surroundings;
 use crate::{Cluster, ObserveError, Refusal};
 
 const SETTLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -36,18 +30,14 @@ pub struct Observed {
     pub view: ClusterView,
     pub(crate) is_full: bool,
     pub(crate) members: Vec<Member>,
-    pub(crate) kubernetes: KubernetesView,
-    pub(crate) apiservers: Vec<Apiserver>,
-    pub(crate) front_ends: Vec<FrontEnd>,
-    /// The nodes whose front ends, if any, can't be told to drain.
-    pub(crate) unreachable: Vec<NodeName>,
+    pub(crate) surroundings: Surroundings,
 }
 
 #[derive(Clone, Debug)]
 pub(crate) struct Member {
     pub(crate) spec: MemberSpec,
     pub(crate) listed: MemberView,
-    /// Or why etcdha can't restart it.
+    /// The member's host, or the refusal to restart it.
     pub(crate) host: Result<MemberHost, Refusal>,
 }
 
@@ -60,16 +50,8 @@ pub(crate) struct MemberHost {
     pub(crate) process: Option<(u32, u64)>,
     /// True if its files have changed since that started.
     pub(crate) is_outdated: bool,
-    /// On the disk of its data.
+    /// The free bytes on the file system of its data directory.
     pub(crate) free_bytes: Option<u64>,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) struct FrontEnd {
-    pub(crate) node: NodeName,
-    pub(crate) servers: BTreeSet<SocketAddr>,
-    /// The apiservers that a killed run has left drained.
-    pub(crate) drained: Vec<SocketAddr>,
 }
 
 impl Member {
@@ -105,27 +87,21 @@ pub async fn observe(
 }
 
 impl Observed {
-    pub(crate) fn apiserver(&self, node: &NodeName) -> Option<&Apiserver> {
-        self.apiservers
-            .iter()
-            .find(|it| it.wait.target.name == *node)
-    }
-
     /// False if the member or the apiserver of this step is down, and may come back.
     fn serves(&self, action: &Action) -> bool {
         let id = match action {
             Action::WaitRestarted(wait) => wait.id,
+            Action::RestartMember(restart) => restart.id,
             Action::Defragment(defragment) => defragment.id,
             Action::WaitApiserver(wait) => {
                 // A master's kubelet may use only that apiserver, so its Node recovers later.
                 let name = &wait.target.name;
-                let is_stale = self
-                    .kubernetes
-                    .nodes
-                    .contains(&(name.clone(), NodeState::NotReady));
-                return self
-                    .apiserver(name)
-                    .is_none_or(|it| it.is_ready && !is_stale);
+                let mut nodes = self.surroundings.kubernetes.nodes.iter();
+                let is_stale = nodes.any(|(node, state)| {
+                    node == name && matches!(state, NodeState::NotReady | NodeState::Silent)
+                });
+                let apiserver = self.surroundings.apiserver(name);
+                return apiserver.is_none_or(|apiserver| apiserver.is_ready && !is_stale);
             }
             _ => return true,
         };
@@ -147,27 +123,14 @@ async fn observe_once(
     let (is_full, view) = (view.is_full(), view.ignoring_nospace());
     let members = parallel_map(&view.members, |listed| member(request, listed));
     let members = members.into_iter().collect::<Result<_, _>>()?;
-    let mut apiservers = Vec::new();
-    let masters = identity::reachable(spec, spec.control_planes());
-    for master in masters.iter().filter_map(|node| spec.member(&node.name)) {
-        apiservers.extend(serving::observe(spec, master, request.wait_seconds).await?);
-    }
-    // With one apiserver nothing can be drained, and no worker needs a login.
-    let all = || spec.members.iter().filter(|_| apiservers.len() > 1);
-    let mut nodes = identity::reachable(spec, all());
-    nodes.retain(|node| node.host.can_run());
-    let unreachable = all().filter(|it| nodes.iter().all(|node| node.name != it.name));
+    let kubeconfig = request.kubeconfig.as_deref();
+    let surroundings =
+        Surroundings::observe(spec, kubeconfig, access.timeout, request.wait_seconds).await?;
     Ok(Observed {
-        unreachable: unreachable.map(|it| it.name.clone()).collect(),
-        front_ends: parallel_map(&nodes, front_end)
-            .into_iter()
-            .collect::<Result<_, _>>()?,
-        kubernetes: KubernetesView::observe(spec, request.kubeconfig.as_deref(), access.timeout)
-            .await,
         view,
         is_full,
         members,
-        apiservers,
+        surroundings,
     })
 }
 
@@ -214,7 +177,7 @@ fn rule_out_if_lost(request: &RollingRequest, member: &mut Member) -> Result<(),
         Err(why) if why.id == RefusalId::UpdateByHand => why.what.clone(),
         Err(_) => return Ok(()),
     };
-    let mut refusal = unhealthy(request, member);
+    let mut refusal = member.unhealthy(request);
     refusal.what += &format!("\n{lack}");
     if rotation_file(spec)?.is_some() {
         refusal.fix = format!(
@@ -249,20 +212,5 @@ pub(crate) fn member_host(spec: &Cluster, member: &MemberSpec) -> Result<MemberH
         is_outdated: node.host.can_run() && changed_since_start(&node, &setup)?.is_some(),
         free_bytes: if_readable(space::free_bytes(node.path(setup.snap_dir(spec))))?,
         setup,
-    })
-}
-
-fn front_end(node: &Node) -> Result<FrontEnd, FileError> {
-    let drained = files::list(node.path(SetDrained::MARKS))?;
-    Ok(FrontEnd {
-        node: node.name.clone(),
-        servers: installed(&node.host)?
-            .as_ref()
-            .map(servers)
-            .unwrap_or_default(),
-        drained: drained
-            .iter()
-            .filter_map(|name| name.parse().ok())
-            .collect(),
     })
 }

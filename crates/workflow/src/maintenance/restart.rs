@@ -9,7 +9,6 @@ use etcdha_plan::{Action, Plan, Receipt};
 
 use super::edit::MemberEdit;
 use super::observe::Member;
-use super::rolling::Rolling;
 use super::{Observed, RollingRequest};
 use crate::Refusal;
 use crate::kubeadm::update::without_secret;
@@ -26,7 +25,7 @@ pub fn plan(
     observed: &Observed,
     names: &[NodeName],
 ) -> Result<Plan, Refusal> {
-    let (mut rolling, mut members) = (Rolling::new(request, observed)?, observed.named(names)?);
+    let (mut rolling, mut members) = (observed.rolling(request)?, observed.named(names)?);
     members.retain(|it| {
         !request
             .interrupted
@@ -34,7 +33,7 @@ pub fn plan(
             .is_some_and(|receipt| has_restarted(receipt, it))
     });
     for member in &members {
-        rolling.restart(member, &MemberEdit::default())?;
+        rolling.restart(member.restart(request, &MemberEdit::default())?)?;
     }
     Ok(rolling.finish(
         COMMAND,
@@ -66,7 +65,7 @@ pub fn plan_settings(
     observed: &Observed,
     names: &[NodeName],
 ) -> Result<Plan, Refusal> {
-    let (spec, mut rolling) = (&request.spec, Rolling::new(request, observed)?);
+    let (spec, mut rolling) = (&request.spec, observed.rolling(request)?);
     for member in observed.named(names)? {
         let host = member.host()?;
         let release = member
@@ -77,20 +76,18 @@ pub fn plan_settings(
         if !flags.is_empty() || host.is_outdated {
             describe(&flags).for_each(|flag| rolling.plan.add_detail(flag));
             if !flags.is_empty()
-                && observed.apiserver(&member.spec.name).is_some()
+                && observed.surroundings.apiserver(&member.spec.name).is_some()
                 && host.setup.service.is_none()
             {
                 rolling.note(
                     "So that kubeadm upgrade keeps these flags, then run: etcdha kubeadm update",
                 );
             }
-            rolling.restart(
-                member,
-                &MemberEdit {
-                    flags,
-                    release: None,
-                },
-            )?;
+            let edit = MemberEdit {
+                flags,
+                release: None,
+            };
+            rolling.restart(member.restart(request, &edit)?)?;
         }
     }
     Ok(rolling.finish(COMMAND, "change the etcd settings"))
@@ -103,7 +100,7 @@ pub(crate) fn declared_changes(
     release: &EtcdVersion,
 ) -> Result<FlagChanges, Refusal> {
     let (etcd, mut wanted) = (&spec.etcd, settings_of(&spec.etcd.extra_args));
-    // The default may be no choice of the operator's.
+    // A default `snapshotCount` is skipped, because the file may not set it at all.
     let count = Some(etcd.snapshot_count)
         .filter(|it| *it != EtcdSpec::for_version(etcd.version.clone()).snapshot_count);
     for (flag, value) in [

@@ -1,65 +1,66 @@
 //! The rolling routine on every small cluster, and the choice of members to defragment.
 
 use etcdha_clients::apiserver::NodeState;
+use etcdha_clients::etcd::ClusterView;
 use etcdha_manifest::pod::StaticPod;
+use etcdha_model::ClusterSpec;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_plan::Action;
 
 use super::observe::{Member, MemberHost};
 use super::{Observed, RollingRequest, defrag, restart};
-use crate::member::kubernetes_view::KubernetesView;
 use crate::member::remove::tests::{spec_of, view};
 use crate::node::etcd_setup::EtcdSetup;
+use crate::node::etcd_setup::tests::setup_of;
+use crate::rolling::Surroundings;
 
 const POD: &str = "apiVersion: v1\nkind: Pod\nmetadata: {name: etcd}\nspec: {containers: [{name: \
              etcd, command: [etcd, --name=a]}]}\n";
 
 /// Bit N of `down` stands for the member N + 1.
 pub(crate) fn cluster(voters: u64, down: u64) -> (RollingRequest, Observed) {
-    let spec = spec_of(voters);
-    let view = view(&Vec::from_iter(
-        (0..voters).map(|it| (it + 1, (down >> it) & 1 == 0)),
-    ));
+    let members = (0..voters).map(|index| (index + 1, (down >> index) & 1 == 0));
+    with_manifest(&spec_of(voters), view(&members.collect::<Vec<_>>()), POD)
+}
+
+/// Returns the request and the facts for the members of `view`, which all have this manifest.
+pub(crate) fn with_manifest(
+    spec: &ClusterSpec,
+    view: ClusterView,
+    manifest: &str,
+) -> (RollingRequest, Observed) {
+    let setup = setup_of(manifest);
     let host = MemberHost {
-        setup: EtcdSetup::of_pod(
-            "/etcd.yaml".into(),
-            &StaticPod::parse(POD.as_bytes()).unwrap(),
-        )
-        .unwrap(),
         file: ServiceFile {
-            text: POD.to_owned(),
+            path: setup.path.clone(),
+            text: manifest.to_owned(),
             ..ServiceFile::default()
         },
+        setup,
         process: Some((1, 1)),
         is_outdated: false,
         free_bytes: Some(1 << 30),
     };
     let members = spec.members.iter().cloned().zip(view.members.clone());
+    let members = members.map(|(spec, listed)| Member {
+        spec,
+        listed,
+        host: Ok(host.clone()),
+    });
     let observed = Observed {
-        members: members
-            .map(|(spec, listed)| Member {
-                spec,
-                listed,
-                host: Ok(host.clone()),
-            })
-            .collect(),
+        members: members.collect(),
         view,
         is_full: false,
-        kubernetes: KubernetesView::default(),
-        apiservers: Vec::new(),
-        front_ends: Vec::new(),
-        unreachable: Vec::new(),
+        surroundings: Surroundings::default(),
     };
-    (
-        RollingRequest {
-            spec: spec.into(),
-            allow_quorum_risk: false,
-            wait_seconds: 1,
-            kubeconfig: None,
-            interrupted: None,
-        },
-        observed,
-    )
+    let request = RollingRequest {
+        spec: spec.clone().into(),
+        allow_quorum_risk: false,
+        wait_seconds: 1,
+        kubeconfig: None,
+        interrupted: None,
+    };
+    (request, observed)
 }
 
 #[test]
@@ -127,7 +128,7 @@ fn force_new_cluster_is_not_taken_from_the_cluster_file() {
 fn a_cordoned_node_is_not_counted_on() {
     let (request, mut observed) = cluster(3, 0);
     let m2 = ["m2".parse().unwrap()];
-    observed.kubernetes.nodes = m2.clone().map(|it| (it, NodeState::Cordoned)).into();
+    observed.surroundings.kubernetes.nodes = m2.clone().map(|it| (it, NodeState::Cordoned)).into();
     assert_eq!(
         restart::plan(&request, &observed, &[])
             .unwrap_err()

@@ -8,9 +8,8 @@ use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_host::files::FileError;
 use etcdha_host::parallel_map;
 use etcdha_manifest::bootstrap::{
-    Bootstrap, FORCE_FLAG, forces_new_cluster, has_force_flag, joining_pod, joining_service,
+    Bootstrap, FORCE_VARIABLE, forces_new_cluster, joining_pod, joining_service,
 };
-use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::lint::errors_of_running;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, MemberId, MemberSpec, NodeName, RefusalId};
@@ -21,12 +20,8 @@ use crate::cluster::matching::is_listed_as;
 use crate::node::etcd_setup::EtcdSetup;
 use crate::node::etcd_setup::pod::{self as etcd_pod, EtcdPod, FoundEtcd};
 use crate::node::etcd_setup::unit::{self as etcd_unit, EtcdUnit};
+use crate::rolling::FORCE_RULE;
 use crate::{Refusal, node};
-
-/// The lint rule about `--force-new-cluster`.
-const FORCE_NEW_CLUSTER: &str = "M068";
-
-const FORCE_VARIABLE: &str = "ETCD_FORCE_NEW_CLUSTER";
 
 /// The configuration of a running member.
 #[derive(Clone, Debug)]
@@ -41,9 +36,9 @@ pub struct MemberConfig {
     pub bootstrap: Bootstrap,
     /// The edit that stops it from bootstrapping a cluster, or why there is none.
     pub join_edit: Result<WriteFile, String>,
-    /// True for a static pod, which restarts when its file changes. A service reads its files
+    /// Its static pod, which restarts when its file changes. A service has none, and reads its files
     /// at the next start.
-    pub is_pod: bool,
+    pub(crate) pod: Option<EtcdSetup>,
     /// The errors that `manifest lint` finds.
     pub errors: Vec<ConfigError>,
 }
@@ -88,7 +83,7 @@ impl MemberConfig {
             is_reachable: false,
             bootstrap: Bootstrap::Unknown(why.clone()),
             join_edit: Err(why),
-            is_pod: false,
+            pod: None,
             errors: Vec::new(),
         }
     }
@@ -118,13 +113,15 @@ impl MemberConfig {
     }
 
     pub(crate) fn read_pod(&mut self, pod: &EtcdPod) {
-        self.is_pod = true;
         self.bootstrap = Bootstrap::of_pod(&pod.text);
         self.join_edit =
             joining_pod(&pod.text).map(|new| edit(&pod.path, pod.mode, &pod.text, new));
         let file = pod.path.display().to_string();
-        let parsed = StaticPod::parse(pod.text.as_bytes()).into_iter();
-        let findings = parsed.flat_map(|parsed| errors_of_running(&file, parsed));
+        let Ok(parsed) = StaticPod::parse(pod.text.as_bytes()) else {
+            return;
+        };
+        self.pod = EtcdSetup::of_pod(pod.path.clone(), &parsed);
+        let findings = errors_of_running(&file, parsed).into_iter();
         let errors = findings.map(|finding| ConfigError {
             rule: finding.rule.id,
             message: format!("{file}:{}: {}", finding.location.line, finding.message),
@@ -146,7 +143,7 @@ impl MemberConfig {
                 _ => (unit.path.clone(), "--force-new-cluster"),
             };
             self.errors.push(ConfigError {
-                rule: FORCE_NEW_CLUSTER,
+                rule: FORCE_RULE,
                 message: format!(
                     "{}: with {setting}, each start removes all other members",
                     path.display()
@@ -160,10 +157,10 @@ impl MemberConfig {
     pub(crate) fn bootstrap_warning(&self, voters: usize) -> String {
         let node = &self.node;
         let fix = match &self.join_edit {
-            Ok(_) if self.is_pod && voters < 3 => {
+            Ok(_) if self.pod.is_some() && voters < 3 => {
                 "add a third member with etcdha member add, which then restarts it".to_owned()
             }
-            Ok(_) if self.is_pod => format!("etcdha member add {node} (restarts its etcd)"),
+            Ok(_) if self.pod.is_some() => format!("etcdha member add {node} (restarts its etcd)"),
             Ok(_) => format!("etcdha member add {node}"),
             Err(why) => format!("set --initial-cluster-state=existing by hand, because {why}"),
         };
@@ -225,42 +222,6 @@ pub fn ensure_no_lint_errors(configs: &[MemberConfig], ignored: &[String]) -> Re
     Err(Refusal::new(RefusalId::LintError, what, fix))
 }
 
-/// Refuses to restart a member that would remove all others when it starts. `changes` are the edits
-/// that come with the restart. They can't lift the refusal, because a rollback starts the old files.
-///
-/// # Errors
-/// `lint-error`.
-pub(crate) fn ensure_restart_keeps_members(
-    node: &NodeName,
-    setup: &EtcdSetup,
-    changes: &FlagChanges,
-) -> Result<(), Refusal> {
-    let new_settings = changes
-        .iter()
-        .filter_map(|(flag, value)| Some((flag.clone(), value.clone()?)))
-        .collect();
-    let fix = if has_force_flag(&setup.settings) {
-        let edit = setup
-            .service
-            .as_ref()
-            .and_then(|service| service.edit(&[(FORCE_FLAG, None)]).ok());
-        let path = edit.map_or(&setup.path, |(file, _)| &file.path);
-        format!(
-            "on {node}: remove {FORCE_FLAG} (or {FORCE_VARIABLE}) from {}, then run this again",
-            path.display()
-        )
-    } else if has_force_flag(&new_settings) {
-        format!("remove {FORCE_FLAG} from etcd.extraArgs in the cluster file")
-    } else {
-        return Ok(());
-    };
-    let what = format!(
-        "{node} would restart with --{FORCE_FLAG}, which removes all other members \
-         [{FORCE_NEW_CLUSTER}]"
-    );
-    Err(Refusal::new(RefusalId::LintError, what, fix))
-}
-
 /// Returns the problems and the notes for `status`. A single member can't cause a split, and one
 /// that is being removed serves no apiserver.
 pub(crate) fn warnings(
@@ -273,7 +234,7 @@ pub(crate) fn warnings(
     let has_peers = voters > 1;
     for config in configs.iter().filter(|config| config.is_reachable) {
         let errors = config.errors.iter();
-        for error in errors.filter(|error| error.rule == FORCE_NEW_CLUSTER) {
+        for error in errors.filter(|error| error.rule == FORCE_RULE) {
             let list = if has_peers { &mut problems } else { &mut notes };
             list.push(format!("{}: {}; {}", config.node, error.message, error.fix));
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClientUrl, ClusterSpec, MemberId, NodeName};
-use etcdha_plan::{Action, Plan, RetireMember};
+use etcdha_plan::{Action, Plan, RetireMember, Step};
 
 use crate::apply::Facts;
 
@@ -30,8 +30,18 @@ impl Expected {
         if plan.is_empty() {
             return;
         }
+        self.view = Some(self.view_after(spec, view, &plan.steps));
+    }
+
+    /// Adds the effect of steps that were planned for `view`, and returns the view after them.
+    pub(crate) fn view_after(
+        &mut self,
+        spec: &ClusterSpec,
+        view: &ClusterView,
+        steps: &[Step],
+    ) -> ClusterView {
         let mut view = view.clone();
-        for step in &plan.steps {
+        for step in steps {
             match &step.action {
                 Action::RemoveMember(remove) => {
                     view.members.retain(|member| member.info.id != remove.id);
@@ -64,7 +74,7 @@ impl Expected {
                 _ => {}
             }
         }
-        self.view = Some(view);
+        view
     }
 
     /// The endpoints of a view that serve already.

@@ -335,7 +335,12 @@ fn join(command: &str, phases: &[(&Phase, &Plan)]) -> Plan {
         if is_main {
             headlines.push(plan.headline.as_str());
         }
-        if is_main || matches!(phase, Phase::Apply(..)) || !plan.phases.is_empty() {
+        let is_of_apply = match phase {
+            Phase::Apply(..) => true,
+            Phase::Add(request) => request.existing.in_apply.is_some(),
+            _ => false,
+        };
+        if is_main || is_of_apply || !plan.phases.is_empty() {
             joined.append_phase(renumbered(plan, joined.steps.len()));
         }
     }

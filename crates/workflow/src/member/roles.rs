@@ -1,5 +1,7 @@
 //! Plans `member move-leader` and `member promote`. Pure: the facts come from `etcd::observe`.
 
+use std::cmp::Reverse;
+
 use etcdha_clients::etcd::{ClusterView, MemberView, MembershipChange, QuorumStatus};
 use etcdha_model::{ClusterSpec, MemberId, NodeName, RefusalId};
 use etcdha_plan::{
@@ -57,15 +59,19 @@ pub(crate) fn with_voters(
     Step::new(on, action).with_voters(voters(quorum_status))
 }
 
-/// The best next leader: a healthy voter, if possible not at risk, with the highest raft index.
-fn successor<'v>(view: &'v ClusterView, at_risk: &[MemberId]) -> Option<&'v MemberView> {
-    let leader = view.leader().map(|leader| leader.info.id);
+/// Returns the best member to follow `leader`: a healthy voter, if possible not at risk, with the
+/// highest raft index. Among equals, the first one in the list is chosen.
+pub(crate) fn successor<'v>(
+    view: &'v ClusterView,
+    leader: Option<MemberId>,
+    at_risk: &[MemberId],
+) -> Option<&'v MemberView> {
     let others = view
         .voters()
         .filter(|member| Some(member.info.id) != leader && member.is_healthy());
-    others.max_by_key(|member| {
+    others.min_by_key(|member| {
         let index = member.status.as_ref().map_or(0, |status| status.raft_index);
-        (!at_risk.contains(&member.info.id), index)
+        (at_risk.contains(&member.info.id), Reverse(index))
     })
 }
 
@@ -76,7 +82,7 @@ pub(crate) fn move_leader_away(
     at_risk: &[MemberId],
 ) -> Option<Action> {
     let leads = view.leader()?.info.id == leaving.info.id;
-    let next = successor(view, at_risk)?;
+    let next = successor(view, Some(leaving.info.id), at_risk)?;
     leads.then(|| {
         Action::MoveLeader(MoveLeader {
             to: Some(next.info.id),
@@ -110,7 +116,7 @@ pub fn move_leader(
             }
             member
         }
-        None => successor(view, at_risk).ok_or_else(|| {
+        None => successor(view, leader, at_risk).ok_or_else(|| {
             let fix = "add members (etcdha member add), or start those that are down";
             Refusal::new(RefusalId::NoOtherVoter, "no other member can lead", fix)
         })?,
@@ -267,7 +273,9 @@ mod tests {
     fn leadership_goes_to_a_cordoned_node_only_where_there_is_no_other() {
         let view = view(&[(1, true), (2, true), (3, true)]);
         let [two, three] = [1, 2].map(|index| view.members[index].info.id);
-        let next = |at_risk: &[MemberId]| successor(&view, at_risk).map(|member| member.info.id);
+        let next = |at_risk: &[MemberId]| {
+            successor(&view, Some(MemberId(1)), at_risk).map(|member| member.info.id)
+        };
         assert_eq!(next(&[two]), Some(three));
         assert_eq!(next(&[three]), Some(two));
         assert!(next(&[two, three]).is_some());

@@ -13,19 +13,15 @@ use std::path::PathBuf;
 pub use observe::{Observed, observe};
 pub use plan::plan;
 
-use crate::Cluster;
+use crate::maintenance::RollingRequest;
 
 /// The parameters of `certs enable-tls`.
 #[derive(Clone, Debug)]
 pub struct EnableTlsRequest {
-    /// The cluster as it will be, with TLS.
-    pub spec: Cluster,
-    /// Its file.
+    /// The options for the restarts, with the cluster as it will be once it has TLS.
+    pub rolling: RollingRequest,
+    /// The path of the cluster file.
     pub file: PathBuf,
     /// Stop serving clients without TLS.
     pub close_plain: bool,
-    /// Restart members although fewer than three vote.
-    pub allow_quorum_risk: bool,
-    /// Timeout for a member to serve again, in seconds.
-    pub wait_seconds: u64,
 }

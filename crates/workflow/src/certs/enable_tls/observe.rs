@@ -1,27 +1,25 @@
 //! Collects the facts for `certs enable-tls`. Read-only.
 
-use etcdha_clients::etcd::{self, ClusterAccess, ClusterView, MemberView};
+use etcdha_clients::etcd::{ClusterAccess, MemberView};
 use etcdha_host::node::{Account, service_file};
 use etcdha_host::tls_probe;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{EtcdUrl, EtcdVersion, MemberSpec, NodeName, RefusalId, Scheme};
+use etcdha_model::{EtcdUrl, EtcdVersion, MemberSpec, NodeName, Scheme};
 
 use super::EnableTlsRequest;
 use crate::apiserver::nodes::{FoundManifest, find_manifest};
-use crate::cluster::matching::is_listed_as;
 use crate::cluster::release_notes::releases;
 use crate::config::writable::ensure_writable;
-use crate::maintenance::member_host;
 use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::operator_node;
-use crate::{Cluster, ObserveError, Refusal, node};
+use crate::{Cluster, ObserveError, Refusal, maintenance, node};
 
 /// The input of the planner.
 #[derive(Debug)]
 pub struct Observed {
     /// The nodes that need certificates: members, and those with an apiserver.
     pub nodes: Vec<NodeName>,
-    pub(super) view: ClusterView,
+    pub(super) cluster: maintenance::Observed,
     pub(super) members: Vec<ObservedMember>,
     /// The nodes whose apiservers reach etcd without TLS.
     pub(super) plain_apiservers: Vec<NodeName>,
@@ -35,7 +33,7 @@ impl Observed {
     /// port, some of its starts leave the plain side broken. 3.5.16 is the oldest release that was seen
     /// to work.
     pub fn can_serve_both(&self) -> bool {
-        let is_recent = releases(&self.view)
+        let is_recent = releases(&self.cluster.view)
             .first()
             .is_some_and(|it| *it >= EtcdVersion::new(3, 5, 16));
         is_recent || self.members.iter().all(|it| it.has_client_tls)
@@ -63,9 +61,10 @@ pub async fn observe(
     request: &EnableTlsRequest,
     access: &ClusterAccess,
 ) -> Result<Observed, ObserveError> {
-    let (spec, view) = (&request.spec, etcd::observe_settled(access).await?);
+    let spec = &request.rolling.spec;
+    let cluster = maintenance::observe(&request.rolling, access).await?;
     let mut members = Vec::new();
-    for listed in &view.members {
+    for listed in &cluster.members {
         members.push(member(spec, listed, access).await?);
     }
     let mut nodes: Vec<_> = members.iter().map(|it| it.spec.name.clone()).collect();
@@ -86,7 +85,7 @@ pub async fn observe(
     let cluster_file = service_file(&operator_node(), &request.file)?.unwrap_or_default();
     Ok(Observed {
         nodes,
-        view,
+        cluster,
         members,
         plain_apiservers,
         cluster_file,
@@ -96,22 +95,13 @@ pub async fn observe(
 
 async fn member(
     spec: &Cluster,
-    listed: &MemberView,
+    found: &maintenance::Member,
     access: &ClusterAccess,
 ) -> Result<ObservedMember, ObserveError> {
-    let name = listed.info.display_name();
-    let member = spec
-        .etcd_members()
-        .find(|it| is_listed_as(spec, it, listed))
-        .ok_or_else(|| {
-            Refusal::new(
-                RefusalId::UnknownMember,
-                format!("{name} is not in the cluster file"),
-                "add it under members:, or remove it",
-            )
-        })?;
-    let host = member_host(spec, member)?;
-    let (node, setup) = (spec.node(member), host.setup);
+    let member = &found.spec;
+    let host = found.host()?.clone();
+    let node = spec.node(member);
+    let setup = host.setup;
     let has_tls = async |url: EtcdUrl| {
         tls_probe::probe(&spec.hosts, &url.host, url.port, access.timeout)
             .await
@@ -123,7 +113,7 @@ async fn member(
         .and_then(|it| it.service.user.as_ref());
     Ok(ObservedMember {
         spec: member.clone(),
-        listed: listed.clone(),
+        listed: found.listed.clone(),
         file: host.file,
         account: user.map(|it| node.account(it)).transpose()?.flatten(),
         has_client_tls: has_tls(spec.client_url(member).0).await,

@@ -1,188 +1,199 @@
 //! The order of steps of `certs enable-tls`. Pure: facts in, plan or refusal out.
 
 use etcdha_manifest::ClusterState;
-use etcdha_manifest::etcd_edit::{FlagChanges, pod_with};
+use etcdha_manifest::etcd_edit::pod_with;
 use etcdha_manifest::etcd_tls::{Changes, Round};
 use etcdha_manifest::member_lists::with_scalar;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, RefusalId, Scheme};
-use etcdha_plan::{
-    Action, Plan, RestartMember, Step, Target, UpdateMember, VerifyMembers, WaitPublished, WaitTls,
-    WriteFile,
-};
+use etcdha_plan::{Action, Plan, Step, Target, UpdateMember, WaitPublished, WaitTls, WriteFile};
 
 use super::EnableTlsRequest;
 use super::observe::{Observed, ObservedMember};
 use crate::Refusal;
 use crate::member::add::chown_files;
-use crate::member::config::ensure_restart_keeps_members;
-use crate::member::health::{ensure_can_add_member, require_quorum};
 use crate::node::files::{pod_config, rewrite};
+use crate::rolling::{ApiPause, Restart, Rolling};
 
 /// Adds the restarts to `plan`, which issues the missing certificates.
 ///
 /// # Errors
-/// `no-quorum`, `alarm-raised`, `version-mismatch`, `learner-limit`, `quorum-at-risk`,
-/// `address-in-use`, `update-by-hand`, `lint-error`.
+/// A [`Refusal`] if the cluster can't spare a member, or a member's files can't be edited.
 pub fn plan(
     request: &EnableTlsRequest,
     observed: &Observed,
     mut plan: Plan,
 ) -> Result<Plan, Refusal> {
-    let (spec, voters) = (&request.spec, require_quorum(&observed.view)?.voters);
+    let cluster = &observed.cluster;
+    let mut rolling = cluster.rolling_with(&request.rolling, ApiPause::Announce)?;
+    ensure_members_work(request, observed)?;
     let mut members = observed.members.clone();
-    let leader = observed.view.leader().map(|it| it.info.id);
-    members.sort_by_key(|it| Some(it.listed.info.id) == leader);
-    let last = request.close_plain.then_some(Round::Clients);
-    let mut steps = Vec::new();
-    let serves_both = observed.can_serve_both();
-    // No port shows this round, so it is repeated until a later one has begun.
-    let is_due = |it: &ObservedMember| !it.setup.settings.contains_key("cert-file");
-    let needs_files = members.iter().all(|it| !it.has_peer_tls) || members.iter().any(is_due);
-    let first = if serves_both {
-        Some(Round::BothWays)
-    } else {
-        needs_files.then_some(Round::Certificates)
-    };
-    for round in first.into_iter().chain([Round::Peers]).chain(last) {
+    for round in rounds(request, observed) {
+        members.sort_by_key(|member| Some(member.listed.info.id) == rolling.leader());
         for member in &mut members {
-            steps.extend(turn(request, member, round, voters)?);
+            add_turn(request, member, round, &mut rolling)?;
         }
     }
-    if !steps.is_empty() {
-        check(request, observed, voters)?;
-        // A killed run may have restarted a member a moment ago.
-        plan.steps.push(Step::new(
-            Target::Cluster,
-            Action::VerifyMembers(VerifyMembers::of(voters)),
-        ));
+    let mut steps = rolling.plan.steps.iter();
+    if steps.any(|step| matches!(step.action, Action::RestartMember(_))) {
+        ensure_no_apiserver_is_cut_off(request, observed)?;
+        let voters = cluster.view.voters().count();
         plan.notes.push(format!(
             "Each member restarts in turn; {} of {voters} serve meanwhile.",
             voters - 1
         ));
     }
-    plan.steps.extend(steps);
+    plan.steps.append(&mut rolling.plan.steps);
+    plan.notes.append(&mut rolling.plan.notes);
+    let serves_both = observed.can_serve_both();
     if let Some(file) = declaration(&observed.cluster_file, serves_both || request.close_plain)? {
         observed.may_edit.clone()?;
         plan.steps
             .push(Step::new(Target::Operator, Action::WriteFile(file)));
     }
     if request.close_plain && !serves_both {
-        plan.notes.push("Clients lose etcd until you move them to https; for apiservers: etcdha apiserver repoint".to_owned());
+        plan.notes.push(
+            "Clients lose etcd until you move them to https; for apiservers: etcdha apiserver \
+             repoint"
+                .to_owned(),
+        );
     }
     plan.command = "certs enable-tls".into();
-    plan.headline = format!("switch cluster {} to mutual TLS", spec.name);
+    plan.headline = format!("switch cluster {} to mutual TLS", request.rolling.spec.name);
     Ok(plan)
 }
 
-fn check(request: &EnableTlsRequest, observed: &Observed, voters: usize) -> Result<(), Refusal> {
-    ensure_can_add_member(&observed.view, |it| !it.info.is_learner)?;
-    if voters < 3 && !request.allow_quorum_risk {
-        let what = "writes stop during each restart, because fewer than three members vote";
-        return Err(Refusal::new(
-            RefusalId::QuorumAtRisk,
-            what,
-            "accept that with --allow-quorum-risk",
-        ));
+fn rounds(request: &EnableTlsRequest, observed: &Observed) -> Vec<Round> {
+    let members = &observed.members;
+    let mut rounds = Vec::new();
+    // No port shows the round for certificates, so it is repeated until a later one has begun.
+    let needs_certificates = members.iter().all(|member| !member.has_peer_tls)
+        || members
+            .iter()
+            .any(|member| member.setup.value("cert-file").is_none());
+    if observed.can_serve_both() {
+        rounds.push(Round::BothWays);
+    } else if needs_certificates {
+        rounds.push(Round::Certificates);
     }
-    if let Some(node) = observed
-        .plain_apiservers
-        .first()
-        .filter(|_| request.close_plain && observed.can_serve_both())
+    rounds.push(Round::Peers);
+    if request.close_plain {
+        rounds.push(Round::Clients);
+    }
+    rounds
+}
+
+fn ensure_members_work(request: &EnableTlsRequest, observed: &Observed) -> Result<(), Refusal> {
+    let cluster = &observed.cluster;
+    if cluster.is_full {
+        let what = "the alarm NOSPACE is raised";
+        let fix = "etcdha defrag --nospace";
+        return Err(Refusal::new(RefusalId::AlarmRaised, what, fix));
+    }
+    // The rounds are planned from what each port answers, so a member that is down would be put
+    // into the wrong one. One that a killed run has just restarted was waited for.
+    let mut voters = cluster
+        .members
+        .iter()
+        .filter(|member| !member.listed.info.is_learner);
+    if let Some(down) = voters.find(|member| !member.listed.is_healthy()) {
+        return Err(down.unhealthy(&request.rolling));
+    }
+    Ok(())
+}
+
+fn ensure_no_apiserver_is_cut_off(
+    request: &EnableTlsRequest,
+    observed: &Observed,
+) -> Result<(), Refusal> {
+    if let Some(node) = observed.plain_apiservers.first()
+        && request.close_plain
+        && observed.can_serve_both()
     {
-        let what = format!("the apiserver of {node} reaches etcd without TLS");
         return Err(Refusal::new(
             RefusalId::AddressInUse,
-            what,
+            format!("the apiserver of {node} reaches etcd without TLS"),
             "first: etcdha certs enable-tls, then etcdha apiserver repoint",
         ));
     }
     Ok(())
 }
 
-/// The steps of one member in one round. A killed run may have written its files and not restarted
-/// it, so its ports count, too.
-fn turn(
+/// Adds the steps of one member in one round. A killed run may have written the member's files
+/// without restarting it, so what its ports answer counts, too.
+fn add_turn(
     request: &EnableTlsRequest,
     member: &mut ObservedMember,
     round: Round,
-    voters: usize,
-) -> Result<Vec<Step>, Refusal> {
-    let (spec, deadline_seconds) = (&request.spec, request.wait_seconds);
-    let (name, info) = (member.spec.name.to_string(), member.listed.info.clone());
-    let (client_url, peer_url) = (spec.client_url(&member.spec), spec.peer_url(&member.spec));
-    let pki = pod_config(spec, &member.spec, Vec::new(), ClusterState::Existing)
-        .etcd
-        .pki;
-    let changes = round.changes(&member.setup.settings, &pki);
-    let (is_live, url) = match round {
-        Round::Certificates => (false, None),
-        Round::BothWays => (member.has_client_tls, Some(client_url.0.clone())),
-        Round::Peers => (member.has_peer_tls, Some(peer_url.0)),
-        Round::Clients => (
-            info.client_urls.contains(&client_url),
-            Some(client_url.0.clone()),
-        ),
+    rolling: &mut Rolling<'_>,
+) -> Result<(), Refusal> {
+    let spec = &request.rolling.spec;
+    let config = pod_config(spec, &member.spec, Vec::new(), ClusterState::Existing);
+    let changes = round.changes(&member.setup.settings, &config.etcd.pki);
+    let client_url = spec.client_url(&member.spec);
+    let is_in_effect = match round {
+        Round::Certificates => false,
+        Round::BothWays => member.has_client_tls,
+        Round::Peers => member.has_peer_tls,
+        Round::Clients => member.listed.info.client_urls.contains(&client_url),
     };
-    let mut actions = Vec::new();
-    if !is_live || !changes.is_empty() {
-        ensure_restart_keeps_members(&member.spec.name, &member.setup, &FlagChanges::new())?;
-        let account = member
-            .account
-            .filter(|_| matches!(round, Round::Certificates | Round::BothWays));
-        actions.extend(account.and_then(|it| chown_files(spec, &member.spec, it, Vec::new())));
-        let file = edit(member, &changes).map_err(|why| {
-            Refusal::new(
-                RefusalId::UpdateByHand,
-                format!("the etcd of {name} can't be changed: {why}"),
-                "correct that, and run this again",
-            )
-        })?;
-        let unit = member
-            .setup
-            .service
-            .as_ref()
-            .map(|it| it.service.specifiers.unit.clone());
-        actions.push(Action::RestartMember(Box::new(RestartMember {
-            id: info.id,
-            file,
-            more_files: Vec::new(),
-            old_release: None,
-            unit,
-            spare: 0,
-            pauses_writes: voters < 3,
-            apiserver: None,
-        })));
-        if round == Round::Clients {
-            actions.push(Action::WaitPublished(WaitPublished {
-                id: info.id,
-                name: name.clone(),
-                client_url,
-                gone: None,
-                flag: None,
-                deadline_seconds,
-            }));
+    let list_update = match round {
+        Round::Peers => list_with_tls(member, request.rolling.wait_seconds),
+        _ => None,
+    };
+    if is_in_effect && changes.is_empty() {
+        if let Some(update) = list_update {
+            rolling.push(&member.spec.name, update);
+            rolling.verify();
         }
-        actions.extend(url.map(|url| {
-            Action::WaitTls(WaitTls {
-                host: url.host,
-                port: url.port,
-                deadline_seconds,
-            })
+        return Ok(());
+    }
+    let file = edit(member, &changes).map_err(|why| {
+        Refusal::new(
+            RefusalId::UpdateByHand,
+            format!("the etcd of {} can't be changed: {why}", member.spec.name),
+            "correct that, and run this again",
+        )
+    })?;
+    let mut restart = Restart::new(&member.spec.name, &member.listed, &member.setup, file);
+    if let Some(account) = member.account
+        && matches!(round, Round::Certificates | Round::BothWays)
+    {
+        let chown = chown_files(spec, &member.spec, account, Vec::new());
+        restart.preparations.extend(chown);
+    }
+    restart.proofs = proofs(request, member, round);
+    restart.proofs.extend(list_update);
+    rolling.restart(restart)
+}
+
+/// Returns the steps that wait until a restarted member speaks TLS where this round has asked it to.
+fn proofs(request: &EnableTlsRequest, member: &ObservedMember, round: Round) -> Vec<Action> {
+    let spec = &request.rolling.spec;
+    let deadline_seconds = request.rolling.wait_seconds;
+    let client_url = spec.client_url(&member.spec);
+    let url = match round {
+        Round::Certificates => return Vec::new(),
+        Round::BothWays | Round::Clients => client_url.0.clone(),
+        Round::Peers => spec.peer_url(&member.spec).0,
+    };
+    let mut proofs = Vec::new();
+    if round == Round::Clients {
+        proofs.push(Action::WaitPublished(WaitPublished {
+            id: member.listed.info.id,
+            name: member.spec.name.to_string(),
+            client_url,
+            gone: None,
+            flag: None,
+            deadline_seconds,
         }));
     }
-    actions.extend(list_with_tls(member, deadline_seconds).filter(|_| round == Round::Peers));
-    let verify = (!actions.is_empty()).then(|| {
-        Step::new(
-            Target::Cluster,
-            Action::VerifyMembers(VerifyMembers::of(voters)),
-        )
-    });
-    Ok(actions
-        .into_iter()
-        .map(|it| Step::new(&member.spec.name, it))
-        .chain(verify)
-        .collect())
+    proofs.push(Action::WaitTls(WaitTls {
+        host: url.host,
+        port: url.port,
+        deadline_seconds,
+    }));
+    proofs
 }
 
 /// The step that makes its peer URL in the member list https, unless it is.

@@ -1,15 +1,18 @@
-//! Facts for the planner of `certs enable-tls`, which `member::quorum_tests` plays.
+//! Tests of the planner of `certs enable-tls`, and facts for the tests of `Rolling`.
 
-use etcdha_clients::etcd::ClusterView;
-use etcdha_manifest::pod::StaticPod;
-use etcdha_model::ClusterSpec;
+use etcdha_model::RefusalId;
 use etcdha_model::systemd::ServiceFile;
+use etcdha_plan::{Action, Plan};
 
 use super::observe::ObservedMember;
 use super::{EnableTlsRequest, Observed};
-use crate::node::etcd_setup::EtcdSetup;
+use crate::Refusal;
+use crate::maintenance::tests::with_manifest;
+use crate::maintenance::{self, RollingRequest};
+use crate::member::remove::tests::{spec_of, view};
 
-const POD: &str = "apiVersion: v1
+/// The manifest of a member without TLS.
+pub(crate) const POD: &str = "apiVersion: v1
 kind: Pod
 metadata:
   name: etcd
@@ -19,6 +22,7 @@ spec:
     image: etcd
     command:
     - etcd
+    - --name=m1
     - --listen-client-urls=http://10.0.0.11:2379
     - --advertise-client-urls=http://10.0.0.11:2379
     - --listen-peer-urls=http://10.0.0.11:2380
@@ -28,38 +32,68 @@ spec:
 const CLUSTER_FILE: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
     etcd: {version: 3.5.16}\nmembers: [{name: m1, address: 10.0.0.11}]\n";
 
-/// Returns the request and the facts for the members of `view`, none of which has TLS yet.
-pub(crate) fn plain_cluster(spec: &ClusterSpec, view: ClusterView) -> (EnableTlsRequest, Observed) {
-    let file = |text: &str| ServiceFile {
-        text: text.to_owned(),
-        ..ServiceFile::default()
-    };
-    let pod = StaticPod::parse(POD.as_bytes()).unwrap();
-    let setup = EtcdSetup::of_pod("/etcd.yaml".into(), &pod).unwrap();
-    let members = spec.members.iter().zip(&view.members);
-    let members = members.map(|(member, listed)| ObservedMember {
-        spec: member.clone(),
-        listed: listed.clone(),
-        setup: setup.clone(),
-        file: file(POD),
-        account: None,
-        has_client_tls: false,
-        has_peer_tls: false,
+/// Plans the command for members of which none has TLS yet.
+pub(crate) fn enable_tls(
+    rolling: RollingRequest,
+    cluster: maintenance::Observed,
+) -> Result<Plan, Refusal> {
+    let members = cluster.members.iter().map(|member| {
+        let host = member.host().unwrap();
+        ObservedMember {
+            spec: member.spec.clone(),
+            listed: member.listed.clone(),
+            setup: host.setup.clone(),
+            file: host.file.clone(),
+            account: None,
+            has_client_tls: false,
+            has_peer_tls: false,
+        }
     });
     let observed = Observed {
         nodes: Vec::new(),
         members: members.collect(),
-        view,
+        cluster,
         plain_apiservers: Vec::new(),
-        cluster_file: file(CLUSTER_FILE),
+        cluster_file: ServiceFile {
+            text: CLUSTER_FILE.to_owned(),
+            ..ServiceFile::default()
+        },
         may_edit: Ok(()),
     };
     let request = EnableTlsRequest {
-        spec: spec.clone().into(),
+        rolling,
         file: "etcdha.yaml".into(),
         close_plain: false,
-        allow_quorum_risk: false,
-        wait_seconds: 1,
     };
-    (request, observed)
+    super::plan(&request, &observed, Plan::default())
+}
+
+fn of_three(works: [bool; 3]) -> Result<Plan, Refusal> {
+    let members: Vec<_> = (1..).zip(works).collect();
+    let (rolling, cluster) = with_manifest(&spec_of(3), view(&members), POD);
+    enable_tls(rolling, cluster)
+}
+
+#[test]
+fn nothing_is_planned_while_any_member_is_down() {
+    for down in 0..3 {
+        let refusal = of_three([0, 1, 2].map(|index| index != down)).unwrap_err();
+        assert_eq!(refusal.id, RefusalId::MemberUnhealthy);
+        assert!(refusal.what.starts_with(&format!("m{}", down + 1)));
+    }
+}
+
+#[test]
+fn in_each_round_the_leader_comes_last_and_hands_over_first() {
+    let steps = of_three([true; 3]).unwrap().steps;
+    let turns = steps.iter().filter_map(|step| match &step.action {
+        Action::RestartMember(_) => Some(format!("restart {}", step.on)),
+        Action::MoveLeader(transfer) => Some(format!("{} leads", transfer.name)),
+        _ => None,
+    });
+    assert_eq!(
+        turns.collect::<Vec<_>>().join(", "),
+        "restart m2, restart m3, m3 leads, restart m1, \
+         restart m2, restart m1, m2 leads, restart m3"
+    );
 }

@@ -11,8 +11,7 @@ use crate::certs::inventory::{
     APISERVER, CONTROLLER_MANAGER, CertificateFile, ETCD, KUBELET, SCHEDULER,
 };
 use crate::maintenance::edit::MemberEdit;
-use crate::maintenance::rolling::Rolling;
-use crate::member::config::ensure_restart_keeps_members;
+use crate::rolling::ensure_restart_keeps_members;
 use crate::{ObserveError, Refusal, maintenance};
 
 impl Draft<'_> {
@@ -49,15 +48,15 @@ impl Draft<'_> {
             return Ok(());
         }
         let observed = maintenance::observe(self.request, access).await?;
-        let mut rolling = Rolling::new(self.request, &observed)?;
+        let mut rolling = observed.rolling(self.request)?;
         if self.is_due(ETCD) {
             self.ensure_no_former_member(&observed)?;
         }
         for member in observed.in_turn() {
             let name = &member.spec.name;
             if self.due.remove(&(name.clone(), ETCD)) {
-                rolling.restart(member, &MemberEdit::default())?;
-                if rolling.dependent_apiserver(member).is_some()
+                rolling.restart(member.restart(self.request, &MemberEdit::default())?)?;
+                if observed.surroundings.dependent_apiserver(name).is_some()
                     && member.host()?.setup.service.is_none()
                 {
                     self.due.remove(&(name.clone(), APISERVER));
@@ -68,7 +67,10 @@ impl Draft<'_> {
             let Some(restart) = self.restart(name, APISERVER, false) else {
                 continue;
             };
-            let apiserver = observed.apiserver(name).filter(|it| it.is_ready);
+            let apiserver = observed
+                .surroundings
+                .apiserver(name)
+                .filter(|it| it.is_ready);
             rolling.drained(apiserver, |rolling| {
                 let wait = apiserver.map(|it| Action::WaitApiserver(it.wait.clone()));
                 [restart]
@@ -82,7 +84,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Such an etcd gets no turn, so it would go on trusting the old CA.
+    /// Refuses an etcd that is not a member. It gets no turn, so it would keep trusting the old CA.
     fn ensure_no_former_member(&self, cluster: &maintenance::Observed) -> Result<(), Refusal> {
         for (name, _) in self.observed.programs.keys().filter(|(_, it)| *it == ETCD) {
             if cluster.members.iter().all(|it| it.spec.name != *name) {

@@ -13,8 +13,8 @@ use super::observe::Facts;
 use crate::Refusal;
 use crate::kubeadm::update::without_secret;
 use crate::maintenance::Observed;
-use crate::maintenance::rolling::Rolling;
 use crate::node::files::rewrite;
+use crate::rolling::Rolling;
 
 /// The new image of the first static pod, or the new program of the first service.
 fn source<'f>(observed: &Observed, facts: &'f Facts, of_pod: bool) -> Option<&'f str> {

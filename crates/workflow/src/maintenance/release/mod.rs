@@ -7,6 +7,8 @@ mod declare;
 mod observe;
 mod plan;
 mod preflight;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use std::path::PathBuf;
 

@@ -12,7 +12,6 @@ use crate::Refusal;
 use crate::maintenance::edit::MemberEdit;
 use crate::maintenance::observe::Member;
 use crate::maintenance::restart::describe;
-use crate::maintenance::rolling::{Rolling, unhealthy};
 use crate::maintenance::{Observed, RollingRequest};
 
 /// The highest default of `--snapshot-count`, that of 3.4 and 3.5.
@@ -24,7 +23,7 @@ pub(super) fn plan(
     observed: &Observed,
     facts: &Facts,
 ) -> Result<Plan, Refusal> {
-    let (to, mut rolling) = (&request.to, Rolling::new(options, observed)?);
+    let (to, mut rolling) = (&request.to, observed.rolling(options)?);
     let mut due = observed.in_turn();
     due.retain(|it| it.listed.release().as_ref() != Some(to));
     for member in &due {
@@ -53,7 +52,7 @@ pub(super) fn plan(
         .iter()
         .find(|it| !it.listed.is_healthy() && to.minor() != facts.cluster_version)
     {
-        return Err(unhealthy(options, down));
+        return Err(down.unhealthy(options));
     }
     if is_minor_upgrade && to.at_least(3, 6, 0) && !due.is_empty() {
         preflight::check_stored(&facts.stored, &observed.view)?;
@@ -78,7 +77,7 @@ pub(super) fn plan(
     for member in &due {
         let edit = edit(member, to, &facts.sources[&member.spec.name])?;
         describe(&edit.flags).for_each(|flag| rolling.plan.add_detail(flag));
-        rolling.restart(member, &edit)?;
+        rolling.restart(member.restart(options, &edit)?)?;
     }
     if is_minor_upgrade {
         rolling.push(Target::Cluster, wait());

@@ -4,30 +4,28 @@
 //! A static pod restarts when its manifest changes. So this is done last, one member at a time, and
 //! only when three members vote and were just verified, so that the others keep the quorum.
 
-use std::net::SocketAddr;
 use std::path::Path;
+use std::time::Duration;
 
+use etcdha_clients::apiserver::NodeState;
 use etcdha_clients::etcd::{ClusterAccess, ClusterView};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_manifest::bootstrap::{Bootstrap, EXISTING, STATE_FLAG};
-use etcdha_model::ClientUrl;
-use etcdha_plan::{
-    Action, ClusterRecord, MoveLeader, Receipt, RestartMember, Target, VerifyMembers, VotersAfter,
-    WaitApiserver, WaitPublished,
-};
+use etcdha_manifest::bootstrap::{Bootstrap, EXISTING, FORCE_FLAG, STATE_FLAG};
+use etcdha_model::RefusalId;
+use etcdha_plan::{Action, ClusterRecord, Plan, Receipt, WaitPublished};
 
+use super::MemberAddRequest;
 use super::plan::Builder;
 use super::preflight::voters_at_end;
-use super::{KubeletRedirect, MemberAddRequest};
-use crate::Cluster;
-use crate::apiserver::serving::dependent_apiserver;
-use crate::frontend::files::drain_step;
-use crate::member;
 use crate::member::config::MemberConfig;
-
+use crate::member::expected::Expected;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::read_all;
+use crate::rolling::{
+    ApiPause, FORCE_RULE, KubeletRedirect, Policy, Restart, Rolling, Situation, Surroundings,
+};
+use crate::{Cluster, Refusal, member};
 
 /// Timeout for a restart, in seconds.
 const RESTART_TIMEOUT: u64 = 180;
@@ -62,7 +60,7 @@ impl<'a> Builder<'a> {
         for config in self
             .bootstrapping_members()
             .into_iter()
-            .filter(|it| !it.is_pod)
+            .filter(|config| config.pod.is_none())
         {
             if let Ok(file) = &config.join_edit {
                 self.push(config.node.as_str(), Action::WriteFile(file.clone()));
@@ -70,139 +68,122 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// Restarts static pods with their edited manifests.
-    pub(super) fn restart_bootstrapping_pods(&mut self) {
-        let bootstrapping_members = self.bootstrapping_members();
-        let pods = bootstrapping_members
-            .iter()
-            .filter(|it| it.is_pod && self.may_restart());
-        let pods: Vec<_> = pods.collect();
-        for config in pods {
-            let (Ok(file), Some(client_url)) = (&config.join_edit, self.published_url(config))
-            else {
-                continue;
-            };
-            let (on, voters) = (config.node.as_str(), self.quorum.voters);
-            if self.steps.is_empty() {
-                self.push(
-                    Target::Cluster,
-                    Action::VerifyMembers(VerifyMembers::of(voters)),
-                );
+    /// Restarts static pods with their edited manifests, and returns the notes on that.
+    ///
+    /// If a guard refuses the restart, the rest of the command is still worth doing, so the restart
+    /// is postponed. It is only refused if there is nothing else to do.
+    pub(super) fn restart_bootstrapping_pods(&mut self) -> Result<Vec<String>, Refusal> {
+        let Some(surroundings) = &self.observed.surroundings else {
+            return Ok(self.bootstrap_notes(false));
+        };
+        let mut pods = self.bootstrapping_members();
+        pods.retain(|config| config.pod.is_some() && config.join_edit.is_ok());
+        if pods.is_empty() || !self.may_restart() {
+            self.steps.extend(surroundings.leftover_drains());
+            return Ok(self.bootstrap_notes(false));
+        }
+        match self.plan_restarts(&pods, surroundings) {
+            Ok(restarts) => {
+                self.steps.extend(restarts.steps);
+                Ok([self.bootstrap_notes(true), restarts.notes].concat())
             }
-            let redirect = self.redirect_of(config);
-            for action in redirect.iter().flat_map(|it| &it.before) {
-                self.push(on, action.clone());
+            Err(refusal) if !self.steps.is_empty() || self.request.existing.in_apply.is_some() => {
+                tracing::debug!(id = %refusal.id, "the restart is postponed");
+                self.steps.extend(surroundings.leftover_drains());
+                let reason = format!("The restart is postponed: {}.", refusal.what);
+                Ok([vec![reason], self.bootstrap_notes(false)].concat())
             }
-            self.set_drained(config, true);
-            if let Some(name) = self.another_voter(config) {
-                let lead = MoveLeader {
-                    to: None,
-                    name,
-                    away_from: Some(config.id),
-                };
-                self.push(Target::Cluster, Action::MoveLeader(lead));
+            Err(mut refusal) => {
+                // This command has no --allow-quorum-risk, because the restart can always wait.
+                if refusal.id == RefusalId::NodeAboutToFail {
+                    refusal.fix = "finish the maintenance there (kubectl uncordon), or postpone \
+                                   the restart with --no-restart"
+                        .to_owned();
+                }
+                Err(refusal)
             }
-            let fault_tolerance = self.quorum.tolerates().saturating_sub(1);
-            let apiserver = self.apiserver_of(config).filter(|_| redirect.is_none());
-            let restart = RestartMember {
-                id: config.id,
-                file: file.clone(),
-                more_files: Vec::new(),
-                old_release: None,
-                unit: None,
-                spare: fault_tolerance,
-                pauses_writes: false,
-                apiserver: apiserver.map(|wait| wait.file.clone()),
-            };
-            self.push(on, Action::RestartMember(Box::new(restart)));
-            if let Some(step) = self.steps.last_mut() {
-                step.voters = Some(VotersAfter {
-                    voters,
-                    tolerates: fault_tolerance,
-                });
-            }
-            let wait = WaitPublished {
-                id: config.id,
-                name: on.to_owned(),
-                client_url,
-                gone: None,
-                flag: Some(format!("--{STATE_FLAG}={EXISTING}")),
-                deadline_seconds: RESTART_TIMEOUT,
-            };
-            self.push(on, Action::WaitPublished(wait));
-            if let Some(wait) = apiserver {
-                self.push(on, Action::WaitApiserver(wait.clone()));
-            }
-            for action in redirect.iter().flat_map(|it| &it.after) {
-                self.push(on, action.clone());
-            }
-            self.set_drained(config, false);
-            self.push(
-                Target::Cluster,
-                Action::VerifyMembers(VerifyMembers::of(voters)),
-            );
         }
     }
 
-    /// Without this, the front ends would notice the restart only by connections that fail.
-    fn set_drained(&mut self, config: &MemberConfig, is_drained: bool) {
+    /// Plans the turns on the cluster as it will be after the additions.
+    fn plan_restarts(
+        &self,
+        pods: &[&MemberConfig],
+        surroundings: &Surroundings,
+    ) -> Result<Plan, Refusal> {
         let spec = &self.request.spec;
-        let master = self.apiserver_of(config).and(spec.member(&config.node));
-        let Some(server) = master.map(|it| SocketAddr::new(it.address, spec.apiserver.port)) else {
-            return;
+        let view = Expected::default().view_after(spec, &self.observed.view, &self.steps);
+        // A new Node is not ready until its network plugin runs, which says nothing about its etcd.
+        let mut surroundings = surroundings.clone();
+        let nodes = &mut surroundings.kubernetes.nodes;
+        nodes.retain(|(_, state)| *state != NodeState::NotReady);
+        let ignored = &self.request.existing.ignore_lint;
+        let policy = Policy {
+            accepts_force_flag: ignored.iter().any(|rule| rule == FORCE_RULE),
+            api_pause: ApiPause::LeaveToCaller,
+            ..Policy::default()
         };
-        let nodes = self.request.existing.front_ends.iter();
-        self.steps
-            .extend(nodes.map(|node| drain_step(node, server, is_drained)));
+        let mut rolling = Rolling::new(Situation::new(spec, &view, &surroundings), policy)?;
+        if !self.steps.is_empty() {
+            rolling.assume_verified();
+        }
+        for config in pods {
+            if let Some(restart) = self.restart_of(config, &view) {
+                rolling.restart(restart)?;
+            }
+        }
+        let mut plan = rolling.plan;
+        // etcd gives a member its ID when it is added, so a new one can only be named.
+        for step in &mut plan.steps {
+            if let Action::MoveLeader(transfer) = &mut step.action {
+                let current = &self.observed.view;
+                let is_voter = |id: &_| current.voters().any(|voter| voter.info.id == *id);
+                transfer.to = transfer.to.filter(is_voter);
+            }
+        }
+        Ok(plan)
     }
 
-    fn apiserver_of(&self, config: &MemberConfig) -> Option<&'a WaitApiserver> {
-        let mut apiservers = self.observed.dependent_apiservers.iter();
-        apiservers.find(|wait| wait.target.name == config.node)
+    fn restart_of<'r>(
+        &'r self,
+        config: &'r MemberConfig,
+        view: &'r ClusterView,
+    ) -> Option<Restart<'r>> {
+        let listed = view.member(config.id)?;
+        let file = config.join_edit.clone().ok()?;
+        let wait = WaitPublished {
+            id: config.id,
+            name: config.node.to_string(),
+            client_url: listed.info.client_urls.first()?.clone(),
+            gone: None,
+            flag: Some(format!("--{STATE_FLAG}={EXISTING}")),
+            deadline_seconds: RESTART_TIMEOUT,
+        };
+        Some(Restart {
+            // The edit that sets the state also removes this flag.
+            flags: [(FORCE_FLAG.to_owned(), None)].into(),
+            proofs: vec![Action::WaitPublished(wait)],
+            kubelet_redirect: self.redirect_of(config),
+            ..Restart::new(&config.node, listed, config.pod.as_ref()?, file)
+        })
     }
 
     fn redirect_of(&self, config: &MemberConfig) -> Option<&'a KubeletRedirect> {
-        let mut redirects = self.request.existing.kubelet_redirects.iter();
-        self.apiserver_of(config)
-            .and(redirects.find(|it| it.node == config.node))
+        let redirects = &self.request.existing.in_apply.as_ref()?.kubelet_redirects;
+        redirects
+            .iter()
+            .find(|redirect| redirect.node == config.node)
     }
 
-    fn published_url(&self, config: &MemberConfig) -> Option<ClientUrl> {
-        let mut listed = self.observed.view.members.iter();
-        let own = listed.find(|member| member.info.id == config.id)?;
-        own.info.client_urls.first().cloned()
-    }
-
-    fn another_voter(&self, config: &MemberConfig) -> Option<String> {
-        let mut listed = self.observed.view.members.iter();
-        let own = listed.find(|member| member.info.id == config.id)?;
-        let mut members = self.members.iter();
-        let (name, _) = members.find(|(_, url)| !own.info.peer_urls.contains(url))?;
-        Some(name.clone())
-    }
-
-    /// Plan notes on the impact of the restarts, and on members that could still bootstrap a
-    /// cluster.
-    pub(super) fn bootstrap_notes(&self) -> Vec<String> {
+    /// Returns the notes on what the restarts affect, and on members that could still bootstrap a
+    /// cluster afterwards.
+    fn bootstrap_notes(&self, are_pods_restarted: bool) -> Vec<String> {
         let mut notes = Vec::new();
         for config in self.bootstrapping_members() {
-            let node = &config.node;
-            match (&config.join_edit, config.is_pod) {
-                (Ok(_), false) => {}
-                (Ok(_), true) if self.request.existing.restart_follows => {}
-                (Ok(_), true) if self.may_restart() => {
-                    let effect = match self.apiserver_of(config) {
-                        Some(_) if self.redirect_of(config).is_some() => {
-                            "Requests to its apiserver wait meanwhile"
-                        }
-                        Some(_) => "Its apiserver uses no other member, and restarts with it",
-                        None => "The other members keep serving",
-                    };
-                    notes.push(format!(
-                        "At the end {node}'s etcd restarts, so that it can't bootstrap a second \
-                         cluster on an empty disk. {effect}. --no-restart postpones that."
-                    ));
-                }
+            match (&config.join_edit, &config.pod) {
+                (Ok(_), None) => {}
+                (Ok(_), Some(_)) if self.request.existing.restart_follows => {}
+                (Ok(_), Some(_)) if are_pods_restarted => notes.push(self.restart_note(config)),
                 _ => {
                     let voters = voters_at_end(self.request, self.observed);
                     notes.push(format!("{}.", config.bootstrap_warning(voters)));
@@ -216,23 +197,48 @@ impl<'a> Builder<'a> {
         notes.extend(unchecked.map(|note| format!("{note}.")));
         notes
     }
+
+    fn restart_note(&self, config: &MemberConfig) -> String {
+        let node = &config.node;
+        let surroundings = self.observed.surroundings.as_ref();
+        let apiserver = surroundings.and_then(|found| found.dependent_apiserver(node));
+        let effect = match (apiserver, self.redirect_of(config)) {
+            (Some(_), Some(_)) => "Requests to its apiserver wait meanwhile",
+            (Some(_), None) => "Its apiserver uses no other member, and restarts with it",
+            (None, _) => "The other members keep serving",
+        };
+        format!(
+            "At the end {node}'s etcd restarts, so that it can't bootstrap a second cluster on an \
+             empty disk. {effect}. --no-restart postpones that."
+        )
+    }
 }
 
-/// Finds the apiservers that would restart along with the members that could bootstrap a cluster.
-pub(super) async fn dependent_apiservers(
-    spec: &Cluster,
+/// Collects what depends on the members, if a pod may have to restart or a killed run was
+/// restarting one. That takes a login to every node, which no other addition needs.
+pub(super) async fn surroundings(
+    request: &MemberAddRequest,
     configs: &[MemberConfig],
-) -> Result<Vec<WaitApiserver>, FileError> {
-    let mut found = Vec::new();
-    for config in configs {
-        if config.is_pod
-            && config.bootstrap == Bootstrap::Founds
-            && let Some(member) = spec.member(&config.node)
-        {
-            found.extend(dependent_apiserver(spec, member, RESTART_TIMEOUT).await?);
-        }
+    expected: &Expected,
+    timeout: Duration,
+) -> Result<Option<Surroundings>, FileError> {
+    let spec = &request.spec;
+    let existing = &request.existing;
+    let may_restart = |config: &MemberConfig| {
+        !existing.no_restart && config.pod.is_some() && config.bootstrap == Bootstrap::Founds
+    };
+    if !configs.iter().any(may_restart) && interrupted_restart(spec, &existing.receipts).is_none() {
+        return Ok(None);
     }
-    Ok(found)
+    let kubeconfig = request.kubeconfig.as_deref();
+    let mut found = Surroundings::observe(spec, kubeconfig, timeout, RESTART_TIMEOUT).await?;
+    let is_prediction = expected.control_plane.is_some();
+    if let Some(apply) = &existing.in_apply
+        && is_prediction
+    {
+        found.expect_all_masters(spec, &apply.front_ends);
+    }
+    Ok(Some(found))
 }
 
 /// Whether a `member add` whose members have all joined still has to restart one.

@@ -14,7 +14,6 @@ use crate::member::kubernetes_view::KubernetesView;
 pub(crate) async fn update_kubeadm_config(
     request: &MemberAddRequest,
     observed: &Observed,
-
     timeout: Duration,
     plan: &mut Plan,
 ) {
@@ -27,7 +26,10 @@ pub(crate) async fn update_kubeadm_config(
     let mut steps = plan.steps.iter();
     let verify_step = steps.position(|step| matches!(step.action, Action::VerifyMembers(_)));
     let insert_at = verify_step.unwrap_or(0);
-    let kubernetes = KubernetesView::observe(spec, request.kubeconfig.as_deref(), timeout).await;
+    let kubernetes = match &observed.surroundings {
+        Some(surroundings) => surroundings.kubernetes.clone(),
+        None => KubernetesView::observe(spec, request.kubeconfig.as_deref(), timeout).await,
+    };
     kubernetes.update_endpoints(spec, &[], &urls, plan, insert_at);
     if spec.topology == Topology::Stacked && voters_at_end(request, observed) > 1 {
         kubernetes.set_state(plan, insert_at);

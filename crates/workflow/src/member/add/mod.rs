@@ -43,6 +43,7 @@ pub(crate) use services::chown_files;
 use zeroize::Zeroizing;
 
 use crate::Cluster;
+use crate::rolling::KubeletRedirect;
 
 /// The parameters of `member add`.
 #[derive(Clone, Debug)]
@@ -100,18 +101,6 @@ impl AddSummary {
     }
 }
 
-/// Points a master's kubelet at another apiserver for a while. A kubelet starts no static pod while
-/// its apiserver hangs, which that does without its only etcd member.
-#[derive(Clone, Debug)]
-pub struct KubeletRedirect {
-    /// The master.
-    pub node: NodeName,
-    /// What to do there before its member restarts.
-    pub before: [Action; 2],
-    /// What to do there afterwards.
-    pub after: [Action; 2],
-}
-
 /// Options for the members that are already running.
 #[derive(Clone, Debug, Default)]
 pub struct ExistingMembers {
@@ -121,12 +110,19 @@ pub struct ExistingMembers {
     pub no_restart: bool,
     /// A later phase restarts them, so the plan need not warn.
     pub restart_follows: bool,
-    /// The nodes whose front ends stop using an apiserver while it restarts.
-    pub front_ends: Vec<NodeName>,
-    /// The masters whose apiservers keep running while their members restart.
-    pub kubelet_redirects: Vec<KubeletRedirect>,
+    /// What `apply` adds if the restart is one of its phases.
+    pub in_apply: Option<RestartInApply>,
     /// The member that is about to be removed.
     pub replaced: Option<NodeName>,
     /// The directory with the receipts of earlier runs.
     pub receipts: PathBuf,
+}
+
+/// What `apply` knows about the restart beyond what can be observed.
+#[derive(Clone, Debug, Default)]
+pub struct RestartInApply {
+    /// The nodes that will have a front end by then.
+    pub(crate) front_ends: Vec<NodeName>,
+    /// The masters whose apiservers keep running while their members restart.
+    pub(crate) kubelet_redirects: Vec<KubeletRedirect>,
 }

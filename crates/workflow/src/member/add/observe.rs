@@ -23,7 +23,7 @@ use jiff::Timestamp;
 use tokio::task::JoinSet;
 
 use super::MemberAddRequest;
-use super::bootstrap_state::{await_interrupted_restart, dependent_apiservers};
+use super::bootstrap_state::{await_interrupted_restart, surroundings};
 use super::foreign_members::foreign_members;
 use super::inherit;
 use super::links::Links;
@@ -130,7 +130,7 @@ pub(crate) async fn observe(
         version: lowest_version(&view),
         consistency: consistency.map_err(ConsistencyError::from),
         foreign_members,
-        dependent_apiservers: dependent_apiservers(spec, &configs).await?,
+        surroundings: surroundings(request, &configs, expected, access.timeout).await?,
         configs,
         view,
         clocks,

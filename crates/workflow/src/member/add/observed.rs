@@ -6,13 +6,13 @@ use etcdha_clients::etcd::{ClusterError, ClusterView, Consistency};
 use etcdha_host::node::{Account, DataDirState};
 use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, NodeName};
 use etcdha_pki::{CertificateKind, TemplateSet};
-use etcdha_plan::WaitApiserver;
 use etcdha_plan::{RetireMember, Supervisor};
 
 use super::inherit::Inherited;
 use super::links::Links;
 use crate::certs::on_host::PairState;
 use crate::member::config::MemberConfig;
+use crate::rolling::Surroundings;
 
 /// The input of the `member add` planner.
 #[derive(Clone, Debug)]
@@ -37,8 +37,8 @@ pub struct Observed {
     pub templates: TemplateSet,
     /// The configurations of the running members.
     pub configs: Vec<MemberConfig>,
-    /// The apiservers whose only endpoint is a member that could bootstrap a second cluster.
-    pub dependent_apiservers: Vec<WaitApiserver>,
+    /// What depends on the members. It is only collected if one of them may have to restart.
+    pub(crate) surroundings: Option<Surroundings>,
     /// The hosts that join.
     pub targets: Vec<ObservedTarget>,
     /// The connections between them and the members.

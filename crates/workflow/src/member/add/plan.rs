@@ -57,8 +57,9 @@ pub fn plan(request: &MemberAddRequest, observed: &Observed) -> Result<Plan, Ref
         builder.join(target, if is_last { 0 } else { SETTLE_SECONDS })?;
     }
     builder.finish();
-    builder.restart_bootstrapping_pods();
-    let notes = builder.notes();
+    let restart_notes = builder.restart_bootstrapping_pods()?;
+    let mut notes = builder.notes();
+    notes.extend(restart_notes);
     let headline = headline(request, observed, builder.joining().len());
     Ok(Plan {
         command: "member add".into(),
@@ -321,7 +322,6 @@ impl<'a> Builder<'a> {
                     .map(ca_fallback_note),
             );
         }
-        notes.extend(self.bootstrap_notes());
         notes
     }
 }

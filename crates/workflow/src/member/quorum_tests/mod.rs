@@ -12,7 +12,7 @@ mod planners;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_plan::{Action, Plan};
+use etcdha_plan::{Action, Plan, Target};
 use model::{Cluster, Member};
 use planners::Planners;
 use proptest::prelude::*;
@@ -140,11 +140,11 @@ impl Simulation<'_> {
             }
             self.now.apply(&step);
             self.steps += 1;
-            // The plan of `certs enable-tls` has no column for the voters.
-            if self.command != Command::EnableTls {
-                let printed = step.voters.unwrap();
+            if let Some(printed) = step.voters {
                 assert_eq!(printed.voters, self.now.voters(), "{}", step.action);
                 assert!(printed.tolerates <= self.now.tolerates().unwrap_or(0));
+            } else {
+                assert_eq!(step.on, Target::Operator, "{} names no voters", step.action);
             }
             let is_restart = matches!(step.action, Action::RestartMember(_));
             self.restarts += usize::from(is_restart);
@@ -161,12 +161,9 @@ impl Simulation<'_> {
     /// One of three members may restart, although no other can fail meanwhile.
     fn check_restart(&self) {
         assert!(self.now.tolerates().is_some(), "writes end");
-        // The restart at the end of `member add` does not look at cordoned nodes.
-        if matches!(self.command, Command::RestartOne(_) | Command::RestartAll) {
-            let had_quorum = self.before.after_maintenance().tolerates().is_some();
-            let has_quorum = self.now.after_maintenance().tolerates().is_some();
-            assert!(has_quorum || !had_quorum, "a cordoned node is counted on");
-        }
+        let had_quorum = self.before.after_maintenance().tolerates().is_some();
+        let has_quorum = self.now.after_maintenance().tolerates().is_some();
+        assert!(has_quorum || !had_quorum, "a cordoned node is counted on");
     }
 
     fn check_invariants(&self) {

@@ -6,12 +6,13 @@ use etcdha_plan::Plan;
 
 use super::HOSTS;
 use super::model::Cluster;
-use crate::certs::enable_tls;
+use crate::certs::enable_tls::tests as enable_tls;
 use crate::member::add::tests::facts;
 use crate::member::config::tests::first_member;
 use crate::member::kubernetes_view::KubernetesView;
 use crate::member::pending_removals::PendingRemovals;
 use crate::member::roles::PromoteOptions;
+use crate::rolling::Surroundings;
 use crate::{maintenance, member};
 
 pub(super) struct Planners {
@@ -61,6 +62,12 @@ impl Planners {
         }
     }
 
+    fn surroundings(&self, cluster: &Cluster) -> Surroundings {
+        let mut surroundings = Surroundings::default();
+        surroundings.kubernetes = self.kubernetes(cluster);
+        surroundings
+    }
+
     pub(super) fn add(&self, cluster: &Cluster, names: &[NodeName]) -> Option<Plan> {
         let (mut request, mut observed) = self.add.clone();
         (request.names, request.allow_two) = (names.to_vec(), true);
@@ -70,6 +77,7 @@ impl Planners {
             host
         };
         (observed.view, observed.targets) = (cluster.view(), names.iter().map(host).collect());
+        observed.surroundings = Some(self.surroundings(cluster));
         if cluster.0.iter().all(|member| member.id != 1) {
             observed.configs.clear();
         }
@@ -80,7 +88,7 @@ impl Planners {
         let count = u64::try_from(cluster.0.len()).unwrap();
         let (request, mut observed) = maintenance::tests::cluster(count, 0);
         observed.view = cluster.view();
-        observed.kubernetes = self.kubernetes(cluster);
+        observed.surroundings = self.surroundings(cluster);
         for (member, listed) in observed.members.iter_mut().zip(&observed.view.members) {
             member.listed = listed.clone();
         }
@@ -88,8 +96,10 @@ impl Planners {
     }
 
     pub(super) fn enable_tls(&self, cluster: &Cluster) -> Option<Plan> {
-        let (request, observed) = enable_tls::tests::plain_cluster(&self.spec, cluster.view());
-        enable_tls::plan(&request, &observed, Plan::default()).ok()
+        let (request, mut observed) =
+            maintenance::tests::with_manifest(&self.spec, cluster.view(), enable_tls::POD);
+        observed.surroundings = self.surroundings(cluster);
+        enable_tls::enable_tls(request, observed).ok()
     }
 
     pub(super) fn promote(&self, cluster: &Cluster, who: u64) -> Option<Plan> {
@@ -135,7 +145,8 @@ impl Planners {
     pub(super) fn update(&self, cluster: &Cluster, who: u64, allow_risk: bool) -> Option<Plan> {
         let (mut request, mut observed) = self.update.clone();
         (request.name, request.allow_quorum_risk) = (self.name(who), allow_risk);
-        (observed.view, observed.kubernetes) = (cluster.view(), self.kubernetes(cluster));
+        observed.view = cluster.view();
+        observed.surroundings = self.surroundings(cluster);
         let listed = member::roles::listed(&self.spec, &observed.view, request.name.as_str());
         observed.listed = listed.cloned();
         let mut moved = self.node(who).clone();

@@ -21,9 +21,9 @@ use std::path::PathBuf;
 pub use declare::{declare, moved};
 use etcdha_model::NodeName;
 use etcdha_plan::WriteFile;
-pub(crate) use observe::Observed;
 #[cfg(test)]
-pub(crate) use observe::Restart;
+pub(crate) use observe::MovedFiles;
+pub(crate) use observe::Observed;
 pub use observe::observe;
 pub use plan::plan;
 use zeroize::Zeroizing;
@@ -43,6 +43,8 @@ pub struct MemberUpdateRequest {
     pub declaration: Option<WriteFile>,
     /// Restart the member even if writes could stop during the restart.
     pub allow_quorum_risk: bool,
+    /// The lint rules whose errors on a running member are accepted.
+    pub ignore_lint: Vec<String>,
     /// The operator's kubeconfig.
     pub kubeconfig: Option<PathBuf>,
     /// The directory with the receipts of earlier runs.

@@ -6,24 +6,26 @@ use std::path::Path;
 use etcdha_clients::etcd::{self, ClusterAccess, ClusterView, MemberView};
 use etcdha_host::files::FileError;
 use etcdha_host::tcp::{self, TcpProbeResult};
+use etcdha_manifest::pod::StaticPod;
 use etcdha_manifest::{
     AddressError, EtcdAddresses, dropped_client_urls, readdress, readdress_service,
 };
 use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName};
 use etcdha_pki::CertificateAuthority;
-use etcdha_plan::{FileExpectation, LeafIssue, WaitApiserver, WriteFile};
+use etcdha_plan::{FileExpectation, LeafIssue, WriteFile};
 
 use super::{MemberUpdateRequest, certificates, kubeadm_node};
 use crate::ObserveError;
 use crate::apiserver::nodes::apiservers_using;
 use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection, unverified_first};
-use crate::apiserver::serving::dependent_apiserver;
 use crate::certs::signer::{signer, trusted};
 use crate::cluster::matching::MatchBy;
+use crate::member::config::{self, MemberConfig};
 use crate::member::files::MemberFiles;
 use crate::member::health::loopback_peer;
-use crate::member::kubernetes_view::KubernetesView;
+use crate::node::etcd_setup::EtcdSetup;
 use crate::node::{self, etcd_service};
+use crate::rolling::{RestartedBy, Surroundings};
 use crate::{apiserver, certs};
 
 /// The facts, with the CA and the cluster access needed to apply the plan.
@@ -44,10 +46,10 @@ pub struct Observed {
     pub view: ClusterView,
     /// Its entry in the member list.
     pub listed: Option<MemberView>,
-    /// The configuration to restart it with, or why that can't be changed.
-    pub restart: Result<Restart, String>,
-    /// The node's apiserver, if it has to restart with the member.
-    pub dependent_apiserver: Option<WaitApiserver>,
+    /// The files to restart it with, or why they can't be edited.
+    pub(crate) restart: Result<MovedFiles, String>,
+    /// The configurations of the running members.
+    pub configs: Vec<MemberConfig>,
     /// The connection error, if no host responds at its address.
     pub address_error: Option<String>,
     /// The certificates that it needs.
@@ -62,19 +64,19 @@ pub struct Observed {
     pub stranded: Vec<NodeName>,
     /// The apiservers that use a former address, and the request to repoint them.
     pub apiservers: Option<(RepointRequest, apiserver::repoint::Observed)>,
-    /// What Kubernetes knows.
-    pub kubernetes: KubernetesView,
+    pub(crate) surroundings: Surroundings,
 }
 
-/// The configuration to restart a member with.
+/// A member's files, edited for its new addresses.
 #[derive(Clone, Debug)]
-pub struct Restart {
+pub(crate) struct MovedFiles {
+    /// What the files say before the edit.
+    pub(crate) setup: EtcdSetup,
     /// Its manifest or environment file, possibly unchanged.
-    pub file: WriteFile,
+    pub(crate) file: WriteFile,
     /// The client URLs that it will stop listening on.
-    pub dropped_urls: Vec<ClientUrl>,
-    /// Its unit, and whether etcdha may restart that.
-    pub unit: Option<(String, bool)>,
+    pub(crate) dropped_urls: Vec<ClientUrl>,
+    pub(crate) restarted_by: RestartedBy,
 }
 
 /// Observes the cluster, the member's host and the apiservers that use the member.
@@ -123,12 +125,7 @@ pub async fn observe(
         observed: Observed {
             listed,
             apiserver_certificate,
-            dependent_apiserver: match &restart {
-                Ok(Restart { unit: None, .. }) => {
-                    dependent_apiserver(spec, member, request.wait_seconds).await?
-                }
-                _ => None,
-            },
+            configs: config::observe(spec, &view, &request.backup_dir),
             restart,
             address_error,
             stranded,
@@ -136,7 +133,13 @@ pub async fn observe(
             no_ca: signer.as_ref().err().cloned(),
             ca_fallback_node: signer.as_ref().ok().and_then(|it| it.fallback_node.clone()),
             apiservers: apiservers(request, member, kubeadm_address_moves, &live).await?,
-            kubernetes: KubernetesView::observe(spec, kubeconfig, access.timeout).await,
+            surroundings: Surroundings::observe(
+                spec,
+                kubeconfig,
+                access.timeout,
+                request.wait_seconds,
+            )
+            .await?,
             view,
         },
         authority: signer.ok().map(|it| it.authority),
@@ -198,16 +201,17 @@ async fn apiservers(
 fn restart(
     request: &MemberUpdateRequest,
     member: &MemberSpec,
-) -> Result<Result<Restart, String>, FileError> {
+) -> Result<Result<MovedFiles, String>, FileError> {
     let files = match MemberFiles::locate(&request.spec, member, &request.backup_dir)? {
         Ok(files) => files,
         Err(why) => return Ok(Err(why)),
     };
-    let (node, declared) = (request.spec.node(member), &request.spec.etcd.service);
-    let restart = match (files.pod.filter(|pod| !pod.is_set_aside), files.unit) {
-        (Some(pod), _) => Restart::of_pod(request, member, (&pod.path, pod.mode, &pod.text)),
+    let moved = match (files.pod.filter(|pod| !pod.is_set_aside), files.unit) {
+        (Some(pod), _) => MovedFiles::of_pod(request, member, (&pod.path, pod.mode, &pod.text)),
         (None, None) => return Ok(Err("it has no manifest".to_owned())),
-        (None, unit) => {
+        (None, Some((unit, is_managed))) => {
+            let node = request.spec.node(member);
+            let declared = &request.spec.etcd.service;
             let etcd = match etcd_service::find(&node, &declared.unit)? {
                 Some(found) => Some(found.etcd),
                 None => etcd_service::of_declared_file(&node, declared)?,
@@ -215,50 +219,53 @@ fn restart(
             let Some(etcd) = etcd else {
                 return Ok(Err("its unit was not found".to_owned()));
             };
-            readdress_service(&etcd, &addresses(request, member)).map(|(file, new, dropped)| {
-                let old = (file.path.as_path(), file.mode, file.text.as_str());
-                Restart::new(member, old, (new, dropped), unit)
+            let edited = readdress_service(&etcd, &addresses(request, member));
+            edited.map(|(file, contents, dropped_urls)| MovedFiles {
+                setup: EtcdSetup::of_service(declared.unit.clone(), etcd.clone()),
+                file: rewrite(member, (&file.path, file.mode, &file.text), contents),
+                dropped_urls,
+                restarted_by: if is_managed {
+                    RestartedBy::Systemd(unit)
+                } else {
+                    RestartedBy::Operator(unit)
+                },
             })
         }
     };
-    Ok(restart.map_err(|error| error.to_string()))
+    Ok(moved.map_err(|error| error.to_string()))
 }
 
-impl Restart {
-    /// Builds it by editing the member's manifest.
+impl MovedFiles {
+    /// Edits the member's manifest, which is given by its path, its mode and its text.
     pub(super) fn of_pod(
         request: &MemberUpdateRequest,
         member: &MemberSpec,
-        old @ (_, _, text): (&Path, u32, &str),
+        old @ (path, _, text): (&Path, u32, &str),
     ) -> Result<Self, AddressError> {
         let to = addresses(request, member);
-        let edited = (readdress(text, &to)?, dropped_client_urls(text, &to)?);
-        Ok(Self::new(member, old, edited, None))
+        let pod = StaticPod::parse(text.as_bytes())?;
+        Ok(Self {
+            setup: EtcdSetup::of_pod(path.to_owned(), &pod).ok_or(AddressError::NoEtcd)?,
+            file: rewrite(member, old, readdress(text, &to)?),
+            dropped_urls: dropped_client_urls(text, &to)?,
+            restarted_by: RestartedBy::Kubelet,
+        })
     }
+}
 
-    fn new(
-        member: &MemberSpec,
-        (path, mode, text): (&Path, u32, &str),
-        (contents, dropped_urls): (String, Vec<ClientUrl>),
-        unit: Option<(String, bool)>,
-    ) -> Self {
-        let file = WriteFile {
-            what: format!(
-                "{} ({})",
-                path.file_name().unwrap_or_default().display(),
-                member.address
-            ),
-            path: path.to_owned(),
-            mode,
-            contents,
-            expect: FileExpectation::of_text(text),
-            starts: None,
-        };
-        Self {
-            file,
-            dropped_urls,
-            unit,
-        }
+fn rewrite(
+    member: &MemberSpec,
+    (path, mode, text): (&Path, u32, &str),
+    contents: String,
+) -> WriteFile {
+    let name = path.file_name().unwrap_or_default().display();
+    WriteFile {
+        what: format!("{name} ({})", member.address),
+        path: path.to_owned(),
+        mode,
+        contents,
+        expect: FileExpectation::of_text(text),
+        starts: None,
     }
 }
 

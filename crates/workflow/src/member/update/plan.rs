@@ -1,10 +1,9 @@
 //! The order of steps. Pure: facts in, plan or refusal out.
 
-use etcdha_clients::etcd::{MemberView, MembershipChange, QuorumRisk};
+use etcdha_clients::etcd::MemberView;
 use etcdha_model::{MemberSpec, RefusalId, Role, UPDATE_PROMOTES};
 use etcdha_plan::{
-    Action, FileExpectation, MakeLeaves, Plan, RestartMember, StartService, Target, UpdateMember,
-    VerifyMembers, WaitPublished,
+    Action, FileExpectation, MakeLeaves, Plan, Target, UpdateMember, VerifyMembers, WaitPublished,
 };
 
 use super::certificates::no_ca;
@@ -13,8 +12,12 @@ use super::{MemberUpdateRequest, Observed};
 use crate::certs::signer::ca_fallback_note;
 use crate::cluster::matching::MatchBy;
 use crate::cluster::release_notes::{fault_of, require_supported};
+use crate::member::config::ensure_no_lint_errors;
 use crate::member::health::ensure_no_alarm;
-use crate::member::roles::{move_leader_away, with_voters};
+use crate::member::roles::with_voters;
+use crate::rolling::{
+    ApiPause, FORCE_RULE, Policy, Restart, RestartedBy, Rolling, Situation, member_unhealthy,
+};
 use crate::{Refusal, apiserver};
 
 /// Plans the changes that make the member match the cluster file, or refuses them.
@@ -67,7 +70,11 @@ pub fn plan(
             ));
         }
     }
-    if !plan.is_empty() {
+    let last = plan
+        .steps
+        .iter()
+        .rfind(|step| !matches!(step.action, Action::SetDrained(_)));
+    if last.is_some_and(|step| !matches!(step.action, Action::VerifyMembers(_))) {
         let voters = quorum_status.voters;
         plan.steps.push(step(
             Target::Cluster,
@@ -82,12 +89,19 @@ pub fn plan(
         plan.notes.extend(repoint.notes);
     }
     let (gone, end) = (former_urls(spec, member), plan.steps.len());
-    observed
-        .kubernetes
-        .update_endpoints(spec, &gone, &[spec.client_url(member)], &mut plan, end);
+    observed.surroundings.kubernetes.update_endpoints(
+        spec,
+        &gone,
+        &[spec.client_url(member)],
+        &mut plan,
+        end,
+    );
     let file = request.declaration.clone();
     plan.steps
         .extend(file.map(|file| step(Target::Operator, Action::WriteFile(file))));
+    if !plan.is_empty() {
+        ensure_no_lint_errors(&observed.configs, &request.ignore_lint)?;
+    }
     Ok(plan)
 }
 
@@ -99,72 +113,50 @@ fn restart(
     listed: &MemberView,
     plan: &mut Plan,
 ) -> Result<(), Refusal> {
-    let (view, on) = (&observed.view, member.name.as_str());
-    let restart = observed.restart.as_ref().map_err(|why| {
-        let what = format!("the etcd of {on} can't be changed: {why}");
-        let fix = "let it listen at the new address as well (--listen-client-urls, --listen-peer-urls) and advertise that, \
-                   restart it, then: etcdctl member update";
+    let name = &member.name;
+    let files = observed.restart.as_ref().map_err(|why| {
+        let what = format!("the etcd of {name} can't be changed: {why}");
+        let fix = "let it listen at the new address as well (--listen-client-urls, \
+                   --listen-peer-urls) and advertise that, restart it, then: etcdctl member update";
         Refusal::new(RefusalId::UpdateByHand, what, fix)
     })?;
     let client_url = request.spec.client_url(member);
-    let is_written = restart.file.expect == FileExpectation::of_text(&restart.file.contents);
-    if is_written && listed.info.client_urls.contains(&client_url) {
-        return Ok(());
-    }
-    let quorum_status = view.quorum_status();
-    let apiserver = (observed.dependent_apiserver.clone()).filter(|_| !is_written);
-    // After a killed run the kubelet picks up the new file by itself, but systemd does not.
-    if !is_written || restart.unit.is_some() {
-        check_addresses(request, observed)?;
-        let at_risk_members = observed.kubernetes.at_risk(&request.spec, view);
-        if let Err(risk) = view.check_change(MembershipChange::Restart, listed, &at_risk_members) {
-            let refusal = at_risk(observed, on, risk);
-            if !request.allow_quorum_risk {
-                return Err(refusal);
-            }
-            plan.notes.push(format!("Accepted risk: {}.", refusal.what));
-        }
-        let during_restart = quorum_status.without(listed.is_healthy()).with(false);
-        plan.steps.extend(
-            move_leader_away(view, listed, &at_risk_members)
-                .map(|it| with_voters(quorum_status, Target::Cluster, it)),
-        );
-        let action = Action::RestartMember(Box::new(RestartMember {
-            id: listed.info.id,
-            file: restart.file.clone(),
-            more_files: Vec::new(),
-            old_release: None,
-            unit: restart
-                .unit
-                .clone()
-                .and_then(|(unit, is_managed)| is_managed.then_some(unit)),
-            spare: during_restart.fault_tolerance().unwrap_or(0),
-            pauses_writes: quorum_status.voters < 3,
-            apiserver: apiserver.as_ref().map(|wait| wait.file.clone()),
-        }));
-        plan.steps.push(with_voters(during_restart, on, action));
-        if let Some((unit, false)) = &restart.unit {
-            let commands = vec![format!("systemctl restart {unit}")];
-            plan.steps.push(with_voters(
-                during_restart,
-                on,
-                Action::StartService(StartService { commands }),
-            ));
-        }
-    }
-    let wait = WaitPublished {
+    let is_written = files.file.expect == FileExpectation::of_text(&files.file.contents);
+    let is_published = listed.info.client_urls.contains(&client_url);
+    let wait = Action::WaitPublished(WaitPublished {
         id: listed.info.id,
-        name: on.to_owned(),
+        name: name.to_string(),
         client_url,
-        gone: restart.dropped_urls.first().cloned(),
+        gone: files.dropped_urls.first().cloned(),
         flag: None,
         deadline_seconds: request.wait_seconds,
+    });
+    // After a killed run the kubelet picks up the new file by itself, but systemd does not.
+    if is_written && (is_published || files.restarted_by == RestartedBy::Kubelet) {
+        if !is_published {
+            let quorum_status = observed.view.quorum_status();
+            plan.steps.push(with_voters(quorum_status, name, wait));
+        }
+        plan.steps.extend(observed.surroundings.leftover_drains());
+        return Ok(());
+    }
+    check_addresses(request, observed)?;
+    let policy = Policy {
+        allow_quorum_risk: request.allow_quorum_risk,
+        // If the new address does not work, the member stays down until the rollback.
+        needs_spare_member: true,
+        accepts_force_flag: request.ignore_lint.iter().any(|rule| rule == FORCE_RULE),
+        api_pause: ApiPause::Announce,
     };
-    plan.steps
-        .push(with_voters(quorum_status, on, Action::WaitPublished(wait)));
-    let wait = apiserver.map(Action::WaitApiserver);
-    plan.steps
-        .extend(wait.map(|wait| with_voters(quorum_status, on, wait)));
+    let situation = Situation::new(&request.spec, &observed.view, &observed.surroundings);
+    let mut rolling = Rolling::new(situation, policy)?;
+    rolling.restart(Restart {
+        restarted_by: files.restarted_by.clone(),
+        proofs: vec![wait],
+        ..Restart::new(name, listed, &files.setup, files.file.clone())
+    })?;
+    plan.steps.append(&mut rolling.plan.steps);
+    plan.notes.append(&mut rolling.plan.notes);
     Ok(())
 }
 
@@ -188,19 +180,6 @@ fn check_addresses(request: &MemberUpdateRequest, observed: &Observed) -> Result
         ));
     }
     Ok(())
-}
-
-/// All other members are healthy at this point, so they are either too few or about to fail.
-fn at_risk(observed: &Observed, name: &str, risk: QuorumRisk) -> Refusal {
-    let what = match risk {
-        QuorumRisk::MembersAtRisk => return observed.kubernetes.at_risk_refusal(name),
-        QuorumRisk::NoFaultTolerance => {
-            format!("if another member fails while {name} restarts, writes stop until one is back")
-        }
-        _ => format!("writes stop while {name} restarts, because fewer than three members vote"),
-    };
-    let fix = "accept that for the duration of a restart with --allow-quorum-risk, or grow to five members first";
-    Refusal::new(RefusalId::QuorumAtRisk, what, fix)
 }
 
 /// The step that updates the peer URL in the member list, or `None` if it is up to date.
@@ -253,11 +232,8 @@ fn check<'o>(member: &MemberSpec, observed: &'o Observed) -> Result<&'o MemberVi
     // Its own health doesn't matter: an earlier run may have restarted it a moment ago.
     let members = observed.view.members.iter();
     let mut others = members.filter(|other| other.info.id != listed.info.id);
-    let unhealthy = others.find_map(|other| Some((other.info.display_name(), other.problem()?)));
-    if let Some((unhealthy, why)) = unhealthy {
-        let what = format!("{unhealthy} is not healthy ({why}), and {name} has to restart");
-        let fix = "repair it first; with another member down, writes would stop";
-        return Err(Refusal::new(RefusalId::MemberUnhealthy, what, fix));
+    if let Some(down) = others.find(|other| !other.is_healthy()) {
+        return Err(member_unhealthy(&down.info.display_name(), down, false));
     }
     Ok(listed)
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcdha_clients::apiserver::NodeState;
 use etcdha_manifest::{EtcdAddresses, readdress};
-use etcdha_model::{ClusterSpec, PkiSpec};
+use etcdha_model::{ClusterSpec, MemberSpec, PkiSpec};
 use etcdha_pki::{CertificateKind, Strictness};
 use etcdha_plan::{LeafIssue, Step};
 
@@ -12,8 +12,8 @@ use super::*;
 use crate::certs::issuing::{LeafDestination, leaf_issue, load_templates};
 use crate::certs::names_in_use::Retained;
 
-use crate::member::kubernetes_view::KubernetesView;
 use crate::member::remove::tests::view;
+use crate::rolling::Surroundings;
 
 const MANIFEST: &str = include_str!("../../../../../tests/data/manifests/etcd-kubeadm-1.20.yaml");
 
@@ -32,6 +32,7 @@ pub(crate) fn request(extra: &str) -> MemberUpdateRequest {
         passphrase: None,
         declaration: None,
         allow_quorum_risk: true,
+        ignore_lint: Vec::new(),
         kubeconfig: None,
         receipts: "/state/receipts".into(),
         backup_dir: PathBuf::from("/state/backups"),
@@ -59,6 +60,16 @@ fn server_certificate(request: &MemberUpdateRequest) -> LeafIssue {
     .unwrap()
 }
 
+/// Edits a manifest for the addresses of `member`.
+pub(crate) fn moved_pod(
+    request: &MemberUpdateRequest,
+    member: &MemberSpec,
+    manifest: &str,
+) -> MovedFiles {
+    let path = Path::new("/etc/kubernetes/manifests/etcd.yaml");
+    MovedFiles::of_pod(request, member, (path, 0o600, manifest)).unwrap()
+}
+
 /// The facts for a host whose manifest has the addresses in `listens`.
 pub(crate) fn observed(
     request: &MemberUpdateRequest,
@@ -82,20 +93,15 @@ pub(crate) fn observed(
             .collect(),
     };
     let text = readdress(MANIFEST, &to).unwrap();
-    let file = (
-        Path::new("/etc/kubernetes/manifests/etcd.yaml"),
-        0o600,
-        text.as_str(),
-    );
-    let restart = Restart::of_pod(request, request.spec.member(&request.name).unwrap(), file);
+    let restart = moved_pod(request, request.spec.member(&request.name).unwrap(), &text);
     Observed {
         view,
         listed,
-        restart: Ok(restart.unwrap()),
-        dependent_apiserver: None,
+        restart: Ok(restart),
+        configs: Vec::new(),
         address_error: None,
         stranded: Vec::new(),
-        kubernetes: KubernetesView::default(),
+        surroundings: Surroundings::default(),
         certificates: vec![server_certificate(request)],
         no_ca: None,
         ca_fallback_node: None,
@@ -122,8 +128,10 @@ fn the_new_address_is_tried_before_the_members_learn_of_it() {
     let observed = observed(&request("10.0.0.12"), &ALL, &["10.0.0.12"]);
     insta::assert_snapshot!(render(&request("10.0.0.12"), &observed), @r"
     m2: write the server certificate
+    all: verify: 3 members equal at one revision
     m2: write etcd.yaml (10.0.0.22)
     m2: wait until it serves at 10.0.0.22 (≤ 3m)
+    all: verify: 3 members equal at one revision
     all: tell the members that m2 is at https://10.0.0.22:2380
     all: verify: 3 members equal at one revision
     ");
@@ -139,6 +147,7 @@ fn the_old_address_goes_when_nobody_uses_it() {
     info.peer_urls = vec!["https://10.0.0.22:2380".parse().unwrap()];
     info.client_urls = vec!["https://10.0.0.22:2379".parse().unwrap()];
     insta::assert_snapshot!(render(&request(""), &observed), @r"
+    all: verify: 3 members equal at one revision
     m2: write etcd.yaml (10.0.0.22)
     m2: wait until it serves at 10.0.0.22 (≤ 3m)
     all: verify: 3 members equal at one revision
@@ -207,7 +216,7 @@ fn a_restart_that_leaves_no_member_to_spare_needs_the_flag() {
         let output = render(&options, &observed);
         assert_eq!(output == "refused [quorum-at-risk]", voters < 5, "{output}");
         assert_eq!(output.contains("write etcd.yaml"), voters == 5, "{output}");
-        observed.kubernetes.nodes = vec![("m3".parse().unwrap(), NodeState::Cordoned)];
+        observed.surroundings.kubernetes.nodes = vec![("m3".parse().unwrap(), NodeState::Cordoned)];
         let output = render(&options, &observed);
         assert_eq!(
             output == "refused [node-about-to-fail]",

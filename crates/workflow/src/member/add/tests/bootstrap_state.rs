@@ -1,11 +1,12 @@
 //! Tests for when a member that could bootstrap a second cluster is restarted.
 
-use etcdha_clients::apiserver::ProcessIdentity;
-use etcdha_plan::{ApiserverTarget, CredentialFiles, EtcdUse, Plan, WaitApiserver};
+use etcdha_clients::apiserver::NodeState;
+use etcdha_plan::Plan;
 
 use super::facts::{member, observed, request};
-use crate::member::add::{MemberAddRequest, Observed, plan};
+use crate::member::add::{MemberAddRequest, Observed, RestartInApply, plan};
 use crate::member::config::tests::first_member;
+use crate::rolling::tests::with_apiservers;
 
 fn planned(change: fn(&mut MemberAddRequest, &mut Observed)) -> Plan {
     let mut request = request();
@@ -47,20 +48,7 @@ fn the_first_member_restarts_once_three_vote() {
 #[test]
 fn an_apiserver_that_uses_no_other_member_restarts_with_it() {
     let plan = planned(|_, observed| {
-        observed.dependent_apiservers = vec![WaitApiserver {
-            target: Box::new(ApiserverTarget {
-                name: "m1".parse().unwrap(),
-                url: "https://10.0.0.11:6443".parse().unwrap(),
-                process: ProcessIdentity::default(),
-                credentials: CredentialFiles::Kubeconfig {
-                    on: "m1".into(),
-                    path: "/admin.conf".into(),
-                },
-            }),
-            etcd: EtcdUse::default(),
-            file: "/kube-apiserver.yaml".into(),
-            deadline_seconds: 180,
-        }];
+        observed.surroundings = Some(with_apiservers(1));
     });
     let expected = [
         "m1: write etcd.yaml (state: existing), restart its apiserver [0]",
@@ -85,4 +73,61 @@ fn a_restart_that_is_unsafe_or_unwanted_is_left_out() {
         assert!(!lines(&plan).concat().contains("state: existing"));
         assert_eq!(plan.notes.concat().contains("second cluster"), has_note);
     }
+}
+
+fn set_node_of_m2(observed: &mut Observed, state: NodeState) {
+    let surroundings = observed.surroundings.as_mut().unwrap();
+    surroundings.kubernetes.nodes = vec![("m2".parse().unwrap(), state)];
+}
+
+#[test]
+fn a_cordoned_node_postpones_the_restart_but_not_the_growth() {
+    let growth = planned(|_, observed| set_node_of_m2(observed, NodeState::Cordoned));
+    assert!(lines(&growth).concat().contains("promote"));
+    let in_apply = planned(|request, observed| {
+        request.existing.in_apply = Some(RestartInApply::default());
+        let members = [member("m2", 12, false), member("m3", 13, false)];
+        observed.view.members.extend(members);
+        observed.targets.clear();
+        set_node_of_m2(observed, NodeState::Cordoned);
+    });
+    for plan in [growth, in_apply] {
+        assert!(!lines(&plan).concat().contains("state: existing"));
+        let notes = plan.notes.concat();
+        assert!(notes.contains("postponed: node m2 is"), "{notes}");
+        assert!(notes.contains("etcdha member add m1"), "{notes}");
+    }
+}
+
+#[test]
+fn a_new_node_without_a_network_plugin_does_not_postpone_the_restart() {
+    let plan = planned(|_, observed| set_node_of_m2(observed, NodeState::NotReady));
+    assert!(lines(&plan).ends_with(&RESTART.map(String::from)));
+}
+
+#[test]
+fn leadership_goes_to_a_new_member_by_name_because_its_id_is_not_known_yet() {
+    let steps = planned(|_, _| ()).steps;
+    let transfer = steps.iter().find_map(|step| match &step.action {
+        etcdha_plan::Action::MoveLeader(transfer) => Some(transfer),
+        _ => None,
+    });
+    assert_eq!(transfer.unwrap().to, None);
+}
+
+#[test]
+fn a_drain_that_a_killed_run_has_left_ends_although_no_restart_is_due() {
+    let plan = planned(|_, observed| {
+        observed.configs.clear();
+        observed.targets.clear();
+        observed.surroundings = Some(crate::rolling::tests::with_leftover_drain());
+        let members = [member("m2", 12, false), member("m3", 13, false)];
+        observed.view.members.extend(members);
+    });
+    let actions: Vec<_> = plan
+        .steps
+        .iter()
+        .map(|step| step.action.to_string())
+        .collect();
+    assert_eq!(actions, ["front end: undrain 10.0.0.12:6443"]);
 }

@@ -12,6 +12,7 @@ use crate::certs::on_host::PairState;
 use crate::member::add::{
     CaFileState, ExistingMembers, MemberAddRequest, Observed, ObservedTarget, PortState,
 };
+use crate::rolling::Surroundings;
 
 const FILE: &str = "\
 apiVersion: etcdha.dev/v1alpha1
@@ -131,7 +132,7 @@ pub(crate) fn observed(request: &MemberAddRequest) -> Observed {
         targets: vec![host(request, "m2"), host(request, "m3")],
         foreign_members: vec![],
         configs: vec![],
-        dependent_apiservers: vec![],
+        surroundings: Some(Surroundings::default()),
     }
 }
 

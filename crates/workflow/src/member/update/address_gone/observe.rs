@@ -18,10 +18,10 @@ use etcdha_plan::LeafIssue;
 use super::MARKER;
 use crate::certs::signer::{signer, trusted};
 use crate::frontend::files::{CONFIG_DIR, CONFIG_FILE};
-use crate::member::config::ensure_restart_keeps_members;
 use crate::member::update::{MemberUpdateRequest, certificates};
 use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::{MANIFEST_DIR, kubeconfig_server};
+use crate::rolling::ensure_restart_keeps_members;
 use crate::{Cluster, ObserveError, Refusal, certs, node};
 
 const KUBECONFIGS: [&str; 5] = [
