@@ -3,6 +3,8 @@
 //!
 //! This library is not published, and its API is internal.
 
+// This is the only crate with a public API.
+#![warn(missing_docs)]
 // The future of a command holds those of all steps, down to the connections that they open.
 #![recursion_limit = "256"]
 

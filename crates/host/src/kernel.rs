@@ -33,7 +33,6 @@ pub enum KernelChange {
     Set {
         /// As sysctl(8) names it.
         setting: String,
-        /// The value.
         value: String,
     },
     /// Enables swap.

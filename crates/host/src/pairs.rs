@@ -28,7 +28,6 @@ use super::stat;
 /// A key and a certificate, with their paths.
 #[derive(Debug)]
 pub struct Pair {
-    /// The key's path.
     pub key_path: HostPath,
     /// The new key; `None` if the existing one stays.
     pub key: Option<SecretBytes>,

@@ -32,9 +32,7 @@ pub struct Process {
 /// A container of a pod.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PodContainer {
-    /// The pod's UID.
     pub pod_uid: String,
-    /// The container's name.
     pub name: String,
 }
 

@@ -47,7 +47,6 @@ pub enum TlsProbeError {
     Connect {
         /// The host that was tried.
         host: Host,
-        /// The port.
         port: u16,
         /// The cause.
         #[source]
@@ -58,7 +57,6 @@ pub enum TlsProbeError {
     Handshake {
         /// The host that was tried.
         host: Host,
-        /// The port.
         port: u16,
         /// The cause.
         #[source]

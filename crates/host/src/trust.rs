@@ -14,7 +14,6 @@ use etcdha_model::shell_word;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path} {why}", path = path.display())]
 pub struct InsecurePermissions {
-    /// Its path.
     pub path: PathBuf,
     /// Who could have written it.
     pub why: String,
@@ -24,9 +23,6 @@ pub struct InsecurePermissions {
 
 /// Fails if a user other than root or the current one could have written the path. A missing path
 /// is fine: we will create it.
-///
-/// # Errors
-/// [`InsecurePermissions`].
 pub fn ensure_trusted(path: &Path) -> Result<(), InsecurePermissions> {
     match path.metadata() {
         Ok(found) => ensure_trusted_metadata(path, &found),
@@ -35,9 +31,6 @@ pub fn ensure_trusted(path: &Path) -> Result<(), InsecurePermissions> {
 }
 
 /// The same check, given the metadata of an open file.
-///
-/// # Errors
-/// [`InsecurePermissions`].
 pub(crate) fn ensure_trusted_metadata(
     path: &Path,
     found: &Metadata,

@@ -33,7 +33,6 @@ pub struct ApiserverEtcd {
 pub struct ServersOverride {
     /// `group/resource`; the core group is empty (`/events`).
     pub resource: String,
-    /// Its servers.
     pub servers: Vec<String>,
 }
 

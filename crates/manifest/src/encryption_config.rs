@@ -46,9 +46,6 @@ const MAX_NODES: usize = 100_000;
 
 impl EncryptionConfig {
     /// Parses the text of the file, which is YAML or JSON.
-    ///
-    /// # Errors
-    /// [`EncryptionConfigError`].
     pub fn parse(text: &str) -> Result<Self, EncryptionConfigError> {
         let tree =
             yaml::parse(text).map_err(|error| EncryptionConfigError::Syntax(error.at.line))?;

@@ -42,9 +42,6 @@ pub enum AddressError {
 }
 
 /// Returns the manifest with these addresses. A listener on all addresses is left unchanged.
-///
-/// # Errors
-/// [`AddressError`].
 pub fn readdress(text: &str, to: &EtcdAddresses) -> Result<String, AddressError> {
     let pod = StaticPod::parse(text.as_bytes())?;
     let container = Program::Etcd.container(&pod).ok_or(AddressError::NoEtcd)?;
@@ -71,9 +68,6 @@ pub fn readdress(text: &str, to: &EtcdAddresses) -> Result<String, AddressError>
 
 /// The client URLs on which this manifest listens now, but would not with the new addresses.
 /// Addresses that are not specific to a host, such as 0.0.0.0 and localhost, are left out.
-///
-/// # Errors
-/// [`AddressError`].
 pub fn dropped_client_urls(text: &str, to: &EtcdAddresses) -> Result<Vec<ClientUrl>, AddressError> {
     let pod = StaticPod::parse(text.as_bytes())?;
     let container = Program::Etcd.container(&pod).ok_or(AddressError::NoEtcd)?;

@@ -5,7 +5,6 @@ use serde::Serialize;
 /// A violated rule. Each checker has its own rules `R` and its own kind of location `L`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding<R, L> {
-    /// The rule.
     pub rule: R,
     /// How bad it is.
     pub severity: Severity,

@@ -28,7 +28,6 @@ pub struct MetricFamily {
     pub help: &'static str,
     /// The metric type.
     pub kind: MetricKind,
-    /// The samples.
     pub samples: Vec<Sample>,
 }
 
@@ -39,7 +38,6 @@ pub struct Sample {
     pub suffix: &'static str,
     /// Label names and values.
     pub labels: Vec<(&'static str, String)>,
-    /// The sample's value.
     pub value: f64,
 }
 

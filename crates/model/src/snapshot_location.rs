@@ -21,7 +21,6 @@ pub enum SnapshotLocation {
 /// An S3 object or key prefix.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectLocation {
-    /// The bucket.
     pub bucket: String,
     /// The key or key prefix; never starts with `/`.
     pub key: String,

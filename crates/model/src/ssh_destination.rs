@@ -14,7 +14,6 @@ pub struct SshDestination<'a> {
     pub user: Option<&'a str>,
     /// An alias, a name or an address, without brackets.
     pub host: &'a str,
-    /// The port.
     pub port: Option<u16>,
 }
 

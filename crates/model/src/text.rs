@@ -14,9 +14,6 @@ pub struct InvalidText {
 }
 
 /// Decodes text and strips its byte order mark.
-///
-/// # Errors
-/// [`InvalidText`].
 pub fn decode_text(bytes: &[u8]) -> Result<Cow<'_, str>, InvalidText> {
     match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes).map(Cow::Owned),

@@ -54,16 +54,10 @@ pub enum AuthorityError {
     },
     /// The certificate is a leaf.
     #[error("{subject} is not a CA: its basicConstraints do not say CA:TRUE")]
-    NotAuthority {
-        /// Its subject.
-        subject: String,
-    },
+    NotAuthority { subject: String },
     /// Key usage forbids signing certificates.
     #[error("{subject} may not sign certificates: its key usage lacks keyCertSign")]
-    MayNotSign {
-        /// Its subject.
-        subject: String,
-    },
+    MayNotSign { subject: String },
 }
 
 /// A CA's certificate with its key.

@@ -58,10 +58,7 @@ pub enum CsrError {
         "the signing request of {subject} is not signed by its own key: it was changed or truncated, or \
          uses SHA-1; make it again"
     )]
-    Signature {
-        /// Its subject.
-        subject: String,
-    },
+    Signature { subject: String },
     /// A requested name can't be put in a certificate.
     #[error("the signing request asks for {found}: {reason}; give the names to use instead")]
     San {
@@ -79,7 +76,6 @@ pub enum CsrError {
         subject: String,
         /// The extension's object identifier.
         oid: String,
-        /// The profile.
         profile: String,
         /// The rule that excludes it.
         rule: &'static str,
@@ -92,7 +88,6 @@ pub enum CsrError {
     WantsAuthority {
         /// Subject of the request.
         subject: String,
-        /// The profile.
         profile: String,
     },
     /// The certificate can't be issued.

@@ -24,7 +24,6 @@ use super::san::San;
 pub struct SignOverrides {
     /// Names and addresses.
     pub sans: Option<Vec<San>>,
-    /// The subject.
     pub subject: Option<Name>,
 }
 

@@ -82,11 +82,9 @@ pub enum IssueError {
     /// A name is not allowed by the profile.
     #[error("{name:?} does not match the name_whitelist {whitelist:?} of profile {profile:?}")]
     NotWhitelisted {
-        /// The name.
         name: String,
         /// The regular expression.
         whitelist: String,
-        /// The profile.
         profile: String,
     },
     /// The issuer's path length does not allow the requested CA.
@@ -101,7 +99,6 @@ pub enum IssueError {
         allowed: u32,
         /// The path length of the new certificate.
         wanted: u8,
-        /// The profile.
         profile: String,
     },
     /// `is_ca` and `cert sign` only make sense together (RFC 5280 section 4.2.1.3).
@@ -109,10 +106,7 @@ pub enum IssueError {
         "profile {profile:?} is contradictory: ca_constraint.is_ca and the usage \"cert sign\" \
          need each other"
     )]
-    CertSign {
-        /// The profile.
-        profile: String,
-    },
+    CertSign { profile: String },
     /// rcgen refused to encode it.
     #[error("the certificate can't be encoded: {reason}")]
     Encoding {
@@ -217,7 +211,6 @@ impl CaRequest {
 /// The identity of a leaf certificate. The profile determines everything else.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeafRequest {
-    /// The subject.
     pub subject: Name,
     /// Names and addresses, in order.
     pub sans: Vec<San>,

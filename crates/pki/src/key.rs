@@ -49,7 +49,6 @@ pub enum KeyError {
     /// An encrypted key, and no passphrase was given.
     #[error("the private key is encrypted: a passphrase is needed")]
     PassphraseNeeded,
-    /// The passphrase is wrong.
     #[error("the passphrase does not open the private key")]
     WrongPassphrase,
     /// The key's algorithm or size is not supported.
@@ -84,10 +83,7 @@ pub enum KeyError {
     },
     /// The random number generator or the crypto library failed.
     #[error("the crypto library could not make or use a key of kind {kind}")]
-    Library {
-        /// The kind of key.
-        kind: String,
-    },
+    Library { kind: String },
 }
 
 impl From<DerError> for KeyError {

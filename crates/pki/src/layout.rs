@@ -12,7 +12,6 @@ use super::kind::CertificateKind;
 pub struct PairPaths {
     /// The certificate.
     pub cert: PathBuf,
-    /// The key.
     pub key: PathBuf,
 }
 

@@ -54,17 +54,13 @@ pub struct CaConstraint {
 /// Which parts of a request are copied to the certificate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CsrWhitelist {
-    /// The subject.
     pub subject: bool,
     /// The public key, without which nothing can be issued.
     pub public_key: bool,
-    /// DNS names.
     pub dns_names: bool,
-    /// IP addresses.
     pub ip_addresses: bool,
     /// E-mail addresses.
     pub email_addresses: bool,
-    /// URIs.
     pub uris: bool,
 }
 

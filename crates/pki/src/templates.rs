@@ -19,7 +19,6 @@ use super::template::{Parsed, Strictness, TemplateFinding, TemplateProblem};
 pub struct TemplateSet {
     /// The signing profiles.
     pub config: SigningConfig,
-    /// The CA.
     pub ca: CsrTemplate,
     leaves: BTreeMap<CertificateKind, CsrTemplate>,
     /// The names of the operator's files that are in use.

@@ -18,7 +18,6 @@ pub enum KeyUsage {
     KeyEncipherment,
     /// Direct encryption of data.
     DataEncipherment,
-    /// Key agreement.
     KeyAgreement,
     /// Signing certificates.
     CertSign,

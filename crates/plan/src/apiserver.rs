@@ -20,7 +20,6 @@ use super::step::StepError;
 /// An apiserver for requests about objects, with credentials.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApiClient {
-    /// Its URL.
     pub url: ApiserverUrl,
     /// The CA to trust and the client's credentials.
     pub credentials: CredentialFiles,
@@ -46,7 +45,6 @@ impl ApiClient {
 pub struct ApiserverTarget {
     /// The node it runs on.
     pub name: NodeName,
-    /// Its URL.
     pub url: ApiserverUrl,
     /// What distinguishes its process from others.
     pub process: ProcessIdentity,
@@ -58,11 +56,9 @@ pub struct ApiserverTarget {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub enum CredentialFiles {
-    /// In a kubeconfig.
     Kubeconfig {
         /// The node.
         on: String,
-        /// The file.
         path: PathBuf,
     },
     /// In separate files.

@@ -63,7 +63,6 @@ pub struct Receipt {
     /// The indices of the steps with which a new phase begins.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub phases: Vec<usize>,
-    /// The plan.
     pub plan: Plan,
     /// One record per step.
     pub steps: Vec<StepRecord>,
@@ -133,7 +132,6 @@ pub struct ClusterRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberRecord {
-    /// Its name.
     pub name: NodeName,
     /// The address it advertises.
     pub address: IpAddr,
@@ -157,7 +155,6 @@ impl ClusterRecord {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StepRecord {
-    /// Its state.
     pub state: StepState,
     /// When it began.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -322,10 +322,7 @@ pub enum Outcome {
         revision: i64,
     },
     /// A learner was added.
-    Learner {
-        /// Its id.
-        id: MemberId,
-    },
+    Learner { id: MemberId },
     /// Something was measured; the text is for people.
     Noted {
         /// What was found.
@@ -432,7 +429,6 @@ pub enum StepError {
     /// A member was fully set up but did not start.
     #[error("{member} did not start within {seconds} s: {last}")]
     NotStarted {
-        /// The member.
         member: NodeName,
         /// How long it was waited for.
         seconds: u64,

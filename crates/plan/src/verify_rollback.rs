@@ -28,7 +28,6 @@ const GRACE_SECONDS: u64 = 30;
 /// A member that does not serve after a rollback.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NotServing {
-    /// Its node.
     pub node: String,
     /// What was last seen.
     pub why: String,

@@ -21,9 +21,7 @@ pub enum Event {
     },
     /// A server's health changed.
     Health {
-        /// The service.
         service: ServiceKey,
-        /// The server.
         server: SocketAddr,
         /// The old and the new state.
         change: Transition,
@@ -39,7 +37,6 @@ pub enum Event {
     },
     /// A service has no healthy server, so others are tried.
     FailedOpen {
-        /// The service.
         service: ServiceKey,
         /// Manually drained servers that are ready and now serve as a fallback.
         drained_in_use: Vec<SocketAddr>,
@@ -48,7 +45,6 @@ pub enum Event {
     Recovered(ServiceKey),
     /// Servers are ready, but clients on this node can't reach them, or not reliably.
     Blocked {
-        /// The service.
         service: ServiceKey,
         /// The cause, as far as it is known.
         why: String,

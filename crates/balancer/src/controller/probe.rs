@@ -43,7 +43,6 @@ pub(super) struct ProbeResult {
 /// Classes of probe failures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// No response.
     NoResponse(RequestErrorKind),
     /// A bad HTTP status.
     Status,

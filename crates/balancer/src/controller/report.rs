@@ -82,7 +82,6 @@ pub struct ServiceReport {
     /// When that was detected.
     #[serde(default)]
     pub blocked_since: Option<Timestamp>,
-    /// Its servers.
     pub servers: Vec<ServerReport>,
 }
 

@@ -32,16 +32,13 @@ pub(crate) type Connections = BTreeMap<(ServiceKey, SocketAddr), (u32, u32)>;
 /// An error from reading or changing kernel state.
 #[derive(Debug, thiserror::Error)]
 pub enum DataPlaneError {
-    /// IPVS.
     #[error(transparent)]
     Ipvs(#[from] IpvsError),
     /// nftables.
     #[error(transparent)]
     Nft(#[from] NftError),
-    /// Routes.
     #[error(transparent)]
     Route(#[from] RouteError),
-    /// A sysctl.
     #[error(transparent)]
     Sysctl(#[from] SysctlError),
     /// The virtual address is assigned to this node, so connections to it never leave the node.

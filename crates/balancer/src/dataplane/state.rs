@@ -54,7 +54,6 @@ pub struct KernelServer {
 /// Traffic since a service or server was created.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
-    /// Connections.
     pub connections: u64,
     /// Bytes from clients.
     pub bytes_in: u64,

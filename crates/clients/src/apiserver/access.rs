@@ -88,34 +88,22 @@ impl ApiAccess {
     }
 
     /// Reads an object; `None` if it does not exist.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn object(&self, path: &str) -> Result<Option<Value>, ApiError> {
         self.document(HttpRequest::get(path)).await
     }
 
     /// Adds an object to a collection.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn create(&self, path: &str, object: &Value) -> Result<(), ApiError> {
         self.change(Method::POST, path, Some(object)).await
     }
 
     /// Applies a merge patch. If that has `metadata.resourceVersion`, it fails with 409 for any
     /// other version of the object.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn patch(&self, path: &str, patch: &Value) -> Result<(), ApiError> {
         self.change(Method::PATCH, path, Some(patch)).await
     }
 
     /// Deletes an object or a collection. Succeeds if it does not exist.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn delete(&self, path: &str) -> Result<(), ApiError> {
         match self.change(Method::DELETE, path, None).await {
             Err(error) if error.status() == Some(404) => Ok(()),

@@ -28,9 +28,6 @@ pub struct BootstrapToken {
 
 impl BootstrapToken {
     /// Creates a token with the rights that kubeadm gives its own.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn create(access: &ApiAccess) -> Result<Self, ApiError> {
         let failed = |reason: &str| ApiError::Unreadable {
             request: format!("POST {SECRETS}"),
@@ -63,27 +60,18 @@ impl BootstrapToken {
     }
 
     /// Deletes it.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn delete(self, access: &ApiAccess) -> Result<(), ApiError> {
         let path = format!("{SECRETS}/bootstrap-token-{}", self.id);
         access.delete(&path).await
     }
 
     /// True if a token of etcdha exists.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn any_exists(access: &ApiAccess) -> Result<bool, ApiError> {
         let list = access.object(&all()).await?.unwrap_or_default();
         Ok(items(&list["items"]).next().is_some())
     }
 
     /// Deletes all tokens of etcdha.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn delete_all(access: &ApiAccess) -> Result<(), ApiError> {
         access.delete(&all()).await
     }

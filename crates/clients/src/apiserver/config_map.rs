@@ -4,9 +4,6 @@ use super::access::ApiAccess;
 use super::error::ApiError;
 
 /// Returns the text under `key`; `None` if there is no such ConfigMap or key.
-///
-/// # Errors
-/// [`ApiError`].
 pub async fn config_map_entry(
     access: &ApiAccess,
     namespace: &str,

@@ -18,7 +18,6 @@ const SELECTOR: &str = "labelSelector=k8s-app+in+%28kube-dns%2Ccoredns%29";
 /// Cluster DNS, as Kubernetes reports it.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterDns {
-    /// Its pods.
     pub pods: Vec<Pod>,
     /// Its Deployment; `None` if it has none, or several.
     pub deployment: Option<DnsDeployment>,
@@ -27,7 +26,6 @@ pub struct ClusterDns {
 /// The Deployment of cluster DNS.
 #[derive(Clone, Debug, Default)]
 pub struct DnsDeployment {
-    /// Its name.
     pub name: String,
     /// How many pods it is to have.
     pub replicas: u64,
@@ -39,9 +37,6 @@ pub struct DnsDeployment {
 
 impl ClusterDns {
     /// Reads the pods and the Deployment.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn read(access: &ApiAccess) -> Result<Self, ApiError> {
         let path = format!("{DEPLOYMENTS}?{SELECTOR}");
         let (pods, mut deployments) = tokio::try_join!(

@@ -96,9 +96,6 @@ async fn is_old(access: &ApiAccess) -> bool {
 }
 
 /// The release it runs, such as `v1.31.2`.
-///
-/// # Errors
-/// [`ApiError`].
 pub async fn version(access: &ApiAccess) -> Result<String, ApiError> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]

@@ -30,7 +30,6 @@ const MAX_QUOTE: usize = 160;
 /// kubeadm's DaemonSet of kube-proxy.
 #[derive(Clone, Debug)]
 pub struct KubeProxy {
-    /// Its pods.
     pub pods: Vec<Pod>,
     /// The number of Nodes that should have one.
     pub desired: usize,
@@ -50,9 +49,6 @@ pub enum ProxySync {
 
 impl KubeProxy {
     /// Reads it; `None` if there is none, because a network plugin does its work.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn read(access: &ApiAccess) -> Result<Option<Self>, ApiError> {
         let (set, pods, config) = tokio::try_join!(
             access.object(DAEMON_SET),
@@ -70,9 +66,6 @@ impl KubeProxy {
     }
 
     /// Lists the pods that are on one Node now.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn pods_on(access: &ApiAccess, node: &str) -> Result<Vec<Pod>, ApiError> {
         let query = format!("{SELECTOR}&fieldSelector=spec.nodeName%3D{node}");
         Self::list(access, &query).await

@@ -16,9 +16,6 @@ pub struct KubeadmConfigMap(Value);
 
 impl KubeadmConfigMap {
     /// Reads it; `None` in a cluster that kubeadm did not create.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn read(access: &ApiAccess) -> Result<Option<Self>, ApiError> {
         Ok(access.object(PATH).await?.map(Self))
     }
@@ -32,9 +29,6 @@ impl KubeadmConfigMap {
     }
 
     /// Replaces the ClusterConfiguration. Fails if the object has changed since it was read.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn replace(mut self, access: &ApiAccess, text: &str) -> Result<(), ApiError> {
         if let Some(field) = self.0.pointer_mut(FIELD) {
             *field = text.into();

@@ -21,7 +21,6 @@ const MAX_PAGES: usize = 100;
 /// A Node in the list.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedNode {
-    /// Its name.
     pub name: String,
     /// Its first internal address.
     pub address: Option<IpAddr>,
@@ -32,9 +31,6 @@ pub struct ListedNode {
 }
 
 /// Returns all Nodes, ordered by name.
-///
-/// # Errors
-/// [`ApiError`].
 pub async fn list_nodes(access: &ApiAccess) -> Result<Vec<ListedNode>, ApiError> {
     let unreadable = |reason: &str| ApiError::Unreadable {
         request: format!("GET {PATH}"),

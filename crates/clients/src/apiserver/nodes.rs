@@ -13,7 +13,6 @@ const CONTROL_PLANES: &str = "/api/v1/nodes?labelSelector=node-role.kubernetes.i
 /// The state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeState {
-    /// It is ready.
     Ready,
     /// Its kubelet reports a problem. Every new node does, until its network plugin runs.
     NotReady,
@@ -27,9 +26,6 @@ pub enum NodeState {
 
 impl NodeState {
     /// Looks up the node by name, or else a control plane node with one of these addresses.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn fetch(
         access: &ApiAccess,
         name: &str,

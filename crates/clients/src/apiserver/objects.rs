@@ -60,9 +60,6 @@ impl ProbeObject {
     }
 
     /// Writes it with `token`, replacing one that an earlier run left behind.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn write(&self, access: &ApiAccess, token: &str) -> Result<(), ApiError> {
         match self.create(access, token).await {
             Err(error) if error.status() == Some(409) => {
@@ -92,18 +89,12 @@ impl ProbeObject {
     }
 
     /// Reads its token with a consistent read; `None` if the object does not exist.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn read(&self, access: &ApiAccess) -> Result<Option<String>, ApiError> {
         let object = access.object(&self.path()).await?;
         Ok(object.and_then(|object| object["data"][FIELD].as_str().map(str::to_owned)))
     }
 
     /// Removes it. It is not an error if it does not exist.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn remove(&self, access: &ApiAccess) -> Result<(), ApiError> {
         let path = self.path();
         let request = HttpRequest {

@@ -35,9 +35,6 @@ impl<'a> Pages<'a> {
 
     /// Returns the objects of the next page; `None` after the last one. If a page is too large, it
     /// is requested again with fewer objects.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn next_page(&mut self) -> Result<Option<Vec<Value>>, ApiError> {
         let Some(token) = self.token.take() else {
             return Ok(None);
@@ -70,9 +67,6 @@ impl<'a> Pages<'a> {
     }
 
     /// Reads all pages, and keeps what `keep` makes of each object.
-    ///
-    /// # Errors
-    /// [`ApiError`].
     pub async fn collect<T>(mut self, keep: impl Fn(&Value) -> T) -> Result<Vec<T>, ApiError> {
         let mut kept = Vec::new();
         while let Some(objects) = self.next_page().await? {

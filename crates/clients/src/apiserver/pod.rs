@@ -15,9 +15,7 @@ const PODS: &str = "/api/v1/namespaces/kube-system/pods";
 /// A pod in kube-system.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Pod {
-    /// Its name.
     pub name: String,
-    /// Its labels.
     pub labels: BTreeMap<String, String>,
     /// The name of the object that controls it.
     pub owner: Option<String>,

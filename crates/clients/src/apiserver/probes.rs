@@ -72,9 +72,6 @@ fn kubelet_failure(error: ApiError) -> ProbeResult {
 }
 
 /// The addresses to which the Service `kubernetes` leads.
-///
-/// # Errors
-/// [`ApiError`].
 pub async fn kubernetes_service_addresses(access: &ApiAccess) -> Result<Vec<IpAddr>, ApiError> {
     if let Some(slice) = access.object(SERVICE_SLICE).await? {
         let ready =

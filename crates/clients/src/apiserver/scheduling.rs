@@ -10,17 +10,11 @@ use super::pages::Pages;
 
 /// Returns the ready Nodes that take a pod with this `spec`; null stands for an ordinary pod. The
 /// search ends at two, which is enough to tell whether one Node is the only one.
-///
-/// # Errors
-/// [`ApiError`].
 pub async fn nodes_that_take(access: &ApiAccess, spec: &Value) -> Result<Vec<String>, ApiError> {
     some_nodes_that_take(access, spec, 2).await
 }
 
 /// As [`nodes_that_take`], but the search ends when it has found `enough`.
-///
-/// # Errors
-/// [`ApiError`].
 pub async fn some_nodes_that_take(
     access: &ApiAccess,
     spec: &Value,
@@ -41,9 +35,6 @@ pub async fn some_nodes_that_take(
 
 /// True if a Node is gone, or its kubelet no longer reports. A Node that only lacks a network plugin
 /// is not ready either, but its kubelet starts pods on the host's network.
-///
-/// # Errors
-/// [`ApiError`].
 pub async fn has_stopped_reporting(access: &ApiAccess, name: &str) -> Result<bool, ApiError> {
     let Some(node) = access.object(&format!("/api/v1/nodes/{name}")).await? else {
         return Ok(true);

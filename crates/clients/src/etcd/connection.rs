@@ -65,7 +65,6 @@ pub struct MemberStatus {
     pub raft_index: u64,
     /// Last raft index it applied.
     pub applied_index: u64,
-    /// Raft term.
     pub raft_term: u64,
     /// Revision of its key space.
     pub revision: Revision,

@@ -11,7 +11,6 @@ use super::error::ClusterError;
 /// A key at a revision. Its value may be a Secret.
 #[derive(Clone, PartialEq, Eq)]
 pub struct KeyAt {
-    /// Its value.
     pub value: zeroize::Zeroizing<Vec<u8>>,
     /// The revision of its last change.
     pub mod_revision: i64,
@@ -19,9 +18,6 @@ pub struct KeyAt {
 
 impl Connection {
     /// Counts the keys with a prefix at a revision; an empty prefix matches all.
-    ///
-    /// # Errors
-    /// [`ClusterError`].
     pub async fn count_at(&self, prefix: &str, revision: Revision) -> Result<u64, ClusterError> {
         let options = GetOptions::new()
             .with_prefix()
@@ -35,9 +31,6 @@ impl Connection {
     }
 
     /// Reads a key as it was at a revision (`etcdctl get --rev`); `None` if it did not exist.
-    ///
-    /// # Errors
-    /// [`ClusterError`].
     pub async fn read_key_at(
         &self,
         key: &str,
@@ -57,9 +50,6 @@ impl Connection {
     }
 
     /// Ids of the active leases (`etcdctl lease list`).
-    ///
-    /// # Errors
-    /// [`ClusterError`].
     pub async fn lease_ids(&self) -> Result<BTreeSet<i64>, ClusterError> {
         let mut client = self.client.lease_client();
         let answer = self.call("LeaseLeases", client.leases()).await?;
@@ -67,9 +57,6 @@ impl Connection {
     }
 
     /// Names of etcd's users (`etcdctl user list`).
-    ///
-    /// # Errors
-    /// [`ClusterError`].
     pub async fn user_names(&self) -> Result<BTreeSet<String>, ClusterError> {
         let mut client = self.client.auth_client();
         let answer = self.call("UserList", client.user_list()).await?;
@@ -77,9 +64,6 @@ impl Connection {
     }
 
     /// Names of etcd's roles (`etcdctl role list`).
-    ///
-    /// # Errors
-    /// [`ClusterError`].
     pub async fn role_names(&self) -> Result<BTreeSet<String>, ClusterError> {
         let mut client = self.client.auth_client();
         let answer = self.call("RoleList", client.role_list()).await?;

@@ -5,9 +5,6 @@ use super::error::ClusterError;
 
 impl Connection {
     /// Reads a key's value linearizably (`etcdctl get`); `None` if it does not exist.
-    ///
-    /// # Errors
-    /// [`ClusterError`].
     pub async fn read_key(&self, key: &str) -> Result<Option<Vec<u8>>, ClusterError> {
         let mut client = self.client.kv_client();
         let answer = self.call("Range", client.get(key, None)).await?;
@@ -15,9 +12,6 @@ impl Connection {
     }
 
     /// Writes a key (`etcdctl put`).
-    ///
-    /// # Errors
-    /// [`ClusterError`].
     pub async fn write_key(&self, key: &str, value: &str) -> Result<(), ClusterError> {
         let mut client = self.client.kv_client();
         self.call("Put", client.put(key, value, None))
@@ -26,9 +20,6 @@ impl Connection {
     }
 
     /// Removes a key (`etcdctl del`). It is not an error if it does not exist.
-    ///
-    /// # Errors
-    /// [`ClusterError`].
     pub async fn remove_key(&self, key: &str) -> Result<(), ClusterError> {
         let mut client = self.client.kv_client();
         self.call("DeleteRange", client.delete(key, None))

@@ -14,7 +14,6 @@ use super::channel::AuthChannel;
 /// A member as the cluster lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberInfo {
-    /// Its id.
     pub id: MemberId,
     /// Its name; empty until it has started once.
     pub name: String,

@@ -58,7 +58,6 @@ pub enum QuorumRisk {
 /// The health of a voting member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum VoterHealth {
-    /// It is healthy.
     Healthy,
     /// It is healthy, but its node is cordoned or not ready: a reboot or a crash usually follows.
     AtRisk,

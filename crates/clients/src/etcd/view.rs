@@ -16,7 +16,6 @@ use super::split::OtherCluster;
 /// What the cluster and each of its members say.
 #[derive(Clone, Debug)]
 pub struct ClusterView {
-    /// The cluster's id.
     pub cluster_id: ClusterId,
     /// Every listed member, in the order of names, nameless ones last.
     pub members: Vec<MemberView>,

@@ -26,7 +26,6 @@ const ROOTS: [&str; 4] = [
 pub struct S3Settings {
     /// The endpoint, such as `https://minio.example:9000`; Amazon's if absent.
     pub endpoint: Option<String>,
-    /// The region.
     pub region: Option<String>,
     /// True for virtual-hosted-style URLs, false for path-style.
     pub virtual_hosts: Option<bool>,
@@ -43,9 +42,7 @@ pub struct S3Settings {
 /// An access key and its secret. `Debug` shows neither.
 #[derive(Clone)]
 pub struct S3Credentials {
-    /// Its id.
     pub key_id: Zeroizing<String>,
-    /// Its secret.
     pub secret: Zeroizing<String>,
     /// The session token of temporary credentials.
     pub session_token: Option<Zeroizing<String>>,
@@ -100,9 +97,6 @@ pub enum AccessError {
 
 impl S3Settings {
     /// Resolves the settings.
-    ///
-    /// # Errors
-    /// [`AccessError`].
     pub fn access(self) -> Result<S3Access, AccessError> {
         let credentials = self.credentials.ok_or(AccessError::NoCredentials)?;
         let region = self.region.unwrap_or_else(|| REGION.to_owned());

@@ -15,7 +15,6 @@ pub enum S3Error {
         operation: String,
         /// The server.
         endpoint: String,
-        /// Why.
         why: String,
     },
     /// The store returned an error.

@@ -14,7 +14,6 @@ use super::error::S3Error;
 /// An object in a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ListedObject {
-    /// Its key.
     pub key: String,
     /// Its size in bytes.
     pub size: u64,

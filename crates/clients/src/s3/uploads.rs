@@ -17,7 +17,6 @@ const NAMESPACE: &str = "http://s3.amazonaws.com/doc/2006-03-01/";
 pub struct PendingUpload {
     /// The key its object would have.
     pub key: String,
-    /// Its id.
     pub id: String,
     /// When it was started.
     pub started_at: Timestamp,

@@ -44,7 +44,6 @@ pub struct BundleFile {
     /// True for a file that starts etcd. It is included for review only, and is written once the
     /// cluster lists the member.
     pub is_preview: bool,
-    /// The file's contents.
     pub contents: Zeroizing<Vec<u8>>,
 }
 

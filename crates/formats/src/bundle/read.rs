@@ -41,9 +41,6 @@ impl From<io::Error> for BundleError {
 
 impl Bundle {
     /// Reads a tar.gz and checks every digest.
-    ///
-    /// # Errors
-    /// [`BundleError`].
     pub fn decode(bytes: &[u8]) -> Result<Self, BundleError> {
         let mut entries = entries(bytes)?;
         let mut take = |name: PathBuf| match entries.iter().position(|entry| entry.path == name) {

@@ -17,9 +17,7 @@ pub const TERM: u64 = 1;
 /// An initial member of a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BootstrapMember {
-    /// Its id.
     pub id: u64,
-    /// Its name.
     pub name: String,
     /// Its peer URLs, sorted.
     pub peer_urls: Vec<String>,

@@ -71,7 +71,6 @@ pub struct Entry {
 /// What an entry is, according to its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// The index.
     Index,
     /// A file to install at this path.
     File(PathBuf),
@@ -113,9 +112,6 @@ struct Document<T> {
 
 impl Index {
     /// Reads and validates `packages.json`.
-    ///
-    /// # Errors
-    /// [`PackagesError`].
     pub fn decode(input: impl Read) -> Result<Self, PackagesError> {
         let mut bytes = Vec::new();
         let read = input.take(MAX_BYTES).read_to_end(&mut bytes);
@@ -167,9 +163,6 @@ impl Index {
     }
 
     /// Checks that the files can be installed, and that they are enough for a node.
-    ///
-    /// # Errors
-    /// [`PackagesError`].
     pub fn validate(&self) -> Result<(), PackagesError> {
         if self.entries().count() > MAX_ENTRIES {
             let why = format!("lists more than {MAX_ENTRIES} entries");

@@ -10,7 +10,6 @@ use crate::datadir::schema::BucketName;
 /// A HashKV. Comparable only with one of the same revision and compaction revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashKv {
-    /// The hash.
     pub hash: u32,
     /// The revision that was hashed.
     pub revision: i64,

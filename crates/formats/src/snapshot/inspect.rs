@@ -72,7 +72,6 @@ pub struct Inspection {
 /// A bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BucketFacts {
-    /// Its name.
     pub name: String,
     /// The number of entries.
     pub entries: u64,
@@ -105,7 +104,6 @@ pub struct KeyFacts {
 /// A lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseFacts {
-    /// Its id.
     pub id: i64,
     /// The granted TTL in seconds.
     pub ttl: i64,

@@ -39,7 +39,6 @@ pub enum MetaValueError {
     /// A number of the wrong size.
     #[error("{key} has {found} bytes, expected 8")]
     Number {
-        /// The key.
         key: &'static str,
         /// The size of the value in bytes.
         found: usize,
@@ -47,23 +46,16 @@ pub enum MetaValueError {
     /// An invalid revision.
     #[error("{key} is not a revision: {reason}")]
     Revision {
-        /// The key.
         key: &'static str,
         /// What is wrong.
         reason: RevisionKeyError,
     },
     /// Invalid JSON.
     #[error("{key} is not JSON of the expected shape")]
-    Json {
-        /// The key.
-        key: &'static str,
-    },
+    Json { key: &'static str },
     /// An invalid version.
     #[error("{key} is not a version")]
-    Version {
-        /// The key.
-        key: &'static str,
-    },
+    Version { key: &'static str },
 }
 
 impl MetaBucket {

@@ -25,7 +25,6 @@ pub struct SnapshotRecord {
     pub kind: String,
     /// When it was taken.
     pub taken_at: Timestamp,
-    /// The cluster.
     pub cluster: RecordedCluster,
     /// The name of the member that sent it.
     pub member: String,
@@ -33,7 +32,6 @@ pub struct SnapshotRecord {
     pub etcd_version: String,
     /// The storage version: `3.4`, `3.5`, or what a newer file states.
     pub storage_version: String,
-    /// The snapshot's revision.
     pub revision: i64,
     /// The size of the plain file.
     pub size_bytes: u64,
@@ -58,7 +56,6 @@ pub struct RecordedCluster {
     pub name: Option<String>,
     /// Its id in hex.
     pub id: String,
-    /// Its members.
     pub members: Vec<RecordedMember>,
 }
 
@@ -85,11 +82,9 @@ impl RecordedCluster {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecordedMember {
-    /// Its name.
     pub name: String,
     /// Its id in hex.
     pub id: String,
-    /// Its peer URLs.
     pub peer_urls: Vec<String>,
 }
 
@@ -103,7 +98,6 @@ pub struct RecordedFile {
     /// The age recipients (public keys) that it is encrypted to.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recipients: Vec<String>,
-    /// Its size in bytes.
     pub size_bytes: u64,
     /// The SHA-256 of the stored file in lower-case hex.
     pub sha256: String,
@@ -117,7 +111,6 @@ pub struct RecordedHash {
     pub revision: i64,
     /// The compaction revision; −1 if never compacted.
     pub compact_revision: i64,
-    /// The hash.
     pub hash: u32,
 }
 
@@ -180,9 +173,6 @@ impl SnapshotRecord {
     }
 
     /// Reads a document.
-    ///
-    /// # Errors
-    /// [`RecordError`].
     pub fn parse(bytes: &[u8]) -> Result<Self, RecordError> {
         if bytes.len() > MAX_BYTES {
             return Err(RecordError::TooLong { bytes: bytes.len() });

@@ -38,7 +38,6 @@ pub struct Content {
     pub kind: ContentKind,
     /// True for status 200, false for 503.
     pub is_healthy: bool,
-    /// The body.
     pub body: String,
 }
 
@@ -47,11 +46,9 @@ pub struct Content {
 pub enum ContentKind {
     /// Prometheus' exposition format 0.0.4, or any other plain text.
     Plain,
-    /// JSON.
     Json,
     /// An HTML page with its Content Security Policy (level 3).
     Html {
-        /// The policy.
         policy: &'static str,
     },
 }

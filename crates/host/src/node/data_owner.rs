@@ -14,9 +14,7 @@ use crate::files::FileError;
 pub struct DataOwner {
     /// Its name; empty if it has never started.
     pub name: String,
-    /// Its peer URLs.
     pub peer_urls: Vec<String>,
-    /// Its client URLs.
     pub client_urls: Vec<String>,
 }
 

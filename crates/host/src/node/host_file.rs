@@ -22,9 +22,7 @@ const MAX_CACHED_BLOCKS: usize = 256;
 pub enum HostFile {
     /// On this machine.
     Local(File),
-    /// On a remote host.
     Remote {
-        /// The file.
         path: HostPath,
         /// Its length when it was opened.
         size: u64,

@@ -23,9 +23,7 @@ pub const HOST_STATE: &str = "/var/lib/etcdha";
 /// A host with its name in the cluster file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    /// The node's name.
     pub name: NodeName,
-    /// Its host.
     pub host: Host,
 }
 
@@ -37,9 +35,7 @@ pub enum DataDirState {
     Empty,
     /// A member's data, with the ids its WAL states.
     Member {
-        /// Id of the member.
         member_id: MemberId,
-        /// Id of its cluster.
         cluster_id: ClusterId,
     },
     /// Something else; the names that were found.

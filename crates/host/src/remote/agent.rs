@@ -28,7 +28,6 @@ const MAX_QUEUED: usize = 4;
 
 /// A running job, as its handler sees it.
 pub struct Job<'a> {
-    /// Its name.
     pub name: &'a str,
     /// Its encoded request.
     pub request: Payload,
@@ -40,7 +39,6 @@ pub struct Job<'a> {
     pub(super) more: Receiver<Vec<u8>>,
     /// The private keys that the client knows by placeholders.
     pub keys: &'a KeyStore,
-    /// Reports progress.
     pub report_progress: &'a dyn Fn(Payload),
     /// Streams bytes to the client before the job ends.
     pub(super) send_bytes: &'a dyn Fn(&[u8]),

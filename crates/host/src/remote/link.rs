@@ -121,9 +121,6 @@ impl Link {
 
     /// Runs a job on the agent and waits for its result. `keep_going` receives progress reports and
     /// cancels the job by returning `false`; the agent then rolls it back before this returns.
-    ///
-    /// # Errors
-    /// [`RpcError`].
     pub(crate) fn run_job(
         &self,
         job: &str,
@@ -255,9 +252,6 @@ impl std::fmt::Debug for JobGuard {
 
 impl Link {
     /// Starts a job that holds a resource, and waits until it has acquired it.
-    ///
-    /// # Errors
-    /// [`RpcError`].
     pub(crate) fn hold(self: Arc<Self>, job: &str, request: Payload) -> Result<JobGuard, RpcError> {
         let (id, events) = self.begin_job(job, request, &[])?;
         let had_other_holder = loop {

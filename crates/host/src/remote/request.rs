@@ -127,7 +127,6 @@ pub(crate) enum Request {
 /// A pair to commit. The contents of all pairs are concatenated in the frame's bytes.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct PairHeader {
-    /// The key's path.
     pub key_path: PathBuf,
     /// Length of the new key.
     pub key: Option<usize>,

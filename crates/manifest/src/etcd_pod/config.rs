@@ -22,7 +22,6 @@ pub struct EtcdConfig {
     pub data_dir: PathBuf,
     /// Certificates and keys on the host.
     pub pki: EtcdPkiPaths,
-    /// Ports.
     pub ports: EtcdPorts,
     /// How its URLs differ from `https://ADDRESS:PORT`.
     pub urls: UrlForms,
@@ -73,7 +72,6 @@ impl EtcdConfig {
 pub struct EtcdPodConfig {
     /// The member.
     pub etcd: EtcdConfig,
-    /// The image.
     pub image: String,
     /// Requests and limits. A missing request defaults to kubeadm's (100m, 100Mi).
     pub resources: Resources,
@@ -112,9 +110,7 @@ pub struct EtcdPkiPaths {
 /// The ports of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EtcdPorts {
-    /// Clients.
     pub client: u16,
-    /// Peers.
     pub peer: u16,
     /// Metrics and health on loopback, without TLS.
     pub metrics: u16,
@@ -136,7 +132,6 @@ pub enum RenderError {
     /// A path is relative or contains characters that a flag can't carry.
     #[error("--{flag}: {found:?} is not an absolute path of printable characters")]
     Path {
-        /// The flag.
         flag: String,
         /// The path.
         found: String,
@@ -154,11 +149,9 @@ pub enum RenderError {
     /// Two members have the same URL.
     #[error("--initial-cluster lists {url} twice, for {first} and {second}")]
     DuplicateUrl {
-        /// The URL.
         url: String,
         /// The first member.
         first: String,
-        /// The second.
         second: String,
     },
     /// A joining member lists no other member.
@@ -170,7 +163,6 @@ pub enum RenderError {
     /// An extra argument that etcd would reject, or that would end flag parsing.
     #[error("--{name} is not a flag of etcd {version}{hint}")]
     UnknownFlag {
-        /// The name.
         name: String,
         /// The release.
         version: EtcdVersion,
@@ -193,7 +185,6 @@ pub enum RenderError {
     Value {
         /// The flag.
         name: String,
-        /// The value.
         value: String,
     },
     /// There is no URL that the kubelet can probe.
@@ -208,7 +199,6 @@ pub enum RenderError {
     /// The image's release differs from the one that the flags are rendered for.
     #[error("image {image} is etcd {tagged}, but version is {version}")]
     ImageVersion {
-        /// The image.
         image: String,
         /// The release in the image's tag.
         tagged: EtcdVersion,

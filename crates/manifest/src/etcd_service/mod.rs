@@ -28,7 +28,6 @@ const PREFIX: &str = "ETCD_";
 /// An etcd under systemd.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EtcdService {
-    /// Its service.
     pub service: Service,
     /// The file at [`EtcdService::config_path`], if that exists.
     pub config: Option<ServiceFile>,

@@ -8,7 +8,6 @@ use crate::pod::{Container, StaticPod};
 /// A program whose flags this tool knows how to read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Program {
-    /// etcd.
     Etcd,
     /// kube-apiserver.
     Apiserver,

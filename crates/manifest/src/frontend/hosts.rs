@@ -46,9 +46,7 @@ impl BlockKind {
 /// A host name and its address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostName {
-    /// The address.
     pub address: IpAddr,
-    /// The name.
     pub name: String,
 }
 
@@ -59,7 +57,6 @@ pub struct Conflict {
     pub line: usize,
     /// The address on that line.
     pub address: String,
-    /// The name.
     pub name: String,
 }
 

@@ -29,7 +29,6 @@ pub enum SetupError {
     PortTaken {
         /// The host.
         node: NodeName,
-        /// The port.
         port: u16,
     },
     /// No other host could reach the virtual address.

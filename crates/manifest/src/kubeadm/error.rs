@@ -47,10 +47,7 @@ pub enum KubeadmError {
     Layout,
     /// kubeadm puts `etcd` between repository and tag.
     #[error("etcd.image is {image}: kubeadm can only express REPOSITORY/etcd:TAG")]
-    Image {
-        /// The image.
-        image: String,
-    },
+    Image { image: String },
     /// A flag is repeated, which a map can't express.
     #[error("--{name} appears several times, which {} can't express", api.as_str())]
     Repeated {
@@ -63,16 +60,10 @@ pub enum KubeadmError {
     #[error(
         "{path}: kubeadm writes it into flags, where Kubernetes reads $$ as $ and fills in $(NAME)"
     )]
-    Dollar {
-        /// The path.
-        path: String,
-    },
+    Dollar { path: String },
     /// A path that is not valid UTF-8.
     #[error("{path:?} is not UTF-8")]
-    Path {
-        /// The path.
-        path: PathBuf,
-    },
+    Path { path: PathBuf },
 }
 
 impl KubeadmError {

@@ -30,7 +30,6 @@ pub enum KubeadmEtcd {
         ca: PathBuf,
         /// The apiserver's client certificate.
         cert: PathBuf,
-        /// Its key.
         key: PathBuf,
     },
 }

@@ -64,9 +64,6 @@ struct Cluster {
 
 /// The server of the current context. Without a current context it is that of the cluster without a
 /// name, as in the ConfigMap `cluster-info`.
-///
-/// # Errors
-/// [`KubeconfigServerError`].
 pub fn server_of(kubeconfig: &[u8]) -> Result<Endpoint, KubeconfigServerError> {
     let server = server_text(kubeconfig)?;
     let rest = server.strip_prefix("https://");
@@ -85,9 +82,6 @@ pub fn server_of(kubeconfig: &[u8]) -> Result<Endpoint, KubeconfigServerError> {
 }
 
 /// Returns the kubeconfig with another server in place of [`server_of`]. No other byte changes.
-///
-/// # Errors
-/// [`KubeconfigServerError`].
 pub fn with_server(kubeconfig: &str, server: &Endpoint) -> Result<String, KubeconfigServerError> {
     server_of(kubeconfig.as_bytes())?;
     let old = server_text(kubeconfig.as_bytes())?;

@@ -62,9 +62,6 @@ pub enum KubeadmFile<'a> {
 }
 
 /// Renders a file as a sequence of YAML documents.
-///
-/// # Errors
-/// [`KubeadmError`].
 pub fn render_kubeadm(
     config: &KubeadmConfig<'_>,
     file: KubeadmFile<'_>,

@@ -44,7 +44,6 @@ pub enum PathFact {
         /// Permission bits.
         mode: u32,
     },
-    /// A directory.
     Directory,
     /// A socket, a device or the like.
     Other,
@@ -87,9 +86,7 @@ pub enum DataDirFact {
 /// The member that a data directory belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberIdentity {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The member.
     pub member: MemberId,
 }
 

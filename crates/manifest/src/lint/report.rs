@@ -54,7 +54,6 @@ pub struct Unchecked {
 /// All results, ordered by file and line.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LintReport {
-    /// The findings.
     pub findings: Vec<Finding>,
     /// The rules that could not be applied.
     pub unchecked: Vec<Unchecked>,

@@ -6,7 +6,6 @@ pub enum Edit {
     /// Changes the value of an existing flag. If it is repeated, the last occurrence is changed and
     /// the others are removed, so the result is `value` whether repeats override or accumulate.
     SetFlag {
-        /// The container.
         container: String,
         /// The flag, without dashes.
         name: String,
@@ -15,39 +14,29 @@ pub enum Edit {
     },
     /// Adds a flag that is not there yet.
     AddFlag {
-        /// The container.
         container: String,
         /// The flag, without dashes.
         name: String,
-        /// Its value.
         value: String,
         /// Insert it after this flag if that exists, or else after the last flag.
         after: Option<String>,
     },
     /// Removes every occurrence of a flag.
     RemoveFlag {
-        /// The container.
         container: String,
         /// The flag, without dashes.
         name: String,
     },
     /// Changes a container's image.
     SetImage {
-        /// The container.
         container: String,
         /// The new image.
         image: String,
     },
     /// Sets or adds an annotation of the pod.
-    SetAnnotation {
-        /// Its key.
-        key: String,
-        /// Its value.
-        value: String,
-    },
+    SetAnnotation { key: String, value: String },
     /// Mounts a directory of the host into a container. A volume for the same directory is reused.
     AddMount {
-        /// The container.
         container: String,
         /// What to mount where.
         mount: HostMount,

@@ -19,7 +19,6 @@ pub enum PatchError {
     /// The flag to change does not exist.
     #[error("container {container} has no --{name}")]
     NoFlag {
-        /// The container.
         container: String,
         /// The flag.
         name: String,
@@ -42,10 +41,7 @@ pub enum PatchError {
     },
     /// A shell script hides the flags.
     #[error("container {container} starts through a shell; give it the program as its command")]
-    Shell {
-        /// The container.
-        container: String,
-    },
+    Shell { container: String },
     /// A name or path is in use for something else.
     #[error("{at}: {what}")]
     Taken {

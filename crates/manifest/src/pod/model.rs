@@ -8,7 +8,6 @@ use crate::yaml::{NodeId, Position, Tree};
 /// A value and its position in the file.
 #[derive(Clone, Debug)]
 pub struct Located<T> {
-    /// The value.
     pub value: T,
     /// Line and column of its first character.
     pub at: Position,
@@ -61,9 +60,7 @@ pub struct StaticPod {
 /// One container.
 #[derive(Clone, Debug)]
 pub struct Container {
-    /// Its name.
     pub name: Located<String>,
-    /// Its image.
     pub image: Option<Located<String>>,
     /// `command`: replaces the image's entry point.
     pub command: Vec<Located<String>>,
@@ -91,7 +88,6 @@ pub struct Container {
 /// An environment variable.
 #[derive(Clone, Debug)]
 pub struct EnvVar {
-    /// Its name.
     pub name: Located<String>,
     /// Its value, unless it comes from elsewhere (`valueFrom`).
     pub value: Option<Located<String>>,
@@ -102,14 +98,12 @@ pub struct EnvVar {
 pub struct ContainerPort {
     /// Its name, which probes may use.
     pub name: Option<Located<String>>,
-    /// Its number.
     pub number: Located<u16>,
 }
 
 /// Where a volume appears in a container.
 #[derive(Clone, Debug)]
 pub struct VolumeMount {
-    /// The volume's name.
     pub name: Located<String>,
     /// Path inside the container.
     pub mount_path: Located<String>,
@@ -122,7 +116,6 @@ pub struct VolumeMount {
 /// A volume of the pod.
 #[derive(Clone, Debug)]
 pub struct Volume {
-    /// Its name.
     pub name: Located<String>,
     /// What it is.
     pub source: VolumeSource,
@@ -131,9 +124,7 @@ pub struct Volume {
 /// Where a volume's files come from.
 #[derive(Clone, Debug)]
 pub enum VolumeSource {
-    /// A path of the host.
     HostPath {
-        /// The path.
         path: Located<String>,
         /// `DirectoryOrCreate`, `File`, …
         kind: Option<Located<String>>,
@@ -175,7 +166,6 @@ pub struct HttpGet {
     pub host: Option<Located<String>>,
     /// The path with its query.
     pub path: Located<String>,
-    /// The port.
     pub port: Located<ProbePort>,
     /// True for HTTPS.
     pub https: bool,
@@ -184,9 +174,7 @@ pub struct HttpGet {
 /// A port, by number or by the name of a container port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProbePort {
-    /// A number.
     Number(u16),
-    /// A name.
     Name(String),
 }
 

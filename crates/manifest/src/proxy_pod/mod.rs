@@ -24,11 +24,8 @@ const FIRST_UNPRIVILEGED_PORT: u16 = 1024;
 /// What runs in the pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProxyProgram {
-    /// haproxy.
     Haproxy,
-    /// keepalived.
     Keepalived,
-    /// nginx.
     Nginx,
 }
 

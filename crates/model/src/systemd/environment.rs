@@ -21,7 +21,6 @@ pub struct ServiceFile {
     pub path: PathBuf,
     /// Its permission bits.
     pub mode: u32,
-    /// Its text.
     pub text: String,
 }
 

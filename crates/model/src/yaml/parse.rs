@@ -39,7 +39,6 @@ pub enum YamlProblem {
     /// A mapping has a key twice.
     #[error("the key {key:?} a second time (first on line {first_line})")]
     DuplicateKey {
-        /// The key.
         key: String,
         /// The line of its first occurrence.
         first_line: usize,

@@ -37,7 +37,6 @@ pub enum NodeKind {
     },
     /// A list.
     Sequence {
-        /// Its items.
         items: Vec<NodeId>,
         /// It is written in `[]`.
         flow: bool,
@@ -80,7 +79,6 @@ pub struct Tree {
 /// A value found under a key.
 #[derive(Clone, Copy, Debug)]
 pub struct Entry {
-    /// The value.
     pub value: NodeId,
     /// It came through an alias or a merge key, so its bytes are elsewhere in the document.
     pub shared: bool,

@@ -21,9 +21,7 @@ use super::signature::{SignatureFacts, SignatureFault};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateFacts {
-    /// The subject.
     pub subject: NameFacts,
-    /// The issuer.
     pub issuer: NameFacts,
     /// The serial number.
     pub serial: SerialNumber,
@@ -37,7 +35,6 @@ pub struct CertificateFacts {
     pub public_key: PublicKeyFacts,
     /// How it was signed.
     pub signature: SignatureFacts,
-    /// The extensions.
     #[serde(flatten)]
     pub extensions: ExtensionFacts,
     /// SHA-256 of the whole certificate.

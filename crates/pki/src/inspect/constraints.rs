@@ -33,7 +33,6 @@ pub enum Subtree {
     Address {
         /// Its address.
         network: IpAddr,
-        /// Its mask.
         mask: IpAddr,
     },
     /// A kind that is not compared here.

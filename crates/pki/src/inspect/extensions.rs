@@ -37,7 +37,6 @@ pub struct AlternativeNames {
     pub ip: Vec<IpAddr>,
     /// E-mail addresses.
     pub email: Vec<String>,
-    /// URIs.
     pub uri: Vec<String>,
     /// Anything else, and entries that cannot be read, as text.
     pub other: Vec<String>,

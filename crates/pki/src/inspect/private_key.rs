@@ -56,7 +56,6 @@ impl fmt::Display for KeyEncoding {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PrivateKeyFacts {
-    /// The key's encoding.
     pub encoding: KeyEncoding,
     /// True where a passphrase is needed to use it.
     pub encrypted: bool,

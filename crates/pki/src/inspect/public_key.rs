@@ -16,7 +16,6 @@ use super::shape::Shape;
 /// The family of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum KeyFamily {
-    /// RSA.
     #[serde(rename = "RSA")]
     Rsa,
     /// ECDSA on a curve.

@@ -36,9 +36,7 @@ pub enum Format {
 pub enum Material {
     /// An X.509 certificate.
     Certificate(Box<CertificateFacts>),
-    /// A private key.
     PrivateKey(PrivateKeyFacts),
-    /// A public key.
     PublicKey(PublicKeyFacts),
     /// A certificate signing request.
     Request(Box<RequestFacts>),

@@ -37,7 +37,6 @@ pub enum SignatureAlgorithm {
     Rsa(Hash),
     /// RSA with PSS padding. The hash is `None` if Go does not accept the parameters.
     RsaPss(Option<Hash>),
-    /// ECDSA.
     Ecdsa(Hash),
     /// Ed25519.
     Ed25519,
@@ -120,7 +119,6 @@ impl fmt::Display for SignatureAlgorithm {
 /// A signature and what it covers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct SignatureFacts {
-    /// The signature algorithm.
     #[serde(serialize_with = "as_text")]
     pub algorithm: SignatureAlgorithm,
     /// The signature itself.
@@ -140,7 +138,6 @@ pub enum SignatureFault {
     /// This combination of key and algorithm cannot be checked.
     #[error("{algorithm} by a key of {key} cannot be verified")]
     Unsupported {
-        /// The signature's algorithm.
         algorithm: String,
         /// The key's algorithm.
         key: String,

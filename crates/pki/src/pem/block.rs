@@ -100,7 +100,6 @@ pub enum PemFault {
     /// A character is not base64, or is not allowed at its position.
     #[error("line {line} is not base64 at character {column}")]
     NotBase64 {
-        /// The line.
         line: usize,
         /// The 1-based column.
         column: usize,
@@ -122,7 +121,6 @@ pub enum PemFault {
     NotAtLineStart {
         /// `blanks` or `a byte order mark`.
         what: &'static str,
-        /// The line.
         line: usize,
     },
 }
@@ -138,7 +136,6 @@ fn stop(before: &Option<usize>) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct StrayText {
-    /// The line.
     pub line: usize,
     /// True where it looks like the remains of a block: dashes with `BEGIN` or `END`.
     pub looks_like_pem: bool,

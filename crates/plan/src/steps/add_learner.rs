@@ -14,7 +14,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 /// The learner to add.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddLearner {
-    /// The member.
     pub member: JoinTarget,
     /// True if an earlier run has already added it. It is adopted, and removed like any other if it
     /// does not start.

@@ -23,7 +23,6 @@ const CATCH_UP_TIMEOUT: u64 = 300;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Defragment {
-    /// Its ID.
     pub id: MemberId,
     /// How many voters must be healthy, as shown to the operator.
     pub healthy: usize,

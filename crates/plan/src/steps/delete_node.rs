@@ -18,7 +18,6 @@ use crate::target::Target;
 pub struct DeleteNode {
     /// The apiserver to use.
     pub api: ApiClient,
-    /// Its name.
     pub name: String,
 }
 

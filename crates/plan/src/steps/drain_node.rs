@@ -17,7 +17,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DrainNode {
-    /// Its name.
     pub name: String,
     /// The apiserver to use.
     pub url: ApiserverUrl,

@@ -19,7 +19,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ImportImages {
-    /// The archives.
     pub archives: Vec<ImageArchive>,
     /// The platform to import, such as `linux/amd64`. An exported image lists all its platforms and
     /// holds only one, and containerd 1 would also look for the compatible ones, such as 386.

@@ -25,7 +25,6 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct InstallFiles {
     /// What they are, such as `containerd`.
     pub what: String,
-    /// The files.
     pub files: Vec<FileToInstall>,
     /// Programs that must answer `--version` afterwards: the host may lack their libraries.
     pub programs: Vec<PathBuf>,
@@ -37,7 +36,6 @@ pub struct InstallFiles {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FileToInstall {
-    /// The file.
     pub file: PackageFile,
     /// The SHA-256 and the permission bits of the file that is there now.
     pub replaces: Option<(String, u32)>,

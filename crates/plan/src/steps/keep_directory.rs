@@ -16,7 +16,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 /// The directory and its copy. Only root can read the copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeepDirectory {
-    /// The directory.
     pub path: PathBuf,
     /// The files to copy, relative to it.
     pub files: Vec<PathBuf>,

@@ -45,7 +45,6 @@ pub struct InitFiles {
 /// from the beginning, and needs no restart for that later.
 #[derive(Clone, Debug)]
 pub struct FirstMember {
-    /// Its manifest.
     pub manifest: String,
     /// Its data directory.
     pub data_dir: PathBuf,

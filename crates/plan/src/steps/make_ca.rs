@@ -32,7 +32,6 @@ pub struct CaIssue {
     pub subject: String,
     /// Its lifetime, such as `87600h`.
     pub lifetime: String,
-    /// The key's algorithm.
     pub key_algorithm: KeyAlgorithm,
     /// Runtime-only parameters for issuing.
     #[serde(skip)]

@@ -59,7 +59,6 @@ pub struct LeafIssue {
     pub names: Vec<String>,
     /// The signing profile.
     pub profile: String,
-    /// The key's algorithm.
     pub key_algorithm: KeyAlgorithm,
     /// Runtime-only parameters for issuing.
     #[serde(skip)]

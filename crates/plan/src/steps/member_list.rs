@@ -13,7 +13,6 @@ use crate::step::StepError;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct JoinTarget {
-    /// Its name.
     pub name: NodeName,
     /// Where other members will reach it; identifies it in the member list.
     pub peer_url: PeerUrl,

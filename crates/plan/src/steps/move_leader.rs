@@ -26,7 +26,6 @@ pub struct MoveLeader {
     /// Its ID; `None` if it is looked up by name, because it may join in the same plan.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<MemberId>,
-    /// Its name.
     pub name: String,
     /// The member that must not lead; any other leader is then acceptable. `None` if exactly the
     /// named member must lead.

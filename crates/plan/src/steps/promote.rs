@@ -23,7 +23,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 /// A promotion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promote {
-    /// The member.
     pub member: JoinTarget,
     /// Longest wait, in seconds.
     pub deadline_seconds: u64,

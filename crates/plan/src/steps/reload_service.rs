@@ -19,7 +19,6 @@ const INTERVAL: Duration = Duration::from_millis(200);
 /// A service that keeps its connections over a reload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReloadService {
-    /// Its unit.
     pub unit: String,
     /// True if it does not run yet.
     pub starts: bool,

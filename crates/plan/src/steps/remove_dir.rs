@@ -15,7 +15,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RemoveDir {
-    /// Its path.
     pub path: PathBuf,
     /// True to remove it recursively; false to remove it only if it is empty.
     pub whole: bool,

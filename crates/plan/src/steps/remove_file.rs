@@ -20,7 +20,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 pub struct RemoveFile {
     /// A description, for display.
     pub what: String,
-    /// Its path.
     pub path: PathBuf,
     /// Permission bits, for a rollback.
     pub mode: u32,

@@ -15,9 +15,7 @@ use crate::step::{Outcome, Reversibility, StepError};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RemoveMember {
-    /// Its id.
     pub id: MemberId,
-    /// Its name.
     pub name: String,
     /// The fault tolerance afterwards, as shown to the operator.
     pub spare: usize,

@@ -18,7 +18,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 pub struct RemoveUpload {
     /// The object that was being uploaded.
     pub path: SnapshotLocation,
-    /// Its id.
     pub id: String,
     /// When it was started.
     pub begun: Timestamp,

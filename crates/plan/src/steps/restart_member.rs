@@ -25,7 +25,6 @@ const STOP_SECONDS: u64 = 120;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestartMember {
-    /// The member.
     pub id: MemberId,
     /// Its manifest, or a file of its service.
     pub file: WriteFile,

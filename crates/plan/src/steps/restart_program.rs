@@ -39,7 +39,6 @@ pub struct RestartProgram {
 pub enum Starter {
     /// The kubelet, from this manifest.
     Manifest(PathBuf),
-    /// This unit.
     Unit(String),
 }
 

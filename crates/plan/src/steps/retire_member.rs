@@ -33,16 +33,12 @@ pub const REMOVED: &str = ".etcdha-removed-";
 pub enum Supervisor {
     /// A static pod's manifest.
     Manifest {
-        /// Its path.
         path: PathBuf,
         /// Its expected contents.
         expect: FileExpectation,
     },
     /// A systemd unit that etcdha may stop.
-    Unit {
-        /// Its name.
-        name: String,
-    },
+    Unit { name: String },
     /// Nothing that etcdha may touch, or nothing at all.
     Nothing,
 }
@@ -51,9 +47,7 @@ pub enum Supervisor {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RetireMember {
-    /// The member.
     pub id: MemberId,
-    /// Its cluster.
     pub cluster_id: ClusterId,
     /// Where it listens for its peers.
     pub peer_url: PeerUrl,

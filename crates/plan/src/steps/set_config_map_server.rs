@@ -27,7 +27,6 @@ pub struct SetConfigMapServer {
     pub api: ApiClient,
     /// The ConfigMap's namespace.
     pub namespace: String,
-    /// Its name.
     pub name: String,
     /// The key of the kubeconfig.
     pub key: String,

@@ -48,7 +48,6 @@ pub struct RequestSign {
 pub struct SignParams {
     /// The signing profile.
     pub profile: Profile,
-    /// The request.
     pub request: SigningRequest,
     /// Values that override those in the request.
     pub overrides: SignOverrides,

@@ -20,9 +20,7 @@ use crate::step::{Outcome, Reversibility, StepError};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UpdateMember {
-    /// The member.
     pub id: MemberId,
-    /// Its name.
     pub name: String,
     /// The old peer URL.
     pub before: PeerUrl,

@@ -22,7 +22,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 /// The cluster to verify.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifyRestored {
-    /// The cluster.
     #[serde(flatten)]
     pub cluster: RestoredCluster,
 }

@@ -21,7 +21,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 /// The apiserver to wait for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitApiserver {
-    /// The apiserver.
     pub target: Box<ApiserverTarget>,
     /// The etcd it is to run with.
     pub etcd: EtcdUse,

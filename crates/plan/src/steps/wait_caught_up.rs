@@ -18,7 +18,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 /// The learner to wait for, and the limits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitCaughtUp {
-    /// The member.
     pub member: JoinTarget,
     /// Most raft entries it may be behind.
     pub max_lag: u64,

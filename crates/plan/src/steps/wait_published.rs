@@ -24,7 +24,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 pub struct WaitPublished {
     /// The member.
     pub id: MemberId,
-    /// Its name.
     pub name: String,
     /// Where its clients reach it.
     pub client_url: ClientUrl,

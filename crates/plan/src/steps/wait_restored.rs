@@ -20,7 +20,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RestoredCluster {
-    /// Its id.
     pub cluster_id: ClusterId,
     /// Its members: node, id, client URL.
     pub members: Vec<RestoredMember>,
@@ -40,9 +39,7 @@ pub struct RestoredCluster {
 pub struct RestoredMember {
     /// The node it is on.
     pub on: NodeName,
-    /// Its id.
     pub id: MemberId,
-    /// Its client URL.
     pub client_url: ClientUrl,
     /// Its manifest, if it is a static pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -54,7 +51,6 @@ pub struct RestoredMember {
 /// The cluster to wait for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitRestored {
-    /// The cluster.
     #[serde(flatten)]
     pub cluster: RestoredCluster,
     /// The members that served when the plan was made, for which a rollback waits. Older receipts

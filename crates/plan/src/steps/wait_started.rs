@@ -21,7 +21,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 /// The member to wait for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WaitStarted {
-    /// The member.
     pub member: JoinTarget,
     /// Longest wait, in seconds.
     pub deadline_seconds: u64,

@@ -32,7 +32,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct WaitStopped {
-    /// Apiservers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub apiservers: Vec<ApiserverTarget>,
     /// Members, each with the node it is on.

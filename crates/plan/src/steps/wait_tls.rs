@@ -21,7 +21,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 pub struct WaitTls {
     /// The member's address or name.
     pub host: Host,
-    /// Its port.
     pub port: u16,
     /// Longest wait, in seconds.
     pub deadline_seconds: u64,

@@ -23,7 +23,6 @@ use crate::step::{Outcome, Reversibility, StepError};
 pub struct WriteFile {
     /// A description, for display: `etcd.yaml (existing, 2 members)`.
     pub what: String,
-    /// Its path.
     pub path: PathBuf,
     /// Permission bits.
     pub mode: u32,

@@ -19,7 +19,6 @@ const RESTART_GRACE: u64 = 120;
 /// Who holds a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseRow {
-    /// Its name.
     pub name: String,
     /// What was found, or why nothing was.
     pub found: Result<HeldLease, String>,

@@ -79,7 +79,6 @@ pub struct ApiserverManifest {
     pub path: PathBuf,
     /// Its permission bits.
     pub mode: u32,
-    /// Its text.
     pub text: String,
     /// The settings parsed from its text.
     pub settings: ApiserverSettings,

@@ -41,7 +41,6 @@ pub struct ApiserverStatus {
 /// The status of one apiserver.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ApiserverRow {
-    /// The node.
     pub node: String,
     /// The URL it serves at.
     pub url: String,

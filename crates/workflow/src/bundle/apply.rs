@@ -20,9 +20,6 @@ use crate::{Refusal, node};
 
 /// Plans the installation. Without `replace`, valid certificates are kept, and any other file that
 /// differs is refused.
-///
-/// # Errors
-/// [`BundlingError`].
 pub fn plan(opened: &OpenedBundle, replace: bool) -> Result<Plan, BundlingError> {
     let OpenedBundle {
         bundle,

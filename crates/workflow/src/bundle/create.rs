@@ -38,9 +38,6 @@ pub struct FrontendOptions<'a> {
 }
 
 /// Collects the files for one node.
-///
-/// # Errors
-/// [`BundlingError`].
 pub fn make(request: &CreateRequest<'_>, member: &MemberSpec) -> Result<Bundle, BundlingError> {
     let spec = request.spec;
     let mut bundle = Bundle {

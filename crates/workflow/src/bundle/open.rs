@@ -31,9 +31,6 @@ pub struct OpenedBundle {
 
 /// Opens a bundle. `expected` is a digest obtained out of band: anyone who can change a file in the
 /// bundle can also change its list of digests.
-///
-/// # Errors
-/// [`BundlingError`].
 pub fn open(
     path: &Path,
     identity: Option<&Path>,

@@ -102,9 +102,6 @@ impl CheckReport {
 }
 
 /// Checks one directory. Which pairs it should hold is guessed from the names of its files.
-///
-/// # Errors
-/// [`CheckError`].
 pub fn check_directory(
     dir: &HostPath,
     node: Option<&NodeName>,
@@ -128,9 +125,6 @@ pub fn check_directory(
 }
 
 /// Checks one directory as that of a member.
-///
-/// # Errors
-/// [`CheckError`].
 pub fn check_member(
     cluster: &Cluster,
     member: &MemberSpec,
@@ -146,9 +140,6 @@ pub fn check_member(
 
 /// Checks the CA, and every member's directory against the cluster file and each other. With
 /// `only`, checks just that member's directory.
-///
-/// # Errors
-/// [`CheckError`].
 pub fn check_cluster(
     cluster: &Cluster,
     only: Option<&MemberSpec>,

@@ -134,6 +134,5 @@ pub struct Retained {
     pub names: Vec<String>,
     /// True if `names` are all of the old names, and not only those in use.
     pub has_all_names: bool,
-    /// The subject.
     pub subject: Option<Name>,
 }

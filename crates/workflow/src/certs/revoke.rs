@@ -52,7 +52,6 @@ pub struct RevokeOptions {
 /// The observed CA, CRL and certificates.
 #[derive(Debug)]
 pub struct RevokeObservation {
-    /// The CRL's path.
     pub crl_path: PathBuf,
     /// The current CRL, if there is one.
     pub before: Option<RevocationList>,

@@ -75,7 +75,6 @@ pub struct ServerReport {
 pub struct ConnectRequest {
     /// The server's host.
     pub host: Host,
-    /// Its port.
     pub port: u16,
     /// Paths of the client certificate to send, and of its key.
     pub identity: Option<(PathBuf, PathBuf)>,

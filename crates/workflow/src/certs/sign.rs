@@ -60,7 +60,6 @@ pub struct SignOptions {
 pub struct SignObservation {
     /// The requests, in order.
     pub requests: Vec<Candidate>,
-    /// The CA's files.
     pub ca_files: CaFiles,
     /// The CA that signs.
     pub authority: CertificateAuthority,

@@ -54,9 +54,6 @@ pub enum AccessError {
 }
 
 /// Resolves flags and cluster file.
-///
-/// # Errors
-/// [`AccessError`].
 pub fn cluster_access(
     request: AccessRequest,
     spec: Option<&Cluster>,

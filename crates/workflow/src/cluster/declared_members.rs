@@ -22,13 +22,11 @@ pub struct MemberDiff {
 /// A cluster that answers at some endpoints instead of this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherMembers {
-    /// Its id.
     pub cluster_id: ClusterId,
     /// The members of the file that belong to it.
     pub members: Vec<String>,
     /// Where it answers.
     pub endpoints: Vec<ClientUrl>,
-    /// Its revision.
     pub revision: Option<Revision>,
 }
 

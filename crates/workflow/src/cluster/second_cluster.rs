@@ -22,7 +22,6 @@ pub enum Cause {
 /// A host of the cluster file that serves a second cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Stray {
-    /// Its node.
     pub node: NodeName,
     /// How that came about.
     pub cause: Cause,

@@ -36,7 +36,6 @@ const SMALL_DB: u64 = 100 * 1024 * 1024;
 pub struct ClusterStatus {
     /// The name in the cluster file, if there is one.
     pub name: Option<String>,
-    /// The cluster's id.
     pub cluster_id: ClusterId,
     /// Releases the members run, lowest first.
     pub versions: Vec<String>,
@@ -136,13 +135,9 @@ pub struct MemberRow {
     pub name: String,
     /// The name that the cluster file gives it.
     pub declared_name: Option<String>,
-    /// Its id.
     pub id: MemberId,
-    /// Peer URLs.
     pub peer_urls: Vec<String>,
-    /// Client URLs.
     pub client_urls: Vec<String>,
-    /// Its role.
     pub role: MemberRole,
     /// True once it has started and published its name.
     pub started: bool,
@@ -210,7 +205,6 @@ pub struct LiveMember {
     pub db_in_use: u64,
     /// Last raft index it knows of.
     pub raft_index: u64,
-    /// Raft term.
     pub raft_term: u64,
     /// How many entries it has to apply to catch up with the leader.
     pub lag: u64,

@@ -36,10 +36,8 @@ pub enum ClusterFileError {
     /// It can't be read.
     #[error(transparent)]
     Unreadable(#[from] FileError),
-    /// It is not text.
     #[error("{} is not text from byte {offset} on", path.display())]
     NotText {
-        /// The file.
         path: PathBuf,
         /// The offset of the first invalid byte.
         offset: usize,
@@ -47,7 +45,6 @@ pub enum ClusterFileError {
     /// It has validation errors.
     #[error("{}: {error}", path.display())]
     Invalid {
-        /// The file.
         path: PathBuf,
         /// What is wrong.
         error: SpecError,

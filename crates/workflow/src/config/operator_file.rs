@@ -16,7 +16,6 @@ pub enum SecretFileError {
     /// Others may read it.
     #[error("{path} can be read by others", path = path.display())]
     TooPermissive {
-        /// The file.
         path: PathBuf,
         /// Its permission bits.
         mode: u32,
@@ -37,9 +36,6 @@ pub fn read_text(path: &Path) -> Result<String, FileError> {
 }
 
 /// Reads the text of a file that only its owner may read.
-///
-/// # Errors
-/// [`SecretFileError`].
 pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, SecretFileError> {
     let failed = |source| FileError {
         action: "read",

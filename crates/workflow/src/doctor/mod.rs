@@ -20,7 +20,6 @@ use crate::cluster::overview::Overview;
 /// All that is known about a cluster at one time.
 #[derive(Default)]
 pub struct Examination {
-    /// Its name.
     pub name: String,
     /// That time.
     pub at: Timestamp,

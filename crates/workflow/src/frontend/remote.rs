@@ -21,7 +21,6 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// What a command has printed on a node.
 #[derive(Clone, Debug)]
 pub struct NodeOutput {
-    /// The node.
     pub name: NodeName,
     /// True if it exited with 0.
     pub is_success: bool,

@@ -68,9 +68,6 @@ pub enum WriteError {
 }
 
 /// Returns the node's files in write order, with their paths on the node.
-///
-/// # Errors
-/// [`WriteError`].
 pub fn rendered(request: &WriteRequest<'_>) -> Result<Vec<NodeFile>, WriteError> {
     let (spec, member) = (request.spec, request.member);
     match request.kind {

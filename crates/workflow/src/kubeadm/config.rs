@@ -46,7 +46,6 @@ pub struct RenderedKubeadm {
     pub api: KubeadmApi,
     /// The node it is for.
     pub node: Option<NodeName>,
-    /// Its text.
     pub text: String,
 }
 
@@ -62,7 +61,6 @@ pub enum KubeadmConfigError {
     /// The named node is not a control plane node.
     #[error("{} is not a control plane node of the cluster file", name)]
     NoSuchNode {
-        /// The name.
         name: NodeName,
         /// The control plane nodes.
         known: Vec<NodeName>,
@@ -79,9 +77,6 @@ pub enum KubeadmConfigError {
 }
 
 /// Renders a file: the same cluster gives the same bytes.
-///
-/// # Errors
-/// [`KubeadmConfigError`].
 pub fn render_kubeadm_config(
     request: &KubeadmRequest<'_>,
 ) -> Result<RenderedKubeadm, KubeadmConfigError> {

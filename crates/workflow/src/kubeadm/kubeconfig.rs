@@ -35,9 +35,7 @@ pub struct AdminKubeconfig {
 
 /// A context of such a kubeconfig.
 pub struct KubeContext {
-    /// Its name.
     pub name: String,
-    /// Its server.
     pub server: Endpoint,
     /// True if that server is not a single master.
     pub is_shared: bool,

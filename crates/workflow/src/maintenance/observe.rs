@@ -62,9 +62,6 @@ impl Member {
 
 /// Observes the cluster. A killed run may have left a member in the middle of its turn, which the
 /// kubelet, systemd or etcd finishes; that is waited for.
-///
-/// # Errors
-/// [`ObserveError`].
 pub async fn observe(
     request: &RollingRequest,
     access: &ClusterAccess,

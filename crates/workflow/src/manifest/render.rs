@@ -15,7 +15,6 @@ use crate::node::files::{MANIFEST_MODE, UNIT_MODE, pod_config, unit_config};
 pub struct MemberRequest<'a> {
     /// The declared cluster.
     pub spec: &'a ClusterSpec,
-    /// The member.
     pub member: &'a MemberSpec,
     /// Whether it bootstraps a cluster or joins one.
     pub state: ClusterState,
@@ -26,9 +25,7 @@ pub struct MemberRequest<'a> {
 /// What a unit needs beyond the member.
 #[derive(Clone, Debug)]
 pub struct UnitRequest<'a> {
-    /// The member.
     pub member: MemberRequest<'a>,
-    /// The unit.
     pub service: &'a ServiceSpec,
 }
 

@@ -26,9 +26,7 @@ use crate::{Refusal, node};
 /// The configuration of a running member.
 #[derive(Clone, Debug)]
 pub struct MemberConfig {
-    /// Its node.
     pub node: NodeName,
-    /// Its ID.
     pub id: MemberId,
     /// Whether its host is reachable from here.
     pub is_reachable: bool,

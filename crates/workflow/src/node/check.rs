@@ -23,7 +23,6 @@ pub(crate) const KUBELET_PORT: u16 = 10250;
 /// A host that was checked.
 #[derive(Clone, Debug)]
 pub struct CheckedNode {
-    /// Its name.
     pub name: NodeName,
     /// How many milliseconds its clock is ahead of this machine's.
     pub clock_ahead: i64,
@@ -56,7 +55,6 @@ pub enum NodeCheckError {
 /// The facts collected from the hosts.
 #[derive(Clone, Debug, Default)]
 pub struct HostObservations {
-    /// The hosts.
     pub checked: Vec<CheckedHost>,
     /// Hosts of which only the files are available.
     pub not_checked: Vec<NodeName>,

@@ -46,7 +46,6 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// What to take from a host.
 #[derive(Clone, Debug)]
 pub struct CollectRequest {
-    /// The host.
     pub host: Host,
     /// Its name in messages.
     pub name: String,

@@ -24,7 +24,6 @@ const KUBELET_SECONDS: u64 = 10;
 /// The facts about a host.
 #[derive(Clone, Debug)]
 pub struct ObservedHost {
-    /// Its name.
     pub name: NodeName,
     /// True if it has joined a cluster, or its kubelet runs. Then it keeps its kubelet and kubeadm.
     pub is_in_use: bool,

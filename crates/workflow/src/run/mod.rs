@@ -79,7 +79,6 @@ pub enum RunError {
     Stopped {
         /// The headlines of the phases that are done.
         done: Vec<String>,
-        /// The run's receipt.
         receipt: PathBuf,
         /// The reason.
         #[source]
@@ -259,9 +258,6 @@ impl Run {
     }
 
     /// Fails if anyone other than root and this user could have written to the state directory.
-    ///
-    /// # Errors
-    /// [`InsecurePermissions`].
     pub fn ensure_trusted_state(&self) -> Result<(), InsecurePermissions> {
         ensure_trusted(&self.state)?;
         let parts = ["locks", "receipts", "backups"];

@@ -110,7 +110,6 @@ pub enum SourceError {
     NoSpace {
         /// The snapshot.
         location: SnapshotLocation,
-        /// The directory.
         directory: PathBuf,
         /// How much is free and, if known, needed.
         why: String,

@@ -10,7 +10,6 @@ pub enum SshError {
     /// This machine lacks a program.
     #[error("{program} is missing on this machine")]
     Missing {
-        /// The program.
         program: &'static str,
         /// The package that has it.
         package: &'static str,

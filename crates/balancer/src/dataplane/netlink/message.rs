@@ -67,7 +67,6 @@ impl Request {
 pub struct Message<'a> {
     /// Its type.
     pub kind: u16,
-    /// Its flags.
     pub flags: u16,
     /// The sequence number of the request that it responds to.
     pub sequence: u32,

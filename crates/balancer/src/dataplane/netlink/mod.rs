@@ -55,7 +55,6 @@ pub enum Malformed {
     Value {
         /// The name of the field.
         what: &'static str,
-        /// The value.
         value: u64,
     },
 }

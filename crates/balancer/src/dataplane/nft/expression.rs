@@ -45,7 +45,6 @@ pub enum Expression {
     Port(u16),
     /// Generates a number below a modulus (`numgen`), incrementally or at random.
     Numgen {
-        /// The modulus.
         modulus: u32,
         /// Whether the number is random.
         random: bool,

@@ -46,13 +46,11 @@ pub struct Table {
 /// A chain as the kernel reports it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Chain {
-    /// Its name.
     pub name: String,
     /// Its type, such as `nat`.
     pub kind: String,
     /// Number of its hook.
     pub hook: u32,
-    /// Its priority.
     pub priority: i32,
 }
 
@@ -68,16 +66,13 @@ pub struct Rule {
 /// An element of a map: a number and a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Element {
-    /// The number.
     pub number: u32,
-    /// The server.
     pub server: SocketAddr,
 }
 
 /// The table as the kernel stores it: chains, rules and maps.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableParts {
-    /// Its chains.
     pub chains: BTreeSet<Chain>,
     /// Its rules in order.
     pub rules: Vec<Rule>,

@@ -30,7 +30,6 @@ pub struct DesiredState {
 /// One change in the kernel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// Sets a sysctl.
     SetSysctl {
         /// Its name, as sysctl(8) has it.
         name: String,

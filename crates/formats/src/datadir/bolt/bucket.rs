@@ -11,7 +11,6 @@ const HEADER_BYTES: usize = 16;
 /// A bucket, as described in the root bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bucket {
-    /// Its name.
     pub name: Vec<u8>,
     /// Its sequence, which etcd leaves at 0.
     pub sequence: u64,

@@ -5,7 +5,6 @@ use std::fmt;
 /// A violation of the file format, with its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Defect {
-    /// The page it is on.
     pub page: u64,
     /// The index of the element on the page, if the defect is in one.
     pub element: Option<u32>,
@@ -77,7 +76,6 @@ pub enum DefectKind {
         /// The value's length.
         value: u32,
     },
-    /// An empty key.
     #[error("its key is empty")]
     EmptyKey,
     /// A key is not greater than the previous one.

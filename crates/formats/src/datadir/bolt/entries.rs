@@ -12,7 +12,6 @@ use crate::datadir::Checksum;
 pub struct Entry<'a> {
     /// Its key, never empty.
     pub key: &'a [u8],
-    /// Its value.
     pub value: &'a [u8],
     /// The key and value as one contiguous slice.
     pub key_and_value: &'a [u8],

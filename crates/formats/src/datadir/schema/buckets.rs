@@ -15,7 +15,6 @@ pub enum BucketName {
     Cluster,
     /// Every revision of every key.
     Key,
-    /// Leases.
     Lease,
     /// Members of the cluster.
     Members,

@@ -7,7 +7,6 @@ use prost::Message;
 /// `leasepb.Lease`.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
 pub struct Lease {
-    /// Its id.
     #[prost(int64, tag = "1")]
     pub id: i64,
     /// The granted TTL in seconds.

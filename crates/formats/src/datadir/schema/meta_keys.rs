@@ -41,10 +41,8 @@ impl MetaKey {
 /// The raft configuration (`raftpb.ConfState`) as etcd stores it. Ids are exact 64-bit numbers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfState {
-    /// Voters.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub voters: Vec<u64>,
-    /// Learners.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub learners: Vec<u64>,
     /// The outgoing voters during a joint configuration change.

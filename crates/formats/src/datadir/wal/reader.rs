@@ -18,7 +18,6 @@ const FIELD: u64 = 8;
 pub struct Segment {
     /// Id of the member that wrote it.
     pub member_id: u64,
-    /// Id of its cluster.
     pub cluster_id: u64,
     /// Bytes up to the end of its last record.
     pub used_bytes: u64,

@@ -59,7 +59,6 @@ pub enum Effect {
 pub struct Fragment {
     /// Index of the first one.
     pub first: u64,
-    /// The entries.
     pub entries: Vec<LoggedEntry>,
     /// Up to this index the member's log was known to be committed.
     pub commit: u64,

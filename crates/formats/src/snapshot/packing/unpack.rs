@@ -95,9 +95,6 @@ impl UnpackError {
 
 /// Unpacks `from` into `to`, writing at most `limit` bytes. `on_progress` receives the number of
 /// bytes written so far, and cancels by returning false.
-///
-/// # Errors
-/// [`UnpackError`].
 pub fn unpack(
     from: impl Read,
     identities: Option<&Identities>,
@@ -123,9 +120,6 @@ pub fn unpack(
 }
 
 /// Decrypts a small file, without removing any other layer.
-///
-/// # Errors
-/// [`UnpackError`].
 pub fn decrypt(bytes: &[u8], identities: Option<&Identities>) -> Result<Vec<u8>, UnpackError> {
     let mut plain = Vec::with_capacity(bytes.len());
     let read = decrypted(bytes, identities)?.read_to_end(&mut plain);

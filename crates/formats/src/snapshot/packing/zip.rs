@@ -38,7 +38,6 @@ struct Header {
     flags: u16,
     method: u16,
     crc: u32,
-    /// The compressed size.
     compressed_size: u64,
     is_zip64: bool,
 }

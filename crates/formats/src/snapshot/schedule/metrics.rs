@@ -15,7 +15,6 @@ pub struct Metrics {
     pub size_bytes: Option<f64>,
     /// The stored size of the last snapshot.
     pub stored_bytes: Option<f64>,
-    /// Its revision.
     pub revision: Option<f64>,
     /// 1 if members confirmed its HashKV, else 0.
     pub verified: Option<f64>,

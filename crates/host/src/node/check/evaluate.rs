@@ -15,7 +15,6 @@ use crate::probe::{Clock, ConnectResult, ProbeReport, SyncLatency};
 /// Everything that was observed on one host.
 #[derive(Clone, Debug)]
 pub struct CheckedHost {
-    /// Its name.
     pub name: NodeName,
     /// The addresses of all nodes, also of those that were not checked.
     pub addresses: BTreeMap<NodeName, Vec<IpAddr>>,
@@ -23,7 +22,6 @@ pub struct CheckedHost {
     pub roles: Roles,
     /// The facts from its files.
     pub facts: NodeFacts,
-    /// Its clock.
     pub clock: Clock,
     /// Its probe results, in the order of `names` and `servers`.
     pub probe: ProbeReport,

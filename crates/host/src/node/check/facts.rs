@@ -34,7 +34,6 @@ pub struct Roles {
 /// A required kernel module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Module {
-    /// Its name.
     pub name: &'static str,
     /// True if it is loaded now.
     pub is_loaded: bool,

@@ -64,7 +64,6 @@ pub type Finding = etcdha_model::Finding<&'static Rule, FileLine>;
 /// A line in one of the files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileLine {
-    /// The file.
     pub file: String,
     /// The line number, starting at 1.
     pub line: usize,
@@ -118,7 +117,6 @@ pub struct Checked {
 pub struct Unchecked {
     /// Its name as it was given.
     pub file: String,
-    /// The reason.
     pub reason: &'static str,
 }
 

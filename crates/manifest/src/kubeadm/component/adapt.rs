@@ -43,18 +43,10 @@ pub struct HostChange<'a> {
 pub enum NotAdaptable {
     /// It names an address of the running master for which the new one has no counterpart.
     #[error("--{flag} has the address {address}, and the new host's counterpart is unknown")]
-    Address {
-        /// The flag.
-        flag: String,
-        /// The address.
-        address: IpAddr,
-    },
+    Address { flag: String, address: IpAddr },
     /// It names a server that runs only on the running master.
     #[error("--{flag} names a server on the host itself, which the new host does not have")]
-    LocalServer {
-        /// The flag.
-        flag: String,
-    },
+    LocalServer { flag: String },
 }
 
 impl HostChange<'_> {
@@ -105,9 +97,6 @@ impl HostChange<'_> {
 
 impl ComponentPod {
     /// Returns the pod for the new host. `rendered` is what kubeadm would write for that host.
-    ///
-    /// # Errors
-    /// [`NotAdaptable`].
     pub fn adapted(&self, change: &HostChange<'_>, rendered: &Self) -> Result<Self, NotAdaptable> {
         let mut pod = self.clone();
         // The apiserver may advertise an address that the cluster file does not have, or that leads

@@ -41,9 +41,7 @@ pub struct NamedFile {
 /// A path of the host that is mounted into a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HostVolume {
-    /// The volume's name.
     pub name: String,
-    /// The path on the host.
     pub path: PathBuf,
     /// The path in the container.
     pub mount_path: PathBuf,

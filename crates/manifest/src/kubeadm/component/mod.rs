@@ -124,7 +124,6 @@ pub enum ComponentError {
     Wrapped {
         /// The first word of the command.
         found: String,
-        /// The component.
         expected: &'static str,
     },
 }
@@ -151,9 +150,6 @@ impl fmt::Debug for ComponentPod {
 
 impl ComponentPod {
     /// Parses a manifest.
-    ///
-    /// # Errors
-    /// [`ComponentError`].
     pub fn parse(component: Component, manifest: &[u8]) -> Result<Self, ComponentError> {
         let mut parsed = to_value(&parse(manifest)?)?;
         drop_nulls(&mut parsed);

@@ -35,7 +35,6 @@ pub struct RestoreDataDir {
     pub snapshot: PathBuf,
     /// Checksum of its contents when it was verified (etcdutl's hash).
     pub content: u32,
-    /// Bytes of its image.
     pub image_bytes: u64,
     /// Name of the member that the directory is for.
     pub member: String,
@@ -60,7 +59,6 @@ pub struct RestoreDataDir {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct InitialPeer {
-    /// Its name.
     pub name: String,
     /// Where the others reach it.
     pub peer_urls: Vec<PeerUrl>,
@@ -70,7 +68,6 @@ pub struct InitialPeer {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct TargetDir {
-    /// Its path.
     pub path: PathBuf,
     /// Its current mode and owner; `None` if it does not exist.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -132,6 +132,5 @@ pub struct EtcdTlsFiles {
     pub ca_file: Option<PathBuf>,
     /// The client certificate.
     pub cert_file: Option<PathBuf>,
-    /// Its key.
     pub key_file: Option<PathBuf>,
 }

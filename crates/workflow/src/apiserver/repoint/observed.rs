@@ -27,9 +27,7 @@ pub struct Observed {
 /// A node and its apiserver.
 #[derive(Clone, Debug)]
 pub struct ObservedNode {
-    /// Its name.
     pub name: NodeName,
-    /// Its manifest.
     pub manifest: FoundManifest,
     /// The desired manifest; `None` if there is no current one, or nothing to roll back to.
     pub desired: Option<Result<DesiredManifest, Refusal>>,
@@ -52,7 +50,6 @@ pub struct ObservedNode {
 /// A desired manifest, and the results of probing its etcd servers.
 #[derive(Clone, Debug)]
 pub struct DesiredManifest {
-    /// Its text.
     pub text: String,
     /// The settings parsed from the text.
     pub settings: ApiserverSettings,
@@ -69,7 +66,6 @@ pub struct DesiredManifest {
 /// The status that an etcd server reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EtcdProbe {
-    /// Its cluster.
     pub cluster_id: ClusterId,
     /// True if it is not a member yet, and a current member was probed with the same files instead.
     pub is_stand_in: bool,

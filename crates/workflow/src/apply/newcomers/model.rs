@@ -29,7 +29,6 @@ const ELECTION_TIMEOUT: u64 = 180;
 /// `shared_kubelet` and `apiservers`.
 pub(super) struct Model {
     pub(super) member: MemberSpec,
-    /// The name of its Node.
     pub(super) node_name: String,
     /// The Nodes of all masters that have joined, by the names of the Nodes.
     pub(super) nodes: BTreeMap<String, Value>,

@@ -54,9 +54,6 @@ pub(super) struct ObservedMember {
 }
 
 /// Observes the cluster, each member's files, and which of its ports speak TLS.
-///
-/// # Errors
-/// [`ObserveError`].
 pub async fn observe(
     request: &EnableTlsRequest,
     access: &ClusterAccess,

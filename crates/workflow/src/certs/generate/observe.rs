@@ -30,7 +30,6 @@ use crate::node::files::{ca_in, kinds_of, operator_node, pair_in};
 /// What was found.
 #[derive(Debug)]
 pub struct Observed {
-    /// The CA's files.
     pub ca_files: CaFiles,
     /// The state of the CA.
     pub ca: CaState,
@@ -71,7 +70,6 @@ pub enum CaState {
 /// A node's certificate directory and what is in it.
 #[derive(Clone, Debug)]
 pub struct NodeCerts {
-    /// The node.
     pub name: NodeName,
     /// The node in the plan's context that holds its files.
     pub on: String,

@@ -18,7 +18,6 @@ use crate::{Cluster, node};
 /// Why a member does not answer, and what to do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnosis {
-    /// Its node.
     pub node: NodeName,
     /// What its host shows.
     pub cause: String,

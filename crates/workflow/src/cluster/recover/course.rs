@@ -23,7 +23,6 @@ pub enum Course {
     Restore(Rescued, Vec<NodeName>),
     /// A snapshot is built from the disks, and compared with the newest backup.
     Rescue {
-        /// That backup.
         backup: Option<Backup>,
         /// The members that the restore leaves out; `None` if nothing is to be restored.
         without: Option<Vec<NodeName>>,

@@ -28,7 +28,6 @@ const GROWTH_WINDOW: Duration = Duration::from_secs(10);
 /// A host that has some of a member's data, however damaged.
 #[derive(Clone, Debug)]
 pub struct Survivor {
-    /// Its node.
     pub node: NodeName,
     /// Its member ID and cluster ID, if its log still has them.
     pub identity: Option<(MemberId, ClusterId)>,

@@ -20,7 +20,6 @@ use crate::snapshot::restore::{ObservedDir, ObservedSnapshot};
 /// What was found.
 #[derive(Clone, Debug)]
 pub struct Observed {
-    /// The snapshot.
     pub snapshot: InspectedSnapshot,
     /// How its values are encrypted; empty if that matters to no apiserver.
     pub stored_values: BTreeSet<ValueGroup>,
@@ -82,9 +81,7 @@ pub struct InspectedSnapshot {
 /// The host of a member of the new cluster.
 #[derive(Clone, Debug)]
 pub struct ObservedMember {
-    /// Its name.
     pub name: NodeName,
-    /// Its host.
     pub host: Host,
     /// What runs etcd there; `None` if the host's root directory is missing.
     pub supervisor: Option<MemberSupervisor>,
@@ -168,9 +165,7 @@ pub struct ObservedData {
 pub struct ObservedApiserver {
     /// The node.
     pub name: NodeName,
-    /// Its host.
     pub host: Host,
-    /// Its manifest.
     pub manifest: FoundManifest,
     /// True if the manifest was set aside.
     pub is_set_aside: bool,

@@ -74,7 +74,6 @@ impl FrontendKind {
 /// A file to install on a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFile {
-    /// Its path on the node.
     pub path: PathBuf,
     /// Permission bits.
     pub mode: u32,
@@ -105,7 +104,6 @@ impl NodeFile {
 pub struct NodeRequest<'a> {
     /// The declared cluster.
     pub spec: &'a ClusterSpec,
-    /// The node.
     pub member: &'a MemberSpec,
     /// How the controller runs.
     pub kind: FrontendKind,

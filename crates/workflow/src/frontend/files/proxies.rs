@@ -25,7 +25,6 @@ const OPEN_MODE: u32 = 0o644;
 /// A program that balances instead of the kernel, or manages the kernel instead of etcdha.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ProxyKind {
-    /// haproxy.
     Haproxy,
     /// keepalived, which moves the virtual address to a host whose haproxy works.
     Keepalived,

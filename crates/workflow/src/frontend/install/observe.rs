@@ -40,7 +40,6 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 /// A node and what is there.
 #[derive(Clone, Debug)]
 pub struct ObservedNode {
-    /// Its name.
     pub name: NodeName,
     /// Its host; `None` if nothing is mounted at its root directory.
     pub host: Option<Host>,
@@ -87,7 +86,6 @@ pub struct UnitFacts {
 /// A file that is there.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundFile {
-    /// Its bytes.
     pub bytes: Vec<u8>,
     /// Its permission bits.
     pub mode: u32,

@@ -105,7 +105,6 @@ pub(crate) fn plan_with_ca(
 /// A node's role in the front end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct NodeRole {
-    /// It balances.
     balances: bool,
     /// The control plane's name resolves to its own apiserver.
     resolves_to_self: bool,

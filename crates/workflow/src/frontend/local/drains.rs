@@ -23,7 +23,6 @@ pub enum DrainsFileError {
     /// Its contents are invalid.
     #[error("{} is not a list of drained servers: remove it, and drain again", path.display())]
     Unusable {
-        /// The file.
         path: PathBuf,
         /// Why.
         #[source]

@@ -21,7 +21,6 @@ pub struct FrontendFile {
     pub path: PathBuf,
     /// What it declares.
     pub frontend: Frontend,
-    /// Its warnings.
     pub warnings: Vec<Diagnostic>,
 }
 

@@ -18,7 +18,6 @@ pub enum TrustFileError {
     /// A file's contents are unusable.
     #[error("probes can't verify servers with {}", ca.display())]
     Unusable {
-        /// The CA file.
         ca: PathBuf,
         /// Why.
         #[source]

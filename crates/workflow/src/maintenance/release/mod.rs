@@ -22,7 +22,6 @@ use crate::ObserveError;
 /// The release to go to.
 #[derive(Clone, Debug)]
 pub struct ReleaseRequest {
-    /// The release.
     pub to: EtcdVersion,
     /// True if it is meant to be an older one.
     pub is_downgrade: bool,

@@ -66,7 +66,6 @@ impl From<ClusterError> for ConsistencyError {
 /// A host that is to join.
 #[derive(Clone, Debug)]
 pub struct ObservedTarget {
-    /// Its name.
     pub name: NodeName,
     /// What its data directory holds.
     pub data_dir: DataDirState,

@@ -63,7 +63,6 @@ const WAL_SPACE: u64 = 512 * 1024 * 1024;
 /// A host's status in the member list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Membership {
-    /// Not listed.
     NotListed,
     /// A learner, from an earlier run or added by hand.
     Learner,

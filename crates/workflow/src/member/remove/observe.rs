@@ -46,7 +46,6 @@ pub(crate) struct Observed {
     pub(crate) listed: Option<MemberView>,
     /// Its node in the cluster file.
     pub(crate) node: Option<MemberSpec>,
-    /// Its host.
     pub(crate) host: Host,
     /// What receipts say about earlier removals and restores.
     pub(crate) earlier: PendingRemovals,

@@ -80,9 +80,6 @@ pub(crate) struct MovedFiles {
 }
 
 /// Observes the cluster, the member's host and the apiservers that use the member.
-///
-/// # Errors
-/// [`ObserveError`].
 pub async fn observe(
     request: &MemberUpdateRequest,
     member: &MemberSpec,

@@ -33,7 +33,6 @@ pub struct EtcdPod {
     pub path: PathBuf,
     /// Its permission bits.
     pub mode: u32,
-    /// Its text.
     pub text: String,
     /// True if it was set aside.
     pub is_set_aside: bool,

@@ -16,7 +16,6 @@ pub(super) struct HostFacts {
     pub(super) host: Host,
     /// True for the machine that etcdha runs on.
     pub(super) is_here: bool,
-    /// Its host name.
     pub(super) host_name: Option<String>,
     /// The members' addresses that are on its links; only known for this machine.
     pub(super) addresses: Vec<IpAddr>,

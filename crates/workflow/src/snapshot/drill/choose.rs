@@ -20,9 +20,6 @@ pub enum ChooseError {
 
 /// Selects the given file, or the newest snapshot in a directory or below a prefix. If the newest
 /// is damaged, it does not fall back to an older one.
-///
-/// # Errors
-/// [`ChooseError`].
 pub async fn choose(
     source: &SnapshotLocation,
     store: Option<&S3Access>,

@@ -24,7 +24,6 @@ const INSTALL_ADVICE: &str = "name one: --etcd PATH. Debian's package is etcd-se
 /// An etcd that can be run.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EtcdProgram {
-    /// The program.
     pub path: PathBuf,
     /// The release that it reports.
     pub version: EtcdVersion,

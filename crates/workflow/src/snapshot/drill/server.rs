@@ -77,7 +77,6 @@ pub enum ServerError {
     /// etcd exited.
     #[error("{program} ended before it answered ({status}){}", as_suffix(.last_log_lines))]
     Exited {
-        /// The program.
         program: String,
         /// Its exit status.
         status: ExitStatus,

@@ -41,7 +41,6 @@ pub struct SpotKeyError {
 /// The result of a spot check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SpotCheck {
-    /// The key.
     pub key: String,
     /// What was compared.
     pub compared: &'static str,

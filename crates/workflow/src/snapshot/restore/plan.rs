@@ -359,9 +359,7 @@ pub(crate) fn downgrade_note(snapshot: &ObservedSnapshot) -> Option<String> {
 /// Ids of a member and its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RestoredIds {
-    /// The member's.
     pub member: MemberId,
-    /// The cluster's.
     pub cluster: ClusterId,
 }
 

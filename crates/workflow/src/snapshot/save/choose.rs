@@ -11,9 +11,7 @@ use crate::member::health::ensure_user_is_accepted;
 /// A member that can provide a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// Its id.
     pub id: MemberId,
-    /// Its name.
     pub name: String,
     /// The endpoint to request it from.
     pub endpoint: ClientUrl,

@@ -97,9 +97,6 @@ pub enum ObserveError {
 }
 
 /// Observes the cluster and the destinations.
-///
-/// # Errors
-/// [`ObserveError`].
 pub async fn observe(
     request: &SaveRequest,
     access: &ClusterAccess,

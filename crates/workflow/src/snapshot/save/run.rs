@@ -60,13 +60,11 @@ pub struct FailedMember {
 /// A snapshot that was saved.
 #[derive(Clone, Debug)]
 pub struct Saved {
-    /// Its location.
     pub location: SnapshotLocation,
     /// The locations of its copies.
     pub copies: Vec<SnapshotLocation>,
     /// The copies that failed, each with the reason.
     pub missing: Vec<(SnapshotLocation, String)>,
-    /// The record.
     pub record: SnapshotRecord,
     /// How long the download took.
     pub transfer: Duration,

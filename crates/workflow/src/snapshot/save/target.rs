@@ -30,7 +30,6 @@ pub struct SavePlan {
     pub spool: SpoolAt,
     /// The cluster as it was observed.
     pub view: ClusterView,
-    /// Its name.
     pub cluster_name: Option<String>,
     /// Warnings to show before the save.
     pub warnings: Vec<String>,

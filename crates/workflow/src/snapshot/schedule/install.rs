@@ -71,7 +71,6 @@ pub struct InstallRequest {
     pub node: Node,
     /// Which files.
     pub file: JobFile,
-    /// The job.
     pub job: SnapshotJob,
     /// Where the files go; absolute.
     pub directory: PathBuf,

@@ -26,7 +26,6 @@ pub enum TelemetryError {
     /// The address can't be listened on.
     #[error("listen on {address} for metrics")]
     Listen {
-        /// The address.
         address: SocketAddr,
         /// The cause.
         source: std::io::Error,

@@ -35,7 +35,6 @@ pub struct SnapshotListing {
 pub struct StoredUpload {
     /// The object that it would create.
     pub location: SnapshotLocation,
-    /// Its id.
     pub id: String,
     /// When it started.
     pub begun: Timestamp,
@@ -50,7 +49,6 @@ pub struct StoredSnapshot {
     pub size: u64,
     /// When it was taken: from its record, else from its name, else the file's modification time.
     pub taken_at: Timestamp,
-    /// Its record.
     pub record: Option<SnapshotRecord>,
     /// What is known without reading it in full.
     pub state: State,

@@ -39,9 +39,6 @@ pub enum ListError {
 }
 
 /// The newest snapshot in a directory or below a prefix, or the one that `location` names.
-///
-/// # Errors
-/// [`ListError`].
 pub(crate) async fn newest_at(
     location: &SnapshotLocation,
     store: Option<&S3Access>,
@@ -64,9 +61,6 @@ pub(crate) async fn newest_at(
 }
 
 /// Lists the snapshots in a directory or below a prefix.
-///
-/// # Errors
-/// [`ListError`].
 pub async fn list_snapshots(
     location: &SnapshotLocation,
     store: Option<&S3Access>,

@@ -93,9 +93,6 @@ impl Observed {
 
 /// Returns `None` unless the old address of `member` is gone. Other members whose addresses are gone
 /// move with it, because there may be no quorum without them.
-///
-/// # Errors
-/// [`ObserveError`].
 pub async fn observe(
     request: &MemberUpdateRequest,
     member: &MemberSpec,
