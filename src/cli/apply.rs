@@ -8,6 +8,7 @@ use etcdha_workflow::ObserveError;
 use etcdha_workflow::apply::{self, ApplyRequest, Inputs};
 use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::control_plane::ControlPlaneStatus;
+use etcdha_workflow::findings::lines;
 use etcdha_workflow::maintenance::has_begun_turns;
 use etcdha_workflow::member::add::{ExistingMembers, MemberAddRequest};
 use etcdha_workflow::member::remove::MemberRemoveRequest;
@@ -102,7 +103,7 @@ impl Report for ApplyReport {
             result: self.receipt.as_ref().map_or("unchanged", |_| "applied"),
             receipt: self.receipt.as_ref().map(|it| it.display().to_string()),
             control_plane: self.control_plane.as_ref().map(json_control_plane),
-            problems: self.problems().to_vec(),
+            problems: self.problems(),
             warnings: self.warnings.clone(),
             postponed: self.postponed.clone(),
         }
@@ -115,7 +116,7 @@ impl Report for ApplyReport {
         if let Some(status) = &self.control_plane {
             print_control_plane(page, status);
             for note in &status.notes {
-                page.remark("note:", note);
+                page.remark("note:", &note.to_string());
             }
         }
         let warnings = self.warnings.iter().chain(&self.postponed);
@@ -129,8 +130,12 @@ impl Report for ApplyReport {
 }
 
 impl ApplyReport {
-    fn problems(&self) -> &[String] {
-        self.control_plane.as_ref().map_or(&[], |it| &it.problems)
+    fn problems(&self) -> Vec<String> {
+        lines(
+            self.control_plane
+                .as_ref()
+                .map_or(&[], |plane| &plane.problems),
+        )
     }
 }
 

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use etcdha_host::files;
-use etcdha_workflow::doctor::{Danger, DoctorRequest, Examination, JobRun, examine, html};
+use etcdha_workflow::doctor::{DoctorRequest, Examination, JobRun, examine, html};
+use etcdha_workflow::findings::{Danger, FindingId};
 use serde::Serialize;
 
 use super::args::{EtcdArgs, KubeconfigArgs};
@@ -25,6 +26,7 @@ use super::{cluster_source, etcd};
 ///
 /// Examples:
 ///   $ etcdha doctor
+///   $ etcdha doctor --ignore no-drill
 ///   $ etcdha doctor --html report.html
 ///
 /// Exit codes: 0 there are at most notices, 1 failed, 5 there is a warning or a critical finding
@@ -49,6 +51,10 @@ pub(super) struct ExamineArgs {
     )]
     drill_metrics: PathBuf,
 
+    /// Accept the findings with this id, which is shown after each finding
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    ignore: Vec<FindingId>,
+
     #[command(flatten)]
     etcd: EtcdArgs,
     #[command(flatten)]
@@ -68,6 +74,7 @@ impl ExamineArgs {
             drill_metrics: std::path::absolute(&self.drill_metrics)?,
             spec: spec.for_inspection(),
             slow_probes,
+            ignored: self.ignore.clone(),
         };
         block_on(async { examine(&request, &session.run) })
     }
@@ -79,10 +86,11 @@ impl Report for Examination {
     fn document(&self) -> impl Serialize {
         let etcd = self.overview.as_ref().map(|it| &it.cluster);
         let findings = self.findings.iter().map(|it| v1::DoctorFinding {
+            id: it.id.as_str(),
             danger: it.danger.as_str(),
-            area: it.area.as_str(),
+            area: it.area().as_str(),
             message: &it.message,
-            fix: it.fix.as_deref(),
+            fix: it.advice(),
         });
         let certificates = self.expiries.iter().map(|it| v1::CertificateExpiry {
             node: &it.node,
@@ -94,6 +102,7 @@ impl Report for Examination {
             checked_at: self.at,
             healthy: self.is_healthy(),
             findings: findings.collect(),
+            ignored: self.ignored,
             members: etcd
                 .iter()
                 .flat_map(|it| &it.members)
@@ -121,10 +130,15 @@ impl Report for Examination {
             page.blank();
             page.remark(
                 &style.paint(&format!("{}:", it.danger.as_str())),
-                &format!("[{}] {}", it.area.as_str(), sanitize(&it.message)),
+                &format!(
+                    "[{}] {} [{}]",
+                    it.area().as_str(),
+                    sanitize(&it.message),
+                    it.id
+                ),
             );
-            if let Some(fix) = &it.fix {
-                page.remark("fix:", &sanitize(fix));
+            if let Some(advice) = it.advice() {
+                page.remark("fix:", &sanitize(&advice));
             }
         }
     }

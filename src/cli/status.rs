@@ -9,6 +9,7 @@ use etcdha_workflow::cluster::diagnose::diagnose_outage;
 use etcdha_workflow::cluster::overview::Overview;
 use etcdha_workflow::cluster::status::{ClusterStatus, LiveMember, MemberRow, WARN_DAYS};
 use etcdha_workflow::control_plane::ControlPlaneStatus;
+use etcdha_workflow::findings::{Finding, FindingId, lines};
 use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot;
 use jiff::Timestamp;
@@ -62,8 +63,8 @@ impl Report for Overview {
             control_plane: self.control_plane.as_ref().map(json_control_plane),
             apiservers: self.apiservers.iter().map(json_apiserver).collect(),
             leases: self.leases.iter().map(json_lease).collect(),
-            problems: status.problems.clone(),
-            notes: status.notes.clone(),
+            problems: lines(&status.problems),
+            notes: lines(&status.notes),
             unlisted: status.unlisted.clone(),
             undeclared: status.undeclared.clone(),
             other_clusters: status.others.iter().map(json_other).collect(),
@@ -93,7 +94,7 @@ impl Report for Overview {
             page.blank();
         }
         for problem in &self.cluster.problems {
-            page.remark(&Style::Warn.paint("warning:"), problem);
+            page.remark(&Style::Warn.paint("warning:"), &problem.to_string());
         }
         if !self.cluster.notes.is_empty() {
             page.blank();
@@ -116,7 +117,7 @@ pub(super) fn print_control_plane(page: &mut Page, status: &ControlPlaneStatus) 
     page.line(format!("May any one master die?  {answer}"));
     for weakness in &status.weaknesses {
         page.remark("-", &weakness.message);
-        page.remark("fix:", &weakness.fix);
+        page.remark("fix:", &weakness.advice().unwrap_or_default());
     }
     for unchecked in &status.unchecked {
         page.remark("- not checked:", unchecked);
@@ -125,15 +126,15 @@ pub(super) fn print_control_plane(page: &mut Page, status: &ControlPlaneStatus) 
 
 pub(super) fn json_control_plane(status: &ControlPlaneStatus) -> v1::ControlPlane {
     let weaknesses = status.weaknesses.iter().map(|weakness| v1::Weakness {
-        id: weakness.id,
+        id: weakness.id.as_str(),
         message: weakness.message.clone(),
-        fix: weakness.fix.clone(),
+        fix: weakness.advice().unwrap_or_default(),
     });
     v1::ControlPlane {
         tolerates_master_failure: status.tolerates_master_failure(),
         weaknesses: weaknesses.collect(),
         unchecked: status.unchecked.clone(),
-        notes: status.notes.clone(),
+        notes: lines(&status.notes),
     }
 }
 
@@ -221,16 +222,14 @@ pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outc
 }
 
 /// The note about an unfinished run, if there is one.
-fn unfinished_note(run: &Run) -> Option<String> {
+fn unfinished_note(run: &Run) -> Option<Finding> {
     let unfinished = run.unfinished()?;
-    Some(if unfinished.is_running {
-        unfinished.to_string()
-    } else {
-        format!(
-            "{unfinished}. Other changes are refused; {}",
-            ways_out(run).join(", ")
-        )
-    })
+    if unfinished.is_running {
+        return Some(Finding::new(FindingId::RunInProgress, unfinished));
+    }
+    let ways_out = ways_out(run).join(", ");
+    let message = format!("{unfinished}. Other changes are refused; {ways_out}");
+    Some(Finding::new(FindingId::RunUnfinished, message))
 }
 
 fn report(

@@ -9,6 +9,7 @@ use etcdha_host::node;
 use etcdha_manifest::lint;
 use etcdha_model::{ClusterSpec, RefusalId};
 use etcdha_pki::check::Rule;
+use etcdha_workflow::findings::FindingId;
 use serde_json::Value;
 
 use crate::harness::check_document;
@@ -116,6 +117,11 @@ fn every_refusal_is_explained_once_and_no_other_is() {
     explained.sort_unstable();
     let ids: Vec<_> = RefusalId::ALL.iter().map(|id| id.as_str()).collect();
     assert_eq!(explained, ids);
+}
+
+#[test]
+fn the_findings_are_documented() {
+    check_document("docs/findings.md", &FindingId::document());
 }
 
 #[test]

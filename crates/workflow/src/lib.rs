@@ -11,6 +11,7 @@ pub mod config;
 pub mod control_plane;
 pub mod doctor;
 mod documents;
+pub mod findings;
 pub mod frontend;
 pub mod kubeadm;
 pub mod maintenance;

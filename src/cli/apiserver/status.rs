@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_workflow::apiserver::leases::LeaseRow;
 use etcdha_workflow::apiserver::status::{ApiserverRow, ApiserverStatus, observe};
+use etcdha_workflow::findings::lines;
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -55,7 +56,7 @@ impl Report for StatusReport {
             apiservers: status.apiservers.iter().map(json_apiserver).collect(),
             unused_members: &status.unused,
             leases: status.leases.iter().map(json_lease).collect(),
-            problems: &status.problems,
+            problems: lines(&status.problems),
         }
     }
 
@@ -84,7 +85,7 @@ impl Report for StatusReport {
             page.blank();
         }
         for problem in &status.problems {
-            page.remark(&Style::Warn.paint("warning:"), problem);
+            page.remark(&Style::Warn.paint("warning:"), &problem.to_string());
         }
     }
 }

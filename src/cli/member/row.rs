@@ -58,6 +58,7 @@ mod tests {
         let row = |url: &str| MemberRow {
             name: "m1".into(),
             declared_name: None,
+            host: None,
             id: MemberId(1),
             peer_urls: vec![url.into()],
             client_urls: vec![],

@@ -62,7 +62,7 @@ fn backups_are_examined(hosts: &Masters) -> Value {
         urgent.is_empty() && report["toleratesFailures"] == 1,
         "{report}"
     );
-    let advice = "snapshot schedule install --as systemd /var/backups/etcd";
+    let advice = "snapshot schedule install --as systemd /var/backups/etcd --keep-last 8";
     assert_has(&report.to_string(), advice);
     etcdha(hosts, 0, &format!("{advice} --yes"));
     capture(&mut hosts.etcdha(&[

@@ -16,6 +16,7 @@ use super::leases::{LeaseRow, allow_for_restarts, leases};
 use super::nodes::{ApiserverManifest, FoundManifest, control_plane, find_manifest, running_flags};
 use crate::Cluster;
 use crate::cluster::second_cluster::Stray;
+use crate::findings::{Danger, Finding, FindingId};
 use crate::node;
 use crate::node::files::operator_node;
 
@@ -34,8 +35,7 @@ pub struct ApiserverStatus {
     pub unused_are_leaving: bool,
     /// The leader election leases.
     pub leases: Vec<LeaseRow>,
-    /// What is wrong, one line each.
-    pub problems: Vec<String>,
+    pub problems: Vec<Finding>,
 }
 
 /// The status of one apiserver.
@@ -118,7 +118,10 @@ pub async fn observe(
         unused_are_leaving: false,
         apiservers,
         leases,
-        problems: view.err().into_iter().collect(),
+        problems: Vec::from_iter(
+            view.err()
+                .map(|why| Finding::new(FindingId::EtcdUnreachable, why)),
+        ),
     };
     // Without a readable manifest, it is unknown which members are used.
     if used.is_empty() {
@@ -265,55 +268,67 @@ fn unused(view: &ClusterView, used: &[ClientUrl]) -> Vec<String> {
         .collect()
 }
 
-/// The apiservers that send requests to a second cluster, one line each.
-pub fn second_cluster_users(apiservers: &[ApiserverRow], strays: &[Stray]) -> Vec<String> {
+/// Finds the apiservers that send requests to a second cluster.
+pub fn second_cluster_users(apiservers: &[ApiserverRow], strays: &[Stray]) -> Vec<Finding> {
     let line = |row: &ApiserverRow| {
         let servers = row.running.as_ref().or(row.on_disk.as_ref())?;
         let mut names = servers.label.split(' ');
         let stray = names.find(|name| strays.iter().any(|it| it.node.as_str() == *name))?;
-        Some(format!(
+        let message = format!(
             "the apiserver of {} uses the etcd on {stray}: it loses writes, and its reads are wrong",
             row.node
-        ))
+        );
+        Some(Finding::new(FindingId::ApiserverUsesSecondCluster, message))
     };
     apiservers.iter().filter_map(line).collect()
 }
 
-/// What is wrong with these apiservers and leases, one line each.
-pub fn problems(apiservers: &[ApiserverRow], leases: &[LeaseRow]) -> Vec<String> {
+/// Finds what is wrong with these apiservers and leases.
+pub fn problems(apiservers: &[ApiserverRow], leases: &[LeaseRow]) -> Vec<Finding> {
+    let danger_of_outage = if apiservers.iter().any(|row| row.ready.is_ok()) {
+        Danger::Warning
+    } else {
+        Danger::Critical
+    };
     let mut problems = Vec::new();
     for row in apiservers {
         let node = &row.node;
-        if let Some(manifest_problem) = &row.manifest_problem {
-            problems.push(format!("{node}: {manifest_problem}"));
+        if let Some(problem) = &row.manifest_problem {
+            let message = format!("{node}: {problem}");
+            problems.push(Finding::new(FindingId::ApiserverManifest, message));
         }
         if let Err(why) = &row.ready {
-            problems.push(format!("the apiserver of {node} is not ready: {why}"));
+            let message = format!("the apiserver of {node} is not ready: {why}");
+            let finding = Finding::new(FindingId::ApiserverDown, message);
+            problems.push(finding.with_danger(danger_of_outage));
         }
         if let (Some(disk), Some(running)) = (&row.on_disk, &row.running)
             && disk.urls != running.urls
         {
-            problems.push(format!(
+            let message = format!(
                 "the apiserver of {node} runs with {} although its manifest says {}",
                 running.label, disk.label
-            ));
+            );
+            problems.push(Finding::new(FindingId::ApiserverOutdated, message));
         }
     }
-    for row in leases {
-        match &row.found {
-            Ok(held) if held.is_abandoned && !held.is_recovering => problems.push(format!(
-                "there is no leader for {}: {} has not renewed its lease",
-                row.name,
-                if held.holder.is_empty() {
-                    "the holder"
-                } else {
-                    &held.host
-                }
-            )),
-            _ => {}
-        }
-    }
+    problems.extend(leases.iter().filter_map(lapsed_lease));
     problems
+}
+
+fn lapsed_lease(row: &LeaseRow) -> Option<Finding> {
+    let held = row.found.as_ref().ok()?;
+    if !held.is_abandoned || held.is_recovering {
+        return None;
+    }
+    let holder = if held.holder.is_empty() {
+        "the holder"
+    } else {
+        &held.host
+    };
+    let program = &row.name;
+    let message = format!("there is no leader for {program}: {holder} has not renewed its lease");
+    Some(Finding::new(FindingId::NoComponentLeader, message))
 }
 
 #[cfg(test)]
@@ -347,7 +362,7 @@ mod tests {
             cause: crate::cluster::second_cluster::Cause::StartedEmpty,
         };
         let found = second_cluster_users(&rows, &[stray]);
-        assert!(found.len() == 1 && found[0].contains("of m2 uses the etcd on m3"));
+        assert!(found.len() == 1 && found[0].message.contains("of m2 uses the etcd on m3"));
     }
 
     #[test]
@@ -365,10 +380,10 @@ mod tests {
             }
         };
         let mut rows = vec![row("m1", "m1 m2", Some("m1 m2")), row("m2", "m2", None)];
-        assert_eq!(problems(&rows, &[lease(3)]), Vec::<String>::new());
+        assert_eq!(problems(&rows, &[lease(3)]), []);
         rows[0].running = row("m1", "", Some("m1")).running;
         rows[1].ready = Err("/readyz?verbose answers 500".into());
-        insta::assert_snapshot!(problems(&rows, &[lease(60)]).join("\n"), @r"
+        insta::assert_snapshot!(crate::findings::lines(&problems(&rows, &[lease(60)])).join("\n"), @r"
         the apiserver of m1 runs with m1 although its manifest says m1 m2
         the apiserver of m2 is not ready: /readyz?verbose answers 500
         there is no leader for kube-scheduler: m1 has not renewed its lease

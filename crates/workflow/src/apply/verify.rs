@@ -10,6 +10,7 @@ use super::endpoint::shared_endpoint;
 use super::{observe, preflight};
 use crate::cluster::inspect::observe_status;
 use crate::control_plane::{self, ControlPlaneStatus};
+use crate::findings::{Finding, FindingId};
 use crate::run::Run;
 use crate::{Cluster, apiserver};
 
@@ -47,12 +48,20 @@ pub async fn verify(
             .members
             .iter()
             .filter(|it| it.unhealthy_reason.is_some());
-        let members = members.map(|it| format!("the etcd member of {} is down", it.label()));
-        let apiservers = rows.apiservers.iter().filter(|it| it.ready.is_err());
-        let apiservers = apiservers.map(|it| format!("the apiserver of {} is not ready", it.node));
-        let outages = members.chain(apiservers);
-        let outages = outages.map(|what| format!("{what}; etcdha status says what to do"));
-        status.problems.extend(outages);
+        let members = members.map(|row| {
+            let message = format!("the etcd member of {} is down", row.label());
+            Finding::new(FindingId::MemberDown, message)
+        });
+        let apiservers = rows.apiservers.iter().filter(|row| row.ready.is_err());
+        let apiservers = apiservers.map(|row| {
+            let message = format!("the apiserver of {} is not ready", row.node);
+            Finding::new(FindingId::ApiserverDown, message)
+        });
+        for outage in members.chain(apiservers) {
+            status
+                .problems
+                .push(outage.with_fix("etcdha status says what to do"));
+        }
         let is_settled = status.problems.is_empty() && !status.has_unanswered;
         if is_settled || begin.elapsed() > timeout {
             return Ok(Some(status));

@@ -7,6 +7,7 @@ use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, MemberSpec, Revision};
 use super::matching::is_listed_as;
 use super::second_cluster::Stray;
 use super::status::MemberRow;
+use crate::findings::{Finding, FindingId};
 
 /// The differences between the cluster file and the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -74,21 +75,23 @@ impl MemberDiff {
     }
 
     /// Returns notes rather than problems: a file is often ahead of its cluster, which is fine.
-    pub(crate) fn notes(&self) -> Vec<String> {
+    pub(crate) fn notes(&self) -> Vec<Finding> {
         let mut notes = Vec::new();
         if !self.unlisted.is_empty() {
             let names = self.unlisted.join(", ");
-            notes.push(format!(
-                "the cluster file names {names}, and the cluster does not list {0}; to add {0}: etcdha member add",
-                them(&self.unlisted)
-            ));
+            let them = them(&self.unlisted);
+            let message =
+                format!("the cluster file names {names}, and the cluster does not list {them}");
+            let finding = Finding::new(FindingId::MemberNotListed, message);
+            notes.push(finding.with_fix_if(format!("to add {them}"), "etcdha member add"));
         }
         if !self.undeclared.is_empty() {
             let names = self.undeclared.join(", ");
-            notes.push(format!(
-                "the cluster lists {names}, and the cluster file does not name {}: add {0} under members:",
-                them(&self.undeclared)
-            ));
+            let them = them(&self.undeclared);
+            let message =
+                format!("the cluster lists {names}, and the cluster file does not name {them}");
+            let finding = Finding::new(FindingId::MemberNotInFile, message);
+            notes.push(finding.with_fix(format!("add {them} under members:")));
         }
         notes
     }
@@ -103,22 +106,25 @@ fn them(names: &[String]) -> &'static str {
 
 impl OtherMembers {
     /// Returns the problems to report if several clusters respond.
-    pub(crate) fn problems(others: &[Self], own: &[MemberRow], strays: &[Stray]) -> Vec<String> {
+    pub(crate) fn problems(others: &[Self], own: &[MemberRow], strays: &[Stray]) -> Vec<Finding> {
         let is_stray = |name: &String| strays.iter().any(|it| it.node.as_str() == name);
         let (ours, unrelated): (Vec<_>, Vec<_>) = others
             .iter()
             .partition(|other| other.members.iter().any(is_stray));
         let split = ours.into_iter().map(|other| {
             let revision = other.revision.map(|it| format!(", revision {it}"));
-            format!(
+            let message = format!(
                 "stop the etcd on {} now: it serves a second cluster (id {}{}), and what is written \
                  there never reaches this one",
                 other.members.join(", "),
                 other.cluster_id,
                 revision.unwrap_or_default()
-            )
+            );
+            Finding::new(FindingId::SecondCluster, message)
         });
-        split.chain(Self::mixed(&unrelated, own)).collect()
+        let mixed = Self::mixed(&unrelated, own);
+        let mixed = mixed.map(|message| Finding::new(FindingId::TwoClusters, message));
+        split.chain(mixed).collect()
     }
 
     fn mixed(others: &[&Self], own: &[MemberRow]) -> Option<String> {

@@ -12,6 +12,7 @@ use tokio::task::JoinSet;
 
 use super::status::{ClusterStatus, cluster_status};
 use crate::Cluster;
+use crate::findings::{Finding, FindingId};
 use crate::member;
 use crate::member::kubernetes_view::KubernetesView;
 use crate::member::pending_removals::PendingRemovals;
@@ -62,10 +63,11 @@ pub async fn observe_status(
             let reachable = configs.iter().filter(|it| it.is_reachable);
             let drift = parallel_map(reachable.filter_map(|it| spec.member(&it.node)), |it| {
                 member::drift::notes(spec, it).unwrap_or_else(|error| {
-                    vec![format!(
+                    let message = format!(
                         "{} was not compared with the cluster file: {error}",
                         it.name
-                    )]
+                    );
+                    vec![Finding::new(FindingId::EtcdNotChecked, message)]
                 })
             });
             status.notes.extend(drift.concat());

@@ -6,6 +6,7 @@ pub mod diagnose;
 pub(crate) mod hosts;
 pub mod inspect;
 pub(crate) mod matching;
+mod member_problems;
 pub mod overview;
 pub mod recover;
 pub(crate) mod release_notes;

@@ -12,6 +12,7 @@ use crate::Cluster;
 use crate::apiserver::leases::LeaseRow;
 use crate::apiserver::status::{self, ApiserverRow};
 use crate::control_plane::{self, ControlPlaneStatus};
+use crate::findings::{Finding, FindingId};
 use crate::run::Run;
 
 /// The state of a control plane.
@@ -90,11 +91,33 @@ impl Overview {
                 .collect();
             (overview.leases, overview.control_plane) = (found.leases, Some(evaluated));
         }
+        overview.join_renewals();
         Ok(overview)
     }
 
+    /// kubeadm issues all certificates on one day. If those of Kubernetes are due as well as
+    /// etcd's, one command renews them all.
+    fn join_renewals(&mut self) {
+        let mut of_kubernetes = self.control_plane.iter().flat_map(|plane| &plane.problems);
+        let due = of_kubernetes.find(|finding| {
+            matches!(
+                finding.id,
+                FindingId::ApiserverCertificateExpires | FindingId::ApiserverCertificateExpired
+            )
+        });
+        let Some(due) = due else { return };
+        for finding in &mut self.cluster.problems {
+            if matches!(
+                finding.id,
+                FindingId::MemberCertificateExpires | FindingId::MemberCertificateExpired
+            ) {
+                finding.fix.clone_from(&due.fix);
+            }
+        }
+    }
+
     /// What is wrong besides etcd.
-    pub fn kubernetes_problems(&self) -> Vec<String> {
+    pub fn kubernetes_problems(&self) -> Vec<Finding> {
         let Some(control_plane) = &self.control_plane else {
             return Vec::new();
         };

@@ -7,6 +7,7 @@ use etcdha_model::{
 };
 
 use crate::Refusal;
+use crate::findings::{Finding, FindingId};
 
 /// The releases of the members that respond, lowest first.
 pub(crate) fn releases(view: &ClusterView) -> Vec<EtcdVersion> {
@@ -47,16 +48,15 @@ pub(crate) const END_DOWNGRADE: &str =
     "finish it with `etcdha downgrade --to VERSION`, or run `etcdctl downgrade cancel`";
 
 /// The problem for `status` while a downgrade is pending.
-pub(crate) fn downgrade_problem(view: &ClusterView) -> Option<String> {
+pub(crate) fn downgrade_problem(view: &ClusterView) -> Option<Finding> {
     let target = pending_downgrade(view)?;
-    Some(format!(
-        "a downgrade to etcd {target} is enabled: {END_DOWNGRADE}"
-    ))
+    let message = format!("a downgrade to etcd {target} is enabled");
+    Some(Finding::new(FindingId::DowngradePending, message).with_fix(END_DOWNGRADE))
 }
 
 /// The note for `status` when no member runs the cluster file's release, as after `kubeadm
 /// upgrade`.
-pub(crate) fn outdated_file(spec: &ClusterSpec, view: &ClusterView) -> Option<String> {
+pub(crate) fn outdated_file(spec: &ClusterSpec, view: &ClusterView) -> Option<Finding> {
     let (declared, running) = (&spec.etcd.version, releases(view));
     let newest = running.last().filter(|_| !running.contains(declared))?;
     let has_tag = EtcdVersion::from_image(&spec.etcd.image).is_some();
@@ -71,10 +71,9 @@ pub(crate) fn outdated_file(spec: &ClusterSpec, view: &ClusterView) -> Option<St
     } else {
         String::new()
     };
-    Some(format!(
-        "the cluster file says etcd {declared}, but members run {newest}: set etcd.version{image} \
-         to {newest} before you add a member{upgrade}"
-    ))
+    let message = format!("the cluster file says etcd {declared}, but members run {newest}");
+    let fix = format!("set etcd.version{image} to {newest} before you add a member{upgrade}");
+    Some(Finding::new(FindingId::ReleaseNotInFile, message).with_fix(fix))
 }
 
 /// Describes the known fault `id`, if a member runs a release that has it.
@@ -87,25 +86,24 @@ pub(crate) fn fault_of(view: &ClusterView, id: &str) -> Option<String> {
 
 /// Notes for `status`: known faults that can lose data in normal operation, and obstacles to the
 /// next upgrade.
-pub(crate) fn release_notes(view: &ClusterView) -> Vec<String> {
+pub(crate) fn release_notes(view: &ClusterView) -> Vec<Finding> {
     let mut notes = Vec::new();
     for release in releases(view) {
-        let too_new = release.too_new();
-        notes.extend(
-            too_new.map(|it| format!("{it}: it can be shown and backed up, but not changed")),
-        );
+        if let Some(too_new) = release.too_new() {
+            let message = format!("{too_new}: it can be shown and backed up, but not changed");
+            notes.push(Finding::new(FindingId::ReleaseTooNew, message));
+        }
         let faults = release.faults();
-        let faults = faults.filter(|fault| fault.scope == FaultScope::Data);
-        notes.extend(faults.map(|fault| {
-            format!(
-                "etcd {release} {}: upgrade it ({})",
-                fault.what, fault.source
-            )
-        }));
+        for fault in faults.filter(|fault| fault.scope == FaultScope::Data) {
+            let message = format!("etcd {release} {} ({})", fault.what, fault.source);
+            notes.push(Finding::new(FindingId::ReleaseLosesData, message).with_fix("upgrade it"));
+        }
     }
     // A single member was never promoted.
-    if view.voters().count() > 1 {
-        notes.extend(forgotten_promotions(&releases(view)));
+    if view.voters().count() > 1
+        && let Some(message) = forgotten_promotions(&releases(view))
+    {
+        notes.push(Finding::new(FindingId::PromotionsForgotten, message));
     }
     notes
 }
@@ -163,9 +161,9 @@ mod tests {
             &BTreeMap::new(),
             &PendingRemovals::default(),
         );
-        assert_eq!(status.problems, Vec::<String>::new());
+        assert_eq!(status.problems, []);
         assert!(
-            status.notes[0].starts_with("etcd 3.8.0 is newer"),
+            status.notes[0].message.starts_with("etcd 3.8.0 is newer"),
             "{status:?}"
         );
     }
@@ -181,12 +179,12 @@ mod tests {
                 &BTreeMap::new(),
                 &PendingRemovals::default(),
             );
-            status.notes.join("\n")
+            crate::findings::lines(&status.notes).join("\n")
         };
         assert_eq!(
             notes(["3.6.14"; 3]),
-            "the cluster file says etcd 3.5.30, but members run 3.6.14: set etcd.version to 3.6.14 \
-             before you add a member"
+            "the cluster file says etcd 3.5.30, but members run 3.6.14; fix: set etcd.version to \
+             3.6.14 before you add a member"
         );
         assert_eq!(notes(["3.5.30", "3.6.14", "3.6.14"]), "");
     }
@@ -198,6 +196,10 @@ mod tests {
         let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());
         assert_eq!(status.downgrade.as_deref(), Some("3.5.0"));
         assert_eq!(status.problems.len(), 1, "{status:?}");
-        assert!(status.problems[0].starts_with("a downgrade to etcd 3.5.0 is enabled"));
+        assert!(
+            status.problems[0]
+                .message
+                .starts_with("a downgrade to etcd 3.5.0 is enabled")
+        );
     }
 }

@@ -5,31 +5,24 @@ use std::time::Duration;
 
 use etcdha_clients::apiserver::NodeState;
 use etcdha_clients::etcd::{ClusterView, MemberView, Quorum, Rejection};
-use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, Revision, counted, shell_word};
+use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, Revision, shell_word};
 use jiff::Timestamp;
 
 use super::declared_members::{MemberDiff, OtherMembers};
 use super::diagnose::diagnose;
-use super::release_notes::{downgrade_problem, outdated_file, pending_downgrade, release_notes};
+use super::matching::is_listed_as;
+use super::member_problems;
+use super::release_notes::{outdated_file, pending_downgrade, release_notes};
 use super::second_cluster::{self, Stray};
 use crate::Cluster;
-use crate::member::health::{ensure_no_alarm, ensure_no_loopback_peer};
+use crate::findings::{Danger, Finding, FindingId};
+use crate::member::health::ensure_no_loopback_peer;
 use crate::member::pending_removals::PendingRemovals;
 use crate::member::remarks::Remark;
 
 /// Certificates that expire within this many days are a problem: a month is enough to notice, plan
 /// and renew.
 pub const WARN_DAYS: i64 = 30;
-
-/// How many entries a voter may lag behind the leader before that is reported. etcd keeps this many
-/// (5000), and sends a snapshot to a follower that is further behind.
-const LAG_WARNING: u64 = 5000;
-
-/// Defragmenting is recommended if less than this percentage of the database file is in use.
-const IN_USE_WARNING: u64 = 25;
-
-/// Database files smaller than this are not worth defragmenting, in bytes.
-const SMALL_DB: u64 = 100 * 1024 * 1024;
 
 /// A summary of the cluster's state.
 #[derive(Clone, Debug, PartialEq)]
@@ -47,10 +40,10 @@ pub struct ClusterStatus {
     pub tolerates: usize,
     /// Every member.
     pub members: Vec<MemberRow>,
-    /// The problems, one line each; empty if the cluster is healthy.
-    pub problems: Vec<String>,
-    /// Information that is not a problem, one line each.
-    pub notes: Vec<String>,
+    /// What makes the cluster unhealthy.
+    pub problems: Vec<Finding>,
+    /// What is worth knowing, and leaves it healthy.
+    pub notes: Vec<Finding>,
     /// Members of the cluster file that are listed neither in this cluster nor in another.
     pub unlisted: Vec<String>,
     /// Listed members that the cluster file does not name.
@@ -79,18 +72,20 @@ impl ClusterStatus {
             let row = spec.member(&diagnosis.node).and_then(row_of);
             row.and_then(MemberRow::rejection).is_none() || diagnosis.may_explain_rejection()
         });
-        self.problems.extend(found.iter().map(|it| match &it.fix {
-            Some(fix) => format!("{it}; fix: {fix}"),
-            None => it.to_string(),
-        }));
+        let danger = if has_quorum {
+            Danger::Warning
+        } else {
+            Danger::Critical
+        };
+        self.problems
+            .extend(found.iter().map(|diagnosis| diagnosis.finding(danger)));
     }
 
-    /// True if the cluster accepts no writes, or clients may be writing to another one.
-    pub fn is_critical(&self) -> bool {
-        let serves = self.voters().any(|row| {
+    /// Returns true if a voter serves, if only to clients that have a user.
+    pub(super) fn has_serving_voter(&self) -> bool {
+        self.voters().any(|row| {
             row.unhealthy_reason.is_none() || row.rejection().is_some_and(Rejection::is_about_user)
-        });
-        !serves || !self.others.is_empty()
+        })
     }
 
     fn voters(&self) -> impl Iterator<Item = &MemberRow> {
@@ -114,7 +109,7 @@ impl ClusterStatus {
         if !self.strays.is_empty() {
             return second_cluster::advice(&self.strays, has_quorum);
         }
-        let name = shell_word(&down.first()?.name);
+        let name = shell_word(down.first()?.name_in_commands());
         Some(match (has_quorum, down.len()) {
             (true, 1) => format!("If {name} does not come back: etcdha member replace {name}"),
             (true, _) => format!("If {name} does not come back: etcdha member remove {name}"),
@@ -135,6 +130,8 @@ pub struct MemberRow {
     pub name: String,
     /// The name that the cluster file gives it.
     pub declared_name: Option<String>,
+    /// Its node in the cluster file.
+    pub host: Option<NodeName>,
     pub id: MemberId,
     pub peer_urls: Vec<String>,
     pub client_urls: Vec<String>,
@@ -161,6 +158,11 @@ impl MemberRow {
     /// Returns why its health is unknown, if it runs and does not serve this client.
     pub fn rejection(&self) -> Option<Rejection> {
         Rejection::in_message(self.unhealthy_reason.as_deref()?)
+    }
+
+    /// Returns the name by which etcdha's commands know it, which is its node's if it has one.
+    pub(super) fn name_in_commands(&self) -> &str {
+        self.host.as_ref().map_or(&self.name, NodeName::as_str)
     }
 
     /// Its name in tables. A member that has not started has only an id in etcd.
@@ -235,7 +237,10 @@ pub(crate) fn cluster_status(
                 .filter(|alarm| alarm.member == member.info.id);
             let alarms = alarms.map(|alarm| alarm.kind.clone()).collect();
             let days = certificate_days.get(&member.info.id).copied();
-            row(member, leader_id, leader_index, alarms, days)
+            MemberRow {
+                host: spec.and_then(|spec| host_of(spec, member)),
+                ..row(member, leader_id, leader_index, alarms, days)
+            }
         })
         .collect();
     let mut versions: Vec<_> = members
@@ -271,16 +276,22 @@ pub(crate) fn cluster_status(
     status
         .notes
         .extend(view.members.iter().filter_map(seen_elsewhere));
-    status.problems = problems(view, &status);
+    status.problems = member_problems::of_cluster(view, &status);
     let loopback = spec.and_then(|spec| ensure_no_loopback_peer(spec, view).err());
-    status
-        .problems
-        .extend(loopback.map(|it| format!("{}; fix: {}", it.what, it.fix)));
+    status.problems.extend(loopback.map(|refusal| {
+        Finding::new(FindingId::PeerUrlLoopback, refusal.what).with_fix(refusal.fix)
+    }));
     status
 }
 
+fn host_of(spec: &ClusterSpec, listed: &MemberView) -> Option<NodeName> {
+    let mut members = spec.etcd_members();
+    let member = members.find(|member| is_listed_as(spec, member, listed))?;
+    Some(member.name.clone())
+}
+
 /// Returns a note for a member that responds, but not at its advertised client URL.
-fn seen_elsewhere(member: &MemberView) -> Option<String> {
+fn seen_elsewhere(member: &MemberView) -> Option<Finding> {
     let (name, seen_at) = (member.info.display_name(), member.seen_at.as_ref()?);
     let own: Vec<_> = member
         .info
@@ -289,9 +300,8 @@ fn seen_elsewhere(member: &MemberView) -> Option<String> {
         .map(ToString::to_string)
         .collect();
     let own = own.join(", ");
-    Some(format!(
-        "{name} answers at {seen_at}, but from here not at its own URL {own}"
-    ))
+    let message = format!("{name} answers at {seen_at}, but from here not at its own URL {own}");
+    Some(Finding::new(FindingId::MemberSeenElsewhere, message))
 }
 
 fn row(
@@ -321,6 +331,7 @@ fn row(
     MemberRow {
         name: info.display_name(),
         declared_name: None,
+        host: None,
         id: info.id,
         peer_urls: info.peer_urls.iter().map(ToString::to_string).collect(),
         client_urls: info.client_urls.iter().map(ToString::to_string).collect(),
@@ -342,121 +353,12 @@ fn row(
     }
 }
 
-fn problems(view: &ClusterView, status: &ClusterStatus) -> Vec<String> {
-    let mut problems = Vec::new();
-    problems.extend(OtherMembers::problems(
-        &status.others,
-        &status.members,
-        &status.strays,
-    ));
-    let mut rejections = view.voters().filter_map(MemberView::rejection);
-    if let Some(denial) = rejections.find(|rejection| rejection.is_about_user()) {
-        problems.push(format!("{}; fix: {}", denial.cause(), denial.fix()));
-    }
-    if !view.has_quorum {
-        problems.push("no quorum: the cluster accepts no writes".to_owned());
-    }
-    // Only a member's status names the leader.
-    let is_leader_unknown = view.has_quorum && view.revision().is_none();
-    if view.leader().is_none() && !is_leader_unknown {
-        problems.push("no leader".to_owned());
-    }
-    for row in &status.members {
-        problems.extend(member_problems(row, !view.alarms.is_empty()));
-    }
-    problems.extend(
-        ensure_no_alarm(view)
-            .err()
-            .map(|it| format!("the alarm stops all writes; fix: {}", it.fix)),
-    );
-    if status.versions.len() > 1 {
-        problems.push(format!(
-            "members run different releases: {}",
-            status.versions.join(", ")
-        ));
-    }
-    problems.extend(downgrade_problem(view));
-    let voters = view.quorum().voters;
-    if voters.is_multiple_of(2) {
-        problems.push(format!(
-            "{voters} voting members tolerate no more failures than {} would",
-            voters - 1
-        ));
-    }
-    problems
-}
-
-fn member_problems(row: &MemberRow, lists_alarms: bool) -> Vec<String> {
-    let mut problems = Vec::new();
-    let name = &row.name;
-    if let Some(why) = row
-        .unhealthy_reason
-        .as_ref()
-        .filter(|_| !(row.has_only_alarms && lists_alarms))
-    {
-        problems.push(match row.rejection() {
-            None => format!("{name} is not healthy: {why}"),
-            Some(rejection) if rejection.is_about_user() => {
-                format!("{name} runs, but can't be asked: {why}")
-            }
-            Some(rejection) => {
-                let fix = rejection.fix();
-                format!("{name} runs, but can't be asked: {why}; fix: {fix}")
-            }
-        });
-    }
-    if row.role == MemberRole::Learner {
-        let advice = match row.unhealthy_reason {
-            None => "if no run is adding it: etcdha member promote",
-            Some(_) => "if it does not start: etcdha member remove",
-        };
-        problems.push(format!(
-            "{name} is a learner: it does not vote yet; {advice} {name}"
-        ));
-    }
-    problems.extend(
-        row.alarms
-            .iter()
-            .map(|alarm| format!("{name} has raised {alarm}")),
-    );
-    match row.certificate_days {
-        Some(days) if days < 0 => {
-            problems.push(format!(
-                "the certificate of {name} expired {} ago",
-                counted(-days, "day")
-            ));
-        }
-        Some(days) if days < WARN_DAYS => {
-            let days = counted(days, "day");
-            problems.push(format!(
-                "the certificate of {name} expires in {days}: etcdha certs renew"
-            ));
-        }
-        _ => {}
-    }
-    let Some(live) = &row.live else {
-        return problems;
-    };
-    if live.lag > LAG_WARNING && row.role != MemberRole::Learner {
-        problems.push(format!(
-            "{name} is {} raft entries behind the leader",
-            live.lag
-        ));
-    }
-    if live.db_size > SMALL_DB && live.db_in_use * 100 < live.db_size * IN_USE_WARNING {
-        let percent = live.db_in_use * 100 / live.db_size;
-        problems.push(format!(
-            "{name} uses {percent} % of its database file: etcdha defrag"
-        ));
-    }
-    problems
-}
-
 #[cfg(test)]
 mod tests {
     use etcdha_clients::etcd::{Alarm, MemberInfo, MemberStatus, OtherCluster};
 
     use super::*;
+    use crate::findings::lines;
 
     fn member(id: u64, applied_index: u64) -> MemberView {
         let info = MemberInfo {
@@ -504,7 +406,7 @@ mod tests {
             .iter()
             .map(|(id, days)| (MemberId(*id), *days))
             .collect();
-        cluster_status(None, view, &days, &PendingRemovals::default()).problems
+        lines(&cluster_status(None, view, &days, &PendingRemovals::default()).problems)
     }
 
     #[test]
@@ -534,9 +436,13 @@ mod tests {
         }
         let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());
         assert_eq!(status.problems.len(), 1, "{:?}", status.problems);
-        assert!(status.problems[0].contains("fix: set ETCDHA_USER"));
+        assert!(
+            status.problems[0]
+                .to_string()
+                .contains("fix: set ETCDHA_USER")
+        );
         assert_eq!(status.tolerates, 1);
-        assert!(!status.is_critical());
+        assert_eq!(status.problems[0].danger, Danger::Warning);
         assert_eq!(status.advice(), None);
     }
 
@@ -551,13 +457,17 @@ mod tests {
             member.status = Err("received fatal alert: UnknownCA".into());
         }
         let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());
-        assert!(status.problems[0].starts_with("m2 runs, but can't be asked"));
+        assert!(
+            status.problems[0]
+                .message
+                .starts_with("m2 runs, but can't be asked")
+        );
         assert_eq!(status.advice(), None);
     }
 
     #[test]
     fn forgotten_promotions_matter_where_somebody_was_promoted() {
-        let notes = |members| release_notes(&view(members)).join(" ");
+        let notes = |members| lines(&release_notes(&view(members))).join(" ");
         let two = notes(vec![member(1, 10_000), member(2, 10_000)]);
         assert!(two.contains("does not record promotions"), "{two}");
         assert_eq!(notes(vec![member(1, 10_000)]), "");
@@ -579,10 +489,10 @@ mod tests {
             found,
             [
                 "m1 has raised NOSPACE",
-                "the certificate of m1 expires in 12 days: etcdha certs renew",
+                "the certificate of m1 expires in 12 days; fix: etcdha certs renew",
                 "m2 is not healthy: connect to https://10.0.0.2:2379: connection refused",
                 "m3 is a learner: it does not vote yet; if no run is adding it: etcdha member promote m3",
-                "the certificate of m4 expired 3 days ago",
+                "the certificate of m4 expired 3 days ago; fix: etcdha certs renew",
                 "m4 is 9990 raft entries behind the leader",
                 "the alarm stops all writes; fix: etcdha defrag --nospace",
             ]
@@ -612,8 +522,12 @@ mod tests {
         assert_eq!(status.unlisted, ["m2", "x1"]);
         assert_eq!(status.undeclared, ["m3", "m4"]);
         // A file may be ahead of its cluster.
-        assert_eq!(status.problems, Vec::<String>::new());
-        assert!(status.notes[0].starts_with("the cluster file names m2, x1"));
+        assert_eq!(status.problems, []);
+        assert!(
+            status.notes[0]
+                .message
+                .starts_with("the cluster file names m2, x1")
+        );
 
         view.others.push(OtherCluster {
             cluster_id: ClusterId(0xab),
@@ -629,7 +543,7 @@ mod tests {
         );
         assert_eq!(status.unlisted, ["m2"]);
         assert_eq!(
-            status.problems,
+            lines(&status.problems),
             [
                 "2 clusters answer: m1, m3, m4 in this one, x1 in cluster ab; nothing is changed \
                  until all endpoints belong to one cluster"
@@ -638,10 +552,43 @@ mod tests {
     }
 
     #[test]
+    fn advice_names_the_node_if_etcd_calls_its_member_otherwise() {
+        let file = FILE.replace("name: m2,", "name: node2, etcdName: m2,");
+        let spec = ClusterSpec::parse(&file).unwrap().spec;
+        let mut dead = member(2, 0);
+        dead.status = Err("connection refused".into());
+        let view = view(vec![member(1, 10_000), dead, member(3, 10_000)]);
+        let removals = PendingRemovals::default();
+        let status = cluster_status(Some(&spec), &view, &BTreeMap::new(), &removals);
+        assert!(status.advice().unwrap().ends_with("member replace node2"));
+    }
+
+    #[test]
+    fn an_alarm_does_not_make_other_problems_critical() {
+        let mut view = view(vec![member(1, 10_000), member(2, 10_000)]);
+        for member in &mut view.members {
+            member.status.as_mut().unwrap().errors = vec!["memberID:1 alarm:NOSPACE".into()];
+        }
+        view.alarms.push(Alarm {
+            member: MemberId(1),
+            kind: "NOSPACE".into(),
+        });
+        let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());
+        let problems = status.problems.iter();
+        let dangers: Vec<_> = problems.map(|found| (found.id, found.danger)).collect();
+        let expected = [
+            (FindingId::MemberAlarm, Danger::Critical),
+            (FindingId::Alarm, Danger::Critical),
+            (FindingId::EvenVoters, Danger::Warning),
+        ];
+        assert_eq!(dangers, expected);
+    }
+
+    #[test]
     fn known_faults_of_a_release_are_notes() {
         let mut view = view(vec![member(1, 10_000), member(2, 9_990), member(3, 10_000)]);
         let notes = |view: &ClusterView| {
-            cluster_status(None, view, &BTreeMap::new(), &PendingRemovals::default()).notes
+            lines(&cluster_status(None, view, &BTreeMap::new(), &PendingRemovals::default()).notes)
         };
         let found = notes(&view);
         assert_eq!(found.len(), 1, "{found:?}");

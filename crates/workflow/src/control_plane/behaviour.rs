@@ -10,6 +10,7 @@ use etcdha_model::{NodeName, counted};
 
 use super::evaluate::{ControlPlaneStatus, some_of};
 use super::facts::{ApiserverProbes, Behaviour, ControlPlaneFacts, ELECTED, Master, NodeFacts};
+use crate::findings::{Finding, FindingId};
 
 /// Newer patch releases of kubeadm issue a client certificate that needs this binding, and `kubeadm
 /// join` does not create it (kubernetes/kubeadm issue 3310).
@@ -54,7 +55,7 @@ fn connections(facts: &ControlPlaneFacts, status: &mut ControlPlaneStatus) {
         };
         let nodes = some_of(failures.iter().map(|(node, _)| node.name.as_str()));
         status.add_weakness(
-            "apiserver-unreachable",
+            FindingId::ApiserverUnreachable,
             format!(
                 "the apiserver of {} can't be reached from {nodes}: {why}",
                 master.name
@@ -87,7 +88,7 @@ fn components(facts: &ControlPlaneFacts, status: &mut ControlPlaneStatus) {
             _ if !facts.masters.iter().all(is_read) => {}
             [] => status.unchecked.push(format!("{name}: no master has it")),
             [(only, _)] => status.add_weakness(
-                "single-component",
+                FindingId::SingleComponent,
                 format!("only {} has {name}", only.name),
                 "on the other masters: kubeadm upgrade node phase control-plane",
             ),
@@ -110,7 +111,7 @@ fn instance(
     match health {
         ComponentHealth::Healthy => {}
         ComponentHealth::WithoutElection => status.add_weakness(
-            "leader-election",
+            FindingId::LeaderElection,
             format!("{name} on {node} uses no leader election, so it works beside the leader"),
             format!(
                 "on {node}, set --leader-elect=true in {manifest}, or leaderElection.leaderElect \
@@ -118,7 +119,7 @@ fn instance(
             ),
         ),
         ComponentHealth::Unhealthy(why) => status.add_weakness(
-            "component-unhealthy",
+            FindingId::ComponentUnhealthy,
             format!("{name} on {node} can't take over: {why}"),
             format!(
                 "on {node}, read its log in /var/log/pods/kube-system_{name}-*, and correct \
@@ -135,7 +136,7 @@ fn secrets(behaviour: &Behaviour, status: &mut ControlPlaneStatus) {
         match &probes.secrets {
             ProbeResult::Passed => {}
             ProbeResult::Failed(why) => status.add_weakness(
-                "apiserver-secrets",
+                FindingId::ApiserverSecrets,
                 format!("the apiserver of {master} can't read Secrets: {why}"),
                 format!(
                     "put every key into the file of --encryption-provider-config on {master}, and \
@@ -221,7 +222,7 @@ fn kubelet_failures(
     let message = format!(
         "the apiserver of {master} can't use the kubelet of {nodes}, so logs and exec fail: {why}"
     );
-    status.add_weakness("apiserver-kubelet", message, fix);
+    status.add_weakness(FindingId::ApiserverKubelet, message, fix);
 }
 
 fn service(masters: &[Master], behaviour: &Behaviour, status: &mut ControlPlaneStatus) {
@@ -245,7 +246,7 @@ fn service(masters: &[Master], behaviour: &Behaviour, status: &mut ControlPlaneS
                  master's own address"
             )),
             None => status.add_weakness(
-                "apiserver-service",
+                FindingId::ApiserverService,
                 format!(
                     "the Service kubernetes, by which pods reach the API, does not lead to {name}"
                 ),
@@ -275,7 +276,7 @@ fn kube_proxies(behaviour: &Behaviour, status: &mut ControlPlaneStatus) {
     if let Some((_, why)) = failed.first() {
         let nodes = some_of(failed.iter().map(|(node, _)| *node));
         status.add_weakness(
-            "kube-proxy",
+            FindingId::KubeProxy,
             format!("kube-proxy has not synced on {nodes}: {why}"),
             "correct what it logs (kubectl -n kube-system logs -l k8s-app=kube-proxy --prefix), \
              such as a NO_PROXY without the endpoint, then: kubectl -n kube-system rollout restart \
@@ -284,7 +285,7 @@ fn kube_proxies(behaviour: &Behaviour, status: &mut ControlPlaneStatus) {
     }
     if behaviour.missing_proxies > 0 {
         status.add_weakness(
-            "kube-proxy",
+            FindingId::KubeProxy,
             format!(
                 "kube-proxy has no pod on {}",
                 counted(behaviour.missing_proxies, "Node")
@@ -309,7 +310,9 @@ fn dns(masters: &[Master], behaviour: &Behaviour, status: &mut ControlPlaneStatu
     };
     if dns.deployment.is_none() && dns.pods.iter().all(|pod| pod.is_terminating) {
         let note = "the cluster runs no CoreDNS, with or without a master";
-        status.notes.push(note.to_owned());
+        status
+            .notes
+            .push(Finding::new(FindingId::NoClusterDns, note));
     } else if dns.serving_nodes().is_empty() {
         let line = "whether cluster DNS outlives a master: none of its pods is ready; they need a \
                     network plugin";
@@ -319,7 +322,7 @@ fn dns(masters: &[Master], behaviour: &Behaviour, status: &mut ControlPlaneStatu
         .and_then(|node| master_of(masters, behaviour, node))
     {
         status.add_weakness(
-            "cluster-dns",
+            FindingId::ClusterDns,
             format!("all ready pods of cluster DNS are on {master}"),
             "etcdha apply; if they stay there, no other node can run one: kubectl -n kube-system \
              describe pods -l k8s-app=kube-dns",
@@ -332,12 +335,12 @@ fn pod_nodes(masters: &[Master], behaviour: &Behaviour, status: &mut ControlPlan
         Some([]) => {
             let note = "no node takes ordinary pods, with or without a master: each is tainted, \
                         cordoned or not ready";
-            status.notes.push(note.to_owned());
+            status.notes.push(Finding::new(FindingId::NoPodNode, note));
         }
         Some([only]) => {
             if let Some(master) = master_of(masters, behaviour, only) {
                 status.add_weakness(
-                    "single-pod-node",
+                    FindingId::SinglePodNode,
                     format!("only {master} takes ordinary pods; the other nodes are tainted, cordoned or not ready"),
                     "add a worker, or let another node take pods: kubectl uncordon NODE; kubectl \
                      taint node NODE node-role.kubernetes.io/control-plane-",

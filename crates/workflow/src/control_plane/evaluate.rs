@@ -8,6 +8,7 @@ use super::facts::{ConfigMap, ControlPlaneFacts, KUBELET_CONF, Master};
 use super::route::Route;
 use super::{behaviour, endpoint_owner};
 use crate::cluster::status::{ClusterStatus, MemberRole, WARN_DAYS};
+use crate::findings::{Danger, Finding, FindingId};
 
 /// The most names that a message lists.
 const MAX_NAMES: usize = 8;
@@ -18,26 +19,15 @@ pub struct ControlPlaneStatus {
     /// The nodes that have an apiserver.
     pub masters: Vec<NodeName>,
     /// What fails when one of them dies.
-    pub weaknesses: Vec<Weakness>,
+    pub weaknesses: Vec<Finding>,
     /// What could not be checked, one line each.
     pub unchecked: Vec<String>,
-    /// What makes the cluster unhealthy, one line each.
-    pub problems: Vec<String>,
-    /// Other information, one line each.
-    pub notes: Vec<String>,
+    /// What makes the cluster unhealthy.
+    pub problems: Vec<Finding>,
+    /// What is worth knowing, and leaves it healthy.
+    pub notes: Vec<Finding>,
     /// True if a probe had no result, so that asking again may give another answer.
     pub(crate) has_unanswered: bool,
-}
-
-/// Something that fails when a single master dies.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Weakness {
-    /// A stable id.
-    pub id: &'static str,
-    /// What was found.
-    pub message: String,
-    /// What to do.
-    pub fix: String,
 }
 
 impl ControlPlaneStatus {
@@ -47,14 +37,9 @@ impl ControlPlaneStatus {
         (!is_sound || self.unchecked.is_empty()).then_some(is_sound)
     }
 
-    pub(super) fn add_weakness(
-        &mut self,
-        id: &'static str,
-        message: String,
-        fix: impl Into<String>,
-    ) {
-        let fix = fix.into();
-        self.weaknesses.push(Weakness { id, message, fix });
+    pub(super) fn add_weakness(&mut self, id: FindingId, message: String, fix: impl Into<String>) {
+        self.weaknesses
+            .push(Finding::new(id, message).with_fix(fix));
     }
 
     /// Records a probe that had no result.
@@ -98,7 +83,7 @@ pub fn evaluate(
     if let [only] = facts.masters.as_slice() {
         let message = format!("{} runs the only apiserver", only.name);
         evaluation.add(
-            "single-apiserver",
+            FindingId::SingleApiserver,
             message,
             match spec.topology {
                 Topology::Stacked => "add masters to the cluster file, then: etcdha apply",
@@ -117,7 +102,7 @@ pub fn evaluate(
 }
 
 impl Evaluation<'_> {
-    fn add(&mut self, id: &'static str, message: String, fix: impl Into<String>) {
+    fn add(&mut self, id: FindingId, message: String, fix: impl Into<String>) {
         self.status.add_weakness(id, message, fix);
     }
 
@@ -129,30 +114,45 @@ impl Evaluation<'_> {
             .iter()
             .map(|it| it.name.clone())
             .collect();
-        let unready = self.facts.unready_workers.iter();
-        let unready = unready.map(|name| format!("the Node of {name} is NotReady"));
-        status.notes.extend(unready);
+        for name in &self.facts.unready_workers {
+            let message = format!("the Node of {name} is NotReady");
+            status
+                .notes
+                .push(Finding::new(FindingId::WorkerNotReady, message));
+        }
         // A cluster may depend on one master by choice. With such an endpoint it is meant not to.
         let is_weak = status.masters.len() > 1 && !status.weaknesses.is_empty();
         if let Some(endpoint) = self.endpoint.filter(|_| is_weak) {
-            status.problems.push(format!(
+            let message = format!(
                 "the control plane has the endpoint {endpoint}, but does not outlive every master"
-            ));
+            );
+            status
+                .problems
+                .push(Finding::new(FindingId::EndpointNotRedundant, message));
+            for weakness in &mut status.weaknesses {
+                weakness.danger = Danger::Warning;
+            }
         }
         self.status
     }
 
     fn expiry(&mut self) {
         for master in &self.facts.masters {
-            let when = match master.certificate.as_ref().map(|it| it.days_left) {
-                Some(days @ ..0) => format!("expired {} ago", counted(-days, "day")),
-                Some(days @ ..WARN_DAYS) => format!("expires in {}", counted(days, "day")),
+            let days_left = master.certificate.as_ref().map(|served| served.days_left);
+            let (id, when) = match days_left {
+                Some(days @ ..0) => (
+                    FindingId::ApiserverCertificateExpired,
+                    format!("expired {} ago", counted(-days, "day")),
+                ),
+                Some(days @ ..WARN_DAYS) => (
+                    FindingId::ApiserverCertificateExpires,
+                    format!("expires in {}", counted(days, "day")),
+                ),
                 _ => continue,
             };
-            self.status.problems.push(format!(
-                "the apiserver's certificate on {} {when}: etcdha certs renew --all",
-                master.name
-            ));
+            let message = format!("the apiserver's certificate on {} {when}", master.name);
+            let finding = Finding::new(id, message).with_fix("etcdha certs renew --all");
+            self.status.problems.push(finding);
         }
     }
 
@@ -177,7 +177,7 @@ impl Evaluation<'_> {
             } else {
                 "etcdha cluster grow --to 3"
             };
-            self.add("etcd-quorum", message, fix);
+            self.add(FindingId::EtcdQuorum, message, fix);
         }
     }
 
@@ -193,15 +193,19 @@ impl Evaluation<'_> {
             };
             if others().next().is_none() {
                 let message = format!("only the apiserver of {name} is ready");
-                self.add("single-apiserver", message, "repair the others");
+                self.add(FindingId::SingleApiserver, message, "repair the others");
             } else if !others().any(is_independent) {
                 let message = format!("the other apiservers use only the etcd on {name}");
-                self.add("apiserver-etcd", message, "etcdha apiserver repoint");
+                self.add(
+                    FindingId::ApiserverEtcd,
+                    message,
+                    "etcdha apiserver repoint",
+                );
             }
         }
         if masters.iter().all(|master| !master.is_ready) {
             let message = "no apiserver is ready".to_owned();
-            self.add("single-apiserver", message, "repair them");
+            self.add(FindingId::SingleApiserver, message, "repair them");
         }
     }
 
@@ -252,11 +256,15 @@ impl Evaluation<'_> {
                     "set apiserver.controlPlaneEndpoint and frontend.vip in the cluster file"
                 }
             };
-            self.add("no-endpoint", message, fix);
+            self.add(FindingId::NoEndpoint, message, fix);
         }
         if lacks_endpoint {
             let message = "the ConfigMap kubeadm-config has no endpoint, so no master can join";
-            self.add("config-map", message.to_owned(), "etcdha kubeadm update");
+            self.add(
+                FindingId::ConfigMap,
+                message.to_owned(),
+                "etcdha kubeadm update",
+            );
         }
         for ((client, server, route), nodes) in groups {
             self.report(client, server, &route, &some_of(nodes));
@@ -278,15 +286,19 @@ impl Evaluation<'_> {
                 };
                 let message = format!("the front end on {nodes} can use {to}");
                 let fix = "etcdha frontend install; if that does not help: etcdha frontend check";
-                self.add("front-end", message, fix);
+                self.add(FindingId::FrontEnd, message, fix);
             }
             (Route::Broken(why), _) => {
                 let message = format!("the front end on {nodes} does not work: {why}");
-                self.add("front-end", message, "etcdha frontend check");
+                self.add(FindingId::FrontEnd, message, "etcdha frontend check");
             }
             (Route::Unresolved, _) => {
                 let message = format!("{} does not resolve on {nodes}", server.host);
-                self.add("endpoint-unresolved", message, "etcdha frontend install");
+                self.add(
+                    FindingId::EndpointUnresolved,
+                    message,
+                    "etcdha frontend install",
+                );
             }
             (Route::Unmanaged, _) => self.status.unchecked.push(format!(
                 "whether {server} outlives a master: on {nodes} it is not etcdha's front end"
@@ -311,7 +323,7 @@ impl Evaluation<'_> {
                     _ => format!("{set}, and restart the pod that uses it"),
                 };
                 (
-                    "kubeconfig",
+                    FindingId::Kubeconfig,
                     format!("/etc/kubernetes/{file} on {nodes}"),
                     fix,
                 )
@@ -322,10 +334,14 @@ impl Evaluation<'_> {
                     ConfigMap::ClusterInfo => set,
                     ConfigMap::KubeProxy => format!("{set}, and restart kube-proxy"),
                 };
-                ("config-map", format!("the ConfigMap {}", map.name()), fix)
+                (
+                    FindingId::ConfigMap,
+                    format!("the ConfigMap {}", map.name()),
+                    fix,
+                )
             }
             Client::KubeProxy => (
-                "kube-proxy",
+                FindingId::KubeProxy,
                 format!("the server that the running kube-proxy on {nodes} uses"),
                 "kubectl -n kube-system rollout restart daemonset kube-proxy".to_owned(),
             ),
@@ -356,7 +372,7 @@ impl Evaluation<'_> {
                     some_of(names)
                 );
                 let fix = "etcdha kubeadm update, then issue it again: kubeadm init phase certs apiserver";
-                self.add("apiserver-certificate", message, fix);
+                self.add(FindingId::ApiserverCertificate, message, fix);
             }
         }
         for master in masters.iter().filter(|it| it.is_ready) {

@@ -18,7 +18,7 @@ pub(crate) use dependents::pinned_workloads;
 use etcdha_clients::apiserver::ListedNode;
 use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
 pub(crate) use evaluate::some_of;
-pub use evaluate::{ControlPlaneStatus, Weakness, evaluate};
+pub use evaluate::{ControlPlaneStatus, evaluate};
 pub use facts::ControlPlaneFacts;
 pub(crate) use facts::{ConfigMap, ELECTED};
 pub(crate) use observe::named_server;

@@ -303,7 +303,9 @@ fn apiservers_that_all_reach_no_kubelet_are_all_at_fault() {
     });
     assert_eq!(status.weaknesses.len(), 3, "{status:?}");
     assert!(
-        status.weaknesses[0].fix.contains("clusterrolebinding"),
+        status.weaknesses[0]
+            .to_string()
+            .contains("clusterrolebinding"),
         "{status:?}"
     );
 }
@@ -407,8 +409,16 @@ fn a_single_master_is_healthy_until_its_certificate_runs_out() {
         ["single-apiserver: m1 runs the only apiserver"]
     );
     assert!(single(30).problems.is_empty());
-    assert!(single(29).problems[0].contains("on m1 expires in 29 days"));
-    assert!(single(-1).problems[0].contains("on m1 expired 1 day ago"));
+    assert!(
+        single(29).problems[0]
+            .message
+            .contains("on m1 expires in 29 days")
+    );
+    assert!(
+        single(-1).problems[0]
+            .message
+            .contains("on m1 expired 1 day ago")
+    );
 }
 
 #[test]

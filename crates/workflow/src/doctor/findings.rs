@@ -1,24 +1,23 @@
-//! Ranks the results of the checks. Pure.
+//! Turns the results of the checks into findings. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
-use std::fmt::Display;
+use std::path::Path;
 
 use etcdha_host::node::check::Rule as NodeRule;
-use etcdha_model::{
-    EtcdVersion, NodeName, Severity, bytes, counted, shell_word, without_private_keys,
-};
+use etcdha_model::{EtcdVersion, NodeName, Severity, bytes, counted, shell_word};
 use etcdha_pki::check::Rule;
 use jiff::SignedDuration;
 
-use super::Danger::{Critical, Notice, Warning};
 use super::hosts::HostFacts;
-use super::{Area, Danger, Examination, Expiry, Finding, JobRun};
+use super::{Examination, Expiry, JobRun};
 use crate::certs::check::CheckReport;
 use crate::certs::inventory::Inventory;
 use crate::certs::lifetime::BACKDATE;
 use crate::cluster::overview::Overview;
 use crate::cluster::status::ClusterStatus;
+use crate::findings::Danger::{Critical, Notice, Warning};
+use crate::findings::{Finding, FindingId};
 use crate::node::check::{CheckedNode, NodeCheckReport};
 use crate::snapshot::schedule;
 
@@ -27,159 +26,90 @@ const QUOTA_WARNING_PERCENT: u64 = 80;
 /// A weekly drill may be a day late.
 const MAX_DRILL_AGE: SignedDuration = SignedDuration::from_hours(8 * 24);
 
-/// Splits a line of `status` into the problem and its advice.
-fn split(line: &str) -> (&str, Option<&str>) {
-    if let Some((problem, fix)) = line.split_once("; fix: ") {
-        return (problem, Some(fix));
-    }
-    let Some(command) = line.find(": etcdha ").or_else(|| line.find(" there: ")) else {
-        return (line, None);
-    };
-    // A clause before the command is its condition.
-    match line[..command]
-        .rfind("; ")
-        .or_else(|| line[command..].starts_with(':').then_some(command))
-    {
-        Some(at) => (&line[..at], Some(&line[at + 2..])),
-        None => (line, None),
-    }
-}
+/// Without a limit, the snapshots would fill the disk that etcd usually shares with them.
+const INSTALL_SCHEDULE: &str =
+    "etcdha snapshot schedule install --as systemd /var/backups/etcd --keep-last 8";
 
 impl Examination {
-    pub(super) fn add(
-        &mut self,
-        danger: Danger,
-        area: Area,
-        message: impl Display,
-        fix: Option<&str>,
-    ) {
-        let message = without_private_keys(&message.to_string()).into_owned();
-        self.findings.push(Finding {
-            danger,
-            area,
-            message,
-            fix: fix.map(str::to_owned),
-        });
+    pub(super) fn add(&mut self, finding: Finding) {
+        self.findings.push(finding);
     }
 
-    fn add_lines(&mut self, danger: Danger, area: Area, lines: &[String], fallback: Option<&str>) {
-        for (message, fix) in lines.iter().map(|it| split(it)) {
-            self.add(danger, area, message, fix.or(fallback));
+    /// Records that a check could not run. `id` says which one.
+    pub(super) fn add_failure(&mut self, id: FindingId, error: &dyn Error) {
+        let mut message = format!("not checked: {error}");
+        for cause in std::iter::successors(error.source(), |cause| (*cause).source()) {
+            message += &format!(": {cause}");
         }
-    }
-
-    pub(super) fn add_result<T>(
-        &mut self,
-        area: Area,
-        result: Result<T, impl Error>,
-        add: impl FnOnce(&mut Self, T),
-    ) {
-        match result {
-            Ok(found) => add(self, found),
-            Err(error) => {
-                let causes = std::iter::successors(error.source(), |it| (*it).source());
-                self.add(
-                    Warning,
-                    area,
-                    causes.fold(format!("not checked: {error}"), |text, it| {
-                        format!("{text}: {it}")
-                    }),
-                    None,
-                );
-            }
-        }
+        self.add(Finding::new(id, message).with_danger(Warning));
     }
 
     pub(super) fn add_overview(&mut self, overview: Overview) {
-        let (etcd, level) = (&overview.cluster, |is_critical| {
-            if is_critical { Critical } else { Warning }
-        });
-        self.add_lines(
-            level(etcd.is_critical()),
-            Area::Etcd,
-            &etcd.problems,
-            etcd.advice().as_deref(),
-        );
-        self.add_lines(Notice, Area::Etcd, &etcd.notes, None);
-        self.add_limits(etcd);
-        let danger = level(overview.apiservers.iter().all(|it| it.ready.is_err()));
-        self.add_lines(
-            danger,
-            Area::Kubernetes,
-            &overview.kubernetes_problems(),
-            None,
-        );
-        if let Some(plane) = &overview.control_plane {
-            for weakness in &plane.weaknesses {
-                self.add(
-                    if plane.problems.is_empty() {
-                        Notice
-                    } else {
-                        Warning
-                    },
-                    Area::Kubernetes,
-                    &weakness.message,
-                    Some(&weakness.fix),
-                );
+        let etcd = &overview.cluster;
+        for mut finding in etcd.problems.iter().cloned() {
+            // This advice depends on all members together, so `status` gives it once at the end.
+            if matches!(finding.id, FindingId::MemberDown | FindingId::SecondCluster)
+                && let Some(advice) = etcd.advice()
+            {
+                finding = finding.with_fix(advice);
             }
-            self.add_lines(Notice, Area::Kubernetes, &plane.notes, None);
-            for it in &plane.unchecked {
-                self.add(Notice, Area::Kubernetes, format!("not checked: {it}"), None);
+            self.add(finding);
+        }
+        self.findings.extend(etcd.notes.iter().cloned());
+        self.add_quotas(etcd);
+        self.add_known_faults(etcd);
+        self.findings.extend(overview.kubernetes_problems());
+        if let Some(plane) = &overview.control_plane {
+            self.findings.extend(plane.weaknesses.iter().cloned());
+            self.findings.extend(plane.notes.iter().cloned());
+            for what in &plane.unchecked {
+                let message = format!("not checked: {what}");
+                self.add(Finding::new(FindingId::KubernetesNotChecked, message));
             }
         }
         self.overview = Some(overview);
     }
 
-    fn add_limits(&mut self, etcd: &ClusterStatus) {
+    fn add_quotas(&mut self, etcd: &ClusterStatus) {
         for row in &etcd.members {
             let Some((live, &quota)) = row.live.as_ref().zip(self.quotas.get(&row.name)) else {
                 continue;
             };
             let limit = quota / 100 * QUOTA_WARNING_PERCENT;
+            if live.db_size < limit || row.has_only_alarms {
+                continue;
+            }
             let fix = if live.db_in_use < limit {
                 "etcdha defrag --always"
             } else {
                 "raise etcd.quotaBackendBytes, then: etcdha member restart --settings"
             };
-            if live.db_size >= limit && !row.has_only_alarms {
-                self.add(
-                    Warning,
-                    Area::Etcd,
-                    format!(
-                        "the database of {} has {} of its quota of {}",
-                        row.name,
-                        bytes(live.db_size),
-                        bytes(quota)
-                    ),
-                    Some(fix),
-                );
-            }
+            let message = format!(
+                "the database of {} has {} of its quota of {}",
+                row.name,
+                bytes(live.db_size),
+                bytes(quota)
+            );
+            self.add(Finding::new(FindingId::QuotaNearlyFull, message).with_fix(fix));
         }
-        for release in etcd
-            .versions
-            .iter()
-            .filter_map(|it| it.parse::<EtcdVersion>().ok())
-        {
-            let ((major, minor), faults) = (release.minor(), Vec::from_iter(release.faults()));
-            let fixed = faults
-                .iter()
-                .flat_map(|it| it.releases)
-                .filter(|it| it.minor == minor)
-                .map(|it| it.fixed)
-                .max();
-            if let Some((worst, patch)) = faults.first().zip(fixed) {
-                let message = format!(
-                    "etcd {release} has {}; at worst it {}",
-                    counted(faults.len(), "known fault"),
-                    worst.what
-                );
-                self.add(
-                    Notice,
-                    Area::Etcd,
-                    message,
-                    Some(&format!("etcdha upgrade --to {major}.{minor}.{patch}")),
-                );
-            }
+    }
+
+    fn add_known_faults(&mut self, etcd: &ClusterStatus) {
+        let releases = etcd.versions.iter();
+        for release in releases.filter_map(|text| text.parse::<EtcdVersion>().ok()) {
+            let (major, minor) = release.minor();
+            let ranges = release.faults().flat_map(|fault| fault.releases);
+            let ranges = ranges.filter(|range| range.minor == minor);
+            let Some(patch) = ranges.map(|range| range.fixed).max() else {
+                continue;
+            };
+            // Which fault is the worst depends on how the cluster is used, so none is singled out.
+            let message = format!(
+                "etcd {release} has {}; see docs/etcd-releases.md",
+                counted(release.faults().count(), "known fault")
+            );
+            let fix = format!("etcdha upgrade --to {major}.{minor}.{patch}");
+            self.add(Finding::new(FindingId::ReleaseFaults, message).with_fix(fix));
         }
     }
 
@@ -204,17 +134,18 @@ impl Examination {
                 .or_insert((first, 0))
                 .1 += 1;
         }
-        for ((danger, _, fix), (mut message, count)) in groups {
-            message.extend(
-                (count > 1).then(|| format!(" (and {} more in etcdha certs check)", count - 1)),
-            );
-            self.add(danger, Area::Certificates, message, Some(&fix));
+        for ((danger, rule, fix), (mut message, count)) in groups {
+            if count > 1 {
+                message += &format!(" (and {} more in etcdha certs check)", count - 1);
+            }
+            let finding = Finding::new(FindingId::CertificateRule(rule), message);
+            self.add(finding.with_danger(danger).with_fix(fix));
         }
-        self.add_unchecked(Area::Certificates, &report.not_checked);
+        self.add_unchecked(FindingId::CertificatesNotChecked, &report.not_checked);
         if !report.not_compared.is_empty() {
             let servers = report.not_compared.join(", ");
             let message = format!("no answer, so only the files were checked: {servers}");
-            self.add(Notice, Area::Certificates, message, None);
+            self.add(Finding::new(FindingId::CertificatesNotCompared, message));
         }
         let at = self.at;
         self.expiries.extend(
@@ -233,17 +164,11 @@ impl Examination {
         self.expiries.sort();
     }
 
-    fn add_unchecked(&mut self, area: Area, names: &[NodeName]) {
+    fn add_unchecked(&mut self, id: FindingId, names: &[NodeName]) {
         if !names.is_empty() {
-            self.add(
-                Notice,
-                area,
-                format!(
-                    "not checked on {}",
-                    Vec::from_iter(names.iter().map(NodeName::as_str)).join(", ")
-                ),
-                None,
-            );
+            let names: Vec<_> = names.iter().map(NodeName::as_str).collect();
+            let message = format!("not checked on {}", names.join(", "));
+            self.add(Finding::new(id, message));
         }
     }
 
@@ -260,126 +185,91 @@ impl Examination {
                 "the clocks of {name} and of this machine differ by {offset:#}, so valid \
                  certificates may look invalid, and healthy servers down"
             );
-            self.add(
-                Critical,
-                Area::Certificates,
-                message,
-                Some("correct the wrong clock, then: etcdha doctor"),
-            );
+            let fix = "correct the wrong clock, then: etcdha doctor";
+            self.add(Finding::new(FindingId::ClockDiffers, message).with_fix(fix));
         }
     }
 
     pub(super) fn add_nodes(&mut self, report: NodeCheckReport) {
         self.add_clocks(&report.nodes);
         let mut groups: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-        for it in report.findings {
-            let danger = if it.severity == Severity::Error {
-                Warning
-            } else {
-                Notice
+        for found in report.findings {
+            let danger = match (found.severity, found.rule) {
+                (Severity::Error, _) => Warning,
+                // A kubeadm cluster works without names for its nodes, and most have none.
+                (_, NodeRule::NameDiffers) => continue,
+                _ => Notice,
             };
-            // Without DNS, each node would be listed once for every other.
-            let message = if it.rule == NodeRule::NameDiffers && danger == Notice {
-                "the names of some nodes don't resolve; etcdha node check lists them".to_owned()
-            } else {
-                it.message
-            };
-            groups
-                .entry((danger, message, it.fix))
-                .or_default()
-                .insert(it.location.to_string());
+            let nodes = groups.entry((danger, found.rule, found.message, found.fix));
+            nodes.or_default().insert(found.location.to_string());
         }
-        for ((danger, message, fix), nodes) in groups {
-            self.add(
-                danger,
-                Area::Hosts,
-                format!("{}: {message}", Vec::from_iter(nodes).join(", ")),
-                Some(&fix),
-            );
+        for ((danger, rule, message, fix), nodes) in groups {
+            let message = format!("{}: {message}", Vec::from_iter(nodes).join(", "));
+            let finding = Finding::new(FindingId::HostRule(rule), message);
+            self.add(finding.with_danger(danger).with_fix(fix));
         }
-        self.add_unchecked(Area::Hosts, &report.not_checked);
+        self.add_unchecked(FindingId::HostsNotChecked, &report.not_checked);
     }
 
     pub(super) fn add_host(&mut self, name: &NodeName, facts: HostFacts, is_idle: bool) {
         self.quotas.extend(facts.quota);
         self.drills
-            .extend(facts.drill.map(|it| (name.to_string(), it)));
+            .extend(facts.drill.map(|run| (name.to_string(), run)));
         for path in facts.old_data {
-            self.add(
-                Notice,
-                Area::Runs,
-                format!("{name} keeps the data of a removed member"),
-                Some(&format!(
-                    "if you don't need it, run there: rm -r {}",
-                    shell_word(&path)
-                )),
-            );
+            let message = format!("{name} keeps the data of a removed member");
+            let action = format!("rm -r {}", shell_word(&path));
+            let finding = Finding::new(FindingId::RemovedMemberData, message);
+            self.add(finding.with_fix_if("if you don't need it, run there", action));
         }
-        for server in facts.drained.iter().filter(|_| is_idle) {
-            self.add(
-                Warning,
-                Area::Runs,
-                format!("an abandoned run has left {server} drained on {name}"),
-                Some("etcdha apply"),
-            );
+        // A run that is under way drains apiservers on purpose.
+        if is_idle {
+            for server in &facts.drained {
+                let message = format!("an abandoned run has left {server} drained on {name}");
+                self.add(Finding::new(FindingId::DrainLeft, message).with_fix("etcdha apply"));
+            }
         }
     }
 
-    pub(super) fn add_backups(&mut self, found: schedule::status::Findings) {
-        self.add_lines(
-            Warning,
-            Area::Backups,
-            &[found.problems, found.notes].concat(),
-            None,
-        );
-        // Another tool may take them.
+    pub(super) fn add_schedules(&mut self, found: schedule::status::Findings) {
+        self.findings.extend(found.problems);
+        self.findings.extend(found.notes);
+        // This is only a notice, because another tool may take the snapshots.
         if found.schedules.is_empty() {
-            self.add(
-                Notice,
-                Area::Backups,
-                "no snapshot schedule was found",
-                Some("etcdha snapshot schedule install --as systemd /var/backups/etcd"),
-            );
+            let finding = Finding::new(FindingId::NoSchedule, "no snapshot schedule was found");
+            self.add(finding.with_fix(INSTALL_SCHEDULE));
         }
-        let runs = found
-            .schedules
-            .into_iter()
-            .filter_map(|(host, run)| Some((host, run?)));
-        self.snapshots.extend(runs.map(|(host, it)| {
-            (
-                host,
-                JobRun {
-                    at: it.finished_at,
-                    succeeded: it.error.is_none(),
-                },
-            )
-        }));
-        let fix = Some(
-            "etcdha snapshot drill LOCATION --metrics-file FILE, with the FILE of --drill-metrics",
-        );
-        match self.drills.clone().into_iter().max_by_key(|(_, it)| it.at) {
-            None => self.add(
-                Notice,
-                Area::Backups,
+        for (host, last_run) in found.schedules {
+            let Some(last_run) = last_run else { continue };
+            let run = JobRun {
+                at: last_run.finished_at,
+                succeeded: last_run.error.is_none(),
+            };
+            self.snapshots.insert(host, run);
+        }
+    }
+
+    /// Judges the last drill of any host. `metrics` is the file in which drills are looked for.
+    pub(super) fn add_drills(&mut self, metrics: &Path) {
+        let finding = match self.drills.iter().max_by_key(|(_, run)| run.at) {
+            None => Finding::new(
+                FindingId::NoDrill,
                 "no drill shows that a snapshot can be restored",
-                fix,
             ),
-            Some((host, last)) if !last.succeeded => self.add(
-                Warning,
-                Area::Backups,
+            Some((host, last)) if !last.succeeded => Finding::new(
+                FindingId::DrillFailed,
                 format!("the last drill ({host}) has failed"),
-                fix,
             ),
-            Some((host, last)) if self.at.duration_since(last.at) > MAX_DRILL_AGE => {
-                self.add(
-                    Warning,
-                    Area::Backups,
-                    format!("the last drill ({host}) was on {}", last.at.strftime("%F")),
-                    fix,
-                );
-            }
-            Some(_) => {}
-        }
+            Some((host, last)) if self.at.duration_since(last.at) > MAX_DRILL_AGE => Finding::new(
+                FindingId::DrillOld,
+                format!("the last drill ({host}) was on {}", last.at.strftime("%F")),
+            ),
+            Some(_) => return,
+        };
+        let action = format!(
+            "etcdha snapshot drill DIRECTORY --metrics-file {}",
+            shell_word(metrics)
+        );
+        self.add(finding.with_fix_if("where the snapshots are", action));
     }
 }
 
@@ -398,14 +288,5 @@ mod tests {
             }]);
             assert_eq!(found.findings.first().map(|it| it.danger), expected);
         }
-    }
-
-    #[test]
-    fn advice_keeps_its_condition() {
-        assert_eq!(split("a; fix: b"), ("a", Some("b")));
-        assert_eq!(split("a: b: etcdha c"), ("a: b", Some("etcdha c")));
-        assert_eq!(split("a; if b: etcdha c"), ("a", Some("if b: etcdha c")));
-        assert_eq!(split("a; run there: b"), ("a", Some("run there: b")));
-        assert_eq!(split("a: b; c"), ("a: b; c", None));
     }
 }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_model::{Html, bytes, counted};
 
-use super::{Danger, Examination};
+use super::Examination;
 use crate::cluster::overview::Overview;
 use crate::cluster::status::{MemberRole, WARN_DAYS};
+use crate::findings::Danger;
 
 /// The end of the timeline. Its scale is logarithmic, and style.css has the places of its marks.
 const TIMELINE_DAYS: f64 = 3650.0;
@@ -92,11 +93,15 @@ fn findings(html: &mut Html, found: &Examination, title: &str, is_shown: impl Fn
         }
         html.element("<article class=", it.danger.as_str(), ">")
             .element("<strong>", it.danger.as_str(), "</strong> ")
-            .element("<small>", it.area.as_str(), "</small>");
+            .element(
+                "<small>",
+                format_args!("{}, {}", it.area().as_str(), it.id),
+                "</small>",
+            );
         for line in it.message.lines() {
             html.element("<p>", line, "</p>");
         }
-        for line in it.fix.iter().flat_map(|fix| fix.lines()) {
+        for line in it.advice().unwrap_or_default().lines() {
             html.element("<code>", line, "</code>");
         }
         html.raw("</article>");

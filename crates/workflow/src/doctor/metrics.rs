@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use etcdha_model::{MetricFamily, MetricKind, Sample, render_families};
 
-use super::{Area, Danger, Examination, JobRun};
+use super::{Examination, JobRun};
 use crate::cluster::overview::Overview;
 use crate::cluster::status::{MemberRole, MemberRow};
+use crate::findings::{Area, Danger};
 
 fn gauge(
     name: &'static str,
@@ -39,7 +40,7 @@ pub fn render(found: &Examination) -> String {
             let count = found
                 .findings
                 .iter()
-                .filter(|it| (it.danger, it.area) == (danger, area))
+                .filter(|it| (it.danger, it.area()) == (danger, area))
                 .count();
             sample(
                 &[("danger", danger.as_str()), ("area", area.as_str())],

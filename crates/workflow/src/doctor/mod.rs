@@ -16,17 +16,20 @@ use jiff::Timestamp;
 pub use observe::{DoctorRequest, examine};
 
 use crate::cluster::overview::Overview;
+use crate::findings::{Danger, Finding, FindingId};
 
 /// All that is known about a cluster at one time.
 #[derive(Default)]
 pub struct Examination {
     pub name: String,
-    /// That time.
+    /// When the checks started.
     pub at: Timestamp,
     /// `None` if no member answers.
     pub overview: Option<Overview>,
     /// The most dangerous first.
     pub findings: Vec<Finding>,
+    /// How many findings were left out because the operator has accepted them.
+    pub ignored: usize,
     /// The earliest first.
     pub expiries: Vec<Expiry>,
     /// The last run of each host's snapshot schedule.
@@ -35,85 +38,6 @@ pub struct Examination {
     pub drills: BTreeMap<String, JobRun>,
     /// Each member's quota in bytes, by its name in etcd.
     pub quotas: BTreeMap<String, u64>,
-}
-
-/// How soon somebody has to act.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Danger {
-    /// Something has stopped working, or data is at stake.
-    Critical,
-    /// It will, or a safeguard is missing.
-    Warning,
-    /// It can wait.
-    Notice,
-}
-
-impl Danger {
-    /// All, the highest first.
-    pub const ALL: [Self; 3] = [Self::Critical, Self::Warning, Self::Notice];
-
-    /// Its name in all output.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Critical => "critical",
-            Self::Warning => "warning",
-            Self::Notice => "notice",
-        }
-    }
-}
-
-/// The parts of a cluster. Among equally dangerous findings, likely causes come before their
-/// effects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Area {
-    /// Unfinished runs, and what earlier ones have left.
-    Runs,
-    /// Certificates and keys.
-    Certificates,
-    /// Members, quorum, space and releases.
-    Etcd,
-    /// Apiservers, kubelets and front ends.
-    Kubernetes,
-    /// Clocks, disks, kernels and ports.
-    Hosts,
-    /// Schedules and drills.
-    Backups,
-}
-
-impl Area {
-    const ALL: [Self; 6] = [
-        Self::Runs,
-        Self::Certificates,
-        Self::Etcd,
-        Self::Kubernetes,
-        Self::Hosts,
-        Self::Backups,
-    ];
-
-    /// Its name in all output.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Runs => "runs",
-            Self::Certificates => "certificates",
-            Self::Etcd => "etcd",
-            Self::Kubernetes => "kubernetes",
-            Self::Hosts => "hosts",
-            Self::Backups => "backups",
-        }
-    }
-}
-
-/// One thing that is wrong.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Finding {
-    /// How soon somebody has to act.
-    pub danger: Danger,
-    /// Where.
-    pub area: Area,
-    /// What was found.
-    pub message: String,
-    /// What to do, unless the message or another finding says so.
-    pub fix: Option<String>,
 }
 
 /// When the first certificate of a file expires.
@@ -137,6 +61,12 @@ pub struct JobRun {
 }
 
 impl Examination {
+    fn ignore(&mut self, ids: &[FindingId]) {
+        let before = self.findings.len();
+        self.findings.retain(|finding| !ids.contains(&finding.id));
+        self.ignored = before - self.findings.len();
+    }
+
     /// True if there are only notices.
     pub fn is_healthy(&self) -> bool {
         self.findings.iter().all(|it| it.danger == Danger::Notice)
@@ -144,27 +74,39 @@ impl Examination {
 
     /// One line, such as `1 critical finding, 2 warnings`.
     pub fn verdict(&self) -> String {
-        let nouns = Danger::ALL
-            .into_iter()
-            .zip(["critical finding", "warning", "notice"]);
-        let counts = nouns.map(|(danger, noun)| {
-            (
-                self.findings
-                    .iter()
-                    .filter(|it| it.danger == danger)
-                    .count(),
-                noun,
-            )
-        });
-        let counts = counts
-            .filter(|(count, _)| *count > 0)
-            .map(|(count, noun)| counted(count, noun));
-        Vec::from_iter(
-            self.is_healthy()
-                .then(|| "nothing urgent".to_owned())
-                .into_iter()
-                .chain(counts),
-        )
-        .join(", ")
+        let mut parts = Vec::new();
+        if self.is_healthy() {
+            parts.push("nothing urgent".to_owned());
+        }
+        let nouns = ["critical finding", "warning", "notice"];
+        for (danger, noun) in Danger::ALL.into_iter().zip(nouns) {
+            let findings = self.findings.iter();
+            match findings.filter(|finding| finding.danger == danger).count() {
+                0 => {}
+                count => parts.push(counted(count, noun)),
+            }
+        }
+        if self.ignored > 0 {
+            parts.push(format!("{} ignored", self.ignored));
+        }
+        parts.join(", ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_ignored_finding_is_counted_and_no_longer_decides_the_verdict() {
+        let ids = [FindingId::EvenVoters, FindingId::NoDrill];
+        let mut found = Examination {
+            findings: ids.map(|id| Finding::new(id, "something")).into(),
+            ..Examination::default()
+        };
+        assert_eq!(found.verdict(), "1 warning, 1 notice");
+        found.ignore(&[FindingId::EvenVoters, FindingId::Alarm]);
+        assert!(found.is_healthy());
+        assert_eq!(found.verdict(), "nothing urgent, 1 notice, 1 ignored");
     }
 }

@@ -9,7 +9,7 @@ use etcdha_model::ClientUrl;
 use jiff::Timestamp;
 use tokio::runtime::Handle;
 
-use super::{Area, Danger, Examination, hosts};
+use super::{Examination, hosts};
 use crate::certs::check::{CheckError, CheckOptions, CheckReport, check_cluster};
 use crate::certs::check_running;
 use crate::certs::files_in_use::with_files_in_use;
@@ -19,6 +19,7 @@ use crate::cluster::access::{AccessRequest, cluster_access};
 use crate::cluster::diagnose::{diagnose, diagnose_outage};
 use crate::cluster::overview::Overview;
 use crate::cluster::status::WARN_DAYS;
+use crate::findings::{Danger, Finding, FindingId};
 use crate::member::pending_removals::PendingRemovals;
 use crate::node::check::{SlowProbes, check_with};
 use crate::node::files::operator_node;
@@ -40,6 +41,8 @@ pub struct DoctorRequest {
     pub drill_metrics: PathBuf,
     /// Whether to resolve names, and to time writes to etcd's disks.
     pub slow_probes: bool,
+    /// The findings that the operator has accepted.
+    pub ignored: Vec<FindingId>,
 }
 
 /// Examines the cluster, and changes nothing. It blocks, and needs a multi-threaded runtime.
@@ -71,29 +74,36 @@ pub fn examine(request: &DoctorRequest, run: &Run) -> Examination {
         for (node, facts) in parallel_map(&reachable, |it| {
             (it, hosts::observe(spec, it, &request.drill_metrics))
         }) {
-            found.add_result(Area::Hosts, facts, |found, it| {
-                found.add_host(&node.name, it, run.unfinished().is_none());
-            });
+            match facts {
+                Ok(facts) => found.add_host(&node.name, facts, run.unfinished().is_none()),
+                Err(error) => found.add_failure(FindingId::HostsNotChecked, &error),
+            }
         }
-        found.add_backups(schedule::status::check(Some(spec), at));
-        found.add_result(Area::Hosts, join(nodes), Examination::add_nodes);
-        found.add_result(
-            Area::Certificates,
-            join(certificates),
-            |found, (report, inventory)| found.add_certificates(report, &inventory),
-        );
+        found.add_schedules(schedule::status::check(Some(spec), at));
+        found.add_drills(&request.drill_metrics);
+        match join(nodes) {
+            Ok(report) => found.add_nodes(report),
+            Err(error) => found.add_failure(FindingId::HostsNotChecked, &error),
+        }
+        match join(certificates) {
+            Ok((report, inventory)) => found.add_certificates(report, &inventory),
+            Err(error) => found.add_failure(FindingId::CertificatesNotChecked, &error),
+        }
         match join(overview) {
             Ok((overview, v2_contents)) => {
                 found.add_overview(overview);
                 if let Some(contents) = v2_contents {
-                    let message = v2_keys::lacking(&contents);
-                    found.add(Danger::Warning, Area::Backups, message, Some(v2_keys::FIX));
+                    let finding = Finding::new(FindingId::V2Keys, v2_keys::lacking(&contents));
+                    found.add(finding.with_fix(v2_keys::FIX));
                 }
             }
             Err(error) => found.add_outage(spec, run, &error),
         }
     });
-    found.findings.sort_by_key(|it| (it.danger, it.area));
+    found.ignore(&request.ignored);
+    found
+        .findings
+        .sort_by_key(|finding| (finding.danger, finding.area()));
     found
 }
 
@@ -162,31 +172,22 @@ impl Examination {
     fn add_runs(&mut self, spec: &Cluster, run: &Run) {
         match run.unfinished() {
             Some(running) if running.is_running => {
-                self.add(Danger::Notice, Area::Runs, running, None);
+                self.add(Finding::new(FindingId::RunInProgress, running));
             }
-            Some(unfinished) => self.add(
-                Danger::Warning,
-                Area::Runs,
-                unfinished,
-                Some(&Unfinished::ADVICE.join(", ")),
-            ),
+            Some(unfinished) => {
+                let finding = Finding::new(FindingId::RunUnfinished, unfinished);
+                self.add(finding.with_fix(Unfinished::ADVICE.join(", ")));
+            }
             None => {}
         }
-        if let Err(ObserveError::Refused(it)) = ensure_no_rotation(spec) {
-            self.add(
-                Danger::Warning,
-                Area::Runs,
-                &it.what,
-                Some("etcdha certs rotate-ca"),
-            );
+        if let Err(ObserveError::Refused(refusal)) = ensure_no_rotation(spec) {
+            let finding = Finding::new(FindingId::RotationUnfinished, refusal.what);
+            self.add(finding.with_fix("etcdha certs rotate-ca"));
         }
         for name in PendingRemovals::read(spec, &run.receipts()).uncleaned {
-            self.add(
-                Danger::Warning,
-                Area::Runs,
-                format!("{name} may still have the files of a removed member"),
-                Some(&format!("etcdha node clean {name}")),
-            );
+            let message = format!("{name} may still have the files of a removed member");
+            let finding = Finding::new(FindingId::RemovedMemberFiles, message);
+            self.add(finding.with_fix(format!("etcdha node clean {name}")));
         }
     }
 
@@ -197,24 +198,22 @@ impl Examination {
             _ => diagnose(spec, spec.etcd_members(), false, self.at),
         };
         for cause in causes {
-            self.add(Danger::Critical, Area::Etcd, &cause, cause.fix.as_deref());
+            self.add(cause.finding(Danger::Critical));
         }
         let rejection = match error {
             ObserveError::Cluster(error) => error.rejection(),
             _ => None,
         };
-        match rejection {
-            None => self.add(Danger::Critical, Area::Etcd, error, None),
-            Some(rejection) => {
-                // Other clients may have the same trouble with certificates, but have their own user.
-                let danger = if rejection.is_about_user() {
-                    Danger::Warning
-                } else {
-                    Danger::Critical
-                };
-                let message = format!("not checked: {} ({error})", rejection.cause());
-                self.add(danger, Area::Etcd, message, Some(rejection.fix()));
-            }
-        }
+        let Some(rejection) = rejection else {
+            return self.add(Finding::new(FindingId::EtcdUnreachable, error));
+        };
+        // Other clients may have the same trouble with certificates, but have their own user.
+        let id = if rejection.is_about_user() {
+            FindingId::UserNeeded
+        } else {
+            FindingId::EtcdUnreachable
+        };
+        let message = format!("not checked: {} ({error})", rejection.cause());
+        self.add(Finding::new(id, message).with_fix(rejection.fix()));
     }
 }

@@ -17,6 +17,7 @@ use etcdha_plan::{FileExpectation, WriteFile};
 
 use crate::Cluster;
 use crate::cluster::matching::is_listed_as;
+use crate::findings::{Danger, Finding, FindingId};
 use crate::node::etcd_setup::EtcdSetup;
 use crate::node::etcd_setup::pod::{self as etcd_pod, EtcdPod, FoundEtcd};
 use crate::node::etcd_setup::unit::{self as etcd_unit, EtcdUnit};
@@ -152,7 +153,7 @@ impl MemberConfig {
     }
 
     /// The warning for a member that would bootstrap a second cluster.
-    pub(crate) fn bootstrap_warning(&self, voters: usize) -> String {
+    pub(crate) fn bootstrap_warning(&self, voters: usize) -> Finding {
         let node = &self.node;
         let fix = match &self.join_edit {
             Ok(_) if self.pod.is_some() && voters < 3 => {
@@ -162,7 +163,8 @@ impl MemberConfig {
             Ok(_) => format!("etcdha member add {node}"),
             Err(why) => format!("set --initial-cluster-state=existing by hand, because {why}"),
         };
-        format!("{node} would bootstrap a second cluster on an empty disk; to prevent that: {fix}")
+        let message = format!("{node} would bootstrap a second cluster on an empty disk");
+        Finding::new(FindingId::CouldBootstrap, message).with_fix_if("to prevent that", fix)
     }
 
     /// The note for a member whose bootstrap behaviour could not be checked.
@@ -226,22 +228,28 @@ pub(crate) fn warnings(
     spec: &ClusterSpec,
     view: &ClusterView,
     configs: &[MemberConfig],
-) -> (Vec<String>, Vec<String>) {
+) -> (Vec<Finding>, Vec<Finding>) {
     let (mut problems, mut notes) = (Vec::new(), Vec::new());
     let voters = view.voters().count();
     let has_peers = voters > 1;
     for config in configs.iter().filter(|config| config.is_reachable) {
         let errors = config.errors.iter();
         for error in errors.filter(|error| error.rule == FORCE_RULE) {
-            let list = if has_peers { &mut problems } else { &mut notes };
-            list.push(format!("{}: {}; {}", config.node, error.message, error.fix));
+            let message = format!("{}: {}", config.node, error.message);
+            let finding = Finding::new(FindingId::ForceNewCluster, message).with_fix(&error.fix);
+            if has_peers {
+                problems.push(finding);
+            } else {
+                notes.push(finding.with_danger(Danger::Notice));
+            }
         }
         let is_leaving = spec.leaving_members().any(|it| it.name == config.node);
         if has_peers && !is_leaving {
             problems.extend(
                 (config.bootstrap == Bootstrap::Founds).then(|| config.bootstrap_warning(voters)),
             );
-            notes.extend(config.unchecked_note());
+            let unchecked = config.unchecked_note();
+            notes.extend(unchecked.map(|note| Finding::new(FindingId::EtcdNotChecked, note)));
         }
     }
     (problems, notes)
@@ -279,7 +287,8 @@ pub(crate) mod tests {
     #[test]
     fn status_warns_only_if_there_are_other_members() {
         let problems = |members: &[(u64, bool)], flag| {
-            warnings(&spec_of(3), &view(members), &[first_member(1, flag)]).0
+            let (problems, _) = warnings(&spec_of(3), &view(members), &[first_member(1, flag)]);
+            crate::findings::lines(&problems)
         };
         let three = [(1, true), (2, true), (3, true)];
         assert_eq!(problems(&three[..1], "force-new-cluster"), [""; 0]);

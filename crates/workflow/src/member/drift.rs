@@ -15,6 +15,7 @@ use etcdha_pki::CertificateKind;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::Cluster;
+use crate::findings::{Finding, FindingId};
 use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::pair_in;
 
@@ -22,7 +23,7 @@ use crate::node::files::pair_in;
 const AGE_TOLERANCE: Duration = Duration::from_secs(3);
 
 /// Returns the notes for `status`.
-pub(crate) fn notes(spec: &Cluster, member: &MemberSpec) -> Result<Vec<String>, FileError> {
+pub(crate) fn notes(spec: &Cluster, member: &MemberSpec) -> Result<Vec<Finding>, FileError> {
     let (node, name) = (spec.node(member), &member.name);
     let Some(setup) = EtcdSetup::read(spec, member, &node)? else {
         return Ok(Vec::new());
@@ -30,9 +31,8 @@ pub(crate) fn notes(spec: &Cluster, member: &MemberSpec) -> Result<Vec<String>, 
     let mut notes = Vec::new();
     let differences = differences(spec, member, &setup).join("; ");
     if !differences.is_empty() {
-        notes.push(format!(
-            "{name} differs from the cluster file: {differences}"
-        ));
+        let message = format!("{name} differs from the cluster file: {differences}");
+        notes.push(Finding::new(FindingId::SetupDiffers, message));
     }
     let unresolved = setup
         .service
@@ -41,15 +41,15 @@ pub(crate) fn notes(spec: &Cluster, member: &MemberSpec) -> Result<Vec<String>, 
         .unwrap_or_default();
     if !unresolved.is_empty() {
         let flags = unresolved.join(", --");
-        notes.push(format!(
-            "the files of {name} do not determine --{flags}, so the cluster file counts"
-        ));
+        let message =
+            format!("the files of {name} do not determine --{flags}, so the cluster file counts");
+        notes.push(Finding::new(FindingId::EtcdNotChecked, message));
     }
-    if node.host.can_run() {
-        let changed = changed_since_start(&node, &setup)?;
-        notes.extend(
-            changed.map(|what| format!("{name} has not restarted since a change of {what}")),
-        );
+    if node.host.can_run()
+        && let Some(what) = changed_since_start(&node, &setup)?
+    {
+        let message = format!("{name} has not restarted since a change of {what}");
+        notes.push(Finding::new(FindingId::RestartPending, message));
     }
     Ok(notes)
 }

@@ -19,6 +19,7 @@ use etcdha_plan::{
 
 use crate::apiserver::api::Api;
 use crate::cluster::matching::is_listed_as;
+use crate::findings::{Finding, FindingId};
 use crate::{Cluster, Refusal};
 
 /// The members' state in Kubernetes; empty if there is no kubeconfig.
@@ -122,7 +123,7 @@ impl KubernetesView {
 
     /// Returns the note for `status` if `kubeadm upgrade` would let a member bootstrap a second
     /// cluster.
-    pub(crate) fn upgrade_hazard(&self, spec: &ClusterSpec, view: &ClusterView) -> Option<String> {
+    pub(crate) fn upgrade_hazard(&self, spec: &ClusterSpec, view: &ClusterView) -> Option<Finding> {
         let is_healthy = |node: &&MemberSpec| {
             view.voters()
                 .any(|it| it.is_healthy() && is_listed_as(spec, node, it))
@@ -132,12 +133,10 @@ impl KubernetesView {
             Ok(_) => format!("etcdha member add {node}"),
             Err(why) => by_hand(why),
         };
-        (view.voters().count() > 1).then(|| {
-            format!(
-                "after `kubeadm upgrade`, a member would bootstrap a second cluster on an empty disk; \
-                 to prevent that: {fix}"
-            )
-        })
+        let message =
+            "after `kubeadm upgrade`, a member would bootstrap a second cluster on an empty disk";
+        let finding = Finding::new(FindingId::UpgradeWouldBootstrap, message);
+        (view.voters().count() > 1).then(|| finding.with_fix_if("to prevent that", fix))
     }
 
     /// Inserts a step at index `at` that sets the state `existing` in kubeadm's ConfigMap.

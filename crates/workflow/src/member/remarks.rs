@@ -8,6 +8,7 @@ use etcdha_model::{ClusterSpec, MemberId, Role};
 use super::kubernetes_view::KubernetesView;
 use crate::cluster::matching::is_listed_as;
 use crate::cluster::status::ClusterStatus;
+use crate::findings::{Finding, FindingId};
 
 /// What is unusual about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,13 +54,26 @@ impl Remark {
         }
     }
 
-    fn note(self, name: &str) -> String {
-        let what = match self {
-            Self::Leaving => "is being removed; to finish that",
-            Self::UnknownLearner => "is an unknown learner; if nobody is adding it",
-            Self::NoHost => "votes and has no known host; if the host is gone for good",
+    fn note(self, name: &str) -> Finding {
+        let (id, what, condition) = match self {
+            Self::Leaving => (
+                FindingId::MemberLeaving,
+                "is being removed",
+                "to finish that",
+            ),
+            Self::UnknownLearner => (
+                FindingId::MemberWithoutHost,
+                "is an unknown learner",
+                "if nobody is adding it",
+            ),
+            Self::NoHost => (
+                FindingId::MemberWithoutHost,
+                "votes and has no known host",
+                "if the host is gone for good",
+            ),
         };
-        format!("{name} {what}: etcdha member remove {name}")
+        let finding = Finding::new(id, format!("{name} {what}"));
+        finding.with_fix_if(condition, format!("etcdha member remove {name}"))
     }
 }
 
@@ -81,17 +95,18 @@ pub(crate) fn remark(
             .notes
             .extend(row.remark.map(|remark| remark.note(&row.name)));
         if let Some(node) = row.node.filter(|node| *node != NodeState::Ready) {
+            let message = format!("the Node of {} is {}", row.name, node.as_str());
             status
                 .notes
-                .push(format!("the Node of {} is {}", row.name, node.as_str()));
+                .push(Finding::new(FindingId::MemberNodeNotReady, message));
         }
     }
-    status.notes.extend(
-        kubernetes
-            .query_error
-            .iter()
-            .map(|why| format!("Nodes were not checked: {why}")),
-    );
+    if let Some(why) = &kubernetes.query_error {
+        let message = format!("Nodes were not checked: {why}");
+        status
+            .notes
+            .push(Finding::new(FindingId::KubernetesNotChecked, message));
+    }
 }
 
 #[cfg(test)]
@@ -152,8 +167,7 @@ mod tests {
             ["", "leaving", "no-host", "no-host", "unknown-learner"]
         );
         assert!(
-            status
-                .notes
+            crate::findings::lines(&status.notes)
                 .contains(&"the Node of m1 is Cordoned".to_owned())
         );
     }

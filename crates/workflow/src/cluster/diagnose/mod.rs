@@ -13,6 +13,7 @@ use etcdha_model::{MemberSpec, NodeName};
 use evaluate::{RUNS_IN_SILENCE, Remedy, evaluate};
 use jiff::Timestamp;
 
+use crate::findings::{Danger, Finding, FindingId};
 use crate::{Cluster, node};
 
 /// Why a member does not answer, and what to do.
@@ -26,6 +27,14 @@ pub struct Diagnosis {
 }
 
 impl Diagnosis {
+    pub(crate) fn finding(&self, danger: Danger) -> Finding {
+        let finding = Finding::new(FindingId::MemberFault, self).with_danger(danger);
+        match &self.fix {
+            Some(fix) => finding.with_fix(fix),
+            None => finding,
+        }
+    }
+
     /// Returns true if this can be said of a member that answers with an error.
     pub(crate) fn may_explain_rejection(&self) -> bool {
         self.cause != RUNS_IN_SILENCE

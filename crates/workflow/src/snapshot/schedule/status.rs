@@ -15,6 +15,7 @@ use etcdha_manifest::snapshot_job::status_file_in;
 use jiff::Timestamp;
 
 use super::install::{JobFile, POD, SERVICE, TIMER};
+use crate::findings::{Finding, FindingId};
 use crate::node::files::{MANIFEST_DIR, operator_node};
 use crate::{Cluster, node};
 
@@ -25,9 +26,9 @@ const PACKAGED_UNITS: &str = "/lib/systemd/system";
 #[derive(Debug, Default)]
 pub struct Findings {
     /// Schedules that don't work.
-    pub problems: Vec<String>,
+    pub problems: Vec<Finding>,
     /// Hosts whose schedules could not be checked.
-    pub notes: Vec<String>,
+    pub notes: Vec<Finding>,
     /// Each schedule's host and last run.
     pub schedules: Vec<(String, Option<LastRun>)>,
 }
@@ -87,7 +88,9 @@ pub fn check(spec: Option<&Cluster>, now: Timestamp) -> Findings {
         Err(_) => {}
     }
     // This machine may also be a member that was reached by ssh.
-    findings.problems.sort();
+    findings
+        .problems
+        .sort_by(|one, other| one.message.cmp(&other.message));
     findings.problems.dedup();
     findings
 }
@@ -97,9 +100,10 @@ pub(crate) fn has_schedule(node: &Node) -> Result<bool, FileError> {
     Ok(!observe(node)?.is_empty())
 }
 
-fn unchecked(host: &str, error: &FileError) -> String {
+fn unchecked(host: &str, error: &FileError) -> Finding {
     let cause = &error.source;
-    format!("{host}: snapshot schedules could not be checked: {error}: {cause}")
+    let message = format!("{host}: snapshot schedules could not be checked: {error}: {cause}");
+    Finding::new(FindingId::ScheduleNotChecked, message)
 }
 
 fn has_timer(node: &Node) -> Result<bool, FileError> {
@@ -150,7 +154,7 @@ fn installed(node: &Node, paths: &[PathBuf]) -> Result<Option<Schedule>, FileErr
     Ok(None)
 }
 
-pub(super) fn problems(host: &str, schedules: &[Schedule], now: Timestamp) -> Vec<String> {
+pub(super) fn problems(host: &str, schedules: &[Schedule], now: Timestamp) -> Vec<Finding> {
     let problem = |schedule: &Schedule| {
         let advice = if schedule.is_pod {
             "/var/log/pods/kube-system_etcdha-snapshot-*"
@@ -160,10 +164,11 @@ pub(super) fn problems(host: &str, schedules: &[Schedule], now: Timestamp) -> Ve
         let time = |run: &LastRun| run.finished_at.strftime("%Y-%m-%d %H:%MZ").to_string();
         let what = match &schedule.last_run {
             _ if schedule.timer_stopped => {
-                return Some(format!(
-                    "{host}: no snapshots are taken, because {TIMER} is enabled but stopped; run \
-                     there: systemctl start {TIMER}"
-                ));
+                let message = format!(
+                    "{host}: no snapshots are taken, because {TIMER} is enabled but stopped"
+                );
+                let finding = Finding::new(FindingId::ScheduleFails, message);
+                return Some(finding.with_fix_if("run there", format!("systemctl start {TIMER}")));
             }
             Some(
                 run @ LastRun {
@@ -188,7 +193,8 @@ pub(super) fn problems(host: &str, schedules: &[Schedule], now: Timestamp) -> Ve
             }
             _ => return None,
         };
-        Some(format!("{host}: {what}; see there: {advice}"))
+        let finding = Finding::new(FindingId::ScheduleFails, format!("{host}: {what}"));
+        Some(finding.with_fix_if("see there", advice))
     };
     schedules.iter().filter_map(problem).collect()
 }

@@ -161,7 +161,7 @@ fn status_reports_runs_that_failed_or_are_overdue() {
         };
         change(&mut schedule);
         let now: Timestamp = last_run(None).finished_at + SignedDuration::from_mins(minutes_later);
-        problems("m1", &[schedule], now).concat()
+        crate::findings::lines(&problems("m1", &[schedule], now)).concat()
     };
     // The interval, the jitter, the last run's duration and ten minutes.
     assert_eq!(reported(76, |_| ()), "");

@@ -47,7 +47,7 @@ pub struct ApiserverStatus<'a> {
     /// The leader leases of the scheduler and the controller manager.
     pub leases: Vec<Leader>,
     /// What is wrong, one line each.
-    pub problems: &'a [String],
+    pub problems: Vec<String>,
 }
 
 /// One apiserver.

@@ -17,6 +17,8 @@ pub struct DoctorReport<'a> {
     pub healthy: bool,
     /// The most dangerous first.
     pub findings: Vec<DoctorFinding<'a>>,
+    /// How many findings `--ignore` has left out.
+    pub ignored: usize,
     /// Empty if none answers.
     pub members: Vec<Member>,
     /// How many more members may fail.
@@ -33,6 +35,8 @@ pub struct DoctorReport<'a> {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct DoctorFinding<'a> {
+    /// Its kind; `docs/findings.md` lists them.
+    pub id: &'a str,
     /// `critical`, `warning` or `notice`.
     pub danger: &'a str,
     /// `runs`, `certificates`, `etcd`, `kubernetes`, `hosts` or `backups`.
@@ -40,7 +44,7 @@ pub struct DoctorFinding<'a> {
     /// What was found.
     pub message: &'a str,
     /// What to do; null if the message or another finding says so.
-    pub fix: Option<&'a str>,
+    pub fix: Option<String>,
 }
 
 /// A file with certificates.
