@@ -253,12 +253,12 @@ fn report(
             now,
         )
     })?;
-    let (problems, cluster) = (report.kubernetes_problems(), &mut report.cluster);
-    cluster.problems.extend(problems);
-    cluster.notes.splice(0..0, unfinished_note(&session.run));
-    cluster
+    report.cluster.problems.extend(report.kubernetes_problems());
+    report.cluster.notes.extend(report.kubernetes_notes());
+    report
+        .cluster
         .notes
-        .extend(report.control_plane.iter().flat_map(|it| it.notes.clone()));
+        .splice(0..0, unfinished_note(&session.run));
     let schedules = snapshot::schedule::status::check(spec, now);
     report.cluster.problems.extend(schedules.problems);
     report.cluster.notes.extend(schedules.notes);

@@ -59,7 +59,7 @@ pub use steps::{
     Compact, Defragment, Disarm, EnableDowngrade, EnableUnit, FileToInstall, ForceRaftSnapshot,
     ImportImages, InstallFiles, PullImage, ReplaceAddress, ReplaceCertificates, RestartProgram,
     SetClusterInfoCa, Starter, StoreCa, StorePart, TrustProbe, VerifyServed, VerifyTrust,
-    WaitClusterVersion, WaitLease, WaitRestarted, WaitTls, etcd_failure,
+    WaitClusterVersion, WaitLease, WaitRestarted, WaitTls, etcd_failure, logged_by_pod,
 };
 pub use steps::{
     CopyFromMaster, CopySecret, DeleteNode, DeleteTokens, DrainNode, FirstSnapshot, InstallProgram,

@@ -182,7 +182,7 @@ pub use spread_dns::SpreadDns;
 pub use stage_data::StageData;
 pub use start_pod::StartPod;
 pub use start_service::StartService;
-pub use static_pod::etcd_failure;
+pub use static_pod::{etcd_failure, logged_by_pod};
 pub use stop_pod::StopPod;
 pub use stop_service::StopService;
 pub use store_ca::{StoreCa, StorePart};

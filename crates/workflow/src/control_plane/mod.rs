@@ -9,6 +9,7 @@ mod dependents;
 mod evaluate;
 mod facts;
 mod observe;
+pub(crate) mod pods;
 mod probe;
 mod route;
 #[cfg(test)]

@@ -59,9 +59,9 @@ impl Examination {
         self.add_quotas(etcd);
         self.add_known_faults(etcd);
         self.findings.extend(overview.kubernetes_problems());
+        self.findings.extend(overview.kubernetes_notes());
         if let Some(plane) = &overview.control_plane {
             self.findings.extend(plane.weaknesses.iter().cloned());
-            self.findings.extend(plane.notes.iter().cloned());
             for what in &plane.unchecked {
                 let message = format!("not checked: {what}");
                 self.add(Finding::new(FindingId::KubernetesNotChecked, message));

@@ -19,6 +19,7 @@ use crate::cluster::access::{AccessRequest, cluster_access};
 use crate::cluster::diagnose::{diagnose, diagnose_outage};
 use crate::cluster::overview::Overview;
 use crate::cluster::status::WARN_DAYS;
+use crate::control_plane::pods;
 use crate::findings::{Danger, Finding, FindingId};
 use crate::member::pending_removals::PendingRemovals;
 use crate::node::check::{SlowProbes, check_with};
@@ -199,6 +200,9 @@ impl Examination {
         };
         for cause in causes {
             self.add(cause.finding(Danger::Critical));
+        }
+        if run.unfinished().is_none() {
+            self.findings.extend(pods::diagnose(spec, &[]));
         }
         let rejection = match error {
             ObserveError::Cluster(error) => error.rejection(),

@@ -149,6 +149,18 @@ finding_ids! {
     RestartPending "restart-pending" Etcd Notice;
     /// Something about the members could not be checked.
     EtcdNotChecked "etcd-not-checked" Etcd Notice;
+    /// A master lacks the manifest of a control plane pod.
+    ManifestMissing "manifest-missing" Kubernetes Warning;
+    /// The manifest of a control plane pod can't be parsed, so the kubelet does not run it.
+    ManifestInvalid "manifest-invalid" Kubernetes Warning;
+    /// A master's kubelet is stopped, and a control plane pod does not run.
+    KubeletStopped "kubelet-stopped" Kubernetes Warning;
+    /// A control plane pod exits with an error.
+    ComponentExits "component-exits" Kubernetes Warning;
+    /// A control plane pod does not run, and has logged no error of its own.
+    ComponentNotRunning "component-not-running" Kubernetes Warning;
+    /// An apiserver runs without becoming ready, and logs an error.
+    ApiserverLogsError "apiserver-logs-error" Kubernetes Warning;
     /// An apiserver is not ready. This is critical if none is.
     ApiserverDown "apiserver-down" Kubernetes Warning;
     /// The manifest of an apiserver can't be used.

@@ -19,6 +19,10 @@ pub struct Finding {
     pub message: String,
     /// What to do. It is missing if the cause lies elsewhere.
     pub fix: Option<Fix>,
+    /// The node that it is about, if it is about one.
+    pub node: Option<String>,
+    /// The program of the control plane that it is about, if it is about one.
+    pub program: Option<String>,
 }
 
 /// The advice of a finding.
@@ -37,7 +41,21 @@ impl Finding {
             // A message may quote a file or a log.
             message: without_private_keys(&message.to_string()).into_owned(),
             fix: None,
+            node: None,
+            program: None,
         }
+    }
+
+    #[must_use]
+    pub fn on(mut self, node: &str) -> Self {
+        self.node = Some(node.to_owned());
+        self
+    }
+
+    #[must_use]
+    pub fn about(mut self, program: &str) -> Self {
+        self.program = Some(program.to_owned());
+        self
     }
 
     #[must_use]

@@ -36,8 +36,14 @@ pub(in crate::steps) fn explain<'a>(
 
 /// Returns the fatal message with which a host's etcd pod exited, if any.
 pub fn etcd_failure(node: &Node) -> Option<String> {
-    let reason = logged(&find(node, ETCD)?)?;
+    let reason = logged_by_pod(node, ETCD)?;
     reason.is_fatal.then_some(reason.text)
+}
+
+/// Returns the message with which a static pod has exited, or else its last error or warning. `name`
+/// is that of the pod or of its program.
+pub fn logged_by_pod(node: &Node, name: &str) -> Option<pod_log::Reason> {
+    logged(&find(node, name)?)
 }
 
 /// Returns the error for a learner whose log shows that it has rejected a member since that time.
