@@ -90,8 +90,13 @@ pub fn evaluate(
                 Topology::External => "add control plane nodes with kubeadm",
             },
         );
+        evaluation.note_undeclared_nodes();
     } else {
         evaluation.status.unchecked.clone_from(&facts.unchecked);
+        if let Some(names) = evaluation.undeclared_nodes() {
+            let line = format!("Nodes that are not in the cluster file: {names}");
+            evaluation.status.unchecked.push(line);
+        }
         evaluation.quorum(etcd);
         evaluation.apiservers();
         let shared = evaluation.clients();
@@ -134,6 +139,30 @@ impl Evaluation<'_> {
             }
         }
         self.status
+    }
+
+    fn undeclared_nodes(&self) -> Option<String> {
+        let nodes = &self.facts.undeclared_nodes;
+        (!nodes.is_empty()).then(|| some_of(nodes.iter().map(|node| node.name.as_str())))
+    }
+
+    /// With one master, other Nodes don't change the answer. But nothing on them is checked, so an
+    /// expired certificate there would go unnoticed.
+    fn note_undeclared_nodes(&mut self) {
+        let Some(names) = self.undeclared_nodes() else {
+            return;
+        };
+        let mut message =
+            format!("these Nodes are not in the cluster file, so they were not checked: {names}");
+        let mut danger = Danger::Notice;
+        let mut nodes = self.facts.undeclared_nodes.iter();
+        if let Some(unready) = nodes.find(|node| !node.is_ready) {
+            message += &format!("; {} is not ready", unready.name);
+            danger = Danger::Warning;
+        }
+        let fix = "add each under members:, with its address, ssh: and roles: [worker]";
+        let finding = Finding::new(FindingId::NodeNotInFile, message).with_danger(danger);
+        self.status.notes.push(finding.with_fix(fix));
     }
 
     fn expiry(&mut self) {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
-use etcdha_clients::apiserver::{ClusterDns, ComponentHealth, ProbeResult, ProxySync};
+use etcdha_clients::apiserver::{ClusterDns, ComponentHealth, ListedNode, ProbeResult, ProxySync};
 use etcdha_model::{Endpoint, Host, NodeName};
 
 /// A component that works on one master at a time.
@@ -40,6 +40,8 @@ pub struct ControlPlaneFacts {
     pub(super) config_maps: Vec<(ConfigMap, Option<Endpoint>)>,
     /// Workers of the cluster file whose Nodes are not ready.
     pub(super) unready_workers: Vec<NodeName>,
+    /// The Nodes that the cluster file does not name.
+    pub(super) undeclared_nodes: Vec<ListedNode>,
     /// What the probes through the API have shown; `None` if it could not be read.
     pub(super) behaviour: Option<Behaviour>,
     /// What could not be read, one line each.

@@ -172,20 +172,14 @@ fn add_objects(spec: &ClusterSpec, objects: &Objects, facts: &mut ControlPlaneFa
             }
         }
     }
-    let mut undeclared = Vec::new();
     for node in &objects.nodes {
         match spec.members.iter().find(|member| is_node_of(member, node)) {
-            None => undeclared.push(node.name.as_str()),
+            None => facts.undeclared_nodes.push(node.clone()),
             Some(member) if member.is_worker() && !node.is_ready => {
                 facts.unready_workers.push(member.name.clone());
             }
             Some(_) => {}
         }
-    }
-    if !undeclared.is_empty() {
-        let names = super::evaluate::some_of(undeclared);
-        let line = format!("Nodes that are not in the cluster file: {names}");
-        facts.unchecked.push(line);
     }
 }
 

@@ -425,3 +425,25 @@ fn a_single_master_is_healthy_until_its_certificate_runs_out() {
 fn long_lists_of_nodes_are_cut() {
     assert_eq!(some_of(["w"; 10]), "w, w, w, w, w, w, w, w and 2 more");
 }
+
+#[test]
+fn a_node_that_the_cluster_file_lacks_is_named_with_any_number_of_masters() {
+    let with_stranger = |masters: usize, is_ready: bool| {
+        changed(|case| {
+            case.facts.masters.truncate(masters);
+            case.facts.undeclared_nodes = vec![ListedNode {
+                name: "w9".to_owned(),
+                address: None,
+                is_control_plane: false,
+                is_ready,
+            }];
+        })
+    };
+    let unchecked = with_stranger(3, true).unchecked;
+    assert_eq!(unchecked, ["Nodes that are not in the cluster file: w9"]);
+    for (is_ready, danger) in [(true, "notice"), (false, "warning")] {
+        let notes = with_stranger(1, is_ready).notes;
+        assert_eq!(notes[0].danger.as_str(), danger);
+        assert!(notes[0].message.contains("w9"), "{notes:?}");
+    }
+}

@@ -5,7 +5,7 @@ use std::thread;
 
 use etcdha_clients::etcd::{V2Contents, v2_contents};
 use etcdha_host::parallel_map;
-use etcdha_model::ClientUrl;
+use etcdha_model::{ClientUrl, Role};
 use jiff::Timestamp;
 use tokio::runtime::Handle;
 
@@ -16,7 +16,7 @@ use crate::certs::files_in_use::with_files_in_use;
 use crate::certs::inventory::Inventory;
 use crate::certs::lifetime::ensure_no_rotation;
 use crate::cluster::access::{AccessRequest, cluster_access};
-use crate::cluster::diagnose::{diagnose, diagnose_outage};
+use crate::cluster::diagnose::{are_all_bare, diagnose, diagnose_outage};
 use crate::cluster::overview::Overview;
 use crate::cluster::status::WARN_DAYS;
 use crate::control_plane::pods;
@@ -101,6 +101,7 @@ pub fn examine(request: &DoctorRequest, run: &Run) -> Examination {
             Err(error) => found.add_outage(spec, run, &error),
         }
     });
+    found.add_failed_logins(spec);
     found.ignore(&request.ignored);
     found
         .findings
@@ -192,12 +193,42 @@ impl Examination {
         }
     }
 
+    /// This comes last, when every host has been tried, and it is known whether etcd serves.
+    fn add_failed_logins(&mut self, spec: &Cluster) {
+        let is_outage =
+            |found: &Finding| matches!(found.id, FindingId::EtcdUnreachable | FindingId::NoQuorum);
+        let is_etcd_down = self.findings.iter().any(is_outage);
+        for member in &spec.members {
+            let host = spec.host(member);
+            let Some(error) = host.login_error() else {
+                continue;
+            };
+            let danger = if member.is_worker() {
+                Danger::Notice
+            } else if is_etcd_down && member.roles.contains(&Role::Etcd) {
+                Danger::Critical
+            } else {
+                Danger::Warning
+            };
+            let name = member.name.as_str();
+            let message = format!("{name} can't be reached: {}", error.what);
+            let finding = Finding::new(FindingId::HostUnreachable, message).on(name);
+            self.add(finding.with_danger(danger).with_fix(&error.fix));
+        }
+    }
+
     fn add_outage(&mut self, spec: &Cluster, run: &Run, error: &ObserveError) {
         let causes = match error {
             _ if run.unfinished().is_some() => Vec::new(),
             ObserveError::Cluster(error) => diagnose_outage(spec, error, self.at),
             _ => diagnose(spec, spec.etcd_members(), false, self.at),
         };
+        if causes.is_empty() && run.unfinished().is_none() && are_all_bare(spec, self.at) {
+            let message = "no host has etcd's data or the files that start it, as before the \
+                           cluster is created, or after kubeadm reset or a new installation";
+            let finding = Finding::new(FindingId::EtcdNotSetUp, message);
+            self.add(finding.with_fix_if("to create an empty cluster", "etcdha apply"));
+        }
         for cause in causes {
             self.add(cause.finding(Danger::Critical));
         }

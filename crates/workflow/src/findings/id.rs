@@ -75,6 +75,8 @@ finding_ids! {
     CertificatesNotCompared "certificates-not-compared" Certificates Notice;
     /// No member answers.
     EtcdUnreachable "etcd-unreachable" Etcd Critical;
+    /// No host has the data of a member, or the files that start one.
+    EtcdNotSetUp "etcd-not-set-up" Etcd Critical;
     /// etcd's authentication keeps etcdha out.
     UserNeeded "user-needed" Etcd Warning;
     /// A host of this cluster serves a second cluster, which loses what is written to it.
@@ -219,10 +221,15 @@ finding_ids! {
     NoClusterDns "no-cluster-dns" Kubernetes Notice;
     /// No node takes ordinary pods.
     NoPodNode "no-pod-node" Kubernetes Notice;
+    /// A Node is not in the cluster file, so no command checks or renews anything on it. This is
+    /// a warning if the Node is not ready.
+    NodeNotInFile "node-not-in-file" Kubernetes Notice;
     /// The Node of a worker is not ready.
     WorkerNotReady "worker-not-ready" Kubernetes Notice;
     /// Something about the control plane could not be checked.
     KubernetesNotChecked "kubernetes-not-checked" Kubernetes Notice;
+    /// etcdha can't log in to a host. For a worker, this is only a notice.
+    HostUnreachable "host-unreachable" Hosts Warning;
     /// A host could not be checked.
     HostsNotChecked "hosts-not-checked" Hosts Notice;
     /// No host has a snapshot schedule.

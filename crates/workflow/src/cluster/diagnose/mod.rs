@@ -67,6 +67,16 @@ pub fn diagnose_outage(spec: &Cluster, error: &ClusterError, now: Timestamp) -> 
     found
 }
 
+/// Returns true if every member's host is known to have neither its data nor the files that start it.
+pub(crate) fn are_all_bare(spec: &Cluster, now: Timestamp) -> bool {
+    let are_bare = parallel_map(spec.etcd_members(), |member| {
+        node::identity::ensure(spec, [member]).is_ok()
+            && observe::observe(spec, member, now)
+                .is_ok_and(|facts| !facts.is_set_up && !facts.has_data)
+    });
+    are_bare.into_iter().all(|is_bare| is_bare)
+}
+
 /// Looks at the hosts of members that do not answer. `has_quorum` is about the rest of the cluster.
 pub fn diagnose<'m>(
     spec: &Cluster,
