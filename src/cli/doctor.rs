@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use etcdha_host::files;
 use etcdha_workflow::doctor::{DoctorRequest, Examination, JobRun, examine, html};
-use etcdha_workflow::findings::{Danger, FindingId};
+use etcdha_workflow::findings::{Danger, FindingId, grouped};
 use serde::Serialize;
 
 use super::args::{EtcdArgs, KubeconfigArgs};
@@ -14,7 +14,7 @@ use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::member::json_member;
 use super::output::json::v1;
-use super::output::{Output, Page, Report, Style, sanitize};
+use super::output::{Output, Page, Report, Style};
 use super::runtime::block_on;
 use super::session::Session;
 use super::{cluster_source, etcd};
@@ -121,24 +121,33 @@ impl Report for Examination {
             Style::Strong.paint(&self.name),
             self.verdict()
         ));
-        for it in &self.findings {
-            let style = match it.danger {
+        for group in grouped(&self.findings) {
+            let style = match group.danger {
                 Danger::Critical => Style::Bad,
                 Danger::Warning => Style::Warn,
                 Danger::Notice => Style::Strong,
             };
+            let cause = group.cause;
             page.blank();
             page.remark(
-                &style.paint(&format!("{}:", it.danger.as_str())),
+                &style.paint(&format!("{}:", group.danger.as_str())),
                 &format!(
                     "[{}] {} [{}]",
-                    it.area().as_str(),
-                    sanitize(&it.message),
-                    it.id
+                    cause.area().as_str(),
+                    cause.message,
+                    cause.id
                 ),
             );
-            if let Some(advice) = it.advice() {
-                page.remark("fix:", &sanitize(&advice));
+            let mut given: Vec<_> = cause.advice().into_iter().collect();
+            if let Some(advice) = given.first() {
+                page.remark("fix:", advice);
+            }
+            for effect in group.effects {
+                page.remark("also:", &format!("{} [{}]", effect.message, effect.id));
+                if let Some(advice) = effect.advice().filter(|advice| !given.contains(advice)) {
+                    page.remark("fix:", &advice);
+                    given.push(advice);
+                }
             }
         }
     }

@@ -7,6 +7,7 @@ use etcdha_clients::apiserver::{ApiAccess, ensure_ready, version};
 use etcdha_clients::etcd::{self, ClusterAccess, ClusterView};
 use etcdha_host::node::Node;
 use etcdha_host::{Hosts, parallel_map};
+use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterId, ClusterSpec, Host, MemberSpec};
 use jiff::Timestamp;
 use tokio::task::JoinSet;
@@ -300,6 +301,7 @@ pub fn problems(apiservers: &[ApiserverRow], leases: &[LeaseRow]) -> Vec<Finding
         if let Err(why) = &row.ready {
             let message = format!("the apiserver of {node} is not ready: {why}");
             let finding = Finding::new(FindingId::ApiserverDown, message);
+            let finding = finding.on(node).about(Component::Apiserver.name());
             problems.push(finding.with_danger(danger_of_outage));
         }
         if let (Some(disk), Some(running)) = (&row.on_disk, &row.running)
@@ -328,7 +330,7 @@ fn lapsed_lease(row: &LeaseRow) -> Option<Finding> {
     };
     let program = &row.name;
     let message = format!("there is no leader for {program}: {holder} has not renewed its lease");
-    Some(Finding::new(FindingId::NoComponentLeader, message))
+    Some(Finding::new(FindingId::NoComponentLeader, message).about(program))
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ fn outage(row: &MemberRow) -> Option<Finding> {
     let why = row.unhealthy_reason.as_ref()?;
     let Some(rejection) = row.rejection() else {
         let message = format!("{name} is not healthy: {why}");
-        return Some(Finding::new(FindingId::MemberDown, message));
+        return Some(Finding::new(FindingId::MemberDown, message).on(row.name_in_commands()));
     };
     let message = format!("{name} runs, but can't be asked: {why}");
     let finding = Finding::new(FindingId::MemberRejectsClient, message);

@@ -249,7 +249,7 @@ finding_ids! {
 }
 
 impl FindingId {
-    fn all() -> impl Iterator<Item = Self> {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
         let own = Self::TABLE.iter().map(|(id, _)| *id);
         let certificates = CertificateRule::ALL.iter().copied();
         let hosts = HostRule::ALL.iter().copied();

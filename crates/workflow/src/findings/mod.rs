@@ -3,10 +3,12 @@
 //! Whoever detects a fault creates the finding, with its advice. Everything after that only selects,
 //! orders and prints findings, and never looks into their text.
 
+mod causes;
 mod id;
 
 use std::fmt;
 
+pub use causes::{Group, grouped};
 use etcdha_model::without_private_keys;
 pub use id::{FindingId, UnknownFindingId};
 

@@ -28,7 +28,8 @@ pub struct Diagnosis {
 
 impl Diagnosis {
     pub(crate) fn finding(&self, danger: Danger) -> Finding {
-        let finding = Finding::new(FindingId::MemberFault, self).with_danger(danger);
+        let finding = Finding::new(FindingId::MemberFault, self);
+        let finding = finding.on(self.node.as_str()).with_danger(danger);
         match &self.fix {
             Some(fix) => finding.with_fix(fix),
             None => finding,
