@@ -148,6 +148,10 @@ impl CliError {
         Self::new(Kind::ClosedPipe, "")
     }
 
+    pub(super) fn is_closed_pipe(&self) -> bool {
+        self.kind == Kind::ClosedPipe
+    }
+
     /// Adds a line of explanation; a line break inside starts another indented line.
     #[must_use]
     pub fn detail(mut self, line: impl Into<String>) -> Self {

@@ -91,7 +91,7 @@ impl ExitCode {
     pub fn document() -> String {
         let mut text = String::from(
             "# Exit codes\n\nAll commands use the same exit codes. If whatever reads the output stops early\n\
-             (`etcdha status | head -1`), the exit code is 0.\n\n| Code | Meaning | What it tells a script |\n|---|---|---|\n",
+             (`etcdha status | head -1`), a check still ends with the code of its verdict.\n\n| Code | Meaning | What it tells a script |\n|---|---|---|\n",
         );
         for code in Self::ALL {
             // Writing to a string does not fail.

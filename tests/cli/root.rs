@@ -125,9 +125,17 @@ fn colour_is_there_only_when_asked_for() {
 }
 
 #[test]
-fn a_closed_pipe_ends_quietly() {
+fn a_closed_pipe_ends_quietly_and_a_check_keeps_its_verdict() {
     let sandbox = Sandbox::new();
-    for args in [["completions", "zsh"], ["help", "version"]] {
+    let pod = "apiVersion: v1\nkind: Pod\nmetadata: {name: etcd}\nspec: {containers: [{name: etcd, \
+               image: etcd, command: [etcd, --no-such-flag]}]}\n";
+    sandbox.file("etcd.yaml", pod);
+    for (line, code) in [
+        ("completions zsh", 0),
+        ("help version", 0),
+        ("manifest lint etcd.yaml", 5),
+    ] {
+        let args = line.split(' ');
         #[expect(
             clippy::disallowed_methods,
             reason = "a pipe that closes early needs the plain process type"
@@ -147,7 +155,7 @@ fn a_closed_pipe_ends_quietly() {
         pipe.read_to_string(&mut stderr).unwrap();
         assert_eq!(
             (child.wait().unwrap().code(), stderr.as_str()),
-            (Some(0), "")
+            (Some(code), "")
         );
     }
 }

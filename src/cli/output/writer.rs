@@ -4,6 +4,8 @@
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anstream::{AutoStream, ColorChoice};
 use etcdha_model::without_private_keys;
@@ -24,6 +26,8 @@ pub struct Output {
     /// True when only results and errors are wanted.
     pub quiet: bool,
     colour: ColorChoice,
+    /// True once a result could not be printed because the reader had closed the pipe.
+    is_pipe_closed: Arc<AtomicBool>,
 }
 
 impl Output {
@@ -38,20 +42,31 @@ impl Output {
             format,
             quiet,
             colour,
+            is_pipe_closed: Arc::default(),
         }
     }
 
     /// Prints a result to stdout in the requested format.
     ///
+    /// If the reader has closed the pipe, the first result is dropped without an error, so that a
+    /// check still ends with its verdict and writes its files.
+    ///
     /// # Errors
-    /// A closed pipe, which ends the run quietly, or a write error.
+    /// A write error, or a further result for a closed pipe, which ends the run quietly.
     pub fn emit<R: Report>(&self, report: &R) -> Result<(), CliError> {
         let text = match self.format {
             Format::Table | Format::Wide => self.page(report),
             Format::Json => json::to_json(report)?,
             Format::Yaml => json::to_yaml(report)?,
         };
-        self.raw(&without_private_keys(&text))
+        match self.raw(&without_private_keys(&text)) {
+            Err(error)
+                if error.is_closed_pipe() && !self.is_pipe_closed.swap(true, Ordering::Relaxed) =>
+            {
+                Ok(())
+            }
+            written => written,
+        }
     }
 
     /// Prints a human-readable result to stderr, for when stdout is reserved for a document.
@@ -69,7 +84,7 @@ impl Output {
     /// Prints text verbatim to stdout: a generated file, a manifest, a schema.
     ///
     /// # Errors
-    /// As [`Output::emit`].
+    /// A write error, or a closed pipe, which ends the run quietly.
     pub fn raw(&self, text: &str) -> Result<(), CliError> {
         let stdout = io::stdout().lock();
         let mut stream = AutoStream::new(stdout, self.colour);
