@@ -36,11 +36,11 @@ fn an_unreachable_address_is_rolled_back(cluster: &Cluster, new: &str) {
     cluster.wait_healthy();
 }
 
-/// m3 fails once the plan is made: a restart of m2 would leave one member of three.
+/// m3 fails after the last comparison: a restart of m2 would leave one member of three.
 fn it_does_not_restart_while_another_is_down(cluster: &Cluster) {
     let mut run = Run::of(cluster.etcdha(&UPDATE), TIMEOUT);
-    run.wait_for(false, &["certificates"]);
-    cluster.host("m3").kill_all();
+    run.wait_for(false, &["verify"]);
+    run.while_suspended(|| cluster.host("m3").kill_all());
     let (status, printed) = run.end();
     assert!(
         status.code() == Some(1) && printed.contains("a quorum while m2 restarts"),

@@ -1,5 +1,6 @@
 //! The real Kubernetes on the test hosts, and comparisons of the stand-in with the real kubelet.
 
+mod doctor;
 mod facts;
 mod files;
 mod installed;

@@ -29,6 +29,12 @@ async fn switch(cluster: &Installed) {
     let hosts = &cluster.hosts;
     etcdha(hosts, 0, "discover e1");
     etcdha(hosts, 2, "certs enable-tls --close-plain --yes");
+    shell(hosts.host("e3"), "systemctl stop etcd");
+    assert_has(
+        &etcdha(hosts, 3, "certs enable-tls --yes"),
+        "[member-unhealthy]",
+    );
+    shell(hosts.host("e3"), "systemctl start etcd");
     let plain = NAMES
         .map(|name| format!("http://{}:2379", hosts.host(name).address()))
         .to_vec();

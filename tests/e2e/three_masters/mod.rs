@@ -5,6 +5,7 @@ mod apply;
 mod bare;
 mod endpoint;
 mod expired;
+mod first_restart;
 mod frontend;
 mod frontend_load;
 mod in_use;

@@ -141,7 +141,10 @@ fn ensure_one_manifest(name: &NodeName, setup: &EtcdSetup) -> Result<(), Refusal
         "{name} has more than one manifest for its etcd: {} and {copy}",
         setup.path.display()
     );
-    let fix = format!("on {name}, move {copy} out of {MANIFEST_DIR}");
+    let fix = format!(
+        "on {name}, move {copy} out of {MANIFEST_DIR}. The kubelet then restarts that etcd, so \
+         wait until etcdha status is healthy"
+    );
     Err(Refusal::new(RefusalId::EtcdManifestAmbiguous, what, fix))
 }
 

@@ -1,0 +1,116 @@
+//! `doctor` names the cause of ordinary faults on a stock master, and its advice repairs them.
+
+use std::fs;
+
+use anyhow::ensure;
+use etcdha_testbed::kubernetes::KUBEADM_CONFIG;
+use etcdha_testbed::{capture, wait};
+
+use super::masters::{Masters, READY};
+use crate::takeover::fixture::{assert_has, etcdha, shell};
+
+const MANIFESTS: &str = "/etc/kubernetes/manifests";
+
+/// The disk of a busy test machine really is slow.
+const DOCTOR: [&str; 3] = ["doctor", "--ignore", "N010"];
+
+/// Waits until the first finding of `doctor` is critical and has this id. Returns that finding with
+/// its effects, in one line.
+#[expect(clippy::print_stdout, reason = "a failure needs the reports before it")]
+fn first_finding(masters: &Masters, id: &str) -> String {
+    let found = wait::until(id, READY, || {
+        let output = capture(&mut masters.etcdha(&DOCTOR))?;
+        let first = output.stdout.split("\n\n").nth(1).unwrap_or_default();
+        let first = first.split_whitespace().collect::<Vec<_>>().join(" ");
+        let cause = first.split(" also: ").next().unwrap_or_default();
+        let is_named = cause.starts_with("critical:") && cause.contains(&format!("[{id}]"));
+        ensure!(
+            is_named && output.status.code() == Some(5),
+            "{}",
+            output.stdout
+        );
+        println!("{}", output.stdout);
+        Ok(first)
+    });
+    found.unwrap()
+}
+
+fn wait_until_healthy(masters: &Masters) {
+    wait::until("nothing urgent", READY, || masters.run_quietly(&DOCTOR)).unwrap();
+}
+
+/// Replaces a text in a manifest, and returns the file as it was.
+fn edit_manifest(masters: &Masters, program: &str, old: &str, new: &str) -> String {
+    let path = masters
+        .host("m1")
+        .path(format!("{MANIFESTS}/{program}.yaml"));
+    let text = fs::read_to_string(&path).unwrap();
+    assert_has(&text, old);
+    fs::write(path, text.replace(old, new)).unwrap();
+    text
+}
+
+fn put_back(masters: &Masters, program: &str, text: &str) {
+    let path = masters
+        .host("m1")
+        .path(format!("{MANIFESTS}/{program}.yaml"));
+    fs::write(path, text).unwrap();
+}
+
+#[test]
+fn the_cause_of_each_fault_comes_first() {
+    let masters = &Masters::initialized(&["m1"]);
+    etcdha(masters, 0, "discover m1");
+    wait_until_healthy(masters);
+    a_bad_flag_is_quoted_from_the_log(masters);
+    a_deleted_manifest_is_written_again_as_advised(masters);
+    a_manifest_that_is_not_yaml_is_named(masters);
+
+    let m1 = masters.host("m1");
+    shell(m1, "kubeadm reset --force");
+    assert_has(&first_finding(masters, "etcd-not-set-up"), "kubeadm reset");
+    m1.power_off().unwrap();
+    assert_has(
+        &first_finding(masters, "host-unreachable"),
+        "m1 can't be reached",
+    );
+}
+
+fn a_bad_flag_is_quoted_from_the_log(masters: &Masters) {
+    let program = "kube-controller-manager";
+    let sound = edit_manifest(masters, program, "--leader-elect=", "--leader-elekt=");
+    let finding = first_finding(masters, "component-exits");
+    assert_has(&finding, "unknown flag: --leader-elekt");
+    put_back(masters, program, &sound);
+    wait_until_healthy(masters);
+}
+
+fn a_deleted_manifest_is_written_again_as_advised(masters: &Masters) {
+    let m1 = masters.host("m1");
+    shell(m1, &format!("rm {MANIFESTS}/kube-scheduler.yaml"));
+    let finding = first_finding(masters, "manifest-missing");
+    assert_has(
+        &etcdha(masters, 5, "status"),
+        "kube-scheduler.yaml does not exist",
+    );
+    let advice = &finding[finding.find("kubeadm init").unwrap()..];
+    let (advice, _) = advice.split_once("FILE").unwrap();
+    shell(m1, &format!("{advice}{KUBEADM_CONFIG}"));
+    wait_until_healthy(masters);
+}
+
+fn a_manifest_that_is_not_yaml_is_named(masters: &Masters) {
+    let m1 = masters.host("m1");
+    let program = "kube-apiserver";
+    let sound = edit_manifest(masters, program, "    - --allow-priv", "\t- --allow-priv");
+    wait::until_true("the apiserver to end", READY, || {
+        m1.check(&["pgrep", program]).is_err()
+    })
+    .unwrap();
+    let finding = first_finding(masters, "manifest-invalid");
+    assert_has(&finding, "kube-apiserver.yaml:");
+    assert_has(&finding, "also: the apiserver of m1 is not ready");
+    assert_has(&etcdha(masters, 5, "status"), "kube-apiserver.yaml");
+    put_back(masters, program, &sound);
+    wait_until_healthy(masters);
+}

@@ -1,0 +1,42 @@
+//! The restart with which `member add` keeps the first master from bootstrapping a second cluster
+//! has the guards and the drains of every other restart.
+
+use super::NAMES;
+use crate::kubernetes::masters::Masters;
+use crate::takeover::fixture::{assert_has, etcdha, shell};
+
+#[test]
+fn it_waits_for_a_cordoned_node_and_drains_the_front_ends() {
+    let masters = &Masters::initialized(&NAMES);
+    masters.declare_stacked(&NAMES);
+    etcdha(masters, 0, "apply --yes --no-restart");
+    let kubectl = masters.kubectl("m1");
+
+    kubectl.run(&["cordon", "m2"]).unwrap();
+    assert_has(
+        &etcdha(masters, 3, "member add m1 --yes"),
+        "[node-about-to-fail]",
+    );
+    assert_has(
+        &etcdha(masters, 0, "apply --yes"),
+        "postponed: node m2 is Cordoned",
+    );
+    etcdha(masters, 0, "member add m1 --yes --no-restart");
+    kubectl.run(&["uncordon", "m2"]).unwrap();
+
+    let said = etcdha(masters, 0, "member add m1 --yes");
+    assert_has(&said, "front end: drain");
+    assert_has(&said, "m1 was restarted");
+    let drains = "ls /var/lib/etcdha/frontend/restarting";
+    for name in NAMES {
+        shell(masters.host(name), &format!("test -z \"$({drains})\""));
+    }
+    masters.wait_healthy();
+
+    let copy = "cd /etc/kubernetes/manifests; cp etcd.yaml etcd.yaml.bak";
+    shell(masters.host("m1"), copy);
+    assert_has(
+        &etcdha(masters, 3, "member restart m1 --yes"),
+        "[etcd-manifest-ambiguous]",
+    );
+}
