@@ -43,6 +43,7 @@ impl Installed {
                 "systemctl enable etcd; systemctl start --no-block etcd",
             );
         }
+        all[..members].iter().for_each(wait_for_cluster_version);
         let installed = Self { hosts, layout };
         installed.etcdctl("e1", "put word first");
         installed
@@ -84,6 +85,18 @@ impl Installed {
 }
 
 /// Each certificate has the names of all members, as with kubespray and kubeasz.
+/// A new cluster accepts writes up to four seconds before its members have agreed on its version.
+/// Until then, `upgrade` refuses.
+fn wait_for_cluster_version(host: &Host) {
+    // The version is 3.0 at first, if the leader has not heard from every member yet.
+    let agreed = r"(set (the )?initial|updated( the)?) cluster version.*3\.[1-9]";
+    let script = format!("journalctl -u etcd | grep -E '{agreed}'");
+    wait::until("the cluster version", TIMEOUT, || {
+        host.check(&["sh", "-c", &script])
+    })
+    .unwrap();
+}
+
 fn certify(layout: Layout, pki: &KubeadmPki, host: &Host, all: &[Host]) {
     let Some([ca, leaves @ ..]) = layout.certificates(host) else {
         return;
