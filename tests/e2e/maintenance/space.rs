@@ -84,3 +84,14 @@ async fn a_database_shrinks_and_a_full_one_writes_again() {
     assert!(fill(hosts, 0..1, 1).await);
     cluster.assert_word("second");
 }
+
+/// From 3.5 on, a member remembers the hash of its last compaction until it restarts.
+#[test]
+fn members_of_an_idle_cluster_restart_after_a_full_compaction() {
+    let cluster = discovered(Layout::Etcdadm);
+    let hosts = &cluster.hosts;
+    cluster.etcdctl("e1", "put word second");
+    etcdha(hosts, 0, "compact --keep-revisions 0 --yes");
+    etcdha(hosts, 0, "member restart --yes");
+    cluster.assert_word("second");
+}

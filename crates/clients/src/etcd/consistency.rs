@@ -89,7 +89,10 @@ pub async fn verify_consistency(
     loop {
         attempt += 1;
         let last = attempt == ATTEMPTS;
-        match hashes(&connections).await {
+        // A member that has restarted since a compaction and one that has not give different
+        // answers for that revision, and in an idle cluster no later one comes.
+        let is_fresh = attempt > 1;
+        match hashes(&connections, is_fresh).await {
             Ok((revision, hashes)) => match compare(&hashes) {
                 Verdict::Equal => return Ok(consistency(revision, &hashes)),
                 verdict if last => return Err(unequal(verdict, revision, &hashes)),
@@ -131,7 +134,10 @@ fn unequal(verdict: Verdict, revision: Revision, hashes: &[Hash]) -> ClusterErro
 }
 
 /// Every member's hash at the newest revision that all have reached.
-async fn hashes(connections: &[Connection]) -> Result<(Revision, Vec<Hash>), ClusterError> {
+async fn hashes(
+    connections: &[Connection],
+    is_fresh: bool,
+) -> Result<(Revision, Vec<Hash>), ClusterError> {
     // The linearizable read also makes the member apply all that was acknowledged before it.
     let reads = parallel_map(connections, |connection| async move {
         connection.linearizable_read().await
@@ -141,7 +147,11 @@ async fn hashes(connections: &[Connection]) -> Result<(Revision, Vec<Hash>), Clu
         why: "no member answers".to_owned(),
     })?;
     let hashes = parallel_map(connections, |connection| async move {
-        let (hash, compacted) = connection.hash_kv(revision).await?;
+        let (hash, compacted) = if is_fresh {
+            connection.fresh_hash_kv(revision).await?
+        } else {
+            connection.hash_kv(revision).await?
+        };
         Ok(Hash {
             endpoint: connection.endpoint,
             hash,

@@ -1,9 +1,10 @@
 //! A member's HashKV: `etcdctl endpoint hashkv`.
 //!
-//! There are two pitfalls. Up to 3.4.26 and 3.5.9, a member rejects the revision that it was
+//! There are three pitfalls. Up to 3.4.26 and 3.5.9, a member rejects the revision that it was
 //! compacted at (`hashByRev` in etcd's `mvcc/kvstore.go`), which in an idle cluster is the latest;
-//! it does answer for revision 0, "the latest". And every key is read, so the time grows with the
-//! data.
+//! it does answer for revision 0, "the latest". Later releases answer for that revision with the
+//! hash that they computed during the compaction, until they restart (`HashByRev` in
+//! `mvcc/hash.go`). And every key is read, so the time grows with the data.
 
 use std::time::Duration;
 
@@ -30,8 +31,7 @@ impl Connection {
     /// [`ClusterError`]; its message contains "compacted" if the revision is gone.
     pub async fn hash_kv(&self, revision: Revision) -> Result<(u32, i64), ClusterError> {
         let status = self.status().await?;
-        let reading = Duration::from_secs(status.db_size / MIN_BYTES_PER_SECOND);
-        let timeout = self.timeout.saturating_add(reading);
+        let timeout = self.hashing_timeout(status.db_size);
         let (hash, compacted, _) = match self.hash_kv_once(revision, timeout).await {
             Err(error) if is_compacted(&error) && status.revision == revision => {
                 let newest = self.hash_kv_once(Revision(0), timeout).await?;
@@ -45,6 +45,26 @@ impl Connection {
             answer => answer?,
         };
         Ok((hash, compacted))
+    }
+
+    /// Like [`Connection::hash_kv`], but if `revision` is the latest, the member has to compute
+    /// the hash. It can't answer with the one that it has kept from a compaction.
+    pub(super) async fn fresh_hash_kv(
+        &self,
+        revision: Revision,
+    ) -> Result<(u32, i64), ClusterError> {
+        let timeout = self.hashing_timeout(self.status().await?.db_size);
+        let (hash, compacted, latest) = self.hash_kv_once(Revision(0), timeout).await?;
+        if latest == revision {
+            Ok((hash, compacted))
+        } else {
+            self.hash_kv(revision).await
+        }
+    }
+
+    fn hashing_timeout(&self, db_size: u64) -> Duration {
+        let reading = Duration::from_secs(db_size / MIN_BYTES_PER_SECOND);
+        self.timeout.saturating_add(reading)
     }
 
     async fn hash_kv_once(
