@@ -66,6 +66,7 @@ fn each_fault_is_named_and_its_advice_works() {
     shell(e3, "systemctl start --no-block etcd.service");
     hosts.wait_healthy();
     a_full_disk_is_named(&cluster);
+    a_setting_that_etcd_rejects_is_quoted(&cluster);
 
     shell(
         e3,
@@ -81,6 +82,22 @@ fn each_fault_is_named_and_its_advice_works() {
         &etcdha(hosts, 0, "certs renew e3 --yes"),
         "the copy on e2 signs",
     );
+}
+
+fn a_setting_that_etcd_rejects_is_quoted(cluster: &Installed) {
+    let e2 = cluster.hosts.host("e2");
+    let restart = "systemctl restart --no-block etcd";
+    shell(
+        e2,
+        &format!("echo ETCD_HEARTBEAT_INTERVAL=soon >>/etc/etcd.env; {restart}"),
+    );
+    diagnosed(
+        cluster,
+        "e2: etcd has exited with",
+        "ETCD_HEARTBEAT_INTERVAL",
+    );
+    shell(e2, &format!("sed -i '$d' /etc/etcd.env; {restart}"));
+    cluster.hosts.wait_healthy();
 }
 
 fn a_full_disk_is_named(cluster: &Installed) {

@@ -90,10 +90,12 @@ fn parse_problem(line: &str) -> Option<Reason> {
         "flag provided but not defined",
         "exec ",
     ];
+    /// etcd logs these as warnings, and then exits (`startEtcdOrProxyV2` in `etcdmain/etcd.go`).
+    const LAST_WARNINGS: [&str; 2] = ["failed to verify flags", "failed to start"];
     let (is_fatal, text) = if let Ok(json) = serde_json::from_str::<JsonLine>(line) {
         let is_fatal = match json.level.as_str() {
             "fatal" | "panic" => true,
-            "error" | "warn" => false,
+            "error" | "warn" => LAST_WARNINGS.contains(&json.msg.as_str()),
             _ => return None,
         };
         let error = json.error.map(|error| format!(": {error}"));
@@ -217,6 +219,10 @@ mod tests {
             (
                 "Error: bad proxy http://a:hush@p",
                 "Error: bad proxy http://…@p",
+            ),
+            (
+                r#"{"level":"warn","msg":"failed to verify flags","error":"invalid value"}"#,
+                "failed to verify flags: invalid value",
             ),
             ("panic: freepages: failed", "panic: freepages: failed"),
             (
