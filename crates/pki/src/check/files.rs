@@ -60,11 +60,10 @@ fn readable(node: &Node<'_>, parsed: &ParsedFile<'_>, findings: &mut Findings) {
         } else {
             "x509"
         };
-        let fix = format!(
-            "openssl {command} -inform der -in {} -out {}",
-            shell_word(path),
-            shell_word(format!("{}.pem", path.display()))
-        );
+        let fix = at.command(|path| {
+            let (der, pem) = (shell_word(path), shell_word(format!("{path}.pem")));
+            format!("openssl {command} -inform der -in {der} -out {pem}")
+        });
         findings.error(Rule::NotPem, at, message, fix);
     }
     stray(node, parsed, contents, findings);
@@ -94,8 +93,8 @@ fn stray(node: &Node<'_>, parsed: &ParsedFile<'_>, contents: &Contents, findings
 /// Checks that keys are private and that others can't replace certificates.
 fn modes(node: &Node<'_>, parsed: &ParsedFile<'_>, findings: &mut Findings) {
     let file = parsed.file;
-    let quoted_path = shell_word(&file.path);
     let at = node.at(&file.path, None);
+    let fix = |change: &str| at.command(|path| format!("{change} {}", shell_word(path)));
     let mode = file.mode & 0o7777;
     let holds_key = parsed.private_key().is_some() || node.is_expected_key(&file.path);
     if holds_key && mode & 0o077 != 0 {
@@ -111,25 +110,14 @@ fn modes(node: &Node<'_>, parsed: &ParsedFile<'_>, findings: &mut Findings) {
         let can = if mode & 0o022 == 0 { "read" } else { "replace" };
         let message =
             format!("the private key has mode {mode:04o}, expected 0600: {who} can {can} it");
-        findings.push(
-            severity,
-            Rule::KeyExposed,
-            at,
-            message,
-            format!("chmod 600 {quoted_path}"),
-        );
+        findings.push(severity, Rule::KeyExposed, at, message, fix("chmod 600"));
     }
     if holds_key && let Some(owner) = node.tree.key_owner.filter(|owner| *owner != file.uid) {
         let message = format!(
             "the private key is owned by uid {}, expected {owner}",
             file.uid
         );
-        findings.warning(
-            Rule::KeyOwner,
-            at,
-            message,
-            format!("chown {owner} {quoted_path}"),
-        );
+        findings.warning(Rule::KeyOwner, at, message, fix(&format!("chown {owner}")));
     }
     if !holds_key && node.use_of(&file.path).is_some() && mode & 0o022 != 0 {
         let (severity, who) = if mode & 0o002 == 0 {
@@ -144,7 +132,7 @@ fn modes(node: &Node<'_>, parsed: &ParsedFile<'_>, findings: &mut Findings) {
             Rule::WritableByOthers,
             at,
             message,
-            format!("chmod 644 {quoted_path}"),
+            fix("chmod 644"),
         );
     }
 }

@@ -34,6 +34,21 @@ pub(super) struct FileLocation<'a> {
     pub(super) line: Option<usize>,
 }
 
+impl FileLocation<'_> {
+    /// Builds a shell command about this file. `command` gets the path as its host knows it. If
+    /// the file is shown as `HOST:/PATH`, the result says where to run the command.
+    pub(super) fn command(&self, command: impl FnOnce(&str) -> String) -> String {
+        let shown = self.path.display().to_string();
+        match shown
+            .split_once(":/")
+            .filter(|(host, _)| !host.contains('/'))
+        {
+            Some((host, path)) => format!("on {host}: {}", command(&format!("/{path}"))),
+            None => command(&shown),
+        }
+    }
+}
+
 /// Collects findings.
 #[derive(Debug, Default)]
 pub(super) struct Findings(pub(super) Vec<Finding>);
@@ -105,4 +120,26 @@ pub fn check(request: &CheckRequest) -> Vec<Finding> {
         all.extend(own);
     }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_names_the_host_apart_from_the_path() {
+        for (shown, expected) in [
+            ("m3:/pki/a.crt", "on m3: chmod /pki/a.crt"),
+            ("root@[::1]:/pki/a.crt", "on root@[::1]: chmod /pki/a.crt"),
+            ("/mnt/a:/pki/a.crt", "chmod /mnt/a:/pki/a.crt"),
+            ("pki/a.crt", "chmod pki/a.crt"),
+        ] {
+            let at = FileLocation {
+                node: None,
+                path: Path::new(shown),
+                line: None,
+            };
+            assert_eq!(at.command(|path| format!("chmod {path}")), expected);
+        }
+    }
 }

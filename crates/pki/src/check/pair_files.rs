@@ -174,22 +174,21 @@ fn key(node: &Node<'_>, pair: &Pair, findings: &mut Findings) {
 
 /// Checks that etcd can load the key. Only etcdha uses a CA's key, so that one may be encrypted.
 fn usable(at: FileLocation<'_>, pair: &Pair, private: &PrivateKeyFacts, findings: &mut Findings) {
-    let path = shell_word(at.path);
     if private.encrypted && pair.used_as.is_some_and(|used_as| used_as != PairUse::Ca) {
         let message = format!(
             "the private key is encrypted ({}): etcd cannot ask for a passphrase",
             private.encoding
         );
-        let fix = format!(
-            "openssl pkey -in {path} -out {}, then put that in its place",
-            shell_word(format!("{}.plain", at.path.display()))
-        );
+        let fix = at.command(|path| {
+            let (key, plain) = (shell_word(path), shell_word(format!("{path}.plain")));
+            format!("openssl pkey -in {key} -out {plain}, then put that in its place")
+        });
         findings.error(Rule::KeyEncrypted, at, message, fix);
     }
     let opaque = !private.encrypted && private.public_key.is_none();
     if opaque && private.encoding == KeyEncoding::Other {
         let message = "the private key is in OpenSSH's own format, which etcd does not read";
-        let fix = format!("ssh-keygen -p -m PEM -f {path}");
+        let fix = at.command(|path| format!("ssh-keygen -p -m PEM -f {}", shell_word(path)));
         findings.error(Rule::UnusableKey, at, message.to_owned(), fix);
     }
     let algorithm = private.public_key.as_ref().map(|key| &key.algorithm);
