@@ -295,6 +295,14 @@ pub(super) fn host_error(error: InitError) -> CliError {
         ),
         InitError::Removed { .. } => CliError::refused(RefusalId::MemberRemoved, error.to_string())
             .fix("read a host that is a member; this one joins again with etcdha member add"),
+        InitError::Rancher { distribution } => {
+            let directory = format!("/var/lib/rancher/{distribution}/server/tls/etcd");
+            usage.fix(format!(
+                "on that host, status and snapshot save work with --endpoints \
+                 https://127.0.0.1:2379 --cacert {directory}/server-ca.crt --cert \
+                 {directory}/server-client.crt --key {directory}/server-client.key"
+            ))
+        }
         InitError::NoPods { .. } => {
             usage.fix("name a host that runs etcd or a control plane, or its root: --root DIR")
         }

@@ -219,8 +219,42 @@ fn a_separate_wal_dir_is_refused() {
     --- stdout
     --- stderr
     error: host/etc/kubernetes/manifests/etcd.yaml: etcd keeps its log apart from its data, in /var/lib/etcd-wal (--wal-dir): etcdha manages members that have both in one directory
-    fix: move the log: stop etcd (take its manifest out of the directory), mkdir /var/lib/etcd/member/wal, move the files of /var/lib/etcd-wal there, remove --wal-dir from the manifest and put it back
+    fix: move the log, for one member at a time: stop etcd (take its manifest out of the directory), cp -aT /var/lib/etcd-wal /var/lib/etcd/member/wal, remove --wal-dir from the manifest and put it back
     "#);
+}
+
+#[test]
+fn k3s_and_rke2_are_named() {
+    for distribution in ["k3s", "rke2"] {
+        let sandbox = Sandbox::new();
+        let database = format!("host/var/lib/rancher/{distribution}/server/db/etcd/member/snap/db");
+        sandbox.file(&database, "");
+        for command in [READ, "discover --root host"] {
+            let said = expect(2, sandbox.run(command)).stderr;
+            assert!(
+                said.contains(&format!("belongs to {distribution}")),
+                "{said}"
+            );
+        }
+    }
+}
+
+#[test]
+fn certificates_that_etcd_makes_itself_are_named() {
+    let sandbox = host(&[
+        (
+            "--peer-cert-file=/etc/kubernetes/pki/etcd/peer.crt",
+            "--peer-auto-tls=true",
+        ),
+        (
+            "    - --peer-key-file=/etc/kubernetes/pki/etcd/peer.key\n",
+            "",
+        ),
+    ]);
+    let said = expect(0, sandbox.run(READ)).stderr;
+    assert!(said.contains("(--peer-auto-tls)"), "{said}");
+    let said = expect(0, host(&[]).run(READ)).stderr;
+    assert!(!said.contains("auto-tls"), "{said}");
 }
 
 #[test]

@@ -17,6 +17,12 @@ pub enum InitError {
         /// Where it was looked for.
         path: PathBuf,
     },
+    /// k3s or RKE2 runs etcd on this host, and manages its members and certificates itself.
+    #[error("this host's etcd belongs to {distribution}, so etcdha does not change it")]
+    Rancher {
+        /// `k3s` or `rke2`, as in the name of its directory.
+        distribution: &'static str,
+    },
     /// The host's member has left its cluster.
     #[error("this host's etcd member was removed from its cluster: {} says so", mark.display())]
     Removed {

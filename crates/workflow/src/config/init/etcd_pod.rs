@@ -129,8 +129,8 @@ pub(super) fn read(pod: &StaticPod, hints: &HostHints<'_>) -> Result<EtcdPodFact
         extra_args,
         client_host: other_host("advertise-client-urls"),
         peer_host: other_host("initial-advertise-peer-urls"),
-        client_tls: urls::has_tls(&flags, "advertise-client-urls"),
-        peer_tls: urls::has_tls(&flags, "initial-advertise-peer-urls"),
+        client_tls: urls::has_tls(&flags, "advertise-client-urls", hints.is_service),
+        peer_tls: urls::has_tls(&flags, "initial-advertise-peer-urls", hints.is_service),
         version,
         data_dir,
         client_port: urls::port(&flags, "advertise-client-urls"),
@@ -276,7 +276,7 @@ fn note_insecure_flags(flags: &Flags<'_>, is_service: bool, notes: &mut Vec<Stri
         ("advertise-client-urls", ""),
         ("initial-advertise-peer-urls", "peer-"),
     ] {
-        if !urls::has_tls(flags, flag) {
+        if !urls::has_tls(flags, flag, is_service) {
             notes.push(format!(
                 "--{flag} is http: whoever reaches the port is let in; etcdha certs enable-tls ends that"
             ));
@@ -287,6 +287,14 @@ fn note_insecure_flags(flags: &Flags<'_>, is_service: bool, notes: &mut Vec<Stri
             .any(|url| url.scheme == Scheme::Http)
         {
             notes.push(format!("--{flag} is http: the cluster file has TLS there"));
+        }
+        let has_files = flags.value(&format!("{prefix}cert-file")).is_some();
+        if !has_files && flags.is_true(&format!("{prefix}auto-tls")) == Some(true) {
+            notes.push(format!(
+                "etcd makes its own certificates (--{prefix}auto-tls), which etcdha does not \
+                 support: see docs/existing-clusters.md#limits"
+            ));
+            continue;
         }
         let flag = format!("{prefix}client-cert-auth");
         let is_open = flags.is_true(&flag) == Some(false);

@@ -71,6 +71,7 @@ pub fn read_host(host: &Host, overrides: &Overrides) -> Result<HostReading, Init
     let etcd = host.path(Path::new(MANIFESTS).join("etcd.yaml"));
     if files::read_optional(&etcd)?.is_none() && service::find(host)?.is_none() {
         ensure_not_removed(host, Path::new("/var/lib/etcd"))?;
+        ensure_not_rancher(host)?;
         return Err(InitError::NoManifest { path: etcd.shown() });
     }
     let mut reading = read_any(host, overrides)?;
@@ -186,6 +187,7 @@ pub(super) fn read_any(host: &Host, overrides: &Overrides) -> Result<HostReading
         }
         (None, None, Some(facts)) => without_etcd(host, facts, &hints)?,
         (None, None, None) => {
+            ensure_not_rancher(host)?;
             let path = host.path(MANIFESTS).shown();
             return Err(InitError::NoPods { path });
         }
@@ -217,6 +219,19 @@ fn ensure_not_removed(host: &Host, data_dir: &Path) -> Result<(), InitError> {
         }),
         _ => Ok(()),
     }
+}
+
+/// Fails on a server of k3s or RKE2 that has etcd's data. They keep no files where others do, so
+/// the host would otherwise seem to run no etcd.
+fn ensure_not_rancher(host: &Host) -> Result<(), InitError> {
+    for distribution in ["k3s", "rke2"] {
+        let data_dir = format!("/var/lib/rancher/{distribution}/server/db/etcd");
+        let names = if_readable(files::list(host.path(data_dir)))?.unwrap_or_default();
+        if names.iter().any(|name| name == "member") {
+            return Err(InitError::Rancher { distribution });
+        }
+    }
+    Ok(())
 }
 
 /// Collects what is known about the host apart from its etcd manifest.

@@ -98,7 +98,7 @@ fn ensure_no_separate_wal(
         )
     };
     let fix = format!(
-        "move the log: stop etcd ({stop}), mkdir {usual}, move the files of {log} there, remove \
+        "move the log, for one member at a time: stop etcd ({stop}), cp -aT {log} {usual}, remove \
          --wal-dir from {start}",
         usual = default_wal.display()
     );

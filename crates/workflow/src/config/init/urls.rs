@@ -86,11 +86,20 @@ pub(super) fn other_host<'a>(
         .cloned()
 }
 
-/// False if other hosts can reach the member only without TLS.
-pub(super) fn has_tls(flags: &Flags<'_>, advertised: &str) -> bool {
-    let mut urls = urls(flags, advertised);
-    urls.retain(|url| !url.host.is_loopback());
-    urls.is_empty() || urls.iter().any(|url| url.scheme == Scheme::Https)
+/// Returns whether the cluster file has TLS on the side that the flag `advertised` belongs to.
+///
+/// If other hosts can reach the member there, those URLs decide. Otherwise the file says how they
+/// will reach it. Old releases of kubeadm made such static pods, and etcdha rewrites them with TLS.
+/// A service keeps its files, so it has TLS only if its clients do.
+pub(super) fn has_tls(flags: &Flags<'_>, advertised: &str, is_service: bool) -> bool {
+    let any_https = |urls: &[EtcdUrl]| urls.iter().any(|url| url.scheme == Scheme::Https);
+    let mut reachable = urls(flags, advertised);
+    reachable.retain(|url| !url.host.is_loopback());
+    if reachable.is_empty() {
+        !is_service || any_https(&urls(flags, "advertise-client-urls"))
+    } else {
+        any_https(&reachable)
+    }
 }
 
 /// Names under which the member is advertised: its next certificates must carry them.
