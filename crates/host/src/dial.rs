@@ -35,7 +35,8 @@ pub type Stream = Box<dyn Duplex>;
 /// # Errors
 /// The error of the last route that was tried.
 pub async fn dial(hosts: &Hosts, host: &Host, port: u16) -> io::Result<Stream> {
-    for proxy in hosts.proxies_for(host) {
+    let routes = hosts.routes_to(host, port);
+    for proxy in routes.proxies {
         let server = host.bare();
         let dialing = tokio::task::spawn_blocking(move || proxy.dial(&server, port));
         match timeout(PROXY_TIMEOUT, dialing).await {
@@ -51,7 +52,7 @@ pub async fn dial(hosts: &Hosts, host: &Host, port: u16) -> io::Result<Stream> {
             Ok(Err(_)) | Err(_) => tracing::debug!("{host} port {port}: no answer"),
         }
     }
-    if !hosts.allows_direct() {
+    if !routes.allows_direct {
         return Err(io::ErrorKind::HostUnreachable.into());
     }
     let connected = match host {

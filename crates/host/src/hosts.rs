@@ -33,8 +33,19 @@ struct Shared {
     direct: Mutex<Vec<etcdha_model::Host>>,
     /// The host from which all servers are dialled, if no other route may be tried.
     only_proxy: Option<Arc<RemoteHost>>,
+    /// The ports at which a loopback address means another host instead of this machine.
+    loopback_owners: Mutex<BTreeMap<u16, Arc<RemoteHost>>>,
     /// The value of `--timeout`, or zero if the command has none.
     timeout: Mutex<Duration>,
+}
+
+/// The ways in which a server may be dialled.
+pub(crate) struct Routes {
+    /// The hosts to dial through, best first: the server's own host, and another one in case it has
+    /// none or that host is unreachable.
+    pub(crate) proxies: Vec<Arc<RemoteHost>>,
+    /// True if the server may be dialled from this machine when no proxy reaches it.
+    pub(crate) allows_direct: bool,
 }
 
 /// The timeout of a request to a server, unless the operator asks for a longer one.
@@ -111,17 +122,39 @@ impl Hosts {
         locked(&self.0.direct).extend(names);
     }
 
-    /// Returns the hosts through which a server can be dialled, best first: its own host, and
-    /// another one in case it has none or that host is unreachable. Empty if it is dialled
-    /// directly.
-    pub(crate) fn proxies_for(&self, server: &etcdha_model::Host) -> Vec<Arc<RemoteHost>> {
+    /// Records that the loopback addresses with these ports are those of `host`.
+    pub fn set_loopback_owner(&self, host: &Host, ports: &[u16]) {
+        if let Some(host) = host.remote() {
+            let owners = ports.iter().map(|port| (*port, Arc::clone(host)));
+            locked(&self.0.loopback_owners).extend(owners);
+        }
+    }
+
+    /// Takes every loopback address for this machine's from now on.
+    pub fn forget_loopback_owners(&self) {
+        locked(&self.0.loopback_owners).clear();
+    }
+
+    /// Returns the ways in which a server may be dialled.
+    pub(crate) fn routes_to(&self, server: &etcdha_model::Host, port: u16) -> Routes {
+        // Anywhere else, a loopback address leads to another server.
+        let only_through = |proxy: &Arc<RemoteHost>| Routes {
+            proxies: vec![Arc::clone(proxy)],
+            allows_direct: false,
+        };
         if let Some(proxy) = &self.0.only_proxy {
-            return vec![Arc::clone(proxy)];
+            return only_through(proxy);
         }
-        if server.is_loopback() || locked(&self.0.direct).contains(server) {
-            return Vec::new();
+        if server.is_loopback()
+            && let Some(owner) = locked(&self.0.loopback_owners).get(&port)
+        {
+            return only_through(owner);
         }
-        let mut proxies = self.tried();
+        let mut proxies = if server.is_loopback() || locked(&self.0.direct).contains(server) {
+            Vec::new()
+        } else {
+            self.tried()
+        };
         proxies.sort_by_cached_key(|host| {
             (
                 host.is_disconnected(),
@@ -129,12 +162,10 @@ impl Hosts {
             )
         });
         proxies.truncate(2);
-        proxies
-    }
-
-    /// True if a server that no proxy reaches may be dialled from this machine.
-    pub(crate) fn allows_direct(&self) -> bool {
-        self.0.only_proxy.is_none()
+        Routes {
+            proxies,
+            allows_direct: true,
+        }
     }
 
     /// Ends all connections. Operations on their hosts fail from then on.
@@ -236,6 +267,21 @@ mod tests {
             assert_eq!(dialled.is_ok(), is_reached, "{host}");
         }
         assert!(Hosts::as_seen_from(&Host::at("/mnt/m1")).is_none());
+    }
+
+    #[test]
+    fn only_the_ports_of_a_host_are_dialled_at_its_loopback_address() {
+        let hosts = Hosts::default();
+        hosts.set_loopback_owner(&hosts.connect(&target("m1")), &[2379]);
+        let server = etcdha_model::Host::Ip([127, 0, 0, 1].into());
+        let routes = |port| {
+            let routes = hosts.routes_to(&server, port);
+            (routes.proxies.len(), routes.allows_direct)
+        };
+        assert_eq!(routes(2379), (1, false));
+        assert_eq!(routes(9000), (0, true));
+        hosts.forget_loopback_owners();
+        assert_eq!(routes(2379), (0, true));
     }
 
     #[test]

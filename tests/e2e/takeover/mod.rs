@@ -8,3 +8,4 @@ mod how_to;
 mod kubeadm_external;
 pub(crate) mod layouts;
 mod life;
+mod loopback;

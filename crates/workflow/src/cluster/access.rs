@@ -92,6 +92,11 @@ pub fn rejected_by(member: &str, rejection: Rejection, error: &str) -> Refusal {
 
 fn endpoints(named: Vec<ClientUrl>, spec: Option<&Cluster>) -> Vec<ClientUrl> {
     if !named.is_empty() {
+        // An operator who names a loopback address means this machine, for example a tunnel.
+        let names_loopback = named.iter().any(|url| url.0.host.is_loopback());
+        if let Some(spec) = spec.filter(|_| names_loopback) {
+            spec.hosts.forget_loopback_owners();
+        }
         return named;
     }
     match spec {
@@ -188,8 +193,12 @@ impl SearchPaths {
                 return Ok(bytes);
             }
         }
-        let mut looked: Vec<_> = self.cas.iter().map(ToString::to_string).collect();
-        looked.dedup();
+        let mut looked = Vec::new();
+        for path in self.cas.iter().map(ToString::to_string) {
+            if !looked.contains(&path) {
+                looked.push(path);
+            }
+        }
         Err(AccessError::NoCa { looked })
     }
 

@@ -104,6 +104,12 @@ impl Cluster {
                 self.hosts.dial_directly(ssh::servers_of(member));
             }
         }
+        // Only a single member can do with a loopback address. It means that member's host, also
+        // if the operator's machine runs an etcd of its own.
+        if let [member] = self.etcd_members().collect::<Vec<_>>()[..] {
+            let ports = [self.client_url(member).0.port, self.peer_url(member).0.port];
+            self.hosts.set_loopback_owner(&self.host(member), &ports);
+        }
     }
 
     /// A member's host. The first call for a worker logs in.
