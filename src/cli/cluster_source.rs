@@ -1,6 +1,7 @@
 //! Loads a command's cluster from the cluster file, from flags, or from both.
 
 use std::path::Path;
+use std::sync::Once;
 
 use etcdha_host::{Host, parallel_map};
 use etcdha_model::{
@@ -11,6 +12,7 @@ use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::{
     ClusterFile, ClusterFileError, DEFAULT_PATHS, load_cluster_file,
 };
+use etcdha_workflow::config::init::{InitError, Overrides, read_host};
 use etcdha_workflow::ssh::{SshError, named_target};
 
 use super::cluster_args::{CaArgs, ClusterArgs};
@@ -91,6 +93,55 @@ pub(super) fn ssh_error(error: SshError) -> CliError {
 /// As [`load_optional`]. Also conflicting flags, or neither a file nor `--member`. Exit 2.
 pub(super) fn load(session: &Session, args: &ClusterArgs) -> Result<Cluster, CliError> {
     Ok(connect(load_offline(session, args)?, session))
+}
+
+/// Like [`load`], but a host that runs etcd needs neither a file nor flags.
+///
+/// # Errors
+/// As [`load`] and [`read_this_host`].
+pub(super) fn load_or_read_host(
+    session: &Session,
+    args: &ClusterArgs,
+) -> Result<Cluster, CliError> {
+    let declared = match load_optional_offline(session)? {
+        None if args.member.is_empty() => read_this_host(session)?,
+        declared => declared,
+    };
+    Ok(connect(or_flags(declared, args)?, session))
+}
+
+/// Reads the cluster file or, if there is none, the cluster that runs on this host.
+///
+/// # Errors
+/// As [`load_optional_offline`] and [`read_this_host`]. Also if there is neither. Exit 2.
+pub(super) fn file_or_this_host(session: &Session) -> Result<ClusterSpec, CliError> {
+    match load_optional_offline(session)? {
+        Some(spec) => Ok(spec),
+        None => read_this_host(session)?.ok_or_else(no_file),
+    }
+}
+
+/// Reads the cluster from this host's manifests or units. Returns `None` if it runs no etcd.
+///
+/// # Errors
+/// This host runs etcd, but its files can't be read or understood.
+fn read_this_host(session: &Session) -> Result<Option<ClusterSpec>, CliError> {
+    // The exporter comes here for each collection.
+    static NOTE: Once = Once::new();
+    let reading = match read_host(&Host::Local, &Overrides::default()) {
+        Ok(reading) => reading,
+        Err(InitError::NoManifest { .. }) => return Ok(None),
+        Err(error) => {
+            return Err(no_file().detail(format!("this host could not be read instead: {error}")));
+        }
+    };
+    NOTE.call_once(|| {
+        session.output().note(
+            "There is no cluster file, so etcdha has read this host, and logs in to no other. To \
+             include the others, write one: etcdha discover USER@HOST",
+        );
+    });
+    checked(Ok(reading.spec)).map(Some)
 }
 
 /// Like [`load`], but does not connect to any host.

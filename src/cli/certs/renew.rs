@@ -89,7 +89,7 @@ pub(super) fn parse_kind(text: &str) -> Result<CertificateKind, String> {
 }
 
 pub(super) fn run(args: &RenewArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = absolute(cluster_source::load(session, &args.cluster)?);
+    let spec = absolute(cluster_source::load_or_read_host(session, &args.cluster)?);
     if let Some(days) = args.within.filter(|days| *days < 0) {
         return Err(
             CliError::usage(format!("--within {days} is in the past")).expected("0 or more")

@@ -5,6 +5,7 @@ use etcdha_model::NodeName;
 use etcdha_workflow::maintenance::defrag::{plan, plan_nospace};
 
 use super::flow::RollingArgs;
+use crate::cli::cluster_source::file_or_this_host;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -39,7 +40,11 @@ pub(in crate::cli) struct DefragArgs {
 }
 
 pub(in crate::cli) fn run(args: &DefragArgs, session: &Session, output: &Output) -> Outcome {
-    let command = args.rolling.common.connect(&args.names, session, output)?;
+    let spec = file_or_this_host(session)?;
+    let command = args
+        .rolling
+        .common
+        .connect_to(spec, &args.names, session, output)?;
     if args.nospace {
         return command.roll(
             &args.rolling,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
-use etcdha_model::NodeName;
+use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_plan::{Context, Plan};
 use etcdha_workflow::maintenance::{Observed, RollingRequest, observe};
 use etcdha_workflow::{Cluster, ObserveError};
@@ -68,13 +68,24 @@ impl MaintenanceArgs {
         output: &'a Output,
     ) -> Result<Maintenance<'a>, CliError> {
         let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
-        cluster_source::ensure_known_nodes(names, &file.checked.spec)?;
-        let spec = cluster_source::connect(file.checked.spec, session);
-        let access = etcd::access(&self.etcd, Some(&spec))?;
         Ok(Maintenance {
             file: std::path::absolute(file.path)?,
-            ..Maintenance::new(spec, access, self.change, session, output)
+            ..self.connect_to(file.checked.spec, names, session, output)?
         })
+    }
+
+    /// Like [`MaintenanceArgs::connect`], for a command that does not edit the cluster file.
+    pub(in crate::cli) fn connect_to<'a>(
+        &self,
+        spec: ClusterSpec,
+        names: &[NodeName],
+        session: &'a Session,
+        output: &'a Output,
+    ) -> Result<Maintenance<'a>, CliError> {
+        cluster_source::ensure_known_nodes(names, &spec)?;
+        let spec = cluster_source::connect(spec, session);
+        let access = etcd::access(&self.etcd, Some(&spec))?;
+        Ok(Maintenance::new(spec, access, self.change, session, output))
     }
 }
 
