@@ -67,10 +67,12 @@ impl ExamineArgs {
         session: &Session,
         slow_probes: bool,
     ) -> Result<Examination, CliError> {
-        let spec = cluster_source::load_optional(session)?.ok_or_else(cluster_source::no_file)?;
+        let spec = cluster_source::connect(cluster_source::file_or_this_host(session)?, session);
+        let home = std::env::var_os("HOME").map(PathBuf::from);
         let request = DoctorRequest {
             access: etcd::request(&self.etcd, Some(&spec))?,
             kubeconfig: self.kubernetes.kubeconfig.clone(),
+            home_kubeconfig: home.map(|home| home.join(".kube/config")),
             drill_metrics: std::path::absolute(&self.drill_metrics)?,
             spec: spec.for_inspection(),
             slow_probes,

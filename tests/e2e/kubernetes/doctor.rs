@@ -7,6 +7,8 @@ use etcdha_testbed::kubernetes::KUBEADM_CONFIG;
 use etcdha_testbed::{capture, wait};
 
 use super::masters::{Masters, READY};
+use crate::expiry::expire;
+use crate::support::{BINARY, json};
 use crate::takeover::fixture::{assert_has, etcdha, shell};
 
 const MANIFESTS: &str = "/etc/kubernetes/manifests";
@@ -62,6 +64,9 @@ fn the_cause_of_each_fault_comes_first() {
     let masters = &Masters::initialized(&["m1"]);
     etcdha(masters, 0, "discover m1");
     wait_until_healthy(masters);
+    a_master_needs_no_cluster_file(masters);
+    an_expired_kubeconfig_is_not_blamed_on_the_apiserver(masters);
+    an_expired_serving_certificate_is_replaced_as_advised(masters);
     a_bad_flag_is_quoted_from_the_log(masters);
     a_deleted_manifest_is_written_again_as_advised(masters);
     a_manifest_that_is_not_yaml_is_named(masters);
@@ -69,11 +74,74 @@ fn the_cause_of_each_fault_comes_first() {
     let m1 = masters.host("m1");
     shell(m1, "kubeadm reset --force");
     assert_has(&first_finding(masters, "etcd-not-set-up"), "kubeadm reset");
+    assert!(!etcdha(masters, 5, "doctor").contains("certs gen"));
     m1.power_off().unwrap();
     assert_has(
         &first_finding(masters, "host-unreachable"),
         "m1 can't be reached",
     );
+}
+
+fn a_master_needs_no_cluster_file(masters: &Masters) {
+    let m1 = masters.host("m1");
+    fs::copy(BINARY, m1.path("/usr/local/bin/etcdha")).unwrap();
+    let run = |code: i32, command: &str| {
+        let line = format!("cd /root; etcdha {command} 2>&1; echo exit $?");
+        let said = m1.check(&["sh", "-c", &line]).unwrap().stdout;
+        assert_has(&said, "etcdha has read this host");
+        assert_has(&said, &format!("exit {code}"));
+        said
+    };
+    let file = "/etc/kubernetes/pki/front-proxy-client.crt";
+    expire(m1, file, &m1.path("/etc/kubernetes/pki/front-proxy-ca"));
+    assert_has(&run(5, "doctor"), "fix: etcdha certs renew --all");
+    assert_has(&run(5, "certs check"), file);
+    run(0, "certs renew --all --yes");
+    run(0, "certs check");
+    assert_has(
+        &run(0, "defrag --always --allow-quorum-risk --yes"),
+        "defragment",
+    );
+    wait_until_healthy(masters);
+}
+
+fn an_expired_kubeconfig_is_not_blamed_on_the_apiserver(masters: &Masters) {
+    let m1 = masters.host("m1");
+    let issue = "kubeadm kubeconfig user --client-name ada --validity-period 1s";
+    shell(
+        m1,
+        &format!("mkdir -p /root/.kube; {issue} >/root/.kube/config; sleep 2"),
+    );
+    for flag in ["", "--kubeconfig /root/.kube/config"] {
+        let line = format!("cd /root; HOME=/root etcdha doctor --ignore N010 {flag}; echo exit $?");
+        let said = m1.check(&["sh", "-c", &line]).unwrap().stdout;
+        assert_has(&said, "Cluster kubernetes: 1 warning");
+        assert_has(&said, "[own-kubeconfig-expires]");
+        assert_has(&said, "exit 5");
+    }
+    shell(m1, "cp /etc/kubernetes/admin.conf /root/.kube/config");
+    shell(m1, "cd /root; HOME=/root etcdha doctor --ignore N010");
+}
+
+fn an_expired_serving_certificate_is_replaced_as_advised(masters: &Masters) {
+    let m1 = masters.host("m1");
+    let advice = || {
+        let report = json(
+            &capture(&mut masters.etcdha(&["doctor", "-o", "json"]))
+                .unwrap()
+                .stdout,
+        );
+        let mut findings = report["findings"].as_array().unwrap().iter();
+        let found = findings.find(|finding| finding["id"] == "kubelet-serving-expired")?;
+        Some(found["fix"].as_str().unwrap().replace("on m1: ", ""))
+    };
+    assert_eq!(advice(), None);
+    let file = "/var/lib/kubelet/pki/kubelet.crt";
+    expire(m1, file, &m1.path("/etc/kubernetes/pki/ca"));
+    shell(m1, &advice().unwrap());
+    wait::until_true("a new certificate", READY, || m1.path(file).exists()).unwrap();
+    wait_until_healthy(masters);
+    assert_eq!(advice(), None);
 }
 
 fn a_bad_flag_is_quoted_from_the_log(masters: &Masters) {

@@ -5,11 +5,13 @@ use std::error::Error;
 use std::path::Path;
 
 use etcdha_host::node::check::Rule as NodeRule;
-use etcdha_model::{EtcdVersion, NodeName, Severity, bytes, counted, shell_word};
+use etcdha_model::{
+    ClusterSpec, EtcdVersion, NodeName, Role, Severity, bytes, counted, shell_word,
+};
 use etcdha_pki::check::Rule;
 use jiff::SignedDuration;
 
-use super::hosts::HostFacts;
+use super::hosts::{HostFacts, KUBELET_SERVING};
 use super::{Examination, Expiry, JobRun};
 use crate::certs::check::CheckReport;
 use crate::certs::inventory::Inventory;
@@ -30,6 +32,19 @@ const MAX_DRILL_AGE: SignedDuration = SignedDuration::from_hours(8 * 24);
 const INSTALL_SCHEDULE: &str =
     "etcdha snapshot schedule install --as systemd /var/backups/etcd --keep-last 8";
 
+/// The kubelet pulls an image by itself, but nothing installs a program for a service.
+fn upgrade_advice(spec: &ClusterSpec, release: &str) -> String {
+    let mut members = spec.members.iter();
+    if members.any(|member| member.roles.contains(&Role::Etcd) && !spec.is_static_pod(member)) {
+        format!(
+            "put etcd {release} on each member's host, then: etcdha upgrade --to {release} \
+             --binary /PATH/etcd"
+        )
+    } else {
+        format!("etcdha upgrade --to {release}")
+    }
+}
+
 impl Examination {
     pub(super) fn add(&mut self, finding: Finding) {
         self.findings.push(finding);
@@ -44,7 +59,7 @@ impl Examination {
         self.add(Finding::new(id, message).with_danger(Warning));
     }
 
-    pub(super) fn add_overview(&mut self, overview: Overview) {
+    pub(super) fn add_overview(&mut self, overview: Overview, spec: &ClusterSpec) {
         let etcd = &overview.cluster;
         for mut finding in etcd.problems.iter().cloned() {
             // This advice depends on all members together, so `status` gives it once at the end.
@@ -57,7 +72,7 @@ impl Examination {
         }
         self.findings.extend(etcd.notes.iter().cloned());
         self.add_quotas(etcd);
-        self.add_known_faults(etcd);
+        self.add_known_faults(etcd, spec);
         self.findings.extend(overview.kubernetes_problems());
         self.findings.extend(overview.kubernetes_notes());
         if let Some(plane) = &overview.control_plane {
@@ -94,7 +109,7 @@ impl Examination {
         }
     }
 
-    fn add_known_faults(&mut self, etcd: &ClusterStatus) {
+    fn add_known_faults(&mut self, etcd: &ClusterStatus, spec: &ClusterSpec) {
         let releases = etcd.versions.iter();
         for release in releases.filter_map(|text| text.parse::<EtcdVersion>().ok()) {
             let (major, minor) = release.minor();
@@ -108,7 +123,7 @@ impl Examination {
                 "etcd {release} has {}; see docs/etcd-releases.md",
                 counted(release.faults().count(), "known fault")
             );
-            let fix = format!("etcdha upgrade --to {major}.{minor}.{patch}");
+            let fix = upgrade_advice(spec, &format!("{major}.{minor}.{patch}"));
             self.add(Finding::new(FindingId::ReleaseFaults, message).with_fix(fix));
         }
     }
@@ -220,6 +235,17 @@ impl Examination {
             let action = format!("rm -r {}", shell_word(&path));
             let finding = Finding::new(FindingId::RemovedMemberData, message);
             self.add(finding.with_fix_if("if you don't need it, run there", action));
+        }
+        if let Some(end) = facts.kubelet_serving_end.filter(|end| *end < self.at) {
+            let message = format!(
+                "the self-signed certificate that the kubelet of {name} serves expired at {end}, \
+                 so clients that verify it can't connect"
+            );
+            let fix = format!(
+                "on {name}: rm {KUBELET_SERVING}.crt {KUBELET_SERVING}.key && systemctl restart \
+                 kubelet"
+            );
+            self.add(Finding::new(FindingId::KubeletServingExpired, message).with_fix(fix));
         }
         // A run that is under way drains apiservers on purpose.
         if is_idle {

@@ -4,8 +4,11 @@ use std::path::Path;
 
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
+use etcdha_host::stat;
 use etcdha_model::MetricValues;
+use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::{REMOVED, SetDrained};
+use jiff::Timestamp;
 
 use super::JobRun;
 use crate::Cluster;
@@ -16,6 +19,12 @@ use crate::snapshot::drill::last_drill;
 /// etcd's own default.
 const DEFAULT_QUOTA: u64 = 2 << 30;
 
+/// The kubelet makes this pair of files once, for a year, and never renews it.
+pub(super) const KUBELET_SERVING: &str = "/var/lib/kubelet/pki/kubelet";
+
+/// With `serverTLSBootstrap`, the kubelet serves this file instead, and rotates it.
+const KUBELET_ROTATED_SERVING: &str = "/var/lib/kubelet/pki/kubelet-server-current.pem";
+
 #[derive(Debug, Default)]
 pub(super) struct HostFacts {
     pub(super) drill: Option<JobRun>,
@@ -25,6 +34,8 @@ pub(super) struct HostFacts {
     pub(super) old_data: Vec<String>,
     /// The apiservers that a run has drained there.
     pub(super) drained: Vec<String>,
+    /// When the self-signed certificate that its kubelet serves expires.
+    pub(super) kubelet_serving_end: Option<Timestamp>,
 }
 
 pub(super) fn observe(
@@ -64,5 +75,17 @@ pub(super) fn observe(
             .map(|it| data_dir.join(it).display().to_string())
             .collect(),
         drained: files::list(node.path(SetDrained::MARKS))?,
+        kubelet_serving_end: kubelet_serving_end(node)?,
     })
+}
+
+fn kubelet_serving_end(node: &Node) -> Result<Option<Timestamp>, FileError> {
+    let path = format!("{KUBELET_SERVING}.crt");
+    let Some(pem) = if_readable(node.read(Path::new(&path)))?.flatten() else {
+        return Ok(None);
+    };
+    if stat::is_file(node.path(KUBELET_ROTATED_SERVING))? {
+        return Ok(None);
+    }
+    Ok(first_certificate(&pem).ok().map(|facts| facts.not_after))
 }

@@ -8,6 +8,7 @@ mod hosts;
 pub mod html;
 pub mod metrics;
 mod observe;
+mod own_kubeconfig;
 
 use std::collections::BTreeMap;
 

@@ -1,14 +1,17 @@
 //! Runs the checks side by side.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 
 use etcdha_clients::etcd::{V2Contents, v2_contents};
+use etcdha_host::node::check::Rule as HostRule;
 use etcdha_host::parallel_map;
 use etcdha_model::{ClientUrl, Role};
+use etcdha_pki::check::Rule as CertificateRule;
 use jiff::Timestamp;
 use tokio::runtime::Handle;
 
+use super::own_kubeconfig::OwnKubeconfig;
 use super::{Examination, hosts};
 use crate::certs::check::{CheckError, CheckOptions, CheckReport, check_cluster};
 use crate::certs::check_running;
@@ -38,6 +41,8 @@ pub struct DoctorRequest {
     pub access: AccessRequest,
     /// The operator's own kubeconfig.
     pub kubeconfig: Option<PathBuf>,
+    /// The kubeconfig that `kubectl` uses by default. Only its expiry is checked.
+    pub home_kubeconfig: Option<PathBuf>,
     /// Where drills write their metrics.
     pub drill_metrics: PathBuf,
     /// Whether to resolve names, and to time writes to etcd's disks.
@@ -59,27 +64,26 @@ pub fn examine(request: &DoctorRequest, run: &Run) -> Examination {
     } else {
         SlowProbes::None
     };
+    // With an expired kubeconfig, every apiserver would seem to be broken.
+    let named = request.kubeconfig.as_deref();
+    let expired = named.and_then(|path| OwnKubeconfig::read(path).finding_if_expired(at));
+    let kubeconfig = named.filter(|_| expired.is_none());
+    found.findings.extend(expired);
+    let own_kubeconfigs = [
+        kubeconfig,
+        request
+            .home_kubeconfig
+            .as_deref()
+            .filter(|path| Some(*path) != named),
+    ];
     // Calls to hosts block, so each check has a thread.
     thread::scope(|scope| {
-        let overview = scope.spawn(|| runtime.block_on(Box::pin(overview(request, run))));
+        let overview =
+            scope.spawn(|| runtime.block_on(Box::pin(overview(request, kubeconfig, run))));
         let certificates = scope.spawn(|| runtime.block_on(certificates(spec, at)));
         let nodes = scope.spawn(|| check_with(spec, &[], probes));
         found.add_runs(spec, run);
-        let mut reachable = identity::reachable(spec, &spec.members);
-        reachable.extend(
-            reachable
-                .iter()
-                .all(|it| !it.host.is_local())
-                .then(operator_node),
-        );
-        for (node, facts) in parallel_map(&reachable, |it| {
-            (it, hosts::observe(spec, it, &request.drill_metrics))
-        }) {
-            match facts {
-                Ok(facts) => found.add_host(&node.name, facts, run.unfinished().is_none()),
-                Err(error) => found.add_failure(FindingId::HostsNotChecked, &error),
-            }
-        }
+        found.add_hosts(request, run);
         found.add_schedules(schedule::status::check(Some(spec), at));
         found.add_drills(&request.drill_metrics);
         match join(nodes) {
@@ -87,12 +91,15 @@ pub fn examine(request: &DoctorRequest, run: &Run) -> Examination {
             Err(error) => found.add_failure(FindingId::HostsNotChecked, &error),
         }
         match join(certificates) {
-            Ok((report, inventory)) => found.add_certificates(report, &inventory),
+            Ok((report, inventory)) => {
+                found.add_certificates(report, &inventory);
+                found.add_own_kubeconfigs(own_kubeconfigs.into_iter().flatten(), &inventory);
+            }
             Err(error) => found.add_failure(FindingId::CertificatesNotChecked, &error),
         }
         match join(overview) {
             Ok((overview, v2_contents)) => {
-                found.add_overview(overview);
+                found.add_overview(overview, spec);
                 if let Some(contents) = v2_contents {
                     let finding = Finding::new(FindingId::V2Keys, v2_keys::lacking(&contents));
                     found.add(finding.with_fix(v2_keys::FIX));
@@ -118,11 +125,11 @@ fn join<T>(thread: thread::ScopedJoinHandle<'_, T>) -> T {
 /// Observes the control plane, and what the v2 API of its etcd shows.
 async fn overview(
     request: &DoctorRequest,
+    kubeconfig: Option<&Path>,
     run: &Run,
 ) -> Result<(Overview, Option<V2Contents>), ObserveError> {
     let spec = Some(&request.spec);
     let access = cluster_access(request.access.clone(), spec)?;
-    let kubeconfig = request.kubeconfig.as_deref();
     let overview = Overview::observe(&access, spec, kubeconfig, run, true).await?;
     let rows = overview.cluster.members.iter();
     let members: Vec<ClientUrl> = rows
@@ -171,6 +178,40 @@ async fn certificates(
 }
 
 impl Examination {
+    fn add_own_kubeconfigs<'a>(
+        &mut self,
+        paths: impl Iterator<Item = &'a Path>,
+        inventory: &Inventory,
+    ) {
+        let authorities: Vec<_> = inventory
+            .certificates()
+            .filter(|found| found.is_ca())
+            .collect();
+        for path in paths {
+            let finding = OwnKubeconfig::read(path).finding(&authorities, self.at);
+            self.findings.extend(finding);
+        }
+    }
+
+    fn add_hosts(&mut self, request: &DoctorRequest, run: &Run) {
+        let spec = &request.spec;
+        let mut reachable = identity::reachable(spec, &spec.members);
+        reachable.extend(
+            reachable
+                .iter()
+                .all(|it| !it.host.is_local())
+                .then(operator_node),
+        );
+        for (node, facts) in parallel_map(&reachable, |it| {
+            (it, hosts::observe(spec, it, &request.drill_metrics))
+        }) {
+            match facts {
+                Ok(facts) => self.add_host(&node.name, facts, run.unfinished().is_none()),
+                Err(error) => self.add_failure(FindingId::HostsNotChecked, &error),
+            }
+        }
+    }
+
     fn add_runs(&mut self, spec: &Cluster, run: &Run) {
         match run.unfinished() {
             Some(running) if running.is_running => {
@@ -210,6 +251,11 @@ impl Examination {
             } else {
                 Danger::Warning
             };
+            // The host's rules have failed for the same reason.
+            self.findings.retain(|found| {
+                found.id != FindingId::HostRule(HostRule::Unreached)
+                    || !found.message.contains(&error.what)
+            });
             let name = member.name.as_str();
             let message = format!("{name} can't be reached: {}", error.what);
             let finding = Finding::new(FindingId::HostUnreachable, message).on(name);
@@ -228,6 +274,10 @@ impl Examination {
                            cluster is created, or after kubeadm reset or a new installation";
             let finding = Finding::new(FindingId::EtcdNotSetUp, message);
             self.add(finding.with_fix_if("to create an empty cluster", "etcdha apply"));
+            // Issuing certificates would not help, and a new CA is the last thing that somebody
+            // who wants the old cluster back should make.
+            let missing_file = FindingId::CertificateRule(CertificateRule::MissingFile);
+            self.findings.retain(|found| found.id != missing_file);
         }
         for cause in causes {
             self.add(cause.finding(Danger::Critical));

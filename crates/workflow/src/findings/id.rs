@@ -69,6 +69,10 @@ finding_ids! {
     DrainLeft "drain-left" Runs Warning;
     /// The clocks differ so much that valid certificates look invalid.
     ClockDiffers "clock-differs" Certificates Critical;
+    /// The client certificate in the operator's own kubeconfig has expired, or will within 30 days.
+    OwnKubeconfigExpires "own-kubeconfig-expires" Certificates Warning;
+    /// The self-signed certificate that a kubelet serves has expired.
+    KubeletServingExpired "kubelet-serving-expired" Certificates Notice;
     /// The certificates of a host could not be read.
     CertificatesNotChecked "certificates-not-checked" Certificates Notice;
     /// A server did not answer, so only its files were checked.
