@@ -34,7 +34,7 @@ pub(super) struct AbandonArgs {
 }
 
 pub(super) fn run(args: &AbandonArgs, session: &Session, output: &Output) -> Outcome {
-    cluster_source::load_or_read_host(session, &args.cluster)?;
+    cluster_source::load_or_read_host(session, &args.cluster, cluster_source::ThisHost::AnyMember)?;
     let Some(unfinished) = session.run.unfinished() else {
         return nothing_to_do("no change is unfinished", output);
     };

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Once;
 
-use etcdha_host::{Host, parallel_map};
+use etcdha_host::{Host, Hosts, parallel_map};
 use etcdha_model::{
     ClusterSpec, Diagnostic, MemberSpec, NodeName, PkiSpec, SSH_DESTINATION_FORMS, Severity,
     SpecError, is_ssh_destination,
@@ -12,12 +12,13 @@ use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::{
     ClusterFile, ClusterFileError, DEFAULT_PATHS, load_cluster_file,
 };
-use etcdha_workflow::config::init::{InitError, Overrides, read_host};
+use etcdha_workflow::config::init::{InitError, Overrides, add_other_members, read_host};
 use etcdha_workflow::ssh::{SshError, named_target};
 
 use super::cluster_args::{CaArgs, ClusterArgs};
 use super::error::CliError;
 use super::output::sanitize;
+use super::runtime::block_on;
 use super::session::Session;
 
 /// Reads the cluster file, if any, and connects to its `ssh:` hosts.
@@ -95,6 +96,15 @@ pub(super) fn load(session: &Session, args: &ClusterArgs) -> Result<Cluster, Cli
     Ok(connect(load_offline(session, args)?, session))
 }
 
+/// What a command without a cluster file needs from the host that it runs on.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ThisHost {
+    /// It is one of the members. The command says what it could not see of the others.
+    AnyMember,
+    /// It is the only member, because the command would have to log in to the others.
+    OnlyMember,
+}
+
 /// Like [`load`], but a host that runs etcd needs neither a file nor flags.
 ///
 /// # Errors
@@ -102,9 +112,10 @@ pub(super) fn load(session: &Session, args: &ClusterArgs) -> Result<Cluster, Cli
 pub(super) fn load_or_read_host(
     session: &Session,
     args: &ClusterArgs,
+    needed: ThisHost,
 ) -> Result<Cluster, CliError> {
     let declared = match load_optional_offline(session)? {
-        None if args.member.is_empty() => read_this_host(session)?,
+        None if args.member.is_empty() => read_this_host(session, needed)?,
         declared => declared,
     };
     Ok(connect(or_flags(declared, args)?, session))
@@ -114,27 +125,45 @@ pub(super) fn load_or_read_host(
 ///
 /// # Errors
 /// As [`load_optional_offline`] and [`read_this_host`]. Also if there is neither. Exit 2.
-pub(super) fn file_or_this_host(session: &Session) -> Result<ClusterSpec, CliError> {
+pub(super) fn file_or_this_host(
+    session: &Session,
+    needed: ThisHost,
+) -> Result<ClusterSpec, CliError> {
     match load_optional_offline(session)? {
         Some(spec) => Ok(spec),
-        None => read_this_host(session)?.ok_or_else(no_file),
+        None => read_this_host(session, needed)?.ok_or_else(no_file),
     }
 }
 
 /// Reads the cluster from this host's manifests or units. Returns `None` if it runs no etcd.
 ///
 /// # Errors
-/// This host runs etcd, but its files can't be read or understood.
-fn read_this_host(session: &Session) -> Result<Option<ClusterSpec>, CliError> {
+/// This host runs etcd, but its files can't be read or understood, or it is not as `needed`.
+fn read_this_host(session: &Session, needed: ThisHost) -> Result<Option<ClusterSpec>, CliError> {
     // The exporter comes here for each collection.
     static NOTE: Once = Once::new();
-    let reading = match read_host(&Host::Local, &Overrides::default()) {
+    let overrides = Overrides::default();
+    let mut reading = match read_host(&Host::Local, &overrides) {
         Ok(reading) => reading,
         Err(InitError::NoManifest { .. }) => return Ok(None),
         Err(error) => {
             return Err(no_file().detail(format!("this host could not be read instead: {error}")));
         }
     };
+    // The host's own files name only the members that there were when it joined.
+    block_on(add_other_members(
+        &mut reading,
+        &Hosts::default(),
+        &overrides,
+    ))?;
+    let members = reading.spec.etcd_members().count();
+    if members > 1 && needed == ThisHost::OnlyMember {
+        return Err(CliError::usage("there is no cluster file")
+            .detail(format!(
+                "this host is one of {members} members, and the command has to log in to the others"
+            ))
+            .fix("write one on a machine that reaches them by ssh: etcdha discover USER@HOST"));
+    }
     NOTE.call_once(|| {
         session.output().note(
             "There is no cluster file, so etcdha has read this host, and logs in to no other. To \

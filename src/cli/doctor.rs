@@ -10,6 +10,7 @@ use etcdha_workflow::findings::{Danger, FindingId, grouped};
 use serde::Serialize;
 
 use super::args::{EtcdArgs, KubeconfigArgs};
+use super::cluster_source::{ThisHost, file_or_this_host};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::member::json_member;
@@ -67,7 +68,8 @@ impl ExamineArgs {
         session: &Session,
         slow_probes: bool,
     ) -> Result<Examination, CliError> {
-        let spec = cluster_source::connect(cluster_source::file_or_this_host(session)?, session);
+        let spec = file_or_this_host(session, ThisHost::AnyMember)?;
+        let spec = cluster_source::connect(spec, session);
         let home = std::env::var_os("HOME").map(PathBuf::from);
         let request = DoctorRequest {
             access: etcd::request(&self.etcd, Some(&spec))?,

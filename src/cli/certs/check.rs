@@ -18,7 +18,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::cluster_source::{connect_host, load, load_optional, load_or_read_host};
+use crate::cli::cluster_source::{ThisHost, connect_host, load, load_optional, load_or_read_host};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -250,7 +250,7 @@ fn check(
     options: &CheckOptions,
 ) -> Result<CheckReport, CliError> {
     let Some(dir) = &args.dir else {
-        let cluster = load_or_read_host(session, &args.cluster)
+        let cluster = load_or_read_host(session, &args.cluster, ThisHost::AnyMember)
             .map_err(|error| error.fix("or name a directory: etcdha certs check DIR"))?;
         let cluster = with_files_in_use(cluster);
         let only = args.node.as_ref().map(|node| member(&cluster, node));

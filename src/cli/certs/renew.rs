@@ -11,6 +11,7 @@ use etcdha_workflow::certs::on_host::ExpiryThreshold;
 
 use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
 use crate::cli::cluster_args::ClusterArgs;
+use crate::cli::cluster_source::{ThisHost, load_or_read_host};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::maintenance::{Maintenance, RollingArgs};
 use crate::cli::output::Output;
@@ -89,7 +90,11 @@ pub(super) fn parse_kind(text: &str) -> Result<CertificateKind, String> {
 }
 
 pub(super) fn run(args: &RenewArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = absolute(cluster_source::load_or_read_host(session, &args.cluster)?);
+    let spec = absolute(load_or_read_host(
+        session,
+        &args.cluster,
+        ThisHost::OnlyMember,
+    )?);
     if let Some(days) = args.within.filter(|days| *days < 0) {
         return Err(
             CliError::usage(format!("--within {days} is in the past")).expected("0 or more")

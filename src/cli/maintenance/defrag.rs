@@ -5,7 +5,7 @@ use etcdha_model::NodeName;
 use etcdha_workflow::maintenance::defrag::{plan, plan_nospace};
 
 use super::flow::RollingArgs;
-use crate::cli::cluster_source::file_or_this_host;
+use crate::cli::cluster_source::{ThisHost, file_or_this_host};
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -40,7 +40,7 @@ pub(in crate::cli) struct DefragArgs {
 }
 
 pub(in crate::cli) fn run(args: &DefragArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = file_or_this_host(session)?;
+    let spec = file_or_this_host(session, ThisHost::OnlyMember)?;
     let command = args
         .rolling
         .common

@@ -8,6 +8,7 @@ mod releases;
 mod restart;
 mod single_master;
 mod space;
+mod without_file;
 mod worst_day;
 
 use crate::kubernetes::masters::Masters;

@@ -1,0 +1,25 @@
+//! Commands on a member's own host, where there is no cluster file.
+
+use std::fs;
+
+use crate::support::BINARY;
+use crate::takeover::fixture::{Installed, assert_has};
+use crate::takeover::layouts::Layout;
+
+#[test]
+fn one_of_three_members_needs_a_cluster_file_for_changes_but_not_for_checks() {
+    let cluster = Installed::new(Layout::Etcdadm, 3);
+    let e1 = cluster.hosts.host("e1");
+    fs::copy(BINARY, e1.path("/usr/local/bin/etcdha")).unwrap();
+    let run = |command: &str| {
+        let line = format!("cd /root; etcdha {command} 2>&1; echo exit $?");
+        e1.check(&["sh", "-c", &line]).unwrap().stdout
+    };
+    for command in ["defrag --always --yes", "certs renew --all --yes"] {
+        let said = run(command);
+        assert_has(&said, "this host is one of 3 members");
+        assert_has(&said, "exit 2");
+    }
+    assert_has(&run("certs check"), "Not checked: e2, e3");
+    assert_has(&run("doctor"), "not checked on e2, e3");
+}
