@@ -37,6 +37,7 @@ targets! {
     etcd_url
     frontend_file
     frontend_lint
+    inventory
     kube_proxy
     kubeadm_config
     kubeconfig

@@ -4,11 +4,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_planner::examine::control_plane::ControlPlaneStatus;
+use etcdha_planner::findings::lines;
 use etcdha_workflow::ObserveError;
 use etcdha_workflow::apply::{self, ApplyRequest, Inputs};
 use etcdha_workflow::config::file::ClusterFile;
-use etcdha_workflow::control_plane::ControlPlaneStatus;
-use etcdha_workflow::findings::lines;
 use etcdha_workflow::maintenance::has_begun_turns;
 use etcdha_workflow::member::add::{ExistingMembers, MemberAddRequest};
 use etcdha_workflow::member::remove::MemberRemoveRequest;

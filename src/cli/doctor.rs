@@ -1,24 +1,27 @@
 //! `etcdha doctor`.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::files;
-use etcdha_workflow::doctor::{DoctorRequest, Examination, JobRun, examine, html};
-use etcdha_workflow::findings::{Danger, FindingId, grouped};
+use etcdha_inventory::{Inventory, JobRun};
+use etcdha_planner::examine::doctor::{Examination, html};
+use etcdha_planner::findings::{Danger, FindingId, grouped};
+use etcdha_workflow::cluster::access::cluster_access;
+use etcdha_workflow::collect::{Purpose, Sources, collect};
 use serde::Serialize;
 
 use super::args::{EtcdArgs, KubeconfigArgs};
-use super::cluster_source::{ThisHost, file_or_this_host};
+use super::cluster_source::{self, ThisHost, file_or_this_host};
 use super::error::{CliError, Outcome};
+use super::etcd;
 use super::exit_code::ExitCode;
 use super::member::json_member;
 use super::output::json::v1;
 use super::output::{Output, Page, Report, Style};
 use super::runtime::block_on;
 use super::session::Session;
-use super::{cluster_source, etcd};
 
 /// Run every check on all hosts, and list what is wrong by danger
 ///
@@ -29,14 +32,24 @@ use super::{cluster_source, etcd};
 ///   $ etcdha doctor
 ///   $ etcdha doctor --ignore no-drill
 ///   $ etcdha doctor --html report.html
+///   $ etcdha doctor --save inventory.json
 ///
-/// Exit codes: 0 there are at most notices, 1 failed, 5 there is a warning or a critical finding
+/// Exit codes: 0 there are at most notices, 1 failed, 2 wrong usage, 5 there is a warning or a
+/// critical finding
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct DoctorArgs {
     /// Also write the result as one self-contained page
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
+
+    /// Also write all facts that were collected, without secrets, such as for a bug report
+    #[arg(long, value_name = "FILE")]
+    save: Option<PathBuf>,
+
+    /// Examine the facts in a file that --save has written, and connect to nothing
+    #[arg(long, value_name = "FILE", conflicts_with = "save")]
+    from: Option<PathBuf>,
 
     #[command(flatten)]
     examine: ExamineArgs,
@@ -63,25 +76,57 @@ pub(super) struct ExamineArgs {
 }
 
 impl ExamineArgs {
-    pub(super) fn examine(
+    pub(super) fn collect(
         &self,
         session: &Session,
         slow_probes: bool,
-    ) -> Result<Examination, CliError> {
+    ) -> Result<Inventory, CliError> {
         let spec = file_or_this_host(session, ThisHost::AnyMember)?;
-        let spec = cluster_source::connect(spec, session);
+        let spec = cluster_source::connect(spec, session).for_inspection();
+        let request = etcd::request(&self.etcd, Some(&spec))?;
+        let timeout = request.timeout;
+        // Missing certificates are a finding, and keep nothing else from being checked.
+        let access = cluster_access(request, Some(&spec)).map_err(|error| error.to_string());
         let home = std::env::var_os("HOME").map(PathBuf::from);
-        let request = DoctorRequest {
-            access: etcd::request(&self.etcd, Some(&spec))?,
-            kubeconfig: self.kubernetes.kubeconfig.clone(),
-            home_kubeconfig: home.map(|home| home.join(".kube/config")),
-            drill_metrics: std::path::absolute(&self.drill_metrics)?,
-            spec: spec.for_inspection(),
+        let home_kubeconfig = home.map(|home| home.join(".kube/config"));
+        let drill_metrics = std::path::absolute(&self.drill_metrics)?;
+        let sources = Sources {
+            access: access.as_ref().map_err(String::as_str),
+            run: Some(&session.run),
+            kubeconfig: self.kubernetes.kubeconfig.as_deref(),
+            home_kubeconfig: home_kubeconfig.as_deref(),
+            drill_metrics: Some(&drill_metrics),
             slow_probes,
-            ignored: self.ignore.clone(),
+            ..Sources::without_etcd(Purpose::Report, Some(&spec), timeout)
         };
-        block_on(async { examine(&request, &session.run) })
+        block_on(async { collect(sources, &Examination::needs()).inventory })
     }
+
+    pub(super) fn examine(&self, inventory: &Inventory) -> Result<Examination, CliError> {
+        let spec = inventory.declared.as_ref();
+        let spec = spec
+            .ok_or_else(|| CliError::usage("the inventory has no cluster file").fix(SAVE_AGAIN))?;
+        Ok(Examination::of(inventory, spec, &self.ignore))
+    }
+}
+
+const SAVE_AGAIN: &str = "write one with: etcdha doctor --save FILE";
+
+fn load(path: &Path) -> Result<Inventory, CliError> {
+    let shown = path.display();
+    let bytes = files::read_optional(path)?;
+    let bytes =
+        bytes.ok_or_else(|| CliError::usage(format!("{shown} does not exist")).fix(SAVE_AGAIN))?;
+    Inventory::from_json(&bytes).map_err(|error| {
+        CliError::usage(format!("{shown} is not a saved inventory: {error}")).fix(SAVE_AGAIN)
+    })
+}
+
+fn save(inventory: &Inventory, path: &Path) -> Result<(), CliError> {
+    let text = inventory.to_json();
+    let text = text.map_err(|error| CliError::failed("save the inventory").cause(&error))?;
+    // It has no secrets, but it describes the cluster in detail.
+    Ok(files::write_atomic(path, text.as_bytes(), 0o600)?)
 }
 
 impl Report for Examination {
@@ -168,8 +213,15 @@ fn json_runs(runs: &BTreeMap<String, JobRun>) -> Vec<v1::BackupRun<'_>> {
 }
 
 pub(super) fn run(args: &DoctorArgs, session: &Session, output: &Output) -> Outcome {
-    let found = args.examine.examine(session, true)?;
+    let inventory = match &args.from {
+        Some(path) => load(path)?,
+        None => args.examine.collect(session, true)?,
+    };
+    let found = args.examine.examine(&inventory)?;
     output.emit(&found)?;
+    if let Some(path) = &args.save {
+        save(&inventory, path)?;
+    }
     if let Some(path) = &args.html {
         files::write_atomic(path, html::render(&found).as_bytes(), 0o644)?;
     }

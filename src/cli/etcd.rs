@@ -2,9 +2,9 @@
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, NO_CLIENT_CERTIFICATE, Rejection};
 use etcdha_model::{ClientUrl, ClusterId, RefusalId};
-use etcdha_workflow::Cluster;
-use etcdha_workflow::ObserveError;
-use etcdha_workflow::cluster::access::{AccessError, AccessRequest, cluster_access, rejected_by};
+use etcdha_planner::guards::health::rejected_by;
+use etcdha_workflow::cluster::access::{AccessError, AccessRequest, cluster_access};
+use etcdha_workflow::{Cluster, ObserveError};
 
 use super::args::EtcdArgs;
 use super::error::CliError;
@@ -115,6 +115,11 @@ pub(super) fn unanswered(error: &ClusterError) -> CliError {
             .fix("start etcd there, or name running members: --endpoints https://HOST:2379,…")
             .fix("if etcd does not start from its data: etcdha cluster recover rescued.db"),
     )
+}
+
+/// The error for an inventory that has neither a member list nor a failure to get one.
+pub(super) fn not_asked() -> CliError {
+    CliError::failed("etcd was not asked").fix("report this as a bug of etcdha")
 }
 
 /// Explains why a workflow could not observe the cluster.

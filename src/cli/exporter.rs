@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_host::http::server::{Content, serve};
 use etcdha_host::locked;
-use etcdha_workflow::doctor::metrics;
+use etcdha_planner::examine::doctor::metrics;
 
 use super::apiserver::parse_wait;
 use super::doctor::ExamineArgs;
@@ -51,7 +51,8 @@ pub(super) fn run(args: &ExporterArgs, session: &Session, output: &Output) -> Ou
     // Each round reads the cluster file and reconnects, so it sees hosts that are new or back.
     let collect = || {
         args.examine
-            .examine(&session.fresh(), false)
+            .collect(&session.fresh(), false)
+            .and_then(|inventory| args.examine.examine(&inventory))
             .map(|it| metrics::render(&it))
     };
     let latest = Arc::new(Mutex::new(collect()?));

@@ -2,31 +2,32 @@
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterError;
-use etcdha_model::counted;
+use etcdha_inventory::{Access, Fact, Inventory, Part};
+use etcdha_model::{ClusterSpec, counted};
+use etcdha_planner::examine::control_plane::ControlPlaneStatus;
+use etcdha_planner::examine::declared_members::OtherMembers;
+use etcdha_planner::examine::diagnose::diagnose_outage;
+use etcdha_planner::examine::doctor::expired_kubeconfig;
+use etcdha_planner::examine::overview::Overview;
+use etcdha_planner::examine::schedules;
+use etcdha_planner::examine::status::{ClusterStatus, LiveMember, MemberRow, WARN_DAYS};
+use etcdha_planner::findings::{Finding, FindingId, lines};
 use etcdha_workflow::Cluster;
-use etcdha_workflow::cluster::declared_members::OtherMembers;
-use etcdha_workflow::cluster::diagnose::diagnose_outage;
-use etcdha_workflow::cluster::overview::Overview;
-use etcdha_workflow::cluster::status::{ClusterStatus, LiveMember, MemberRow, WARN_DAYS};
-use etcdha_workflow::control_plane::ControlPlaneStatus;
-use etcdha_workflow::findings::{Finding, FindingId, lines};
+use etcdha_workflow::collect::{Collection, Purpose, Sources, collect};
 use etcdha_workflow::run::Run;
-use etcdha_workflow::snapshot;
-use jiff::Timestamp;
 use serde::Serialize;
 
 use super::apiserver::{apiserver_tables, json_apiserver, json_lease};
 use super::args::{EtcdArgs, KubeconfigArgs};
 use super::change::{ways_out, with_ways_out};
-use super::cluster_source;
 use super::error::{CliError, Outcome};
-use super::etcd;
 use super::exit_code::ExitCode;
 use super::member::{address, json_member};
 use super::output::json::v1;
 use super::output::{Output, Page, Report, Style, Table, bytes, count, elapsed, wrapped};
 use super::runtime::block_on;
 use super::session::Session;
+use super::{cluster_source, etcd};
 
 /// Show the members, what is wrong, and whether any one master may die
 ///
@@ -185,14 +186,7 @@ fn cells(row: &MemberRow) -> [String; 13] {
         address(row),
         role,
         live(|live| bytes(live.db_size)),
-        live(|live| {
-            format!(
-                "{} %",
-                (live.db_in_use * 100)
-                    .checked_div(live.db_size)
-                    .unwrap_or(0)
-            )
-        }),
+        live(|live| format!("{} %", live.percent_in_use())),
         live(|live| count(live.lag)),
         row.live
             .as_ref()
@@ -241,25 +235,33 @@ fn report(
     let inspected = spec.map(Cluster::for_inspection);
     let spec = inspected.as_ref();
     let access = etcd::access(&args.etcd, spec)?;
-    let now = Timestamp::now();
-    let kubeconfig = args.kubernetes.kubeconfig.as_deref();
+    let mut parts = Overview::needs();
+    parts.push(Part::Schedules);
     // --endpoints may name other members than the file's.
-    let hosts = spec.filter(|_| args.etcd.endpoints.is_empty());
-    let observing = Overview::observe(&access, spec, kubeconfig, &session.run, hosts.is_some());
-    let mut report = block_on(Box::pin(observing))?.map_err(|error| {
-        no_answer(
-            &error,
-            hosts.filter(|_| session.run.unfinished().is_none()),
-            now,
-        )
-    })?;
+    if args.etcd.endpoints.is_empty() {
+        parts.push(Part::Diagnoses);
+    }
+    let sources = Sources {
+        run: Some(&session.run),
+        kubeconfig: args.kubernetes.kubeconfig.as_deref(),
+        ..Sources::new(Purpose::Report, spec, &access)
+    };
+    let Collection {
+        inventory,
+        etcd_error,
+    } = block_on(async { collect(sources, &parts) })?;
+    if let Some(error) = etcd_error {
+        return Err(no_answer(&error, &inventory));
+    }
+    let mut report = Overview::of(&inventory).ok_or_else(etcd::not_asked)?;
+    report.cluster.notes.extend(expired_kubeconfig(&inventory));
     report.cluster.problems.extend(report.kubernetes_problems());
     report.cluster.notes.extend(report.kubernetes_notes());
     report
         .cluster
         .notes
         .splice(0..0, unfinished_note(&session.run));
-    let schedules = snapshot::schedule::status::check(spec, now);
+    let schedules = schedules::Findings::of(&inventory);
     report.cluster.problems.extend(schedules.problems);
     report.cluster.notes.extend(schedules.notes);
     let is_healthy = report.cluster.problems.is_empty();
@@ -272,13 +274,12 @@ fn report(
 }
 
 /// Adds what the hosts show to the error that no member answers.
-fn no_answer(error: &ClusterError, spec: Option<&Cluster>, now: Timestamp) -> CliError {
+fn no_answer(error: &ClusterError, inventory: &Inventory) -> CliError {
     let shown = etcd::unanswered(error);
-    let Some(spec) = spec.filter(|_| matches!(error, ClusterError::NoEndpointAnswers { .. }))
-    else {
+    if !matches!(error, ClusterError::NoEndpointAnswers { .. }) {
         return shown;
-    };
-    let found = diagnose_outage(spec, error, now);
+    }
+    let found = diagnose_outage(inventory);
     let shown = found
         .iter()
         .map(ToString::to_string)
@@ -289,9 +290,12 @@ fn no_answer(error: &ClusterError, spec: Option<&Cluster>, now: Timestamp) -> Cl
         return shown;
     }
     let shown = fixes.into_iter().fold(shown.without_fixes(), CliError::fix);
-    let away = spec
-        .etcd_members()
-        .filter(|it| spec.host(it).login_error().is_some());
+    let members = inventory
+        .declared
+        .iter()
+        .flat_map(ClusterSpec::etcd_members);
+    let hosts = members.filter_map(|member| inventory.host(&member.name));
+    let away = hosts.filter(|host| matches!(host.access, Fact::Known(Access::LoginFailed { .. })));
     away.map(|it| {
         format!(
             "start the host of {}, or correct its ssh: in the cluster file",

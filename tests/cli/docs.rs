@@ -9,7 +9,7 @@ use etcdha_host::node;
 use etcdha_manifest::lint;
 use etcdha_model::{ClusterSpec, RefusalId};
 use etcdha_pki::check::Rule;
-use etcdha_workflow::findings::FindingId;
+use etcdha_planner::findings::FindingId;
 use serde_json::Value;
 
 use crate::harness::check_document;

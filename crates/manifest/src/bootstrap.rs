@@ -6,6 +6,7 @@
 //! come back under its old ID, without the log that its votes have promised.
 
 use etcdha_model::systemd::ServiceFile;
+use serde::{Deserialize, Serialize};
 
 use super::flags::{Flags, Form, Program, parse_bool};
 use super::patch::{Edit, patch};
@@ -24,7 +25,8 @@ pub const FORCE_VARIABLE: &str = "ETCD_FORCE_NEW_CLUSTER";
 const STATE_VARIABLE: &str = "ETCD_INITIAL_CLUSTER_STATE";
 
 /// What a member does on an empty data directory.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum Bootstrap {
     /// It can't serve without other members.
     NeedsOthers,

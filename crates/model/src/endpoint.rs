@@ -64,7 +64,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-super::serialize_as_text!(Endpoint);
+super::serde_as_text!(Endpoint);
 
 #[cfg(test)]
 mod tests {

@@ -1,9 +1,9 @@
 //! What every check and linter reports.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 /// A violated rule. Each checker has its own rules `R` and its own kind of location `L`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding<R, L> {
     pub rule: R,
     /// How bad it is.
@@ -17,7 +17,7 @@ pub struct Finding<R, L> {
 }
 
 /// The severity of a finding or diagnostic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
     /// Worth knowing; nothing is wrong.

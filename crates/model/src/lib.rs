@@ -17,6 +17,7 @@ mod kubernetes_version;
 mod metrics;
 mod no_proxy;
 mod node_name;
+mod refusal;
 mod refusal_id;
 mod remote_key;
 mod rules;
@@ -56,11 +57,12 @@ pub use metrics::{
 };
 pub use no_proxy::no_proxy_covers;
 pub use node_name::{NodeName, NodeNameError};
+pub use refusal::Refusal;
 pub use refusal_id::RefusalId;
 pub use remote_key::{RemoteKey, replace_private_keys};
 pub use secrets::{
-    is_recorded_as, is_withheld, recorded_sha256, recorded_text, serialize_recorded,
-    without_credentials, without_private_keys,
+    is_recorded_as, is_withheld, recorded_sha256, recorded_text, serialize_recorded, withheld,
+    without_credentials, without_private_keys, without_secret,
 };
 pub use sha256::Sha256;
 pub use shell_word::shell_word;

@@ -4,13 +4,15 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 /// Declares the enum together with the text of each id, so that the two can't get out of step.
 macro_rules! refusal_ids {
     ($($variant:ident $text:literal,)*) => {
         /// The reason for which etcdha has decided not to act.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         pub enum RefusalId {
-            $($variant,)*
+            $(#[serde(rename = $text)] $variant,)*
         }
 
         impl RefusalId {
@@ -74,6 +76,7 @@ refusal_ids! {
     EtcdServerUnusable "etcd-server-unusable",
     EtcdTooNew "etcd-too-new",
     EtcdUnknown "etcd-unknown",
+    FactUnknown "fact-unknown",
     FileExists "file-exists",
     FileMasked "file-masked",
     FileNotInPod "file-not-in-pod",

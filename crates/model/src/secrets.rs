@@ -72,6 +72,14 @@ pub fn recorded_text(text: &str) -> Cow<'_, str> {
     }
 }
 
+/// Cuts a note off before the value of a flag or a field if that may hold a secret.
+pub fn without_secret(note: &str) -> String {
+    match note.find(['=', '{']) {
+        Some(at) if recorded_text(note) != note => format!("{}…", &note[..=at]),
+        _ => note.to_owned(),
+    }
+}
+
 /// Serializes a file's text as [`recorded_text`].
 ///
 /// # Errors
@@ -99,7 +107,8 @@ pub fn is_withheld(contents: &[u8]) -> bool {
     contents.starts_with(WITHHELD.as_bytes())
 }
 
-fn withheld(contents: &[u8]) -> String {
+/// Returns the digest that is recorded in place of a text.
+pub fn withheld(contents: &[u8]) -> String {
     format!("{WITHHELD}{}", hex(&Sha256::digest(contents)))
 }
 

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_workflow::apiserver::leases::LeaseRow;
-use etcdha_workflow::apiserver::status::{ApiserverRow, ApiserverStatus, observe};
-use etcdha_workflow::findings::lines;
-use jiff::Timestamp;
+use etcdha_inventory::{ApiserverRow, LeaseRow};
+use etcdha_planner::examine::apiservers::ApiserverStatus;
+use etcdha_planner::findings::lines;
+use etcdha_workflow::collect::{Purpose, Sources, collect};
 use serde::Serialize;
 
 use crate::cli::args::EtcdArgs;
@@ -192,12 +192,12 @@ pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outc
         .as_ref()
         .map(std::path::absolute)
         .transpose()?;
-    let status = block_on(observe(
-        &spec,
-        &access,
-        kubeconfig.as_deref(),
-        Timestamp::now(),
-    ))?;
+    let sources = Sources {
+        kubeconfig: kubeconfig.as_deref(),
+        ..Sources::new(Purpose::Report, Some(&spec), &access)
+    };
+    let inventory = block_on(async { collect(sources, &ApiserverStatus::NEEDS).inventory })?;
+    let status = ApiserverStatus::of(&inventory, &spec);
     let is_healthy = status.problems.is_empty();
     output.emit(&StatusReport(status))?;
     Ok(if is_healthy {

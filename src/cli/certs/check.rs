@@ -6,14 +6,14 @@ use clap::Args;
 use etcdha_host::HostPath;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, is_ssh_destination};
 use etcdha_pki::check::{Finding, Rule, Severity};
+use etcdha_planner::examine::status::WARN_DAYS;
 use etcdha_workflow::certs::check::{
     CheckError, CheckOptions, CheckReport, CheckedTree, check_cluster, check_directory,
     check_member,
 };
 use etcdha_workflow::certs::check_running;
 use etcdha_workflow::certs::files_in_use::with_files_in_use;
-use etcdha_workflow::certs::inventory::Inventory;
-use etcdha_workflow::cluster::status::WARN_DAYS;
+use etcdha_workflow::certs::inventory::CertificateFiles;
 use jiff::Timestamp;
 use serde::Serialize;
 
@@ -256,7 +256,7 @@ fn check(
         let only = args.node.as_ref().map(|node| member(&cluster, node));
         let only = only.transpose()?;
         let mut report = check_cluster(&cluster, only, options).map_err(check_error)?;
-        let (inventory, only) = (Inventory::observe(&cluster)?, args.node.as_ref());
+        let (inventory, only) = (CertificateFiles::observe(&cluster)?, args.node.as_ref());
         block_on(check_running::extend(
             &mut report,
             &cluster,

@@ -7,7 +7,7 @@ use etcdha_pki::inspect::{
     CertificateFacts, CrlFacts, ExtensionFacts, Item, Material, RequestFacts, SerialNumber,
     ValidityStatus,
 };
-use etcdha_workflow::cluster::status::WARN_DAYS;
+use etcdha_planner::examine::status::WARN_DAYS;
 use jiff::Timestamp;
 
 use crate::cli::output::{Page, Style, sanitize};

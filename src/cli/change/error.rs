@@ -2,9 +2,10 @@
 
 use etcdha_host::lock::LockError;
 use etcdha_host::trust::InsecurePermissions;
+use etcdha_inventory::UnfinishedRun;
 use etcdha_model::{RefusalId, node_path};
 use etcdha_plan::{Failure, StepError};
-use etcdha_workflow::run::{Run, RunError, Unfinished};
+use etcdha_workflow::run::{Run, RunError};
 
 use super::{aftermath, list, state};
 use crate::cli::error::CliError;
@@ -60,7 +61,7 @@ pub(in crate::cli) fn with_ways_out(error: CliError, run: &Run) -> CliError {
 /// The commands that end an unfinished run.
 pub(in crate::cli) fn ways_out(run: &Run) -> [String; 3] {
     let flag = state::flag_for(run.state());
-    Unfinished::ADVICE.map(|advice| format!("{advice}{flag}"))
+    UnfinishedRun::ADVICE.map(|advice| format!("{advice}{flag}"))
 }
 
 /// Returns the refusal for state files with insecure ownership or permissions.

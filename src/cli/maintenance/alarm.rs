@@ -1,7 +1,8 @@
 //! `etcdha alarm`.
 
 use clap::{Args, Subcommand};
-use etcdha_workflow::maintenance::alarm::{alarm_fix, observe, plan_disarm};
+use etcdha_planner::guards::health::alarm_fix;
+use etcdha_workflow::maintenance::alarm::{observe, plan_disarm};
 use serde::Serialize;
 
 use super::flow::MaintenanceArgs;

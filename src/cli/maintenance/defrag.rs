@@ -2,7 +2,7 @@
 
 use clap::Args;
 use etcdha_model::NodeName;
-use etcdha_workflow::maintenance::defrag::{plan, plan_nospace};
+use etcdha_planner::Request;
 
 use super::flow::RollingArgs;
 use crate::cli::cluster_source::{ThisHost, file_or_this_host};
@@ -46,15 +46,11 @@ pub(in crate::cli) fn run(args: &DefragArgs, session: &Session, output: &Output)
         .common
         .connect_to(spec, &args.names, session, output)?;
     if args.nospace {
-        return command.roll(
-            &args.rolling,
-            "NOSPACE is not raised",
-            async |request, observed| Ok(plan_nospace(request, observed)?),
-        );
+        return command.roll(&args.rolling, "NOSPACE is not raised", &Request::EndNospace);
     }
-    command.roll(
-        &args.rolling,
-        "there is little to gain",
-        async |request, observed| Ok(plan(request, observed, &args.names, args.always)?),
-    )
+    let request = Request::Defragment {
+        names: args.names.clone(),
+        always: args.always,
+    };
+    command.roll(&args.rolling, "there is little to gain", &request)
 }

@@ -7,7 +7,8 @@ use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_plan::{Context, Plan};
-use etcdha_workflow::maintenance::{Observed, RollingRequest, observe};
+use etcdha_planner::Request;
+use etcdha_workflow::maintenance::{self, RollingRequest};
 use etcdha_workflow::{Cluster, ObserveError};
 
 use super::SnapshotFirst;
@@ -125,12 +126,13 @@ impl<'a> Maintenance<'a> {
         &self,
         args: &RollingArgs,
         unneeded: &str,
-        plan: impl AsyncFnOnce(&RollingRequest, &Observed) -> Result<Plan, ObserveError>,
+        request: &Request,
     ) -> Outcome {
-        let request = args.request(&self.spec, self.session);
-        self.run(unneeded, async {
-            plan(&request, &observe(&request, &self.access).await?).await
-        })
+        let rolling = args.request(&self.spec, self.session);
+        self.run(
+            unneeded,
+            maintenance::plan(request, &rolling, Some(&self.file), &self.access),
+        )
     }
 
     /// Plans, asks and applies. `unneeded` says what a plan without steps means.

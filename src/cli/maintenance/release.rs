@@ -2,7 +2,7 @@
 
 use clap::Args;
 use etcdha_model::EtcdVersion;
-use etcdha_workflow::maintenance::release::{ReleaseRequest, plan};
+use etcdha_planner::{ReleaseRequest, Request};
 
 use super::SnapshotFirst;
 use super::flow::RollingArgs;
@@ -115,10 +115,7 @@ fn run(args: &ReleaseArgs, is_downgrade: bool, session: &Session, output: &Outpu
         is_downgrade,
         image: args.image.clone(),
         binary: args.binary.clone(),
-        file: command.file.clone(),
     };
     let unneeded = format!("the members run etcd {}", args.to);
-    command.roll(&args.rolling, &unneeded, async |rolling, observed| {
-        plan(rolling, &request, observed, &command.access).await
-    })
+    command.roll(&args.rolling, &unneeded, &Request::ChangeRelease(request))
 }

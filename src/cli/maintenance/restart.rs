@@ -2,7 +2,7 @@
 
 use clap::Args;
 use etcdha_model::NodeName;
-use etcdha_workflow::maintenance::restart::{plan, plan_settings};
+use etcdha_planner::Request;
 
 use super::flow::RollingArgs;
 use crate::cli::error::Outcome;
@@ -38,10 +38,15 @@ pub(in crate::cli) struct RestartArgs {
 
 pub(in crate::cli) fn run(args: &RestartArgs, session: &Session, output: &Output) -> Outcome {
     let command = args.rolling.common.connect(&args.names, session, output)?;
-    let plan = if args.settings { plan_settings } else { plan };
+    let names = args.names.clone();
+    let request = if args.settings {
+        Request::ApplySettings { names }
+    } else {
+        Request::Restart { names }
+    };
     command.roll(
         &args.rolling,
         "the members run with their settings",
-        async |request, observed| Ok(plan(request, observed, &args.names)?),
+        &request,
     )
 }

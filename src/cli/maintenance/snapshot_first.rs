@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
-use etcdha_workflow::maintenance::release::needs_snapshot;
+use etcdha_planner::commands::release::needs_snapshot;
 use etcdha_workflow::snapshot::save::SaveRequest;
 
 use crate::cli::change::Change;

@@ -2,10 +2,9 @@
 
 use clap::Args;
 use etcdha_clients::apiserver::NodeState;
-use etcdha_workflow::cluster::inspect::observe_status;
-use etcdha_workflow::cluster::status::ClusterStatus;
-use etcdha_workflow::member::remarks::Remark;
-use jiff::Timestamp;
+use etcdha_planner::examine::remarks::Remark;
+use etcdha_planner::examine::status::ClusterStatus;
+use etcdha_workflow::collect::{Purpose, Sources, collect};
 use serde::Serialize;
 
 use super::{address, json_member};
@@ -75,19 +74,14 @@ impl Report for MemberList {
 pub(super) fn run(args: &ListArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load_optional(session)?;
     let access = etcd::access(&args.etcd, spec.as_ref())?;
-    let (kubeconfig, receipts) = (
-        args.kubernetes.kubeconfig.as_deref(),
-        session.run.receipts(),
-    );
-    let observing = observe_status(
-        &access,
-        spec.as_ref(),
-        kubeconfig,
-        &receipts,
-        None,
-        Timestamp::now(),
-    );
-    let status = block_on(observing)?.map_err(|error| etcd::cluster_error(&error))?;
+    let sources = Sources {
+        run: Some(&session.run),
+        kubeconfig: args.kubernetes.kubeconfig.as_deref(),
+        ..Sources::new(Purpose::Report, spec.as_ref(), &access)
+    };
+    let inventory = block_on(async { collect(sources, &ClusterStatus::NEEDS).with_etcd() })?;
+    let inventory = inventory.map_err(|error| etcd::cluster_error(&error))?;
+    let status = ClusterStatus::of(&inventory).ok_or_else(etcd::not_asked)?;
     output.emit(&MemberList(status))?;
     Ok(ExitCode::Done)
 }

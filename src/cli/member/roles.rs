@@ -3,19 +3,17 @@
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_clients::etcd::{ClusterView, observe_settled};
+use etcdha_inventory::{Inventory, Part};
 use etcdha_plan::{Context, Plan};
-use etcdha_workflow::Cluster;
+use etcdha_planner::commands::{self, roles};
+use etcdha_planner::{Options, PromoteRequest, Request};
 use etcdha_workflow::Refusal;
-use etcdha_workflow::member;
-use etcdha_workflow::member::kubernetes_view::KubernetesView;
-use etcdha_workflow::member::roles::PromoteOptions;
-
+use etcdha_workflow::collect::{Purpose, Sources, collect};
 use serde::Serialize;
 
 use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
-use crate::cli::change::{Change, Changed, Scope, backups};
+use crate::cli::change::{Change, Changed, Scope};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -64,7 +62,7 @@ pub(super) struct PromoteArgs {
     #[arg(
         long,
         value_name = "ENTRIES",
-        default_value_t = 1000,
+        default_value_t = PromoteRequest::DEFAULT_MAX_LAG,
         help_heading = "Behaviour"
     )]
     max_lag: u64,
@@ -121,49 +119,68 @@ impl Report for RoleReport {
 }
 
 pub(super) fn move_leader(args: &MoveLeaderArgs, session: &Session, output: &Output) -> Outcome {
-    let plan = |spec: &Cluster, view: &ClusterView, kubernetes: &KubernetesView| {
-        let at_risk = kubernetes.at_risk(spec, view);
-        member::roles::move_leader(spec, view, args.who.as_deref(), &at_risk)
-    };
-    run(&args.common, v1::MemberRole::Leader, plan, session, output)
+    let parts = commands::needs(&Request::MoveLeader {
+        to: args.who.clone(),
+    });
+    let plan = |inventory: &Inventory| roles::move_leader(inventory, args.who.as_deref());
+    run(
+        &args.common,
+        v1::MemberRole::Leader,
+        &parts,
+        plan,
+        session,
+        output,
+    )
 }
 
 pub(super) fn promote(args: &PromoteArgs, session: &Session, output: &Output) -> Outcome {
-    let options = PromoteOptions {
+    let request = Request::Promote(PromoteRequest {
+        who: args.who.clone(),
         max_lag: args.max_lag,
-        wait_seconds: args.wait.as_secs(),
         allow_two: args.allow_two,
+        ignore_lint: args.lint.ignore_lint.clone(),
+    });
+    let options = Options {
+        wait_seconds: args.wait.as_secs(),
+        ..Options::default()
     };
-    let plan = |spec: &Cluster, view: &ClusterView, kubernetes: &KubernetesView| {
-        let mut plan = member::roles::promote(spec, view, &args.who, options)?;
-        if !plan.is_empty() {
-            let configs = member::config::observe(spec, view, &backups(&args.common.state.dir()));
-            member::config::ensure_no_lint_errors(&configs, &args.lint.ignore_lint)?;
-        }
-        if let Some(member) = member::roles::listed(spec, view, &args.who) {
-            member::roles::update_kubeadm_config(spec, member, kubernetes, &mut plan);
-        }
-        Ok((plan, args.who.clone()))
+    let plan = |inventory: &Inventory| {
+        Ok((
+            commands::plan(&request, &options, inventory)?,
+            args.who.clone(),
+        ))
     };
-    run(&args.common, v1::MemberRole::Voter, plan, session, output)
+    let parts = commands::needs(&request);
+    run(
+        &args.common,
+        v1::MemberRole::Voter,
+        &parts,
+        plan,
+        session,
+        output,
+    )
 }
 
 fn run(
     args: &CommonArgs,
     kind: v1::MemberRole,
-    plan: impl Fn(&Cluster, &ClusterView, &KubernetesView) -> Result<(Plan, String), Refusal>,
+    parts: &[Part],
+    plan: impl Fn(&Inventory) -> Result<(Plan, String), Refusal>,
     session: &Session,
     output: &Output,
 ) -> Outcome {
     let spec = cluster_source::load(session, &args.cluster)?;
     let access = etcd::access(&args.etcd, Some(&spec))?;
     block_on(async {
-        let view = observe_settled(&access).await;
-        let view = view.map_err(|error| etcd::cluster_error(&error))?;
-        let kubeconfig = args.kubernetes.kubeconfig.as_deref();
-        let kubernetes = KubernetesView::observe(&spec, kubeconfig, access.timeout).await;
-        let (plan, member) = plan(&spec, &view, &kubernetes).map_err(CliError::refusal)?;
-
+        let sources = Sources {
+            run: Some(&session.run),
+            kubeconfig: args.kubernetes.kubeconfig.as_deref(),
+            ..Sources::new(Purpose::Change, Some(&spec), &access)
+        };
+        let inventory = collect(sources, parts).with_etcd();
+        let inventory = inventory.map_err(|error| etcd::cluster_error(&error))?;
+        let (plan, member) = plan(&inventory).map_err(CliError::refusal)?;
+        let view = inventory.etcd.known().ok_or_else(etcd::not_asked)?;
         let context = Context {
             access: Some(access.with_endpoints(view.live_endpoints())),
             ..spec.context_for(&plan)

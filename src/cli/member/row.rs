@@ -1,8 +1,8 @@
 //! Formats a member for tables and JSON.
 
 use etcdha_clients::apiserver::NodeState;
-use etcdha_workflow::cluster::status::MemberRow;
-use etcdha_workflow::member::remarks::Remark;
+use etcdha_planner::examine::remarks::Remark;
+use etcdha_planner::examine::status::MemberRow;
 
 use crate::cli::output::json::v1;
 
@@ -49,7 +49,7 @@ pub(in crate::cli) fn json_member(row: &MemberRow) -> v1::Member {
 #[cfg(test)]
 mod tests {
     use etcdha_model::MemberId;
-    use etcdha_workflow::cluster::status::MemberRole;
+    use etcdha_planner::examine::status::MemberRole;
 
     use super::*;
 

@@ -2,8 +2,9 @@
 
 use clap::Args;
 use etcdha_host::node::check::Finding;
+use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport};
 use etcdha_model::{NodeName, Severity, counted};
-use etcdha_workflow::node::check::{CheckedNode, NodeCheckReport, check};
+use etcdha_workflow::node::check::check;
 use serde::Serialize;
 
 use crate::cli::cluster_source::{ensure_known_nodes, load_optional, no_file};

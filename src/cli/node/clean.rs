@@ -1,23 +1,20 @@
 //! `etcdha node clean`.
 
 use clap::Args;
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, SshDestination};
-use etcdha_model::{SSH_DESTINATION_FORMS, is_ssh_destination};
-use etcdha_workflow::Cluster;
-
-use etcdha_workflow::member::pending_removals::PendingRemovals;
-use etcdha_workflow::node;
+use etcdha_model::{
+    ClusterSpec, MemberSpec, NodeName, SSH_DESTINATION_FORMS, SshDestination, is_ssh_destination,
+};
+use etcdha_workflow::member::pending_removals::read_removals;
 use etcdha_workflow::node::check::NodeCheckError;
 use etcdha_workflow::node::clean::Prepared;
-
 use etcdha_workflow::ssh::clean;
+use etcdha_workflow::{Cluster, node};
 use serde::Serialize;
 
 use crate::cli::change::{Change, Scope};
 use crate::cli::cluster_source::{load, load_optional_offline, ssh_error};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-
 use crate::cli::member::{CommonArgs, clean_hosts};
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report};
@@ -189,7 +186,7 @@ fn former_members(
     session: &Session,
     output: &Output,
 ) -> (Vec<NodeName>, Vec<MemberSpec>) {
-    let pending = PendingRemovals::read(spec, &session.run.receipts());
+    let pending = read_removals(spec, &session.run.receipts());
     let mut names = pending.uncleaned;
     names.retain(|name| args.hosts.is_empty() || args.hosts.contains(&name.to_string()));
     let mut undeclared = Vec::new();

@@ -11,13 +11,15 @@ use std::time::Duration;
 use etcdha_host::Hosts;
 use etcdha_host::http::request::{HttpErrorKind, HttpResponse, get_unverified};
 use etcdha_model::{EtcdUrl, Host};
+use serde::{Deserialize, Serialize};
 
 use super::error::ApiError;
 use super::health::failed_checks;
 use super::process::values;
 
 /// The state of a scheduler or a controller manager.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum ComponentHealth {
     /// It is healthy, and works only while it holds the lease.
     Healthy,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::access::ApiAccess;
@@ -16,7 +17,8 @@ const DEPLOYMENTS: &str = "/apis/apps/v1/namespaces/kube-system/deployments";
 const SELECTOR: &str = "labelSelector=k8s-app+in+%28kube-dns%2Ccoredns%29";
 
 /// Cluster DNS, as Kubernetes reports it.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct ClusterDns {
     pub pods: Vec<Pod>,
     /// Its Deployment; `None` if it has none, or several.
@@ -24,7 +26,8 @@ pub struct ClusterDns {
 }
 
 /// The Deployment of cluster DNS.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct DnsDeployment {
     pub name: String,
     /// How many pods it is to have.
@@ -32,6 +35,8 @@ pub struct DnsDeployment {
     /// When it was created.
     pub created: Option<Timestamp>,
     /// The `spec` of its pods.
+    /// It is never saved, because its variables may hold secrets.
+    #[serde(skip)]
     pub pod_spec: Value,
 }
 

@@ -11,7 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use etcdha_host::Hosts;
 use etcdha_host::http::request::{self, HttpErrorKind, HttpRequest};
 use etcdha_model::{Endpoint, EtcdUrl, Host};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::access::ApiAccess;
 use super::config_map::config_map_entry;
@@ -37,7 +37,8 @@ pub struct KubeProxy {
 }
 
 /// Whether a kube-proxy has synced.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum ProxySync {
     /// It has. The process uses this server, if that is known.
     Synced(Option<Endpoint>),

@@ -6,6 +6,7 @@
 use std::net::IpAddr;
 
 use etcdha_host::http::request::HttpRequest;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::access::ApiAccess;
@@ -19,7 +20,8 @@ pub(super) const TABLE: &str = "application/json;as=Table;v=v1;g=meta.k8s.io";
 const MAX_PAGES: usize = 100;
 
 /// A Node in the list.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct ListedNode {
     pub name: String,
     /// Its first internal address.

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::access::ApiAccess;
@@ -13,7 +14,8 @@ use super::pages::Pages;
 const PODS: &str = "/api/v1/namespaces/kube-system/pods";
 
 /// A pod in kube-system.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Pod {
     pub name: String,
     pub labels: BTreeMap<String, String>,

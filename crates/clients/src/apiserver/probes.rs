@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use etcdha_host::http::request::HttpRequest;
+use serde::{Deserialize, Serialize};
 
 use super::access::ApiAccess;
 use super::error::ApiError;
@@ -20,7 +21,8 @@ const SERVICE_SLICE: &str =
 const SERVICE_ENDPOINTS: &str = "/api/v1/namespaces/default/endpoints/kubernetes";
 
 /// What a probe has shown.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum ProbeResult {
     /// It works.
     Passed,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use etcd_client::Client;
 use etcdha_model::{ClientUrl, ClusterId, MemberId, Revision};
+use serde::{Deserialize, Serialize};
 
 use super::access::ClusterAccess;
 use super::channel::{AuthChannel, connect, tls_alert};
@@ -45,7 +46,8 @@ pub struct Connection {
 }
 
 /// What a member says about itself: `etcdctl endpoint status`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct MemberStatus {
     /// The cluster it belongs to.
     pub cluster_id: ClusterId,

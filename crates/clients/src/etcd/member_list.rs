@@ -5,6 +5,7 @@
 //! `MemberListRequest`, `MemberListResponse`, `Member`, `ResponseHeader`.
 
 use etcdha_model::{ClientUrl, ClusterId, MemberId, PeerUrl};
+use serde::{Deserialize, Serialize};
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::{Request, Status};
@@ -12,7 +13,8 @@ use tonic::{Request, Status};
 use super::channel::AuthChannel;
 
 /// A member as the cluster lists it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct MemberInfo {
     pub id: MemberId,
     /// Its name; empty until it has started once.

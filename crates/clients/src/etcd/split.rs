@@ -8,6 +8,7 @@
 use std::cmp::Reverse;
 
 use etcdha_model::{ClientUrl, ClusterId, Revision};
+use serde::{Deserialize, Serialize};
 
 use super::member_list::MemberInfo;
 
@@ -16,7 +17,8 @@ use super::member_list::MemberInfo;
 const RESTORED_LEAD: i64 = 100_000_000;
 
 /// A cluster that answers at some of the endpoints.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct OtherCluster {
     /// Its id. kubeadm's first member bootstraps its cluster again under the same one.
     pub cluster_id: ClusterId,

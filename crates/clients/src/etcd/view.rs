@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, Revision};
+use serde::{Deserialize, Serialize};
 
 use super::access::ClusterAccess;
 use super::connection::MemberStatus;
@@ -14,7 +15,8 @@ use super::rejection::Rejection;
 use super::split::OtherCluster;
 
 /// What the cluster and each of its members say.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct ClusterView {
     pub cluster_id: ClusterId,
     /// Every listed member, in the order of names, nameless ones last.
@@ -31,7 +33,8 @@ pub struct ClusterView {
 pub const NOSPACE: &str = "NOSPACE";
 
 /// A raised alarm.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Alarm {
     /// The member that raised it.
     pub member: MemberId,
@@ -57,7 +60,8 @@ impl Alarm {
 }
 
 /// A listed member and what it answers.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct MemberView {
     /// The member as listed.
     pub info: MemberInfo,

@@ -8,13 +8,14 @@ use std::time::SystemTime;
 
 use etcdha_model::without_credentials;
 use jiff::Timestamp;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// Most characters that are quoted.
 pub const MAX_QUOTE_CHARS: usize = 400;
 
 /// What a program logged about its failure.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct Reason {
     /// The message, in one line.
     pub text: String,

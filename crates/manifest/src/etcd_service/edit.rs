@@ -7,6 +7,7 @@
 
 use std::mem::take;
 use std::ops::Range;
+use std::path::Path;
 
 use etcdha_model::systemd::{Service, ServiceFile, variables};
 
@@ -71,6 +72,14 @@ impl EtcdService {
             edited.find(|it| it.all_settings().as_ref() == Ok(&wanted) && !it.sets_twice(flag));
         *self = found.ok_or_else(|| format!("--{flag} is set in a way that etcdha can't edit"))?;
         Ok(())
+    }
+
+    /// Gives the file at `path` a new text, if it is one of the service's files.
+    pub fn replace_file(&mut self, path: &Path, text: &str) {
+        for file in self.files_mut().filter(|file| file.path == path) {
+            text.clone_into(&mut file.text);
+        }
+        self.reload();
     }
 
     /// The path of etcd in its command, which may be behind a shell.

@@ -4,19 +4,21 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use etcdha_model::NodeName;
-pub use etcdha_model::Severity;
+use serde::{Deserialize, Serialize};
 
 use super::pairs::Node;
 use super::rule::Rule;
 use super::tree::CheckRequest;
 use super::{authority, compare, files, leaf, pair_files, quality};
 
+pub use etcdha_model::Severity;
+
 /// A rule violation. An error fails or is unsafe today; a warning will fail, or is not as it should
 /// be.
 pub type Finding = etcdha_model::Finding<Rule, Location>;
 
 /// The file of a finding.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Location {
     /// The node, or `None` if a directory was checked on its own.
     pub node: Option<NodeName>,

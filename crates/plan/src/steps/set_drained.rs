@@ -2,17 +2,17 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use etcdha_host::node::Node;
+use etcdha_host::node::{HOST_STATE, Node};
 use etcdha_host::{files, stat};
-use etcdha_model::Drains;
+use etcdha_model::{Drains, NodeName};
 use serde::{Deserialize, Serialize};
 
-use super::{Operation, tool};
+use super::{Action, Operation, tool};
 use crate::context::Context;
 use crate::engine::Progress;
-use crate::step::{Outcome, Reversibility, StepError};
+use crate::step::{Outcome, Reversibility, Step, StepError};
 
 /// The apiserver and the front end. One that the operator has drained is left as it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +75,23 @@ impl Operation for SetDrained {
 }
 
 impl SetDrained {
+    /// The front end's file on a node.
+    pub const CONFIG: &str = "/etc/etcdha/frontend/frontend.yaml";
+
+    /// The list of drained servers, below the state directory.
+    pub const LIST: &str = "frontend/drained.json";
+
+    /// Returns the step that takes an apiserver out of a node's front end, or puts it back.
+    pub fn step(node: &NodeName, server: SocketAddr, is_drained: bool) -> Step {
+        let drain = Self {
+            server,
+            is_drained,
+            config: Self::CONFIG.into(),
+            list: Path::new(HOST_STATE).join(Self::LIST),
+        };
+        Step::new(node, Action::SetDrained(drain)).independent()
+    }
+
     /// The directory with a file for each server that this step has drained, named by its address.
     pub const MARKS: &str = "/var/lib/etcdha/frontend/restarting";
 

@@ -4,15 +4,14 @@ use std::fmt;
 use std::path::PathBuf;
 
 use etcdha_host::{Host, files, systemd};
+use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{file_bytes, is_recorded_as};
 use serde::{Deserialize, Serialize};
 
-use super::Operation;
-use super::backup;
-use super::backup::{Written, back_up, backup_path, undo_writes};
+use super::backup::{self, Written, back_up, backup_path, undo_writes};
 use super::expectation::{FileExpectation, expect};
 use super::member_list::{JoinTarget, ensure_not_voting};
-use super::static_pod;
+use super::{Operation, static_pod};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::step::{Outcome, Reversibility, StepError};
@@ -76,6 +75,19 @@ impl Operation for WriteFile {
 }
 
 impl WriteFile {
+    /// Returns the step that gives a file, as it was read, new contents.
+    pub fn replacing(file: &ServiceFile, contents: String) -> Self {
+        let name = file.path.file_name().unwrap_or_default();
+        Self {
+            what: name.display().to_string(),
+            path: file.path.clone(),
+            mode: file.mode,
+            contents,
+            expect: FileExpectation::of_text(&file.text),
+            starts: None,
+        }
+    }
+
     /// Otherwise systemd would restart the service with the old text.
     fn reload_if_edited_unit(&self, host: &Host) -> Result<(), StepError> {
         let is_unit = self

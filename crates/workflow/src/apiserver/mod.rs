@@ -2,8 +2,5 @@
 
 pub(crate) mod api;
 pub(crate) mod credentials;
-pub mod leases;
 pub mod nodes;
 pub mod repoint;
-pub(crate) mod serving;
-pub mod status;

@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 use etcdha_clients::apiserver::{EtcdFlags, ProcessIdentity, RunningApiserver};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::apiserver::{ServersOverride, etcd_of};
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod, VolumeSource};
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, Role};
 use etcdha_plan::EtcdUse;
 
-use crate::Cluster;
-use crate::node;
-use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, NOT_UTF8};
+use crate::node::files::{MANIFEST_MODE, NOT_UTF8};
+use crate::{Cluster, node};
 
 /// The default etcd key prefix of an apiserver.
 const DEFAULT_PREFIX: &str = "/registry";

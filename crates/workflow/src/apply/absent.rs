@@ -7,6 +7,7 @@ use etcdha_clients::apiserver::{ListedNode, some_nodes_that_take};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
+use etcdha_inventory::matching::is_node_of;
 use etcdha_model::{MemberSpec, NodeName, Role, file_text};
 use etcdha_plan::{Action, DeleteNode, DrainNode, KUBELET_CONF, Step, Target};
 use serde_json::Value;
@@ -17,9 +18,8 @@ use super::observe::{self, has_other_ca};
 use super::{ApplyRequest, wipe};
 use crate::apiserver::credentials::ADMIN_CONF;
 use crate::certs::last_copies::keeping_last_copies;
-use crate::control_plane::is_node_of;
+use crate::collect::schedules::has_schedule;
 use crate::node::files::etcd_manifest;
-use crate::snapshot::schedule::status::has_schedule;
 use crate::{Cluster, ObserveError, node};
 
 /// Observes an absent node, given the Nodes that no other entry has and the cluster's CA.

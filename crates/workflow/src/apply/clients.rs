@@ -1,16 +1,17 @@
 //! Points the kubeconfigs on the nodes and in ConfigMaps at the endpoint. Pure.
 
+use etcdha_inventory::control_plane::ConfigMap;
+use etcdha_inventory::matching::endpoint_owner;
 use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host};
 use etcdha_plan::{
     Action, ApiClient, KUBELET_CONF, Kubelet, Plan, SetConfigMapServer, SetServer, Step, Target,
     WaitApi,
 };
+use etcdha_planner::rolling::KubeletRedirect;
 
 use super::endpoint::shared_endpoint;
 use super::facts::{ConfigMapFacts, Facts, NodeFacts};
 use super::kube_proxy;
-use crate::control_plane::{ConfigMap, endpoint_owner};
-use crate::rolling::KubeletRedirect;
 
 /// Longest wait for the endpoint, in seconds. An apiserver that misses the change of its
 /// certificate looks again every minute.

@@ -3,11 +3,11 @@
 use std::net::IpAddr;
 
 use etcdha_host::files::FileError;
+use etcdha_inventory::matching::endpoint_owner;
 use etcdha_model::{ClusterSpec, DEFAULT_VIP, DEFAULT_VIP6, Endpoint, Host, NodeName};
 
 use super::resolve::{NameUse, name_use};
 use crate::Cluster;
-use crate::control_plane::endpoint_owner;
 
 /// The cluster file's endpoint, unless it is a master's own address.
 pub(super) fn shared_endpoint(spec: &ClusterSpec) -> Option<Endpoint> {

@@ -5,18 +5,22 @@ use std::collections::BTreeSet;
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterView, MemberView, observe_settled};
 use etcdha_host::parallel_map;
+use etcdha_inventory::Part;
+use etcdha_inventory::matching::is_listed_as;
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_manifest::etcd_release::image_of;
-use etcdha_model::{EtcdSpec, NodeName, Topology};
+use etcdha_model::{EtcdSpec, NodeName, RefusalId, Topology};
 use etcdha_plan::{Plan, PlanPhase};
+use etcdha_planner::commands::release;
+use etcdha_planner::commands::restart::{declared_changes, describe};
+use etcdha_planner::guards::releases::releases;
+use etcdha_planner::rolling::MemberHost;
+use etcdha_planner::{ReleaseRequest, Request};
 
 use super::{ApplyRequest, order};
 use crate::apiserver::repoint::plan_incomplete;
-use crate::cluster::matching::is_listed_as;
-use crate::cluster::release_notes::releases;
-use crate::maintenance::release::{self, ReleaseRequest};
-use crate::maintenance::restart::{declared_changes, describe, plan_settings};
-use crate::maintenance::{self, RollingRequest, member_host};
+use crate::collect::collect_host;
+use crate::maintenance::{self, RollingRequest};
 use crate::member::add::is_restart_due;
 use crate::member::expected::Expected;
 use crate::{Cluster, ObserveError};
@@ -122,9 +126,11 @@ fn differing(
         let Some(release) = listed.and_then(MemberView::release) else {
             return Ok(None);
         };
-        let host = match member_host(spec, member) {
-            Err(ObserveError::Refused(_)) => return Ok(None),
-            host => host?,
+        let host = collect_host(spec, member, &[Part::Setups, Part::StartFiles]);
+        let host = match MemberHost::of(&host) {
+            Ok(host) => host,
+            Err(refusal) if refusal.id == RefusalId::FactUnknown => return Err(refusal.into()),
+            Err(_) => return Ok(None),
         };
         let release = release.max(spec.etcd.version.clone());
         let flags = declared_changes(spec, &host.setup, &release)?;
@@ -176,8 +182,8 @@ impl EtcdChange {
             {
                 return Ok(announcement(&members));
             }
-            let observed = maintenance::observe(&rolling, access).await?;
-            let mut plan = plan_settings(&rolling, &observed, &[])?;
+            let settings = Request::ApplySettings { names: Vec::new() };
+            let mut plan = maintenance::plan(&settings, &rolling, None, access).await?;
             plan.title = Some(SETTINGS_TITLE.to_owned());
             plan.differences.extend(settings_difference(&members));
             return Ok(plan);
@@ -190,15 +196,9 @@ impl EtcdChange {
                 image_of(&etcd.image, &etcd.version).unwrap_or_else(|| etcd.image.clone())
             }),
             binary: Some(etcd.service.binary.display().to_string()),
-            file: request.file.clone(),
         };
-        let mut plan = release::plan(
-            &rolling,
-            &target,
-            &maintenance::observe(&rolling, access).await?,
-            access,
-        )
-        .await?;
+        let upgrade = Request::ChangeRelease(target);
+        let mut plan = maintenance::plan(&upgrade, &rolling, Some(&request.file), access).await?;
         expected.is_upgraded = !plan.is_empty();
         plan.differences
             .push(format!("etcd runs release {}.", etcd.version));

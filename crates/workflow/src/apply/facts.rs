@@ -4,6 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use etcdha_clients::apiserver::ListedNode;
+use etcdha_inventory::control_plane::ConfigMap;
 use etcdha_manifest::kubeadm::{ClusterConfiguration, KubeadmApi};
 use etcdha_model::{Endpoint, MemberSpec, NodeName, Role};
 use etcdha_plan::{ApiClient, KUBELET_CONF, KubeProxyEdit, Plan};
@@ -12,7 +13,6 @@ use serde_json::Value;
 use super::kubelet::KubeletFacts;
 use super::newcomers::Newcomers;
 use crate::certs::ca_copy::CaCopy;
-use crate::control_plane::ConfigMap;
 
 /// The input of every phase.
 #[derive(Clone, Debug)]

@@ -17,7 +17,6 @@ use etcdha_plan::{Action, FileExpectation, Step, WriteFile};
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts};
 use super::kubelet::{self, BYPASS_DROP_IN};
-use crate::node::files::rewrite;
 use crate::{Cluster, ObserveError};
 
 const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,7 +69,7 @@ fn edit(service: &Service, change: &Bypass) -> WriteFile {
         Some(file) => {
             let mut edited = file.clone();
             edited.set(change.variable, &change.after);
-            rewrite(file, edited.text)
+            WriteFile::replacing(file, edited.text)
         }
         None => edit_drop_in(service, change).unwrap_or_else(|| own_drop_in(service, change)),
     };
@@ -91,7 +90,7 @@ fn edit_drop_in(service: &Service, change: &Bypass) -> Option<WriteFile> {
     files[index].text.clone_from(&text);
     let environment = Service::of_files(files, &service.specifiers).environment();
     (environment.get(change.variable) == Some(&change.after))
-        .then(|| rewrite(&service.unit_files[index], text))
+        .then(|| WriteFile::replacing(&service.unit_files[index], text))
 }
 
 fn own_drop_in(service: &Service, change: &Bypass) -> WriteFile {

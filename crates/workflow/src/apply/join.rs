@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use etcdha_inventory::control_plane::{ConfigMap, ELECTED};
 use etcdha_manifest::kubeadm::{JoinConfig, NewMaster, render_join};
 use etcdha_model::{ClusterSpec, Topology};
 use etcdha_plan::{
@@ -14,7 +15,6 @@ use etcdha_plan::{
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts};
 use super::{ApplyRequest, clients, observe};
-use crate::control_plane::{ConfigMap, ELECTED};
 
 /// Longest wait for a new component, in seconds. Its image is there by then.
 const COMPONENT_TIMEOUT: u64 = 300;

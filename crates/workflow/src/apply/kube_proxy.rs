@@ -7,11 +7,11 @@
 use etcdha_manifest::kubeadm::kube_proxy::alias_of;
 use etcdha_model::{ClusterSpec, Endpoint, Host};
 use etcdha_plan::{Action, EditKubeProxy, KubeProxyEdit, Plan, Step, Target};
+use etcdha_planner::examine::control_plane::some_of;
 
 use super::clients;
 use super::endpoint::shared_endpoint;
 use super::facts::{ConfigMapFacts, Facts, NodeFacts};
-use crate::control_plane::some_of;
 
 /// Plans the edits and the restart that come before the front end is installed.
 pub(super) fn before_frontend(spec: &ClusterSpec, facts: &Facts) -> Plan {

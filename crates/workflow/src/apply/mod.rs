@@ -39,25 +39,26 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use create::Creation;
-pub use etcd_changes::EtcdChange;
 use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_model::counted;
 use etcdha_plan::{Context, Events, Plan, Receipt, WriteFile};
-pub(crate) use facts::Facts;
-pub use inputs::Inputs;
+use etcdha_planner::guards::health::ensure_user_is_accepted;
 use newcomers::Newcomers;
-pub use stage::Stage;
-pub use verify::{dependents, verify};
 
 use crate::cluster::access::{AccessRequest, cluster_access};
 use crate::member::add::MemberAddRequest;
 use crate::member::expected::Expected;
-use crate::member::health::ensure_user_is_accepted;
 use crate::member::phases::{MemberChange, Phase};
 use crate::member::remove::MemberRemoveRequest;
 use crate::packages::Packages;
 use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, maintenance};
+
+pub use etcd_changes::EtcdChange;
+pub(crate) use facts::Facts;
+pub use inputs::Inputs;
+pub use stage::Stage;
+pub use verify::{dependents, verify};
 
 /// The command's name in plans and receipts.
 pub(crate) const COMMAND: &str = "apply";

@@ -7,9 +7,11 @@ use etcdha_clients::apiserver::{
     ApiAccess, ApiError, BootstrapToken, KubeadmConfigMap, ListedNode, config_map_path,
     ensure_ready_with_retries, list_nodes,
 };
-use etcdha_host::files::FileError;
+use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
-use etcdha_host::{files, parallel_map, stat};
+use etcdha_host::{parallel_map, stat};
+use etcdha_inventory::control_plane::ConfigMap;
+use etcdha_inventory::matching::is_node_of;
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
 use etcdha_manifest::proxy_variables::bypass;
 use etcdha_model::{ApiserverUrl, Host, MemberSpec, NodeName, RefusalId, Role, Topology};
@@ -26,7 +28,7 @@ use super::resolve::{NameUse, name_use};
 use super::{ApplyRequest, absent, preflight};
 use crate::apiserver::credentials::{ADMIN_CONF, admin_conf};
 use crate::certs::ca_copy::CaCopy;
-use crate::control_plane::{ConfigMap, is_node_of, named_server};
+use crate::collect::control_plane::named_server;
 use crate::frontend::files::installed_addresses;
 use crate::kubeadm::update;
 use crate::node::files::{etcd_manifest, kubeconfig_server, supervisor_file};

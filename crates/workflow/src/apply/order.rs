@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use etcdha_clients::etcd::{ClusterView, MemberView};
+use etcdha_inventory::matching::{MatchBy, is_listed_as};
 use etcdha_model::{MemberSpec, Topology};
 
 use super::facts::{AbsentFacts, AbsentHost, Facts, NodeFacts};
 use super::{ApplyRequest, Stage, absent, clients};
 use crate::Cluster;
 use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection};
-use crate::cluster::matching::{MatchBy, is_listed_as};
 use crate::member::add::{MemberAddRequest, RestartInApply, is_restart_due};
 use crate::member::phases::Phase;
 use crate::member::remove::MemberRemoveRequest;

@@ -5,14 +5,15 @@ use std::net::SocketAddr;
 
 use etcdha_clients::apiserver::ListedNode;
 use etcdha_host::parallel_map;
+use etcdha_inventory::matching::{endpoint_owner, is_node_of};
 use etcdha_manifest::kubeadm::kube_proxy::{CONFIG_KEY, uses_ipvs};
 use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, OutsideProxy, RefusalId, Role, Topology};
+use etcdha_planner::examine::control_plane::some_of;
 
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts, is_node};
 use super::kube_proxy;
 use crate::certs::ca_copy::CaCopy;
-use crate::control_plane::{endpoint_owner, is_node_of, some_of};
 use crate::{Cluster, Refusal, node};
 
 /// The members whose hosts can be logged in to. The others are left alone: a large cluster always

@@ -10,23 +10,24 @@ use std::sync::Arc;
 
 use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_host::{parallel_map, stat};
+use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::matching::is_listed_as;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted};
 use etcdha_plan::{Events, KUBELET_CONF, Plan, Step};
+use etcdha_planner::guards::health::{ensure_user_is_accepted, rejected_by};
 
 use super::facts::is_node;
-use super::observe::{NODE_CA, has_other_ca};
+use super::observe::{self, NODE_CA, has_other_ca};
 use super::still_used::{self, Servers};
-use super::{ApplyRequest, absent, check_hosts, observe, order, preflight, stage, wipe};
+use super::{ApplyRequest, absent, check_hosts, order, preflight, stage, wipe};
 use crate::certs::last_copies::keeping_last_copies;
-use crate::cluster::access::{AccessError, cluster_access, rejected_by};
-use crate::cluster::matching::is_listed_as;
+use crate::cluster::access::{AccessError, cluster_access};
 use crate::member::expected::Expected;
-use crate::member::health::ensure_user_is_accepted;
 use crate::member::phases::MemberChange;
+use crate::node;
 use crate::node::clean::{self, Prepared};
-use crate::node::files::MANIFEST_DIR;
 use crate::run::{ActiveRun, RunError};
-use crate::{Cluster, ObserveError, Refusal, node};
+use crate::{Cluster, ObserveError, Refusal};
 
 /// The command's name in plans and receipts.
 pub(crate) const COMMAND: &str = "reset";

@@ -1,13 +1,13 @@
 //! The phases of `apply` other than the changes of etcd's members.
 
 use etcdha_model::{ApiserverUrl, Host, NodeName};
-use etcdha_plan::{Action, MakeLeaves, Plan, Step, Target};
+use etcdha_plan::{Action, MakeLeaves, Plan, SetDrained, Step, Target};
 
 use super::endpoint::shared_endpoint;
 use super::facts::Facts;
 use super::newcomers::Newcomers;
 use super::{ApplyRequest, absent, addons, clients, dns, http_proxy, join, kube_proxy, observe};
-use crate::frontend::files::{FrontendKind, drain_step};
+use crate::frontend::files::FrontendKind;
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
 use crate::node::prepare;
@@ -174,7 +174,7 @@ fn undrain(facts: &Facts) -> Plan {
         steps.extend(
             node.drained
                 .iter()
-                .map(|it| drain_step(&node.member.name, *it, false)),
+                .map(|it| SetDrained::step(&node.member.name, *it, false)),
         );
     }
     of_steps(steps)

@@ -6,11 +6,11 @@ use etcdha_host::files::FileError;
 use etcdha_host::{parallel_map, probe};
 use etcdha_manifest::kubeadm::kube_proxy::alias_of;
 use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, RefusalId};
+use etcdha_planner::examine::control_plane::some_of;
 
 use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts};
 use super::resolve::Resolved;
-use crate::control_plane::some_of;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// Programs that move an address to another host when its holder goes.

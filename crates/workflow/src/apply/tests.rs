@@ -1,6 +1,7 @@
 //! What `apply` plans and refuses, from facts.
 
 use etcdha_clients::apiserver::ListedNode;
+use etcdha_inventory::control_plane::ConfigMap;
 use etcdha_model::{ClusterSpec, MemberSpec};
 use etcdha_plan::{KUBELET_CONF, Step};
 use serde_json::json;
@@ -12,7 +13,6 @@ use super::still_used::Servers;
 use super::*;
 use crate::apiserver::credentials::ADMIN_CONF;
 use crate::certs::ca_copy::CaCopy;
-use crate::control_plane::ConfigMap;
 use crate::member::add::tests::facts::request as add_request;
 use crate::member::remove::tests::request as remove_request;
 

@@ -3,16 +3,18 @@
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError};
-use jiff::Timestamp;
+use etcdha_inventory::Part;
+use etcdha_planner::examine::control_plane::{ControlPlaneStatus, evaluate};
+use etcdha_planner::examine::status::ClusterStatus;
+use etcdha_planner::findings::{Finding, FindingId};
 use tokio::time::{Instant, sleep};
 
 use super::endpoint::shared_endpoint;
 use super::{observe, preflight};
-use crate::cluster::inspect::observe_status;
-use crate::control_plane::{self, ControlPlaneStatus};
-use crate::findings::{Finding, FindingId};
+use crate::Cluster;
+use crate::collect::control_plane::pinned_workloads;
+use crate::collect::{Purpose, Sources, collect};
 use crate::run::Run;
-use crate::{Cluster, apiserver};
 
 /// How long the new nodes get to start their pods, and the front ends to notice their apiservers.
 const SETTLE: Duration = Duration::from_secs(60);
@@ -33,17 +35,22 @@ pub async fn verify(
     run: &Run,
     has_changed: bool,
 ) -> Result<Option<ControlPlaneStatus>, ClusterError> {
-    let (begin, receipts) = (Instant::now(), run.receipts());
+    let begin = Instant::now();
+    let sources = Sources {
+        run: Some(run),
+        ..Sources::new(Purpose::Verdict, Some(spec), access)
+    };
+    let parts = [Part::Etcd, Part::Runs, Part::Apiservers, Part::ControlPlane];
     let is_up = |master| spec.host(master).login_error().is_none();
     let may_settle = has_changed && spec.control_planes().all(is_up);
     let timeout = if may_settle { SETTLE } else { CONFIRM };
     loop {
-        let now = Timestamp::now();
-        let rows = apiserver::status::observe(spec, access, None, now).await;
-        let etcd = observe_status(access, Some(spec), None, &receipts, None, now).await?;
-        let facts = control_plane::observe(spec, &rows.apiservers, None, access.timeout, now).await;
-        let Some(facts) = facts else { return Ok(None) };
-        let mut status = control_plane::evaluate(spec, &etcd, &facts);
+        let inventory = collect(sources, &parts).with_etcd()?;
+        let facts = inventory.control_plane.known();
+        let Some((etcd, facts)) = ClusterStatus::of(&inventory).zip(facts) else {
+            return Ok(None);
+        };
+        let mut status = evaluate(spec, &etcd, facts);
         let members = etcd
             .members
             .iter()
@@ -52,7 +59,10 @@ pub async fn verify(
             let message = format!("the etcd member of {} is down", row.label());
             Finding::new(FindingId::MemberDown, message)
         });
-        let apiservers = rows.apiservers.iter().filter(|row| row.ready.is_err());
+        let apiservers = inventory
+            .apiserver_rows()
+            .iter()
+            .filter(|row| row.ready.is_err());
         let apiservers = apiservers.map(|row| {
             let message = format!("the apiserver of {} is not ready", row.node);
             Finding::new(FindingId::ApiserverDown, message)
@@ -76,7 +86,7 @@ pub async fn dependents(spec: &Cluster, timeout: Duration) -> Vec<String> {
         return Vec::new();
     }
     let found = match observe::find_source(spec, &preflight::reachable(spec), timeout).await {
-        Ok((.., access)) => control_plane::pinned_workloads(spec, &access)
+        Ok((.., access)) => pinned_workloads(spec, &access)
             .await
             .map_err(|error| error.to_string()),
         Err(_) => Err("no apiserver can be used".to_owned()),

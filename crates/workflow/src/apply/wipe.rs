@@ -4,6 +4,7 @@ use std::path::Path;
 
 use etcdha_host::node::DataDirState;
 use etcdha_host::{files, stat};
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::kubeadm::component::Component;
 use etcdha_model::{
     ClusterId, MemberId, MemberSpec, PkiLayout, PkiSpec, RefusalId, Role, Topology,
@@ -19,7 +20,7 @@ use super::newcomers::read_pod;
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
 use crate::member::files::MemberFiles;
-use crate::node::files::{MANIFEST_DIR, removal};
+use crate::node::files::removal;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// Stops the member and sets its data aside. An external one also loses its unit and certificates.

@@ -8,7 +8,7 @@ use etcdha_pki::check::{CheckRequest, Finding, Location, Rule, Severity, check_l
 use futures_util::future::join_all;
 
 use super::check::{CheckOptions, CheckReport, CheckedTree};
-use super::inventory::{CertificateFile, Inventory};
+use super::inventory::{CertificateFile, CertificateFiles};
 use crate::Cluster;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -18,7 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 pub async fn extend(
     report: &mut CheckReport,
     spec: &Cluster,
-    inventory: &Inventory,
+    inventory: &CertificateFiles,
     only: Option<&NodeName>,
     options: &CheckOptions,
 ) {

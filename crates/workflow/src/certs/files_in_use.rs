@@ -2,11 +2,12 @@
 
 use etcdha_host::files::FileError;
 use etcdha_host::parallel_map;
+use etcdha_inventory::EtcdSetup;
 use etcdha_model::{MemberSpec, PairFiles, RefusalId, Role};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::inspect::{self, CertificateFacts};
 
-use crate::node::etcd_setup::EtcdSetup;
+use crate::node::etcd_setup::read_setup;
 use crate::node::files::{ca_in, pair_in};
 use crate::{Cluster, Refusal};
 
@@ -19,7 +20,7 @@ pub fn with_files_in_use(mut spec: Cluster) -> Cluster {
             .roles
             .contains(&Role::Etcd)
             .then(|| spec.node(member))?;
-        let setup = EtcdSetup::read(&spec, member, &node).ok()??;
+        let setup = read_setup(&spec, member, &node).ok()??;
         // Every member without `ssh:` and `root:` leads to this machine.
         let is_own = setup
             .settings
@@ -104,7 +105,7 @@ pub(crate) fn ensure_one_ca(
     signers: &[CertificateFacts],
 ) -> Result<Result<(), Refusal>, FileError> {
     let node = spec.node(member);
-    let Some(setup) = EtcdSetup::read(spec, member, &node)? else {
+    let Some(setup) = read_setup(spec, member, &node)? else {
         return Ok(Ok(()));
     };
     let fix = "append the clients' CA to that file on every member, and restart them one at a time";

@@ -20,7 +20,7 @@ use super::issuing::ca_files;
 use crate::Cluster;
 use crate::apiserver::nodes::{FoundManifest, find_manifest};
 use crate::frontend::files::CONFIG_DIR;
-use crate::node::etcd_setup::EtcdSetup;
+use crate::node::etcd_setup::read_setup;
 use crate::node::files::{ca_in, if_readable, kinds_of, operator_node, pair_in};
 use crate::node::identity;
 
@@ -63,7 +63,7 @@ const KUBERNETES_FILES: [(&str, Readers); 13] = [
 
 /// The certificates of a cluster.
 #[derive(Clone, Debug, Default)]
-pub struct Inventory {
+pub struct CertificateFiles {
     /// The files that exist, each once.
     pub files: Vec<CertificateFile>,
     /// The nodes whose hosts can't be read.
@@ -130,7 +130,7 @@ impl CertificateFile {
     }
 }
 
-impl Inventory {
+impl CertificateFiles {
     /// Reads the files of all nodes, and the operator's copies of etcd's.
     ///
     /// # Errors
@@ -250,7 +250,7 @@ fn of_etcd(
     node: &Node,
 ) -> Result<Vec<CertificateFile>, FileError> {
     let mut files = declared(spec, member, node, &spec.pki.host_dir);
-    let setup = EtcdSetup::read(spec, member, node)?.filter(|_| member.roles.contains(&Role::Etcd));
+    let setup = read_setup(spec, member, node)?.filter(|_| member.roles.contains(&Role::Etcd));
     for (prefix, url) in [
         ("", spec.client_url(member).0),
         ("peer-", spec.peer_url(member).0),

@@ -7,6 +7,7 @@ use std::path::Path;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
+use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec};
@@ -14,8 +15,6 @@ use etcdha_pki::inspect::{self, CertificateFacts, covers};
 use etcdha_pki::{CertificateKind, Name, San, custom_leaf_paths};
 
 use crate::node::etcd_service;
-use crate::node::etcd_setup::EtcdSetup;
-use crate::node::files::MANIFEST_DIR;
 
 /// The etcd flags that hold its addresses. The last one is a name that peer certificates must have.
 const ETCD_FLAGS: [&str; 5] = [

@@ -8,17 +8,17 @@ use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use etcdha_clients::etcd::{ClusterAccess, Credentials, Rejection, TlsMaterial};
+use etcdha_clients::etcd::{ClusterAccess, Credentials, TlsMaterial};
 use etcdha_host::HostPath;
 use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
-use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, PkiSpec, RefusalId, Scheme};
+use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, PkiSpec, Scheme};
 use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths};
 
+use crate::Cluster;
 use crate::certs::files_in_use::with_files_in_use;
 use crate::node;
 use crate::node::files::{ca_in, pair_in};
-use crate::{Cluster, Refusal};
 
 /// The client pair, then the server pair as a last resort: it is also a client certificate.
 pub(crate) const CLIENT_KINDS: [CertificateKind; 2] =
@@ -76,18 +76,6 @@ pub fn cluster_access(
         hosts: spec.map(|spec| spec.hosts.clone()).unwrap_or_default(),
         timeout: request.timeout,
     })
-}
-
-/// Returns the refusal for a member that runs, but does not serve this client. `error` is what it
-/// has answered.
-pub fn rejected_by(member: &str, rejection: Rejection, error: &str) -> Refusal {
-    let id = if rejection.is_about_user() {
-        RefusalId::UserNeeded
-    } else {
-        RefusalId::QuorumUnknown
-    };
-    let what = format!("{member} runs, but {}\n{error}", rejection.cause());
-    Refusal::new(id, what, rejection.fix())
 }
 
 fn endpoints(named: Vec<ClientUrl>, spec: Option<&Cluster>) -> Vec<ClientUrl> {

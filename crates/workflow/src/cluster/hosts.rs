@@ -40,9 +40,12 @@ impl Cluster {
     }
 
     /// A copy that checks each host's identity only once. It is for a single report: whoever
-    /// changes a host must check it again.
+    /// changes a host must check it again. A copy of such a copy shares its results.
     #[must_use]
     pub fn for_inspection(&self) -> Self {
+        if !self.identities.is_empty() {
+            return self.clone();
+        }
         let slots = self
             .members
             .iter()

@@ -2,17 +2,15 @@
 
 use std::cmp::Reverse;
 
-use etcdha_clients::etcd::{ClusterAccess, observe_settled};
-use etcdha_clients::etcd::{ClusterView, MemberView};
+use etcdha_clients::etcd::{ClusterAccess, ClusterView, MemberView, observe_settled};
+use etcdha_inventory::matching::MatchBy;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted};
 
-use crate::ObserveError;
-use crate::Refusal;
-use crate::cluster::matching::MatchBy;
 use crate::member::add::{MemberAddRequest, is_restart_due};
-use crate::member::pending_removals::PendingRemovals;
+use crate::member::pending_removals::read_removals;
 use crate::member::phases::{MemberChange, Phase};
 use crate::member::remove::MemberRemoveRequest;
+use crate::{ObserveError, Refusal};
 
 /// The name of `cluster shrink` in plans.
 pub(crate) const SHRINK: &str = "cluster shrink";
@@ -50,7 +48,7 @@ pub async fn shrink(
     access: &ClusterAccess,
 ) -> Result<MemberChange, ObserveError> {
     // An earlier run may have ended after removing a member but before cleaning its host.
-    let uncleaned = PendingRemovals::read(&remove.spec, &remove.receipts).uncleaned;
+    let uncleaned = read_removals(&remove.spec, &remove.receipts).uncleaned;
     let view = observe_settled(access).await?;
     let leaving = leaving(&remove.spec, &view, size);
     let clean = uncleaned
@@ -131,7 +129,7 @@ pub(crate) fn leaving(spec: &ClusterSpec, view: &ClusterView, size: usize) -> Ve
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::remove::tests::view;
+    use etcdha_examples::view;
 
     fn spec() -> ClusterSpec {
         let mut text = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: a\netcd: {version: 3.5.16}\nmembers:\n".to_owned();

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self as fs, FileError};
 use etcdha_host::{HostPath, stat};
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend::hosts::{BlockKind, HostName, HostsError};
 use etcdha_manifest::frontend_job::{self, FrontendJobError};
 use etcdha_model::{MemberSpec, RefusalId, file_bytes};
@@ -14,7 +15,6 @@ use super::files::{
     CONFIG_DIR, FrontendKind, HOSTS, NodeFile, NodeRequest, ProxyKind, ProxyRequest, files, hosts,
     name_conflict, names, port_differs, proxy_files, resolves_to_self,
 };
-use crate::node::files::MANIFEST_DIR;
 use crate::{Cluster, Refusal, node};
 
 /// What is written.

@@ -8,6 +8,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use etcdha_clients::apiserver::{ApiAccess, Credentials, ensure_ready};
 use etcdha_host::Hosts;
+use etcdha_inventory::matching::endpoint_owner;
 use etcdha_model::{ApiserverUrl, Endpoint, Host, KeyAlgorithm, RefusalId};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_pki::{
@@ -20,7 +21,6 @@ use zeroize::Zeroizing;
 
 use crate::apiserver::credentials::admin_conf;
 use crate::certs::issuing::load_authority;
-use crate::control_plane::endpoint_owner;
 use crate::{Cluster, Refusal, node};
 
 /// A kubeconfig.

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use etcdha_host::files::FileError;
 use etcdha_manifest::kubeadm::ClusterConfiguration;
-use etcdha_model::{ClusterSpec, NodeName, RefusalId, Topology, counted, recorded_text};
+use etcdha_model::{ClusterSpec, NodeName, RefusalId, Topology, counted, without_secret};
 use etcdha_plan::{Action, Plan, Step, Target, UpdateKubeadmConfig};
+use etcdha_planner::kubeadm_config::unread;
 
 use super::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
-use crate::member::kubernetes_view::KubernetesView;
+use crate::collect::observe_kubernetes;
 use crate::node::files::etcd_manifest;
 use crate::{Cluster, Refusal, node};
 
@@ -35,7 +36,9 @@ pub async fn observe(
     for node in node::identity::reachable(spec, spec.control_planes()) {
         etcd_pods.push((node.name.clone(), node.read(&etcd_manifest())?.is_some()));
     }
-    let config = KubernetesView::kubeadm_config(spec, kubeconfig, timeout).await;
+    let kubernetes = observe_kubernetes(spec, kubeconfig, timeout).await;
+    let view = kubernetes.get().map_err(|why| why.to_string());
+    let config = view.map(|view| view.and_then(|view| view.kubeadm.clone()));
     let missing =
         || "no control plane node has admin.conf, or the cluster has no such ConfigMap".into();
     let config = config.and_then(|it| it.ok_or_else(missing));
@@ -90,20 +93,6 @@ pub fn plan(spec: &ClusterSpec, observed: &Observed) -> Result<Plan, Refusal> {
         details: Vec::from_iter(live.changes.iter().map(|change| without_secret(change))),
         ..Plan::default()
     })
-}
-
-pub(crate) fn unread(why: &str) -> Refusal {
-    let what = format!("the ConfigMap kubeadm-config can't be read: {why}");
-    let fix = "check the apiservers with etcdha apiserver status, or name a --kubeconfig";
-    Refusal::new(RefusalId::KubeadmConfigUnread, what, fix)
-}
-
-/// Cuts a note off before the value of a flag or a field if that may hold a secret.
-pub(crate) fn without_secret(note: &str) -> String {
-    match note.find(['=', '{']) {
-        Some(at) if recorded_text(note) != note => format!("{}…", &note[..=at]),
-        _ => note.to_owned(),
-    }
 }
 
 /// Ensures that the hosts have the declared topology. With an outdated cluster file, the next

@@ -8,9 +8,8 @@ use etcdha_clients::etcd::{
 };
 use etcdha_model::{ClusterSpec, RefusalId};
 use etcdha_plan::{Action, Disarm, Plan, Step, Target};
+use etcdha_planner::guards::health::{alarm_fix, no_quorum};
 
-pub use crate::member::health::alarm_fix;
-use crate::member::health::no_quorum;
 use crate::{ObserveError, Refusal};
 
 /// Observes the cluster. Unlike other observations, it fails if the alarms can't be listed.

@@ -3,8 +3,8 @@
 use etcdha_clients::etcd::{ClusterAccess, Connection, observe_settled};
 use etcdha_model::{ClusterSpec, RefusalId, Revision};
 use etcdha_plan::{Action, Compact, Plan, Step, Target};
+use etcdha_planner::guards::health::require_quorum;
 
-use crate::member::health::require_quorum;
 use crate::{ObserveError, Refusal};
 
 /// Plans a compaction to `revision`, or else one that leaves `keep` earlier revisions.

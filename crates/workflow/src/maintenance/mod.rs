@@ -1,26 +1,26 @@
 //! Work on a running cluster that takes one member at a time out of service.
 //!
-//! `observe.rs` collects the facts that all of it needs, and `turns.rs` hands them to `Rolling`.
+//! The crate `planner` plans it. This module collects the inventory for it, and waits for the turn
+//! that a killed run has left half done.
 
 pub mod alarm;
 pub mod compact;
-pub mod defrag;
-pub(crate) mod edit;
-mod observe;
-pub mod release;
-pub mod restart;
 #[cfg(test)]
 pub(crate) mod tests;
-mod turns;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
-use etcdha_model::NodeName;
-use etcdha_plan::{Action, Receipt};
-pub(crate) use observe::{Member, member_host};
-pub use observe::{Observed, observe};
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_inventory::{Inventory, Part};
+use etcdha_plan::{Action, Plan, Receipt};
+use etcdha_planner::rolling::{RollingCluster, Surroundings};
+use etcdha_planner::{Options, Request, commands};
 
-use crate::Cluster;
+use crate::collect::{Purpose, Sources, collect};
+use crate::{Cluster, ObserveError, Refusal};
+
+const SETTLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The options that all rolling changes have.
 #[derive(Clone, Debug)]
@@ -38,17 +38,97 @@ pub struct RollingRequest {
 }
 
 impl RollingRequest {
-    /// The start of advice that names another change, which an unfinished run would block.
-    pub(crate) fn abandon_first(&self) -> &'static str {
-        crate::rolling::abandon_first(self.interrupted.is_some())
+    pub fn options(&self) -> Options {
+        Options {
+            allow_quorum_risk: self.allow_quorum_risk,
+            wait_seconds: self.wait_seconds,
+            interrupted: self.interrupted.clone(),
+        }
     }
 
-    /// The advice for finishing a change of the CA without a member that is lost.
-    pub(crate) fn continue_without(&self, name: &NodeName) -> String {
-        format!(
-            "{}etcdha member remove {name}, take it out of the cluster file, and run this again",
-            self.abandon_first()
-        )
+    fn sources<'a>(&'a self, access: &'a ClusterAccess) -> Sources<'a> {
+        Sources {
+            kubeconfig: self.kubeconfig.as_deref(),
+            ..Sources::new(Purpose::Change, Some(&self.spec), access)
+        }
+    }
+}
+
+/// Collects what a request needs, and plans it. Only a change of release edits the `cluster_file`.
+///
+/// # Errors
+/// No member answers, or the request is refused.
+pub async fn plan(
+    request: &Request,
+    rolling: &RollingRequest,
+    cluster_file: Option<&Path>,
+    access: &ClusterAccess,
+) -> Result<Plan, ObserveError> {
+    let mut sources = rolling.sources(access);
+    if let Request::ChangeRelease(release) = request {
+        sources.cluster_file = cluster_file;
+        sources.program = release.binary.as_deref();
+    }
+    let options = rolling.options();
+    let inventory = collect_settled(sources, &commands::needs(request), &options).await?;
+    Ok(commands::plan(request, &options, &inventory)?)
+}
+
+/// Collects the members for a command that adds turns to a plan of its own.
+pub(crate) async fn observe(
+    rolling: &RollingRequest,
+    access: &ClusterAccess,
+) -> Result<RollingCluster, ObserveError> {
+    let options = rolling.options();
+    let parts = commands::needs_of_turns();
+    let inventory = collect_settled(rolling.sources(access), &parts, &options).await?;
+    Ok(RollingCluster::of(&inventory, &options)?)
+}
+
+/// Collects only what depends on the members, for a command that has observed these already.
+pub(crate) fn observe_surroundings(
+    spec: &Cluster,
+    kubeconfig: Option<&Path>,
+    timeout: Duration,
+    wait_seconds: u64,
+) -> Result<Surroundings, Refusal> {
+    let sources = Sources {
+        kubeconfig,
+        ..Sources::without_etcd(Purpose::Change, Some(spec), timeout)
+    };
+    Surroundings::of(
+        &collect(sources, &Surroundings::NEEDS).inventory,
+        wait_seconds,
+    )
+}
+
+/// A killed run may have left a member in the middle of its turn, which the kubelet, systemd or etcd
+/// finishes. This collects again and again until that has happened, or the time is up.
+async fn collect_settled(
+    sources: Sources<'_>,
+    parts: &[Part],
+    options: &Options,
+) -> Result<Inventory, ObserveError> {
+    let begin = Instant::now();
+    loop {
+        let found = collect(sources, parts).with_etcd();
+        let is_settled = match (&found, &options.interrupted) {
+            (_, None) => true,
+            (Err(_), Some(_)) => false,
+            (Ok(inventory), Some(receipt)) => {
+                let cluster = RollingCluster::of(inventory, options)?;
+                receipt
+                    .plan
+                    .steps
+                    .iter()
+                    .all(|step| cluster.serves(&step.action))
+            }
+        };
+        if is_settled || begin.elapsed().as_secs() >= options.wait_seconds {
+            return Ok(found?);
+        }
+        tracing::debug!("waiting for the end of the turn in which the last run was killed");
+        tokio::time::sleep(SETTLE_INTERVAL).await;
     }
 }
 

@@ -3,9 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use etcdha_clients::etcd::{ClusterView, MemberView};
-use etcdha_model::{ClientUrl, ClusterSpec, MemberId, NodeName};
+use etcdha_clients::etcd::ClusterView;
+use etcdha_inventory::{Fact, Inventory};
+use etcdha_model::{ClientUrl, ClusterSpec, NodeName};
 use etcdha_plan::{Action, Plan, RetireMember, Step};
+use etcdha_planner::simulator::Simulator;
+use jiff::Timestamp;
 
 use crate::apply::Facts;
 
@@ -40,41 +43,20 @@ impl Expected {
         view: &ClusterView,
         steps: &[Step],
     ) -> ClusterView {
-        let mut view = view.clone();
+        let mut inventory = Inventory::new(Some(spec.clone()), Timestamp::UNIX_EPOCH);
+        inventory.etcd = Fact::Known(view.clone());
+        let mut simulator = Simulator::new(inventory);
         for step in steps {
+            simulator.apply(step);
             match &step.action {
-                Action::RemoveMember(remove) => {
-                    view.members.retain(|member| member.info.id != remove.id);
-                    view.alarms.retain(|alarm| alarm.member != remove.id);
-                }
                 Action::RetireMember(retire) => {
-                    let host = &retire.peer_url.0.host;
-                    for other in &mut view.others {
-                        other.endpoints.retain(|url| url.0.host != *host);
-                    }
-                    view.others.retain(|other| !other.endpoints.is_empty());
                     self.retired.insert(step.on.to_string(), retire.clone());
                 }
-                Action::Promote(promote) => {
-                    let node = spec.member(&promote.member.name);
-                    let model = view.voters().find(|it| it.is_healthy()).cloned();
-                    let (Some(node), Some(mut voter)) = (node, model) else {
-                        continue;
-                    };
-                    voter.info.id = unused_id(&view.members);
-                    node.etcd_name().clone_into(&mut voter.info.name);
-                    voter.info.peer_urls = vec![spec.peer_url(node)];
-                    voter.info.client_urls = vec![spec.client_url(node)];
-                    voter.seen_at = None;
-                    self.joining.push(node.name.clone());
-                    view.members
-                        .retain(|it| it.info.peer_urls != voter.info.peer_urls);
-                    view.members.push(voter);
-                }
+                Action::Promote(promote) => self.joining.push(promote.member.name.clone()),
                 _ => {}
             }
         }
-        view
+        simulator.inventory.etcd.known().unwrap_or(view).clone()
     }
 
     /// The endpoints of a view that serve already.
@@ -85,10 +67,4 @@ impl Expected {
         endpoints.retain(|url| !joining.contains(url));
         endpoints
     }
-}
-
-/// etcd assigns the real ID when the member is added.
-fn unused_id(members: &[MemberView]) -> MemberId {
-    let is_free = |id: &MemberId| members.iter().all(|member| member.info.id != *id);
-    (1..).map(MemberId).find(is_free).unwrap_or(MemberId(0))
 }

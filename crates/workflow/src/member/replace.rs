@@ -2,20 +2,18 @@
 //!
 //! Invariant: the cluster never tolerates fewer failures than when the command began.
 
-use etcdha_clients::etcd::ClusterAccess;
-use etcdha_clients::etcd::{ClusterView, MemberView, Quorum};
+use etcdha_clients::etcd::{ClusterAccess, ClusterView, MemberView, Quorum};
+use etcdha_inventory::PendingRemovals;
+use etcdha_inventory::matching::MatchBy;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId};
+use etcdha_planner::guards::health::{ensure_can_add_member, require_quorum};
 
-use super::add::MemberAddRequest;
-use super::add::check_can_join;
-use super::health::{ensure_can_add_member, require_quorum};
-use super::pending_removals::PendingRemovals;
+use super::add::{MemberAddRequest, check_can_join};
 use super::phases::{MemberChange, Phase};
 use super::remove::MemberRemoveRequest;
-use crate::ObserveError;
-use crate::Refusal;
-use crate::cluster::matching::MatchBy;
 use crate::cluster::second_cluster;
+use crate::member::pending_removals::read_removals;
+use crate::{ObserveError, Refusal};
 
 /// The command's name in plans and receipts.
 pub const COMMAND: &str = "member replace";
@@ -31,7 +29,7 @@ pub async fn replace(
     mut add: MemberAddRequest,
     access: &ClusterAccess,
 ) -> Result<MemberChange, ObserveError> {
-    let earlier = PendingRemovals::read(&remove.spec, &remove.receipts);
+    let earlier = read_removals(&remove.spec, &remove.receipts);
     let view = second_cluster::observe(&remove.spec, access, &earlier).await?;
     let strategy = choose_strategy(&remove.spec, &view, (old, new), &earlier)?;
     remove.rejoins = old.name == new.name;
@@ -146,7 +144,7 @@ fn already_member(old: &NodeName, new: &NodeName) -> Refusal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::remove::tests::{spec_of, view};
+    use etcdha_examples::{spec_of, view};
 
     /// Each letter is a voter that is up or down.
     fn strategy_for(voters: &str, old: &str, new: &str, earlier: &PendingRemovals) -> String {

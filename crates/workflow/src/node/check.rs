@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::check::{CheckedHost, Finding, Roles, Rule, evaluate, facts, listeners};
-use etcdha_host::probe::{self, ConnectResult, ProbeRequest, SyncLatency};
+use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::{Host, parallel_map, stat};
+use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Severity};
 
 use super::files::if_readable;
@@ -19,27 +20,6 @@ const USABLE_NAME_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Port of every kubelet.
 pub(crate) const KUBELET_PORT: u16 = 10250;
-
-/// A host that was checked.
-#[derive(Clone, Debug)]
-pub struct CheckedNode {
-    pub name: NodeName,
-    /// How many milliseconds its clock is ahead of this machine's.
-    pub clock_ahead: i64,
-    /// The write latency of its disk, if it is to hold etcd's data.
-    pub disk: Option<SyncLatency>,
-}
-
-/// What was checked and found.
-#[derive(Clone, Debug)]
-pub struct NodeCheckReport {
-    /// The hosts.
-    pub nodes: Vec<CheckedNode>,
-    /// Hosts of which only the files are available, so that most checks can't run.
-    pub not_checked: Vec<NodeName>,
-    /// What is wrong, by node.
-    pub findings: Vec<Finding>,
-}
 
 /// Why a host can't be checked.
 #[derive(Debug, thiserror::Error)]

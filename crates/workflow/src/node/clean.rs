@@ -10,6 +10,7 @@ use std::path::Path;
 use etcdha_host::kernel::KernelChange;
 use etcdha_host::node::check::{MODULES_FILE, SETTINGS_FILE, swap_drop_ins};
 use etcdha_host::{files, parallel_map, stat, sysctl};
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend::hosts::{self, BlockKind, HostsError};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted, file_text};
 use etcdha_plan::{
@@ -18,7 +19,7 @@ use etcdha_plan::{
 };
 
 use super::check::NodeCheckError;
-use super::files::{MANIFEST_DIR, etcd_manifest};
+use super::files::etcd_manifest;
 use super::prepare::{DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave};
 use crate::frontend::files::{HOSTS, config_path};
 use crate::receipts::owner::is_for_other_cluster;

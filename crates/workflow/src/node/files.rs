@@ -6,20 +6,17 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, Process};
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::kubeadm::{KubeconfigServerError, server_of};
 use etcdha_manifest::{
     ClusterState, EtcdConfig, EtcdPkiPaths, EtcdPodConfig, EtcdPorts, UnitConfig, UrlForms,
 };
-use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl};
-use etcdha_model::{Endpoint, Sha256, hex};
-pub use etcdha_pki::kinds_of;
+use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, PeerUrl, Sha256, hex};
 use etcdha_pki::{CertificateKind, PairPaths, ca_paths_of, file_in, leaf_paths_of};
-use etcdha_plan::{Action, FileExpectation, RemoveFile, Target, WriteFile};
+use etcdha_plan::{Action, RemoveFile, Target};
 use zeroize::Zeroizing;
 
-/// Where the kubelet looks for static pods.
-pub(crate) const MANIFEST_DIR: &str = "/etc/kubernetes/manifests";
+pub use etcdha_pki::kinds_of;
 
 /// Mode of manifests, as kubeadm writes them.
 pub(crate) const MANIFEST_MODE: u32 = 0o600;
@@ -92,23 +89,6 @@ pub(crate) fn removal(node: &Node, path: &Path) -> Result<Option<Action>, FileEr
             sha256: hex(&Sha256::digest(&bytes)),
         })
     }))
-}
-
-/// Returns the step that gives a file, as it was read, new contents.
-pub(crate) fn rewrite(file: &ServiceFile, contents: String) -> WriteFile {
-    WriteFile {
-        what: file
-            .path
-            .file_name()
-            .unwrap_or_default()
-            .display()
-            .to_string(),
-        path: file.path.clone(),
-        mode: file.mode,
-        contents,
-        expect: FileExpectation::of_text(&file.text),
-        starts: None,
-    }
 }
 
 /// For files that may be left out if they can't be read. A lost connection stays an error, because

@@ -7,9 +7,9 @@ use std::path::Path;
 use etcdha_host::node::receipts_on;
 use etcdha_host::{Host, HostPath, Hosts, files, parallel_map};
 use etcdha_plan::{ClusterRecord, Receipt, ReceiptError, Request, RunResult};
+use etcdha_planner::commands::release::needs_snapshot;
 
 use crate::apply;
-use crate::maintenance::release::needs_snapshot;
 use crate::receipts::owner::{Owner, owner};
 use crate::receipts::store::{Digests, concerns_hosts};
 
@@ -87,13 +87,6 @@ pub(super) fn continues(request: &Request, planned: Option<&str>, receipt: &Rece
 }
 
 impl Unfinished {
-    /// What the operator can do about it.
-    pub const ADVICE: [&str; 3] = [
-        "finish it: etcdha resume",
-        "or undo it as far as possible: etcdha undo",
-        "or leave things as they are: etcdha abandon",
-    ];
-
     /// Writes its result into every copy of the receipt. One is enough for all who reach it.
     pub(super) fn close(
         &self,

@@ -8,6 +8,5 @@ pub mod save;
 pub mod schedule;
 pub mod source;
 pub mod store;
-pub mod v2_keys;
 
 pub use encryption_keys::encryption_keys_note;

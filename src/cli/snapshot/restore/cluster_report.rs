@@ -5,8 +5,8 @@ use std::time::Duration;
 use etcdha_host::stat;
 use etcdha_model::{counted, shell_word};
 use etcdha_plan::{Action, Applied, Receipt, Step, StepRecord};
+use etcdha_planner::examine::v2_keys;
 use etcdha_workflow::cluster::restore::{ClusterRestoreRequest, PlannedRestore};
-use etcdha_workflow::snapshot::v2_keys;
 use jiff::Timestamp;
 use serde::Serialize;
 

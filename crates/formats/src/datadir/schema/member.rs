@@ -3,12 +3,12 @@
 //! Format: etcd's `server/etcdserver/api/membership/member.go` and Go's `encoding/json`. The key is
 //! the id in lower-case hex without leading zeros.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::super::go_json;
 
 /// A member, in the order of fields that etcd writes.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberJson {
     /// Its id: a 64-bit number that must never pass through a float.
     pub id: u64,

@@ -17,17 +17,19 @@ mod tests;
 use std::collections::BTreeMap;
 use std::fmt;
 
-pub use adapt::{HostChange, NotAdaptable};
-pub use compare::Difference;
-pub(super) use files::files_named_by;
-pub use files::{HostVolume, NamedFile};
-pub use flex_volumes::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::user_config::drop_nulls;
 use crate::flags::file_name;
 use crate::yaml::{parse, to_value};
 use crate::{ATTEMPT_ANNOTATION, ManifestError};
+
+pub use adapt::{HostChange, NotAdaptable};
+pub use compare::Difference;
+pub(super) use files::files_named_by;
+pub use files::{HostVolume, NamedFile};
+pub use flex_volumes::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
 
 /// The directories of trusted CAs that kubeadm mounts if the host has them. They differ between
 /// distributions, so each host keeps its own.
@@ -42,7 +44,8 @@ pub(super) const TRUST_STORES: [&str; 7] = [
 ];
 
 /// A program of the control plane.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub enum Component {
     /// kube-apiserver.
     Apiserver,

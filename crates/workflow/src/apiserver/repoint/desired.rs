@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use etcdha_clients::etcd::ClusterView;
+use etcdha_inventory::matching::MatchBy;
 use etcdha_manifest::apiserver::{EtcdEndpoints, repoint};
 use etcdha_manifest::node_address::with_node_address;
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, RefusalId};
@@ -11,7 +12,6 @@ use etcdha_pki::CertificateKind;
 use super::{RepointRequest, ServerSelection};
 use crate::Refusal;
 use crate::apiserver::nodes::ApiserverManifest;
-use crate::cluster::matching::MatchBy;
 use crate::node::files::{ca_in, pair_in};
 
 /// Returns the node's manifest, edited to use the requested etcd servers and the TLS `files`.
@@ -160,19 +160,4 @@ pub(super) fn candidates(
     }
     sets.dedup();
     sets
-}
-
-/// Formats servers for display: members by name, others by URL.
-pub(crate) fn label(spec: &ClusterSpec, dial: &[ClientUrl]) -> String {
-    let name = |url: &ClientUrl| {
-        let mut members = spec.etcd_members();
-        let member = members.find(|member| {
-            url.0.port == spec.etcd.client_port
-                && member
-                    .addresses()
-                    .any(|address| url.0.host == etcdha_model::Host::Ip(address))
-        });
-        member.map_or_else(|| url.to_string(), |member| member.name.to_string())
-    };
-    dial.iter().map(name).collect::<Vec<_>>().join(" ")
 }

@@ -16,7 +16,6 @@ mod tests;
 
 use std::path::PathBuf;
 
-pub(crate) use desired::label;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::{ClientUrl, NodeName, Topology};
 use etcdha_plan::Plan;

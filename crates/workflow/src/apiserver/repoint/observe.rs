@@ -9,25 +9,26 @@ use etcdha_clients::etcd::{self, ClusterAccess, ClusterView};
 use etcdha_host::Hosts;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{Node, backup_name};
+use etcdha_inventory::matching::server_names;
 use etcdha_model::{ClientUrl, ClusterId, Host, MemberSpec, RefusalId};
 use etcdha_plan::{ApiserverTarget, ClusterRecord};
+use etcdha_planner::examine::next_start;
 use futures_util::future::join_all;
 
 use super::etcd::{compare_clusters, listed_urls, probe_servers};
 use super::history::{last_change, last_repoint};
 use super::observed::{DesiredManifest, Observed, ObservedNode, Serving};
 use super::{RepointRequest, ServerSelection, desired};
-use crate::ObserveError;
-use crate::Refusal;
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{
     ApiserverManifest, ApiserverSettings, FoundManifest, control_plane, file_problems,
     find_manifest, read_manifest, running_flags,
 };
+use crate::collect::next_start::observe_next_starts;
 use crate::node::files::operator_node;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::{FoundReceipt, list};
-use crate::{member, node};
+use crate::{ObserveError, Refusal, node};
 
 struct Observer<'a> {
     request: &'a RepointRequest,
@@ -49,8 +50,8 @@ pub async fn bootstrap_warnings(request: &RepointRequest, access: &ClusterAccess
     let Ok(view) = etcd::observe(access).await else {
         return vec!["The members' manifests were not checked: see etcdha status.".to_owned()];
     };
-    let configs = member::config::observe(&request.spec, &view, &request.backup_dir);
-    let (problems, _) = member::config::warnings(&request.spec, &view, &configs);
+    let configs = observe_next_starts(&request.spec, &view, &request.backup_dir);
+    let (problems, _) = next_start::warnings(&request.spec, &view, &configs);
     let warning = |it| format!("Every repointed apiserver could lose writes, because {it}.");
     problems.into_iter().map(warning).collect()
 }
@@ -327,7 +328,7 @@ impl Observer<'_> {
             }
         }
         Ok(DesiredManifest {
-            label: desired::label(spec, &says.etcd.dial),
+            label: server_names(spec, &says.etcd.dial),
             file_problems: file_problems(node, &text, &says),
             probes: probe_servers(hosts, node, &says.etcd, &says.etcd.dial, |url| {
                 self.stand_in(url)

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_clients::apiserver::EtcdFlags;
 use etcdha_clients::etcd::Changes;
+use etcdha_inventory::matching::server_names;
 use etcdha_manifest::ATTEMPT_ANNOTATION;
 use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, MemberSpec, RefusalId, Revision};
 use etcdha_plan::{
@@ -88,7 +89,7 @@ fn desired(request: &RepointRequest, name: &str, servers: &str) -> DesiredManife
         .iter()
         .map(|url| (url.clone(), Ok(answer)));
     DesiredManifest {
-        label: label(&request.spec, &settings.etcd.dial),
+        label: server_names(&request.spec, &settings.etcd.dial),
         probes: answers.collect(),
         file_problems: Vec::new(),
         failed_overrides: Vec::new(),
@@ -493,7 +494,7 @@ fn loopback_is_the_nodes_own_member() {
         .collect();
     assert_eq!(dial, ["https://10.0.0.12:2379", "https://10.0.0.9:2379"]);
     assert_eq!(
-        label(&request.spec, &found.settings.etcd.dial),
+        server_names(&request.spec, &found.settings.etcd.dial),
         "m2 https://10.0.0.9:2379"
     );
     let flags: EtcdFlags = found.settings.etcd.flags;

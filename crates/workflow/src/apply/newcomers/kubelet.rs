@@ -7,11 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{HostChange, flag_values};
 use etcdha_manifest::proxy_variables::{bypass, is_proxy_variable};
 use etcdha_model::ClusterSpec;
 use etcdha_plan::{FileExpectation, WriteFile};
+use etcdha_planner::examine::control_plane::some_of;
 use serde_json::Value;
 
 use super::host::NewHost;
@@ -23,8 +25,6 @@ use crate::apply::facts::Facts;
 use crate::apply::http_proxy::direct_hosts;
 use crate::apply::kubelet::{ENVIRONMENT_DROP_IN, drop_in};
 use crate::apply::observe::NODE_CA;
-use crate::control_plane::some_of;
-use crate::node::files::MANIFEST_DIR;
 
 /// The flags that kubeadm or this module set for each node, and those that identify one.
 const OWN_FLAGS: [&str; 12] = [

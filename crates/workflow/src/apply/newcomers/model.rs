@@ -7,6 +7,7 @@ use std::path::Path;
 use etcdha_clients::apiserver::{ApiAccess, ApiError, config_map_entry};
 use etcdha_host::node::Node;
 use etcdha_host::probe;
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
 use etcdha_manifest::patch::{Edit, patch};
@@ -19,7 +20,7 @@ use crate::apply::facts::{Facts, NodeFacts};
 use crate::apply::kubelet::{self, KubeletFacts};
 use crate::apply::observe::{self, no_apiserver};
 use crate::apply::shared_files::{self, SharedFiles};
-use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE};
+use crate::node::files::MANIFEST_MODE;
 use crate::{ObserveError, Refusal};
 
 /// Longest wait for a component that has restarted to renew its lease, in seconds.

@@ -4,13 +4,13 @@
 //! the model's.
 
 use etcdha_manifest::kubeadm::JoiningNode;
+use etcdha_planner::examine::control_plane::some_of;
 use serde_json::{Value, json};
 
 use super::model::Model;
 use super::{Newcomer, Newcomers};
 use crate::apply::ApplyRequest;
 use crate::apply::facts::{Facts, NodeFacts};
-use crate::control_plane::some_of;
 
 const ROLE_PREFIX: &str = "node-role.kubernetes.io/";
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";

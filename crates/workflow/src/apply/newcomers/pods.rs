@@ -12,6 +12,7 @@ use etcdha_manifest::kubeadm::component::{
 use etcdha_manifest::proxy_variables::{bypass, is_proxy_variable};
 use etcdha_model::{ClusterSpec, Host, MemberSpec, RefusalId, Topology, counted};
 use etcdha_plan::{Action, UpdateKubeadmConfig};
+use etcdha_planner::examine::control_plane::some_of;
 
 use super::host::NewHost;
 use super::model::Model;
@@ -19,7 +20,6 @@ use super::{Newcomer, Newcomers, not_transferable};
 use crate::Refusal;
 use crate::apply::endpoint::shared_endpoint;
 use crate::apply::facts::{Facts, NodeFacts, is_node};
-use crate::control_plane::some_of;
 
 /// One component of one new master.
 pub(super) struct Comparison<'a> {

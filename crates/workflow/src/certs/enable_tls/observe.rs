@@ -3,14 +3,15 @@
 use etcdha_clients::etcd::{ClusterAccess, MemberView};
 use etcdha_host::node::{Account, service_file};
 use etcdha_host::tls_probe;
+use etcdha_inventory::EtcdSetup;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{EtcdUrl, EtcdVersion, MemberSpec, NodeName, Scheme};
+use etcdha_planner::guards::releases::releases;
+use etcdha_planner::rolling::{Member, RollingCluster};
 
 use super::EnableTlsRequest;
 use crate::apiserver::nodes::{FoundManifest, find_manifest};
-use crate::cluster::release_notes::releases;
 use crate::config::writable::ensure_writable;
-use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::operator_node;
 use crate::{Cluster, ObserveError, Refusal, maintenance, node};
 
@@ -19,7 +20,7 @@ use crate::{Cluster, ObserveError, Refusal, maintenance, node};
 pub struct Observed {
     /// The nodes that need certificates: members, and those with an apiserver.
     pub nodes: Vec<NodeName>,
-    pub(super) cluster: maintenance::Observed,
+    pub(super) cluster: RollingCluster,
     pub(super) members: Vec<ObservedMember>,
     /// The nodes whose apiservers reach etcd without TLS.
     pub(super) plain_apiservers: Vec<NodeName>,
@@ -92,7 +93,7 @@ pub async fn observe(
 
 async fn member(
     spec: &Cluster,
-    found: &maintenance::Member,
+    found: &Member,
     access: &ClusterAccess,
 ) -> Result<ObservedMember, ObserveError> {
     let member = &found.spec;

@@ -7,13 +7,13 @@ use etcdha_manifest::member_lists::with_scalar;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ClusterSpec, RefusalId, Scheme};
 use etcdha_plan::{Action, Plan, Step, Target, UpdateMember, WaitPublished, WaitTls, WriteFile};
+use etcdha_planner::rolling::{ApiPause, Restart, Rolling};
 
 use super::EnableTlsRequest;
 use super::observe::{Observed, ObservedMember};
 use crate::Refusal;
 use crate::member::add::chown_files;
-use crate::node::files::{pod_config, rewrite};
-use crate::rolling::{ApiPause, Restart, Rolling};
+use crate::node::files::pod_config;
 
 /// Adds the restarts to `plan`, which issues the missing certificates.
 ///
@@ -25,7 +25,7 @@ pub fn plan(
     mut plan: Plan,
 ) -> Result<Plan, Refusal> {
     let cluster = &observed.cluster;
-    let mut rolling = cluster.rolling_with(&request.rolling, ApiPause::Announce)?;
+    let mut rolling = cluster.rolling_with(ApiPause::Announce)?;
     ensure_members_work(request, observed)?;
     let mut members = observed.members.clone();
     for round in rounds(request, observed) {
@@ -97,7 +97,7 @@ fn ensure_members_work(request: &EnableTlsRequest, observed: &Observed) -> Resul
         .iter()
         .filter(|member| !member.listed.info.is_learner);
     if let Some(down) = voters.find(|member| !member.listed.is_healthy()) {
-        return Err(down.unhealthy(&request.rolling));
+        return Err(down.unhealthy(&request.rolling.options()));
     }
     Ok(())
 }
@@ -237,7 +237,7 @@ fn edit(member: &mut ObservedMember, changes: &Changes) -> Result<WriteFile, Str
         let changes = changes
             .iter()
             .map(|(flag, it)| ((*flag).to_owned(), Some(it.clone())));
-        let written = rewrite(
+        let written = WriteFile::replacing(
             &member.file,
             pod_with(&member.file.text, &changes.collect())?,
         );
@@ -247,7 +247,7 @@ fn edit(member: &mut ObservedMember, changes: &Changes) -> Result<WriteFile, Str
     let (file, text) = etcd.edit(&Vec::from_iter(
         changes.iter().map(|(flag, it)| (*flag, Some(it.clone()))),
     ))?;
-    let written = rewrite(file, text);
+    let written = WriteFile::replacing(file, text);
     changes
         .iter()
         .try_for_each(|(flag, value)| etcd.set(flag, Some(value)))?;
@@ -275,5 +275,5 @@ fn declaration(file: &ServiceFile, for_clients: bool) -> Result<Option<WriteFile
             "save it as UTF-8, without aliases under etcd:",
         )
     })?;
-    Ok(Some(rewrite(file, text)))
+    Ok(Some(WriteFile::replacing(file, text)))
 }

@@ -1,5 +1,7 @@
 //! Tests of the planner of `certs enable-tls`, and facts for the tests of `Rolling`.
 
+use etcdha_examples::{inventory, spec_of, view};
+use etcdha_inventory::Inventory;
 use etcdha_model::RefusalId;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_plan::{Action, Plan};
@@ -7,9 +9,7 @@ use etcdha_plan::{Action, Plan};
 use super::observe::ObservedMember;
 use super::{EnableTlsRequest, Observed};
 use crate::Refusal;
-use crate::maintenance::tests::with_manifest;
-use crate::maintenance::{self, RollingRequest};
-use crate::member::remove::tests::{spec_of, view};
+use crate::maintenance::tests::rolling_cluster;
 
 /// The manifest of a member without TLS.
 pub(crate) const POD: &str = "apiVersion: v1
@@ -33,10 +33,8 @@ const CLUSTER_FILE: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname
     etcd: {version: 3.5.16}\nmembers: [{name: m1, address: 10.0.0.11}]\n";
 
 /// Plans the command for members of which none has TLS yet.
-pub(crate) fn enable_tls(
-    rolling: RollingRequest,
-    cluster: maintenance::Observed,
-) -> Result<Plan, Refusal> {
+pub(crate) fn enable_tls(inventory: &Inventory, allow_quorum_risk: bool) -> Result<Plan, Refusal> {
+    let (rolling, cluster) = rolling_cluster(inventory, allow_quorum_risk);
     let members = cluster.members.iter().map(|member| {
         let host = member.host().unwrap();
         ObservedMember {
@@ -70,8 +68,7 @@ pub(crate) fn enable_tls(
 
 fn of_three(works: [bool; 3]) -> Result<Plan, Refusal> {
     let members: Vec<_> = (1..).zip(works).collect();
-    let (rolling, cluster) = with_manifest(&spec_of(3), view(&members), POD);
-    enable_tls(rolling, cluster)
+    enable_tls(&inventory(&spec_of(3), view(&members), POD), false)
 }
 
 #[test]

@@ -12,13 +12,13 @@ use jiff::Timestamp;
 
 use super::Observed;
 use crate::Refusal;
-use crate::certs::inventory::{CertificateFile, Inventory};
+use crate::certs::inventory::{CertificateFile, CertificateFiles};
 use crate::maintenance::RollingRequest;
 
 pub(super) struct Draft<'a> {
     pub(super) request: &'a RollingRequest,
     pub(super) observed: &'a Observed,
-    pub(super) inventory: Inventory,
+    pub(super) inventory: CertificateFiles,
     /// The programs that have to restart.
     pub(super) due: BTreeSet<(NodeName, &'static str)>,
     pub(super) plan: Plan,

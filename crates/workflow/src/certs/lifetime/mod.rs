@@ -13,7 +13,6 @@ mod restarts;
 pub mod rotate;
 mod rotation;
 
-pub(crate) use observe::BACKDATE;
 pub use observe::{Observed, observe};
 pub use rotation::ensure_no_rotation;
 pub(crate) use rotation::rotation_file;

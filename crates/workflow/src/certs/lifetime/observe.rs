@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, Process};
 use etcdha_host::{parallel_map, probe, stat, systemd};
+use etcdha_inventory::{Certificates, EtcdSetup, MANIFEST_DIR};
 use etcdha_model::{MemberSpec, NodeName, RefusalId, Role};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{CertificateAuthority, ca_paths_of};
@@ -16,18 +17,18 @@ use jiff::{SignedDuration, Timestamp};
 use crate::apiserver::nodes::{FoundManifest, find_manifest};
 use crate::certs::ca_location::is_reachable;
 use crate::certs::inventory::{
-    APISERVER, CONTROLLER_MANAGER, CertificateFile, ETCD, Inventory, KUBELET, SCHEDULER,
+    APISERVER, CONTROLLER_MANAGER, CertificateFile, CertificateFiles, ETCD, KUBELET, SCHEDULER,
     kubernetes_dir,
 };
 use crate::certs::issuing::{ca_files, load_authority};
 use crate::maintenance::RollingRequest;
-use crate::node::etcd_setup::EtcdSetup;
-use crate::node::files::{MANIFEST_DIR, ca_in};
+use crate::node::etcd_setup::{find_process, read_setup};
+use crate::node::files::ca_in;
 use crate::node::identity;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// New certificates are valid from this long ago, so clocks may differ by less.
-pub(crate) const BACKDATE: SignedDuration = SignedDuration::from_mins(5);
+pub(crate) const BACKDATE: SignedDuration = Certificates::CLOCK_TOLERANCE;
 
 /// How exactly the start of a process can be compared with the time of a file.
 const START_PRECISION: SignedDuration = SignedDuration::from_secs(3);
@@ -36,7 +37,7 @@ const START_PRECISION: SignedDuration = SignedDuration::from_secs(3);
 #[derive(Debug)]
 pub struct Observed {
     pub(super) now: Timestamp,
-    pub(super) inventory: Inventory,
+    pub(super) inventory: CertificateFiles,
     /// The CAs whose keys were found.
     pub(super) authorities: Vec<CertificateAuthority>,
     /// Why a key that exists can't be used.
@@ -75,7 +76,7 @@ pub fn observe(spec: &Cluster, passphrase: Option<&str>) -> Result<Observed, Obs
             .filter_map(|(it, answers)| answers.then_some(it)),
     )?;
     let mut observed = Observed {
-        inventory: Inventory::observe(spec)?,
+        inventory: CertificateFiles::observe(spec)?,
         now: Timestamp::now(),
         authorities: Vec::new(),
         key_errors: Vec::new(),
@@ -179,7 +180,7 @@ impl Observed {
             identity::ensure(spec, [member]).map_err(|mut refusal| {
                 refusal.fix += &format!(
                     "; if it is lost: {}",
-                    request.continue_without(&member.name)
+                    request.options().continue_without(&member.name)
                 );
                 refusal
             })?;
@@ -261,7 +262,7 @@ fn ensure_clock(node: &Node) -> Result<SignedDuration, ObserveError> {
 fn programs(
     spec: &Cluster,
     member: &MemberSpec,
-    inventory: &Inventory,
+    inventory: &CertificateFiles,
 ) -> Result<Vec<(&'static str, Program)>, ObserveError> {
     let node = spec.node(member);
     let ahead = ensure_clock(&node)?;
@@ -301,9 +302,9 @@ fn find_programs(
         found.push((name, Program::new(starter, &node.processes(name)?)));
     }
     if let Some(setup) =
-        EtcdSetup::read(spec, member, &node)?.filter(|_| member.roles.contains(&Role::Etcd))
+        read_setup(spec, member, &node)?.filter(|_| member.roles.contains(&Role::Etcd))
     {
-        let process = setup.process(&node)?.map(|(it, _)| it);
+        let process = find_process(&setup, &node)?.map(|(it, _)| it);
         // A removed member keeps its unit. Started without data, it could form a second cluster.
         if process.is_none() && !stat::exists(node.path(setup.log_dir(spec)))? {
             return Ok(found);

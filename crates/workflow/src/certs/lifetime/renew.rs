@@ -4,6 +4,7 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::{NodeName, RefusalId};
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_plan::{Action, Plan, SetClusterInfoCa, Step};
+use etcdha_planner::examine::status::WARN_DAYS;
 use jiff::{SignedDuration, Timestamp};
 
 use super::Observed;
@@ -14,7 +15,6 @@ use crate::certs::inventory::{
     APISERVER, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER, kubernetes_dir,
 };
 use crate::certs::issuing::lifetime;
-use crate::cluster::status::WARN_DAYS;
 use crate::maintenance::RollingRequest;
 use crate::{ObserveError, Refusal};
 

@@ -4,14 +4,14 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{ApiserverUrl, Host, NodeName, RefusalId};
 use etcdha_plan::{Action, ApiClient, RestartProgram, Step, WaitApi, WaitLease};
+use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
+use etcdha_planner::rolling::{MemberEdit, RollingCluster};
 
 use super::draft::Draft;
 use crate::apiserver::credentials::{ADMIN_CONF, kubeconfigs};
 use crate::certs::inventory::{
     APISERVER, CONTROLLER_MANAGER, CertificateFile, ETCD, KUBELET, SCHEDULER,
 };
-use crate::maintenance::edit::MemberEdit;
-use crate::rolling::ensure_restart_keeps_members;
 use crate::{ObserveError, Refusal, maintenance};
 
 impl Draft<'_> {
@@ -48,14 +48,14 @@ impl Draft<'_> {
             return Ok(());
         }
         let observed = maintenance::observe(self.request, access).await?;
-        let mut rolling = observed.rolling(self.request)?;
+        let mut rolling = observed.rolling()?;
         if self.is_due(ETCD) {
             self.ensure_no_former_member(&observed)?;
         }
         for member in observed.in_turn() {
             let name = &member.spec.name;
             if self.due.remove(&(name.clone(), ETCD)) {
-                rolling.restart(member.restart(self.request, &MemberEdit::default())?)?;
+                rolling.restart(member.restart(&observed.options, &MemberEdit::default())?)?;
                 if observed.surroundings.dependent_apiserver(name).is_some()
                     && member.host()?.setup.service.is_none()
                 {
@@ -85,7 +85,7 @@ impl Draft<'_> {
     }
 
     /// Refuses an etcd that is not a member. It gets no turn, so it would keep trusting the old CA.
-    fn ensure_no_former_member(&self, cluster: &maintenance::Observed) -> Result<(), Refusal> {
+    fn ensure_no_former_member(&self, cluster: &RollingCluster) -> Result<(), Refusal> {
         for (name, _) in self.observed.programs.keys().filter(|(_, it)| *it == ETCD) {
             if cluster.members.iter().all(|it| it.spec.name != *name) {
                 return Err(Refusal::new(
@@ -93,7 +93,7 @@ impl Draft<'_> {
                     format!("{name} has an etcd that is not a member of the cluster"),
                     format!(
                         "if it is a former member, set its data aside: {}etcdha member remove {name}",
-                        self.request.abandon_first()
+                        self.request.options().abandon_first()
                     ),
                 ));
             }

@@ -13,11 +13,11 @@ use std::collections::BTreeSet;
 
 use etcdha_formats::datadir::wal::LogEnd;
 use etcdha_model::{ClusterId, MemberId, counted};
+use etcdha_planner::examine::v2_keys;
 
 use super::disk::{Disk, v2_keys_on};
 use super::earlier::PastEvents;
 use super::history::{History, fragments};
-use crate::snapshot::v2_keys;
 
 /// The start of a plan's note if nothing is lost. A later run reads it from the receipt.
 pub(super) const COMPLETE_PREFIX: &str = "Every acknowledged write is in it";

@@ -12,13 +12,12 @@ use etcdha_host::HostPath;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{HostFile, Node};
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, NodeName};
+use etcdha_planner::guards::health::{ensure_user_is_accepted, rejected_by};
 use rustix::io::Errno;
 use tokio::time::sleep;
 
-use crate::cluster::access::rejected_by;
 use crate::cluster::restore::members_in;
 use crate::member::files::MemberFiles;
-use crate::member::health::ensure_user_is_accepted;
 use crate::node::etcd_setup::unit as etcd_unit;
 use crate::{Cluster, Refusal, node};
 

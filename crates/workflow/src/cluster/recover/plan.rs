@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use etcdha_formats::datadir::wal::{Effect, Fragment};
 use etcdha_model::{ClusterId, NodeName, RefusalId};
+use etcdha_planner::examine::v2_keys;
 
 use super::backups::Backup;
 use super::disk::Disk;
 use super::history::fragments;
 use super::observe::RecoveryObservation;
 use crate::Refusal;
-use crate::snapshot::v2_keys;
 
 /// Checks that every running member can be asked. One that rejects this client may have a quorum,
 /// and its log does not grow while nobody writes. It could not be verified after a restore, either.

@@ -9,11 +9,11 @@ use etcdha_clients::etcd::{ClusterAccess, Rejection};
 use etcdha_model::RefusalId;
 use etcdha_pki::Name;
 use etcdha_pki::inspect::first_certificate;
+use etcdha_planner::guards::health::rejected_by;
 
 use super::ClusterRestoreRequest;
 use super::observed::Observed;
 use crate::Refusal;
-use crate::cluster::access::rejected_by;
 
 /// Returns the user that etcd takes this client for: the named one, or else the common name of the
 /// client certificate.

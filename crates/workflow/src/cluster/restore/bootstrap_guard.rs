@@ -10,8 +10,8 @@ use etcdha_plan::{Action, CredentialFiles, FileExpectation, SetKubeadmState, Ste
 
 use super::ClusterRestoreRequest;
 use super::observed::{MemberSupervisor, Observed, ObservedApiserver};
-use crate::member::config::joining_unit;
-use crate::member::kubernetes_view::KubernetesView;
+use crate::collect::next_start::joining_unit;
+use crate::collect::observe_kubernetes;
 use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
 
 /// The text that the pod is started with.
@@ -60,8 +60,9 @@ pub(super) async fn kubeadm_lacks_state(
         return false;
     }
     let kubeconfig = request.kubeconfig.as_deref();
-    let view = KubernetesView::observe(&request.spec, kubeconfig, access.timeout).await;
-    matches!(view.kubeadm_state, Some(Ok(_)))
+    let view = observe_kubernetes(&request.spec, kubeconfig, access.timeout).await;
+    view.known()
+        .is_some_and(|view| matches!(view.kubeadm_state, Some(Ok(_))))
 }
 
 /// Lists the members whose configuration can't be edited.

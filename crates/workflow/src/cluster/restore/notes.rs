@@ -4,13 +4,12 @@ use std::path::PathBuf;
 
 use etcdha_model::NodeName;
 use etcdha_plan::RestoredCluster;
+use etcdha_planner::examine::v2_keys;
 
-use super::ClusterRestoreRequest;
 use super::observed::{MemberSupervisor, Observed};
-use super::preflight;
+use super::{ClusterRestoreRequest, preflight};
 use crate::apiserver::nodes::FoundManifest;
 use crate::snapshot::restore::{Digest, ObservedSnapshot, downgrade_note};
-use crate::snapshot::v2_keys;
 
 pub(super) fn headline(request: &ClusterRestoreRequest, count: usize) -> String {
     let members = match count {

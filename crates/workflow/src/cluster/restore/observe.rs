@@ -11,33 +11,31 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::leases_and_auth;
 use etcdha_formats::snapshot::restore::predict_hash_kv;
-use etcdha_host::Hosts;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::staged_dir::is_same_mount;
-use etcdha_host::stat;
-use etcdha_host::systemd;
 use etcdha_host::tcp::{TcpProbeResult, probe};
+use etcdha_host::{Hosts, stat, systemd};
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName};
 use etcdha_plan::{MARK, SET_ASIDE, client_writes, v2_keys};
 use futures_util::future::join_all;
 
-use super::ClusterRestoreRequest;
 use super::access::user_of;
 use super::encryption::{self, FoundEncryption};
 use super::observed::{
     InspectedSnapshot, MemberSupervisor, Observed, ObservedApiserver, ObservedData, ObservedMember,
 };
-use super::{bootstrap_guard, running, undeclared, urls};
+use super::{ClusterRestoreRequest, bootstrap_guard, running, undeclared, urls};
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{FoundManifest, control_plane, find_manifest, find_manifest_in};
 use crate::node::etcd_setup::pod::{self as etcd_pod, FoundEtcd};
 use crate::node::etcd_setup::unit as etcd_unit;
-use crate::node::files::{MANIFEST_DIR, operator_node};
-use crate::snapshot;
-pub use crate::snapshot::restore::ObserveError;
+use crate::node::files::operator_node;
 use crate::snapshot::restore::RequestedOwner;
-use crate::{Cluster, node};
+use crate::{Cluster, node, snapshot};
+
+pub use crate::snapshot::restore::ObserveError;
 
 /// The infix in the names of directories beside a data directory.
 pub(super) const SIBLING_INFIX: &str = ".etcdha-";

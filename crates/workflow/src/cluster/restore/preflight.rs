@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use etcdha_host::Host;
 use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, RefusalId, bytes};
+use etcdha_planner::examine::v2_keys::describe as describe_v2_keys;
 
 use super::observed::{
     MemberSupervisor, Observed, ObservedApiserver, ObservedMember, RunningMember,
@@ -14,7 +15,6 @@ use crate::Refusal;
 use crate::apiserver::nodes::FoundManifest;
 use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
 use crate::snapshot::restore::RestoredIds;
-use crate::snapshot::v2_keys::describe as describe_v2_keys;
 
 /// How many revisions a running cluster may write between being observed and being stopped.
 const MARGIN: i64 = 1_000_000;

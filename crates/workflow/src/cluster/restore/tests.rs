@@ -663,5 +663,5 @@ fn an_apiserver_of_another_etcd_is_refused_and_a_newer_snapshot_too() {
 #[test]
 fn what_is_set_aside_is_outside_the_manifest_directory() {
     let place = request().backup_dir.join(SET_ASIDE);
-    assert!(!place.starts_with(crate::node::files::MANIFEST_DIR));
+    assert!(!place.starts_with(etcdha_inventory::MANIFEST_DIR));
 }

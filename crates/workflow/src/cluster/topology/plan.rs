@@ -5,16 +5,14 @@
 //! that work.
 
 use etcdha_clients::etcd::ClusterView;
+use etcdha_inventory::matching::MatchBy;
 use etcdha_model::{ClusterSpec, Topology, counted};
 use etcdha_plan::{Action, Plan, Step};
 
 use super::TopologyMoveRequest;
-use crate::Refusal;
-use crate::apiserver;
 use crate::apiserver::repoint::Observed as ObservedApiservers;
-use crate::cluster::matching::MatchBy;
-use crate::member;
 use crate::member::add::Observed as ObservedMembers;
+use crate::{Refusal, apiserver, member};
 
 /// Plans the move, or refuses it.
 ///

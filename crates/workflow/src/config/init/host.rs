@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::{Host, files};
+use etcdha_inventory::EtcdSetup;
+use etcdha_inventory::matching::endpoint_owner;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, NodeName, PairFiles};
 use etcdha_pki::CertificateKind;
@@ -19,9 +21,7 @@ use super::overrides::Overrides;
 use super::translate::{self, Translation};
 use super::{pki, service};
 use crate::apiserver::credentials::ADMIN_CONF;
-use crate::control_plane::endpoint_owner;
 use crate::frontend;
-use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::if_readable;
 
 /// Where the kubelet of a kubeadm host looks for static pods.

@@ -8,6 +8,7 @@ use std::time::Duration;
 use etcdha_clients::etcd::{MemberInfo, observe_all};
 use etcdha_host::probe::resolve;
 use etcdha_host::{Host, Hosts, parallel_map};
+use etcdha_inventory::matching::MatchBy;
 use etcdha_model::{ClusterSpec, MemberSpec};
 
 use super::host::{HostReading, read_any};
@@ -16,7 +17,6 @@ use super::merge::absorb_member;
 use super::overrides::Overrides;
 use super::urls::other_host;
 use crate::cluster::access::{AccessRequest, cluster_access};
-use crate::cluster::matching::MatchBy;
 use crate::{Cluster, ssh};
 
 const TIMEOUT: Duration = Duration::from_secs(5);

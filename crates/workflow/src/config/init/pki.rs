@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_host::files::FileError;
-use etcdha_host::{Host, files, stat};
+use etcdha_host::files::{self, FileError};
+use etcdha_host::{Host, stat};
+use etcdha_inventory::EtcdSetup;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, MemberSpec, PairFiles, PkiFiles, PkiLayout};
@@ -11,7 +12,6 @@ use etcdha_pki::inspect::{CLIENT_AUTH, first_certificate};
 use etcdha_pki::{CertificateKind, key_beside};
 
 use super::storage::host_path;
-use crate::node::etcd_setup::EtcdSetup;
 use crate::node::files::{ca_in, pair_in};
 
 /// Client certificates of kubespray, etcdadm and how-tos. `admin.pem` is Kubernetes' administrator.

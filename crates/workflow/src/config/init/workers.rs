@@ -1,11 +1,11 @@
 //! Finds the workers of a cluster among its Node objects.
 
 use etcdha_clients::apiserver::{ListedNode, list_nodes};
+use etcdha_inventory::matching::is_node_of;
 use etcdha_model::{ClusterSpec, MemberSpec, Role};
 
 use crate::Cluster;
 use crate::apiserver::api::Api;
-use crate::control_plane::is_node_of;
 
 /// Adds to `spec` the workers that it does not name yet, and returns notes for the operator.
 /// `found` is the cluster as it was read from its hosts. An API that is down is only noted: the

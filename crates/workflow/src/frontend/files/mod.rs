@@ -13,22 +13,23 @@ mod tests;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use super::local::drains_file;
 use etcdha_host::files::FileError;
-use etcdha_host::node::{HOST_STATE, Node};
+use etcdha_host::node::Node;
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend_job::{
     FrontendJob, FrontendJobError, render_static_pod, render_unit,
 };
-use etcdha_model::{ClusterSpec, Frontend, MemberSpec, NodeName, PlaneChoice, decode_text};
-use etcdha_plan::{Action, SetDrained, Step};
+use etcdha_model::{ClusterSpec, Frontend, MemberSpec, PlaneChoice, decode_text};
+use etcdha_plan::SetDrained;
+
+use crate::node::files::{MANIFEST_MODE, UNIT_MODE};
+
 pub(crate) use hosts::{
     HOSTS, hosts, is_first_master, name_conflict, names, port_differs, resolves_to_self,
     without_masters_lines,
 };
 pub use proxies::ProxyKind;
 pub(crate) use proxies::{ProxyRequest, proxy_configuration, proxy_files};
-
-use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, UNIT_MODE};
 
 /// A node's configuration directory: the front end's file and the TLS files for its probes.
 pub(crate) const CONFIG_DIR: &str = "/etc/etcdha/frontend";
@@ -190,20 +191,9 @@ pub(crate) fn installed(host: &etcdha_host::Host) -> Result<Option<Frontend>, Fi
     Ok(parsed.map(|it| it.frontend))
 }
 
-/// The step that takes an apiserver out of a node's front end, or puts it back.
-pub(crate) fn drain_step(node: &NodeName, server: SocketAddr, is_drained: bool) -> Step {
-    let drain = SetDrained {
-        server,
-        is_drained,
-        config: config_path(),
-        list: drains_file(Path::new(HOST_STATE)),
-    };
-    Step::new(node, Action::SetDrained(drain)).independent()
-}
-
 /// The front end's file on a node.
 pub(crate) fn config_path() -> PathBuf {
-    Path::new(CONFIG_DIR).join(CONFIG_FILE)
+    SetDrained::CONFIG.into()
 }
 
 /// The manifest of the static pod.

@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend::{
     LvsSetup, MARK, ProxySetup, Runner, SetupError, VrrpSetup, render_haproxy, render_keepalived,
     render_keepalived_director, render_keepalived_lvs, render_nginx,
@@ -11,7 +12,7 @@ use etcdha_manifest::proxy_pod::{ProxyPod, ProxyProgram, render_proxy_pod};
 use etcdha_model::{ClusterSpec, MemberSpec, OutsideProxy};
 
 use super::NodeFile;
-use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE};
+use crate::node::files::MANIFEST_MODE;
 
 /// Where the configurations of pods are, each in a directory of its own.
 const POD_CONFIG_DIR: &str = "/etc/etcdha";

@@ -11,6 +11,7 @@ use etcdha_host::node::Node;
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{Host, HostPath, Hosts, parallel_map, stat, systemd};
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::frontend_job;
 use etcdha_model::{
     ClusterSpec, Drains, Endpoint, Frontend, MemberSpec, NodeName, RealServer, VirtualService,
@@ -27,7 +28,7 @@ use crate::frontend::local::{
     without_refusing,
 };
 use crate::node;
-use crate::node::files::{MANIFEST_DIR, if_readable, kubeconfig_server, operator_node};
+use crate::node::files::{if_readable, kubeconfig_server, operator_node};
 use crate::node::program::HostProgram;
 
 /// Where kubeadm puts the CA of the apiservers.

@@ -11,6 +11,7 @@ use etcdha_balancer::dataplane::plan::DesiredState;
 use etcdha_balancer::dataplane::{KernelService, KernelState};
 use etcdha_host::files::{self, FileError};
 use etcdha_model::{Drains, DrainsError, Frontend, RealServer, RefusalId, ServiceKey};
+use etcdha_plan::SetDrained;
 
 use crate::Refusal;
 
@@ -32,7 +33,7 @@ pub enum DrainsFileError {
 
 /// Returns the path of the list below etcdha's state directory.
 pub fn drains_file(state: &Path) -> PathBuf {
-    state.join("frontend/drained.json")
+    state.join(SetDrained::LIST)
 }
 
 /// Reads the list. A missing file means that no server is drained.

@@ -3,16 +3,15 @@
 use std::collections::{HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
-use etcdha_host::files;
 use etcdha_host::node::{TypedPath, resolve_user_path};
-use etcdha_host::stat;
+use etcdha_host::{files, stat};
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_manifest::ManifestError;
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::lint::{LintFile, Sibling};
 use etcdha_manifest::pod::StaticPod;
 
 use super::LintError;
-use crate::node::files::MANIFEST_DIR;
 
 /// A manifest that was read.
 pub(super) struct InputManifest {

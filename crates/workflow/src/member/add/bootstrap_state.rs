@@ -9,23 +9,26 @@ use std::time::Duration;
 
 use etcdha_clients::apiserver::NodeState;
 use etcdha_clients::etcd::{ClusterAccess, ClusterView};
-use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
+use etcdha_inventory::MemberConfig;
 use etcdha_manifest::bootstrap::{Bootstrap, EXISTING, FORCE_FLAG, STATE_FLAG};
 use etcdha_model::RefusalId;
 use etcdha_plan::{Action, ClusterRecord, Plan, Receipt, WaitPublished};
+use etcdha_planner::examine::next_start::bootstrap_warning;
+use etcdha_planner::guards::next_start::FORCE_RULE;
+use etcdha_planner::rolling::{
+    ApiPause, KubeletRedirect, Policy, Restart, Rolling, Situation, Surroundings,
+};
 
 use super::MemberAddRequest;
 use super::plan::Builder;
 use super::preflight::voters_at_end;
-use crate::member::config::MemberConfig;
+use crate::collect::next_start::observe_next_starts;
+use crate::maintenance::observe_surroundings;
 use crate::member::expected::Expected;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::read_all;
-use crate::rolling::{
-    ApiPause, FORCE_RULE, KubeletRedirect, Policy, Restart, Rolling, Situation, Surroundings,
-};
-use crate::{Cluster, Refusal, member};
+use crate::{Cluster, Refusal};
 
 /// Timeout for a restart, in seconds.
 const RESTART_TIMEOUT: u64 = 180;
@@ -115,8 +118,10 @@ impl<'a> Builder<'a> {
         let view = Expected::default().view_after(spec, &self.observed.view, &self.steps);
         // A new Node is not ready until its network plugin runs, which says nothing about its etcd.
         let mut surroundings = surroundings.clone();
-        let nodes = &mut surroundings.kubernetes.nodes;
-        nodes.retain(|(_, state)| *state != NodeState::NotReady);
+        if let Some(view) = surroundings.kubernetes.known_mut() {
+            view.nodes
+                .retain(|(_, state)| *state != NodeState::NotReady);
+        }
         let ignored = &self.request.existing.ignore_lint;
         let policy = Policy {
             accepts_force_flag: ignored.iter().any(|rule| rule == FORCE_RULE),
@@ -186,7 +191,7 @@ impl<'a> Builder<'a> {
                 (Ok(_), Some(_)) if are_pods_restarted => notes.push(self.restart_note(config)),
                 _ => {
                     let voters = voters_at_end(self.request, self.observed);
-                    notes.push(format!("{}.", config.bootstrap_warning(voters)));
+                    notes.push(format!("{}.", bootstrap_warning(config, voters)));
                 }
             }
         }
@@ -216,12 +221,12 @@ impl<'a> Builder<'a> {
 
 /// Collects what depends on the members, if a pod may have to restart or a killed run was
 /// restarting one. That takes a login to every node, which no other addition needs.
-pub(super) async fn surroundings(
+pub(super) fn surroundings(
     request: &MemberAddRequest,
     configs: &[MemberConfig],
     expected: &Expected,
     timeout: Duration,
-) -> Result<Option<Surroundings>, FileError> {
+) -> Result<Option<Surroundings>, Refusal> {
     let spec = &request.spec;
     let existing = &request.existing;
     let may_restart = |config: &MemberConfig| {
@@ -231,7 +236,7 @@ pub(super) async fn surroundings(
         return Ok(None);
     }
     let kubeconfig = request.kubeconfig.as_deref();
-    let mut found = Surroundings::observe(spec, kubeconfig, timeout, RESTART_TIMEOUT).await?;
+    let mut found = observe_surroundings(spec, kubeconfig, timeout, RESTART_TIMEOUT)?;
     let is_prediction = expected.control_plane.is_some();
     if let Some(apply) = &existing.in_apply
         && is_prediction
@@ -251,7 +256,7 @@ pub(crate) fn is_restart_due(
     let bootstraps = |it: &MemberConfig| it.bootstrap == Bootstrap::Founds && it.join_edit.is_ok();
     view.voters().count() > 2
         && (interrupted_restart(spec, receipts).is_some()
-            || member::config::observe(spec, view, backup_dir)
+            || observe_next_starts(spec, view, backup_dir)
                 .iter()
                 .any(bootstraps))
 }

@@ -6,10 +6,10 @@
 use etcdha_clients::etcd::ClusterView;
 use etcdha_host::files::FileError;
 use etcdha_host::node::DataDirState;
+use etcdha_inventory::matching::is_listed_as;
 use etcdha_model::{ClusterId, NodeName};
 
 use super::MemberAddRequest;
-use crate::cluster::matching::is_listed_as;
 use crate::node;
 
 /// Returns each such member with the ID of the cluster whose data it holds.

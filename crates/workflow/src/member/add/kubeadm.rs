@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use etcdha_model::Topology;
 use etcdha_plan::{Action, Plan};
+use etcdha_planner::kubeadm_config::{set_state, update_endpoints};
 
 use super::preflight::voters_at_end;
 use super::{MemberAddRequest, Observed};
-use crate::member::kubernetes_view::KubernetesView;
+use crate::collect::observe_kubernetes;
 
 /// Adds steps to the plan that update kubeadm's ConfigMap once the new members vote.
 pub(crate) async fn update_kubeadm_config(
@@ -28,10 +29,10 @@ pub(crate) async fn update_kubeadm_config(
     let insert_at = verify_step.unwrap_or(0);
     let kubernetes = match &observed.surroundings {
         Some(surroundings) => surroundings.kubernetes.clone(),
-        None => KubernetesView::observe(spec, request.kubeconfig.as_deref(), timeout).await,
+        None => observe_kubernetes(spec, request.kubeconfig.as_deref(), timeout).await,
     };
-    kubernetes.update_endpoints(spec, &[], &urls, plan, insert_at);
+    update_endpoints(&kubernetes, spec, &[], &urls, plan, insert_at);
     if spec.topology == Topology::Stacked && voters_at_end(request, observed) > 1 {
-        kubernetes.set_state(plan, insert_at);
+        set_state(&kubernetes, plan, insert_at);
     }
 }

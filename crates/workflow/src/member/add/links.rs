@@ -13,7 +13,7 @@ use etcdha_model::{Host, MemberSpec, NodeName, RefusalId};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::inspect::{covers, first_certificate};
 
-use crate::node::etcd_setup::EtcdSetup;
+use crate::node::etcd_setup::read_setup;
 use crate::node::files::pair_in;
 use crate::{Cluster, Refusal};
 
@@ -122,7 +122,7 @@ fn link(
     let source = probe::source_address(&node.host, server)?;
     if let Some(source) = source.filter(|it| is_verified && from.addresses().all(|own| own != *it))
     {
-        let used = EtcdSetup::read(spec, from, &node)?.and_then(|it| it.pair("peer-"));
+        let used = read_setup(spec, from, &node)?.and_then(|it| it.pair("peer-"));
         let path = used.map_or_else(
             || pair_in(&spec.pki.host_dir, spec, from, CertificateKind::Peer).cert,
             |it| it.cert,

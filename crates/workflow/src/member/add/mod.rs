@@ -20,11 +20,15 @@ pub(crate) mod tests;
 
 use std::path::PathBuf;
 
-pub(crate) use bootstrap_state::is_restart_due;
 use etcdha_clients::etcd::Quorum;
-use etcdha_model::ClientUrl;
-use etcdha_model::NodeName;
+use etcdha_model::{ClientUrl, NodeName};
 use etcdha_plan::{Action, Plan};
+use etcdha_planner::rolling::KubeletRedirect;
+use zeroize::Zeroizing;
+
+use crate::Cluster;
+
+pub(crate) use bootstrap_state::is_restart_due;
 pub(crate) use kubeadm::update_kubeadm_config;
 pub use observe::AddObservation;
 pub(crate) use observe::observe;
@@ -40,10 +44,6 @@ pub(crate) use preflight::REFUSALS;
 pub(crate) use preflight::check_service_host;
 pub(crate) use releases::check_can_join;
 pub(crate) use services::chown_files;
-use zeroize::Zeroizing;
-
-use crate::Cluster;
-use crate::rolling::KubeletRedirect;
 
 /// The parameters of `member add`.
 #[derive(Clone, Debug)]

@@ -8,12 +8,12 @@ use etcdha_clients::etcd::{
     self, ClusterAccess, ClusterError, ClusterView, MemberView, verify_consistency,
 };
 use etcdha_host::files::{self, FileError};
-use etcdha_host::http;
 use etcdha_host::http::request::HttpTls;
 use etcdha_host::node::Node;
-use etcdha_host::systemd;
 use etcdha_host::tcp::{self, TcpProbeResult};
-use etcdha_host::{Hosts, parallel_map, probe, stat};
+use etcdha_host::{Hosts, http, parallel_map, probe, stat, systemd};
+use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::matching::MatchBy;
 use etcdha_manifest::{EtcdService, attempt_of, holds_etcd_pod};
 use etcdha_model::{EtcdVersion, MemberSpec, file_text};
 use etcdha_pki::inspect::{self, CertificateFacts};
@@ -22,27 +22,23 @@ use futures_util::future::join_all;
 use jiff::Timestamp;
 use tokio::task::JoinSet;
 
-use super::MemberAddRequest;
 use super::bootstrap_state::{await_interrupted_restart, surroundings};
 use super::foreign_members::foreign_members;
-use super::inherit;
 use super::links::Links;
 use super::observed::{
     CaFileState, ConsistencyError, Observed, ObservedService, ObservedTarget, PortState,
 };
-use crate::Cluster;
-use crate::ObserveError;
+use super::{MemberAddRequest, inherit};
 use crate::certs::ca_copy::CaCopy;
 use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::load_templates;
 use crate::certs::names_in_use::own_subject;
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
 use crate::certs::signer::{signer, trusted, use_renewed_cas};
-use crate::cluster::matching::MatchBy;
-use crate::member;
+use crate::collect::next_start::observe_next_starts;
 use crate::member::expected::Expected;
-use crate::node;
-use crate::node::files::{MANIFEST_DIR, ca_in, etcd_manifest, kinds_of, pair_in, supervisor_file};
+use crate::node::files::{ca_in, etcd_manifest, kinds_of, pair_in, supervisor_file};
+use crate::{Cluster, ObserveError, node};
 
 /// How long a host may take to answer or refuse a connection.
 const PORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -86,7 +82,7 @@ pub(crate) async fn observe(
             why: "the cluster has no quorum".to_owned(),
         })
     };
-    let mut configs = member::config::observe(spec, &view, &request.backup_dir);
+    let mut configs = observe_next_starts(spec, &view, &request.backup_dir);
     configs.retain(|config| !expected.joining.contains(&config.node));
     let reachable = configs.iter().filter(|it| it.is_reachable);
     let running: Vec<_> = reachable.filter_map(|it| spec.member(&it.node)).collect();
@@ -130,7 +126,7 @@ pub(crate) async fn observe(
         version: lowest_version(&view),
         consistency: consistency.map_err(ConsistencyError::from),
         foreign_members,
-        surroundings: surroundings(request, &configs, expected, access.timeout).await?,
+        surroundings: surroundings(request, &configs, expected, access.timeout)?,
         configs,
         view,
         clocks,

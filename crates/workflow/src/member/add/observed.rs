@@ -4,15 +4,15 @@ use std::path::Path;
 
 use etcdha_clients::etcd::{ClusterError, ClusterView, Consistency};
 use etcdha_host::node::{Account, DataDirState};
+use etcdha_inventory::MemberConfig;
 use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, NodeName};
 use etcdha_pki::{CertificateKind, TemplateSet};
 use etcdha_plan::{RetireMember, Supervisor};
+use etcdha_planner::rolling::Surroundings;
 
 use super::inherit::Inherited;
 use super::links::Links;
 use crate::certs::on_host::PairState;
-use crate::member::config::MemberConfig;
-use crate::rolling::Surroundings;
 
 /// The input of the `member add` planner.
 #[derive(Clone, Debug)]

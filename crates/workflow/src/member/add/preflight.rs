@@ -4,16 +4,15 @@ use etcdha_clients::etcd::MemberView;
 use etcdha_host::node::DataDirState;
 use etcdha_manifest::is_unit_of;
 use etcdha_model::{MemberSpec, PeerUrl, RefusalId, bytes, shell_word};
-
-use super::MemberAddRequest;
-use super::observed::{CaFileState, ConsistencyError, Observed, ObservedTarget, PortState};
-use super::releases;
-use crate::Refusal;
-use crate::certs::on_host::PairState;
-use crate::member::config::ensure_no_lint_errors;
-use crate::member::health::{
+use etcdha_planner::guards::health::{
     ensure_can_add_member, ensure_no_alarm, ensure_no_loopback_peer, no_quorum,
 };
+use etcdha_planner::guards::next_start::ensure_no_lint_errors;
+
+use super::observed::{CaFileState, ConsistencyError, Observed, ObservedTarget, PortState};
+use super::{MemberAddRequest, releases};
+use crate::Refusal;
+use crate::certs::on_host::PairState;
 
 /// Every refusal of this command; `docs/refusals.md` explains each.
 #[cfg(test)]

@@ -3,13 +3,14 @@
 use etcdha_clients::etcd::ClusterView;
 use etcdha_manifest::{ClusterState, render, render_unit};
 use etcdha_model::{ClusterSpec, EtcdVersion, FORGOTTEN_PROMOTIONS, MemberSpec, RefusalId};
+use etcdha_planner::guards::releases;
+use etcdha_planner::guards::releases::{
+    END_DOWNGRADE, forgotten_promotions, pending_downgrade, releases, require_supported,
+};
 
 use super::MemberAddRequest;
 use super::observed::Observed;
 use crate::Refusal;
-use crate::cluster::release_notes::{
-    self, END_DOWNGRADE, forgotten_promotions, pending_downgrade, releases, require_supported,
-};
 use crate::node::files::{pod_config, unit_config};
 
 /// Checks that `member` could join with the release and flags of the cluster file. `member replace`
@@ -82,7 +83,7 @@ fn compatible(
     );
     let fix = format!(
         "first {}; or grow with etcd {forgets}: --etcd-version {forgets}",
-        release_notes::remedy()
+        releases::remedy()
     );
     Err(Refusal::new(RefusalId::PromotionsForgotten, what, fix))
 }

@@ -12,13 +12,13 @@ mod planners;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use etcdha_inventory::PendingRemovals;
 use etcdha_plan::{Action, Plan, Target};
 use model::{Cluster, Member};
 use planners::Planners;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
-use super::pending_removals::PendingRemovals;
 use super::replace::{ReplaceStrategy, choose_strategy};
 use crate::cluster::size::{joining, leaving};
 

@@ -1,10 +1,9 @@
 //! A vote-counting model of a cluster, and the effect of steps on it.
 
 use etcdha_clients::etcd::ClusterView;
+use etcdha_examples::view;
 use etcdha_model::NodeName;
 use etcdha_plan::{Action, Step};
-
-use crate::member::remove::tests::view;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Member {

@@ -1,19 +1,20 @@
 //! The real planners, with host facts that cause no other refusals. A refusal yields `None`.
 
 use etcdha_clients::apiserver::NodeState;
+use etcdha_examples::{POD, with_nodes};
+use etcdha_inventory::{Fact, Inventory, KubernetesView, PendingRemovals};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
 use etcdha_plan::Plan;
+use etcdha_planner::commands::{self, roles};
+use etcdha_planner::rolling::Surroundings;
+use etcdha_planner::{Options, PromoteRequest, Request};
 
 use super::HOSTS;
 use super::model::Cluster;
 use crate::certs::enable_tls::tests as enable_tls;
+use crate::collect::next_start::tests::first_member;
+use crate::member;
 use crate::member::add::tests::facts;
-use crate::member::config::tests::first_member;
-use crate::member::kubernetes_view::KubernetesView;
-use crate::member::pending_removals::PendingRemovals;
-use crate::member::roles::PromoteOptions;
-use crate::rolling::Surroundings;
-use crate::{maintenance, member};
 
 pub(super) struct Planners {
     pub(super) spec: ClusterSpec,
@@ -27,7 +28,7 @@ pub(super) struct Planners {
 
 impl Planners {
     pub(super) fn new() -> Self {
-        let spec = member::remove::tests::spec_of(HOSTS);
+        let spec = etcdha_examples::spec_of(HOSTS);
         let mut add = facts::request();
         let mut remove = member::remove::tests::request("m1");
         let mut update = member::update::tests::request("10.0.0.12");
@@ -53,13 +54,20 @@ impl Planners {
         self.node(id).name.clone()
     }
 
-    fn kubernetes(&self, cluster: &Cluster) -> KubernetesView {
+    fn inventory(&self, cluster: &Cluster, manifest: &str) -> Inventory {
+        let mut inventory = etcdha_examples::inventory(&self.spec, cluster.view(), manifest);
+        inventory.kubernetes = self.kubernetes(cluster);
+        inventory
+    }
+
+    fn plan(&self, cluster: &Cluster, request: &Request) -> Option<Plan> {
+        commands::plan(request, &Options::default(), &self.inventory(cluster, POD)).ok()
+    }
+
+    fn kubernetes(&self, cluster: &Cluster) -> Fact<KubernetesView> {
         let cordoned = cluster.0.iter().filter(|member| member.is_cordoned);
         let nodes = cordoned.map(|member| (self.name(member.id), NodeState::Cordoned));
-        KubernetesView {
-            nodes: nodes.collect(),
-            ..KubernetesView::default()
-        }
+        with_nodes(nodes.collect())
     }
 
     fn surroundings(&self, cluster: &Cluster) -> Surroundings {
@@ -85,50 +93,40 @@ impl Planners {
     }
 
     pub(super) fn restart(&self, cluster: &Cluster, names: &[NodeName]) -> Option<Plan> {
-        let count = u64::try_from(cluster.0.len()).unwrap();
-        let (request, mut observed) = maintenance::tests::cluster(count, 0);
-        observed.view = cluster.view();
-        observed.surroundings = self.surroundings(cluster);
-        for (member, listed) in observed.members.iter_mut().zip(&observed.view.members) {
-            member.listed = listed.clone();
-        }
-        maintenance::restart::plan(&request, &observed, names).ok()
+        self.plan(
+            cluster,
+            &Request::Restart {
+                names: names.to_vec(),
+            },
+        )
     }
 
     pub(super) fn enable_tls(&self, cluster: &Cluster) -> Option<Plan> {
-        let (request, mut observed) =
-            maintenance::tests::with_manifest(&self.spec, cluster.view(), enable_tls::POD);
-        observed.surroundings = self.surroundings(cluster);
-        enable_tls::enable_tls(request, observed).ok()
+        enable_tls::enable_tls(&self.inventory(cluster, enable_tls::POD), false).ok()
     }
 
     pub(super) fn promote(&self, cluster: &Cluster, who: u64) -> Option<Plan> {
-        let options = PromoteOptions {
-            max_lag: 1000,
-            wait_seconds: 600,
+        let request = PromoteRequest {
             allow_two: true,
+            ..PromoteRequest::new(self.name(who).as_str())
         };
-        member::roles::promote(
-            &self.spec,
-            &cluster.view(),
-            self.name(who).as_str(),
-            options,
-        )
-        .ok()
+        self.plan(cluster, &Request::Promote(request))
     }
 
     pub(super) fn move_leader(&self, cluster: &Cluster, who: u64) -> Option<Plan> {
-        let who = self.name(who);
-        member::roles::move_leader(&self.spec, &cluster.view(), Some(who.as_str()), &[])
-            .ok()
-            .map(|(plan, _)| plan)
+        self.plan(
+            cluster,
+            &Request::MoveLeader {
+                to: Some(self.name(who).to_string()),
+            },
+        )
     }
 
     pub(super) fn remove(&self, cluster: &Cluster, who: &str, allow_risk: bool) -> Option<Plan> {
         let mut request = self.remove.clone();
         (request.who, request.allow_quorum_risk) = (who.to_owned(), allow_risk);
         let view = cluster.view();
-        let listed = member::roles::listed(&self.spec, &view, who)?.clone();
+        let listed = roles::listed(&self.spec, &view, who)?.clone();
         let observed = member::remove::Observed {
             node: Some(self.node(listed.info.id.0).clone()),
             host: member::remove::tests::found(listed.info.id.0, view.cluster_id.0),
@@ -147,7 +145,7 @@ impl Planners {
         (request.name, request.allow_quorum_risk) = (self.name(who), allow_risk);
         observed.view = cluster.view();
         observed.surroundings = self.surroundings(cluster);
-        let listed = member::roles::listed(&self.spec, &observed.view, request.name.as_str());
+        let listed = roles::listed(&self.spec, &observed.view, request.name.as_str());
         observed.listed = listed.cloned();
         let mut moved = self.node(who).clone();
         moved.address = "10.0.0.22".parse().unwrap();

@@ -6,27 +6,24 @@ use std::path::PathBuf;
 use etcdha_clients::etcd::{ClusterAccess, ClusterView, MemberView};
 use etcdha_host::files::FileError;
 use etcdha_host::stat;
+use etcdha_inventory::matching::MatchBy;
+use etcdha_inventory::{Fact, KubernetesView, PendingRemovals};
 use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, MemberId, MemberSpec, Role};
 use etcdha_plan::{FileExpectation, Supervisor};
+use etcdha_planner::commands::roles;
 
 use super::MemberRemoveRequest;
-use crate::Cluster;
-use crate::ObserveError;
-use crate::Refusal;
-use crate::apiserver;
 use crate::apiserver::nodes::{FoundManifest, apiservers_using};
 use crate::apiserver::repoint::{
     EtcdTlsFiles, RepointRequest, ServerSelection, Serving, unverified_first,
 };
 use crate::certs::ca_location::ca_key_holder;
-use crate::cluster::matching::MatchBy;
 use crate::cluster::second_cluster;
-use crate::member;
+use crate::collect::observe_kubernetes;
 use crate::member::expected::Expected;
 use crate::member::files::MemberFiles;
-use crate::member::kubernetes_view::KubernetesView;
-use crate::member::pending_removals::PendingRemovals;
-use crate::node;
+use crate::member::pending_removals::read_removals;
+use crate::{Cluster, ObserveError, Refusal, apiserver, member, node};
 
 /// The facts, with the cluster access needed to apply the plan.
 #[derive(Debug)]
@@ -52,7 +49,7 @@ pub(crate) struct Observed {
     /// Whether that host holds the CA's key, according to the cluster file.
     pub(crate) holds_ca_key: bool,
     /// What Kubernetes knows.
-    pub(crate) kubernetes: KubernetesView,
+    pub(crate) kubernetes: Fact<KubernetesView>,
     /// The apiservers that use the member, and the request to repoint them.
     pub(crate) apiservers: Option<(RepointRequest, apiserver::repoint::Observed)>,
 }
@@ -94,7 +91,7 @@ pub(crate) async fn observe(
     access: &ClusterAccess,
     expected: &Expected,
 ) -> Result<RemoveObservation, ObserveError> {
-    let earlier = PendingRemovals::read(&request.spec, &request.receipts);
+    let earlier = read_removals(&request.spec, &request.receipts);
     let view = match &expected.view {
         Some(view) => view.clone(),
         None => second_cluster::observe(&request.spec, access, &earlier).await?,
@@ -117,7 +114,7 @@ pub(crate) async fn observe(
         });
     let access = access.with_endpoints(staying.collect());
     let mut observed = Observed {
-        kubernetes: KubernetesView::observe(
+        kubernetes: observe_kubernetes(
             &request.spec,
             request.kubeconfig.as_deref(),
             access.timeout,
@@ -143,7 +140,7 @@ fn find(
     view: &ClusterView,
 ) -> (Option<MemberSpec>, Option<MemberView>) {
     let (spec, who) = (&request.spec, request.who.as_str());
-    let listed = member::roles::listed(spec, view, who).cloned();
+    let listed = roles::listed(spec, view, who).cloned();
     let is_its_node = |node: &&MemberSpec| {
         node.name.as_str() == who || MatchBy::PeerUrl.find(spec, node, &listed).is_some()
     };

@@ -5,12 +5,13 @@ use etcdha_model::{MemberId, PeerUrl};
 use etcdha_plan::{
     Action, Plan, RemoveMember, RetireMember, Step, StopService, Supervisor, Target, VerifyMembers,
 };
+use etcdha_planner::kubeadm_config::update_endpoints;
+use etcdha_planner::leadership::{move_leader_away, with_voters, working_voters};
 
 use super::MemberRemoveRequest;
 use super::observe::{Host, Observed, ObservedHost};
 use super::preflight::{self, name_of, quorum_status_after};
 use crate::Refusal;
-use crate::member::roles::{move_leader_away, with_voters};
 
 /// Plans the removal, or refuses it.
 ///
@@ -22,10 +23,7 @@ pub(crate) fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result
     let (before, after) = (observed.view.quorum_status(), quorum_status_after(observed));
     let name = name_of(request, observed);
     let mut steps = Vec::new();
-    let mut checked = vec![format!(
-        "{} of {} voting members work",
-        before.healthy, before.voters
-    )];
+    let mut checked = vec![working_voters(before)];
     let mut notes = Vec::new();
     let serves_second_cluster = observed.serves_second_cluster(&request.spec);
     if serves_second_cluster {
@@ -89,9 +87,14 @@ pub(crate) fn plan(request: &MemberRemoveRequest, observed: &Observed) -> Result
         ..Plan::default()
     };
     let gone = observed.client_urls(&request.spec);
-    observed
-        .kubernetes
-        .update_endpoints(&request.spec, &gone, &[], &mut plan, repointed);
+    update_endpoints(
+        &observed.kubernetes,
+        &request.spec,
+        &gone,
+        &[],
+        &mut plan,
+        repointed,
+    );
     Ok(plan)
 }
 

@@ -2,11 +2,11 @@
 
 use etcdha_clients::etcd::{MembershipChange, QuorumRisk, QuorumStatus};
 use etcdha_model::RefusalId;
+use etcdha_planner::guards::health::{at_risk_refusal, no_quorum, require_quorum};
 
 use super::MemberRemoveRequest;
 use super::observe::{Host, Observed, find_by_data};
 use crate::Refusal;
-use crate::member::health::{no_quorum, require_quorum};
 
 /// The member's name for messages.
 pub(crate) fn name_of(request: &MemberRemoveRequest, observed: &Observed) -> String {
@@ -46,7 +46,7 @@ pub(super) fn check(request: &MemberRemoveRequest, observed: &Observed) -> Resul
         {
             Ok(())
         }
-        Err(QuorumRisk::MembersAtRisk) => Err(observed.kubernetes.at_risk_refusal(&name)),
+        Err(QuorumRisk::MembersAtRisk) => Err(at_risk_refusal(&observed.kubernetes, &name)),
         Err(risk) => Err(at_risk(&name, after, risk)),
     }
 }

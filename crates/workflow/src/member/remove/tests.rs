@@ -1,34 +1,12 @@
 //! Tests of the plans and refusals of `member remove`, from constructed facts.
 
-use std::time::Duration;
-
 use etcdha_clients::apiserver::NodeState;
-use etcdha_clients::etcd::{ClusterView, MemberInfo, MemberStatus, MemberView};
-use etcdha_model::{ClusterId, ClusterSpec, MemberId, Revision};
+use etcdha_examples::{FILE, other, view};
+use etcdha_inventory::{Fact, PendingRemovals};
+use etcdha_model::{ClusterId, ClusterSpec, MemberId};
 use etcdha_plan::{FileExpectation, Supervisor};
 
 use super::*;
-use crate::cluster::second_cluster::tests::other;
-use crate::member::kubernetes_view::KubernetesView;
-use crate::member::pending_removals::PendingRemovals;
-
-pub(crate) const FILE: &str = "\
-apiVersion: etcdha.dev/v1alpha1
-kind: Cluster
-name: prod
-etcd: {version: 3.5.16}
-members:
-- {name: m1, address: 10.0.0.11, root: /m1}
-- {name: m2, address: 10.0.0.12, root: /m2}
-- {name: m3, address: 10.0.0.13, root: /m3}
-";
-
-/// A cluster file with this many hosts, at the addresses that [`view`] gives them.
-pub(crate) fn spec_of(hosts: u64) -> ClusterSpec {
-    let line = |id| format!("- {{name: m{id}, address: 10.0.0.1{id}, root: /m{id}}}\n");
-    let more: String = (4..=hosts).map(line).collect();
-    ClusterSpec::parse(&format!("{FILE}{more}")).unwrap().spec
-}
 
 pub(crate) fn request(who: &str) -> MemberRemoveRequest {
     MemberRemoveRequest {
@@ -44,53 +22,6 @@ pub(crate) fn request(who: &str) -> MemberRemoveRequest {
     }
 }
 
-/// A cluster of members given as ID and health. The first healthy one is the leader.
-pub(crate) fn view(members: &[(u64, bool)]) -> ClusterView {
-    let leader = members.iter().find(|(_, works)| *works);
-    let leader = leader.map(|(id, _)| MemberId(*id));
-    let member = |(id, works): &(u64, bool)| MemberView {
-        info: MemberInfo {
-            id: MemberId(*id),
-            name: format!("m{id}"),
-            peer_urls: vec![format!("https://10.0.0.1{id}:2380").parse().unwrap()],
-            client_urls: vec![format!("https://10.0.0.1{id}:2379").parse().unwrap()],
-            is_learner: false,
-        },
-        status: if *works {
-            Ok(MemberStatus {
-                cluster_id: ClusterId(7),
-                member_id: MemberId(*id),
-                version: "3.5.16".into(),
-                db_size: 1,
-                db_in_use: 1,
-                leader,
-                is_learner: false,
-                raft_index: 100 + id,
-                applied_index: 100,
-                raft_term: 2,
-                revision: Revision(5),
-                errors: vec![],
-                downgrade: None,
-            })
-        } else {
-            Err("refused".into())
-        },
-        read: if *works {
-            Ok(Duration::ZERO)
-        } else {
-            Err("refused".into())
-        },
-        seen_at: None,
-    };
-    ClusterView {
-        cluster_id: ClusterId(7),
-        members: members.iter().map(member).collect(),
-        alarms: vec![],
-        has_quorum: members.iter().filter(|(_, works)| *works).count() * 2 > members.len(),
-        others: vec![],
-    }
-}
-
 fn observed(request: &MemberRemoveRequest, members: &[(u64, bool)], host: Host) -> Observed {
     let view = view(members);
     let mut nodes = request.spec.etcd_members();
@@ -101,7 +32,7 @@ fn observed(request: &MemberRemoveRequest, members: &[(u64, bool)], host: Host) 
         host,
         earlier: PendingRemovals::default(),
         holds_ca_key: false,
-        kubernetes: KubernetesView::default(),
+        kubernetes: Fact::Absent,
         apiservers: None,
         view,
     }
@@ -239,7 +170,8 @@ fn a_cordoned_master_counts_as_about_to_fail() {
             ..request(who)
         };
         let mut observed = observed(&request, &FIVE, Host::Unknown);
-        observed.kubernetes.nodes = vec![(cordoned.parse().unwrap(), NodeState::Cordoned)];
+        observed.kubernetes =
+            etcdha_examples::with_nodes(vec![(cordoned.parse().unwrap(), NodeState::Cordoned)]);
         render(&request, &observed)
     };
     assert!(output("m2", "m3", false).starts_with("[node-about-to-fail] node m3 is Cordoned"));

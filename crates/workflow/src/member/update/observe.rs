@@ -6,6 +6,8 @@ use std::path::Path;
 use etcdha_clients::etcd::{self, ClusterAccess, ClusterView, MemberView};
 use etcdha_host::files::FileError;
 use etcdha_host::tcp::{self, TcpProbeResult};
+use etcdha_inventory::matching::MatchBy;
+use etcdha_inventory::{EtcdSetup, MemberConfig};
 use etcdha_manifest::pod::StaticPod;
 use etcdha_manifest::{
     AddressError, EtcdAddresses, dropped_client_urls, readdress, readdress_service,
@@ -13,20 +15,18 @@ use etcdha_manifest::{
 use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName};
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{FileExpectation, LeafIssue, WriteFile};
+use etcdha_planner::guards::health::loopback_peer;
+use etcdha_planner::rolling::{RestartedBy, Surroundings};
 
 use super::{MemberUpdateRequest, certificates, kubeadm_node};
-use crate::ObserveError;
 use crate::apiserver::nodes::apiservers_using;
 use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection, unverified_first};
 use crate::certs::signer::{signer, trusted};
-use crate::cluster::matching::MatchBy;
-use crate::member::config::{self, MemberConfig};
+use crate::collect::next_start::observe_next_starts;
+use crate::maintenance::observe_surroundings;
 use crate::member::files::MemberFiles;
-use crate::member::health::loopback_peer;
-use crate::node::etcd_setup::EtcdSetup;
 use crate::node::{self, etcd_service};
-use crate::rolling::{RestartedBy, Surroundings};
-use crate::{apiserver, certs};
+use crate::{ObserveError, apiserver, certs};
 
 /// The facts, with the CA and the cluster access needed to apply the plan.
 #[derive(Debug)]
@@ -122,7 +122,7 @@ pub async fn observe(
         observed: Observed {
             listed,
             apiserver_certificate,
-            configs: config::observe(spec, &view, &request.backup_dir),
+            configs: observe_next_starts(spec, &view, &request.backup_dir),
             restart,
             address_error,
             stranded,
@@ -130,13 +130,12 @@ pub async fn observe(
             no_ca: signer.as_ref().err().cloned(),
             ca_fallback_node: signer.as_ref().ok().and_then(|it| it.fallback_node.clone()),
             apiservers: apiservers(request, member, kubeadm_address_moves, &live).await?,
-            surroundings: Surroundings::observe(
+            surroundings: observe_surroundings(
                 spec,
                 kubeconfig,
                 access.timeout,
                 request.wait_seconds,
-            )
-            .await?,
+            )?,
             view,
         },
         authority: signer.ok().map(|it| it.authority),

@@ -1,23 +1,24 @@
 //! The order of steps. Pure: facts in, plan or refusal out.
 
 use etcdha_clients::etcd::MemberView;
+use etcdha_inventory::matching::MatchBy;
 use etcdha_model::{MemberSpec, RefusalId, Role, UPDATE_PROMOTES};
 use etcdha_plan::{
     Action, FileExpectation, MakeLeaves, Plan, Target, UpdateMember, VerifyMembers, WaitPublished,
+};
+use etcdha_planner::guards::health::ensure_no_alarm;
+use etcdha_planner::guards::next_start::{FORCE_RULE, ensure_no_lint_errors};
+use etcdha_planner::guards::releases::{fault_of, require_supported};
+use etcdha_planner::kubeadm_config::update_endpoints;
+use etcdha_planner::leadership::with_voters;
+use etcdha_planner::rolling::{
+    ApiPause, Policy, Restart, RestartedBy, Rolling, Situation, member_unhealthy,
 };
 
 use super::certificates::no_ca;
 use super::observe::former_urls;
 use super::{MemberUpdateRequest, Observed};
 use crate::certs::signer::ca_fallback_note;
-use crate::cluster::matching::MatchBy;
-use crate::cluster::release_notes::{fault_of, require_supported};
-use crate::member::config::ensure_no_lint_errors;
-use crate::member::health::ensure_no_alarm;
-use crate::member::roles::with_voters;
-use crate::rolling::{
-    ApiPause, FORCE_RULE, Policy, Restart, RestartedBy, Rolling, Situation, member_unhealthy,
-};
 use crate::{Refusal, apiserver};
 
 /// Plans the changes that make the member match the cluster file, or refuses them.
@@ -89,7 +90,8 @@ pub fn plan(
         plan.notes.extend(repoint.notes);
     }
     let (gone, end) = (former_urls(spec, member), plan.steps.len());
-    observed.surroundings.kubernetes.update_endpoints(
+    update_endpoints(
+        &observed.surroundings.kubernetes,
         spec,
         &gone,
         &[spec.client_url(member)],

@@ -3,17 +3,16 @@
 use std::path::Path;
 
 use etcdha_clients::apiserver::NodeState;
+use etcdha_examples::view;
 use etcdha_manifest::{EtcdAddresses, readdress};
 use etcdha_model::{ClusterSpec, MemberSpec, PkiSpec};
 use etcdha_pki::{CertificateKind, Strictness};
 use etcdha_plan::{LeafIssue, Step};
+use etcdha_planner::rolling::Surroundings;
 
 use super::*;
 use crate::certs::issuing::{LeafDestination, leaf_issue, load_templates};
 use crate::certs::names_in_use::Retained;
-
-use crate::member::remove::tests::view;
-use crate::rolling::Surroundings;
 
 const MANIFEST: &str = include_str!("../../../../../tests/data/manifests/etcd-kubeadm-1.20.yaml");
 
@@ -216,7 +215,8 @@ fn a_restart_that_leaves_no_member_to_spare_needs_the_flag() {
         let output = render(&options, &observed);
         assert_eq!(output == "refused [quorum-at-risk]", voters < 5, "{output}");
         assert_eq!(output.contains("write etcd.yaml"), voters == 5, "{output}");
-        observed.surroundings.kubernetes.nodes = vec![("m3".parse().unwrap(), NodeState::Cordoned)];
+        observed.surroundings.kubernetes =
+            etcdha_examples::with_nodes(vec![("m3".parse().unwrap(), NodeState::Cordoned)]);
         let output = render(&options, &observed);
         assert_eq!(
             output == "refused [node-about-to-fail]",

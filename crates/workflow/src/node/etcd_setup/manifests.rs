@@ -4,10 +4,11 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
+use etcdha_inventory::EtcdSetup;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::MemberSpec;
 
-use super::EtcdSetup;
+use crate::node::etcd_setup::find_process;
 use crate::node::files::etcd_manifest;
 
 /// The manifests of etcd in one directory.
@@ -62,7 +63,7 @@ impl EtcdManifests {
         candidates.sort_by_key(|setup| setup.path != etcd_manifest());
         let mut chosen = 0;
         for (index, setup) in candidates.iter().enumerate() {
-            let process = setup.process(node)?;
+            let process = find_process(setup, node)?;
             if process.is_some_and(|(_, started_with)| started_with == setup.settings) {
                 chosen = index;
                 break;

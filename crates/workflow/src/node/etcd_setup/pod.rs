@@ -6,12 +6,13 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
+use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_model::EtcdVersion;
 use etcdha_plan::SET_ASIDE;
 
+use super::REQUIRED_FILE_FLAGS;
 use super::manifests::EtcdManifests;
-use super::{EtcdSetup, REQUIRED_FILE_FLAGS};
-use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, NOT_UTF8};
+use crate::node::files::{MANIFEST_MODE, NOT_UTF8};
 
 /// What was found of etcd's static pod.
 #[derive(Clone, Debug)]

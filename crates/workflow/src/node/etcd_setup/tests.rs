@@ -1,5 +1,6 @@
 //! Tests that all readers of a member's static pod agree, on hosts that are directories.
 
+use etcdha_examples::spec_of;
 use etcdha_host::files;
 use etcdha_pki::inspect::first_certificate;
 use tempfile::TempDir;
@@ -7,7 +8,6 @@ use tempfile::TempDir;
 use super::pod::FoundEtcd;
 use super::*;
 use crate::certs::names_in_use::NamesInUse;
-use crate::member::remove::tests::spec_of;
 
 const FLAGS: &str = "--name=m1 --data-dir=/data --advertise-client-urls=https://etcd.test:2379";
 
@@ -33,12 +33,6 @@ fn plain(flags: &str) -> String {
     manifest(&words.collect::<Vec<_>>())
 }
 
-/// Reads a manifest as if it were at kubeadm's path.
-pub(crate) fn setup_of(text: &str) -> EtcdSetup {
-    let pod = StaticPod::parse(text.as_bytes()).unwrap();
-    EtcdSetup::of_pod(crate::node::files::etcd_manifest(), &pod).unwrap()
-}
-
 fn host_with(manifests: &[(&str, &str)]) -> (TempDir, Node) {
     let root = tempfile::tempdir().unwrap();
     let directory = root.path().join("etc/kubernetes/manifests");
@@ -55,7 +49,7 @@ fn host_with(manifests: &[(&str, &str)]) -> (TempDir, Node) {
 
 fn read(node: &Node) -> EtcdSetup {
     let spec = spec_of(3);
-    let found = EtcdSetup::read(&spec, &spec.members[0], node);
+    let found = read_setup(&spec, &spec.members[0], node);
     found.unwrap().unwrap()
 }
 

@@ -8,12 +8,13 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
+use etcdha_inventory::EtcdSetup;
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::EtcdVersion;
 use etcdha_model::systemd::ServiceFile;
 
-use super::{EtcdSetup, REQUIRED_FILE_FLAGS};
+use super::REQUIRED_FILE_FLAGS;
 use crate::node::etcd_service;
 
 /// A member's systemd unit. Settings that its files don't determine are left empty.

@@ -10,6 +10,7 @@ use etcdha_balancer::dataplane::route::Routes;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{Host, machine};
+use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::EtcdSettings;
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::StaticPod;
@@ -20,8 +21,7 @@ use super::RootId;
 use super::claims::{Claim, Source};
 use super::evaluate::HostFacts;
 use crate::node::etcd_service;
-use crate::node::etcd_setup::EtcdSetup;
-use crate::node::files::{MANIFEST_DIR, if_readable, pair_in};
+use crate::node::files::{if_readable, pair_in};
 
 /// Inspects the machine that would be treated as the member.
 pub(super) fn observe(

@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 
 use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_model::{ClientUrl, MemberId, RefusalId};
+use etcdha_planner::guards::health::ensure_user_is_accepted;
 
 use crate::Refusal;
-use crate::member::health::ensure_user_is_accepted;
 
 /// A member that can provide a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]

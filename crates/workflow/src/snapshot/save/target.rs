@@ -3,12 +3,12 @@
 use etcdha_clients::etcd::ClusterView;
 use etcdha_formats::snapshot::packing::PackOptions;
 use etcdha_model::{RefusalId, SnapshotLocation, bytes};
+use etcdha_planner::examine::v2_keys;
 
 use super::choose::{self, Candidate};
 use super::fetch::SpoolAt;
 use super::observe::{Observed, SaveRequest};
 use crate::Refusal;
-use crate::snapshot::v2_keys;
 
 /// The space that must stay free in addition to the snapshot, in bytes.
 pub(super) const RESERVED_BYTES: u64 = 16 << 20;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use etcdha_formats::snapshot::schedule::LastRun;
 use etcdha_host::HostPath;
 use etcdha_host::node::Node;
+use etcdha_inventory::{MANIFEST_DIR, Schedule};
 use etcdha_manifest::snapshot_job::{
     SnapshotJob, SnapshotJobError, is_ours, render_cron_job, render_static_pod, render_units,
 };
@@ -20,12 +21,12 @@ use etcdha_plan::{
 
 use super::observe::Observed;
 use crate::Refusal;
-use crate::node::files::{MANIFEST_DIR, MANIFEST_MODE, UNIT_MODE};
+use crate::node::files::{MANIFEST_MODE, UNIT_MODE};
 use crate::node::program::HostProgram;
 
-pub(super) const SERVICE: &str = "etcdha-snapshot.service";
-pub(super) const TIMER: &str = "etcdha-snapshot.timer";
-pub(super) const POD: &str = "etcdha-snapshot.yaml";
+pub(crate) const SERVICE: &str = "etcdha-snapshot.service";
+pub(crate) const TIMER: &str = Schedule::TIMER;
+pub(crate) const POD: &str = "etcdha-snapshot.yaml";
 
 /// How the scheduled job is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

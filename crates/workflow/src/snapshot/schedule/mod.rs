@@ -3,7 +3,6 @@
 mod host_files;
 mod install;
 mod observe;
-pub mod status;
 mod telemetry;
 #[cfg(test)]
 mod tests;
@@ -12,6 +11,7 @@ pub use host_files::{HostFiles, HostFilesError};
 #[cfg(test)]
 pub(crate) use install::ScheduleHost;
 pub use install::{InstallRequest, JobFile, next_commands, plan, rendered};
+pub(crate) use install::{POD, SERVICE, TIMER};
 #[cfg(test)]
 pub(crate) use observe::Observed;
 pub use observe::observe;

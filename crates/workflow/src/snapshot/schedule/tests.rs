@@ -1,4 +1,4 @@
-//! Tests of installation plans and of the findings of `status`, from constructed facts.
+//! Tests of installation plans, from constructed facts.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,9 +9,7 @@ use etcdha_host::node::Node;
 use etcdha_manifest::snapshot_job::{SnapshotJob, status_file};
 use etcdha_model::ResourceList;
 use etcdha_plan::InstallProgram;
-use jiff::{SignedDuration, Timestamp};
 
-use super::status::{Schedule, problems};
 use super::*;
 use crate::node::program::HostProgram;
 
@@ -149,42 +147,6 @@ fn a_job_that_can_not_be_started_is_called_untested() {
     assert!(notes[0].contains("etcdha is missing"), "{notes:?}");
     assert!(notes[1].contains("untested"), "{notes:?}");
     assert!(next_commands(&hosts).contains("systemctl start etcdha-snapshot.service"));
-}
-
-#[test]
-fn status_reports_runs_that_failed_or_are_overdue() {
-    let reported = |minutes_later, change: fn(&mut Schedule)| {
-        let mut schedule = Schedule {
-            records: true,
-            last_run: Some(last_run(None)),
-            ..Schedule::default()
-        };
-        change(&mut schedule);
-        let now: Timestamp = last_run(None).finished_at + SignedDuration::from_mins(minutes_later);
-        crate::findings::lines(&problems("m1", &[schedule], now)).concat()
-    };
-    // The interval, the jitter, the last run's duration and ten minutes.
-    assert_eq!(reported(76, |_| ()), "");
-    // Jobs of earlier releases leave no record.
-    assert_eq!(
-        reported(0, |it| (it.is_pod, it.records, it.last_run) =
-            (true, false, None)),
-        ""
-    );
-    let all = [
-        reported(77, |_| ()),
-        reported(0, |it| it.last_run = Some(last_run(Some("disk full")))),
-        reported(0, |it| (it.service_failed, it.last_run) = (true, None)),
-        reported(0, |it| it.timer_stopped = true),
-        reported(0, |it| (it.is_pod, it.last_run) = (true, None)),
-    ];
-    insta::assert_snapshot!(all.join("\n"), @r"
-    m1: a scheduled snapshot is overdue: the last run ended at 2026-02-03 06:00Z; see there: journalctl -u etcdha-snapshot; to try again: systemctl start etcdha-snapshot
-    m1: the last scheduled snapshot failed at 2026-02-03 06:00Z: disk full; see there: journalctl -u etcdha-snapshot; to try again: systemctl start etcdha-snapshot
-    m1: the last scheduled snapshot failed; see there: journalctl -u etcdha-snapshot; to try again: systemctl start etcdha-snapshot
-    m1: no snapshots are taken, because etcdha-snapshot.timer is enabled but stopped; run there: systemctl start etcdha-snapshot.timer
-    m1: the snapshot pod has not finished a run; see there: /var/log/pods/kube-system_etcdha-snapshot-*
-    ");
 }
 
 #[test]

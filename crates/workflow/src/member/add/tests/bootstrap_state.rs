@@ -4,9 +4,9 @@ use etcdha_clients::apiserver::NodeState;
 use etcdha_plan::Plan;
 
 use super::facts::{member, observed, request};
+use crate::collect::next_start::tests::first_member;
 use crate::member::add::{MemberAddRequest, Observed, RestartInApply, plan};
-use crate::member::config::tests::first_member;
-use crate::rolling::tests::with_apiservers;
+use crate::member::restart_guard_tests::with_apiservers;
 
 fn planned(change: fn(&mut MemberAddRequest, &mut Observed)) -> Plan {
     let mut request = request();
@@ -77,7 +77,7 @@ fn a_restart_that_is_unsafe_or_unwanted_is_left_out() {
 
 fn set_node_of_m2(observed: &mut Observed, state: NodeState) {
     let surroundings = observed.surroundings.as_mut().unwrap();
-    surroundings.kubernetes.nodes = vec![("m2".parse().unwrap(), state)];
+    surroundings.kubernetes = etcdha_examples::with_nodes(vec![("m2".parse().unwrap(), state)]);
 }
 
 #[test]
@@ -120,7 +120,7 @@ fn a_drain_that_a_killed_run_has_left_ends_although_no_restart_is_due() {
     let plan = planned(|_, observed| {
         observed.configs.clear();
         observed.targets.clear();
-        observed.surroundings = Some(crate::rolling::tests::with_leftover_drain());
+        observed.surroundings = Some(crate::member::restart_guard_tests::with_leftover_drain());
         let members = [member("m2", 12, false), member("m3", 13, false)];
         observed.view.members.extend(members);
     });

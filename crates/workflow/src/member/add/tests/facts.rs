@@ -6,13 +6,13 @@ use etcdha_clients::etcd::{ClusterView, Consistency, MemberInfo, MemberStatus, M
 use etcdha_host::node::DataDirState;
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, Revision};
 use etcdha_pki::Strictness;
+use etcdha_planner::rolling::Surroundings;
 
 use crate::certs::issuing::load_templates;
 use crate::certs::on_host::PairState;
 use crate::member::add::{
     CaFileState, ExistingMembers, MemberAddRequest, Observed, ObservedTarget, PortState,
 };
-use crate::rolling::Surroundings;
 
 const FILE: &str = "\
 apiVersion: etcdha.dev/v1alpha1

@@ -38,7 +38,7 @@ type Case = (&'static str, fn(&mut MemberAddRequest, &mut Observed));
 
 const CASES: [Case; 48] = [
     ("lint-error", |_, o| {
-        o.configs = vec![crate::member::config::tests::first_member(
+        o.configs = vec![crate::collect::next_start::tests::first_member(
             11,
             "force-new-cluster",
         )];

@@ -8,20 +8,21 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, service_file};
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{probe, systemd};
+use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::EtcdService;
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{Endpoint, Host, MemberId, MemberSpec, NodeName, RefusalId};
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::LeafIssue;
+use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
 
 use super::MARKER;
 use crate::certs::signer::{signer, trusted};
 use crate::frontend::files::{CONFIG_DIR, CONFIG_FILE};
 use crate::member::update::{MemberUpdateRequest, certificates};
-use crate::node::etcd_setup::EtcdSetup;
-use crate::node::files::{MANIFEST_DIR, kubeconfig_server};
-use crate::rolling::ensure_restart_keeps_members;
+use crate::node::etcd_setup::read_setup;
+use crate::node::files::kubeconfig_server;
 use crate::{Cluster, ObserveError, Refusal, certs, node};
 
 const KUBECONFIGS: [&str; 5] = [
@@ -151,7 +152,7 @@ pub async fn observe(
             }
             found.moves.push(moved);
         } else if has_etcd {
-            found.has_unmoved |= EtcdSetup::read(spec, member, node)?
+            found.has_unmoved |= read_setup(spec, member, node)?
                 .map_or(Ok(None), |it| member_id(spec, node, &it))?
                 .is_some();
         }
@@ -167,7 +168,7 @@ async fn find_move(
     access: &ClusterAccess,
 ) -> Result<Option<Move>, ObserveError> {
     let (node, name) = (spec.node(member), &member.name);
-    let Some(setup) = EtcdSetup::read(spec, member, &node)? else {
+    let Some(setup) = read_setup(spec, member, &node)? else {
         return Ok(None);
     };
     let has = async |address| {

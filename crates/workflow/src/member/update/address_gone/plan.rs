@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use etcdha_inventory::matching::MatchBy;
 use etcdha_manifest::another_attempt;
 use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{ApiserverUrl, Endpoint, Host, RefusalId, Sha256, hex, replace_word};
@@ -10,14 +11,12 @@ use etcdha_plan::{
     RemoveFile, ReplaceAddress, SetServer, SetService, StartService, Step, Target, UpdateMember,
     VerifyMembers, WaitApi, WaitPublished, WriteFile,
 };
+use etcdha_planner::guards::releases::require_supported;
 
 use super::MARKER;
 use super::observe::{Move, NodeFiles, Observed};
 use crate::Refusal;
-use crate::cluster::matching::MatchBy;
-use crate::cluster::release_notes::require_supported;
 use crate::member::update::{COMMAND, MemberUpdateRequest};
-use crate::node::files::rewrite;
 
 const MARKER_MODE: u32 = 0o644;
 
@@ -382,7 +381,7 @@ impl Builder<'_> {
 
     fn write(&mut self, node: &NodeFiles, file: &ServiceFile, contents: String) {
         if contents != file.text {
-            let step = Action::WriteFile(rewrite(file, contents));
+            let step = Action::WriteFile(WriteFile::replacing(file, contents));
             self.push(&node.member.name, step);
         }
     }

@@ -1,0 +1,33 @@
+//! The snapshot schedules of a host, and the runs of backup jobs.
+
+use etcdha_formats::snapshot::schedule::LastRun;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+/// An installed schedule.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Schedule {
+    /// True for a static pod, false for a timer.
+    pub is_pod: bool,
+    /// True if its job records its runs; those of earlier releases don't.
+    pub records: bool,
+    pub last_run: Option<LastRun>,
+    pub service_failed: bool,
+    pub timer_stopped: bool,
+}
+
+impl Schedule {
+    /// The timer of a schedule under systemd.
+    pub const TIMER: &str = "etcdha-snapshot.timer";
+}
+
+/// A run of a backup job.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct JobRun {
+    /// When it ended.
+    pub at: Timestamp,
+    /// Whether it succeeded.
+    pub succeeded: bool,
+}

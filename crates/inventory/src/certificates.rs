@@ -1,0 +1,66 @@
+//! The certificates of the cluster and of the operator.
+
+use std::path::PathBuf;
+
+use etcdha_model::NodeName;
+use etcdha_pki::check::Finding;
+use jiff::{SignedDuration, Timestamp};
+use serde::{Deserialize, Serialize};
+
+/// The results of the rules of `certs check`. Those rules compare keys with certificates, so they are
+/// applied while the files are read, and the files themselves are not kept.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Certificates {
+    pub violations: Vec<Finding>,
+    /// The nodes whose files could not be read.
+    pub not_checked: Vec<NodeName>,
+    /// The servers that presented no certificate to compare with their file.
+    pub not_compared: Vec<String>,
+    /// The earliest comes first. Files that a kubelet is going to replace by itself are left out.
+    pub expiries: Vec<Expiry>,
+}
+
+impl Certificates {
+    /// By how much clocks may differ before a new certificate looks invalid.
+    pub const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(5);
+}
+
+/// When the first certificate of a file expires.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Expiry {
+    pub not_after: Timestamp,
+    /// The file's node.
+    pub node: String,
+    /// Its path there.
+    pub path: String,
+}
+
+/// A kubeconfig of the operator. kubeadm tells everybody to copy `admin.conf`, and no renewal knows
+/// about that copy.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct OwnKubeconfig {
+    pub path: PathBuf,
+    /// True if the operator has named it with `--kubeconfig`.
+    pub is_named: bool,
+    pub clients: Vec<ClientCertificate>,
+}
+
+/// A client certificate that is embedded in a kubeconfig.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ClientCertificate {
+    pub not_after: Timestamp,
+    /// True if one of this cluster's CAs is known to have signed it.
+    pub is_for_cluster: bool,
+}
+
+impl OwnKubeconfig {
+    /// Returns when its last certificate has expired, if all of them have.
+    pub fn expired_at(&self, now: Timestamp) -> Option<Timestamp> {
+        let last = self.clients.iter().map(|client| client.not_after).max()?;
+        (last < now).then_some(last)
+    }
+}

@@ -1,0 +1,173 @@
+//! The facts about one node's host.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+
+use etcdha_formats::datadir::schema::MemberJson;
+use etcdha_model::systemd::ServiceFile;
+use etcdha_model::{EtcdVersion, Host, NodeName, Refusal};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::pods::MasterPods;
+use crate::{EtcdSetup, Fact, JobRun, MemberConfig, Schedule};
+
+/// What is known about the host of a node. If `access` rules the host out, nothing else is collected.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct HostFacts {
+    pub name: NodeName,
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub access: Fact<Access>,
+    /// What its files say that etcd is to run with.
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub setup: Fact<EtcdSetup>,
+    /// It is absent only if the host runs no etcd at all.
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub process: Fact<EtcdProcess>,
+    #[serde(skip)]
+    pub start_file: Fact<StartFile>,
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub data: Fact<DataDirectory>,
+    /// The member list in its member's own database.
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub stored_members: Fact<Vec<MemberJson>>,
+    /// The release of each program that its service starts or is to start, by path.
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub programs: Fact<BTreeMap<String, EtcdVersion>>,
+    /// It is only collected for a member that answers.
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub next_start: Fact<MemberConfig>,
+    /// It is only collected for a member that does not answer.
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub trouble: Fact<Trouble>,
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub pods: Fact<MasterPods>,
+    /// The apiservers to which its front end sends requests.
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub front_end: Fact<BTreeSet<SocketAddr>>,
+    /// The apiservers that a run has taken out of its front end.
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub drains: Fact<Vec<SocketAddr>>,
+    /// When the self-signed certificate that its kubelet serves expires.
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub kubelet_serving_end: Fact<Timestamp>,
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub schedules: Fact<Vec<Schedule>>,
+    #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
+    pub drill: Fact<JobRun>,
+}
+
+/// How far etcdha gets on a host.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Access {
+    /// It is the machine on which etcdha runs.
+    Local,
+    Ssh,
+    /// Its root directory is mounted here, so no program can be run there.
+    FilesOnly,
+    LoginFailed {
+        what: String,
+        fix: String,
+    },
+    /// What etcdha has reached is not proven to be this node's host.
+    Refused(Refusal),
+}
+
+/// The running process of a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct EtcdProcess {
+    pub pid: u32,
+    /// When it started, in clock ticks since the host's boot.
+    pub started: u64,
+    /// The flags or the file that have changed on the disk since then.
+    pub changed: Option<String>,
+}
+
+/// The manifest or unit of a member, for a planner that edits it.
+#[derive(Clone, Debug)]
+pub struct StartFile {
+    pub file: ServiceFile,
+    /// False for a service that etcdha may not or can't restart.
+    pub can_restart: bool,
+}
+
+/// The data directory of a member.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DataDirectory {
+    pub path: PathBuf,
+    /// The directory of the write-ahead log, which may be elsewhere.
+    pub log: PathBuf,
+    /// Without a log, etcd takes the directory for an empty one.
+    pub has_log: bool,
+    pub free_bytes: Fact<u64>,
+    /// The directories in it that hold the data of removed members.
+    pub removed: Vec<PathBuf>,
+}
+
+/// What a host shows about the reason for which its member does not answer.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Trouble {
+    /// True if systemd is not going to start its service, or the kubelet.
+    pub is_stopped: bool,
+    /// The message with which it last exited.
+    pub failure: Option<String>,
+    /// An address in its files that the host does not have.
+    pub lost_address: Option<IpAddr>,
+    pub certificate: Option<(PathBuf, CertificateFault)>,
+    /// How many seconds the host's clock is ahead of this machine's.
+    pub clock_ahead: i64,
+}
+
+/// What keeps TLS connections from working.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum CertificateFault {
+    Missing,
+    Unreadable,
+    Expired(Timestamp),
+    NotYetValid(Timestamp),
+    CaExpired(Timestamp),
+    Lacks(Host),
+}
+
+impl HostFacts {
+    /// The kubelet makes this pair of files once, for a year, and never renews it.
+    pub const KUBELET_SERVING: &str = "/var/lib/kubelet/pki/kubelet";
+
+    pub fn new(name: NodeName) -> Self {
+        Self {
+            name,
+            access: Fact::NotCollected,
+            setup: Fact::NotCollected,
+            process: Fact::NotCollected,
+            start_file: Fact::NotCollected,
+            data: Fact::NotCollected,
+            stored_members: Fact::NotCollected,
+            programs: Fact::NotCollected,
+            next_start: Fact::NotCollected,
+            trouble: Fact::NotCollected,
+            pods: Fact::NotCollected,
+            front_end: Fact::NotCollected,
+            drains: Fact::NotCollected,
+            kubelet_serving_end: Fact::NotCollected,
+            schedules: Fact::NotCollected,
+            drill: Fact::NotCollected,
+        }
+    }
+
+    /// Returns true if the host is proven to be the node's, and its files can be read.
+    pub fn is_reached(&self) -> bool {
+        self.can_run() || self.access == Fact::Known(Access::FilesOnly)
+    }
+
+    /// Returns true if programs can be run there, too.
+    pub fn can_run(&self) -> bool {
+        matches!(self.access, Fact::Known(Access::Local | Access::Ssh))
+    }
+}

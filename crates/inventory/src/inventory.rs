@@ -1,0 +1,125 @@
+//! The top level of the inventory.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use etcdha_clients::etcd::{ClusterView, V2Contents};
+use etcdha_model::systemd::ServiceFile;
+use etcdha_model::{ClusterSpec, MemberId, NodeName, Refusal};
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use crate::control_plane::ControlPlaneFacts;
+use crate::host_check::NodeCheckReport;
+use crate::{
+    ApiserverRow, Certificates, Fact, HostFacts, JobRun, KubernetesView, LeaseRow, MemberConfig,
+    OwnKubeconfig, Runs, Schedule,
+};
+
+/// What is known about a cluster at one time.
+///
+/// A field that a saved inventory lacks is read as not collected, so later releases can add facts.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Inventory {
+    /// When the collection began. Every age and expiry is judged by this time.
+    pub collected_at: Timestamp,
+    /// What the cluster file says. A command that was only given endpoints has none.
+    #[serde(skip)]
+    pub declared: Option<ClusterSpec>,
+    /// What the members answer. It is unreadable if none of them gives a member list.
+    pub etcd: Fact<ClusterView>,
+    pub etcd_details: EtcdDetails,
+    /// One entry for each node of the cluster file.
+    pub hosts: Vec<HostFacts>,
+    pub operator: OperatorFacts,
+    /// One entry for each master of the cluster file.
+    pub apiservers: Fact<Vec<ApiserverRow>>,
+    pub leases: Fact<Vec<LeaseRow>>,
+    /// It is absent if there are no credentials for an apiserver.
+    pub kubernetes: Fact<KubernetesView>,
+    /// It is absent if no node is known to have an apiserver.
+    pub control_plane: Fact<ControlPlaneFacts>,
+    pub certificates: Fact<Certificates>,
+    /// The path of the key with which etcdha would sign certificates for etcd.
+    pub signing_key: Fact<PathBuf>,
+    /// The path of the file which shows that etcd's CA is being rotated.
+    pub rotation: Fact<String>,
+    pub host_check: Fact<NodeCheckReport>,
+    pub runs: Fact<Runs>,
+}
+
+/// What the members tell only when they are asked separately.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct EtcdDetails {
+    /// The days until the certificate that a member serves expires.
+    pub certificate_days: BTreeMap<MemberId, i64>,
+    /// The minor release that the cluster has agreed on, as each healthy member tells it.
+    pub cluster_versions: BTreeMap<MemberId, Fact<(u64, u64)>>,
+    /// It is absent if no member shows a key, which does not prove that there is none.
+    pub v2_contents: Fact<V2Contents>,
+}
+
+/// The facts about the machine on which etcdha runs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct OperatorFacts {
+    /// Its host name.
+    pub name: String,
+    pub kubeconfigs: Vec<OwnKubeconfig>,
+    pub schedules: Fact<Vec<Schedule>>,
+    /// The file in which drills were looked for, here and on the hosts.
+    pub drill_metrics: PathBuf,
+    pub drill: Fact<JobRun>,
+    #[serde(skip)]
+    pub cluster_file: Fact<ClusterFile>,
+}
+
+/// The cluster file, for a command that edits it.
+#[derive(Clone, Debug)]
+pub struct ClusterFile {
+    pub file: ServiceFile,
+    /// The refusal to edit it, if this user can't.
+    pub may_edit: Result<(), Refusal>,
+}
+
+impl Inventory {
+    /// Returns an inventory in which nothing has been collected yet.
+    pub fn new(declared: Option<ClusterSpec>, collected_at: Timestamp) -> Self {
+        let nodes = declared.iter().flat_map(|spec| &spec.members);
+        let hosts = nodes.map(|node| HostFacts::new(node.name.clone()));
+        Self {
+            hosts: hosts.collect(),
+            collected_at,
+            declared,
+            ..Self::default()
+        }
+    }
+
+    pub fn host(&self, name: &NodeName) -> Option<&HostFacts> {
+        self.hosts.iter().find(|host| host.name == *name)
+    }
+
+    pub fn host_mut(&mut self, name: &NodeName) -> Option<&mut HostFacts> {
+        self.hosts.iter_mut().find(|host| host.name == *name)
+    }
+
+    /// Returns the apiservers that were asked.
+    pub fn apiserver_rows(&self) -> &[ApiserverRow] {
+        self.apiservers.known().map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns what the running members will do at their next start.
+    pub fn member_configs(&self) -> Vec<MemberConfig> {
+        let configs = self.hosts.iter().filter_map(|host| host.next_start.known());
+        configs.cloned().collect()
+    }
+
+    /// Returns true if a run is known to be under way or interrupted. Such a run stops members and
+    /// drains apiservers on purpose.
+    pub fn has_unfinished_run(&self) -> bool {
+        let runs = self.runs.known();
+        runs.is_some_and(|runs| runs.unfinished.is_some())
+    }
+}

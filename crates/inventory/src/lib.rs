@@ -1,0 +1,55 @@
+//! One picture of a cluster, as plain values: its members, hosts, certificates and control plane.
+//!
+//! The collector in the crate `workflow` fills the parts that a command asks for. Findings and plans
+//! are functions of the result, so all commands judge the same facts in the same way.
+//!
+//! Invariant: a saved inventory holds no secret. The texts that planners edit are never saved.
+
+mod apiserver;
+mod backups;
+mod certificates;
+pub mod control_plane;
+mod etcd_setup;
+mod fact;
+mod host;
+pub mod host_check;
+mod inventory;
+mod kubernetes_view;
+pub mod matching;
+mod member_config;
+mod part;
+pub mod pods;
+mod runs;
+mod saved;
+
+pub use apiserver::{ApiserverPod, ApiserverRow, EtcdServers, HeldLease, LeaseRow};
+pub use backups::{JobRun, Schedule};
+pub use certificates::{Certificates, ClientCertificate, Expiry, OwnKubeconfig};
+pub use etcd_setup::{EtcdSetup, MANIFEST_DIR};
+pub use fact::{Fact, Unknown};
+pub use host::{
+    Access, CertificateFault, DataDirectory, EtcdProcess, HostFacts, StartFile, Trouble,
+};
+pub use inventory::{ClusterFile, EtcdDetails, Inventory, OperatorFacts};
+pub use kubernetes_view::KubernetesView;
+pub use member_config::{ConfigError, MemberConfig};
+pub use part::Part;
+pub use runs::{PendingRemovals, Runs, UnfinishedRun};
+pub use saved::SavedInventoryError;
+
+/// The values in which etcd's answers are recorded. The client that makes them is left out, so that
+/// a crate which depends only on this one can't send a request.
+pub mod etcd {
+    pub use etcdha_clients::etcd::{
+        Alarm, ClusterView, MemberInfo, MemberStatus, MemberView, MembershipChange, NOSPACE,
+        OtherCluster, Quorum, QuorumRisk, QuorumStatus, Rejection, V2Contents,
+    };
+}
+
+/// The values in which the answers of Kubernetes are recorded.
+pub mod kubernetes {
+    pub use etcdha_clients::apiserver::{
+        ClusterDns, ComponentHealth, DnsDeployment, ListedNode, NodeState, Pod, ProbeResult,
+        ProcessIdentity, ProxySync,
+    };
+}

@@ -1,0 +1,42 @@
+//! The parts of the inventory that a command can ask for.
+
+/// A group of facts that are collected together. Each costs requests, so a command names those that
+/// it needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// The member list, and what each member answers.
+    Etcd,
+    /// When the certificates that the members serve expire.
+    ServedCertificates,
+    V2Keys,
+    /// The settings in each member's files, and its process.
+    Setups,
+    /// The text of each member's manifest or unit.
+    StartFiles,
+    DataDirectories,
+    /// The cluster's version, the members in each database, and the releases of the programs.
+    Releases,
+    /// What each running member would do at its next start.
+    NextStarts,
+    /// What the hosts show about members and pods that do not work.
+    Diagnoses,
+    Apiservers,
+    Leases,
+    /// The members' Nodes, and kubeadm's ConfigMap.
+    Kubernetes,
+    /// How each node reaches the apiservers, and whether what would take over works.
+    ControlPlane,
+    /// The front ends and their drains, if there is more than one apiserver.
+    FrontEnds,
+    /// The drains, whatever the number of apiservers, and the kubelets' own certificates.
+    Leftovers,
+    Certificates,
+    OwnKubeconfigs,
+    HostCheck,
+    Schedules,
+    Drills,
+    /// The receipts of earlier runs.
+    Runs,
+    /// Whether etcd's CA is being rotated.
+    Rotation,
+}

@@ -1,0 +1,51 @@
+//! What a master's host shows about the pods of the control plane.
+
+use std::path::PathBuf;
+
+pub use etcdha_host::node::pod_log::Reason;
+use etcdha_manifest::kubeadm::component::Component;
+use etcdha_model::NodeName;
+use serde::{Deserialize, Serialize};
+
+/// What a master's host shows about its control plane.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct MasterPods {
+    pub name: NodeName,
+    /// The pods that this host should run. A host that has yet to become a master has none.
+    pub pods: Vec<PodFacts>,
+    /// True if systemd is not going to start the kubelet.
+    pub is_kubelet_stopped: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PodFacts {
+    pub component: Component,
+    pub manifest: Manifest,
+    pub process: Process,
+    /// What the pod has logged. It is only read if the pod does not work.
+    pub logged: Option<Reason>,
+    /// What the kubelet has logged about a pod that does not run.
+    pub kubelet_logged: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Manifest {
+    Valid(PathBuf),
+    Missing,
+    /// The file has the pod's name, and can't be parsed for this reason.
+    Invalid(PathBuf, String),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Process {
+    Runs,
+    /// It runs, but not as a pod, so it needs no manifest.
+    RunsAsService,
+    Absent,
+    /// The host is only mounted.
+    Unknown,
+}

@@ -1,0 +1,49 @@
+//! What the receipts say about earlier runs of etcdha.
+
+use etcdha_model::{ClusterId, MemberId, NodeName};
+use etcdha_plan::MemberRecord;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Runs {
+    pub unfinished: Option<UnfinishedRun>,
+    pub removals: PendingRemovals,
+}
+
+/// A run that was interrupted, has failed half way, or is still under way.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct UnfinishedRun {
+    /// A sentence that names the command and says how far it got.
+    pub description: String,
+    /// True if it still holds a lock.
+    pub is_running: bool,
+}
+
+impl UnfinishedRun {
+    /// What the operator can do about it.
+    pub const ADVICE: [&str; 3] = [
+        "finish it: etcdha resume",
+        "or undo it as far as possible: etcdha undo",
+        "or leave things as they are: etcdha abandon",
+    ];
+}
+
+/// Removals that were started and not finished.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PendingRemovals {
+    /// Members that an unfinished run is about to remove.
+    pub leaving: Vec<MemberId>,
+    /// Hosts that may still have the files of a removed or left-out member.
+    pub uncleaned: Vec<NodeName>,
+    /// Such hosts that are no longer in the cluster file, as a receipt knows them.
+    pub undeclared: Vec<MemberRecord>,
+    /// The host whose member the latest run has promoted as a replacement.
+    pub replaced: Option<NodeName>,
+    /// Nodes that `member replace --with` has replaced with another one.
+    pub superseded: Vec<NodeName>,
+    /// The cluster that the latest restore created.
+    pub restored: Option<ClusterId>,
+}

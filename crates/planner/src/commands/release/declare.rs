@@ -1,0 +1,173 @@
+//! Puts the new release into kubeadm's configuration and the cluster file.
+
+use std::path::Path;
+
+use etcdha_manifest::etcd_release::{image_of, settings_of, translated};
+use etcdha_manifest::kubeadm::ClusterConfiguration;
+use etcdha_manifest::member_lists::{with_binary, with_extra_args, with_scalar};
+use etcdha_model::{ClusterSpec, EtcdSpec, EtcdVersion, Refusal, RefusalId, without_secret};
+use etcdha_plan::{Action, Target, UpdateKubeadmConfig, WriteFile};
+
+use super::facts::Facts;
+use crate::ReleaseRequest;
+use crate::rolling::{Rolling, RollingCluster};
+
+/// The new image of the first static pod, or the new program of the first service.
+fn source<'f>(cluster: &RollingCluster, facts: &'f Facts, of_pod: bool) -> Option<&'f str> {
+    let mut members = cluster.members.iter();
+    let first = members.find(|it| {
+        it.host()
+            .is_ok_and(|host| host.setup.service.is_none() == of_pod)
+    })?;
+    facts.sources.get(&first.spec.name).map(String::as_str)
+}
+
+pub(super) fn kubeadm(
+    rolling: &mut Rolling<'_>,
+    request: &ReleaseRequest,
+    cluster: &RollingCluster,
+    facts: &Facts,
+) -> Result<(), Refusal> {
+    let Some((config, image)) = facts.kubeadm.as_ref().zip(source(cluster, facts, true)) else {
+        return Ok(());
+    };
+    let refuse = |why: String| {
+        let what = format!("kubeadm's next join or upgrade would fail with {image}: {why}");
+        Refusal::new(
+            RefusalId::KubeadmConfigByHand,
+            what,
+            "choose another release or image, or correct the ConfigMap kubeadm-config",
+        )
+    };
+    let (mut live, _) = ClusterConfiguration::parse(&config.before).map_err(refuse)?;
+    if live.is_external() {
+        return Ok(());
+    }
+    let after = live
+        .with_etcd(image, &request.to, request.is_downgrade)
+        .map_err(refuse)?;
+    if live.changes.is_empty() {
+        return Ok(());
+    }
+    if cluster.is_full {
+        rolling.note(
+            "kubeadm-config can't be written while NOSPACE is raised. Run this again afterwards.",
+        );
+        return Ok(());
+    }
+    for change in &live.changes {
+        rolling.plan.add_detail(without_secret(change));
+    }
+    live.skipped
+        .iter()
+        .for_each(|it| rolling.note(without_secret(it)));
+    let step = UpdateKubeadmConfig {
+        after,
+        what: Some("set etcd's release".to_owned()),
+        ..config.clone()
+    };
+    rolling.push(Target::Cluster, Action::UpdateKubeadmConfig(step));
+    Ok(())
+}
+
+pub(super) fn cluster_file(
+    rolling: &mut Rolling<'_>,
+    request: &ReleaseRequest,
+    cluster: &RollingCluster,
+    facts: &Facts,
+) -> Result<(), Refusal> {
+    let (file, to) = (&facts.cluster_file, &request.to);
+    let text = edited(
+        &file.text,
+        to,
+        source(cluster, facts, true),
+        source(cluster, facts, false),
+    );
+    let text = text.ok_or_else(|| {
+        let what = format!("{} can't be edited for etcd {to}", file.path.display());
+        Refusal::new(
+            RefusalId::UpdateByHand,
+            what,
+            "save it as UTF-8, without aliases under etcd:, and without extraArgs that this \
+             release lacks",
+        )
+    })?;
+    if text != file.text {
+        facts.may_edit.clone()?;
+        rolling.push(
+            Target::Operator,
+            Action::WriteFile(WriteFile::replacing(file, text)),
+        );
+    }
+    Ok(())
+}
+
+/// The result is parsed again, and must differ in nothing else.
+fn edited(
+    text: &str,
+    to: &EtcdVersion,
+    image: Option<&str>,
+    binary: Option<&str>,
+) -> Option<String> {
+    let parse = |text: &str| Some(ClusterSpec::parse(text).ok()?.spec);
+    let (mut wanted, mut text) = (parse(text)?, text.to_owned());
+    let etcd = &mut wanted.etcd;
+    let arguments = translated(&settings_of(&etcd.extra_args), to).ok()?;
+    if arguments != settings_of(&etcd.extra_args) {
+        text = with_extra_args(&text, &arguments)?;
+    }
+    if let Some(binary) = binary.filter(|it| Path::new(it) != etcd.service.binary) {
+        (text, etcd.service.binary) = (with_binary(&text, binary)?, binary.into());
+    }
+    if etcd.version != *to {
+        (text, etcd.version) = (
+            with_scalar(&text, Some("etcd"), "version", Some(&to.to_string()))?,
+            to.clone(),
+        );
+    }
+    let image = image
+        .map(str::to_owned)
+        .or_else(|| image_of(&etcd.image, to));
+    etcd.image = image.unwrap_or_else(|| EtcdSpec::default_image(to));
+    if parse(&text).is_none_or(|it| it.etcd.image != etcd.image) {
+        text = with_scalar(&text, Some("etcd"), "image", Some(&etcd.image))?;
+    }
+    let found = parse(&text).filter(|it| settings_of(&it.etcd.extra_args) == arguments)?;
+    etcd.extra_args.clone_from(&found.etcd.extra_args);
+    (found == wanted).then_some(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_file_is_edited_in_any_style_and_keeps_its_comments() {
+        let flag = "name: experimental-initial-corrupt-check";
+        for etcd in [
+            "\n  version: 3.5.16".to_owned(),
+            "\n  image: r/etcd:v3.5.16\n  service:\n    user: root".to_owned(),
+            format!(
+                "\n  version: 3.5.16\n  service:\n    binary: /bin/etcd\n  extraArgs:\n  - {flag}\n    value: 'true'"
+            ),
+            format!(
+                " {{version: 3.5.16, service: {{user: root}}, extraArgs: [{{{flag}, value: \
+                 'true'}}]}}"
+            ),
+        ] {
+            let text = format!(
+                "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: a\netcd:{etcd}\n# \
+                 kept\nmembers: [{{name: m1, address: 10.0.0.1}}]\n"
+            );
+            for text in [text.replace('\n', "\r\n"), text] {
+                let edit = |text| edited(text, &EtcdVersion::new(3, 6, 5), None, Some("/opt/etcd"));
+                let new = edit(&text).expect(&text);
+                assert!(
+                    new.contains("# kept") && !new.contains("3.5") && !new.contains("experimental"),
+                    "{new}"
+                );
+                assert_eq!(edit(&new).as_ref(), Some(&new));
+            }
+        }
+    }
+}

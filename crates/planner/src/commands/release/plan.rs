@@ -1,0 +1,162 @@
+//! The order of steps of a change of release.
+
+use etcdha_manifest::etcd_release::{changes, translated};
+use etcdha_model::{ClusterSpec, EtcdVersion, Refusal, RefusalId};
+use etcdha_plan::{
+    Action, EnableDowngrade, ForceRaftSnapshot, Plan, PullImage, Step, Target, WaitClusterVersion,
+};
+
+use super::facts::Facts;
+use super::{declare, preflight};
+use crate::ReleaseRequest;
+use crate::commands::restart::describe;
+use crate::rolling::{Member, MemberEdit, RollingCluster};
+
+/// The highest default of `--snapshot-count`, that of 3.4 and 3.5.
+const DEFAULT_SNAPSHOT_COUNT: u64 = 100_000;
+
+pub(super) fn plan(
+    request: &ReleaseRequest,
+    cluster: &RollingCluster,
+    facts: &Facts,
+) -> Result<Plan, Refusal> {
+    let to = &request.to;
+    let options = &cluster.options;
+    let mut rolling = cluster.rolling()?;
+    let mut due = cluster.in_turn();
+    due.retain(|it| it.listed.release().as_ref() != Some(to));
+    for member in &due {
+        if member.host()?.setup.service.is_none() {
+            let pull = PullImage {
+                image: facts.sources[&member.spec.name].clone(),
+            };
+            rolling
+                .plan
+                .add_detail(format!("The new image is {}", pull.image));
+            rolling
+                .plan
+                .steps
+                .push(Step::new(&member.spec.name, Action::PullImage(pull)).independent());
+        }
+    }
+    let wait = || {
+        Action::WaitClusterVersion(WaitClusterVersion {
+            release: to.clone(),
+            deadline_seconds: options.wait_seconds,
+        })
+    };
+    let is_minor_upgrade = to.minor() > facts.cluster_version;
+    // A downgrade after a failed start needs neither a raft snapshot nor another cluster version.
+    if let Some(down) = due
+        .iter()
+        .find(|it| !it.listed.is_healthy() && to.minor() != facts.cluster_version)
+    {
+        return Err(down.unhealthy(options));
+    }
+    if is_minor_upgrade && to.at_least(3, 6, 0) && !due.is_empty() {
+        preflight::check_stored(&facts.stored, &cluster.view)?;
+        rolling
+            .plan
+            .checked
+            .push("the member list in each database".to_owned());
+        rolling.push(Target::Cluster, raft_snapshot(&cluster.spec, &due)?);
+    }
+    if to.minor() < facts.cluster_version {
+        ensure_can_downgrade(to)?;
+        rolling.push(
+            Target::Cluster,
+            Action::EnableDowngrade(EnableDowngrade {
+                release: to.clone(),
+            }),
+        );
+    }
+    if request.is_downgrade && due.first().is_some_and(|it| it.listed.is_healthy()) {
+        rolling.push(Target::Cluster, wait());
+    }
+    for member in &due {
+        let edit = edit(member, to, &facts.sources[&member.spec.name])?;
+        describe(&edit.flags).for_each(|flag| rolling.plan.add_detail(flag));
+        rolling.restart(member.restart(options, &edit)?)?;
+    }
+    if is_minor_upgrade {
+        rolling.push(Target::Cluster, wait());
+        rolling
+            .plan
+            .notes
+            .extend(due.last().and_then(|last| point_of_no_return(last, to)));
+    }
+    declare::kubeadm(&mut rolling, request, cluster, facts)?;
+    declare::cluster_file(&mut rolling, request, cluster, facts)?;
+    let command = request.command();
+    let mut plan = rolling.finish(command, &format!("{command} the etcd"));
+    plan.headline += &format!(" to {to}");
+    Ok(plan)
+}
+
+fn edit(member: &Member, to: &EtcdVersion, source: &str) -> Result<MemberEdit, Refusal> {
+    let settings = &member.host()?.setup.settings;
+    let new = translated(settings, to).map_err(|why| {
+        let fix = "switch it off in etcd.extraArgs, or remove it from the members' files; then: \
+             etcdha member restart --settings";
+        Refusal::new(
+            RefusalId::FlagUnsupported,
+            format!("{}: {why}", member.spec.name),
+            fix,
+        )
+    })?;
+    Ok(MemberEdit {
+        flags: changes(settings, &new),
+        release: Some((to.clone(), source.to_owned())),
+    })
+}
+
+fn raft_snapshot(spec: &ClusterSpec, due: &[&Member]) -> Result<Action, Refusal> {
+    let mut step = ForceRaftSnapshot {
+        members: Vec::new(),
+        snapshot_count: 0,
+    };
+    for member in due {
+        let setup = &member.host()?.setup;
+        let count = setup
+            .settings
+            .get("snapshot-count")
+            .and_then(|it| it.parse().ok());
+        step.snapshot_count = step
+            .snapshot_count
+            .max(count.filter(|it| *it > 0).unwrap_or(DEFAULT_SNAPSHOT_COUNT));
+        step.members
+            .push((member.spec.name.clone(), setup.snap_dir(spec)));
+    }
+    Ok(Action::ForceRaftSnapshot(step))
+}
+
+fn ensure_can_downgrade(to: &EtcdVersion) -> Result<(), Refusal> {
+    if to.at_least(3, 5, 0) {
+        return Ok(());
+    }
+    let what = "the cluster's version is 3.5, which etcd has no call to lower";
+    Err(Refusal::new(
+        RefusalId::VersionMismatch,
+        what,
+        "stay on 3.5, or set up 3.4 and restore the snapshot from before the upgrade",
+    ))
+}
+
+fn point_of_no_return(last: &Member, to: &EtcdVersion) -> Option<String> {
+    let (name, old) = (&last.spec.name, last.listed.release()?);
+    let later = if to.at_least(3, 6, 0) {
+        "etcd has to convert its data back for that"
+    } else {
+        "only a restore leads back"
+    };
+    let is_early = to.minor() == (3, 7) && !old.at_least(3, 6, 11);
+    let advice = if is_early {
+        " etcd recommends 3.6.11 or later before 3.7."
+    } else {
+        ""
+    };
+    Some(format!(
+        "The restart of {name} is the point of no return. Until then, `etcdha downgrade --to \
+         {old}` only restarts members; afterwards {later}.{advice}"
+    ))
+}

@@ -1,0 +1,156 @@
+//! Tests of single guards and choices of the commands in which members take turns. The simulator's
+//! tests cover whole runs.
+
+use etcdha_examples::{POD, add_apiservers, inventory, name, setup_of, spec_of, view, with_nodes};
+use etcdha_inventory::kubernetes::NodeState;
+use etcdha_inventory::{Fact, Inventory};
+use etcdha_model::{ExtraArg, NodeName, Refusal, RefusalId};
+use etcdha_plan::{Action, Plan};
+
+use crate::{Options, Request};
+
+/// Bit N of `down` stands for the member N + 1.
+fn cluster(voters: u64, down: u64) -> Inventory {
+    let members = (0..voters).map(|index| (index + 1, (down >> index) & 1 == 0));
+    inventory(&spec_of(voters), view(&members.collect::<Vec<_>>()), POD)
+}
+
+fn plan(request: &Request, inventory: &Inventory) -> Result<Plan, Refusal> {
+    super::plan(request, &Options::default(), inventory)
+}
+
+fn restart(inventory: &Inventory, names: &[NodeName]) -> Result<Plan, Refusal> {
+    plan(
+        &Request::Restart {
+            names: names.to_vec(),
+        },
+        inventory,
+    )
+}
+
+#[test]
+fn at_most_one_member_is_down_and_the_data_is_compared_after_each() {
+    for voters in 1..=5 {
+        for mut down in 0..1 << voters {
+            let plan = restart(&cluster(voters, down), &[]);
+            assert_eq!(
+                plan.is_ok(),
+                voters > 2 && down.count_ones() < 2,
+                "{voters} {down:b}"
+            );
+            for step in plan.iter().flat_map(|plan| &plan.steps) {
+                match &step.action {
+                    Action::RestartMember(restart) => down |= 1 << (restart.id.0 - 1),
+                    Action::VerifyMembers(_) => down = 0,
+                    _ => {}
+                }
+                assert!(down.count_ones() < 2, "{plan:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn no_member_restarts_with_force_new_cluster() {
+    for (more_lines, is_refused) in [
+        ("    - --force-new-cluster\n", true),
+        ("    - --force-new-cluster=1\n", true),
+        (
+            "    env: [{name: ETCD_FORCE_NEW_CLUSTER, value: 'True'}]\n",
+            true,
+        ),
+        ("    - --force-new-cluster=false\n", false),
+    ] {
+        let mut inventory = cluster(3, 0);
+        inventory.hosts[2].setup = Fact::Known(setup_of(&format!("{POD}{more_lines}")));
+        let refusal = restart(&inventory, &[]).err();
+        assert_eq!(refusal.is_some(), is_refused, "{more_lines}");
+        if let Some(refusal) = refusal {
+            assert_eq!(refusal.id, RefusalId::LintError);
+            assert!(refusal.fix.starts_with("on m3: "), "{refusal:?}");
+        }
+        assert!(restart(&inventory, &[name(2)]).is_ok());
+    }
+}
+
+#[test]
+fn force_new_cluster_is_not_taken_from_the_cluster_file() {
+    let mut inventory = cluster(3, 0);
+    inventory
+        .declared
+        .as_mut()
+        .unwrap()
+        .etcd
+        .extra_args
+        .push(ExtraArg {
+            name: "force-new-cluster".into(),
+            value: "true".into(),
+        });
+    let refusal = plan(&Request::ApplySettings { names: Vec::new() }, &inventory).unwrap_err();
+    assert!(refusal.fix.contains("etcd.extraArgs"), "{refusal:?}");
+}
+
+#[test]
+fn a_cordoned_node_is_not_counted_on() {
+    let mut inventory = cluster(3, 0);
+    inventory.kubernetes = with_nodes(vec![(name(2), NodeState::Cordoned)]);
+    assert_eq!(
+        restart(&inventory, &[]).unwrap_err().id,
+        RefusalId::NodeAboutToFail
+    );
+    assert!(restart(&inventory, &[name(2)]).is_ok());
+}
+
+#[test]
+fn a_member_is_defragmented_where_it_pays_and_is_safe() {
+    for (size, in_use, release, expected) in [
+        (100, 70, "3.5.16", Ok(true)),
+        (100, 80, "3.5.16", Ok(false)),
+        (10, 1, "3.5.16", Ok(false)),
+        (100, 70, "3.5.5", Err(RefusalId::DefragUnsafe)),
+        (2000, 1000, "3.5.16", Err(RefusalId::DiskSpace)),
+    ] {
+        let mut inventory = cluster(3, 0);
+        let status = inventory.etcd.known_mut().unwrap().members[1]
+            .status
+            .as_mut()
+            .unwrap();
+        status.db_size = size << 20;
+        status.db_in_use = in_use << 20;
+        status.version = release.to_owned();
+        let request = Request::Defragment {
+            names: vec![name(2)],
+            always: false,
+        };
+        let has_steps = plan(&request, &inventory).map(|plan| !plan.is_empty());
+        assert_eq!(has_steps.map_err(|refusal| refusal.id), expected);
+    }
+}
+
+#[test]
+fn what_could_not_be_read_is_not_taken_for_absent() {
+    fn lost<T>() -> Fact<T> {
+        Fact::Unreadable("the connection was lost".to_owned())
+    }
+    let changes: [fn(&mut Inventory); 6] = [
+        |inventory| inventory.hosts[0].setup = lost(),
+        |inventory| inventory.hosts[0].start_file = lost(),
+        |inventory| inventory.hosts[1].data = lost(),
+        |inventory| inventory.hosts[3].drains = lost(),
+        |inventory| inventory.hosts[3].front_end = lost(),
+        |inventory| inventory.apiservers.known_mut().unwrap()[0].pod = lost(),
+    ];
+    for (number, change) in changes.into_iter().enumerate() {
+        // m2 is down, so its data decides whether it may be started.
+        let mut inventory = cluster(3, 0b10);
+        add_apiservers(&mut inventory, 3);
+        assert!(restart(&inventory, &[]).is_ok());
+        change(&mut inventory);
+        let refusal = restart(&inventory, &[]).unwrap_err();
+        assert_eq!(refusal.id, RefusalId::FactUnknown, "{number}");
+        assert!(
+            refusal.what.ends_with("the connection was lost"),
+            "{refusal:?}"
+        );
+    }
+}

@@ -1,0 +1,282 @@
+//! Names the one cause that has to be corrected first.
+
+use std::path::PathBuf;
+
+use etcdha_inventory::{CertificateFault, Fact, Inventory, Trouble};
+use etcdha_model::{MemberSpec, Topology, bytes, shell_word};
+
+/// etcd allocates its log in segments of this size.
+const SEGMENT_BYTES: u64 = 64_000_000;
+
+/// With less skew, a certificate that has expired here has expired there, too.
+const MAX_SKEW_SECONDS: i64 = 300;
+
+/// Parts of the messages with which etcd rejects its own data.
+const DAMAGE: [&str; 9] = [
+    "walpb:",
+    "wal:",
+    "snap:",
+    "invalid database",
+    "checksum error",
+    "freepages",
+    "database snapshot file",
+    "out of range",
+    "already been bootstrapped",
+];
+
+/// The cause for a member that runs and does not answer, if its host shows nothing wrong.
+pub(super) const RUNS_IN_SILENCE: &str =
+    "etcd runs, so it waits for the other members or is cut off";
+
+/// What helps.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Remedy {
+    Run(String),
+    /// The member needs new data.
+    Rebuild,
+    Unknown,
+}
+
+/// What the diagnosis of one member depends on.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Facts {
+    /// True if it has a manifest or a unit.
+    pub(super) is_set_up: bool,
+    pub(super) has_data: bool,
+    data_dir: PathBuf,
+    free_bytes: Option<u64>,
+    /// Whether it has a process, if that can be seen.
+    runs: Option<bool>,
+    /// Its service, if it is not a static pod.
+    unit: Option<String>,
+    /// True if kubeadm has written its manifest, and can do so again.
+    is_kubeadms: bool,
+    /// True if the key with which etcdha would sign is known to be gone.
+    lacks_signing_key: bool,
+    trouble: Trouble,
+}
+
+impl Facts {
+    /// Returns `None` unless the member's host has shown all that a diagnosis needs.
+    pub(super) fn of(inventory: &Inventory, member: &MemberSpec) -> Option<Self> {
+        let spec = inventory.declared.as_ref()?;
+        let host = inventory.host(&member.name)?;
+        let setup = host.setup.get().ok()?;
+        let data = host.data.known()?;
+        // Below a mounted root, the processes may be another host's.
+        let runs = match &host.process {
+            Fact::Known(_) if host.can_run() => Some(true),
+            Fact::Absent if host.can_run() => Some(false),
+            _ => None,
+        };
+        Some(Self {
+            is_set_up: setup.is_some(),
+            has_data: data.has_log,
+            data_dir: data.path.clone(),
+            free_bytes: data.free_bytes.known().copied(),
+            runs,
+            unit: setup.and_then(|setup| setup.unit.clone()),
+            is_kubeadms: spec.topology_of(member) == Topology::Stacked,
+            lacks_signing_key: inventory.signing_key.is_absent(),
+            trouble: host.trouble.known()?.clone(),
+        })
+    }
+}
+
+pub(super) fn evaluate(member: &MemberSpec, facts: &Facts) -> Option<(String, Remedy)> {
+    let name = &member.name;
+    let data_dir = facts.data_dir.display();
+    let is_down = facts.runs == Some(false);
+    let start = facts
+        .unit
+        .as_deref()
+        .or(facts.trouble.is_stopped.then_some("kubelet"));
+    let start =
+        start.map(|unit| format!("on {name}: systemctl start --no-block {}", shell_word(unit)));
+    let then_start = |fix: String| match start
+        .as_ref()
+        .filter(|_| is_down && facts.trouble.is_stopped)
+    {
+        Some(start) => Remedy::Run(format!("{fix}, then {start}")),
+        None => Remedy::Run(fix),
+    };
+    if let Some(free_bytes @ ..SEGMENT_BYTES) = facts.free_bytes
+        && facts.runs != Some(true)
+    {
+        let cause = format!(
+            "the disk of {data_dir} is full ({} free)",
+            bytes(free_bytes)
+        );
+        return Some((cause, then_start(format!("free up space on {name}"))));
+    }
+    if !facts.has_data {
+        return Some((
+            format!("{data_dir} holds no member's data"),
+            Remedy::Rebuild,
+        ));
+    }
+    if !facts.is_set_up {
+        return Some((
+            "it has data, but no manifest or unit starts etcd".to_owned(),
+            Remedy::Run(put_back_start_file(member, facts)),
+        ));
+    }
+    if let Some(address) = facts.trouble.lost_address {
+        let flag = if address == member.address {
+            " --address NEW_ADDRESS"
+        } else {
+            ""
+        };
+        let cause = format!("the host no longer has {address}");
+        return Some((
+            cause,
+            Remedy::Run(format!("etcdha member update {name}{flag}")),
+        ));
+    }
+    if let Some((cause, fix)) = certificate(member, facts) {
+        return Some((cause, fix.map_or(Remedy::Unknown, then_start)));
+    }
+    match (&facts.trouble.failure, facts.runs) {
+        (_, Some(true)) => Some((RUNS_IN_SILENCE.to_owned(), Remedy::Unknown)),
+        (Some(failure), _) => {
+            let remedy = if DAMAGE.iter().any(|it| failure.contains(it)) {
+                Remedy::Rebuild
+            } else {
+                then_start(format!("correct that on {name}"))
+            };
+            Some((format!("etcd has exited with: {failure}"), remedy))
+        }
+        (None, _) if facts.trouble.is_stopped => {
+            let cause = format!(
+                "{} is stopped",
+                facts.unit.as_deref().unwrap_or("the kubelet")
+            );
+            Some((cause, Remedy::Run(start?)))
+        }
+        (None, _) => is_down.then(|| {
+            (
+                "etcd does not run, and has logged no reason".to_owned(),
+                Remedy::Unknown,
+            )
+        }),
+    }
+}
+
+fn put_back_start_file(member: &MemberSpec, facts: &Facts) -> String {
+    let name = &member.name;
+    if facts.is_kubeadms {
+        format!(
+            "on {name}, put /etc/kubernetes/manifests/etcd.yaml back, or write it again with the \
+             configuration that the cluster was created with: kubeadm init phase etcd local \
+             --config FILE"
+        )
+    } else {
+        format!("on {name}, put the manifest or unit of etcd back, and start it")
+    }
+}
+
+fn certificate(member: &MemberSpec, facts: &Facts) -> Option<(String, Option<String>)> {
+    let (path, fault) = facts.trouble.certificate.as_ref()?;
+    let (name, path) = (&member.name, path.display());
+    let renew = Some(format!("etcdha certs renew {name}"));
+    Some(match fault {
+        // A new CA would lock out the other members and every client.
+        CertificateFault::Missing if facts.lacks_signing_key => (
+            format!("{path} does not exist"),
+            Some(format!(
+                "on {name}, put the certificates back from a backup"
+            )),
+        ),
+        CertificateFault::Missing => (
+            format!("{path} does not exist"),
+            Some(format!("etcdha certs gen {name} --hosts --replace")),
+        ),
+        CertificateFault::Unreadable => (format!("{path} holds no certificate"), renew),
+        CertificateFault::Lacks(host) => (format!("{path} is not valid for {host}"), renew),
+        _ if facts.trouble.clock_ahead.saturating_abs() > MAX_SKEW_SECONDS => (
+            format!(
+                "{path} is not valid now, and the clocks differ by {} s",
+                facts.trouble.clock_ahead.saturating_abs()
+            ),
+            Some(format!("correct the clock of this machine or of {name}")),
+        ),
+        CertificateFault::Expired(at) => (format!("{path} expired at {at}"), renew),
+        CertificateFault::NotYetValid(at) => (format!("{path} is not valid before {at}"), renew),
+        CertificateFault::CaExpired(at) => (format!("the CA {path} expired at {at}"), None),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+
+    use super::*;
+    use etcdha_examples::spec_of;
+
+    fn remedy(change: impl FnOnce(&mut Facts)) -> Remedy {
+        let mut facts = Facts {
+            is_set_up: true,
+            has_data: true,
+            free_bytes: Some(u64::MAX),
+            runs: Some(false),
+            ..Facts::default()
+        };
+        change(&mut facts);
+        evaluate(&spec_of(3).members[0], &facts).unwrap().1
+    }
+
+    #[test]
+    fn data_is_given_up_only_if_nothing_else_explains_the_failure() {
+        let damage = || Some("walpb: crc mismatch".to_owned());
+        assert_eq!(remedy(|it| it.trouble.failure = damage()), Remedy::Rebuild);
+        assert_eq!(
+            remedy(|it| (it.trouble.failure, it.runs) = (damage(), Some(true))),
+            Remedy::Unknown
+        );
+        assert_eq!(
+            remedy(|it| (it.trouble.failure, it.free_bytes) = (damage(), Some(0))),
+            Remedy::Run("free up space on m1".into())
+        );
+        assert_eq!(
+            remedy(|it| it.trouble.failure = Some("bind: address already in use".into())),
+            Remedy::Run("correct that on m1".into())
+        );
+    }
+
+    #[test]
+    fn certificates_are_issued_again_only_if_the_key_of_their_ca_is_left() {
+        let with = |lacks_signing_key| {
+            remedy(|facts| {
+                facts.trouble.certificate = Some(("/a.crt".into(), CertificateFault::Missing));
+                facts.lacks_signing_key = lacks_signing_key;
+            })
+        };
+        assert_eq!(
+            with(false),
+            Remedy::Run("etcdha certs gen m1 --hosts --replace".into())
+        );
+        assert_eq!(
+            with(true),
+            Remedy::Run("on m1, put the certificates back from a backup".into())
+        );
+    }
+
+    #[test]
+    fn a_wrong_clock_or_an_expired_ca_is_no_reason_to_renew() {
+        let with = |fault: fn(Timestamp) -> CertificateFault, ahead| {
+            remedy(|it| {
+                it.trouble.certificate = Some(("/a.crt".into(), fault(Timestamp::UNIX_EPOCH)));
+                it.trouble.clock_ahead = ahead;
+            })
+        };
+        assert_eq!(
+            with(CertificateFault::Expired, 2),
+            Remedy::Run("etcdha certs renew m1".into())
+        );
+        assert_eq!(
+            with(CertificateFault::Expired, -86_400),
+            Remedy::Run("correct the clock of this machine or of m1".into())
+        );
+        assert_eq!(with(CertificateFault::CaExpired, 0), Remedy::Unknown);
+    }
+}

@@ -1,0 +1,113 @@
+//! Names the reason for which a member does not answer, from what its host shows.
+//!
+//! Invariant: a cause is named only if the host shows it. A host that can't be read has no diagnosis.
+
+mod evaluate;
+
+use std::fmt;
+
+use etcdha_inventory::Inventory;
+use etcdha_inventory::etcd::Rejection;
+use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
+
+use self::evaluate::{Facts, RUNS_IN_SILENCE, Remedy, evaluate};
+use crate::findings::{Danger, Finding, FindingId};
+
+/// Why a member does not answer, and what to do.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Diagnosis {
+    pub node: NodeName,
+    /// What its host shows.
+    pub cause: String,
+    /// What to do; `None` if the cause lies elsewhere.
+    pub fix: Option<String>,
+}
+
+impl Diagnosis {
+    pub fn finding(&self, danger: Danger) -> Finding {
+        let finding = Finding::new(FindingId::MemberFault, self);
+        let finding = finding.on(self.node.as_str()).with_danger(danger);
+        match &self.fix {
+            Some(fix) => finding.with_fix(fix),
+            None => finding,
+        }
+    }
+
+    /// Returns true if this can be said of a member that answers with an error.
+    pub(crate) fn may_explain_rejection(&self) -> bool {
+        self.cause != RUNS_IN_SILENCE
+    }
+}
+
+impl fmt::Display for Diagnosis {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", self.node, self.cause)
+    }
+}
+
+/// The last resort for a cluster without a quorum.
+const RECOVER: &str = "if no majority of the members comes back: etcdha cluster recover rescued.db";
+
+/// Diagnoses all members, if none of them has given a member list.
+pub fn diagnose_outage(inventory: &Inventory) -> Vec<Diagnosis> {
+    let rejection = inventory.etcd.failure().and_then(Rejection::in_message);
+    if rejection.is_some_and(Rejection::is_about_user) {
+        return Vec::new();
+    }
+    let mut found = diagnose(inventory, etcd_members(inventory), false);
+    if rejection.is_some() {
+        // The members that reject this client may well have a quorum.
+        found.retain(Diagnosis::may_explain_rejection);
+        for diagnosis in &mut found {
+            diagnosis.fix.take_if(|fix| fix == RECOVER);
+        }
+    }
+    found
+}
+
+/// Returns true if every member's host is known to have neither its data nor the files that start it.
+pub(super) fn are_all_bare(inventory: &Inventory) -> bool {
+    etcd_members(inventory).all(|member| {
+        inventory.host(&member.name).is_some_and(|host| {
+            host.setup.is_absent() && host.data.known().is_some_and(|data| !data.has_log)
+        })
+    })
+}
+
+fn etcd_members(inventory: &Inventory) -> impl Iterator<Item = &MemberSpec> {
+    inventory
+        .declared
+        .iter()
+        .flat_map(ClusterSpec::etcd_members)
+}
+
+/// Diagnoses members that do not answer. `has_quorum` is about the rest of the cluster.
+pub(super) fn diagnose<'m>(
+    inventory: &Inventory,
+    members: impl IntoIterator<Item = &'m MemberSpec>,
+    has_quorum: bool,
+) -> Vec<Diagnosis> {
+    let found = members.into_iter().filter_map(|member| {
+        let facts = Facts::of(inventory, member)?;
+        // Without a member list, a host with neither files nor data may be a spare one.
+        let is_member = has_quorum || facts.is_set_up || facts.has_data;
+        let (cause, remedy) = evaluate(member, &facts).filter(|_| is_member)?;
+        Some((member.name.clone(), cause, remedy))
+    });
+    let found: Vec<_> = found.collect();
+    // Other members may only have to be started, and then nothing needs to be recovered.
+    let has_remedy = found
+        .iter()
+        .any(|(.., remedy)| matches!(remedy, Remedy::Run(_)));
+    let is_last_resort = !has_quorum && !has_remedy;
+    let found = found.into_iter().map(|(node, cause, remedy)| {
+        let fix = match remedy {
+            Remedy::Run(fix) => Some(fix),
+            Remedy::Rebuild if has_quorum => Some(format!("etcdha member replace {node}")),
+            Remedy::Rebuild => is_last_resort.then(|| RECOVER.to_owned()),
+            Remedy::Unknown => None,
+        };
+        Diagnosis { node, cause, fix }
+    });
+    found.collect()
+}

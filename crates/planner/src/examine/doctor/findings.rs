@@ -1,0 +1,277 @@
+//! The rules of `doctor` for etcd, certificates, backups and earlier runs.
+
+use std::collections::BTreeMap;
+
+use etcdha_inventory::{Inventory, JobRun, UnfinishedRun};
+use etcdha_model::{ClusterSpec, EtcdVersion, NodeName, Severity, bytes, counted, shell_word};
+use etcdha_pki::check::Rule;
+use etcdha_plan::Target;
+use jiff::SignedDuration;
+
+use super::Examination;
+use crate::examine::overview::Overview;
+use crate::examine::status::ClusterStatus;
+use crate::examine::{advice, schedules, v2_keys};
+use crate::findings::Danger::{Critical, Notice, Warning};
+use crate::findings::{Finding, FindingId};
+use crate::{ReleaseRequest, Request};
+
+const QUOTA_WARNING_PERCENT: u64 = 80;
+
+/// A weekly drill may be a day late.
+const MAX_DRILL_AGE: SignedDuration = SignedDuration::from_hours(8 * 24);
+
+/// Without a limit, the snapshots would fill the disk that etcd usually shares with them.
+const INSTALL_SCHEDULE: &str =
+    "etcdha snapshot schedule install --as systemd /var/backups/etcd --keep-last 8";
+
+/// Advises an upgrade. The kubelet pulls an image by itself, but nothing installs a program for a
+/// service.
+fn with_upgrade(mut finding: Finding, spec: &ClusterSpec, to: EtcdVersion) -> Finding {
+    let has_service = spec
+        .etcd_members()
+        .any(|member| !spec.is_static_pod(member));
+    if has_service {
+        finding = finding.with_fix(format!("put etcd {to} on each member's host"));
+    }
+    finding.with_request(Request::ChangeRelease(ReleaseRequest {
+        to,
+        is_downgrade: false,
+        image: None,
+        binary: has_service.then(|| "/PATH/etcd".to_owned()),
+    }))
+}
+
+impl Examination {
+    pub(super) fn add(&mut self, finding: Finding) {
+        self.findings.push(finding);
+    }
+
+    /// Records that a check could not run. `id` says which one.
+    pub(super) fn add_failure(&mut self, id: FindingId, why: &str) {
+        self.add(Finding::new(id, format!("not checked: {why}")).with_danger(Warning));
+    }
+
+    pub(super) fn add_runs(&mut self, inventory: &Inventory) {
+        if let Some(file) = inventory.rotation.known() {
+            let message = format!("etcd's CA is being rotated, as {file} shows");
+            let finding = Finding::new(FindingId::RotationUnfinished, message);
+            self.add(finding.with_fix("etcdha certs rotate-ca"));
+        }
+        let Some(runs) = inventory.runs.known() else {
+            return;
+        };
+        match &runs.unfinished {
+            Some(run) if run.is_running => {
+                self.add(Finding::new(FindingId::RunInProgress, &run.description));
+            }
+            Some(run) => {
+                let finding = Finding::new(FindingId::RunUnfinished, &run.description);
+                self.add(finding.with_fix(UnfinishedRun::ADVICE.join(", ")));
+            }
+            None => {}
+        }
+        for name in &runs.removals.uncleaned {
+            let message = format!("{name} may still have the files of a removed member");
+            let finding = Finding::new(FindingId::RemovedMemberFiles, message);
+            self.add(finding.with_fix(format!("etcdha node clean {name}")));
+        }
+    }
+
+    pub(super) fn add_overview(
+        &mut self,
+        overview: Overview,
+        inventory: &Inventory,
+        spec: &ClusterSpec,
+    ) {
+        let etcd = &overview.cluster;
+        for mut finding in etcd.problems.iter().cloned() {
+            // This advice depends on all members together, so `status` gives it once at the end.
+            if matches!(finding.id, FindingId::MemberDown | FindingId::SecondCluster)
+                && let Some(advice) = etcd.advice()
+            {
+                finding = finding.with_fix(advice);
+            }
+            self.add(finding);
+        }
+        self.findings.extend(etcd.notes.iter().cloned());
+        let first_own = self.findings.len();
+        self.add_quotas(etcd);
+        self.add_known_faults(etcd, spec);
+        advice::adapt(&mut self.findings[first_own..], inventory);
+        self.findings.extend(overview.kubernetes_problems());
+        self.findings.extend(overview.kubernetes_notes());
+        if let Some(plane) = &overview.control_plane {
+            self.findings.extend(plane.weaknesses.iter().cloned());
+            for what in &plane.unchecked {
+                let message = format!("not checked: {what}");
+                self.add(Finding::new(FindingId::KubernetesNotChecked, message));
+            }
+        }
+        if let Some(contents) = inventory.etcd_details.v2_contents.known() {
+            let finding = Finding::new(FindingId::V2Keys, v2_keys::lacking(contents));
+            self.add(finding.with_fix(v2_keys::FIX));
+        }
+        self.overview = Some(overview);
+    }
+
+    fn add_quotas(&mut self, etcd: &ClusterStatus) {
+        for row in &etcd.members {
+            let Some((live, &quota)) = row.live.as_ref().zip(self.quotas.get(&row.name)) else {
+                continue;
+            };
+            let limit = quota / 100 * QUOTA_WARNING_PERCENT;
+            if live.db_size < limit || row.has_only_alarms {
+                continue;
+            }
+            let message = format!(
+                "the database of {} has {} of its quota of {}",
+                row.name,
+                bytes(live.db_size),
+                bytes(quota)
+            );
+            let finding = Finding::new(FindingId::QuotaNearlyFull, message);
+            let names = Vec::new();
+            self.add(if live.db_in_use < limit {
+                finding.with_request(Request::Defragment {
+                    names,
+                    always: true,
+                })
+            } else {
+                let finding = finding.with_fix("raise etcd.quotaBackendBytes");
+                finding.with_request(Request::ApplySettings { names })
+            });
+        }
+    }
+
+    fn add_known_faults(&mut self, etcd: &ClusterStatus, spec: &ClusterSpec) {
+        let releases = etcd.versions.iter();
+        for release in releases.filter_map(|text| text.parse::<EtcdVersion>().ok()) {
+            let (major, minor) = release.minor();
+            let ranges = release.faults().flat_map(|fault| fault.releases);
+            let ranges = ranges.filter(|range| range.minor == minor);
+            let Some(patch) = ranges.map(|range| range.fixed).max() else {
+                continue;
+            };
+            // Which fault is the worst depends on how the cluster is used, so none is singled out.
+            let message = format!(
+                "etcd {release} has {}; see docs/etcd-releases.md",
+                counted(release.faults().count(), "known fault")
+            );
+            let finding = Finding::new(FindingId::ReleaseFaults, message);
+            self.add(with_upgrade(
+                finding,
+                spec,
+                EtcdVersion::new(major, minor, patch),
+            ));
+        }
+    }
+
+    /// A whole cluster's certificates expire together, so findings with one fix become one.
+    pub(super) fn add_certificates(&mut self, inventory: &Inventory) {
+        if let Some(why) = inventory.certificates.failure() {
+            self.add_failure(FindingId::CertificatesNotChecked, why);
+        }
+        let Some(report) = inventory.certificates.known() else {
+            return;
+        };
+        let mut violations = report.violations.iter();
+        let renews_all = violations.any(|violation| violation.fix.ends_with("--all"));
+        let mut groups = BTreeMap::new();
+        for violation in &report.violations {
+            let danger = match (violation.rule, violation.severity) {
+                (Rule::Expired | Rule::NotYetValid | Rule::KeyMismatch, _) => Critical,
+                (Rule::ExpiresSoon | Rule::StaleCrl, _) | (_, Severity::Error) => Warning,
+                _ => Notice,
+            };
+            let mut fix = violation.fix.clone();
+            if renews_all && fix == "etcdha certs renew" {
+                fix += " --all";
+            }
+            if violation.rule == Rule::MissingFile && inventory.signing_key.is_absent() {
+                "put it back from a backup; without the CA's key, etcdha can't issue it"
+                    .clone_into(&mut fix);
+            }
+            let first = format!(
+                "{}: {}",
+                violation.location.path.display(),
+                violation.message
+            );
+            let (_, count) = groups
+                .entry((danger, violation.rule, fix))
+                .or_insert((first, 0));
+            *count += 1;
+        }
+        for ((danger, rule, fix), (mut message, count)) in groups {
+            if count > 1 {
+                message += &format!(" (and {} more in etcdha certs check)", count - 1);
+            }
+            let finding = Finding::new(FindingId::CertificateRule(rule), message);
+            self.add(finding.with_danger(danger).with_fix(fix));
+        }
+        self.add_unchecked(FindingId::CertificatesNotChecked, &report.not_checked);
+        if !report.not_compared.is_empty() {
+            let servers = report.not_compared.join(", ");
+            let message = format!("no answer, so only the files were checked: {servers}");
+            self.add(Finding::new(FindingId::CertificatesNotCompared, message));
+        }
+        self.expiries.clone_from(&report.expiries);
+    }
+
+    pub(super) fn add_unchecked(&mut self, id: FindingId, names: &[NodeName]) {
+        if !names.is_empty() {
+            let names: Vec<_> = names.iter().map(NodeName::as_str).collect();
+            let message = format!("not checked on {}", names.join(", "));
+            self.add(Finding::new(id, message));
+        }
+    }
+
+    pub(super) fn add_schedules(&mut self, found: schedules::Findings) {
+        self.findings.extend(found.problems);
+        self.findings.extend(found.notes);
+        // This is only a notice, because another tool may take the snapshots.
+        if found.schedules.is_empty() {
+            let finding = Finding::new(FindingId::NoSchedule, "no snapshot schedule was found");
+            self.add(finding.with_fix(INSTALL_SCHEDULE));
+        }
+        for (host, last_run) in found.schedules {
+            let Some(last_run) = last_run else { continue };
+            let run = JobRun {
+                at: last_run.finished_at,
+                succeeded: last_run.error.is_none(),
+            };
+            self.snapshots.insert(host, run);
+        }
+    }
+
+    /// Judges the last drill of any host.
+    pub(super) fn add_drills(&mut self, inventory: &Inventory) {
+        let operator = &inventory.operator;
+        let hosts = inventory.hosts.iter();
+        let hosts = hosts.map(|host| (host.name.as_str(), &host.drill));
+        for (host, drill) in hosts.chain([(Target::Operator.name(), &operator.drill)]) {
+            self.drills
+                .extend(drill.known().map(|run| (host.to_owned(), *run)));
+        }
+        let finding = match self.drills.iter().max_by_key(|(_, run)| run.at) {
+            None => Finding::new(
+                FindingId::NoDrill,
+                "no drill shows that a snapshot can be restored",
+            ),
+            Some((host, last)) if !last.succeeded => Finding::new(
+                FindingId::DrillFailed,
+                format!("the last drill ({host}) has failed"),
+            ),
+            Some((host, last)) if self.at.duration_since(last.at) > MAX_DRILL_AGE => Finding::new(
+                FindingId::DrillOld,
+                format!("the last drill ({host}) was on {}", last.at.strftime("%F")),
+            ),
+            Some(_) => return,
+        };
+        let action = format!(
+            "etcdha snapshot drill DIRECTORY --metrics-file {}",
+            shell_word(&operator.drill_metrics)
+        );
+        self.add(finding.with_fix_if("where the snapshots are", action));
+    }
+}

@@ -1,0 +1,195 @@
+//! The rules of `doctor` for the hosts: which could not be checked, and what is left on them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport, Rule};
+use etcdha_inventory::{Access, Certificates, EtcdSetup, Fact, HostFacts, Inventory};
+use etcdha_model::{ClusterSpec, MemberSpec, Role, Severity, shell_word};
+use jiff::SignedDuration;
+
+use super::Examination;
+use crate::examine::control_plane::some_of;
+use crate::findings::Danger::{Critical, Notice, Warning};
+use crate::findings::{Finding, FindingId};
+
+/// etcd's own default.
+const DEFAULT_QUOTA: u64 = 2 << 30;
+
+fn quota(setup: &EtcdSetup) -> Option<u64> {
+    match setup.value("quota-backend-bytes") {
+        _ if setup.settings.is_empty() => None,
+        None | Some("0") => Some(DEFAULT_QUOTA),
+        Some(text) => text.parse().ok(),
+    }
+}
+
+impl Examination {
+    pub(super) fn add_hosts(&mut self, inventory: &Inventory, spec: &ClusterSpec) {
+        for member in &spec.members {
+            let Some(host) = inventory.host(&member.name) else {
+                continue;
+            };
+            if let Some(quota) = host.setup.known().and_then(quota) {
+                self.quotas.insert(member.etcd_name().to_owned(), quota);
+            }
+            self.add_leftovers(inventory, host);
+            let failures = [
+                host.setup.failure(),
+                host.data.failure(),
+                host.trouble.failure(),
+                host.drains.failure(),
+                host.kubelet_serving_end.failure(),
+            ];
+            // They usually have one cause, such as a connection that was lost.
+            if let Some(why) = failures.into_iter().flatten().next() {
+                self.add_failure(FindingId::HostsNotChecked, why);
+            }
+        }
+    }
+
+    fn add_leftovers(&mut self, inventory: &Inventory, host: &HostFacts) {
+        let name = &host.name;
+        for path in host.data.known().iter().flat_map(|data| &data.removed) {
+            let message = format!("{name} keeps the data of a removed member");
+            let action = format!("rm -r {}", shell_word(path));
+            let finding = Finding::new(FindingId::RemovedMemberData, message);
+            self.add(finding.with_fix_if("if you don't need it, run there", action));
+        }
+        if let Some(end) = host
+            .kubelet_serving_end
+            .known()
+            .filter(|end| **end < self.at)
+        {
+            let message = format!(
+                "the self-signed certificate that the kubelet of {name} serves expired at {end}, \
+                 so clients that verify it can't connect"
+            );
+            let pair = HostFacts::KUBELET_SERVING;
+            let fix = format!("on {name}: rm {pair}.crt {pair}.key && systemctl restart kubelet");
+            self.add(Finding::new(FindingId::KubeletServingExpired, message).with_fix(fix));
+        }
+        if !inventory.has_unfinished_run() {
+            for server in host.drains.known().into_iter().flatten() {
+                let message = format!("an abandoned run has left {server} drained on {name}");
+                self.add(Finding::new(FindingId::DrainLeft, message).with_fix("etcdha apply"));
+            }
+        }
+    }
+
+    pub(super) fn add_host_check(&mut self, check: &Fact<NodeCheckReport>) {
+        if let Some(why) = check.failure() {
+            self.add_failure(FindingId::HostsNotChecked, why);
+        }
+        let Some(report) = check.known() else {
+            return;
+        };
+        self.add_clocks(&report.nodes);
+        let mut groups: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for found in &report.findings {
+            let danger = match (found.severity, found.rule) {
+                // A failed login has a finding of its own.
+                (_, Rule::Unreached) => continue,
+                (Severity::Error, _) => Warning,
+                // A kubeadm cluster works without names for its nodes, and most have none.
+                (_, Rule::NameDiffers) => continue,
+                _ => Notice,
+            };
+            let nodes = groups.entry((danger, found.rule, &found.message, &found.fix));
+            nodes.or_default().insert(found.location.as_str());
+        }
+        for ((danger, rule, message, fix), nodes) in groups {
+            let message = format!("{}: {message}", Vec::from_iter(nodes).join(", "));
+            let finding = Finding::new(FindingId::HostRule(rule), message);
+            self.add(finding.with_danger(danger).with_fix(fix));
+        }
+        self.add_unchecked(FindingId::HostsNotChecked, &report.not_checked);
+    }
+
+    /// `node check` compares the hosts with each other, but expiries are judged by this machine.
+    fn add_clocks(&mut self, nodes: &[CheckedNode]) {
+        let offsets = nodes.iter().map(|node| {
+            (
+                SignedDuration::from_secs(node.clock_ahead / 1000).abs(),
+                &node.name,
+            )
+        });
+        if let Some((offset, name)) = offsets
+            .max()
+            .filter(|(offset, _)| *offset >= Certificates::CLOCK_TOLERANCE)
+        {
+            let message = format!(
+                "the clocks of {name} and of this machine differ by {offset:#}, so valid \
+                 certificates may look invalid, and healthy servers down"
+            );
+            let fix = "correct the wrong clock, then: etcdha doctor";
+            self.add(Finding::new(FindingId::ClockDiffers, message).with_fix(fix));
+        }
+    }
+
+    /// This comes last, because a failed login is worse if etcd does not serve.
+    pub(super) fn add_unreached_hosts(&mut self, inventory: &Inventory, spec: &ClusterSpec) {
+        let is_outage =
+            |found: &Finding| matches!(found.id, FindingId::EtcdUnreachable | FindingId::NoQuorum);
+        let is_etcd_down = self.findings.iter().any(is_outage);
+        let mut without_login = Vec::new();
+        for member in &spec.members {
+            let name = member.name.as_str();
+            match inventory
+                .host(&member.name)
+                .and_then(|host| host.access.known())
+            {
+                Some(Access::LoginFailed { what, fix }) => {
+                    self.add(failed_login(member, what, is_etcd_down).with_fix(fix));
+                }
+                Some(Access::Refused(_)) if !member.is_elsewhere() => without_login.push(name),
+                Some(Access::Refused(refusal)) => {
+                    let message = format!("not checked: {}", refusal.what.replace('\n', "; "));
+                    let finding = Finding::new(FindingId::HostsNotChecked, message).on(name);
+                    self.add(finding.with_danger(Warning).with_fix(&refusal.fix));
+                }
+                _ => {}
+            }
+        }
+        if !without_login.is_empty() {
+            let message = format!(
+                "etcdha has no login for these hosts, so they were not checked: {}",
+                some_of(without_login)
+            );
+            let fix = "give each ssh: in the cluster file, or write one: etcdha discover USER@HOST";
+            self.add(Finding::new(FindingId::HostsNotChecked, message).with_fix(fix));
+        }
+    }
+}
+
+fn failed_login(member: &MemberSpec, why: &str, is_etcd_down: bool) -> Finding {
+    let danger = if member.is_worker() {
+        Notice
+    } else if is_etcd_down && member.roles.contains(&Role::Etcd) {
+        Critical
+    } else {
+        Warning
+    };
+    let name = member.name.as_str();
+    let message = format!("{name} can't be reached: {why}");
+    Finding::new(FindingId::HostUnreachable, message)
+        .on(name)
+        .with_danger(danger)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_clock_that_could_explain_an_expiry_is_critical() {
+        for (clock_ahead, expected) in [(299_000, None), (-300_000, Some(Critical))] {
+            let mut found = Examination::default();
+            found.add_clocks(&[CheckedNode {
+                name: "m1".parse().unwrap(),
+                clock_ahead,
+                disk: None,
+            }]);
+            assert_eq!(found.findings.first().map(|it| it.danger), expected);
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! An examination as one page without scripts or links, what to do first. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use etcdha_model::{Html, bytes, counted};
+
+use super::Examination;
+use crate::examine::overview::Overview;
+use crate::examine::status::{MemberRole, WARN_DAYS};
+use crate::findings::Danger;
+
+/// The end of the timeline. Its scale is logarithmic, and style.css has the places of its marks.
+const TIMELINE_DAYS: f64 = 3650.0;
+
+/// Renders the page.
+pub fn render(found: &Examination) -> String {
+    let mut html = Html::default();
+    html.raw("<!doctype html><html lang=en><meta charset=utf-8>")
+        .raw("<meta name=viewport content='width=device-width,initial-scale=1'>")
+        .element(
+            "<title>",
+            format_args!("{}: {}", found.name, found.verdict()),
+            "</title>",
+        )
+        .raw(concat!("<style>", include_str!("style.css"), "</style>"));
+    let worst = found.findings.first().filter(|_| !found.is_healthy());
+    html.element(
+        "<header class=",
+        worst.map_or("good", |it| it.danger.as_str()),
+        ">",
+    )
+    .element("<p>Cluster <b>", &found.name, "</b>")
+    .element(" at ", found.at.strftime("%F %R UTC"), "</p>")
+    .element("<h1>", found.verdict(), "</h1></header>");
+    if let Some(overview) = &found.overview {
+        summary(&mut html, overview);
+    }
+    findings(&mut html, found, "What to do", |it| it != Danger::Notice);
+    if let Some(overview) = &found.overview {
+        members(&mut html, found, overview);
+    }
+    timeline(&mut html, found);
+    backups(&mut html, found);
+    findings(&mut html, found, "What can wait", |it| it == Danger::Notice);
+    html.raw("</html>\n");
+    html.finish()
+}
+
+fn summary(html: &mut Html, overview: &Overview) {
+    let leader = overview
+        .cluster
+        .members
+        .iter()
+        .find(|it| it.role == MemberRole::Leader);
+    html.element(
+        "<dl><div><dt>Leader<dd>",
+        leader.map_or("none", |it| &it.name),
+        "</div>",
+    )
+    .element(
+        "<div><dt>etcd tolerates<dd>",
+        counted(overview.cluster.tolerates, "failure"),
+        "</div>",
+    );
+    if let Some(plane) = &overview.control_plane {
+        let ready = overview
+            .apiservers
+            .iter()
+            .filter(|it| it.ready.is_ok())
+            .count();
+        let answer = plane
+            .tolerates_master_failure()
+            .map_or("not proven", |it| if it { "yes" } else { "no" });
+        html.element(
+            "<div><dt>Apiservers ready<dd>",
+            format_args!("{ready} of {}", overview.apiservers.len()),
+            "</div>",
+        )
+        .element("<div><dt>May a master die?<dd>", answer, "</div>");
+    }
+    html.raw("</dl>");
+}
+
+fn findings(html: &mut Html, found: &Examination, title: &str, is_shown: impl Fn(Danger) -> bool) {
+    for (index, it) in found
+        .findings
+        .iter()
+        .filter(|it| is_shown(it.danger))
+        .enumerate()
+    {
+        if index == 0 {
+            html.element("<h2>", title, "</h2>");
+        }
+        html.element("<article class=", it.danger.as_str(), ">")
+            .element("<strong>", it.danger.as_str(), "</strong> ")
+            .element(
+                "<small>",
+                format_args!("{}, {}", it.area().as_str(), it.id),
+                "</small>",
+            );
+        for line in it.message.lines() {
+            html.element("<p>", line, "</p>");
+        }
+        for line in it.advice().unwrap_or_default().lines() {
+            html.element("<code>", line, "</code>");
+        }
+        html.raw("</article>");
+    }
+}
+
+fn members(html: &mut Html, found: &Examination, overview: &Overview) {
+    html.raw("<h2>Members</h2><table><tr><th>Name<th>State<th>Release<th>Database");
+    for row in &overview.cluster.members {
+        let (class, state) = match &row.unhealthy_reason {
+            Some(_) if row.has_only_alarms => ("critical", "alarm"),
+            Some(_) if row.rejection().is_some() => ("warning", "unknown"),
+            Some(_) => ("critical", "down"),
+            None => ("good", row.role.as_str()),
+        };
+        html.element("<tr class=", class, "><td>")
+            .text(row.label())
+            .element("<td><strong>", state, "</strong>");
+        let Some(live) = &row.live else {
+            html.raw("<td><td>");
+            continue;
+        };
+        html.element("<td>", &live.version, "<td>")
+            .text(bytes(live.db_size));
+        if let Some(quota) = found.quotas.get(&row.name) {
+            html.element(" <small>of ", bytes(*quota), "</small>");
+        }
+    }
+    html.raw("</table>");
+}
+
+fn timeline(html: &mut Html, found: &Examination) {
+    let mut dates: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for it in &found.expiries {
+        dates
+            .entry(it.not_after.strftime("%F").to_string())
+            .or_default()
+            .push(it);
+    }
+    if dates.is_empty() {
+        return;
+    }
+    html.raw("<h2>Certificates expire</h2><section><div class=axis><span>now</span>")
+        .raw("<span>30 days</span><span>1 year</span><span>10 years</span></div>");
+    for (date, files) in dates {
+        let days = files[0]
+            .not_after
+            .duration_since(found.at)
+            .as_secs()
+            .div_euclid(24 * 3600);
+        let (class, when) = match days {
+            ..0 => ("critical", "expired".to_owned()),
+            _ => (
+                if days < WARN_DAYS { "warning" } else { "good" },
+                format!("in {}", counted(days, "day")),
+            ),
+        };
+        let width = (days as f64).clamp(0.0, TIMELINE_DAYS).ln_1p() / TIMELINE_DAYS.ln_1p() * 100.0;
+        let list = |names: BTreeSet<&str>| Vec::from_iter(names).join(", ");
+        let names = list(
+            files
+                .iter()
+                .filter_map(|it| it.path.rsplit('/').next())
+                .collect(),
+        );
+        let nodes = list(files.iter().map(|it| it.node.as_str()).collect());
+        html.element("<div class=", class, "><div class=bar>")
+            .element(
+                "<i style='width:",
+                format_args!("{width:.1}"),
+                "%'></i></div>",
+            )
+            .element("<p><strong>", when, "</strong> ")
+            .text(date)
+            .element(
+                "</p><small>",
+                format_args!("{names} on {nodes}"),
+                "</small></div>",
+            );
+    }
+    html.raw("</section>");
+}
+
+fn backups(html: &mut Html, found: &Examination) {
+    html.raw("<h2>Backups</h2><table><tr><th>Job<th>Host<th>Last run<th>Result");
+    for (kind, runs) in [("Snapshot", &found.snapshots), ("Drill", &found.drills)] {
+        if runs.is_empty() {
+            html.element("<tr><td>", kind, "<td colspan=3>none found");
+        }
+        for (host, run) in runs {
+            let (class, result) = if run.succeeded {
+                ("good", "ok")
+            } else {
+                ("critical", "failed")
+            };
+            html.element("<tr class=", class, "><td>")
+                .text(kind)
+                .element("<td>", host, "<td>")
+                .text(run.at.strftime("%F %R UTC"))
+                .element("<td><strong>", result, "</strong>");
+        }
+    }
+    html.raw("</table>");
+}

@@ -1,0 +1,92 @@
+//! Judges the kubeconfigs that the operator uses with `kubectl`.
+
+use etcdha_inventory::{Inventory, OwnKubeconfig};
+use jiff::{SignedDuration, Timestamp};
+
+use super::Examination;
+use crate::examine::status::WARN_DAYS;
+use crate::findings::{Finding, FindingId};
+
+impl Examination {
+    pub(super) fn add_kubeconfigs(&mut self, inventory: &Inventory) {
+        self.findings.extend(expired_kubeconfig(inventory));
+        for kubeconfig in &inventory.operator.kubeconfigs {
+            if !kubeconfig.is_named || kubeconfig.expired_at(self.at).is_none() {
+                self.findings.extend(finding(kubeconfig, self.at));
+            }
+        }
+    }
+}
+
+/// Returns the finding for a kubeconfig that the operator has named, and that has expired. The
+/// collector has not used it, because every apiserver would seem to be broken.
+pub fn expired_kubeconfig(inventory: &Inventory) -> Option<Finding> {
+    let now = inventory.collected_at;
+    let mut kubeconfigs = inventory.operator.kubeconfigs.iter();
+    let named = kubeconfigs.find(|kubeconfig| kubeconfig.is_named)?;
+    Some(expiry(named, named.expired_at(now)?, now))
+}
+
+/// Judges the newest certificate for this cluster. The file may also have contexts for other
+/// clusters, and older ones for this cluster.
+fn finding(kubeconfig: &OwnKubeconfig, now: Timestamp) -> Option<Finding> {
+    let own = kubeconfig
+        .clients
+        .iter()
+        .filter(|client| client.is_for_cluster);
+    let end = own.map(|client| client.not_after).max()?;
+    let is_due = end.duration_since(now) < SignedDuration::from_hours(24 * WARN_DAYS);
+    is_due.then(|| expiry(kubeconfig, end, now))
+}
+
+fn expiry(kubeconfig: &OwnKubeconfig, end: Timestamp, now: Timestamp) -> Finding {
+    let path = kubeconfig.path.display();
+    let verb = if end < now { "expired" } else { "expires" };
+    let message = format!("the client certificate in {path} {verb} at {end}");
+    let fix = format!(
+        "copy /etc/kubernetes/admin.conf from a master to {path} again, or write one with etcdha \
+         kubeconfig"
+    );
+    Finding::new(FindingId::OwnKubeconfigExpires, message).with_fix(fix)
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_inventory::ClientCertificate;
+
+    use super::*;
+
+    #[test]
+    fn only_the_newest_certificate_for_this_cluster_counts() {
+        let midnight = |day: &str| format!("{day}T00:00:00Z").parse().unwrap();
+        let message = |is_ours: bool, day| {
+            let ends = [
+                ("2020-01-01", is_ours),
+                ("2030-01-01", is_ours),
+                ("2040-01-01", false),
+            ];
+            let clients = ends.map(|(end, is_for_cluster)| ClientCertificate {
+                not_after: midnight(end),
+                is_for_cluster,
+            });
+            let kubeconfig = OwnKubeconfig {
+                path: "config".into(),
+                is_named: false,
+                clients: clients.into(),
+            };
+            Some(finding(&kubeconfig, midnight(day))?.message)
+        };
+        assert_eq!(message(true, "2029-06-01"), None);
+        assert!(
+            message(true, "2029-12-20")
+                .unwrap()
+                .contains("expires at 2030")
+        );
+        assert!(
+            message(true, "2031-01-01")
+                .unwrap()
+                .contains("expired at 2030")
+        );
+        assert_eq!(message(false, "2050-01-01"), None);
+    }
+}

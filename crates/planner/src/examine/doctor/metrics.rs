@@ -1,0 +1,174 @@
+//! An examination as Prometheus metrics. Pure.
+
+use std::collections::BTreeMap;
+
+use etcdha_inventory::JobRun;
+use etcdha_model::{MetricFamily, MetricKind, Sample, render_families};
+
+use super::Examination;
+use crate::examine::overview::Overview;
+use crate::examine::status::{MemberRole, MemberRow};
+use crate::findings::{Area, Danger};
+
+fn gauge(
+    name: &'static str,
+    help: &'static str,
+    samples: impl IntoIterator<Item = Sample>,
+) -> MetricFamily {
+    MetricFamily {
+        name,
+        help,
+        kind: MetricKind::Gauge,
+        samples: samples.into_iter().collect(),
+    }
+}
+
+fn sample(labels: &[(&'static str, &str)], value: impl Into<f64>) -> Sample {
+    Sample {
+        suffix: "",
+        labels: labels
+            .iter()
+            .map(|(name, it)| (*name, (*it).to_owned()))
+            .collect(),
+        value: value.into(),
+    }
+}
+
+/// Renders the metrics. Each has the label `cluster`.
+pub fn render(found: &Examination) -> String {
+    let findings = Danger::ALL.into_iter().flat_map(|danger| {
+        Area::ALL.map(|area| {
+            let count = found
+                .findings
+                .iter()
+                .filter(|it| (it.danger, it.area()) == (danger, area))
+                .count();
+            sample(
+                &[("danger", danger.as_str()), ("area", area.as_str())],
+                count as f64,
+            )
+        })
+    });
+    let expiries = found.expiries.iter().map(|it| {
+        sample(
+            &[("node", &it.node), ("path", &it.path)],
+            it.not_after.as_second() as f64,
+        )
+    });
+    let jobs = |value: fn(&JobRun) -> f64| {
+        let of = |kind, runs: &BTreeMap<String, JobRun>| {
+            Vec::from_iter(
+                runs.iter()
+                    .map(|(node, it)| sample(&[("kind", kind), ("node", node)], value(it))),
+            )
+        };
+        [of("snapshot", &found.snapshots), of("drill", &found.drills)].concat()
+    };
+    let mut families = vec![
+        gauge(
+            "etcdha_check_timestamp_seconds",
+            "When these facts were collected.",
+            [sample(&[], found.at.as_second() as f64)],
+        ),
+        gauge(
+            "etcdha_findings",
+            "How many findings etcdha doctor has.",
+            findings,
+        ),
+        gauge(
+            "etcdha_certificate_expiry_timestamp_seconds",
+            "When the first certificate of a file expires.",
+            expiries,
+        ),
+        gauge(
+            "etcdha_backup_last_run_timestamp_seconds",
+            "When a job last ended.",
+            jobs(|it| it.at.as_second() as f64),
+        ),
+        gauge(
+            "etcdha_backup_last_run_succeeded",
+            "1 if it succeeded.",
+            jobs(|it| it.succeeded.into()),
+        ),
+        gauge(
+            "etcdha_member_quota_bytes",
+            "The size at which etcd stops writes.",
+            found
+                .quotas
+                .iter()
+                .map(|(name, it)| sample(&[("member", name)], *it as f64)),
+        ),
+    ];
+    families.extend(found.overview.iter().flat_map(of_overview));
+    for sample in families.iter_mut().flat_map(|it| &mut it.samples) {
+        sample.labels.insert(0, ("cluster", found.name.clone()));
+    }
+    render_families(&families)
+}
+
+fn of_overview(overview: &Overview) -> Vec<MetricFamily> {
+    let rows = &overview.cluster.members;
+    let members = |value: fn(&MemberRow) -> Option<u64>| {
+        rows.iter()
+            .filter_map(move |it| Some(sample(&[("member", &it.name)], value(it)? as f64)))
+    };
+    let releases = rows.iter().filter_map(|it| {
+        Some(sample(
+            &[
+                ("member", &it.name),
+                ("version", &it.live.as_ref()?.version),
+            ],
+            1,
+        ))
+    });
+    let masters = overview
+        .control_plane
+        .iter()
+        .map(|it| sample(&[], it.tolerates_master_failure() == Some(true)));
+    vec![
+        gauge(
+            "etcdha_tolerated_member_failures",
+            "How many more members may fail before writes stop.",
+            [sample(&[], overview.cluster.tolerates as f64)],
+        ),
+        gauge(
+            "etcdha_tolerates_master_failure",
+            "1 if it is proven that any one master may die.",
+            masters,
+        ),
+        gauge(
+            "etcdha_member_up",
+            "1 if the member serves, apart from alarms.",
+            members(|it| Some((it.unhealthy_reason.is_none() || it.has_only_alarms).into())),
+        ),
+        gauge(
+            "etcdha_member_leader",
+            "1 for the leader.",
+            members(|it| Some((it.role == MemberRole::Leader).into())),
+        ),
+        gauge(
+            "etcdha_member_alarms",
+            "How many alarms the member has raised.",
+            members(|it| Some(it.alarms.len() as u64)),
+        ),
+        gauge(
+            "etcdha_member_database_bytes",
+            "The size of the database file.",
+            members(|it| Some(it.live.as_ref()?.db_size)),
+        ),
+        gauge(
+            "etcdha_member_database_in_use_bytes",
+            "The part of it that is in use.",
+            members(|it| Some(it.live.as_ref()?.db_in_use)),
+        ),
+        gauge("etcdha_member_info", "The member's release.", releases),
+        gauge(
+            "etcdha_apiserver_ready",
+            "1 if the apiserver is ready.",
+            overview
+                .apiservers
+                .iter()
+                .map(|it| sample(&[("node", &it.node)], it.ready.is_ok())),
+        ),
+    ]
+}

@@ -1,0 +1,121 @@
+//! `doctor` and `exporter`: applies every rule to an inventory, and ranks what they find.
+//!
+//! Invariant: a fact that could not be read is a finding, and keeps no other rule from being applied.
+
+mod findings;
+mod hosts;
+pub mod html;
+mod kubeconfigs;
+pub mod metrics;
+mod outage;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use etcdha_inventory::{Expiry, Inventory, JobRun, Part};
+use etcdha_model::{ClusterSpec, counted};
+use jiff::Timestamp;
+
+use super::overview::Overview;
+use super::schedules;
+use crate::findings::{Danger, Finding, FindingId};
+
+pub use kubeconfigs::expired_kubeconfig;
+
+/// All that is known about a cluster at one time.
+#[derive(Default)]
+pub struct Examination {
+    pub name: String,
+    /// When the checks started.
+    pub at: Timestamp,
+    /// `None` if no member answers.
+    pub overview: Option<Overview>,
+    /// The most dangerous first.
+    pub findings: Vec<Finding>,
+    /// How many findings were left out because the operator has accepted them.
+    pub ignored: usize,
+    /// The earliest first.
+    pub expiries: Vec<Expiry>,
+    /// The last run of each host's snapshot schedule.
+    pub snapshots: BTreeMap<String, JobRun>,
+    /// The last drill of each host.
+    pub drills: BTreeMap<String, JobRun>,
+    /// Each member's quota in bytes, by its name in etcd.
+    pub quotas: BTreeMap<String, u64>,
+}
+
+impl Examination {
+    /// Returns the parts of the inventory that an examination needs.
+    pub fn needs() -> Vec<Part> {
+        let own = [
+            Part::V2Keys,
+            Part::DataDirectories,
+            Part::Diagnoses,
+            Part::Leftovers,
+            Part::Certificates,
+            Part::HostCheck,
+            Part::Schedules,
+            Part::Drills,
+            Part::Rotation,
+        ];
+        [Overview::needs(), own.into()].concat()
+    }
+
+    /// Applies every rule. The findings whose ids are `ignored` are only counted.
+    pub fn of(inventory: &Inventory, spec: &ClusterSpec, ignored: &[FindingId]) -> Self {
+        let mut found = Self {
+            name: spec.name.clone(),
+            at: inventory.collected_at,
+            ..Self::default()
+        };
+        found.add_runs(inventory);
+        found.add_hosts(inventory, spec);
+        found.add_schedules(schedules::Findings::of(inventory));
+        found.add_drills(inventory);
+        found.add_host_check(&inventory.host_check);
+        found.add_certificates(inventory);
+        found.add_kubeconfigs(inventory);
+        match Overview::of(inventory) {
+            Some(overview) => found.add_overview(overview, inventory, spec),
+            None => found.add_outage(inventory),
+        }
+        found.add_unreached_hosts(inventory, spec);
+        found.ignore(ignored);
+        found
+            .findings
+            .sort_by_key(|finding| (finding.danger, finding.area()));
+        found
+    }
+
+    fn ignore(&mut self, ids: &[FindingId]) {
+        let before = self.findings.len();
+        self.findings.retain(|finding| !ids.contains(&finding.id));
+        self.ignored = before - self.findings.len();
+    }
+
+    /// True if there are only notices.
+    pub fn is_healthy(&self) -> bool {
+        self.findings.iter().all(|it| it.danger == Danger::Notice)
+    }
+
+    /// One line, such as `1 critical finding, 2 warnings`.
+    pub fn verdict(&self) -> String {
+        let mut parts = Vec::new();
+        if self.is_healthy() {
+            parts.push("nothing urgent".to_owned());
+        }
+        let nouns = ["critical finding", "warning", "notice"];
+        for (danger, noun) in Danger::ALL.into_iter().zip(nouns) {
+            let findings = self.findings.iter();
+            match findings.filter(|finding| finding.danger == danger).count() {
+                0 => {}
+                count => parts.push(counted(count, noun)),
+            }
+        }
+        if self.ignored > 0 {
+            parts.push(format!("{} ignored", self.ignored));
+        }
+        parts.join(", ")
+    }
+}

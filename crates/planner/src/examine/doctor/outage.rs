@@ -1,0 +1,42 @@
+//! The rules of `doctor` for a cluster in which no member has answered.
+
+use etcdha_inventory::Inventory;
+use etcdha_inventory::etcd::Rejection;
+use etcdha_pki::check::Rule;
+
+use super::Examination;
+use crate::examine::diagnose::{are_all_bare, diagnose_outage};
+use crate::examine::pods;
+use crate::findings::{Danger, Finding, FindingId};
+
+impl Examination {
+    pub(super) fn add_outage(&mut self, inventory: &Inventory) {
+        let causes = diagnose_outage(inventory);
+        if causes.is_empty() && !inventory.has_unfinished_run() && are_all_bare(inventory) {
+            let message = "no host has etcd's data or the files that start it, as before the \
+                           cluster is created, or after kubeadm reset or a new installation";
+            let finding = Finding::new(FindingId::EtcdNotSetUp, message);
+            self.add(finding.with_fix_if("to create an empty cluster", "etcdha apply"));
+            // Issuing certificates would not help, and a new CA is the last thing that somebody
+            // who wants the old cluster back should make.
+            let missing_file = FindingId::CertificateRule(Rule::MissingFile);
+            self.findings.retain(|found| found.id != missing_file);
+        }
+        for cause in causes {
+            self.add(cause.finding(Danger::Critical));
+        }
+        self.findings.extend(pods::findings(inventory));
+        let error = inventory.etcd.failure().unwrap_or("etcd was not asked");
+        let Some(rejection) = Rejection::in_message(error) else {
+            return self.add(Finding::new(FindingId::EtcdUnreachable, error));
+        };
+        // Other clients may have the same trouble with certificates, but have their own user.
+        let id = if rejection.is_about_user() {
+            FindingId::UserNeeded
+        } else {
+            FindingId::EtcdUnreachable
+        };
+        let message = format!("not checked: {} ({error})", rejection.cause());
+        self.add(Finding::new(id, message).with_fix(rejection.fix()));
+    }
+}

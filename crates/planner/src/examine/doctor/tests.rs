@@ -1,0 +1,251 @@
+//! Tests of whole examinations: their advice, and their way through a saved file.
+
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
+use etcdha_examples::{POD, inventory, only, run_as_service, spec_of, view};
+use etcdha_inventory::{Access, Fact, MemberConfig, Trouble};
+use etcdha_model::{ExtraArg, MemberId, Refusal, RefusalId};
+use etcdha_plan::WriteFile;
+use proptest::prelude::*;
+use proptest::test_runner::TestRunner;
+use serde_json::{Value, json};
+
+use super::*;
+use crate::simulator::Simulator;
+use crate::simulator::tests::clusters::{OTHER_PROGRAM, shapes};
+use crate::{Command, Options, Request, commands};
+
+fn examine(inventory: &Inventory) -> Examination {
+    let collected = only(inventory, &Examination::needs());
+    Examination::of(&collected, inventory.declared.as_ref().unwrap(), &[])
+}
+
+fn healthy() -> Inventory {
+    inventory(&spec_of(3), view(&[(1, true), (2, true), (3, true)]), POD)
+}
+
+#[test]
+fn an_ignored_finding_is_counted_and_no_longer_decides_the_verdict() {
+    let ids = [FindingId::EvenVoters, FindingId::NoDrill];
+    let mut found = Examination {
+        findings: ids.map(|id| Finding::new(id, "something")).into(),
+        ..Examination::default()
+    };
+    assert_eq!(found.verdict(), "1 warning, 1 notice");
+    found.ignore(&[FindingId::EvenVoters, FindingId::Alarm]);
+    assert!(found.is_healthy());
+    assert_eq!(found.verdict(), "nothing urgent, 1 notice, 1 ignored");
+}
+
+/// Does what a fix asks the operator to do before its command.
+fn prepare(inventory: &mut Inventory, command: &Command) {
+    match &command.request {
+        Request::ApplySettings { .. } => {
+            inventory
+                .declared
+                .as_mut()
+                .unwrap()
+                .etcd
+                .quota_backend_bytes = Some(4 << 30);
+        }
+        Request::ChangeRelease(release) => {
+            for programs in inventory
+                .hosts
+                .iter_mut()
+                .filter_map(|host| host.programs.known_mut())
+            {
+                programs.insert(OTHER_PROGRAM.to_owned(), release.to.clone());
+            }
+        }
+        _ => {}
+    }
+}
+
+#[test]
+fn an_advised_command_ends_its_finding_unless_the_advice_says_what_has_to_come_first() {
+    let mut runner = TestRunner::new(ProptestConfig {
+        failure_persistence: None,
+        max_shrink_iters: 200,
+        ..ProptestConfig::with_cases(400)
+    });
+    let ended = RefCell::new(BTreeSet::new());
+    let quotas = prop::sample::select(&[60_u64 << 20, 450 << 20, 2 << 30][..]);
+    let result = runner.run(&(shapes(), quotas), |(shape, quota)| {
+        let mut inventory = shape.inventory();
+        for setup in inventory
+            .hosts
+            .iter_mut()
+            .filter_map(|host| host.setup.known_mut())
+        {
+            setup
+                .settings
+                .insert("quota-backend-bytes".to_owned(), quota.to_string());
+        }
+        let mut tried = BTreeSet::new();
+        for finding in examine(&inventory).findings {
+            let Some(fix) = finding.fix.as_ref().filter(|_| tried.insert(finding.id)) else {
+                continue;
+            };
+            let Some(command) = &fix.command else {
+                continue;
+            };
+            let mut simulator = Simulator::new(inventory.clone());
+            prepare(&mut simulator.inventory, command);
+            let options = Options {
+                allow_quorum_risk: command.allow_quorum_risk,
+                ..Options::default()
+            };
+            let planned = commands::plan(&command.request, &options, &simulator.inventory);
+            if fix
+                .condition
+                .as_ref()
+                .is_some_and(|condition| condition.contains("once "))
+            {
+                continue;
+            }
+            let plan = planned.unwrap_or_else(|refusal| panic!("{finding}: {refusal:?}"));
+            plan.steps.iter().for_each(|step| simulator.apply(step));
+            let after = examine(&simulator.inventory).findings;
+            assert!(
+                after.iter().all(|left| left.message != finding.message),
+                "{finding}"
+            );
+            ended.borrow_mut().insert(finding.id);
+        }
+        Ok(())
+    });
+    result.unwrap();
+    let expected = [
+        FindingId::Alarm,
+        FindingId::Learner,
+        FindingId::DatabaseFragmented,
+        FindingId::QuotaNearlyFull,
+        FindingId::ReleaseFaults,
+    ];
+    assert_eq!(ended.into_inner(), expected.into());
+}
+
+#[test]
+fn the_only_member_is_advised_the_flag_that_it_needs() {
+    let single = inventory(&spec_of(1), view(&[(1, true)]), POD);
+    let findings = examine(&single).findings;
+    let faults = findings
+        .iter()
+        .find(|found| found.id == FindingId::ReleaseFaults);
+    let advice = faults.unwrap().advice().unwrap();
+    assert!(advice.starts_with("when clients can bear a short pause: etcdha upgrade --to 3.5."));
+    assert!(advice.ends_with(" --allow-quorum-risk"), "{advice}");
+}
+
+#[test]
+fn a_host_that_was_not_seen_is_named_and_is_not_called_bare() {
+    let mut inventory = healthy();
+    inventory.etcd = Fact::Unreadable("no endpoint answers".to_owned());
+    for host in &mut inventory.hosts {
+        host.setup = Fact::Absent;
+        host.data.known_mut().unwrap().has_log = false;
+        host.trouble = Fact::Known(Trouble::default());
+    }
+    let has = |inventory: &Inventory, id| {
+        examine(inventory)
+            .findings
+            .iter()
+            .any(|found| found.id == id)
+    };
+    assert!(has(&inventory, FindingId::EtcdNotSetUp));
+    assert!(!has(&inventory, FindingId::HostsNotChecked));
+
+    let mut unreadable = inventory.clone();
+    unreadable.hosts[2].data = Fact::Unreadable("Permission denied".to_owned());
+    let mut another = inventory;
+    another.hosts[2] = etcdha_inventory::HostFacts::new(etcdha_examples::name(3));
+    let refusal = Refusal::new(RefusalId::HostIsAnother, "m3 is m1", "correct ssh:");
+    another.hosts[2].access = Fact::Known(Access::Refused(refusal));
+    for inventory in [unreadable, another] {
+        assert!(!has(&inventory, FindingId::EtcdNotSetUp));
+        assert!(has(&inventory, FindingId::HostsNotChecked));
+    }
+}
+
+#[test]
+fn a_saved_inventory_has_no_secret() {
+    const SECRET: &str = "hunter2";
+    let manifest = format!("{POD}    - --discovery-password={SECRET}\n");
+    let mut spec = spec_of(3);
+    spec.ssh.command = Some(format!("sshpass -p {SECRET} ssh"));
+    spec.etcd.extra_args.push(ExtraArg {
+        name: "discovery-password".to_owned(),
+        value: SECRET.to_owned(),
+    });
+    let mut inventory = inventory(&spec, view(&[(1, true), (2, true), (3, true)]), &manifest);
+    run_as_service(
+        &mut inventory.hosts[1],
+        &format!("ETCD_NAME=m2\nOTHER={SECRET}\n"),
+    );
+    let mut config = MemberConfig::unknown(&spec.members[0], MemberId(1));
+    let file = &inventory.hosts[0].start_file.known().unwrap().file;
+    config.join_edit = Ok(WriteFile::replacing(file, format!("# {SECRET}")));
+    inventory.hosts[0].next_start = Fact::Known(config);
+    inventory.hosts[2].trouble = Fact::Known(Trouble {
+        failure: Some(format!("proxy https://me:{SECRET}@proxy.test refused")),
+        ..Trouble::default()
+    });
+    let saved = inventory.to_json().unwrap();
+    assert!(!saved.contains(SECRET), "{saved}");
+    assert!(saved.contains("discovery-password"));
+}
+
+/// Returns the pointers of all values in a document.
+fn pointers(value: &Value, pointer: &str, found: &mut Vec<String>) {
+    found.push(pointer.to_owned());
+    let children: Vec<_> = match value {
+        Value::Array(values) => (0..)
+            .map(|index: usize| index.to_string())
+            .zip(values)
+            .collect(),
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(key, value)| (key.clone(), value))
+            .collect(),
+        _ => Vec::new(),
+    };
+    for (key, child) in children {
+        pointers(
+            child,
+            &format!("{pointer}/{}", key.replace('/', "~1")),
+            found,
+        );
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(128) })]
+
+    #[test]
+    fn a_saved_inventory_gives_the_same_findings(shape in shapes()) {
+        let inventory = shape.inventory();
+        let loaded = Inventory::from_json(inventory.to_json().unwrap().as_bytes()).unwrap();
+        prop_assert_eq!(examine(&loaded).findings, examine(&inventory).findings);
+    }
+
+    #[test]
+    fn an_edited_file_is_refused_or_examined(
+        shape in shapes(),
+        edits in prop::collection::vec((any::<prop::sample::Index>(), 0..6_usize), 1..4),
+    ) {
+        let mut document: Value = serde_json::from_str(&shape.inventory().to_json().unwrap()).unwrap();
+        let values = [json!(0), json!(u64::MAX), json!(i64::MIN), json!(""), json!([]), json!(true)];
+        for (place, value) in edits {
+            let mut all = Vec::new();
+            pointers(&document, "", &mut all);
+            *document.pointer_mut(place.get::<String>(&all)).unwrap() = values[value].clone();
+        }
+        let loaded = Inventory::from_json(document.to_string().as_bytes());
+        if let Some(inventory) = loaded.ok().filter(|inventory| inventory.declared.is_some()) {
+            let found = examine(&inventory);
+            prop_assert!(html::render(&found).contains("</h1>"));
+            prop_assert!(metrics::render(&found).contains("etcdha_findings"));
+        }
+    }
+}

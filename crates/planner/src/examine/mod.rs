@@ -1,0 +1,22 @@
+//! Turns an inventory into findings, for `status`, `doctor` and the verdict of `apply`.
+//!
+//! Each module judges one subject. `overview.rs` puts etcd and Kubernetes together, and `doctor/`
+//! adds everything else. A part that was not collected is not judged.
+
+mod advice;
+pub mod apiservers;
+pub mod control_plane;
+pub mod declared_members;
+pub mod diagnose;
+pub mod doctor;
+mod drift;
+mod member_problems;
+pub mod next_start;
+pub mod overview;
+pub mod pods;
+mod release_notes;
+pub mod remarks;
+pub mod schedules;
+pub mod second_cluster;
+pub mod status;
+pub mod v2_keys;

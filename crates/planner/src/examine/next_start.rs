@@ -1,0 +1,81 @@
+//! Finds the members whose next start would split the cluster.
+
+use etcdha_inventory::etcd::ClusterView;
+use etcdha_inventory::matching::is_listed_as;
+use etcdha_inventory::{Fact, KubernetesView, MemberConfig};
+use etcdha_manifest::bootstrap::Bootstrap;
+use etcdha_model::{ClusterSpec, MemberSpec};
+
+use crate::findings::{Danger, Finding, FindingId};
+use crate::guards::next_start::FORCE_RULE;
+use crate::kubeadm_config::by_hand;
+
+/// Returns the problems and the notes for `status`. A single member can't cause a split, and one
+/// that is being removed serves no apiserver.
+pub fn warnings(
+    spec: &ClusterSpec,
+    view: &ClusterView,
+    configs: &[MemberConfig],
+) -> (Vec<Finding>, Vec<Finding>) {
+    let (mut problems, mut notes) = (Vec::new(), Vec::new());
+    let voters = view.voters().count();
+    let has_peers = voters > 1;
+    for config in configs.iter().filter(|config| config.is_reachable) {
+        let errors = config.errors.iter();
+        for error in errors.filter(|error| error.rule == FORCE_RULE) {
+            let message = format!("{}: {}", config.node, error.message);
+            let finding = Finding::new(FindingId::ForceNewCluster, message).with_fix(&error.fix);
+            if has_peers {
+                problems.push(finding);
+            } else {
+                notes.push(finding.with_danger(Danger::Notice));
+            }
+        }
+        let is_leaving = spec.leaving_members().any(|it| it.name == config.node);
+        if has_peers && !is_leaving {
+            problems.extend(
+                (config.bootstrap == Bootstrap::Founds).then(|| bootstrap_warning(config, voters)),
+            );
+            let unchecked = config.unchecked_note();
+            notes.extend(unchecked.map(|note| Finding::new(FindingId::EtcdNotChecked, note)));
+        }
+    }
+    (problems, notes)
+}
+
+/// The warning for a member that would bootstrap a second cluster.
+pub fn bootstrap_warning(config: &MemberConfig, voters: usize) -> Finding {
+    let node = &config.node;
+    let fix = match &config.join_edit {
+        Ok(_) if config.pod.is_some() && voters < 3 => {
+            "add a third member with etcdha member add, which then restarts it".to_owned()
+        }
+        Ok(_) if config.pod.is_some() => format!("etcdha member add {node} (restarts its etcd)"),
+        Ok(_) => format!("etcdha member add {node}"),
+        Err(why) => format!("set --initial-cluster-state=existing by hand, because {why}"),
+    };
+    let message = format!("{node} would bootstrap a second cluster on an empty disk");
+    Finding::new(FindingId::CouldBootstrap, message).with_fix_if("to prevent that", fix)
+}
+
+/// Returns the note for `status` if `kubeadm upgrade` would let a member bootstrap a second
+/// cluster.
+pub(crate) fn upgrade_hazard(
+    kubernetes: &Fact<KubernetesView>,
+    spec: &ClusterSpec,
+    view: &ClusterView,
+) -> Option<Finding> {
+    let is_healthy = |node: &&MemberSpec| {
+        view.voters()
+            .any(|it| it.is_healthy() && is_listed_as(spec, node, it))
+    };
+    let node = &spec.etcd_members().find(is_healthy)?.name;
+    let fix = match kubernetes.known()?.kubeadm_state.as_ref()? {
+        Ok(_) => format!("etcdha member add {node}"),
+        Err(why) => by_hand(why),
+    };
+    let message =
+        "after `kubeadm upgrade`, a member would bootstrap a second cluster on an empty disk";
+    let finding = Finding::new(FindingId::UpgradeWouldBootstrap, message);
+    (view.voters().count() > 1).then(|| finding.with_fix_if("to prevent that", fix))
+}

@@ -1,0 +1,236 @@
+//! Names the cause for each pod of the control plane that does not work.
+//!
+//! This needs neither etcd nor an apiserver, so it also works while both are down.
+
+use etcdha_inventory::Inventory;
+use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
+use etcdha_manifest::kubeadm::component::Component;
+use etcdha_model::ClusterSpec;
+
+use crate::findings::{Danger, Finding, FindingId};
+
+/// Parts of the messages with which a scheduler or a controller manager exits because the API was
+/// away. The kubelet restarts it, and nothing has to be corrected.
+const LOST_THE_API: [&str; 4] = [
+    "leaderelection lost",
+    "leader election lost",
+    "connection refused",
+    "failed to wait for apiserver",
+];
+
+/// Returns the findings for the masters whose pods were collected.
+pub(super) fn findings(inventory: &Inventory) -> Vec<Finding> {
+    let masters = inventory.hosts.iter().filter_map(|host| host.pods.known());
+    let masters: Vec<_> = masters.cloned().collect();
+    let declared = inventory
+        .declared
+        .iter()
+        .flat_map(ClusterSpec::control_planes);
+    let mut findings = evaluate(&masters, masters.len() == declared.count());
+    for host in &inventory.hosts {
+        if let Some(why) = host.pods.failure() {
+            let message = format!("the pods of {} were not checked: {why}", host.name);
+            findings.push(Finding::new(FindingId::KubernetesNotChecked, message));
+        }
+    }
+    findings
+}
+
+/// Returns the findings for all masters. `are_all_seen` is false if one of them could not be read.
+pub fn evaluate(masters: &[MasterPods], are_all_seen: bool) -> Vec<Finding> {
+    let is_lost_everywhere = |component: Component| {
+        let pods = masters.iter().flat_map(|master| &master.pods);
+        let mut pods = pods.filter(|pod| pod.component == component);
+        are_all_seen && pods.all(|pod| !may_work(pod))
+    };
+    let mut findings = Vec::new();
+    for master in masters {
+        let mut is_kubelet_named = false;
+        for pod in &master.pods {
+            let Some(mut finding) = cause(master, pod) else {
+                continue;
+            };
+            if finding.id != FindingId::KubeletStopped {
+                finding = finding.about(pod.component.name());
+            } else if std::mem::replace(&mut is_kubelet_named, true) {
+                continue;
+            }
+            if finding.danger == Danger::Warning && is_lost_everywhere(pod.component) {
+                finding.danger = Danger::Critical;
+            }
+            findings.push(finding.on(master.name.as_str()));
+        }
+    }
+    findings
+}
+
+fn may_work(pod: &PodFacts) -> bool {
+    match pod.process {
+        Process::RunsAsService => true,
+        // A pod whose manifest is gone runs only until the kubelet has stopped it.
+        Process::Runs | Process::Unknown => matches!(pod.manifest, Manifest::Valid(_)),
+        Process::Absent => false,
+    }
+}
+
+fn cause(master: &MasterPods, pod: &PodFacts) -> Option<Finding> {
+    let name = &master.name;
+    let program = pod.component.name();
+    let path = match &pod.manifest {
+        _ if pod.process == Process::RunsAsService => return None,
+        Manifest::Missing => return Some(missing_manifest(master, pod.component)),
+        Manifest::Invalid(path, why) => {
+            let path = path.display();
+            let message = format!("{name}: the kubelet can't run {program}: {path}:{why}");
+            let finding = Finding::new(FindingId::ManifestInvalid, message);
+            return Some(finding.with_fix(format!("on {name}, correct {path}")));
+        }
+        Manifest::Valid(path) => path.display(),
+    };
+    let correct = format!("on {name}, correct that in {path} or in a file that it names");
+    match (pod.process, &pod.logged) {
+        (Process::Absent, _) if master.is_kubelet_stopped => {
+            let message = format!("{name}: the kubelet is stopped, so nothing starts {program}");
+            let finding = Finding::new(FindingId::KubeletStopped, message);
+            Some(finding.with_fix(format!("on {name}: systemctl start kubelet")))
+        }
+        (Process::Absent, Some(logged)) if logged.is_fatal => {
+            let message = format!("{name}: {program} has exited with: {}", logged.text);
+            let text = logged.text.to_lowercase();
+            let has_lost_api = LOST_THE_API.iter().any(|part| text.contains(part));
+            Some(if pod.component != Component::Apiserver && has_lost_api {
+                Finding::new(FindingId::ComponentNotRunning, message).with_danger(Danger::Notice)
+            } else {
+                Finding::new(FindingId::ComponentExits, message).with_fix(correct)
+            })
+        }
+        (Process::Absent, _) => {
+            let message = match &pod.kubelet_logged {
+                Some(line) => format!("{name}: {program} does not run; the kubelet logs: {line}"),
+                None => format!("{name}: {program} does not run, and has logged no reason"),
+            };
+            let finding = Finding::new(FindingId::ComponentNotRunning, message);
+            Some(finding.with_fix_if("if it does not start, see there", "journalctl -u kubelet"))
+        }
+        (Process::Runs, Some(logged)) => {
+            let message = format!("{name}: {program} is not ready, and logs: {}", logged.text);
+            Some(Finding::new(FindingId::ApiserverLogsError, message))
+        }
+        _ => None,
+    }
+}
+
+fn missing_manifest(master: &MasterPods, component: Component) -> Finding {
+    let name = &master.name;
+    let message = format!("{name}: {} does not exist", component.manifest());
+    let phase = component.name().trim_start_matches("kube-");
+    // Without its configuration, kubeadm would write default flags, and so drop settings such as
+    // the encryption of Secrets.
+    let fix = format!(
+        "on {name}, put that file back, or write it again with the configuration that the cluster \
+         was created with: kubeadm init phase control-plane {phase} --config FILE"
+    );
+    Finding::new(FindingId::ManifestMissing, message).with_fix(fix)
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_inventory::pods::Reason;
+
+    use super::*;
+
+    const APISERVER: usize = 0;
+    const SCHEDULER: usize = 2;
+
+    fn healthy(name: &str) -> MasterPods {
+        let pod = |component: Component| PodFacts {
+            component,
+            manifest: Manifest::Valid(component.manifest().into()),
+            process: Process::Runs,
+            logged: None,
+            kubelet_logged: None,
+        };
+        MasterPods {
+            name: name.parse().unwrap(),
+            pods: Component::ALL.map(pod).into(),
+            is_kubelet_stopped: false,
+        }
+    }
+
+    fn exited(pod: usize, text: &str) -> MasterPods {
+        let mut master = healthy("m1");
+        master.pods[pod].process = Process::Absent;
+        master.pods[pod].logged = Some(Reason {
+            text: text.to_owned(),
+            is_fatal: true,
+        });
+        master
+    }
+
+    fn verdicts(masters: &[MasterPods], are_all_seen: bool) -> Vec<(FindingId, Danger)> {
+        let findings = evaluate(masters, are_all_seen);
+        findings
+            .iter()
+            .map(|found| (found.id, found.danger))
+            .collect()
+    }
+
+    #[test]
+    fn healthy_masters_have_no_finding() {
+        assert_eq!(verdicts(&[healthy("m1"), healthy("m2")], true), []);
+    }
+
+    #[test]
+    fn a_pod_that_exits_is_critical_only_if_no_other_master_can_do_its_work() {
+        let broken = || exited(SCHEDULER, "Error: unknown flag: --typo");
+        let with = |danger| [(FindingId::ComponentExits, danger)];
+        assert_eq!(verdicts(&[broken()], true), with(Danger::Critical));
+        assert_eq!(
+            verdicts(&[broken(), healthy("m2")], true),
+            with(Danger::Warning)
+        );
+        // A master that could not be read may well have a scheduler.
+        assert_eq!(verdicts(&[broken()], false), with(Danger::Warning));
+        insta::assert_snapshot!(evaluate(&[broken()], true)[0], @"m1: kube-scheduler has exited with: Error: unknown flag: --typo; fix: on m1, correct that in /etc/kubernetes/manifests/kube-scheduler.yaml or in a file that it names");
+    }
+
+    #[test]
+    fn a_scheduler_that_has_lost_the_api_needs_no_correction() {
+        let findings = evaluate(&[exited(SCHEDULER, "Leaderelection lost")], true);
+        assert_eq!(
+            (findings[0].danger, &findings[0].fix),
+            (Danger::Notice, &None)
+        );
+    }
+
+    #[test]
+    fn a_stopped_kubelet_is_named_once_and_before_an_old_error() {
+        let mut master = exited(APISERVER, "Error: of last week");
+        master.is_kubelet_stopped = true;
+        master.pods[SCHEDULER].process = Process::Absent;
+        let expected = [(FindingId::KubeletStopped, Danger::Critical)];
+        assert_eq!(verdicts(&[master], true), expected);
+    }
+
+    #[test]
+    fn the_kubelets_reason_is_quoted_if_the_pod_has_never_started() {
+        let mut master = healthy("m1");
+        master.pods[APISERVER].process = Process::Absent;
+        master.pods[APISERVER].kubelet_logged = Some("Error syncing pod: ErrImagePull".to_owned());
+        let findings = evaluate(&[master], true);
+        assert!(
+            findings[0].message.ends_with("ErrImagePull"),
+            "{findings:?}"
+        );
+    }
+
+    #[test]
+    fn a_program_that_runs_as_a_service_needs_no_manifest() {
+        let mut master = healthy("m1");
+        master.pods[SCHEDULER].manifest = Manifest::Missing;
+        let expected = [(FindingId::ManifestMissing, Danger::Critical)];
+        assert_eq!(verdicts(std::slice::from_ref(&master), true), expected);
+        master.pods[SCHEDULER].process = Process::RunsAsService;
+        assert_eq!(verdicts(&[master], true), []);
+    }
+}

@@ -1,0 +1,158 @@
+//! What `etcdha status` reports about snapshot schedules: runs that failed or are overdue.
+//!
+//! The job's own record survives a reboot. systemd also knows of runs that failed before the job
+//! began. A timer that is not enabled was stopped on purpose, and is not reported.
+
+use etcdha_formats::snapshot::schedule::LastRun;
+use etcdha_inventory::{Inventory, Schedule};
+use jiff::Timestamp;
+
+use crate::findings::{Finding, FindingId};
+
+const TIMER: &str = Schedule::TIMER;
+
+/// Messages for `status`.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// Schedules that don't work.
+    pub problems: Vec<Finding>,
+    /// Hosts whose schedules could not be checked.
+    pub notes: Vec<Finding>,
+    /// Each schedule's host and last run.
+    pub schedules: Vec<(String, Option<LastRun>)>,
+}
+
+impl Findings {
+    /// Judges the schedules on the hosts and on the operator's machine.
+    pub fn of(inventory: &Inventory) -> Self {
+        let hosts = inventory.hosts.iter();
+        let hosts = hosts.map(|host| (host.name.as_str(), &host.schedules));
+        let operator = &inventory.operator;
+        let mut found = Self::default();
+        for (host, schedules) in hosts.chain([(operator.name.as_str(), &operator.schedules)]) {
+            if let Some(why) = schedules.failure() {
+                let message = format!("{host}: snapshot schedules could not be checked: {why}");
+                found
+                    .notes
+                    .push(Finding::new(FindingId::ScheduleNotChecked, message));
+            }
+            let Some(schedules) = schedules.known() else {
+                continue;
+            };
+            found
+                .problems
+                .extend(problems(host, schedules, inventory.collected_at));
+            for schedule in schedules {
+                found
+                    .schedules
+                    .push((host.to_owned(), schedule.last_run.clone()));
+            }
+        }
+        // This machine may also be a member that was reached by ssh.
+        found
+            .problems
+            .sort_by(|one, other| one.message.cmp(&other.message));
+        found.problems.dedup();
+        found
+    }
+}
+
+fn problems(host: &str, schedules: &[Schedule], now: Timestamp) -> Vec<Finding> {
+    let problem = |schedule: &Schedule| {
+        let advice = if schedule.is_pod {
+            "/var/log/pods/kube-system_etcdha-snapshot-*"
+        } else {
+            "journalctl -u etcdha-snapshot; to try again: systemctl start etcdha-snapshot"
+        };
+        let time = |run: &LastRun| run.finished_at.strftime("%Y-%m-%d %H:%MZ").to_string();
+        let what = match &schedule.last_run {
+            _ if schedule.timer_stopped => {
+                let message = format!(
+                    "{host}: no snapshots are taken, because {TIMER} is enabled but stopped"
+                );
+                let finding = Finding::new(FindingId::ScheduleFails, message);
+                return Some(finding.with_fix_if("run there", format!("systemctl start {TIMER}")));
+            }
+            Some(
+                run @ LastRun {
+                    error: Some(error), ..
+                },
+            ) => {
+                format!(
+                    "the last scheduled snapshot failed at {}: {error}",
+                    time(run)
+                )
+            }
+            _ if schedule.service_failed => "the last scheduled snapshot failed".to_owned(),
+            Some(run) if run.is_overdue(now) => {
+                format!(
+                    "a scheduled snapshot is overdue: the last run ended at {}",
+                    time(run)
+                )
+            }
+            // A timer that was enabled by hand may still be waiting for its first run.
+            None if schedule.is_pod && schedule.records => {
+                "the snapshot pod has not finished a run".to_owned()
+            }
+            _ => return None,
+        };
+        let finding = Finding::new(FindingId::ScheduleFails, format!("{host}: {what}"));
+        Some(finding.with_fix_if("see there", advice))
+    };
+    schedules.iter().filter_map(problem).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::SignedDuration;
+
+    use super::*;
+
+    fn last_run(error: Option<&str>) -> LastRun {
+        LastRun {
+            finished_at: "2026-02-03T06:00:00Z".parse().unwrap(),
+            duration_seconds: 60,
+            every_seconds: 3600,
+            jitter_seconds: 300,
+            snapshot: None,
+            error: error.map(str::to_owned),
+        }
+    }
+
+    #[test]
+    fn status_reports_runs_that_failed_or_are_overdue() {
+        let reported = |minutes_later, change: fn(&mut Schedule)| {
+            let mut schedule = Schedule {
+                records: true,
+                last_run: Some(last_run(None)),
+                ..Schedule::default()
+            };
+            change(&mut schedule);
+            let now: Timestamp =
+                last_run(None).finished_at + SignedDuration::from_mins(minutes_later);
+            crate::findings::lines(&problems("m1", &[schedule], now)).concat()
+        };
+        // The interval, the jitter, the last run's duration and ten minutes.
+        assert_eq!(reported(76, |_| ()), "");
+        // Jobs of earlier releases leave no record.
+        assert_eq!(
+            reported(0, |it| (it.is_pod, it.records, it.last_run) =
+                (true, false, None)),
+            ""
+        );
+        let all = [
+            reported(77, |_| ()),
+            reported(0, |it| it.last_run = Some(last_run(Some("disk full")))),
+            reported(0, |it| (it.service_failed, it.last_run) = (true, None)),
+            reported(0, |it| it.timer_stopped = true),
+            reported(0, |it| (it.is_pod, it.last_run) = (true, None)),
+        ];
+        insta::assert_snapshot!(all.join("\n"), @r"
+        m1: a scheduled snapshot is overdue: the last run ended at 2026-02-03 06:00Z; see there: journalctl -u etcdha-snapshot; to try again: systemctl start etcdha-snapshot
+        m1: the last scheduled snapshot failed at 2026-02-03 06:00Z: disk full; see there: journalctl -u etcdha-snapshot; to try again: systemctl start etcdha-snapshot
+        m1: the last scheduled snapshot failed; see there: journalctl -u etcdha-snapshot; to try again: systemctl start etcdha-snapshot
+        m1: no snapshots are taken, because etcdha-snapshot.timer is enabled but stopped; run there: systemctl start etcdha-snapshot.timer
+        m1: the snapshot pod has not finished a run; see there: /var/log/pods/kube-system_etcdha-snapshot-*
+        ");
+    }
+}

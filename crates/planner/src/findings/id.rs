@@ -1,0 +1,316 @@
+//! The ids of all findings, each with its area and its usual danger.
+//!
+//! Operators name these ids in `doctor --ignore`, so one that has been released is never renamed.
+
+use std::fmt;
+use std::str::FromStr;
+
+use etcdha_inventory::host_check::Rule as HostRule;
+use etcdha_pki::check::Rule as CertificateRule;
+
+use super::{Area, Danger};
+
+/// Declares the enum from a table. The comment of each row is its line in `docs/findings.md`.
+macro_rules! finding_ids {
+    ($($(#[doc = $summary:literal])+ $variant:ident $text:literal $area:ident $danger:ident;)+) => {
+        /// The kind of a finding.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum FindingId {
+            $($(#[doc = $summary])+ $variant,)+
+            /// A rule of `certs check` is violated. The rule's id is the finding's.
+            CertificateRule(CertificateRule),
+            /// A rule of `node check` is violated. The rule's id is the finding's.
+            HostRule(HostRule),
+        }
+
+        impl FindingId {
+            /// The rows of the table, each with its summary.
+            const TABLE: &[(Self, &str)] = &[$((Self::$variant, concat!($($summary),+)),)+];
+
+            pub fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $text,)+
+                    Self::CertificateRule(rule) => rule.id(),
+                    Self::HostRule(rule) => rule.id(),
+                }
+            }
+
+            pub fn area(self) -> Area {
+                match self {
+                    $(Self::$variant => Area::$area,)+
+                    Self::CertificateRule(_) => Area::Certificates,
+                    Self::HostRule(_) => Area::Hosts,
+                }
+            }
+
+            /// Returns the usual danger. That of a rule depends on what the rule has found.
+            pub fn danger(self) -> Danger {
+                match self {
+                    $(Self::$variant => Danger::$danger,)+
+                    Self::CertificateRule(_) | Self::HostRule(_) => Danger::Notice,
+                }
+            }
+        }
+    };
+}
+
+finding_ids! {
+    /// Another run of etcdha is changing the cluster.
+    RunInProgress "run-in-progress" Runs Notice;
+    /// A change was interrupted, and blocks all others.
+    RunUnfinished "run-unfinished" Runs Warning;
+    /// A rotation of etcd's CA has not been finished.
+    RotationUnfinished "rotation-unfinished" Runs Warning;
+    /// A host may still have the files that start a removed member.
+    RemovedMemberFiles "removed-member-files" Runs Warning;
+    /// A host keeps the data of a removed member.
+    RemovedMemberData "removed-member-data" Runs Notice;
+    /// An abandoned run has left an apiserver drained in a front end.
+    DrainLeft "drain-left" Runs Warning;
+    /// The clocks differ so much that valid certificates look invalid.
+    ClockDiffers "clock-differs" Certificates Critical;
+    /// The client certificate in the operator's own kubeconfig has expired, or will within 30 days.
+    OwnKubeconfigExpires "own-kubeconfig-expires" Certificates Warning;
+    /// The self-signed certificate that a kubelet serves has expired.
+    KubeletServingExpired "kubelet-serving-expired" Certificates Notice;
+    /// The certificates of a host could not be read.
+    CertificatesNotChecked "certificates-not-checked" Certificates Notice;
+    /// A server did not answer, so only its files were checked.
+    CertificatesNotCompared "certificates-not-compared" Certificates Notice;
+    /// No member answers.
+    EtcdUnreachable "etcd-unreachable" Etcd Critical;
+    /// No host has the data of a member, or the files that start one.
+    EtcdNotSetUp "etcd-not-set-up" Etcd Critical;
+    /// etcd's authentication keeps etcdha out.
+    UserNeeded "user-needed" Etcd Warning;
+    /// A host of this cluster serves a second cluster, which loses what is written to it.
+    SecondCluster "second-cluster" Etcd Critical;
+    /// The endpoints belong to unrelated clusters.
+    TwoClusters "two-clusters" Etcd Critical;
+    /// Too few members work, so the cluster accepts no writes.
+    NoQuorum "no-quorum" Etcd Critical;
+    /// The members have no leader.
+    NoLeader "no-leader" Etcd Critical;
+    /// An alarm stops all writes.
+    Alarm "alarm" Etcd Critical;
+    /// A member has raised an alarm.
+    MemberAlarm "member-alarm" Etcd Critical;
+    /// A member's host shows why it does not answer.
+    MemberFault "member-fault" Etcd Warning;
+    /// A member does not serve.
+    MemberDown "member-down" Etcd Warning;
+    /// A member runs, but rejects etcdha's requests.
+    MemberRejectsClient "member-rejects-client" Etcd Warning;
+    /// A voting member is far behind the leader.
+    MemberLags "member-lags" Etcd Warning;
+    /// A member serves a certificate that has expired.
+    MemberCertificateExpired "member-certificate-expired" Etcd Critical;
+    /// A member serves a certificate that expires within 30 days.
+    MemberCertificateExpires "member-certificate-expires" Etcd Warning;
+    /// A member does not vote yet.
+    Learner "learner" Etcd Warning;
+    /// An even number of members votes.
+    EvenVoters "even-voters" Etcd Warning;
+    /// The only member is listed at a loopback address, so no other can join.
+    PeerUrlLoopback "peer-url-loopback" Etcd Warning;
+    /// A member uses less than a quarter of its database file.
+    DatabaseFragmented "database-fragmented" Etcd Warning;
+    /// A database has reached 80 % of its quota.
+    QuotaNearlyFull "quota-nearly-full" Etcd Warning;
+    /// A member would remove all others at its next start.
+    ForceNewCluster "force-new-cluster" Etcd Warning;
+    /// A member would start a second cluster on an empty disk.
+    CouldBootstrap "could-bootstrap" Etcd Warning;
+    /// After `kubeadm upgrade`, a member would start a second cluster on an empty disk.
+    UpgradeWouldBootstrap "upgrade-would-bootstrap" Etcd Notice;
+    /// The members run different releases.
+    ReleasesDiffer "releases-differ" Etcd Warning;
+    /// A downgrade is enabled and not finished.
+    DowngradePending "downgrade-pending" Etcd Warning;
+    /// A member runs a release that this etcdha can't change.
+    ReleaseTooNew "release-too-new" Etcd Notice;
+    /// A member runs a release with known faults.
+    ReleaseFaults "release-faults" Etcd Notice;
+    /// A member runs a release that can lose data in normal operation.
+    ReleaseLosesData "release-loses-data" Etcd Notice;
+    /// A member runs a release whose data etcd 3.6 may not start from.
+    PromotionsForgotten "promotions-forgotten" Etcd Notice;
+    /// No member runs the release that the cluster file names.
+    ReleaseNotInFile "release-not-in-file" Etcd Notice;
+    /// The cluster file names a member that the cluster does not list.
+    MemberNotListed "member-not-listed" Etcd Notice;
+    /// The cluster lists a member that the cluster file does not name.
+    MemberNotInFile "member-not-in-file" Etcd Notice;
+    /// The removal of a member has not been finished.
+    MemberLeaving "member-leaving" Etcd Notice;
+    /// A member or a learner has no known host.
+    MemberWithoutHost "member-without-host" Etcd Notice;
+    /// A member answers, but not at the URL that it advertises.
+    MemberSeenElsewhere "member-seen-elsewhere" Etcd Notice;
+    /// The Node of a member is cordoned, not ready or missing.
+    MemberNodeNotReady "member-node-not-ready" Etcd Notice;
+    /// A member's files differ from the cluster file.
+    SetupDiffers "setup-differs" Etcd Notice;
+    /// A member's files have changed since it started.
+    RestartPending "restart-pending" Etcd Notice;
+    /// Something about the members could not be checked.
+    EtcdNotChecked "etcd-not-checked" Etcd Notice;
+    /// A master lacks the manifest of a control plane pod.
+    ManifestMissing "manifest-missing" Kubernetes Warning;
+    /// The manifest of a control plane pod can't be parsed, so the kubelet does not run it.
+    ManifestInvalid "manifest-invalid" Kubernetes Warning;
+    /// A master's kubelet is stopped, and a control plane pod does not run.
+    KubeletStopped "kubelet-stopped" Kubernetes Warning;
+    /// A control plane pod exits with an error.
+    ComponentExits "component-exits" Kubernetes Warning;
+    /// A control plane pod does not run, and has logged no error of its own.
+    ComponentNotRunning "component-not-running" Kubernetes Warning;
+    /// An apiserver runs without becoming ready, and logs an error.
+    ApiserverLogsError "apiserver-logs-error" Kubernetes Warning;
+    /// An apiserver is not ready. This is critical if none is.
+    ApiserverDown "apiserver-down" Kubernetes Warning;
+    /// The manifest of an apiserver can't be used.
+    ApiserverManifest "apiserver-manifest" Kubernetes Warning;
+    /// An apiserver runs with other etcd servers than its manifest names.
+    ApiserverOutdated "apiserver-outdated" Kubernetes Warning;
+    /// An apiserver sends its requests to a second etcd cluster.
+    ApiserverUsesSecondCluster "apiserver-uses-second-cluster" Kubernetes Critical;
+    /// An apiserver serves a certificate that has expired.
+    ApiserverCertificateExpired "apiserver-certificate-expired" Kubernetes Critical;
+    /// An apiserver serves a certificate that expires within 30 days.
+    ApiserverCertificateExpires "apiserver-certificate-expires" Kubernetes Warning;
+    /// No scheduler or no controller manager is active.
+    NoComponentLeader "no-component-leader" Kubernetes Critical;
+    /// The cluster has an endpoint that is meant to outlive any master, but does not.
+    EndpointNotRedundant "endpoint-not-redundant" Kubernetes Warning;
+    /// Only one apiserver exists or is ready.
+    SingleApiserver "single-apiserver" Kubernetes Notice;
+    /// etcd loses its quorum without a master.
+    EtcdQuorum "etcd-quorum" Kubernetes Notice;
+    /// The other apiservers use only the etcd member of one master.
+    ApiserverEtcd "apiserver-etcd" Kubernetes Notice;
+    /// The cluster has no endpoint that outlives a master.
+    NoEndpoint "no-endpoint" Kubernetes Notice;
+    /// A ConfigMap of Kubernetes names one master, or no endpoint.
+    ConfigMap "config-map" Kubernetes Notice;
+    /// A kubeconfig on a node names one master.
+    Kubeconfig "kubeconfig" Kubernetes Notice;
+    /// A kube-proxy uses one master, or has not synced.
+    KubeProxy "kube-proxy" Kubernetes Notice;
+    /// A node's front end does not work, or has only one apiserver.
+    FrontEnd "front-end" Kubernetes Notice;
+    /// The endpoint's name does not resolve on a node.
+    EndpointUnresolved "endpoint-unresolved" Kubernetes Notice;
+    /// An apiserver's certificate lacks a name by which clients reach it.
+    ApiserverCertificate "apiserver-certificate" Kubernetes Notice;
+    /// A node can't reach an apiserver.
+    ApiserverUnreachable "apiserver-unreachable" Kubernetes Notice;
+    /// An apiserver can't read Secrets.
+    ApiserverSecrets "apiserver-secrets" Kubernetes Notice;
+    /// An apiserver can't reach a kubelet.
+    ApiserverKubelet "apiserver-kubelet" Kubernetes Notice;
+    /// An apiserver is not behind the Service `kubernetes`.
+    ApiserverService "apiserver-service" Kubernetes Notice;
+    /// A scheduler or a controller manager that would take over is not healthy.
+    ComponentUnhealthy "component-unhealthy" Kubernetes Notice;
+    /// Only one master has a scheduler or a controller manager.
+    SingleComponent "single-component" Kubernetes Notice;
+    /// A scheduler or a controller manager runs without leader election.
+    LeaderElection "leader-election" Kubernetes Notice;
+    /// All pods of cluster DNS are on one master.
+    ClusterDns "cluster-dns" Kubernetes Notice;
+    /// Only one master takes ordinary pods.
+    SinglePodNode "single-pod-node" Kubernetes Notice;
+    /// The cluster runs no CoreDNS.
+    NoClusterDns "no-cluster-dns" Kubernetes Notice;
+    /// No node takes ordinary pods.
+    NoPodNode "no-pod-node" Kubernetes Notice;
+    /// A Node is not in the cluster file, so no command checks or renews anything on it. This is
+    /// a warning if the Node is not ready.
+    NodeNotInFile "node-not-in-file" Kubernetes Notice;
+    /// The Node of a worker is not ready.
+    WorkerNotReady "worker-not-ready" Kubernetes Notice;
+    /// Something about the control plane could not be checked.
+    KubernetesNotChecked "kubernetes-not-checked" Kubernetes Notice;
+    /// etcdha can't log in to a host. For a worker, this is only a notice.
+    HostUnreachable "host-unreachable" Hosts Warning;
+    /// A host could not be checked.
+    HostsNotChecked "hosts-not-checked" Hosts Notice;
+    /// No host has a snapshot schedule.
+    NoSchedule "no-schedule" Backups Notice;
+    /// A snapshot schedule has failed, is overdue, or is stopped.
+    ScheduleFails "schedule-fails" Backups Warning;
+    /// The snapshot schedules of a host could not be read.
+    ScheduleNotChecked "schedule-not-checked" Backups Warning;
+    /// No drill shows that a snapshot can be restored.
+    NoDrill "no-drill" Backups Notice;
+    /// The last drill has failed.
+    DrillFailed "drill-failed" Backups Warning;
+    /// The last drill is more than eight days old.
+    DrillOld "drill-old" Backups Warning;
+    /// The cluster has keys of the v2 API, which no snapshot contains.
+    V2Keys "v2-keys" Backups Warning;
+}
+
+impl FindingId {
+    pub(super) fn all() -> impl Iterator<Item = Self> {
+        let own = Self::TABLE.iter().map(|(id, _)| *id);
+        let certificates = CertificateRule::ALL.iter().copied();
+        let hosts = HostRule::ALL.iter().copied();
+        own.chain(certificates.map(Self::CertificateRule))
+            .chain(hosts.map(Self::HostRule))
+    }
+
+    /// Renders the Markdown page that lists the ids.
+    pub fn document() -> String {
+        let mut page = "# Findings
+
+Every finding of [`etcdha doctor`](monitoring.md) has one of these ids, or the id of a rule of
+[`certs check`](certificate-rules.md) or [`node check`](node-rules.md). `doctor --ignore ID` accepts
+a finding. The danger below is the usual one; it is higher where a fault stops the whole cluster.
+
+| Id | Area | Danger | Found |
+|---|---|---|---|
+"
+        .to_owned();
+        for (id, summary) in Self::TABLE {
+            let area = id.area().as_str();
+            let danger = id.danger().as_str();
+            page += &format!("| `{id}` | {area} | {danger} | {} |\n", summary.trim());
+        }
+        page
+    }
+}
+
+impl fmt::Display for FindingId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// The text is not the id of a finding.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("expected the id that doctor shows after a finding, such as no-drill")]
+pub struct UnknownFindingId;
+
+impl FromStr for FindingId {
+    type Err = UnknownFindingId;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let is_named = |id: &Self| id.as_str().eq_ignore_ascii_case(text);
+        Self::all().find(is_named).ok_or(UnknownFindingId)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_id_is_unique_and_is_read_back() {
+        for id in FindingId::all() {
+            assert_eq!(id.as_str().parse(), Ok(id));
+        }
+        assert_eq!("no-dril".parse::<FindingId>(), Err(UnknownFindingId));
+    }
+}

@@ -1,0 +1,6 @@
+//! The checks that several commands share. Each exists once, and findings use the same ones.
+
+pub mod health;
+pub mod known;
+pub mod next_start;
+pub mod releases;

@@ -1,0 +1,21 @@
+//! Everything that decides, as pure functions of an inventory.
+//!
+//! `examine` turns an inventory into findings, and `commands` turns it and a request into a plan.
+//! Both use the same `guards`. The `simulator` applies a plan's steps to an inventory.
+//!
+//! Invariant: this crate does no I/O. It depends on neither `host` nor `clients`, and `clippy.toml`
+//! forbids the standard library's files, clocks and variables here.
+
+pub mod commands;
+pub mod examine;
+pub mod findings;
+pub mod guards;
+pub mod kubeadm_config;
+pub mod leadership;
+#[cfg(test)]
+mod matching_tests;
+mod request;
+pub mod rolling;
+pub mod simulator;
+
+pub use request::{Command, Options, PromoteRequest, ReleaseRequest, Request};

@@ -1,0 +1,157 @@
+//! Decides whether a member may have its turn.
+
+use etcdha_inventory::etcd::MemberView;
+use etcdha_inventory::matching::is_listed_as;
+use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
+use etcdha_manifest::bootstrap::FORCE_FLAG;
+use etcdha_model::{NodeName, Refusal, RefusalId};
+
+use super::{ApiPause, Restart, Rolling};
+use crate::guards::health::at_risk_refusal;
+use crate::guards::next_start::ensure_restart_keeps_members;
+use crate::request::abandon_first;
+
+/// With fewer voters than this, the others are no majority while one has its turn.
+pub(super) const VOTERS_FOR_A_TURN: usize = 3;
+
+impl Rolling<'_> {
+    /// Refuses a restart if it is not certain that the same member comes back.
+    pub(super) fn ensure_restart_is_safe(&self, restart: &Restart<'_>) -> Result<(), Refusal> {
+        ensure_one_manifest(restart.name, restart.setup)?;
+        // The operator's consent counts only where the flag can't take effect, unless a rollback
+        // starts the old files.
+        let removes_flag = restart.flags.get(FORCE_FLAG) == Some(&None);
+        let is_alone = self.situation.view.members.len() == 1;
+        if self.policy.accepts_force_flag && (removes_flag || is_alone) {
+            return Ok(());
+        }
+        ensure_restart_keeps_members(restart.name, restart.setup, &restart.flags)
+    }
+
+    /// Refuses a turn if the other members can't be relied on to keep the quorum.
+    pub(super) fn ensure_can_spare(
+        &mut self,
+        name: &NodeName,
+        member: &MemberView,
+    ) -> Result<(), Refusal> {
+        self.ensure_no_learner()?;
+        self.ensure_others_work(member)?;
+        if self.quorum.voters < VOTERS_FOR_A_TURN {
+            return self.accept_pause(
+                "writes pause during each turn, because fewer than three members vote",
+            );
+        }
+        // The turn of a member that is down already takes nothing away.
+        if !self.down.is_empty() {
+            return Ok(());
+        }
+        let Some(risk) = self.risk_without(name, member) else {
+            return Ok(());
+        };
+        if !self.policy.allow_quorum_risk {
+            return Err(risk);
+        }
+        self.note(format!("Accepted risk: {}.", risk.what));
+        Ok(())
+    }
+
+    fn ensure_no_learner(&self) -> Result<(), Refusal> {
+        let Some(learner) = self.situation.view.learners().next() else {
+            return Ok(());
+        };
+        Err(Refusal::new(
+            RefusalId::LearnerLimit,
+            format!("{} is a learner", learner.info.display_name()),
+            "finish or remove it first: etcdha member promote, or etcdha member remove",
+        ))
+    }
+
+    fn ensure_others_work(&self, member: &MemberView) -> Result<(), Refusal> {
+        let situation = &self.situation;
+        let mut down = self.down.iter();
+        let Some(other) = down.find(|other| other.info.id != member.info.id) else {
+            return Ok(());
+        };
+        let mut diagnoses = situation.diagnoses.iter();
+        if let Some((_, diagnosis)) = diagnoses.find(|(id, _)| *id == other.info.id) {
+            return Err(diagnosis.clone());
+        }
+        let mut declared = situation.spec.etcd_members();
+        let name = match declared.find(|node| is_listed_as(situation.spec, node, other)) {
+            Some(node) => node.name.to_string(),
+            None => other.info.display_name(),
+        };
+        Err(member_unhealthy(&name, other, situation.is_continued))
+    }
+
+    /// Returns what could go wrong while all other members work, and this one has its turn.
+    fn risk_without(&self, name: &NodeName, member: &MemberView) -> Option<Refusal> {
+        let others = self.quorum.voters - 1;
+        let at_risk = self.at_risk.iter().filter(|id| **id != member.info.id);
+        let reliable = others - at_risk.count();
+        let needed = self.quorum.quorum().needed();
+        let wanted = needed + usize::from(self.policy.needs_spare_member);
+        if reliable >= wanted {
+            return None;
+        }
+        if reliable < needed || others >= wanted {
+            let kubernetes = &self.situation.surroundings.kubernetes;
+            return Some(at_risk_refusal(kubernetes, name.as_str()));
+        }
+        Some(Refusal::new(
+            RefusalId::QuorumAtRisk,
+            format!("if another member fails while {name} restarts, writes stop until one is back"),
+            "accept that for the duration of a restart with --allow-quorum-risk, or grow to five \
+             members first",
+        ))
+    }
+
+    pub(super) fn accept_api_pause(&mut self, name: &NodeName) -> Result<(), Refusal> {
+        let what =
+            format!("the API pauses during the turn of {name}, which has the only ready apiserver");
+        match self.policy.api_pause {
+            ApiPause::Refuse => self.accept_pause(&what)?,
+            ApiPause::Announce => self.note(format!("Note that {what}.")),
+            ApiPause::LeaveToCaller => {}
+        }
+        Ok(())
+    }
+
+    /// Refuses downtime unless the operator has allowed it, or NOSPACE already blocks writes.
+    fn accept_pause(&mut self, what: &str) -> Result<(), Refusal> {
+        if !self.policy.allow_quorum_risk && !self.situation.is_full {
+            let fix = "accept that with --allow-quorum-risk";
+            return Err(Refusal::new(RefusalId::QuorumAtRisk, what, fix));
+        }
+        self.note(format!("Note that {what}."));
+        Ok(())
+    }
+}
+
+/// The kubelet would not necessarily start the manifest that etcdha edits.
+fn ensure_one_manifest(name: &NodeName, setup: &EtcdSetup) -> Result<(), Refusal> {
+    let Some(copy) = setup.copies.first() else {
+        return Ok(());
+    };
+    let copy = copy.display();
+    let what = format!(
+        "{name} has more than one manifest for its etcd: {} and {copy}",
+        setup.path.display()
+    );
+    let fix = format!(
+        "on {name}, move {copy} out of {MANIFEST_DIR}. The kubelet then restarts that etcd, so \
+         wait until etcdha status is healthy"
+    );
+    Err(Refusal::new(RefusalId::EtcdManifestAmbiguous, what, fix))
+}
+
+/// Returns the refusal for a member that is down for a reason that is not known yet.
+pub fn member_unhealthy(name: &str, member: &MemberView, is_continued: bool) -> Refusal {
+    let problem = member.problem().unwrap_or_default();
+    let fix = format!(
+        "repair it first: {}etcdha status looks for the cause",
+        abandon_first(is_continued)
+    );
+    let what = format!("{name} is not healthy: {problem}");
+    Refusal::new(RefusalId::MemberUnhealthy, what, fix)
+}

@@ -1,0 +1,79 @@
+//! The one routine that takes voting members out of service, one at a time.
+//!
+//! Every command that restarts or defragments a member plans that with [`Rolling`], and so gets the
+//! same guards and the same order of steps. `cluster.rs` and `surroundings.rs` take the facts from
+//! the inventory, `guards.rs` decides whether a member may have its turn, `turns.rs` orders the steps
+//! of a turn, and `restart.rs` adds those of a restart.
+
+mod cluster;
+mod edit;
+mod guards;
+mod restart;
+mod surroundings;
+mod turns;
+
+use etcdha_inventory::etcd::ClusterView;
+use etcdha_model::{ClusterSpec, MemberId, Refusal};
+
+pub use cluster::{Member, MemberHost, RollingCluster};
+pub use edit::MemberEdit;
+pub use guards::member_unhealthy;
+pub use restart::{KubeletRedirect, Restart, RestartedBy};
+pub use surroundings::{Apiserver, Surroundings};
+pub use turns::Rolling;
+
+/// The state of the cluster in which the turns begin.
+#[derive(Clone, Debug)]
+pub struct Situation<'a> {
+    pub spec: &'a ClusterSpec,
+    /// The members. If `is_full` is set, the alarm NOSPACE has been taken out of this view.
+    pub view: &'a ClusterView,
+    pub surroundings: &'a Surroundings,
+    /// True if the alarm NOSPACE blocks all writes, so that a pause makes nothing worse.
+    pub is_full: bool,
+    /// True if an interrupted run is continued.
+    pub is_continued: bool,
+    /// For members that are down, the cause that their hosts have shown.
+    pub diagnoses: Vec<(MemberId, Refusal)>,
+}
+
+impl<'a> Situation<'a> {
+    pub fn new(
+        spec: &'a ClusterSpec,
+        view: &'a ClusterView,
+        surroundings: &'a Surroundings,
+    ) -> Self {
+        Self {
+            spec,
+            view,
+            surroundings,
+            is_full: false,
+            is_continued: false,
+            diagnoses: Vec::new(),
+        }
+    }
+}
+
+/// The few points in which the commands differ on purpose.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Policy {
+    /// The operator has passed `--allow-quorum-risk`.
+    pub allow_quorum_risk: bool,
+    /// The cluster must also survive another failure during the turn.
+    pub needs_spare_member: bool,
+    /// The operator has accepted `--force-new-cluster` with `--ignore-lint`.
+    pub accepts_force_flag: bool,
+    pub api_pause: ApiPause,
+}
+
+/// What happens if the only apiserver that serves depends on the member whose turn it is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ApiPause {
+    /// The turn is refused without `--allow-quorum-risk`.
+    #[default]
+    Refuse,
+    /// The plan gets a note.
+    Announce,
+    /// The command writes its own notes on the apiservers.
+    LeaveToCaller,
+}

@@ -1,0 +1,134 @@
+//! Adds the turn in which a member restarts. No other code creates the step `RestartMember`.
+
+use etcdha_inventory::EtcdSetup;
+use etcdha_inventory::etcd::MemberView;
+use etcdha_manifest::etcd_edit::FlagChanges;
+use etcdha_model::{EtcdVersion, NodeName, Refusal};
+use etcdha_plan::{Action, RestartMember, StartService, WriteFile};
+
+use super::Rolling;
+use super::guards::VOTERS_FOR_A_TURN;
+use super::turns::Turn;
+
+/// The restart of one member, as a command asks for it.
+#[derive(Debug)]
+pub struct Restart<'a> {
+    pub name: &'a NodeName,
+    pub member: &'a MemberView,
+    /// The files that start the member now, and again after a rollback.
+    pub setup: &'a EtcdSetup,
+    /// The flags in which the new files differ, as far as a guard has to know them.
+    pub flags: FlagChanges,
+    /// Its manifest or a file of its service, which may be unchanged.
+    pub file: WriteFile,
+    /// Other files of its service that change with it.
+    pub more_files: Vec<WriteFile>,
+    /// The release that it runs now, if the new files start another one.
+    pub old_release: Option<EtcdVersion>,
+    pub restarted_by: RestartedBy,
+    /// The steps that come first, while the member still serves.
+    pub preparations: Vec<Action>,
+    /// The steps that prove that the new process does what the command has restarted it for.
+    pub proofs: Vec<Action>,
+    /// If this is set, an apiserver that depends on the member keeps running.
+    pub kubelet_redirect: Option<&'a KubeletRedirect>,
+}
+
+/// Who stops the old process and starts the new one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RestartedBy {
+    Kubelet,
+    /// etcdha restarts this unit.
+    Systemd(String),
+    /// etcdha may not control this unit, so it asks the operator to restart it.
+    Operator(String),
+}
+
+/// Points a master's kubelet at another apiserver for a while. A kubelet starts no static pod while
+/// its apiserver hangs, which that does without its only etcd member.
+#[derive(Clone, Debug)]
+pub struct KubeletRedirect {
+    pub node: NodeName,
+    /// What to do there before its member restarts.
+    pub before: [Action; 2],
+    /// What to do there afterwards.
+    pub after: [Action; 2],
+}
+
+impl<'a> Restart<'a> {
+    /// Describes a restart that writes one file. The caller adds its proofs.
+    pub fn new(
+        name: &'a NodeName,
+        member: &'a MemberView,
+        setup: &'a EtcdSetup,
+        file: WriteFile,
+    ) -> Self {
+        let restarted_by = match &setup.service {
+            Some(etcd) => RestartedBy::Systemd(etcd.service.specifiers.unit.clone()),
+            None => RestartedBy::Kubelet,
+        };
+        Self {
+            name,
+            member,
+            setup,
+            flags: FlagChanges::new(),
+            file,
+            more_files: Vec::new(),
+            old_release: None,
+            restarted_by,
+            preparations: Vec::new(),
+            proofs: Vec::new(),
+            kubelet_redirect: None,
+        }
+    }
+}
+
+impl Rolling<'_> {
+    /// Adds the turn in which a member restarts, together with an apiserver that depends on it.
+    pub fn restart(&mut self, restart: Restart<'_>) -> Result<(), Refusal> {
+        self.ensure_restart_is_safe(&restart)?;
+        let mut turn = Turn {
+            name: restart.name,
+            member: restart.member,
+            preparations: restart.preparations,
+            work: Vec::new(),
+            proofs: restart.proofs,
+        };
+        let surroundings = self.situation.surroundings;
+        let mut stopped_apiserver = None;
+        if let Some(apiserver) = surroundings.dependent_apiserver(restart.name) {
+            if let Some(redirect) = restart.kubelet_redirect {
+                turn.preparations.extend(redirect.before.clone());
+                turn.proofs.extend(redirect.after.clone());
+            } else {
+                // Only a kubelet needs the apiserver out of the way; systemd restarts etcd anyway.
+                let is_pod = restart.restarted_by == RestartedBy::Kubelet;
+                stopped_apiserver = is_pod.then(|| apiserver.wait.file.clone());
+                turn.proofs
+                    .push(Action::WaitApiserver(apiserver.wait.clone()));
+            }
+        }
+        let (unit, by_hand) = match restart.restarted_by {
+            RestartedBy::Kubelet => (None, None),
+            RestartedBy::Systemd(unit) => (Some(unit), None),
+            RestartedBy::Operator(unit) => (None, Some(format!("systemctl restart {unit}"))),
+        };
+        turn.work
+            .push(Action::RestartMember(Box::new(RestartMember {
+                id: restart.member.info.id,
+                file: restart.file,
+                more_files: restart.more_files,
+                old_release: restart.old_release,
+                unit,
+                spare: self.without_one().fault_tolerance().unwrap_or(0),
+                pauses_writes: self.quorum.voters < VOTERS_FOR_A_TURN,
+                apiserver: stopped_apiserver,
+            })));
+        if let Some(command) = by_hand {
+            let commands = vec![command];
+            turn.work
+                .push(Action::StartService(StartService { commands }));
+        }
+        self.add_turn(turn)
+    }
+}

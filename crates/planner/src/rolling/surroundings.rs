@@ -1,0 +1,174 @@
+//! What depends on the members: their Nodes, the apiservers, and the front ends that send requests
+//! to those.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+use etcdha_inventory::{ApiserverRow, Fact, Inventory, KubernetesView, Part};
+use etcdha_model::{ClientUrl, ClusterSpec, Host, NodeName, Refusal};
+use etcdha_plan::{SetDrained, Step, WaitApiserver};
+
+use crate::guards::known::{require, require_present};
+
+/// What notices a member's turn. It is empty for an etcd without Kubernetes.
+#[derive(Clone, Debug, Default)]
+pub struct Surroundings {
+    pub kubernetes: Fact<KubernetesView>,
+    pub(super) apiservers: Vec<Apiserver>,
+    /// The masters whose apiservers an earlier phase of the same run is going to start.
+    pub(super) expected_apiservers: Vec<NodeName>,
+    pub(super) front_ends: Vec<FrontEnd>,
+    /// The nodes whose front ends, if they have any, can't be told to drain.
+    pub(super) unreachable: Vec<NodeName>,
+}
+
+/// An apiserver that runs as a static pod.
+#[derive(Clone, Debug)]
+pub struct Apiserver {
+    /// The step that waits for it.
+    pub wait: WaitApiserver,
+    /// True if it uses only its node's member, and so has to restart with it: see `static_pod`.
+    pub is_dependent: bool,
+    /// True if it is ready, with the etcd of its manifest.
+    pub is_ready: bool,
+}
+
+/// A node's front end. A node without one has no servers.
+#[derive(Clone, Debug)]
+pub(super) struct FrontEnd {
+    pub(super) node: NodeName,
+    pub(super) servers: BTreeSet<SocketAddr>,
+    /// The apiservers that a killed run has left drained.
+    pub(super) drained: Vec<SocketAddr>,
+}
+
+impl Surroundings {
+    /// The parts of the inventory that [`Surroundings::of`] reads.
+    pub const NEEDS: [Part; 3] = [Part::Apiservers, Part::Kubernetes, Part::FrontEnds];
+
+    /// Takes the facts from an inventory. `wait_seconds` goes into the steps that wait for an
+    /// apiserver.
+    ///
+    /// # Errors
+    /// A host was reached, but its apiserver or its front end is unknown.
+    pub fn of(inventory: &Inventory, wait_seconds: u64) -> Result<Self, Refusal> {
+        let mut found = Self::without_front_ends(inventory, wait_seconds);
+        for row in require_present(&inventory.apiservers, "the state of the apiservers")? {
+            let mut hosts = inventory.hosts.iter();
+            if hosts.any(|host| host.name.as_str() == row.node && host.is_reached()) {
+                require(&row.pod, format_args!("the apiserver of {}", row.node))?;
+            }
+        }
+        // With one apiserver nothing can be drained.
+        if found.apiservers.len() < 2 {
+            return Ok(found);
+        }
+        for host in &inventory.hosts {
+            let name = &host.name;
+            require(&host.access, format_args!("the host of {name}"))?;
+            if !host.can_run() {
+                found.unreachable.push(name.clone());
+                continue;
+            }
+            let what = format!("the front end of {name}");
+            found.front_ends.push(FrontEnd {
+                node: name.clone(),
+                servers: require(&host.front_end, &what)?
+                    .cloned()
+                    .unwrap_or_default(),
+                drained: require_present(&host.drains, &what)?.clone(),
+            });
+        }
+        Ok(found)
+    }
+
+    /// Takes only the facts on which the guards depend. A plan that is made with these drains nothing.
+    pub(super) fn without_front_ends(inventory: &Inventory, wait_seconds: u64) -> Self {
+        let rows = inventory.apiserver_rows().iter();
+        let of_row = |row| Apiserver::of(inventory.declared.as_ref()?, row, wait_seconds);
+        Self {
+            kubernetes: inventory.kubernetes.clone(),
+            apiservers: rows.filter_map(of_row).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// Changes the facts to those after `apply` has started an apiserver on every master, and has
+    /// installed the front end on the given nodes.
+    pub fn expect_all_masters(&mut self, spec: &ClusterSpec, front_ends: &[NodeName]) {
+        let mut all_servers = BTreeSet::new();
+        for master in spec.control_planes() {
+            all_servers.insert(SocketAddr::new(master.address, spec.apiserver.port));
+            if self.apiserver(&master.name).is_none() {
+                self.expected_apiservers.push(master.name.clone());
+            }
+        }
+        for node in front_ends {
+            let known = self.front_ends.iter_mut().find(|known| known.node == *node);
+            match known {
+                Some(known) => known.servers.extend(&all_servers),
+                None => self.front_ends.push(FrontEnd {
+                    node: node.clone(),
+                    servers: all_servers.clone(),
+                    drained: Vec::new(),
+                }),
+            }
+        }
+    }
+
+    pub fn apiserver(&self, node: &NodeName) -> Option<&Apiserver> {
+        let mut apiservers = self.apiservers.iter();
+        apiservers.find(|apiserver| apiserver.wait.target.name == *node)
+    }
+
+    /// Returns the node's apiserver if it serves, and can't do so without the node's own member.
+    pub fn dependent_apiserver(&self, node: &NodeName) -> Option<&Apiserver> {
+        let apiserver = self.apiserver(node)?;
+        (apiserver.is_dependent && apiserver.is_ready).then_some(apiserver)
+    }
+
+    pub(super) fn has_apiserver_besides(&self, node: &NodeName) -> bool {
+        let ready = self
+            .apiservers
+            .iter()
+            .filter(|apiserver| apiserver.is_ready);
+        let ready = ready.map(|apiserver| &apiserver.wait.target.name);
+        ready
+            .chain(&self.expected_apiservers)
+            .any(|other| other != node)
+    }
+
+    /// Returns the steps that put back every apiserver which a killed run has left drained.
+    pub fn leftover_drains(&self) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for front_end in &self.front_ends {
+            for server in &front_end.drained {
+                steps.push(SetDrained::step(&front_end.node, *server, false));
+            }
+        }
+        steps
+    }
+}
+
+impl Apiserver {
+    /// Returns `None` if the node has no such pod, or there is no CA to verify it with.
+    fn of(spec: &ClusterSpec, row: &ApiserverRow, deadline_seconds: u64) -> Option<Self> {
+        let pod = row.pod.known()?;
+        let target = pod.target.clone()?;
+        let master = spec.member(&target.name)?;
+        let is_own = |url: &ClientUrl| {
+            *url == spec.client_url(master)
+                || master.addresses().any(|own| url.0.host == Host::Ip(own))
+        };
+        Some(Self {
+            is_ready: pod.is_in_effect && row.ready.is_ok(),
+            is_dependent: pod.etcd.dial.iter().all(is_own),
+            wait: WaitApiserver {
+                target: Box::new(target),
+                etcd: pod.etcd.clone(),
+                file: pod.path.clone(),
+                deadline_seconds,
+            },
+        })
+    }
+}

@@ -1,0 +1,243 @@
+//! The effect of steps on what etcd's members answer.
+
+use std::time::Duration;
+
+use etcdha_inventory::etcd::{ClusterView, MemberInfo, MemberStatus, MemberView};
+use etcdha_inventory::{Fact, Inventory};
+use etcdha_model::{ClusterSpec, EtcdVersion, MemberId};
+use etcdha_plan::{Action, JoinTarget, MoveLeader};
+
+use super::STARTING;
+
+/// What a member does when its process starts.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Start {
+    #[default]
+    Serves,
+    /// It has lost its data.
+    Fails,
+    /// It has `--force-new-cluster`.
+    ExpelsOthers,
+}
+
+pub(super) fn apply(inventory: &mut Inventory, action: &Action) {
+    let Some(view) = inventory.etcd.known_mut() else {
+        return;
+    };
+    let spec = inventory.declared.as_ref();
+    match action {
+        Action::AddLearner(add) => drop(learner(view, &add.member)),
+        Action::WaitCaughtUp(wait) => start_learner(view, spec, &wait.member, true),
+        Action::Promote(promote) => start_learner(view, spec, &promote.member, false),
+        Action::RemoveMember(remove) => {
+            view.members.retain(|member| member.info.id != remove.id);
+            view.alarms.retain(|alarm| alarm.member != remove.id);
+        }
+        Action::RetireMember(retire) => {
+            for other in &mut view.others {
+                other
+                    .endpoints
+                    .retain(|url| url.0.host != retire.peer_url.0.host);
+            }
+            view.others.retain(|other| !other.endpoints.is_empty());
+        }
+        Action::MoveLeader(transfer) => move_leader(view, transfer),
+        Action::Defragment(defragment) => {
+            for status in statuses(view).filter(|status| status.member_id == defragment.id) {
+                status.db_size = status.db_in_use;
+            }
+        }
+        Action::Disarm(disarm) => {
+            view.alarms
+                .retain(|alarm| !disarm.kinds.contains(&alarm.kind));
+            for status in statuses(view) {
+                status
+                    .errors
+                    .retain(|error| !disarm.kinds.iter().any(|kind| error.contains(kind)));
+            }
+        }
+        Action::EnableDowngrade(downgrade) => {
+            let (major, minor) = downgrade.release.minor();
+            for status in statuses(view) {
+                status.downgrade = Some(format!("{major}.{minor}.0"));
+            }
+            set_cluster_version(inventory, (major, minor));
+        }
+        _ => {}
+    }
+}
+
+/// Takes a member out of service, and returns it as it was.
+pub(super) fn stop(inventory: &mut Inventory, id: MemberId) -> Option<MemberView> {
+    let view = inventory.etcd.known_mut()?;
+    let member = view
+        .members
+        .iter_mut()
+        .find(|member| member.info.id == id)?;
+    let before = member.clone();
+    member.status = Err(STARTING.to_owned());
+    member.read = Err(STARTING.to_owned());
+    elect(view);
+    Some(before)
+}
+
+/// Brings back a member that [`stop`] has taken out.
+pub(super) fn start(
+    inventory: &mut Inventory,
+    before: &MemberView,
+    start: Start,
+    release: Option<&EtcdVersion>,
+) {
+    let id = before.info.id;
+    let Some(view) = inventory.etcd.known_mut().filter(|_| start != Start::Fails) else {
+        return;
+    };
+    let peer = statuses(view).next().cloned();
+    let Some(mut status) = before.status.clone().ok().or(peer.clone()) else {
+        return;
+    };
+    status.member_id = id;
+    status.leader = peer.and_then(|peer| peer.leader);
+    if let Some(release) = release {
+        status.version = release.to_string();
+    }
+    if start == Start::ExpelsOthers {
+        view.members.retain(|member| member.info.id == id);
+    }
+    for member in view
+        .members
+        .iter_mut()
+        .filter(|member| member.info.id == id)
+    {
+        member.status = Ok(status.clone());
+        member.read = Ok(Duration::ZERO);
+    }
+    elect(view);
+    agree_on_version(inventory);
+}
+
+fn statuses(view: &mut ClusterView) -> impl Iterator<Item = &mut MemberStatus> {
+    view.members
+        .iter_mut()
+        .flat_map(|member| &mut member.status)
+}
+
+/// Keeps the leader if it still answers. Otherwise the first voter that does takes over.
+fn elect(view: &mut ClusterView) {
+    let answering = view.voters().filter(|voter| voter.status.is_ok());
+    let answering: Vec<_> = answering.map(|voter| voter.info.id).collect();
+    view.has_quorum = view.quorum().holds_with(answering.len());
+    let present = view.leader().map(|leader| leader.info.id);
+    let next = present
+        .filter(|id| answering.contains(id))
+        .or(answering.first().copied());
+    set_leader(view, next.filter(|_| view.has_quorum));
+}
+
+fn set_leader(view: &mut ClusterView, leader: Option<MemberId>) {
+    for status in statuses(view) {
+        status.leader = leader;
+    }
+}
+
+/// A member that has only just joined is named, because its id was not known to the planner.
+fn move_leader(view: &mut ClusterView, transfer: &MoveLeader) {
+    let next = view.voters().find(|voter| match transfer.to {
+        Some(id) => voter.info.id == id,
+        None => voter.info.name == transfer.name,
+    });
+    if let Some(id) = next.map(|voter| voter.info.id) {
+        set_leader(view, Some(id));
+    }
+}
+
+/// etcd raises the cluster's version to that of its oldest member when it knows all of them. A
+/// downgrade ends when no member is newer than its target.
+fn agree_on_version(inventory: &mut Inventory) {
+    let Some(view) = inventory.etcd.known_mut() else {
+        return;
+    };
+    let releases = view
+        .members
+        .iter()
+        .map(|member| Some(member.release()?.minor()));
+    let Some(releases) = releases.collect::<Option<Vec<_>>>() else {
+        return;
+    };
+    let Some(oldest) = releases.iter().min().copied() else {
+        return;
+    };
+    let target = statuses(view).find_map(|status| status.downgrade.clone());
+    let target = target.and_then(|text| text.parse::<EtcdVersion>().ok());
+    match target {
+        Some(target) if releases.iter().any(|release| *release > target.minor()) => {}
+        _ => {
+            statuses(view).for_each(|status| status.downgrade = None);
+            set_cluster_version(inventory, oldest);
+        }
+    }
+}
+
+fn set_cluster_version(inventory: &mut Inventory, version: (u64, u64)) {
+    let versions = &mut inventory.etcd_details.cluster_versions;
+    // If the versions were not collected, they stay unknown.
+    if let Some(view) = inventory.etcd.known().filter(|_| !versions.is_empty()) {
+        let ids = view.members.iter().map(|member| member.info.id);
+        *versions = ids.map(|id| (id, Fact::Known(version))).collect();
+    }
+}
+
+/// Returns the position of the member with this peer URL, and adds it as a learner if it is missing.
+fn learner(view: &mut ClusterView, target: &JoinTarget) -> usize {
+    let has_url = |member: &MemberView| member.info.peer_urls.contains(&target.peer_url);
+    if let Some(position) = view.members.iter().position(has_url) {
+        return position;
+    }
+    // etcd assigns the real id when the member is added.
+    let mut ids = (1..).map(MemberId);
+    let id = ids
+        .find(|id| view.member(*id).is_none())
+        .unwrap_or(MemberId(0));
+    view.members.push(MemberView {
+        info: MemberInfo {
+            id,
+            name: String::new(),
+            peer_urls: vec![target.peer_url.clone()],
+            client_urls: Vec::new(),
+            is_learner: true,
+        },
+        status: Err(STARTING.to_owned()),
+        read: Err(STARTING.to_owned()),
+        seen_at: None,
+    });
+    view.members.len() - 1
+}
+
+/// Lets a learner answer like a healthy voter, and promotes it unless it `stays_learner`.
+fn start_learner(
+    view: &mut ClusterView,
+    spec: Option<&ClusterSpec>,
+    target: &JoinTarget,
+    stays_learner: bool,
+) {
+    let Some(model) = view.voters().find(|voter| voter.is_healthy()).cloned() else {
+        return;
+    };
+    let position = learner(view, target);
+    let member = &mut view.members[position];
+    if !member.info.has_started() {
+        let declared = spec.and_then(|spec| spec.member(&target.name));
+        let name = declared.map_or(target.name.as_str(), |node| node.etcd_name());
+        name.clone_into(&mut member.info.name);
+        member.info.client_urls = vec![target.client_url.clone()];
+    }
+    if member.status.is_err() {
+        member.status = model.status;
+    }
+    member.info.is_learner &= stays_learner;
+    member.read = model.read;
+    if let Ok(status) = &mut member.status {
+        status.member_id = member.info.id;
+        status.is_learner = member.info.is_learner;
+    }
+}

@@ -1,0 +1,139 @@
+//! What must hold before each step, and at the end of a command.
+
+use std::net::SocketAddr;
+
+use etcdha_examples::name;
+use etcdha_inventory::Inventory;
+use etcdha_inventory::etcd::{ClusterView, MemberView, NOSPACE};
+use etcdha_model::MemberId;
+use etcdha_plan::{Action, Step};
+
+use crate::simulator::Simulator;
+use crate::{Options, Request};
+
+fn view(inventory: &Inventory) -> &ClusterView {
+    inventory.etcd.known().unwrap()
+}
+
+fn ids(inventory: &Inventory) -> Vec<MemberId> {
+    view(inventory)
+        .members
+        .iter()
+        .map(|member| member.info.id)
+        .collect()
+}
+
+pub(super) fn apply_checked(simulator: &mut Simulator, step: &Step, options: &Options) {
+    let inventory = &simulator.inventory;
+    match &step.action {
+        Action::RestartMember(restart) => {
+            let host = inventory.host(&name(restart.id.0)).unwrap();
+            assert!(
+                host.setup.known().unwrap().copies.is_empty(),
+                "a copy may start instead"
+            );
+            assert!(
+                host.data.known().unwrap().has_log,
+                "a member starts without its data"
+            );
+            check_turn(inventory, restart.id, options);
+        }
+        // A full cluster takes no writes anyway, and only this ends that.
+        Action::Defragment(defragment) if !view(inventory).is_full() => {
+            check_turn(inventory, defragment.id, options);
+        }
+        Action::Promote(_) => assert_ne!(view(inventory).voters().count(), 1, "two would vote"),
+        _ => {}
+    }
+    let before = ids(inventory);
+    simulator.apply(step);
+    assert_eq!(ids(&simulator.inventory), before, "the cluster has split");
+}
+
+/// Checks that the cluster can do without a member now.
+fn check_turn(inventory: &Inventory, id: MemberId, options: &Options) {
+    let view = view(inventory);
+    assert!(
+        view.alarms.iter().all(|alarm| alarm.kind == NOSPACE),
+        "the data is damaged"
+    );
+    assert_eq!(view.learners().count(), 0, "a member is about to join");
+    let voters = view.voters().count();
+    let others: Vec<_> = view.voters().filter(|voter| voter.info.id != id).collect();
+    assert!(
+        others.iter().all(|other| other.status.is_ok()),
+        "two members are down"
+    );
+    let may_pause = options.allow_quorum_risk || view.is_full();
+    assert!(others.len() * 2 > voters || may_pause, "writes stop");
+    let is_cordoned = |other: &&&MemberView| {
+        let mut nodes = inventory.kubernetes.nodes().iter();
+        nodes.any(|(node, _)| *node == name(other.info.id.0))
+    };
+    let reliable = others.len() - others.iter().filter(is_cordoned).count();
+    let was_down = view.member(id).unwrap().status.is_err();
+    assert!(
+        reliable * 2 > voters || options.allow_quorum_risk || was_down || voters < 3,
+        "a cordoned node is counted on"
+    );
+    let leads = view.leader().is_some_and(|leader| leader.info.id == id);
+    assert!(
+        !leads || others.is_empty(),
+        "the leader stops without handing over"
+    );
+    let rows = inventory.apiserver_rows();
+    if rows.iter().any(|row| row.node == name(id.0).as_str()) {
+        let server: SocketAddr = format!("10.0.0.1{}:6443", id.0).parse().unwrap();
+        let drains = inventory.hosts.last().unwrap().drains.known().unwrap();
+        if rows.len() == 1 {
+            assert!(may_pause, "the API pauses");
+        } else {
+            assert_eq!(*drains, [server], "the front end uses the wrong apiservers");
+            assert!(
+                rows.iter().all(|row| row.ready.is_ok()),
+                "two apiservers are down"
+            );
+        }
+    }
+}
+
+pub(super) fn check_end(request: &Request, start: &Inventory, end: &Inventory) {
+    let leader = view(end).leader().expect("there is no leader");
+    if !matches!(request, Request::MoveLeader { .. } | Request::Promote(_)) {
+        let mut drains = end.hosts.iter().filter_map(|host| host.drains.known());
+        assert!(drains.all(Vec::is_empty), "a drain is left");
+    }
+    for member in &view(end).members {
+        let node = name(member.info.id.0);
+        let pid = |inventory: &Inventory| {
+            let process = inventory.host(&node).unwrap().process.known();
+            process.map_or(0, |process| process.pid)
+        };
+        let restarts = pid(end) - pid(start);
+        assert!(restarts <= 1, "{node} has restarted twice");
+        match request {
+            Request::Restart { names } => {
+                assert_eq!(
+                    restarts == 1,
+                    names.is_empty() || names.contains(&node),
+                    "{node}"
+                );
+            }
+            Request::ApplySettings { .. } => {
+                let setup = end.host(&node).unwrap().setup.known().unwrap();
+                assert_eq!(setup.value("log-level"), Some("warn"));
+            }
+            Request::Defragment { .. } => {
+                let status = member.status.as_ref().unwrap();
+                assert_eq!(status.db_size, status.db_in_use);
+            }
+            Request::EndNospace => assert!(!view(end).is_full()),
+            Request::ChangeRelease(release) => {
+                assert_eq!(member.release().as_ref(), Some(&release.to));
+                assert_eq!(end.declared.as_ref().unwrap().etcd.version, release.to);
+            }
+            Request::MoveLeader { to } => assert_eq!(Some(&leader.info.name), to.as_ref()),
+            Request::Promote(_) => assert!(!member.info.is_learner),
+        }
+    }
+}

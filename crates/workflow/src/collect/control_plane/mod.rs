@@ -1,0 +1,404 @@
+//! Reads the control plane's facts from Kubernetes, the hosts and the apiservers. Changes nothing.
+
+mod dependents;
+mod probe;
+
+pub(crate) use self::dependents::pinned_workloads;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use etcdha_balancer::controller::fetch_status;
+use etcdha_balancer::controller::report::ControllerReport;
+use etcdha_clients::apiserver::{ApiAccess, ApiError, ListedNode, config_map_entry, list_nodes};
+use etcdha_host::files::FileError;
+use etcdha_host::node::Node;
+use etcdha_host::probe::{ConnectResult, ProbeRequest};
+use etcdha_host::processes::Process;
+use etcdha_host::{Hosts, parallel_map, stat, tls_probe};
+use etcdha_inventory::control_plane::{
+    Balancing, Component, ConfigMap, ControlPlaneFacts, ELECTED, KUBELET_CONF, Master, NodeFacts,
+    ServingCertificate,
+};
+use etcdha_inventory::matching::is_node_of;
+use etcdha_inventory::{ApiserverRow, Fact, Inventory, MANIFEST_DIR, Part};
+use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
+use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec};
+use etcdha_pki::inspect::{CertificateFacts, covers};
+use futures_util::future::{join_all, try_join_all};
+use jiff::Timestamp;
+
+use super::Collector;
+use crate::apiserver::api::Api;
+use crate::frontend::files::{HEALTH, config_path, installed_addresses};
+use crate::node::files::kubeconfig_server;
+use crate::{Cluster, node};
+
+const KUBECONFIGS: [&str; 4] = [
+    KUBELET_CONF,
+    "admin.conf",
+    "controller-manager.conf",
+    "scheduler.conf",
+];
+
+/// What Kubernetes has: its Nodes, and the entries of the ConfigMaps that exist.
+#[derive(Default)]
+struct Objects {
+    /// The apiserver that has answered.
+    access: Option<ApiAccess>,
+    nodes: Vec<ListedNode>,
+    config_maps: Vec<(ConfigMap, String)>,
+}
+
+impl Collector<'_> {
+    pub(super) fn control_plane(&self, inventory: &Inventory) -> Fact<ControlPlaneFacts> {
+        // Without etcd, every probe would wait for its timeout.
+        if inventory.etcd.known().is_none() {
+            return Fact::NotCollected;
+        }
+        self.when(Part::ControlPlane, |spec| {
+            let rows = inventory.apiserver_rows();
+            let sources = &self.sources;
+            let facts = self.wait(observe(
+                spec,
+                rows,
+                sources.kubeconfig,
+                sources.timeout,
+                self.now,
+            ));
+            facts.map_or(Fact::Absent, Fact::Known)
+        })
+    }
+}
+
+/// Observes the control plane, whose `apiservers` have been queried already. Returns `None` if none
+/// of them is known to exist.
+async fn observe(
+    spec: &Cluster,
+    apiservers: &[ApiserverRow],
+    kubeconfig: Option<&Path>,
+    timeout: Duration,
+    now: Timestamp,
+) -> Option<ControlPlaneFacts> {
+    let mut facts = ControlPlaneFacts::default();
+    let objects = read_objects(spec, apiservers, kubeconfig, timeout).await;
+    let objects = objects.unwrap_or_else(|why| {
+        facts.unchecked.push(format!("Nodes and ConfigMaps: {why}"));
+        Objects::default()
+    });
+    // The file may be ahead of the cluster. If a host can't be read, its Node tells what it is.
+    let has_apiserver = |(member, row): &(&MemberSpec, &ApiserverRow)| {
+        let mut nodes = objects.nodes.iter();
+        row.on_disk.is_some() || nodes.any(|it| it.is_control_plane && is_node_of(member, it))
+    };
+    let masters = spec.control_planes().zip(apiservers);
+    let masters: Vec<_> = masters.filter(has_apiserver).collect();
+    if masters.is_empty() {
+        return None;
+    }
+    add_objects(spec, &objects, &mut facts);
+    facts.masters = masters
+        .iter()
+        .map(|(member, row)| master(spec, member, row, apiservers))
+        .collect();
+    // With one master the answer is known, and no worker needs a login for it.
+    if masters.len() > 1 {
+        let nodes = log_in(spec, &mut facts);
+        if let Some(access) = &objects.access {
+            let probing = probe::behaviour(spec, access, &facts.masters, &objects.nodes, &nodes);
+            facts.behaviour = Some(Box::pin(probing).await);
+        }
+        add_nodes(&nodes, timeout, &mut facts).await;
+    }
+    let declared = spec.control_plane_endpoint();
+    let endpoints = facts.endpoints().chain(&declared);
+    let used: BTreeSet<_> = endpoints.map(|endpoint| endpoint.host.clone()).collect();
+    let certificates = masters.into_iter().map(async |(member, row)| {
+        // A host that is down has cost one timeout already.
+        if row.ready.is_err() && spec.host(member).login_error().is_some() {
+            return None;
+        }
+        let certificate = serving_certificate(spec, member, timeout).await?;
+        let lacking = used.iter().filter(|host| !covers(&certificate, host));
+        Some(ServingCertificate {
+            days_left: certificate.days_left(now),
+            lacks: lacking.cloned().collect(),
+        })
+    });
+    for (master, certificate) in facts.masters.iter_mut().zip(join_all(certificates).await) {
+        master.certificate = certificate;
+    }
+    Some(facts)
+}
+
+/// Describes a master, still without its certificate.
+fn master(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    row: &ApiserverRow,
+    rows: &[ApiserverRow],
+) -> Master {
+    let url: Option<ApiserverUrl> = row.url.parse().ok();
+    let port = url.as_ref().map_or(spec.apiserver.port, |url| url.0.port);
+    // An advertised address may be on a second network. If masters share it, it is not this one's.
+    let is_shared = rows.iter().filter(|other| other.url == row.url).count() > 1;
+    let advertised = match url.map(|url| url.0.host) {
+        Some(Host::Ip(address)) if !is_shared => Some(address),
+        _ => None,
+    };
+    let servers = row.running.as_ref().or(row.on_disk.as_ref());
+    Master {
+        name: member.name.clone(),
+        server: SocketAddr::new(advertised.unwrap_or(member.address), port),
+        addresses: member.addresses().chain(advertised).collect(),
+        is_ready: row.ready.is_ok(),
+        etcd_servers: servers.map(|servers| servers.label.split(' ').map(str::to_owned).collect()),
+        certificate: None,
+    }
+}
+
+async fn read_objects(
+    spec: &Cluster,
+    apiservers: &[ApiserverRow],
+    kubeconfig: Option<&Path>,
+    timeout: Duration,
+) -> Result<Objects, String> {
+    let ready = apiservers.iter().find(|row| row.ready.is_ok());
+    let ready = ready.ok_or("no apiserver is ready")?;
+    let api = Api::find(spec, kubeconfig, timeout)?;
+    let mut api =
+        api.ok_or("no control plane node has an admin.conf; name one with --kubeconfig")?;
+    api.prefer(&ready.url);
+    api.query(query_objects).await
+}
+
+async fn query_objects(access: ApiAccess) -> Result<Objects, ApiError> {
+    let entries = ConfigMap::ALL.map(async |map| {
+        let [namespace, name, key] = map.location();
+        let entry = config_map_entry(&access, namespace, name, key).await?;
+        Ok::<_, ApiError>(entry.map(|text| (map, text)))
+    });
+    let (entries, nodes) = tokio::try_join!(try_join_all(entries), list_nodes(&access))?;
+    Ok(Objects {
+        access: Some(access),
+        nodes,
+        config_maps: entries.into_iter().flatten().collect(),
+    })
+}
+
+fn add_objects(spec: &ClusterSpec, objects: &Objects, facts: &mut ControlPlaneFacts) {
+    for (map, text) in &objects.config_maps {
+        match named_server(spec, *map, text) {
+            Ok(server) => facts.config_maps.push((*map, server)),
+            Err(why) => {
+                let line = format!("the ConfigMap {}: {why}", map.name());
+                facts.unchecked.push(line);
+            }
+        }
+    }
+    for node in &objects.nodes {
+        match spec.members.iter().find(|member| is_node_of(member, node)) {
+            None => facts.undeclared_nodes.push(node.clone()),
+            Some(member) if member.is_worker() && !node.is_ready => {
+                facts.unready_workers.push(member.name.clone());
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+/// The server in a ConfigMap's entry. kubeadm's own may have none.
+pub(crate) fn named_server(
+    spec: &ClusterSpec,
+    map: ConfigMap,
+    text: &str,
+) -> Result<Option<Endpoint>, String> {
+    if map != ConfigMap::KubeadmConfig {
+        return server_of(text.as_bytes())
+            .map(Some)
+            .map_err(|it| it.to_string());
+    }
+    let (configuration, _) = ClusterConfiguration::parse(text)?;
+    let parse = |text: &str| {
+        let with_port = |_| format!("{text}:{}", spec.apiserver.port).parse();
+        let endpoint: Result<Endpoint, _> = text.parse().or_else(with_port);
+        endpoint.map_err(|error| error.to_string())
+    };
+    configuration.endpoint().map(parse).transpose()
+}
+
+/// Returns the masters and workers whose hosts can be used, and records the others.
+fn log_in(spec: &Cluster, facts: &mut ControlPlaneFacts) -> Vec<Node> {
+    let members = spec.control_planes().chain(spec.workers());
+    let tried = parallel_map(members, |member| {
+        node::identity::ensure(spec, [member]).map(|()| spec.node(member))
+    });
+    let mut nodes = Vec::new();
+    for node in tried {
+        match node {
+            Ok(node) => nodes.push(node),
+            Err(refusal) => add_unchecked(facts, &refusal.what),
+        }
+    }
+    nodes
+}
+
+fn add_unchecked(facts: &mut ControlPlaneFacts, why: &str) {
+    facts
+        .unchecked
+        .extend(why.lines().next().map(str::to_owned));
+}
+
+async fn add_nodes(nodes: &[Node], timeout: Duration, facts: &mut ControlPlaneFacts) {
+    let shared: Vec<_> = facts.endpoints().cloned().collect();
+    // These calls block, so no request with a timeout may be under way meanwhile.
+    let read = parallel_map(nodes, |node| {
+        let lost = |error: FileError| format!("{}: {error}: {}", node.name, error.source);
+        let found = read_node(node, &shared, &facts.masters).map_err(lost)??;
+        let is_master = facts.masters.iter().any(|master| master.name == node.name);
+        let components = if is_master {
+            find_components(node).map_err(lost)?
+        } else {
+            Vec::new()
+        };
+        Ok::<_, String>((node, found, components))
+    });
+    let asked = read.into_iter().map(async |read| {
+        let (node, found, components) = read?;
+        let health = components.iter().map(async |(component, process)| {
+            let health = probe::component(node, *component, process.as_ref(), timeout);
+            (component.name.to_owned(), health.await)
+        });
+        let (found, health) = tokio::join!(with_controller(node, found, timeout), join_all(health));
+        Ok::<_, String>(NodeFacts {
+            components: health.into_iter().collect(),
+            ..found?
+        })
+    });
+    for node in join_all(asked).await {
+        match node {
+            Ok(node) => facts.nodes.push(node),
+            Err(why) => add_unchecked(facts, &why),
+        }
+    }
+}
+
+/// The components that have a manifest or a process on a master, each with that process.
+fn find_components(node: &Node) -> Result<Vec<(Component, Option<Process>)>, FileError> {
+    let mut found = Vec::new();
+    for component in ELECTED {
+        let mut process = None;
+        // Below a mounted root, the processes may be another host's.
+        if node.host.can_run() {
+            process = node.processes(component.name)?.pop();
+        }
+        let manifest = node
+            .path(MANIFEST_DIR)
+            .join(format!("{}.yaml", component.name));
+        if process.is_some() || stat::is_file(manifest)? {
+            found.push((component, process));
+        }
+    }
+    Ok(found)
+}
+
+/// Reads a node's files, resolves the servers in them and in `shared`, and connects from there to
+/// each ready apiserver. The inner error is a file that can't be understood.
+fn read_node(
+    node: &Node,
+    shared: &[Endpoint],
+    masters: &[Master],
+) -> Result<Result<NodeFacts, String>, FileError> {
+    let mut kubeconfigs = Vec::new();
+    for file in KUBECONFIGS {
+        match kubeconfig_server(node, &format!("/etc/kubernetes/{file}"))? {
+            Some(Ok(server)) => kubeconfigs.push((file.to_owned(), server)),
+            Some(Err(why)) => return Ok(Err(format!("{}: {file}: {why}", node.name))),
+            None => {}
+        }
+    }
+    let mut addresses = BTreeMap::new();
+    let mut unreached = None;
+    if node.host.can_run() {
+        let servers = kubeconfigs.iter().map(|(_, server)| server).chain(shared);
+        let named = servers.filter(|server| matches!(server.host, Host::Dns(_)));
+        let names: BTreeSet<_> = named.map(|server| server.host.bare()).collect();
+        let ready = || masters.iter().filter(|master| master.is_ready);
+        let request = ProbeRequest {
+            names: names.into_iter().collect(),
+            servers: ready().map(|master| master.server).collect(),
+            ..ProbeRequest::default()
+        };
+        let report = etcdha_host::probe::run(&node.host, &request)?;
+        addresses = request.names.into_iter().zip(report.names).collect();
+        let failures = ready()
+            .zip(report.servers)
+            .filter_map(|(master, result)| match result {
+                ConnectResult::Open => None,
+                ConnectResult::Refused => {
+                    Some((master.name.clone(), "connection refused".to_owned()))
+                }
+                ConnectResult::Silent(why) => Some((master.name.clone(), why)),
+            });
+        unreached = Some(failures.collect());
+    }
+    let services = installed_addresses(node)?.into_iter();
+    let services = services.map(|address| (address, Balancing::Unknown));
+    Ok(Ok(NodeFacts {
+        name: node.name.clone(),
+        kubeconfigs,
+        addresses,
+        frontend: services.collect(),
+        components: BTreeMap::new(),
+        unreached,
+    }))
+}
+
+/// Adds what the front end's controller reports.
+async fn with_controller(
+    node: &Node,
+    mut facts: NodeFacts,
+    timeout: Duration,
+) -> Result<NodeFacts, String> {
+    let hosts = Hosts::as_seen_from(&node.host).filter(|_| !facts.frontend.is_empty());
+    let Some(hosts) = hosts else {
+        return Ok(facts);
+    };
+    let report = fetch_status(&hosts, HEALTH, timeout).await;
+    if report.is_none() {
+        // A lost connection says nothing about the controller.
+        let is_connected = stat::is_file(node.path(config_path()));
+        is_connected.map_err(|error| format!("{}: {error}: {}", node.name, error.source))?;
+    }
+    for (address, state) in &mut facts.frontend {
+        *state = balancing(report.as_ref(), *address);
+    }
+    Ok(facts)
+}
+
+fn balancing(report: Option<&ControllerReport>, address: SocketAddr) -> Balancing {
+    let Some(report) = report else {
+        return Balancing::Broken(format!("its controller does not answer at {HEALTH}"));
+    };
+    let mut services = report.services.iter();
+    let Some(service) = services.find(|it| it.address.parse() == Ok(address)) else {
+        return Balancing::Broken(format!("its controller does not know {address}"));
+    };
+    if let Some(why) = report.kernel_error.as_ref().or(service.blocked.as_ref()) {
+        return Balancing::Broken(why.clone());
+    }
+    let ready = service.servers.iter().filter(|it| it.health == "ready");
+    let ready = ready.filter_map(|it| it.address.parse::<SocketAddr>().ok());
+    Balancing::Over(ready.map(|address| address.ip()).collect())
+}
+
+async fn serving_certificate(
+    spec: &Cluster,
+    member: &MemberSpec,
+    timeout: Duration,
+) -> Option<CertificateFacts> {
+    let host = Host::Ip(member.address);
+    let found = tls_probe::probe(&spec.hosts, &host, spec.apiserver.port, timeout).await;
+    CertificateFacts::from_der(found.ok()?.chain.first()?).ok()
+}

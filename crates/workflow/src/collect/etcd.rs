@@ -1,0 +1,104 @@
+//! Asks etcd's members.
+
+use std::collections::BTreeMap;
+
+use etcdha_clients::etcd::{
+    ClusterAccess, ClusterError, ClusterView, MemberView, Versions, observe_all, observe_settled,
+    v2_contents,
+};
+use etcdha_host::tls_probe;
+use etcdha_inventory::{EtcdDetails, Fact, Inventory, Part};
+use etcdha_model::{ClientUrl, ClusterId, MemberId, Scheme};
+use etcdha_pki::inspect::CertificateFacts;
+use futures_util::future::join_all;
+use jiff::Timestamp;
+
+use super::{Collector, Purpose};
+
+impl Collector<'_> {
+    /// `restored` is the cluster that the latest restore has created, which is preferred to others.
+    pub(super) fn etcd(
+        &self,
+        restored: Option<ClusterId>,
+    ) -> (Fact<ClusterView>, Option<ClusterError>) {
+        let access = match self.sources.access {
+            _ if !self.wants(Part::Etcd) => return (Fact::NotCollected, None),
+            Ok(access) => access,
+            Err(why) => return (Fact::Unreadable(why.to_owned()), None),
+        };
+        let answer = match self.sources.purpose {
+            Purpose::Change => self.wait(observe_settled(access)),
+            Purpose::Report | Purpose::Verdict => self.wait(observe_all(access, restored)),
+        };
+        match answer {
+            Ok(view) => (Fact::Known(view), None),
+            Err(error) => {
+                tracing::debug!(%error, "etcd has given no member list");
+                (Fact::Unreadable(error.to_string()), Some(error))
+            }
+        }
+    }
+
+    pub(super) fn etcd_details(&self, inventory: &Inventory) -> EtcdDetails {
+        let mut details = EtcdDetails::default();
+        let Some((view, access)) = inventory.etcd.known().zip(self.sources.access.ok()) else {
+            return details;
+        };
+        let answering: Vec<_> = view
+            .members
+            .iter()
+            .filter(|member| member.status.is_ok())
+            .collect();
+        if self.wants(Part::ServedCertificates) {
+            details.certificate_days = self.wait(served_certificates(&answering, access, self.now));
+        }
+        if self.wants(Part::Releases) {
+            let versions = answering.iter().map(async |member| {
+                let found = Versions::of(&member.info, access).await;
+                (
+                    member.info.id,
+                    Fact::of(found.map(|versions| Some(versions.cluster))),
+                )
+            });
+            details.cluster_versions = self.wait(join_all(versions)).into_iter().collect();
+        }
+        if self.wants(Part::V2Keys) {
+            let urls = answering
+                .iter()
+                .filter_map(|member| member.info.client_urls.first());
+            let urls: Vec<_> = urls.cloned().collect();
+            let contents = self.wait(v2_contents(&urls, access));
+            details.v2_contents = contents.map_or(Fact::Absent, Fact::Known);
+        }
+        details
+    }
+}
+
+async fn served_certificates(
+    members: &[&MemberView],
+    access: &ClusterAccess,
+    now: Timestamp,
+) -> BTreeMap<MemberId, i64> {
+    let probes = members.iter().map(async |member| {
+        let urls = match &member.seen_at {
+            Some(url) => std::slice::from_ref(url),
+            None => &member.info.client_urls,
+        };
+        Some((member.info.id, certificate_days(access, urls, now).await?))
+    });
+    join_all(probes).await.into_iter().flatten().collect()
+}
+
+/// Returns the days until the member's serving certificate expires; `None` without TLS.
+async fn certificate_days(
+    access: &ClusterAccess,
+    urls: &[ClientUrl],
+    now: Timestamp,
+) -> Option<i64> {
+    let url = urls.iter().find(|url| url.0.scheme == Scheme::Https)?;
+    let facts = tls_probe::probe(&access.hosts, &url.0.host, url.0.port, access.timeout)
+        .await
+        .ok()?;
+    let certificate = CertificateFacts::from_der(facts.chain.first()?).ok()?;
+    Some(certificate.days_left(now))
+}

@@ -1,0 +1,236 @@
+//! Visits the hosts in parallel, and collects the parts that are wanted on each.
+
+use std::net::SocketAddr;
+use std::path::Path;
+
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::Node;
+use etcdha_host::{parallel_map, stat};
+use etcdha_inventory::host_check::NodeCheckReport;
+use etcdha_inventory::matching::is_listed_as;
+use etcdha_inventory::{Access, Fact, HostFacts, Inventory, JobRun, Part};
+use etcdha_model::{MemberSpec, MetricValues, Role};
+use etcdha_pki::inspect::first_certificate;
+use etcdha_plan::SetDrained;
+use jiff::Timestamp;
+
+use super::{Collector, member_host, next_start, pods, schedules, trouble};
+use crate::Cluster;
+use crate::frontend::files::installed;
+use crate::frontend::local::servers;
+use crate::node::check::{NodeCheckError, SlowProbes, check_with};
+use crate::node::files::if_readable;
+use crate::node::identity;
+use crate::snapshot::drill::last_drill;
+
+/// With `serverTLSBootstrap`, the kubelet serves this file instead, and rotates it.
+const KUBELET_ROTATED_SERVING: &str = "/var/lib/kubelet/pki/kubelet-server-current.pem";
+
+/// The parts for which the hosts of etcd and the control plane are visited.
+const OF_SERVERS: [Part; 6] = [
+    Part::Setups,
+    Part::NextStarts,
+    Part::Diagnoses,
+    Part::Apiservers,
+    Part::FrontEnds,
+    Part::Schedules,
+];
+
+/// The parts for which the workers are visited, too. Other commands spare them the login.
+const OF_ALL_NODES: [Part; 2] = [Part::Leftovers, Part::Drills];
+
+impl Collector<'_> {
+    /// Collects what does not depend on any server's answer.
+    pub(super) fn hosts(&self) -> Vec<HostFacts> {
+        let Some(spec) = self.sources.spec else {
+            return Vec::new();
+        };
+        let wants_any = |parts: &[Part]| parts.iter().any(|part| self.wants(*part));
+        parallel_map(&spec.members, |member| {
+            if wants_any(&OF_ALL_NODES) || (!member.is_worker() && wants_any(&OF_SERVERS)) {
+                observe(spec, member, self.parts, self.sources.drill_metrics)
+            } else {
+                HostFacts::new(member.name.clone())
+            }
+        })
+    }
+
+    /// Returns the hosts with the facts that depend on the answers of etcd and the apiservers.
+    pub(super) fn hosts_again(&self, inventory: &Inventory) -> Vec<HostFacts> {
+        let Some(spec) = self.sources.spec else {
+            return Vec::new();
+        };
+        let rows = inventory.apiserver_rows().iter();
+        // With one apiserver nothing can be drained, so no worker needs a login.
+        let has_front_ends = rows.filter(|row| row.pod.known().is_some()).count() > 1;
+        parallel_map(
+            spec.members.iter().zip(&inventory.hosts),
+            |(member, host)| {
+                let mut host = host.clone();
+                if has_front_ends && self.wants(Part::FrontEnds) {
+                    add_front_end(spec, member, &mut host);
+                }
+                if host.is_reached() {
+                    self.add_member_facts(spec, member, inventory, &mut host);
+                    self.add_pods(spec, member, inventory, &mut host);
+                }
+                host
+            },
+        )
+    }
+
+    fn add_member_facts(
+        &self,
+        spec: &Cluster,
+        member: &MemberSpec,
+        inventory: &Inventory,
+        host: &mut HostFacts,
+    ) {
+        if !member.roles.contains(&Role::Etcd) {
+            return;
+        }
+        let view = inventory.etcd.known();
+        let mut members = view.iter().flat_map(|view| &view.members);
+        let listed = members.find(|listed| is_listed_as(spec, member, listed));
+        if let Some(run) = self.sources.run.filter(|_| self.wants(Part::NextStarts))
+            && let Some(listed) = listed.filter(|listed| listed.status.is_ok())
+        {
+            let config = next_start::of_member(spec, member, listed.info.id, &run.backups());
+            host.next_start = Fact::Known(config);
+        }
+        let is_silent = view.is_none() || listed.is_some_and(|listed| listed.status.is_err());
+        if is_silent && self.diagnoses(inventory) {
+            trouble::add(spec, member, self.now, host);
+        }
+        if listed.is_some() && self.wants(Part::Releases) {
+            member_host::add_releases(spec, member, self.sources.program, host);
+        }
+    }
+
+    fn add_pods(
+        &self,
+        spec: &Cluster,
+        member: &MemberSpec,
+        inventory: &Inventory,
+        host: &mut HostFacts,
+    ) {
+        if !member.roles.contains(&Role::ControlPlane) || !self.diagnoses(inventory) {
+            return;
+        }
+        // Without etcd no apiserver is ready, and its log would only say that.
+        let mut rows = inventory.apiserver_rows().iter();
+        let is_unready = inventory.etcd.known().is_some()
+            && rows.any(|row| row.node == member.name.as_str() && row.ready.is_err());
+        host.pods = Fact::read(pods::observe(&spec.node(member), is_unready).map(Some));
+    }
+
+    fn diagnoses(&self, inventory: &Inventory) -> bool {
+        self.wants(Part::Diagnoses) && !inventory.has_unfinished_run()
+    }
+
+    /// Applies the rules of `node check` to every host that is not known to be the wrong one.
+    pub(super) fn host_check(&self) -> Fact<NodeCheckReport> {
+        self.when(Part::HostCheck, |spec| {
+            let names = parallel_map(&spec.members, |member| {
+                let is_refused = matches!(access(spec, member), Access::Refused(_));
+                (!is_refused).then(|| member.name.clone())
+            });
+            let names: Vec<_> = names.into_iter().flatten().collect();
+            if names.is_empty() {
+                return Fact::Absent;
+            }
+            let probes = if self.sources.slow_probes {
+                SlowProbes::NamesAndDisk
+            } else {
+                SlowProbes::None
+            };
+            match check_with(spec, &names, probes) {
+                Ok(report) => Fact::Known(report),
+                Err(NodeCheckError::File(error)) => Fact::read(Err(error)),
+                Err(NodeCheckError::Host(refusal)) => Fact::Unreadable(refusal.what),
+            }
+        })
+    }
+}
+
+fn access(spec: &Cluster, member: &MemberSpec) -> Access {
+    let host = spec.host(member);
+    if let Some(error) = host.login_error() {
+        return Access::LoginFailed {
+            what: error.what.clone(),
+            fix: error.fix.clone(),
+        };
+    }
+    match identity::ensure_running(spec, [member]) {
+        Err(refusal) => Access::Refused(refusal),
+        Ok(()) if host.is_local() => Access::Local,
+        Ok(()) if host.can_run() => Access::Ssh,
+        Ok(()) => Access::FilesOnly,
+    }
+}
+
+pub(super) fn observe(
+    spec: &Cluster,
+    member: &MemberSpec,
+    parts: &[Part],
+    drill_metrics: Option<&Path>,
+) -> HostFacts {
+    let mut host = HostFacts::new(member.name.clone());
+    host.access = Fact::Known(access(spec, member));
+    tracing::debug!(node = %member.name, access = ?host.access, "visiting the host");
+    if !host.is_reached() {
+        return host;
+    }
+    let node = spec.node(member);
+    let wants_leftovers = parts.contains(&Part::Leftovers);
+    // A host that is no longer a member may still have the data of one.
+    if member.roles.contains(&Role::Etcd) || wants_leftovers {
+        member_host::add(spec, member, parts, &mut host);
+    }
+    if wants_leftovers {
+        host.drains = Fact::read(drains(&node).map(Some));
+        host.kubelet_serving_end = Fact::read(kubelet_serving_end(&node));
+    }
+    // The schedules of this machine are among the operator's facts.
+    if parts.contains(&Part::Schedules) && !member.is_worker() && !node.host.is_local() {
+        host.schedules = Fact::read(schedules::observe(&node).map(Some));
+    }
+    if let Some(path) = drill_metrics.filter(|_| parts.contains(&Part::Drills)) {
+        host.drill = drill(&node, path);
+    }
+    host
+}
+
+fn add_front_end(spec: &Cluster, member: &MemberSpec, host: &mut HostFacts) {
+    if host.access.is_not_collected() {
+        host.access = Fact::Known(access(spec, member));
+    }
+    if host.can_run() {
+        let node = spec.node(member);
+        host.drains = Fact::read(drains(&node).map(Some));
+        host.front_end = Fact::read(installed(&node.host).map(|file| file.as_ref().map(servers)));
+    }
+}
+
+fn drains(node: &Node) -> Result<Vec<SocketAddr>, FileError> {
+    let marks = files::list(node.path(SetDrained::MARKS))?;
+    Ok(marks.iter().filter_map(|name| name.parse().ok()).collect())
+}
+
+pub(super) fn drill(node: &Node, metrics: &Path) -> Fact<JobRun> {
+    Fact::read(node.read(metrics).map(|bytes| {
+        let values = MetricValues::parse(&String::from_utf8_lossy(&bytes?));
+        last_drill(&values).map(|(at, succeeded)| JobRun { at, succeeded })
+    }))
+}
+
+fn kubelet_serving_end(node: &Node) -> Result<Option<Timestamp>, FileError> {
+    let path = format!("{}.crt", HostFacts::KUBELET_SERVING);
+    let Some(pem) = if_readable(node.read(Path::new(&path)))?.flatten() else {
+        return Ok(None);
+    };
+    if stat::is_file(node.path(KUBELET_ROTATED_SERVING))? {
+        return Ok(None);
+    }
+    Ok(first_certificate(&pem).ok().map(|facts| facts.not_after))
+}

@@ -1,0 +1,180 @@
+//! Reads a member's files, process and data on its host.
+//!
+//! Invariant: of a process only the names of flags are kept, because a value may be a secret.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::{Node, service_file};
+use etcdha_host::processes::Process;
+use etcdha_host::{probe, stat, systemd};
+use etcdha_inventory::{DataDirectory, EtcdProcess, EtcdSetup, Fact, HostFacts, Part, StartFile};
+use etcdha_manifest::{EtcdService, EtcdSettings};
+use etcdha_model::MemberSpec;
+use etcdha_plan::REMOVED;
+use jiff::{SignedDuration, Timestamp};
+
+use crate::Cluster;
+use crate::cluster::restore::members_in;
+use crate::node::etcd_service;
+use crate::node::etcd_setup::{find_process, read_setup};
+
+/// A process's age is known only in whole seconds, and takes a while to arrive.
+const AGE_TOLERANCE: Duration = Duration::from_secs(3);
+
+/// A database that is being written may reuse a page between two reads.
+const READ_ATTEMPTS: usize = 5;
+
+pub(super) fn add(spec: &Cluster, member: &MemberSpec, parts: &[Part], host: &mut HostFacts) {
+    if !parts.contains(&Part::Setups) {
+        return;
+    }
+    let node = spec.node(member);
+    host.setup = Fact::read(read_setup(spec, member, &node));
+    let Ok(setup) = host.setup.get() else {
+        return;
+    };
+    if let Some(setup) = setup {
+        host.process = process(&node, setup).unwrap_or_else(|error| Fact::read(Err(error)));
+    }
+    if parts.contains(&Part::StartFiles) {
+        host.start_file = Fact::read(
+            setup
+                .map(|setup| start_file(spec, &node, setup))
+                .transpose(),
+        );
+    }
+    if parts.contains(&Part::DataDirectories) {
+        host.data = Fact::read(data(spec, &node, setup).map(Some));
+    }
+}
+
+fn process(node: &Node, setup: &EtcdSetup) -> Result<Fact<EtcdProcess>, FileError> {
+    let can_run = node.host.can_run();
+    let Some((process, started)) = find_process(setup, node)? else {
+        // Another etcd may be this one, with settings that its files don't show.
+        return Ok(if can_run && !node.runs("etcd")? {
+            Fact::Absent
+        } else {
+            Fact::Unreadable("no process has the settings of its files".to_owned())
+        });
+    };
+    let changed = can_run.then(|| changed_since_start(node, setup, &process, &started));
+    Ok(Fact::Known(EtcdProcess {
+        pid: process.pid,
+        started: process.started,
+        changed: changed.transpose()?.flatten(),
+    }))
+}
+
+fn start_file(spec: &Cluster, node: &Node, setup: &EtcdSetup) -> Result<StartFile, FileError> {
+    Ok(StartFile {
+        file: service_file(node, &setup.path)?.unwrap_or_default(),
+        can_restart: setup.unit.is_none()
+            || (spec.etcd.service.manage && systemd::is_controllable(&node.host)?),
+    })
+}
+
+pub(super) fn data(
+    spec: &Cluster,
+    node: &Node,
+    setup: Option<&EtcdSetup>,
+) -> Result<DataDirectory, FileError> {
+    let path = setup.map_or(spec.etcd.data_dir.as_path(), |setup| setup.data_dir(spec));
+    let log = setup.map_or_else(|| path.join("member/wal"), |setup| setup.log_dir(spec));
+    let entries = files::list(node.path(path))?.into_iter();
+    let removed = entries.filter(|name| name.starts_with(REMOVED));
+    Ok(DataDirectory {
+        path: path.to_owned(),
+        has_log: stat::exists(node.path(&log))?,
+        log,
+        free_bytes: Fact::read(node.free_bytes(path).map(Some)),
+        removed: removed.map(|name| path.join(name)).collect(),
+    })
+}
+
+/// Adds the members in the host's database, and the releases of its unit's program and of `other`.
+pub(super) fn add_releases(
+    spec: &Cluster,
+    member: &MemberSpec,
+    other: Option<&str>,
+    host: &mut HostFacts,
+) {
+    let Some(setup) = host.setup.known() else {
+        return;
+    };
+    let node = spec.node(member);
+    let database = node.path(setup.snap_dir(spec).join("db"));
+    let stored = (0..READ_ATTEMPTS).find_map(|_| members_in(&database).transpose());
+    host.stored_members = Fact::read(stored.transpose());
+    let mut programs = BTreeMap::new();
+    if let Some(service) = &setup.service {
+        let paths = service
+            .program()
+            .into_iter()
+            .chain(other.map(str::to_owned));
+        for path in BTreeSet::from_iter(paths) {
+            let release = etcd_service::release(&node, Path::new(&path));
+            programs.extend(release.map(|release| (path, release)));
+        }
+    }
+    host.programs = Fact::Known(programs);
+}
+
+/// Names what has changed in the files since the process started.
+fn changed_since_start(
+    node: &Node,
+    setup: &EtcdSetup,
+    process: &Process,
+    started: &EtcdSettings,
+) -> Result<Option<String>, FileError> {
+    let Some(config) = setup.service.as_ref().and_then(EtcdService::config_path) else {
+        let unresolved = match &setup.service {
+            Some(service) => service.unresolved(),
+            // A pod's image, the kubelet and a shell add values that its manifest does not show.
+            None => {
+                let is_hidden = |flag: &&String| {
+                    setup
+                        .settings
+                        .get(*flag)
+                        .is_none_or(|it| it.contains(['$', '`']))
+                };
+                started.keys().filter(is_hidden).cloned().collect()
+            }
+        };
+        let flags = changed_flags(&setup.settings, started, &unresolved);
+        return Ok((!flags.is_empty()).then(|| format!("--{}", flags.join(", --"))));
+    };
+    let now = Timestamp::now();
+    let ahead = SignedDuration::from_millis(probe::clock(&node.host)?.ahead);
+    let written = node
+        .modified(&config)?
+        .and_then(|it| Timestamp::try_from(it).ok());
+    let is_newer = written
+        .zip(process.age_seconds)
+        .is_some_and(|(written, age)| {
+            now.duration_since(written)
+                .saturating_add(ahead)
+                .unsigned_abs()
+                + AGE_TOLERANCE
+                < Duration::from_secs(age)
+        });
+    Ok(is_newer.then(|| config.display().to_string()))
+}
+
+fn changed_flags<'a>(
+    files: &'a EtcdSettings,
+    started: &'a EtcdSettings,
+    unresolved: &[String],
+) -> Vec<&'a str> {
+    let flags: BTreeSet<_> = files.keys().chain(started.keys()).collect();
+    // A member with data ignores the flags for its first start.
+    let changed = flags.into_iter().filter(|flag| {
+        !flag.starts_with("initial-cluster")
+            && !unresolved.contains(flag)
+            && files.get(*flag) != started.get(*flag)
+    });
+    changed.map(String::as_str).collect()
+}

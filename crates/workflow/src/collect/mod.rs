@@ -1,0 +1,237 @@
+//! The collector: fills the parts of the inventory that a command asks for. It changes nothing.
+//!
+//! It works in two rounds, and within a round everything runs in parallel. The first asks etcd, the
+//! apiservers and the hosts. The second collects what depends on their answers, such as the log of a
+//! member that was silent.
+//!
+//! Invariant: a failure is recorded in the fact that it concerns, and stops nothing else.
+
+mod apiservers;
+mod certificates;
+pub(crate) mod control_plane;
+mod etcd;
+mod hosts;
+mod kubernetes;
+mod leases;
+mod member_host;
+pub(crate) mod next_start;
+mod operator;
+mod pods;
+pub(crate) mod schedules;
+mod trouble;
+
+use std::path::Path;
+use std::thread::{self, ScopedJoinHandle};
+use std::time::{Duration, Instant};
+
+use etcdha_clients::apiserver::with_quick_reads;
+use etcdha_clients::etcd::{ClusterAccess, ClusterError};
+use etcdha_inventory::{Fact, HostFacts, Inventory, Part};
+use etcdha_model::MemberSpec;
+use jiff::Timestamp;
+use tokio::runtime::Handle;
+
+pub(crate) use kubernetes::observe_kubernetes;
+
+use crate::Cluster;
+use crate::run::Run;
+
+/// What an inventory is collected for. That decides how patient the collector is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// A report shows the state as it is, and a dead server costs it only one timeout.
+    Report,
+    /// The verdict after a change repeats reads that a busy apiserver has dropped.
+    Verdict,
+    /// A change also waits for an election to end, and accepts the endpoints of only one cluster.
+    Change,
+}
+
+/// Where the collector looks.
+#[derive(Clone, Copy)]
+pub struct Sources<'a> {
+    pub purpose: Purpose,
+    pub spec: Option<&'a Cluster>,
+    /// The way to etcd, or the reason for which there is none.
+    pub access: Result<&'a ClusterAccess, &'a str>,
+    /// The timeout of each request to an apiserver.
+    pub timeout: Duration,
+    /// The run whose receipts and backups are read.
+    pub run: Option<&'a Run>,
+    /// The kubeconfig that the operator has named.
+    pub kubeconfig: Option<&'a Path>,
+    /// The kubeconfig that `kubectl` uses by default. Only its expiry is checked.
+    pub home_kubeconfig: Option<&'a Path>,
+    /// The file to which drills write their metrics.
+    pub drill_metrics: Option<&'a Path>,
+    /// The cluster file, if the command edits it.
+    pub cluster_file: Option<&'a Path>,
+    /// A program on the hosts whose release is wanted, besides those that the units start.
+    pub program: Option<&'a str>,
+    /// Whether to resolve names, and to time writes to etcd's disks.
+    pub slow_probes: bool,
+}
+
+impl<'a> Sources<'a> {
+    pub fn new(purpose: Purpose, spec: Option<&'a Cluster>, access: &'a ClusterAccess) -> Self {
+        Self {
+            access: Ok(access),
+            ..Self::without_etcd(purpose, spec, access.timeout)
+        }
+    }
+
+    pub fn without_etcd(purpose: Purpose, spec: Option<&'a Cluster>, timeout: Duration) -> Self {
+        Self {
+            purpose,
+            spec,
+            access: Err("this command does not connect to etcd"),
+            timeout,
+            run: None,
+            kubeconfig: None,
+            home_kubeconfig: None,
+            drill_metrics: None,
+            cluster_file: None,
+            program: None,
+            slow_probes: false,
+        }
+    }
+}
+
+/// An inventory, and the error with which etcd has failed to answer.
+pub struct Collection {
+    pub inventory: Inventory,
+    pub etcd_error: Option<ClusterError>,
+}
+
+impl Collection {
+    /// Returns the inventory for a command that can do nothing without etcd.
+    ///
+    /// # Errors
+    /// No member has given a member list.
+    pub fn with_etcd(self) -> Result<Inventory, ClusterError> {
+        self.etcd_error.map_or(Ok(self.inventory), Err)
+    }
+}
+
+/// Collects these parts. It blocks, and has to be called within a multi-threaded runtime.
+pub fn collect(sources: Sources<'_>, parts: &[Part]) -> Collection {
+    let begin = Instant::now();
+    let inspected = sources.spec.map(Cluster::for_inspection);
+    let mut collector = Collector {
+        sources: Sources {
+            spec: inspected.as_ref(),
+            ..sources
+        },
+        parts,
+        runtime: Handle::current(),
+        now: Timestamp::now(),
+    };
+    let mut inventory = Inventory::new(sources.spec.map(|spec| spec.spec.clone()), collector.now);
+    inventory.runs = collector.runs();
+    let kubeconfigs = collector.read_own_kubeconfigs();
+    let collector = &collector;
+    let etcd_error = thread::scope(|scope| {
+        // These two take the longest, and neither round depends on them.
+        let certificates = scope.spawn(|| collector.certificates());
+        let host_check = scope.spawn(|| collector.host_check());
+        let etcd_error = collector.first_round(&mut inventory);
+        collector.second_round(&mut inventory);
+        let (certificates, authorities) = join(certificates);
+        inventory.certificates = certificates;
+        inventory.host_check = join(host_check);
+        inventory.operator = collector.operator(&inventory, &kubeconfigs, &authorities);
+        etcd_error
+    });
+    inventory.signing_key = collector.signing_key(&inventory);
+    tracing::debug!(?parts, elapsed = ?begin.elapsed(), "collected the inventory");
+    Collection {
+        inventory,
+        etcd_error,
+    }
+}
+
+/// Collects these parts on one host, as far as they don't depend on etcd's answers.
+pub(crate) fn collect_host(spec: &Cluster, member: &MemberSpec, parts: &[Part]) -> HostFacts {
+    hosts::observe(spec, member, parts, None)
+}
+
+struct Collector<'a> {
+    sources: Sources<'a>,
+    parts: &'a [Part],
+    runtime: Handle,
+    now: Timestamp,
+}
+
+impl Collector<'_> {
+    fn wants(&self, part: Part) -> bool {
+        self.parts.contains(&part)
+    }
+
+    /// Collects a fact if its part is wanted and there is a cluster file.
+    fn when<T>(&self, part: Part, observe: impl FnOnce(&Cluster) -> Fact<T>) -> Fact<T> {
+        let spec = self.sources.spec.filter(|_| self.wants(part));
+        spec.map_or(Fact::NotCollected, observe)
+    }
+
+    /// Runs requests on the calling thread. Calls to hosts block, so each group of requests has a
+    /// thread of its own, and none counts against the timeout of another.
+    fn wait<T>(&self, requests: impl Future<Output = T>) -> T {
+        let requests = Box::pin(requests);
+        match self.sources.purpose {
+            Purpose::Report => self.runtime.block_on(with_quick_reads(requests)),
+            Purpose::Verdict | Purpose::Change => self.runtime.block_on(requests),
+        }
+    }
+
+    fn first_round(&self, inventory: &mut Inventory) -> Option<ClusterError> {
+        let restored = inventory
+            .runs
+            .known()
+            .and_then(|runs| runs.removals.restored);
+        thread::scope(|scope| {
+            let asking = scope.spawn(move || self.etcd(restored));
+            let mut observe_others = || {
+                let apiservers = scope.spawn(|| self.apiservers());
+                let kubernetes = scope.spawn(|| self.kubernetes());
+                inventory.hosts = self.hosts();
+                inventory.rotation = self.rotation();
+                inventory.apiservers = join(apiservers);
+                inventory.kubernetes = join(kubernetes);
+            };
+            // A change waits until the members have settled, and must see the hosts as they are then.
+            let (view, error) = if self.sources.purpose == Purpose::Change {
+                let answer = join(asking);
+                if answer.1.is_none() {
+                    observe_others();
+                }
+                answer
+            } else {
+                observe_others();
+                join(asking)
+            };
+            inventory.etcd = view;
+            error
+        })
+    }
+
+    fn second_round(&self, inventory: &mut Inventory) {
+        let known: &Inventory = inventory;
+        let (details, leases, control_plane, hosts) = thread::scope(|scope| {
+            let details = scope.spawn(|| self.etcd_details(known));
+            let leases = scope.spawn(|| self.leases(known));
+            let control_plane = scope.spawn(|| self.control_plane(known));
+            let hosts = self.hosts_again(known);
+            (join(details), join(leases), join(control_plane), hosts)
+        });
+        inventory.etcd_details = details;
+        inventory.leases = leases;
+        inventory.control_plane = control_plane;
+        inventory.hosts = hosts;
+    }
+}
+
+fn join<T>(thread: ScopedJoinHandle<'_, T>) -> T {
+    thread
+        .join()
+        .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}

@@ -1,0 +1,178 @@
+//! Collects the facts about the machine on which etcdha runs.
+
+use std::path::Path;
+
+use etcdha_host::node::service_file;
+use etcdha_host::{files, machine};
+use etcdha_inventory::{
+    Access, ClientCertificate, ClusterFile, Fact, Inventory, OperatorFacts, OwnKubeconfig, Part,
+    Runs, UnfinishedRun,
+};
+use etcdha_pki::inspect::{CertificateFacts, signed_by};
+use etcdha_plan::certificate_file::chains;
+use zeroize::Zeroizing;
+
+use super::{Collector, hosts, schedules};
+use crate::config::writable::ensure_writable;
+use crate::member::pending_removals::read_removals;
+use crate::node::files::operator_node;
+
+/// The client certificates that are embedded in a kubeconfig.
+pub(super) struct Kubeconfig<'a> {
+    path: &'a Path,
+    is_named: bool,
+    clients: Vec<CertificateFacts>,
+}
+
+impl<'a> Kubeconfig<'a> {
+    /// A file that can't be read has no certificates. That is no finding, because the operator may
+    /// not use it. If it was named with `--kubeconfig`, the checks that need it report the error.
+    fn read(path: &'a Path, is_named: bool) -> Self {
+        let bytes = files::read_optional(path)
+            .ok()
+            .flatten()
+            .map(Zeroizing::new);
+        let chains = bytes.and_then(|bytes| chains(&bytes).ok());
+        let first_of_each = chains
+            .into_iter()
+            .flatten()
+            .filter_map(|chain| chain.into_iter().next());
+        let clients = first_of_each.filter(|certificate| !certificate.is_ca());
+        Self {
+            path,
+            is_named,
+            clients: clients.collect(),
+        }
+    }
+
+    fn facts(&self, authorities: &[CertificateFacts]) -> OwnKubeconfig {
+        let clients = self.clients.iter().map(|client| ClientCertificate {
+            not_after: client.not_after,
+            is_for_cluster: authorities.iter().any(|ca| signed_by(client, ca).is_ok()),
+        });
+        OwnKubeconfig {
+            path: self.path.to_owned(),
+            is_named: self.is_named,
+            clients: clients.collect(),
+        }
+    }
+}
+
+impl<'a> Collector<'a> {
+    pub(super) fn runs(&self) -> Fact<Runs> {
+        let Some(run) = self.sources.run else {
+            return Fact::NotCollected;
+        };
+        self.when(Part::Runs, |spec| {
+            let unfinished = run.unfinished().map(|found| UnfinishedRun {
+                description: found.to_string(),
+                is_running: found.is_running,
+            });
+            Fact::Known(Runs {
+                unfinished,
+                removals: read_removals(spec, &run.receipts()),
+            })
+        })
+    }
+
+    /// Reads the operator's kubeconfigs. A named one that has expired is not used from then on,
+    /// because every apiserver would seem to be broken.
+    pub(super) fn read_own_kubeconfigs(&mut self) -> Vec<Kubeconfig<'a>> {
+        if !self.wants(Part::OwnKubeconfigs) {
+            return Vec::new();
+        }
+        let sources = self.sources;
+        let home = sources
+            .home_kubeconfig
+            .filter(|path| Some(*path) != sources.kubeconfig);
+        let named = sources.kubeconfig.map(|path| Kubeconfig::read(path, true));
+        if named
+            .as_ref()
+            .is_some_and(|file| file.facts(&[]).expired_at(self.now).is_some())
+        {
+            tracing::debug!("the named kubeconfig has expired, so a master's is used");
+            self.sources.kubeconfig = None;
+        }
+        named
+            .into_iter()
+            .chain(home.map(|path| Kubeconfig::read(path, false)))
+            .collect()
+    }
+
+    pub(super) fn operator(
+        &self,
+        inventory: &Inventory,
+        kubeconfigs: &[Kubeconfig<'_>],
+        authorities: &[CertificateFacts],
+    ) -> OperatorFacts {
+        let here = operator_node();
+        let mut facts = OperatorFacts {
+            name: machine::name(),
+            kubeconfigs: kubeconfigs
+                .iter()
+                .map(|file| file.facts(authorities))
+                .collect(),
+            ..OperatorFacts::default()
+        };
+        if self.wants(Part::Schedules) {
+            facts.schedules = match schedules::observe(&here) {
+                // An ordinary user may not read manifests, so that counts only if a timer exists.
+                Err(_) if !schedules::has_timer(&here).unwrap_or(false) => Fact::Absent,
+                found => Fact::read(found.map(Some)),
+            };
+        }
+        if let Some(path) = self
+            .sources
+            .drill_metrics
+            .filter(|_| self.wants(Part::Drills))
+        {
+            path.clone_into(&mut facts.drill_metrics);
+            let mut hosts = inventory.hosts.iter();
+            if !hosts.any(|host| host.access == Fact::Known(Access::Local)) {
+                facts.drill = hosts::drill(&here, path);
+            }
+        }
+        if let Some(path) = self.sources.cluster_file {
+            let with_permission = |file| ClusterFile {
+                file,
+                may_edit: ensure_writable(path),
+            };
+            facts.cluster_file =
+                Fact::read(service_file(&here, path).map(|file| file.map(with_permission)));
+        }
+        facts
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_pki::inspect::first_certificate;
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+
+    use super::*;
+
+    /// Returns a CA and a client certificate. As with kubeadm, all CAs have the same name.
+    fn cluster() -> (CertificateFacts, CertificateFacts) {
+        let facts = |pem: String| first_certificate(pem.as_bytes()).unwrap();
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let ca = facts(params.self_signed(&key).unwrap().pem());
+        let issuer = Issuer::new(params, key);
+        let client = CertificateParams::default().signed_by(&KeyPair::generate().unwrap(), &issuer);
+        (ca, facts(client.unwrap().pem()))
+    }
+
+    #[test]
+    fn a_certificate_is_for_this_cluster_only_if_its_ca_has_signed_it() {
+        let (ca, own) = cluster();
+        let (_, other) = cluster();
+        let kubeconfig = Kubeconfig {
+            path: Path::new("config"),
+            is_named: false,
+            clients: vec![own, other],
+        };
+        let clients = kubeconfig.facts(&[ca]).clients;
+        assert!(clients[0].is_for_cluster && !clients[1].is_for_cluster);
+    }
+}

@@ -1,0 +1,180 @@
+//! Reads the manifests, processes and logs of a master's control plane.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use etcdha_host::files::FileError;
+use etcdha_host::node::{Node, pod_log};
+use etcdha_host::{stat, systemd};
+use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::pods::{Manifest, MasterPods, PodFacts, Process};
+use etcdha_manifest::flags::Program;
+use etcdha_manifest::kubeadm::component::Component;
+use etcdha_manifest::pod::StaticPod;
+use etcdha_plan::logged_by_pod;
+
+/// The kubelet tries a pod again at least every five minutes, so this covers its last attempts.
+const JOURNAL_AGE: Duration = Duration::from_secs(15 * 60);
+
+/// Collects the facts. The log of a running apiserver is only read if `is_apiserver_unready`.
+pub(super) fn observe(node: &Node, is_apiserver_unready: bool) -> Result<MasterPods, FileError> {
+    let mut master = MasterPods {
+        name: node.name.clone(),
+        pods: Vec::new(),
+        is_kubelet_stopped: false,
+    };
+    for (component, manifest) in expected_pods(node)? {
+        let process = process(node, component)?;
+        let is_unready = component == Component::Apiserver && is_apiserver_unready;
+        let has_trouble = process == Process::Absent || (process == Process::Runs && is_unready);
+        let logged = has_trouble.then(|| logged_by_pod(node, component.name()));
+        master.pods.push(PodFacts {
+            component,
+            manifest,
+            process,
+            logged: logged.flatten(),
+            kubelet_logged: None,
+        });
+    }
+    let is_absent = |pod: &PodFacts| pod.process == Process::Absent;
+    if master.pods.iter().any(is_absent) && systemd::is_controllable(&node.host)? {
+        master.is_kubelet_stopped = systemd::is_stopped(&node.host, "kubelet")?;
+        let journal = systemd::journal(&node.host, "kubelet", SystemTime::now() - JOURNAL_AGE)?;
+        for pod in master.pods.iter_mut().filter(|pod| is_absent(pod)) {
+            if let Manifest::Valid(path) = &pod.manifest {
+                let file = path.to_string_lossy();
+                pod.kubelet_logged = pod_log::kubelet_reason(&journal, pod.component.name(), &file);
+            }
+        }
+    }
+    Ok(master)
+}
+
+/// Returns the pods that the host should run, each with the state of its manifest.
+///
+/// The cluster file can't tell, because it may name masters that have yet to join. But kubeadm gives
+/// the scheduler and the controller manager a kubeconfig, which stays when a manifest is lost.
+fn expected_pods(node: &Node) -> Result<Vec<(Component, Manifest)>, FileError> {
+    let [apiserver, controller_manager, scheduler] = manifests(node)?;
+    let mut expected = Vec::new();
+    for (component, manifest, kubeconfig) in [
+        (
+            Component::ControllerManager,
+            controller_manager,
+            "/etc/kubernetes/controller-manager.conf",
+        ),
+        (
+            Component::Scheduler,
+            scheduler,
+            "/etc/kubernetes/scheduler.conf",
+        ),
+    ] {
+        if manifest != Manifest::Missing || stat::exists(node.path(kubeconfig))? {
+            expected.push((component, manifest));
+        }
+    }
+    if apiserver != Manifest::Missing || !expected.is_empty() {
+        expected.insert(0, (Component::Apiserver, apiserver));
+    }
+    Ok(expected)
+}
+
+/// Finds the manifest of each of [`Component::ALL`], whatever its file is called.
+fn manifests(node: &Node) -> Result<[Manifest; 3], FileError> {
+    let directory = Path::new(MANIFEST_DIR);
+    let mut found = [Manifest::Missing, Manifest::Missing, Manifest::Missing];
+    for file in node.manifests(directory)? {
+        let path = directory.join(&file);
+        let parsed = StaticPod::parse(&node.read(&path)?.unwrap_or_default());
+        for (component, manifest) in Component::ALL.into_iter().zip(&mut found) {
+            match &parsed {
+                Ok(pod) if runs(pod, component) => *manifest = Manifest::Valid(path.clone()),
+                Err(error) if *manifest == Manifest::Missing && file.contains(component.name()) => {
+                    *manifest = Manifest::Invalid(path.clone(), error.to_string());
+                }
+                _ => {}
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn runs(pod: &StaticPod, component: Component) -> bool {
+    let mut containers = pod.containers.iter();
+    pod.name() == component.name()
+        || containers.any(|container| container.name.value == component.name())
+        || (component == Component::Apiserver && Program::Apiserver.container(pod).is_some())
+}
+
+fn process(node: &Node, component: Component) -> Result<Process, FileError> {
+    if !node.host.can_run() {
+        return Ok(Process::Unknown);
+    }
+    let processes = node.processes(component.name())?;
+    Ok(if processes.is_empty() {
+        Process::Absent
+    } else if processes.iter().any(|process| process.container.is_some()) {
+        Process::Runs
+    } else {
+        Process::RunsAsService
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_host::files;
+    use etcdha_planner::examine::pods::evaluate;
+    use etcdha_planner::findings::Finding;
+
+    use super::*;
+
+    const MANIFESTS: [&str; 3] = [
+        include_str!("../../../../tests/data/control-plane/kube-apiserver.yaml"),
+        include_str!("../../../../tests/data/control-plane/kube-controller-manager.yaml"),
+        include_str!("../../../../tests/data/control-plane/kube-scheduler.yaml"),
+    ];
+
+    /// Diagnoses a mounted host with these files below /etc/kubernetes.
+    fn on_host(contents: &[(&str, &str)]) -> Vec<String> {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("etc/kubernetes");
+        std::fs::create_dir_all(directory.join("manifests")).unwrap();
+        for (name, text) in contents {
+            files::write_atomic(directory.join(name), text.as_bytes(), 0o600).unwrap();
+        }
+        let node = Node {
+            name: "m1".parse().unwrap(),
+            host: etcdha_host::Host::at(root.path()),
+        };
+        let findings = evaluate(&[observe(&node, false).unwrap()], true);
+        let describe = |found: Finding| format!("{} {}", found.id, found.program.unwrap());
+        findings.into_iter().map(describe).collect()
+    }
+
+    #[test]
+    fn a_manifest_is_missed_only_on_a_host_that_has_been_a_master() {
+        assert_eq!(on_host(&[("kubelet.conf", "")]), [""; 0]);
+        let kubeconfigs = [("controller-manager.conf", ""), ("scheduler.conf", "")];
+        assert_eq!(
+            on_host(&kubeconfigs),
+            Component::ALL.map(|component| format!("manifest-missing {}", component.name()))
+        );
+        let renamed = [
+            ("manifests/a.yaml", MANIFESTS[0]),
+            ("manifests/b.yaml", MANIFESTS[1]),
+            ("manifests/c.yaml", MANIFESTS[2]),
+        ];
+        assert_eq!(on_host(&[&kubeconfigs[..], &renamed].concat()), [""; 0]);
+        assert_eq!(on_host(&renamed[1..]), ["manifest-missing kube-apiserver"]);
+    }
+
+    #[test]
+    fn a_manifest_that_is_not_yaml_is_named_unless_it_is_only_a_copy() {
+        let broken = MANIFESTS[0].replace("    - --", "\t- --");
+        let file = ("manifests/kube-apiserver.yaml", broken.as_str());
+        assert_eq!(on_host(&[file]), ["manifest-invalid kube-apiserver"]);
+        for sound in ["manifests/api.yaml", "manifests/z.yaml"] {
+            assert_eq!(on_host(&[file, (sound, MANIFESTS[0])]), [""; 0]);
+        }
+    }
+}

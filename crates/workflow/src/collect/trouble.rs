@@ -1,0 +1,115 @@
+//! Collects what a host shows about a member that does not answer.
+
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use etcdha_host::files::FileError;
+use etcdha_host::node::{Node, pod_log};
+use etcdha_host::{probe, systemd};
+use etcdha_inventory::{CertificateFault, EtcdSetup, Fact, HostFacts, Trouble};
+use etcdha_model::{Host, MemberSpec, Scheme};
+use etcdha_pki::inspect::{certificates, covers, first_certificate};
+use etcdha_plan::etcd_failure;
+use jiff::Timestamp;
+
+use super::member_host;
+use crate::Cluster;
+
+/// How far back a service's journal is searched.
+const JOURNAL_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
+
+pub(super) fn add(spec: &Cluster, member: &MemberSpec, now: Timestamp, host: &mut HostFacts) {
+    let Ok(setup) = host.setup.get() else {
+        return;
+    };
+    let node = spec.node(member);
+    if host.data.is_not_collected() {
+        host.data = Fact::read(member_host::data(spec, &node, setup).map(Some));
+    }
+    host.trouble = match setup {
+        Some(setup) => Fact::read(observe(&node, member, setup, now).map(Some)),
+        None => Fact::Known(Trouble::default()),
+    };
+}
+
+fn observe(
+    node: &Node,
+    member: &MemberSpec,
+    setup: &EtcdSetup,
+    now: Timestamp,
+) -> Result<Trouble, FileError> {
+    let mut trouble = Trouble {
+        certificate: certificate_fault(node, setup, now)?,
+        failure: setup.unit.is_none().then(|| etcd_failure(node)).flatten(),
+        ..Trouble::default()
+    };
+    if !node.host.can_run() {
+        return Ok(trouble);
+    }
+    trouble.clock_ahead = probe::clock(&node.host)?.ahead / 1000;
+    let listen_urls = setup.urls("listen-peer-urls");
+    for address in setup.peer_addresses() {
+        // Behind NAT a member advertises an address that its host never had.
+        let is_bound = listen_urls.iter().any(|url| url.host == Host::Ip(address));
+        if (is_bound || address != member.address) && !probe::can_listen(&node.host, address)? {
+            trouble.lost_address.get_or_insert(address);
+        }
+    }
+    if systemd::is_controllable(&node.host)? {
+        let starter = setup.unit.as_deref().unwrap_or("kubelet");
+        trouble.is_stopped = systemd::is_stopped(&node.host, starter)?;
+        if let Some(unit) = &setup.unit {
+            let journal = systemd::journal(&node.host, unit, SystemTime::now() - JOURNAL_AGE)?;
+            trouble.failure = pod_log::service_failure(&journal);
+        }
+    }
+    Ok(trouble)
+}
+
+fn certificate_fault(
+    node: &Node,
+    setup: &EtcdSetup,
+    now: Timestamp,
+) -> Result<Option<(PathBuf, CertificateFault)>, FileError> {
+    if let Some(path) = setup.ca() {
+        let Some(bytes) = node.read(path)? else {
+            return Ok(Some((path.to_owned(), CertificateFault::Missing)));
+        };
+        let last = certificates(&bytes)
+            .unwrap_or_default()
+            .iter()
+            .map(|it| it.not_after)
+            .max();
+        if let Some(end) = last.filter(|it| *it < now) {
+            return Ok(Some((path.to_owned(), CertificateFault::CaExpired(end))));
+        }
+    }
+    for (prefix, flag) in [
+        ("", "advertise-client-urls"),
+        ("peer-", "initial-advertise-peer-urls"),
+    ] {
+        let Some(pair) = setup.pair(prefix) else {
+            continue;
+        };
+        let mut hosts = setup
+            .urls(flag)
+            .into_iter()
+            .filter(|it| it.scheme == Scheme::Https)
+            .map(|it| it.host);
+        let fault = match node.read(&pair.cert)?.map(|it| first_certificate(&it)) {
+            None => Some(CertificateFault::Missing),
+            Some(Err(_)) => Some(CertificateFault::Unreadable),
+            Some(Ok(it)) if it.not_after < now => Some(CertificateFault::Expired(it.not_after)),
+            Some(Ok(it)) if it.not_before > now => {
+                Some(CertificateFault::NotYetValid(it.not_before))
+            }
+            Some(Ok(it)) => hosts
+                .find(|host| !host.is_loopback() && !covers(&it, host))
+                .map(CertificateFault::Lacks),
+        };
+        if let Some(fault) = fault {
+            return Ok(Some((pair.cert, fault)));
+        }
+    }
+    Ok(None)
+}

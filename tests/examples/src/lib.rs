@@ -1,0 +1,16 @@
+//! Inventories of made-up clusters, for the unit tests of the planners.
+//!
+//! The host `mN` has the address `10.0.0.1N`, and its member has the id N.
+
+#![expect(
+    clippy::unwrap_used,
+    reason = "a mistake in an example should fail the test"
+)]
+
+mod hosts;
+mod members;
+mod parts;
+
+pub use hosts::{POD, add_apiservers, inventory, name, run_as_service, setup_of, with_nodes};
+pub use members::{FILE, other, spec_of, view};
+pub use parts::only;
