@@ -12,7 +12,7 @@ use std::path::Path;
 use etcdha_model::systemd::{Service, ServiceFile, variables};
 
 use super::config_file::with_setting;
-use super::{EtcdService, PREFIX, arguments, settings_of_process, variable};
+use super::{EtcdService, PREFIX, settings_of_process, variable};
 use crate::systemd::{quoted_path, quoted_word};
 
 /// Limits the work for a hostile file: each proposal is parsed.
@@ -182,6 +182,7 @@ impl EtcdService {
         if !old.unit_files.is_empty() {
             let mut new = Service::of_files(take(&mut old.unit_files), &old.specifiers);
             new.files = take(&mut old.files);
+            new.set_script_arguments(old.script_arguments().map(<[String]>::to_vec));
             *old = new;
         }
     }
@@ -189,7 +190,9 @@ impl EtcdService {
     /// etcd exits if a flag is set both on the command line and by a variable.
     fn sets_twice(&self, flag: &str) -> bool {
         let environment = self.service.environment();
-        let arguments = arguments(&self.service.command(), &environment).unwrap_or_default();
+        let arguments = self
+            .arguments(&self.service.command(), &environment)
+            .unwrap_or_default();
         environment
             .get(&variable(flag))
             .is_some_and(|it| !it.is_empty())

@@ -61,7 +61,13 @@ impl EtcdService {
             .filter(|flag| found.contains_key(*flag));
         let extra = member.extra_args.iter().map(|it| it.name.as_str());
         let extra = extra.filter(|flag| !found.contains_key(*flag));
-        for flag in IDENTITY.into_iter().chain(files).chain(extra) {
+        // A script may name the data directory, and etcd would exit if a variable did so too.
+        let is_left_to_script =
+            self.is_behind_script() && self.unresolved().iter().any(|flag| flag == "data-dir");
+        let identity = IDENTITY
+            .into_iter()
+            .filter(|flag| *flag != "data-dir" || !is_left_to_script);
+        for flag in identity.chain(files).chain(extra) {
             edited.set(flag, wanted.value(flag))?;
         }
         for (flag, urls) in found.iter().filter(|(flag, _)| flag.starts_with("listen-")) {

@@ -162,7 +162,36 @@ impl EtcdService {
                 *text = marked(text, &['%']);
             }
         }
-        settings_of_process(&arguments(&command, &environment)?, &environment)
+        settings_of_process(&self.arguments(&command, &environment)?, &environment)
+    }
+
+    /// Returns true if the unit starts a script, so that only the running process shows all flags.
+    pub fn is_behind_script(&self) -> bool {
+        let command = self.service.command();
+        !command.is_empty() && visible_arguments(&command).is_none()
+    }
+
+    fn arguments(
+        &self,
+        command: &[String],
+        environment: &BTreeMap<String, String>,
+    ) -> Result<Vec<String>, String> {
+        let program = command.first().ok_or("its unit starts nothing")?;
+        let of_process = || self.service.script_arguments().map(<[String]>::to_vec);
+        if let Some(arguments) = visible_arguments(command).or_else(of_process) {
+            return Ok(arguments);
+        }
+        if !environment.contains_key("ETCD_NAME") {
+            return Err(format!(
+                "its unit starts {program}, which hides etcd's flags"
+            ));
+        }
+        // The script passes the variables on, and may add flags. etcd exits if a flag repeats a
+        // variable, so those are certain. But the default for the data directory would be a guess.
+        let is_named = environment.contains_key(&variable("data-dir"));
+        Ok(Vec::from_iter(
+            (!is_named).then(|| format!("--data-dir={UNRESOLVED}")),
+        ))
     }
 }
 
@@ -222,15 +251,13 @@ fn variable(flag: &str) -> String {
     format!("{PREFIX}{}", flag.to_ascii_uppercase().replace('-', "_"))
 }
 
-/// Finds etcd's arguments in a command that may start it through a shell or in a container.
-fn arguments(
-    command: &[String],
-    environment: &BTreeMap<String, String>,
-) -> Result<Vec<String>, String> {
-    let (program, rest) = command.split_first().ok_or("its unit starts nothing")?;
+/// Finds etcd's arguments in a command that may start it through a shell or in a container. Returns
+/// `None` if the command starts a script.
+fn visible_arguments(command: &[String]) -> Option<Vec<String>> {
+    let (program, rest) = command.split_first()?;
     let name = file_name(program);
     if name == "etcd" {
-        return Ok(rest.to_vec());
+        return Some(rest.to_vec());
     }
     let in_shell = SHELLS.contains(&name);
     let words = if in_shell {
@@ -239,18 +266,13 @@ fn arguments(
         rest.to_vec()
     };
     let starts_etcd = |pair: &[String]| file_name(&pair[0]) == "etcd" && pair[1].starts_with('-');
-    let own = match words.windows(2).rposition(starts_etcd) {
-        _ if name.starts_with("etcd") => &words[..],
-        Some(at) => &words[at + 1..],
-        // A script that passes the variables on.
-        None if environment.contains_key("ETCD_NAME") => &[],
-        None => {
-            return Err(format!(
-                "its unit starts {program}, which hides etcd's flags"
-            ));
-        }
+    // Releases are often installed side by side, under names such as etcd-3.5.
+    let own = if name.starts_with("etcd") && !name.ends_with(".sh") {
+        &words[..]
+    } else {
+        &words[words.windows(2).rposition(starts_etcd)? + 1..]
     };
-    Ok(if in_shell {
+    Some(if in_shell {
         mark_computed(own)
     } else {
         own.to_vec()

@@ -80,6 +80,22 @@ fn what_the_files_leave_open_is_an_error() {
 }
 
 #[test]
+fn behind_a_script_the_data_directory_is_that_of_the_process_or_unknown() {
+    for script in ["/opt/start", "/opt/etcd-start.sh"] {
+        let mut service = etcd(&format!("ExecStart={script}"), "ETCD_NAME=e1\n");
+        assert!(service.is_behind_script());
+        assert_eq!(service.unresolved(), ["data-dir"]);
+        assert_eq!(shown(&service), "name=e1");
+
+        let arguments = ["--data-dir", "/data"].map(str::to_owned);
+        service.service.set_script_arguments(Some(arguments.into()));
+        service.set("name", Some("e2")).unwrap();
+        assert_eq!(shown(&service), "data-dir=/data name=e2");
+        assert!(service.set("data-dir", Some("/other")).is_err());
+    }
+}
+
+#[test]
 fn a_configuration_file_replaces_flags_and_variables() {
     let mut etcd = etcd(
         "WorkingDirectory=/etc\nExecStart=/bin/etcd --config-file e.yaml --data-dir=/ignored",

@@ -82,6 +82,8 @@ pub struct Service {
     pub working_directory: PathBuf,
     /// A specifier that could not be resolved, so that some of these values are wrong.
     pub unknown_specifier: Option<char>,
+    /// What a script has passed to the program that it starts, if the running process shows that.
+    script_arguments: Option<Vec<String>>,
 }
 
 impl Service {
@@ -117,6 +119,7 @@ impl Service {
             user: value("User").map(&mut expand),
             working_directory: expand(directory).into(),
             unknown_specifier: unknown,
+            script_arguments: None,
         }
     }
 
@@ -127,6 +130,15 @@ impl Service {
             unit_files,
             ..Self::of(&unit, specifiers)
         }
+    }
+
+    pub fn script_arguments(&self) -> Option<&[String]> {
+        self.script_arguments.as_deref()
+    }
+
+    /// Records the arguments that the service's script has given its running process.
+    pub fn set_script_arguments(&mut self, arguments: Option<Vec<String>>) {
+        self.script_arguments = arguments;
     }
 
     /// The service's variables. Those of a file win over `Environment=`, wherever that stands.

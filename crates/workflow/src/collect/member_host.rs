@@ -47,7 +47,7 @@ pub(super) fn add(spec: &Cluster, member: &MemberSpec, parts: &[Part], host: &mu
         );
     }
     if parts.contains(&Part::DataDirectories) {
-        host.data = Fact::read(data(spec, &node, setup).map(Some));
+        host.data = data(spec, &node, setup);
     }
 }
 
@@ -77,7 +77,30 @@ fn start_file(spec: &Cluster, node: &Node, setup: &EtcdSetup) -> Result<StartFil
     })
 }
 
-pub(super) fn data(
+pub(super) fn data(spec: &Cluster, node: &Node, setup: Option<&EtcdSetup>) -> Fact<DataDirectory> {
+    let checked = read_data(spec, node, setup).and_then(|data| {
+        let is_declared_only =
+            setup.is_some_and(|setup| setup.unresolved.iter().any(|flag| flag == "data-dir"));
+        // Where only the cluster file names the directory, a missing log may mean that the data or
+        // the log is elsewhere. Only a directory that exists and has no database shows a loss.
+        let is_doubtful = is_declared_only
+            && !data.has_log
+            && (!stat::exists(node.path(&data.path))?
+                || stat::exists(node.path(data.path.join("member/snap/db")))?);
+        if !is_doubtful {
+            return Ok(Fact::Known(data));
+        }
+        Ok(Fact::Unreadable(format!(
+            "the files of {} do not name its data directory, and etcd.dataDir of the cluster file, \
+             {}, has no log",
+            node.name,
+            data.path.display()
+        )))
+    });
+    checked.unwrap_or_else(|error| Fact::read(Err(error)))
+}
+
+fn read_data(
     spec: &Cluster,
     node: &Node,
     setup: Option<&EtcdSetup>,

@@ -24,7 +24,7 @@ pub(super) fn add(spec: &Cluster, member: &MemberSpec, now: Timestamp, host: &mu
     };
     let node = spec.node(member);
     if host.data.is_not_collected() {
-        host.data = Fact::read(member_host::data(spec, &node, setup).map(Some));
+        host.data = member_host::data(spec, &node, setup);
     }
     host.trouble = match setup {
         Some(setup) => Fact::read(observe(&node, member, setup, now).map(Some)),

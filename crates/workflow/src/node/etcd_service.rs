@@ -8,6 +8,8 @@ use etcdha_host::program;
 use etcdha_manifest::{EtcdService, EtcdSettings};
 use etcdha_model::{EtcdVersion, ServiceSpec};
 
+use super::files::if_readable;
+
 /// An etcd that a host is set up to run.
 pub(crate) struct FoundEtcdService {
     /// Its unit.
@@ -40,6 +42,10 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<FoundEtcdServi
         service,
         config: None,
     };
+    if etcd.is_behind_script() {
+        let arguments = arguments_in_unit(node, &etcd.service.specifiers.unit)?;
+        etcd.service.set_script_arguments(arguments);
+    }
     if let Some(config) = etcd.config_path() {
         etcd.config = service_file(node, &config)?;
     }
@@ -48,6 +54,26 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<FoundEtcdServi
         etcd,
         missing_files,
     }))
+}
+
+/// Returns the arguments of the etcd that runs in a unit's control group, if there is one.
+fn arguments_in_unit(node: &Node, unit: &str) -> Result<Option<Vec<String>>, FileError> {
+    if !node.host.can_run() {
+        return Ok(None);
+    }
+    let suffix = format!("/{unit}");
+    for process in node.processes("etcd")? {
+        let path = PathBuf::from(format!("/proc/{}/cgroup", process.pid));
+        let groups = if_readable(node.read(&path))?.flatten().unwrap_or_default();
+        if String::from_utf8_lossy(&groups)
+            .lines()
+            .any(|line| line.ends_with(&suffix))
+        {
+            tracing::debug!(node = %node.name, unit, "the flags are taken from the process");
+            return Ok(Some(process.argv.into_iter().skip(1).collect()));
+        }
+    }
+    Ok(None)
 }
 
 /// Reads the declared environment file alone, which something other than systemd may pass on.

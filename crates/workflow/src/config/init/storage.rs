@@ -35,7 +35,11 @@ pub(super) fn data_dir(
         .get("data-dir")
         .is_some_and(|flag| flag.value.is_none());
     if given.is_none() && is_hidden {
-        let what = "--data-dir comes from a variable whose value is not in the manifest";
+        let what = if hints.is_service {
+            "a script or a shell sets --data-dir, and no running etcd shows its value"
+        } else {
+            "--data-dir comes from a variable whose value is not in the manifest"
+        };
         let fix = "add --data-dir DIR to this command, with the directory on the host";
         return Err(Undetermined::new(what, fix));
     }
