@@ -246,10 +246,10 @@ fn values_that_systemd_ssh_and_registries_reject_are_reported() {
           |                                                                                      ^^^^^
     expected: a login name, such as etcd
 
-    error: etcdha.yaml:4:113: etcd.extraArgs[0].name: etcdha manages members that have their log in etcd.dataDir
+    error: etcdha.yaml:4:113: etcd.extraArgs[0].name: the manifests and units that etcdha renders have no --wal-dir
         4 |  service: {unit: "/etc/systemd/system/a b$(x).service", user: 'a b'}, extraArgs: [{name: w
           |                                                                                          ^
-    fix: leave wal-dir out, and the log of each member in etcd.dataDir/member/wal
+    fix: leave it out; etcdha follows a --wal-dir in a member's own files
 
     warning: etcdha.yaml:5:1: 2 etcd members tolerate no more failures than 1
         5 | members:

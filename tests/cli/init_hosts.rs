@@ -211,16 +211,14 @@ fn metrics_for_prometheus_stay_on_every_member() {
 }
 
 #[test]
-fn a_separate_wal_dir_is_refused() {
+fn a_separate_wal_dir_is_named() {
     let apart = "--data-dir=/var/lib/etcd\n    - --wal-dir=/var/lib/etcd-wal";
     let sandbox = host(&[("--data-dir=/var/lib/etcd", apart)]);
-    insta::assert_snapshot!(sandbox.run(READ).all(), @r#"
-    exit 2
-    --- stdout
-    --- stderr
-    error: host/etc/kubernetes/manifests/etcd.yaml: etcd keeps its log apart from its data, in /var/lib/etcd-wal (--wal-dir): etcdha manages members that have both in one directory
-    fix: move the log, for one member at a time: stop etcd (take its manifest out of the directory), cp -aT /var/lib/etcd-wal /var/lib/etcd/member/wal, remove --wal-dir from the manifest and put it back
-    "#);
+    let said = expect(0, sandbox.run(READ)).stderr;
+    assert!(
+        said.contains("its log apart from its data, in /var/lib/etcd-wal"),
+        "{said}"
+    );
 }
 
 #[test]

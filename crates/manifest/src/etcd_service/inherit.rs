@@ -53,9 +53,6 @@ impl EtcdService {
     pub fn for_member(&self, member: &EtcdConfig) -> Result<Self, String> {
         let wanted = FlagSet::of(member).map_err(|error| error.to_string())?;
         let (found, mut edited) = (self.all_settings()?, self.clone());
-        if found.get("wal-dir").is_some_and(|it| !it.is_empty()) {
-            return Err("it keeps its log apart from its data (--wal-dir)".to_owned());
-        }
         let files = TLS_FILES
             .into_iter()
             .filter(|flag| found.contains_key(*flag));

@@ -183,8 +183,9 @@ fn extra_args(spec: &ClusterSpec, found: &mut Vec<Diagnostic>) {
         .filter(|(_, arg)| arg.name == "wal-dir")
     {
         let path = format!("etcd.extraArgs[{index}].name");
-        let message = format!("{path}: etcdha manages members that have their log in etcd.dataDir");
-        let fix = "leave wal-dir out, and the log of each member in etcd.dataDir/member/wal";
+        let message =
+            format!("{path}: the manifests and units that etcdha renders have no --wal-dir");
+        let fix = "leave it out; etcdha follows a --wal-dir in a member's own files";
         found.push(Diagnostic::error(path, message).fix(fix));
     }
 }

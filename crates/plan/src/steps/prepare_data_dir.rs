@@ -26,6 +26,9 @@ pub struct PrepareDataDir {
     pub path: PathBuf,
     /// The member it is for.
     pub member: JoinTarget,
+    /// The separate directory in which etcd is going to create its log.
+    #[serde(default, rename = "walDir", skip_serializing_if = "Option::is_none")]
+    pub wal_dir: Option<PathBuf>,
 }
 
 impl fmt::Display for PrepareDataDir {
@@ -45,11 +48,24 @@ impl Operation for PrepareDataDir {
         on: &str,
         _progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
+        if let Some(log) = &self.wal_dir {
+            ensure_no_foreign_log(context, on, log, &self.member).await?;
+        }
         prepare(context, on, &self.path, &self.member).await
     }
 
     async fn undo(&self, context: &Context, on: &str, outcome: &Outcome) -> Result<(), StepError> {
-        clear(context, on, &self.path, &self.member, outcome).await
+        clear(context, on, &self.path, &self.member, outcome).await?;
+        // `clear` has made sure that the learner is removed and has stopped.
+        if let Some(log) = self.wal_dir.as_ref().filter(|_| *outcome != Outcome::Plain) {
+            let log = context.node(on)?.path(log);
+            for name in files::list(&log)? {
+                if name.ends_with(".wal") || name.ends_with(".tmp") {
+                    files::remove(log.join(name))?;
+                }
+            }
+        }
+        Ok(())
     }
 }
 
@@ -83,6 +99,35 @@ async fn prepare(
     Ok(Outcome::CreatedFiles {
         paths: vec![path.to_owned()],
         notes: Vec::new(),
+    })
+}
+
+/// etcd would start as the member whose log it finds, whatever its data directory holds.
+async fn ensure_no_foreign_log(
+    context: &Context,
+    on: &str,
+    log: &Path,
+    member: &JoinTarget,
+) -> Result<(), StepError> {
+    let Some((member_id, cluster_id)) = context.node(on)?.log_identity(log)? else {
+        return Ok(());
+    };
+    if belongs_to(
+        context,
+        member,
+        &DataDirState::Member {
+            member_id,
+            cluster_id,
+        },
+    )
+    .await?
+    {
+        return Ok(());
+    }
+    Err(StepError::PreconditionFailed {
+        what: log.display().to_string(),
+        expected: "no log".into(),
+        found: format!("the log of member {member_id} of cluster {cluster_id}"),
     })
 }
 

@@ -207,7 +207,11 @@ pub(super) fn plan(spec: &Cluster, bare: &Bare, part: Part) -> Result<Vec<Step>,
             Part::Files => {
                 actions.extend((!host.has_data).then(|| {
                     let (path, member) = (spec.etcd.data_dir.clone(), target(spec, &host.member));
-                    Action::PrepareDataDir(PrepareDataDir { path, member })
+                    Action::PrepareDataDir(PrepareDataDir {
+                        path,
+                        member,
+                        wal_dir: None,
+                    })
                 }));
                 actions.extend(host.account.and_then(|it| {
                     chown_files(spec, &host.member, it, vec![spec.etcd.data_dir.clone()])

@@ -58,7 +58,13 @@ pub(super) fn data_dir(
         ));
     }
     if let Some(directory) = given.or(directory) {
-        ensure_no_separate_wal(pod, container, flags, &directory, hints.is_service)?;
+        notes.extend(separate_log_note(
+            pod,
+            container,
+            flags,
+            &directory,
+            hints.is_service,
+        ));
         return Ok(Some(directory));
     }
     let shown = flag.unwrap_or("a directory that --data-dir does not name");
@@ -69,42 +75,31 @@ pub(super) fn data_dir(
     Ok(flag.map(PathBuf::from).filter(|path| path.is_absolute()))
 }
 
-/// Rejects a separate WAL directory: a member that is started without it forgets its membership.
-fn ensure_no_separate_wal(
+/// Warns of a separate WAL directory. The cluster file can't name one, and a member that is started
+/// without its log forgets its membership.
+fn separate_log_note(
     pod: &StaticPod,
     container: &Container,
     flags: &Flags<'_>,
     data: &Path,
     is_service: bool,
-) -> Result<(), Undetermined> {
-    let Some(flag) = flags.get("wal-dir") else {
-        return Ok(());
-    };
-    let default_wal = data.join("member/wal");
+) -> Option<String> {
+    let flag = flags.get("wal-dir")?;
     let path = flag
         .value
         .as_deref()
         .unwrap_or("a directory that a variable names");
     let log = host_path(pod, container, path);
-    if path.is_empty() || Path::new(&log) == default_wal {
-        return Ok(());
+    if path.is_empty() || Path::new(&log) == data.join("member/wal") {
+        return None;
     }
-    let what = format!(
-        "etcd keeps its log apart from its data, in {log} (--wal-dir): etcdha manages members that have \
-         both in one directory"
-    );
-    let (stop, start) = if is_service {
-        ("systemctl stop", "its unit's files and start it")
+    let consequence = if is_service {
+        "a new member needs the same directory"
     } else {
-        (
-            "take its manifest out of the directory",
-            "the manifest and put it back",
-        )
+        "a new member gets no such directory, and a manifest from etcdha manifest etcd must not \
+         replace this one"
     };
-    let fix = format!(
-        "move the log, for one member at a time: stop etcd ({stop}), cp -aT {log} {usual}, remove \
-         --wal-dir from {start}",
-        usual = default_wal.display()
-    );
-    Err(Undetermined::new(what, fix))
+    Some(format!(
+        "etcd keeps its log apart from its data, in {log} (--wal-dir): {consequence}"
+    ))
 }

@@ -1,14 +1,15 @@
 //! Finds the files from which a joining member's service is made, if another installer has set the
 //! cluster up: the host's own, and a running peer's for those that it lacks. Read-only.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, service_file, specifiers};
-use etcdha_host::systemd;
+use etcdha_host::{stat, systemd};
+use etcdha_inventory::EtcdSetup;
 use etcdha_manifest::{EtcdService, is_unit_of};
-use etcdha_model::MemberSpec;
 use etcdha_model::systemd::ServiceFile;
+use etcdha_model::{MemberId, MemberSpec};
 use etcdha_pki::CertificateKind;
 
 use crate::Cluster;
@@ -28,6 +29,38 @@ pub struct Inherited {
     pub is_own: bool,
     /// The host runs this service as something else, as a package does once it is installed.
     pub runs_other: bool,
+    pub separate_log: Option<SeparateLog>,
+}
+
+/// The directory that `--wal-dir` names, on the host that is to join.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SeparateLog {
+    pub path: PathBuf,
+    /// etcd creates the log beside its directory and renames it, so it needs the parent.
+    pub has_parent: bool,
+    /// The member whose log is there already.
+    pub owner: Option<MemberId>,
+}
+
+impl SeparateLog {
+    fn observe(
+        node: &Node,
+        etcd: &EtcdService,
+        data_dir: &Path,
+    ) -> Result<Option<Self>, FileError> {
+        let setup = EtcdSetup::of_service(PathBuf::new(), etcd.clone());
+        let path = setup
+            .file("wal-dir")
+            .filter(|path| *path != data_dir.join("member/wal"));
+        let Some(path) = path else {
+            return Ok(None);
+        };
+        Ok(Some(Self {
+            path: path.to_owned(),
+            has_parent: stat::is_dir(node.path(path.parent().unwrap_or(path)))?,
+            owner: node.log_identity(path)?.map(|(member, _)| member),
+        }))
+    }
 }
 
 /// Returns the first of these members that runs another installer's service.
@@ -77,6 +110,7 @@ pub(super) fn inherited(
     Ok(Some(Inherited {
         present: present.collect::<Result<_, _>>()?,
         runs_other: !is_own && runs(&node, &etcd)?,
+        separate_log: SeparateLog::observe(&node, &etcd, &data_dir)?,
         etcd,
         data_dir,
         is_own,

@@ -10,7 +10,7 @@ use etcdha_pki::{CertificateKind, TemplateSet};
 use etcdha_plan::{RetireMember, Supervisor};
 use etcdha_planner::rolling::Surroundings;
 
-use super::inherit::Inherited;
+use super::inherit::{Inherited, SeparateLog};
 use super::links::Links;
 use crate::certs::on_host::PairState;
 
@@ -98,6 +98,10 @@ impl ObservedTarget {
         self.service.as_ref()?.inherited.as_ref()
     }
 
+    pub(super) fn separate_log(&self) -> Option<&SeparateLog> {
+        self.inherited()?.separate_log.as_ref()
+    }
+
     /// Where the member will keep its data.
     pub(super) fn data_path<'a>(&'a self, spec: &'a ClusterSpec) -> &'a Path {
         self.inherited()
@@ -120,6 +124,13 @@ impl ObservedTarget {
         }
         if let Some(inherited) = self.service.as_mut().and_then(|it| it.inherited.as_mut()) {
             inherited.runs_other = false;
+            if let Some(log) = inherited
+                .separate_log
+                .as_mut()
+                .filter(|_| retire.wal_dir.is_some())
+            {
+                log.owner = None;
+            }
         }
         if let Supervisor::Manifest { path, .. } = &retire.starter {
             self.manifest.take_if(|_| {

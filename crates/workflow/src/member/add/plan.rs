@@ -184,6 +184,7 @@ impl<'a> Builder<'a> {
         Action::PrepareDataDir(PrepareDataDir {
             path: target.data_path(&self.request.spec).to_owned(),
             member: member.clone(),
+            wal_dir: target.separate_log().map(|log| log.path.clone()),
         })
     }
 

@@ -235,6 +235,7 @@ fn check_host(
     let resuming = listed.is_some();
     check_service_is_unused(request, target)?;
     check_data_dir(request, target, listed, observed)?;
+    check_separate_log(request, target, listed)?;
     for (port, state) in &target.ports {
         // systemd keeps restarting a staged service until its member is listed.
         check_port(spec, *port, state, resuming || is_staged(target))?;
@@ -290,6 +291,39 @@ fn check_data_dir(
         );
     }
     Err(Refusal::new(RefusalId::DataDirOccupied, what, fix))
+}
+
+fn check_separate_log(
+    request: &MemberAddRequest,
+    target: &ObservedTarget,
+    listed: Option<&MemberView>,
+) -> Result<(), Refusal> {
+    let Some(log) = target.separate_log() else {
+        return Ok(());
+    };
+    let name = &target.name;
+    let path = log.path.display();
+    if !log.has_parent {
+        // etcdha does not create it, because it is usually where a disk of its own is mounted.
+        let parent = shell_word(log.path.parent().unwrap_or(&log.path));
+        let user = shell_word(&request.spec.etcd.service.user);
+        let what =
+            format!("etcd is to keep its log in {path} (--wal-dir), and {name} has no {parent}");
+        let fix = format!(
+            "mount the disk for it, if it has one; then on {name}: install -d -o {user} {parent}"
+        );
+        return Err(Refusal::new(RefusalId::ManifestImpossible, what, fix));
+    }
+    match log.owner {
+        Some(owner) if listed.is_none_or(|member| member.info.id != owner) => Err(Refusal::new(
+            RefusalId::DataDirOccupied,
+            format!("{path} on {name} holds the log of member {owner}"),
+            format!(
+                "if {name} is a former member: etcdha node clean {name}. Otherwise move it away"
+            ),
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn check_port(

@@ -120,6 +120,7 @@ fn a_voter_keeps_its_manifest_its_data_and_its_place_in_the_list() {
         starts: Some(member()),
     });
     let data = Action::PrepareDataDir(PrepareDataDir {
+        wal_dir: None,
         path: "/etcd".into(),
         member: member(),
     });
