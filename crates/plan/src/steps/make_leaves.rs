@@ -1,23 +1,21 @@
 //! Issues certificates in parallel. Their keys are generated only when the step runs.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
-use std::thread;
+use std::sync::Arc;
+use std::{fmt, thread};
 
-use etcdha_host::HostPath;
 use etcdha_host::client_key::KeyFile;
-use etcdha_host::pairs::Pair;
-use etcdha_host::{files, pairs, stat};
+use etcdha_host::pairs::{self, Pair};
+use etcdha_host::{HostPath, files, stat};
 use etcdha_model::KeyAlgorithm;
 use etcdha_pki::{CertificateAuthority, LeafRequest, PrivateKey, Profile, issue_leaf};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::Operation;
 use super::backup::{Written, back_up, undo_writes};
 use super::expectation::{FileExpectation, expect};
 use super::issuing::{KEYS_DIR_MODE, authority, missing_params, pki, refuse_existing, secret};
-use super::undo_pairs;
+use super::{Operation, undo_pairs};
 use crate::context::Context;
 use crate::engine::Progress;
 use crate::remote_keys;
@@ -73,7 +71,22 @@ pub struct LeafParams {
     /// Subject and names.
     pub request: LeafRequest,
     /// The signing CA, if it is not etcd's.
-    pub authority: Option<CertificateAuthority>,
+    pub authority: Option<Arc<CertificateAuthority>>,
+}
+
+impl LeafIssue {
+    /// Returns the same leaf, to be signed by another CA than etcd's usual one.
+    #[must_use]
+    pub fn signed_by(mut self, authority: Arc<CertificateAuthority>) -> Self {
+        if let Some(params) = self.order.get() {
+            self.order = Transient::new(LeafParams {
+                profile: params.profile.clone(),
+                request: params.request.clone(),
+                authority: Some(authority),
+            });
+        }
+        self
+    }
 }
 
 impl fmt::Display for MakeLeaves {
@@ -186,7 +199,7 @@ fn make_leaf<'a>(
     let params = leaf.order.get().ok_or_else(missing_params)?;
     let authority = params
         .authority
-        .as_ref()
+        .as_deref()
         .map_or_else(|| authority(context), Ok)?;
     let node = context.node(&leaf.on)?;
     let (cert_path, key_path) = (

@@ -92,7 +92,7 @@ fn issue(
         order: Transient::new(LeafParams {
             profile,
             request,
-            authority: Some(authority),
+            authority: Some(authority.into()),
         }),
     }))
 }

@@ -10,12 +10,12 @@ use etcdha_host::node::{link_resolver, resolve_user_path};
 use etcdha_host::walk::{WalkedFile, read_one, walk};
 use etcdha_host::{HostPath, parallel_map, stat};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PkiLayout, Role, Topology};
-use etcdha_pki::ca_paths_of;
 use etcdha_pki::check::{
     self, CheckRequest, ExpectedPair, Finding, NodeTree, PairUse, Rule, Severity, TreeFile,
     guess_pairs, member_tree,
 };
 use etcdha_pki::inspect::{self, CertificateFacts, InspectError};
+use etcdha_pki::{CertificateKind, ca_paths_of, key_beside};
 use etcdha_plan::StoreCa;
 use jiff::Timestamp;
 
@@ -23,7 +23,8 @@ use super::ca_location::{has_left, is_reachable};
 use super::issuing::ca_files;
 use super::lifetime::rotation_file;
 use super::paths::{CertsLocation, locations, unreadable_by_etcd};
-use crate::node::files::if_readable;
+use super::peer_ca::PeerCa;
+use crate::node::files::{if_readable, pair_in};
 use crate::{Cluster, Refusal};
 
 /// Options common to all checks.
@@ -186,10 +187,29 @@ pub fn check_cluster(
     for (_, tree) in &mut trees {
         tree.files.retain(|it| Some(&it.path) != rotation.as_ref());
     }
+    let summaries = trees
+        .iter()
+        .map(|(dir, tree)| summary(dir, tree, options.now));
     let mut report = CheckReport {
+        trees: summaries.collect(),
         not_checked,
-        ..run_checks(trees, trusted, options)
+        ..CheckReport::default()
     };
+    let of_peers = parallel_map(&mut trees, |(_, tree)| {
+        split_off_peers(cluster, tree, &trusted)
+    });
+    let of_peers = of_peers.into_iter().collect::<Result<Vec<_>, _>>()?;
+    report.findings = findings(
+        trees.into_iter().map(|(_, tree)| tree).collect(),
+        trusted,
+        options,
+    );
+    // Each of these trees is checked against its own copy of the CA for peers.
+    report.findings.extend(findings(
+        of_peers.into_iter().flatten().collect(),
+        Vec::new(),
+        options,
+    ));
     // An unfinished rotation leaves the new CA beside the old key, and renewals are refused.
     for found in report.findings.iter_mut().filter(|_| rotation.is_some()) {
         if found.severity == Severity::Error && found.rule != Rule::Expired {
@@ -197,6 +217,69 @@ pub fn check_cluster(
         }
     }
     Ok(report)
+}
+
+/// Moves the peer's pair and its CA into a tree of their own, if a member has a separate CA for peers.
+fn split_off_peers(
+    cluster: &Cluster,
+    tree: &mut NodeTree,
+    trusted: &[CertificateFacts],
+) -> Result<Option<NodeTree>, FileError> {
+    let member = tree.node.as_ref().and_then(|name| cluster.member(name));
+    let position = tree
+        .expected
+        .iter()
+        .position(|pair| pair.used_as == PairUse::Peer);
+    let Some((member, position)) = member.zip(position) else {
+        return Ok(None);
+    };
+    let node = cluster.node(member);
+    // The tree may as well be the operator's copy of the member's files.
+    let on_host = pair_in(
+        &cluster.pki.host_dir,
+        cluster,
+        member,
+        CertificateKind::Peer,
+    )
+    .cert;
+    if tree.expected[position].cert != node.path(on_host).shown() {
+        return Ok(None);
+    }
+    let own_ca = tree
+        .expected
+        .iter()
+        .filter(|pair| pair.used_as == PairUse::Ca);
+    let own_ca = own_ca.flat_map(|pair| tree.files.iter().filter(|file| file.path == pair.cert));
+    let own_ca = own_ca.filter_map(|file| inspect::certificates(file.contents.as_ref().ok()?).ok());
+    let for_clients: Vec<_> = own_ca.flatten().chain(trusted.iter().cloned()).collect();
+    let Some(ca) = if_readable(PeerCa::of_member(cluster, member, &for_clients))?.flatten() else {
+        return Ok(None);
+    };
+    let authority = ExpectedPair {
+        used_as: PairUse::Ca,
+        cert: node.path(&ca.path).shown(),
+        key: node.path(key_beside(&ca.path)).shown(),
+        extra_names: Vec::new(),
+    };
+    let expected = vec![authority, tree.expected.remove(position)];
+    let is_for_peers = |file: &mut TreeFile| {
+        expected
+            .iter()
+            .any(|pair| pair.cert == file.path || pair.key == file.path)
+    };
+    let mut files: Vec<_> = tree.files.extract_if(.., is_for_peers).collect();
+    if files.iter().all(|file| file.path != expected[0].cert) {
+        files.push(tree_file(read_one(node.path(&ca.path))?));
+    }
+    Ok(Some(NodeTree {
+        node: tree.node.clone(),
+        addresses: tree.addresses.clone(),
+        // A member is the only place where etcdha looks for that key.
+        keeps_ca_key: true,
+        files,
+        expected,
+        ..NodeTree::default()
+    }))
 }
 
 /// Adds the expected files that a host has outside its certificate directory.
@@ -322,19 +405,28 @@ fn run_checks(
     let checked = trees
         .iter()
         .map(|(dir, tree)| summary(dir, tree, options.now));
-    let checked = checked.collect();
-    let request = CheckRequest {
-        nodes: trees.into_iter().map(|(_, tree)| tree).collect(),
+    CheckReport {
+        trees: checked.collect(),
+        findings: findings(
+            trees.into_iter().map(|(_, tree)| tree).collect(),
+            trusted,
+            options,
+        ),
+        ..CheckReport::default()
+    }
+}
+
+fn findings(
+    nodes: Vec<NodeTree>,
+    trusted: Vec<CertificateFacts>,
+    options: &CheckOptions,
+) -> Vec<Finding> {
+    check::check(&CheckRequest {
+        nodes,
         trusted,
         now: options.now,
         warn_days: options.warn_days,
-    };
-    CheckReport {
-        trees: checked,
-        not_checked: Vec::new(),
-        not_compared: Vec::new(),
-        findings: check::check(&request),
-    }
+    })
 }
 
 fn summary(dir: &Path, tree: &NodeTree, now: Timestamp) -> CheckedTree {

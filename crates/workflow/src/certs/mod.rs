@@ -17,6 +17,7 @@ pub mod lifetime;
 pub mod names_in_use;
 pub mod on_host;
 pub(crate) mod paths;
+pub(crate) mod peer_ca;
 pub mod revoke;
 pub mod show;
 pub mod sign;

@@ -6,26 +6,25 @@ use std::thread;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, pairs, parallel_map, stat};
-use etcdha_model::{CaFiles, MemberSpec, NodeName, RefusalId};
+use etcdha_model::{CaFiles, MemberSpec, NodeName, RefusalId, Role};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{
     CertificateAuthority, CertificateKind, PairPaths, TemplateFinding, TemplateSet, check_issuer,
 };
-use etcdha_plan::FileExpectation;
+use etcdha_plan::{FileExpectation, WriteFile};
 use jiff::Timestamp;
 
 use super::keys::{self, KeyState};
 use super::{CertsDestination, CertsRequest, Existing};
-use crate::Refusal;
 use crate::certs::ca_location::is_reachable;
 use crate::certs::chain::bypassed_issuer;
-use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::{IssuingError, ca_files, load_declared_authority, load_templates};
 use crate::certs::names_in_use::{NamesInUse, Retained};
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
+use crate::certs::peer_ca::PeerCa;
 use crate::certs::signer::add_presented_issuers;
-use crate::node;
 use crate::node::files::{ca_in, kinds_of, operator_node, pair_in};
+use crate::{Refusal, node};
 
 /// What was found.
 #[derive(Debug)]
@@ -41,6 +40,7 @@ pub struct Observed {
     pub templates: TemplateSet,
     /// Warnings about the templates.
     pub warnings: Vec<TemplateFinding>,
+    pub peer_ca: Option<PeerCa>,
     /// The nodes asked for.
     pub nodes: Vec<NodeCerts>,
 }
@@ -79,6 +79,8 @@ pub struct NodeCerts {
     pub ca_path: PathBuf,
     /// Whether the CA certificate is present; `Err` describes what is there instead.
     pub has_ca: Result<bool, String>,
+    /// The step that gives it the CA for peers, if there is one and it lacks that.
+    pub peer_ca_file: Option<WriteFile>,
     /// Its pairs.
     pub leaves: Vec<LeafState>,
 }
@@ -145,20 +147,31 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
         .filter(|member| request.nodes.is_empty() || request.nodes.contains(&member.name))
         .map(|member| (node_of(request, member), member))
         .collect();
+    let mut peer_ca = None;
     if request.destination == CertsDestination::Hosts {
         node::identity::ensure(spec, selected.iter().map(|(_, member)| *member))?;
         if request.kinds.is_empty() || request.kinds.contains(&CertificateKind::Peer) {
-            for checked in parallel_map(&selected, |(_, member)| {
-                ensure_one_ca(spec, member, &trusted)
-            }) {
-                checked??;
-            }
+            peer_ca = find_peer_ca(request, &trusted)?;
         }
     }
     let intermediates = authority
         .as_ref()
         .map_or(&[][..], CertificateAuthority::intermediates);
-    let nodes = inspect_nodes(request, criteria, intermediates, &selected)?;
+    let mut nodes = inspect_nodes(
+        request,
+        criteria,
+        peer_ca.as_ref(),
+        intermediates,
+        &selected,
+    )?;
+    for (found, (node, member)) in nodes.iter_mut().zip(&selected) {
+        if let Some(ca) = peer_ca
+            .as_ref()
+            .filter(|_| member.roles.contains(&Role::Etcd))
+        {
+            found.peer_ca_file = ca.installation(node)??;
+        }
+    }
     let mut context_nodes = vec![operator_node()];
     if request.destination == CertsDestination::Hosts {
         context_nodes.extend(selected.into_iter().map(|(node, _)| node));
@@ -170,6 +183,7 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
         has_ca_certificate: !trusted.is_empty(),
         templates: templates.value,
         warnings: templates.warnings,
+        peer_ca,
         nodes,
     };
     Ok(CertsObservation {
@@ -177,6 +191,24 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
         authority,
         context_nodes,
     })
+}
+
+/// Asks all members, because the selected nodes may be new and have no settings yet.
+fn find_peer_ca(
+    request: &CertsRequest,
+    signers: &[CertificateFacts],
+) -> Result<Option<PeerCa>, FileError> {
+    let spec = &request.spec;
+    let nodes = node::identity::reachable(spec, spec.etcd_members());
+    let members = nodes.iter().filter_map(|node| spec.member(&node.name));
+    let with_own_ca = parallel_map(members, |member| {
+        Ok(PeerCa::of_member(spec, member, signers)?.map(|_| member))
+    });
+    let with_own_ca = with_own_ca
+        .into_iter()
+        .collect::<Result<Vec<_>, FileError>>()?;
+    let passphrase = request.passphrase.as_deref().map(String::as_str);
+    PeerCa::with_key(spec, with_own_ca.into_iter().flatten(), signers, passphrase)
 }
 
 fn node_of(request: &CertsRequest, member: &MemberSpec) -> Node {
@@ -244,6 +276,7 @@ fn trusted(
 fn inspect_nodes(
     request: &CertsRequest,
     criteria: PairCriteria<'_>,
+    peer_ca: Option<&PeerCa>,
     intermediates: &[CertificateFacts],
     selected: &[(Node, &MemberSpec)],
 ) -> Result<Vec<NodeCerts>, FileError> {
@@ -251,7 +284,7 @@ fn inspect_nodes(
     let chunk = selected.len().div_ceil(threads).max(1);
     thread::scope(|scope| {
         let inspect_one = |(node, member): &(Node, &MemberSpec)| {
-            inspect_node(request, criteria, intermediates, node, member)
+            inspect_node(request, criteria, peer_ca, intermediates, node, member)
         };
         let handles: Vec<_> = selected
             .chunks(chunk)
@@ -273,6 +306,7 @@ fn inspect_nodes(
 fn inspect_node(
     request: &CertsRequest,
     criteria: PairCriteria<'_>,
+    peer_ca: Option<&PeerCa>,
     intermediates: &[CertificateFacts],
     node: &Node,
     member: &MemberSpec,
@@ -307,6 +341,7 @@ fn inspect_node(
         let chain: Vec<_> = contents.certificates().skip(1).cloned().collect();
         let criteria = PairCriteria {
             warn_days: request.expiry_threshold.warn_days(found.as_ref()),
+            trusted: PeerCa::trusted_for(peer_ca, kind, criteria.trusted),
             ..criteria
         };
         let state = check_pair(criteria, node, member, kind, &paths)?;
@@ -350,6 +385,7 @@ fn inspect_node(
         directory,
         ca_path,
         has_ca,
+        peer_ca_file: None,
         leaves,
     })
 }

@@ -11,6 +11,7 @@ use crate::Refusal;
 use crate::certs::chain::chain_would_drop;
 use crate::certs::issuing::{LeafDestination, ca_issue, leaf_issue, names_of};
 use crate::certs::on_host::PairState;
+use crate::certs::peer_ca::PeerCa;
 use crate::certs::signer::ca_fallback_note;
 
 /// Plans what is missing, or refuses.
@@ -37,7 +38,8 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
                 {
                     return Err(chain_would_drop(&node.name, &leaf.paths.cert, issuer));
                 }
-                let mut issue = issue(request, observed, node, leaf, replace)?;
+                let issue = issue(request, observed, node, leaf, replace)?;
+                let mut issue = PeerCa::assign(observed.peer_ca.as_ref(), leaf.kind, issue)?;
                 if replace {
                     decide_key_reuse(&mut issue, request, leaf, &mut keys);
                     name_notes.extend(changed_names(request, observed, node, leaf));
@@ -71,12 +73,7 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
         CaState::Absent | CaState::Ready | CaState::Unusable(_) => {}
     }
     let count = leaves.len();
-    if !leaves.is_empty() {
-        steps.push(local_step(Action::MakeLeaves(MakeLeaves { leaves })));
-    }
-    if !targets.is_empty() {
-        steps.push(local_step(Action::InstallCa(InstallCa { targets })));
-    }
+    steps.extend(writes(request, observed, leaves, targets));
     let warnings = observed.warnings.iter().map(ToString::to_string);
     name_notes.dedup();
     let notes = warnings.chain(keys.into_lines()).chain(name_notes);
@@ -100,6 +97,31 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
         notes,
         ..Plan::default()
     })
+}
+
+/// Returns the steps that write the leaves, and the CAs that the nodes lack.
+fn writes(
+    request: &CertsRequest,
+    observed: &Observed,
+    leaves: Vec<LeafIssue>,
+    targets: Vec<CaTarget>,
+) -> Vec<Step> {
+    let mut steps = Vec::new();
+    if !leaves.is_empty() {
+        steps.push(local_step(Action::MakeLeaves(MakeLeaves { leaves })));
+    }
+    if !targets.is_empty() {
+        steps.push(local_step(Action::InstallCa(InstallCa { targets })));
+    }
+    for node in observed
+        .nodes
+        .iter()
+        .filter(|_| !request.existing.only_renews())
+    {
+        let file = node.peer_ca_file.clone();
+        steps.extend(file.map(|file| Step::new(&node.name, Action::WriteFile(file))));
+    }
+    steps
 }
 
 /// A step on the machine this runs on.

@@ -10,7 +10,7 @@ use etcdha_host::{parallel_map, probe, stat, systemd};
 use etcdha_inventory::{Certificates, EtcdSetup, MANIFEST_DIR};
 use etcdha_model::{MemberSpec, NodeName, RefusalId, Role};
 use etcdha_pki::inspect::CertificateFacts;
-use etcdha_pki::{CertificateAuthority, ca_paths_of};
+use etcdha_pki::{CertificateAuthority, ca_paths_of, key_beside};
 use etcdha_plan::{KUBELET_CONF, Starter};
 use jiff::{SignedDuration, Timestamp};
 
@@ -133,6 +133,19 @@ impl Observed {
                     ["crt", "key"]
                         .map(|it| node.path(kubernetes_dir(spec).join(name).with_extension(it))),
                 );
+            }
+        }
+        // A separate CA for peers is known only from the members' flags.
+        for ((name, _), program) in &self.programs {
+            let setup = program.setup.as_ref();
+            let own_ca = setup.and_then(|setup| {
+                setup
+                    .file("peer-trusted-ca-file")
+                    .filter(|path| setup.ca() != Some(path))
+            });
+            if let Some((member, cert)) = spec.member(name).zip(own_ca) {
+                let node = spec.node(member);
+                pairs.push([node.path(cert), node.path(key_beside(cert))]);
             }
         }
         for [cert, key] in pairs {

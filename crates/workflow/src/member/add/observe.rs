@@ -30,10 +30,10 @@ use super::observed::{
 };
 use super::{MemberAddRequest, inherit};
 use crate::certs::ca_copy::CaCopy;
-use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::load_templates;
 use crate::certs::names_in_use::own_subject;
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
+use crate::certs::peer_ca::PeerCa;
 use crate::certs::signer::{signer, trusted, use_renewed_cas};
 use crate::collect::next_start::observe_next_starts;
 use crate::member::expected::Expected;
@@ -106,16 +106,14 @@ pub(crate) async fn observe(
         now,
         warn_days: 0,
     };
-    let targets = targets(request, (&running, &new_members), standard, expected).await?;
+    let model = running.first().copied().filter(|_| !new_members.is_empty());
+    let peer_ca = PeerCa::with_key(spec, model, &trusted, passphrase)?;
+    let members = (&running[..], &new_members[..]);
+    let targets = targets(request, members, standard, peer_ca.as_ref(), expected).await?;
     let joining = request.names.iter().filter_map(|name| spec.member(name));
     access
         .endpoints
         .extend(joining.map(|member| spec.client_url(member)));
-    let ca = match &signer {
-        Ok(signer) => Ok(signer.authority.subject().to_string()),
-        Err(why) => Err(why.clone()),
-    };
-
     let mut foreign_members = foreign_members(request, &view)?;
     foreign_members.retain(|(name, _)| !expected.retired.contains_key(name.as_str()));
     // The cluster file may have an outdated address of a member that runs.
@@ -130,8 +128,12 @@ pub(crate) async fn observe(
         configs,
         view,
         clocks,
-        ca,
+        ca: signer
+            .as_ref()
+            .map(|signer| signer.authority.subject().to_string())
+            .map_err(Clone::clone),
         ca_fallback_node: signer.as_ref().ok().and_then(|it| it.fallback_node.clone()),
+        peer_ca,
         templates,
         targets,
     };
@@ -146,17 +148,15 @@ async fn targets(
     request: &MemberAddRequest,
     (running, new): (&[&MemberSpec], &[&MemberSpec]),
     standard: PairCriteria<'_>,
+    peer_ca: Option<&PeerCa>,
     expected: &Expected,
 ) -> Result<Vec<ObservedTarget>, ObserveError> {
     let spec = &request.spec;
-    if let Some(peer) = running.first().filter(|_| !new.is_empty()) {
-        ensure_one_ca(spec, peer, standard.trusted)??;
-    }
     let model = inherit::model(spec, running)?;
     let ports = join_all(new.iter().map(|member| ports(spec, member))).await;
     let targets = parallel_map(new.iter().zip(ports), |(member, ports)| {
         let service = service(spec, member, model.as_ref())?;
-        let mut target = target(request, member, standard, ports, service)?;
+        let mut target = target(request, member, standard, peer_ca, ports, service)?;
         if let Some(retire) = expected.retired.get(member.name.as_str()) {
             let data_dir = spec.node(member).follow(target.data_path(spec))?;
             target.expect_retired(retire, &data_dir);
@@ -261,6 +261,7 @@ fn target(
     request: &MemberAddRequest,
     member: &MemberSpec,
     standard: PairCriteria<'_>,
+    peer_ca: Option<&PeerCa>,
     ports: Vec<(u16, PortState)>,
     service: Option<ObservedService>,
 ) -> Result<ObservedTarget, ObserveError> {
@@ -271,10 +272,20 @@ fn target(
     let mut subjects = Vec::new();
     for kind in kinds_of(spec, member) {
         let paths = pair_in(&spec.pki.host_dir, spec, member, kind);
-        let state = check_pair(standard, &node, member, kind, &paths)?;
+        let trusted = PeerCa::trusted_for(peer_ca, kind, standard.trusted);
+        let state = check_pair(
+            PairCriteria {
+                trusted,
+                ..standard
+            },
+            &node,
+            member,
+            kind,
+            &paths,
+        )?;
         if matches!(state, PairState::Invalid(_)) {
             let file = node.read(&paths.cert)?.unwrap_or_default();
-            let subject = own_subject(spec, member, &file, standard.trusted);
+            let subject = own_subject(spec, member, &file, trusted);
             subjects.extend(subject.map(|subject| (kind, subject)));
         }
         certificates.push((kind, state));
@@ -298,6 +309,10 @@ fn target(
         certificates,
         subjects,
         ca_file: ca_file(&node, request, standard.trusted)?,
+        peer_ca_file: match peer_ca {
+            Some(ca) => ca.installation(&node)??,
+            None => None,
+        },
     })
 }
 

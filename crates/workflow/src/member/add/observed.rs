@@ -7,12 +7,13 @@ use etcdha_host::node::{Account, DataDirState};
 use etcdha_inventory::MemberConfig;
 use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, NodeName};
 use etcdha_pki::{CertificateKind, TemplateSet};
-use etcdha_plan::{RetireMember, Supervisor};
+use etcdha_plan::{RetireMember, Supervisor, WriteFile};
 use etcdha_planner::rolling::Surroundings;
 
 use super::inherit::{Inherited, SeparateLog};
 use super::links::Links;
 use crate::certs::on_host::PairState;
+use crate::certs::peer_ca::PeerCa;
 
 /// The input of the `member add` planner.
 #[derive(Clone, Debug)]
@@ -33,6 +34,7 @@ pub struct Observed {
     pub ca: Result<String, String>,
     /// The node whose copy of the CA signs, if the configured one is unavailable.
     pub ca_fallback_node: Option<NodeName>,
+    pub peer_ca: Option<PeerCa>,
     /// The certificate templates.
     pub templates: TemplateSet,
     /// The configurations of the running members.
@@ -90,6 +92,8 @@ pub struct ObservedTarget {
     pub subjects: Vec<(CertificateKind, etcdha_pki::Name)>,
     /// The CA's certificate on the host.
     pub ca_file: CaFileState,
+    /// The step that gives it the CA for peers, if there is one and it lacks that.
+    pub peer_ca_file: Option<WriteFile>,
 }
 
 impl ObservedTarget {

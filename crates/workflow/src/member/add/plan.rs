@@ -9,7 +9,8 @@
 
 use etcdha_clients::etcd::{MemberView, Quorum};
 use etcdha_host::node::DataDirState;
-use etcdha_manifest::{self as manifest, EtcdPodConfig};
+use etcdha_manifest as manifest;
+use etcdha_manifest::EtcdPodConfig;
 use etcdha_model::{MemberSpec, PeerUrl, RefusalId, bytes, counted};
 use etcdha_plan::{
     Action, AddLearner, CaTarget, FileExpectation, InstallCa, JoinTarget, MakeLeaves, Plan,
@@ -17,14 +18,14 @@ use etcdha_plan::{
     WriteFile,
 };
 
-use super::MemberAddRequest;
 use super::observed::{CaFileState, Observed, ObservedTarget};
 use super::preflight::{self, Membership};
-use super::releases;
+use super::{MemberAddRequest, releases};
 use crate::Refusal;
 use crate::certs::issuing::{LeafDestination, leaf_issue};
 use crate::certs::names_in_use::Retained;
 use crate::certs::on_host::PairState;
+use crate::certs::peer_ca::PeerCa;
 use crate::certs::signer::ca_fallback_note;
 use crate::node::files::{MANIFEST_MODE, ca_in, etcd_manifest, pod_config};
 
@@ -169,15 +170,26 @@ impl<'a> Builder<'a> {
                 subject: old.map(|(_, subject)| subject.clone()),
             };
             let leaf = leaf_issue(&self.request.spec, templates, spec, *kind, index, &more);
-            leaves.push(leaf.map_err(|error| {
+            let leaf = leaf.map_err(|error| {
                 let fix = "correct the template or the cluster file";
                 Refusal::new(RefusalId::TemplateUnusable, error.to_string(), fix)
-            })?);
+            })?;
+            leaves.push(PeerCa::assign(self.observed.peer_ca.as_ref(), *kind, leaf)?);
         }
         if !leaves.is_empty() {
             self.push(on, Action::MakeLeaves(MakeLeaves { leaves }));
         }
+        if let Some(file) = &target.peer_ca_file {
+            self.push(on, Action::WriteFile(file.clone()));
+        }
         Ok(())
+    }
+
+    /// Lets a new member trust the same CA for its peers as the others do.
+    pub(super) fn trust_peer_ca(&self, config: &mut manifest::EtcdConfig) {
+        if let Some(ca) = &self.observed.peer_ca {
+            config.pki.peer_trusted_ca.clone_from(&ca.path);
+        }
     }
 
     pub(super) fn data_dir(&self, target: &ObservedTarget, member: &JoinTarget) -> Action {
@@ -258,6 +270,7 @@ impl<'a> Builder<'a> {
     ) -> Result<Action, Refusal> {
         let state = manifest::ClusterState::Existing;
         let mut config = pod_config(&self.request.spec, spec, self.members.clone(), state);
+        self.trust_peer_ca(&mut config.etcd);
         let render = |config: &EtcdPodConfig| {
             manifest::render(config).map_err(|error| {
                 let fix = "correct the cluster file: etcdha config check";

@@ -4,6 +4,7 @@ use etcdha_clients::etcd::MemberView;
 use etcdha_host::node::DataDirState;
 use etcdha_manifest::is_unit_of;
 use etcdha_model::{MemberSpec, PeerUrl, RefusalId, bytes, shell_word};
+use etcdha_pki::CertificateKind;
 use etcdha_planner::guards::health::{
     ensure_can_add_member, ensure_no_alarm, ensure_no_loopback_peer, no_quorum,
 };
@@ -494,10 +495,12 @@ fn check_certificates(
         return Err(Refusal::new(RefusalId::CertificateInvalid, what, fix));
     }
     for (kind, state) in &target.certificates {
+        // A separate CA for peers is asked for its key when the certificate is planned.
+        let needs_usual_ca = observed.peer_ca.is_none() || *kind != CertificateKind::Peer;
         match state {
             PairState::Valid => {}
-            PairState::Missing => must_issue = true,
-            PairState::Invalid(_) if request.replace_certificates => must_issue = true,
+            PairState::Missing => must_issue |= needs_usual_ca,
+            PairState::Invalid(_) if request.replace_certificates => must_issue |= needs_usual_ca,
             PairState::Invalid(why) => {
                 let what = format!(
                     "the {kind} certificate of {}: {}",

@@ -129,7 +129,8 @@ impl Builder<'_> {
     ) -> Result<Vec<WriteFile>, Refusal> {
         let cluster = &self.request.spec;
         let listed = members.len();
-        let config = unit_config(cluster, spec, members, manifest::ClusterState::Existing);
+        let mut config = unit_config(cluster, spec, members, manifest::ClusterState::Existing);
+        self.trust_peer_ca(&mut config.etcd);
         let files = manifest::render_unit(&config).map_err(|error| {
             let fix = "correct the cluster file: etcdha config check";
             Refusal::new(RefusalId::ManifestImpossible, error.to_string(), fix)

@@ -8,10 +8,10 @@ use etcdha_plan::LeafIssue;
 use jiff::Timestamp;
 
 use crate::certs::chain::{bypassed_issuer, chain_would_drop};
-use crate::certs::files_in_use::ensure_one_ca;
 use crate::certs::issuing::{LeafDestination, leaf_issue, load_templates};
 use crate::certs::names_in_use::NamesInUse;
 use crate::certs::on_host::{PairCriteria, PairState, check_pair};
+use crate::certs::peer_ca::PeerCa;
 use crate::certs::signer::{Signer, trusted};
 use crate::node::files::{kinds_of, pair_in};
 use crate::{Cluster, ObserveError, Refusal};
@@ -24,7 +24,7 @@ pub(super) fn needed(
     signer: Option<&Signer>,
 ) -> Result<Vec<LeafIssue>, ObserveError> {
     let (node, trusted) = (spec.node(member), trusted(access));
-    ensure_one_ca(spec, member, &trusted)??;
+    let peer_ca = PeerCa::with_key(spec, [member], &trusted, None)?;
     let criteria = PairCriteria {
         spec,
         trusted: &trusted,
@@ -38,12 +38,19 @@ pub(super) fn needed(
     for kind in kinds_of(spec, member) {
         let directory = &spec.pki.host_dir;
         let paths = pair_in(directory, spec, member, kind);
+        let criteria = PairCriteria {
+            trusted: PeerCa::trusted_for(peer_ca.as_ref(), kind, &trusted),
+            ..criteria
+        };
         let replace = match check_pair(criteria, &node, member, kind, &paths)? {
             PairState::Valid => continue,
             state => state != PairState::Missing,
         };
         let old = node.read(&paths.cert)?.unwrap_or_default();
-        if let Some(issuer) = bypassed_issuer(&old, signing.as_slice()) {
+        if let Some(issuer) = bypassed_issuer(
+            &old,
+            PeerCa::trusted_for(peer_ca.as_ref(), kind, signing.as_slice()),
+        ) {
             return Err(chain_would_drop(&member.name, &paths.cert, &issuer).into());
         }
         let retained = first_certificate(&old)
@@ -55,10 +62,11 @@ pub(super) fn needed(
             replace,
         };
         let leaf = leaf_issue(spec, &templates, member, kind, destination, &retained);
-        leaves.push(leaf.map_err(|error| {
+        let leaf = leaf.map_err(|error| {
             let fix = "correct the template or the cluster file";
             Refusal::new(RefusalId::TemplateUnusable, error.to_string(), fix)
-        })?);
+        })?;
+        leaves.push(PeerCa::assign(peer_ca.as_ref(), kind, leaf)?);
     }
     Ok(leaves)
 }

@@ -104,6 +104,7 @@ pub(crate) fn host(request: &MemberAddRequest, name: &str) -> ObservedTarget {
         certificates: kinds.map(|kind| (kind, PairState::Missing)).collect(),
         subjects: Vec::new(),
         ca_file: CaFileState::Missing,
+        peer_ca_file: None,
     }
 }
 
@@ -127,6 +128,7 @@ pub(crate) fn observed(request: &MemberAddRequest) -> Observed {
         clocks: vec![("m1".into(), 0)],
         ca: Ok("CN=etcd-ca".into()),
         ca_fallback_node: None,
+        peer_ca: None,
         links: crate::member::add::links::Links::default(),
         templates: templates.value,
         targets: vec![host(request, "m2"), host(request, "m3")],
