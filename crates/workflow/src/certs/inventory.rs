@@ -115,7 +115,11 @@ impl CertificateFile {
         let has_time = |it: &CertificateFacts| {
             it.not_after.duration_since(now) > it.not_after.duration_since(it.not_before) / 10
         };
-        self.path.starts_with(KUBELET_PKI) && self.certificates().all(has_time)
+        self.is_kubelets_own() && self.certificates().all(has_time)
+    }
+
+    pub(crate) fn is_kubelets_own(&self) -> bool {
+        self.path.starts_with(KUBELET_PKI)
     }
 
     fn read(mut self) -> Result<Option<Self>, FileError> {

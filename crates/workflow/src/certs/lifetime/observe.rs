@@ -55,6 +55,8 @@ pub(super) struct Program {
     pub(super) age: u64,
     /// True if a file with a CA has changed since the program read it.
     pub(super) has_outdated_ca: bool,
+    /// True if that holds for a file with its own certificate.
+    pub(super) has_outdated_leaf: bool,
     /// The files that start it, if it is etcd.
     pub(super) setup: Option<EtcdSetup>,
 }
@@ -281,16 +283,20 @@ fn programs(
     let ahead = ensure_clock(&node)?;
     let mut programs = find_programs(spec, member)?;
     let now = SystemTime::from(Timestamp::now() + ahead + START_PRECISION);
-    let has_ca = |it: &&CertificateFile| {
-        !it.readers.is_empty() && it.certificates().any(CertificateFacts::is_ca)
-    };
-    for file in inventory.on(&member.name).filter(has_ca) {
-        let age = node
-            .modified(&file.path)?
-            .and_then(|it| now.duration_since(it).ok());
+    for file in inventory
+        .on(&member.name)
+        .filter(|file| !file.readers.is_empty())
+    {
+        let has_ca = file.certificates().any(CertificateFacts::is_ca);
+        // A kubelet writes its own files while it runs.
+        let has_leaf = !file.is_kubelets_own() && !file.certificates().all(CertificateFacts::is_ca);
+        let modified = node.modified(&file.path)?;
+        let age = modified.and_then(|time| now.duration_since(time).ok());
         for (name, program) in &mut programs {
-            program.has_outdated_ca |=
-                file.readers.contains(name) && age.is_some_and(|it| it.as_secs() < program.age);
+            if file.readers.contains(name) && age.is_some_and(|age| age.as_secs() < program.age) {
+                program.has_outdated_ca |= has_ca;
+                program.has_outdated_leaf |= has_leaf;
+            }
         }
     }
     Ok(programs)
@@ -338,6 +344,7 @@ impl Program {
         Self {
             starter,
             has_outdated_ca: false,
+            has_outdated_leaf: false,
             setup: None,
             age: processes
                 .iter()

@@ -85,6 +85,11 @@ pub async fn plan_all(
                 .map(|(key, _)| key.clone()),
         );
     }
+    // An abandoned run may have replaced the files and left out the restarts.
+    let outdated = observed.programs.iter();
+    let outdated =
+        outdated.filter(|((node, _), program)| program.has_outdated_leaf && is_selected(node));
+    draft.due.extend(outdated.map(|(key, _)| key.clone()));
     draft.restart_and_verify(&down, access).await?;
     Ok(draft.finish("certs renew", "renew all certificates"))
 }
