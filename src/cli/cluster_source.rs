@@ -12,7 +12,7 @@ use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::{
     ClusterFile, ClusterFileError, DEFAULT_PATHS, load_cluster_file,
 };
-use etcdha_workflow::config::init::{InitError, Overrides, add_other_members, read_host};
+use etcdha_workflow::config::init::{InitError, Overrides, add_other_members, read_damaged_host};
 use etcdha_workflow::ssh::{SshError, named_target};
 
 use super::cluster_args::{CaArgs, ClusterArgs};
@@ -143,7 +143,7 @@ fn read_this_host(session: &Session, needed: ThisHost) -> Result<Option<ClusterS
     // The exporter comes here for each collection.
     static NOTE: Once = Once::new();
     let overrides = Overrides::default();
-    let mut reading = match read_host(&Host::Local, &overrides) {
+    let mut reading = match read_damaged_host(&Host::Local) {
         Ok(reading) => reading,
         Err(InitError::NoManifest { .. }) => return Ok(None),
         Err(error) => {
@@ -151,7 +151,7 @@ fn read_this_host(session: &Session, needed: ThisHost) -> Result<Option<ClusterS
         }
     };
     // The host's own files name only the members that there were when it joined.
-    block_on(add_other_members(
+    let are_listed = block_on(add_other_members(
         &mut reading,
         &Hosts::default(),
         &overrides,
@@ -163,6 +163,10 @@ fn read_this_host(session: &Session, needed: ThisHost) -> Result<Option<ClusterS
                 "this host is one of {members} members, and the command has to log in to the others"
             ))
             .fix("write one on a machine that reaches them by ssh: etcdha discover USER@HOST"));
+    }
+    if !are_listed && needed == ThisHost::OnlyMember {
+        return Err(no_file()
+            .detail("neither etcd nor its database tells whether this host is the only member"));
     }
     NOTE.call_once(|| {
         session.output().note(

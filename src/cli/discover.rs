@@ -1,19 +1,23 @@
 //! `etcdha discover`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::Host;
-use etcdha_model::{SSH_DESTINATION_FORMS, is_ssh_destination};
+use etcdha_model::{SSH_DESTINATION_FORMS, counted, is_ssh_destination};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
-use etcdha_workflow::config::init::{add_other_members, add_workers, finish, read_hosts};
+use etcdha_workflow::config::init::{
+    Trial, add_other_members, add_workers, finish, read_hosts, try_cluster_file,
+};
+use etcdha_workflow::ssh::complete_destinations;
 
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::connect_hosts;
 use crate::cli::error::Outcome;
+use crate::cli::exit_code::ExitCode;
 use crate::cli::init::{host_error, overrides, paths_for, write};
-use crate::cli::output::Output;
+use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
@@ -22,13 +26,14 @@ use crate::cli::session::Session;
 /// Reads etcd's static pod or systemd service, its certificates and the control plane's manifests.
 /// One host is enough: etcd names the other members, and they are read by ssh as the same user. A
 /// host that does not answer is noted. Flags override what was read. An existing file is not
-/// replaced.
+/// replaced. At the end it connects to etcd with the new file.
 ///
 /// Examples:
 ///   $ etcdha discover root@10.0.0.11
 ///   $ etcdha discover node1 --member node4=10.0.0.14 --dry-run
 ///
-/// Exit codes: 0 written, 2 too little is known, 3 hosts contradict each other, or the file exists
+/// Exit codes: 0 written, 2 too little is known, 3 hosts contradict each other, or the file exists,
+/// 5 written, but etcd runs and can't be reached with the file
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct DiscoverArgs {
@@ -110,11 +115,55 @@ pub(super) fn read(
         let found = Cluster::new(reading.spec.clone(), session.hosts());
         reading.notes.extend(block_on(add_workers(&found, spec))?);
     }
-    write(
+    let written = spec
+        .clone()
+        .ok()
+        .filter(|_| all_members && args.root.is_empty());
+    let directory = file.parent().unwrap_or(Path::new("")).to_owned();
+    let code = write(
         file,
         spec,
         Some(reading),
         (args.force, args.dry_run),
         output,
-    )
+    )?;
+    let Some(mut spec) = written else {
+        return Ok(code);
+    };
+    complete_destinations(&mut spec);
+    spec.resolve_paths(&directory);
+    let (ssh, hosts) = session.ssh_with(spec.ssh.command.clone());
+    let cluster = Cluster::connect(spec, ssh, hosts.clone());
+    Ok(report_trial(&block_on(try_cluster_file(&cluster))?, output))
+}
+
+fn report_trial(trial: &Trial, output: &Output) -> ExitCode {
+    match trial {
+        Trial::Connected { answering, members } => {
+            output.note(format!(
+                "With this file, etcdha reaches {answering} of {}.",
+                counted(*members, "member")
+            ));
+        }
+        Trial::NeedsUser(rejection) => {
+            output.warn(format!(
+                "{}, so for the other commands, {}",
+                rejection.cause(),
+                rejection.fix()
+            ));
+        }
+        Trial::NoMemberRuns => {
+            output.warn(
+                "no member runs, so the file is not proven; etcdha doctor looks for the cause",
+            );
+        }
+        Trial::Failed(why) => {
+            output.warn(format!(
+                "etcd runs, but can't be reached with this file: {}; etcdha doctor looks for the cause",
+                sanitize(why)
+            ));
+            return ExitCode::Problems;
+        }
+    }
+    ExitCode::Done
 }

@@ -59,9 +59,9 @@ async fn switch(cluster: &Installed) {
         1,
         &format!("status --timeout 1s --endpoints {}", plain.join(",")),
     );
-    let anonymous = "/usr/local/bin/etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt get word";
+    let anonymous = "/usr/local/bin/etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/etcd/pki/etcd/ca.crt get word";
     let with_pair = format!(
-        "{anonymous} --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key"
+        "{anonymous} --cert=/etc/etcd/pki/etcd/server.crt --key=/etc/etcd/pki/etcd/server.key"
     );
     let read = |line: &str| {
         hosts

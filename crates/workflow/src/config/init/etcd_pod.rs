@@ -278,7 +278,8 @@ fn note_insecure_flags(flags: &Flags<'_>, is_service: bool, notes: &mut Vec<Stri
     ] {
         if !urls::has_tls(flags, flag, is_service) {
             notes.push(format!(
-                "--{flag} is http: whoever reaches the port is let in; etcdha certs enable-tls ends that"
+                "--{flag} is http: whoever reaches the port can connect, and nothing is encrypted; \
+                 etcdha certs enable-tls ends that"
             ));
             continue;
         }
@@ -300,11 +301,11 @@ fn note_insecure_flags(flags: &Flags<'_>, is_service: bool, notes: &mut Vec<Stri
         let is_open = flags.is_true(&flag) == Some(false);
         if is_open && !is_service {
             notes.push(format!(
-                "--{flag} is off here: whoever reaches the port is let in; etcdha switches it on"
+                "--{flag} is off here: whoever reaches the port can connect; etcdha switches it on"
             ));
         } else if is_open && flags.get(&format!("{prefix}trusted-ca-file")).is_none() {
             notes.push(format!(
-                "--{flag} is off here: whoever reaches the port is let in"
+                "--{flag} is off here: whoever reaches the port can connect"
             ));
         }
     }

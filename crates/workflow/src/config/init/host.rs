@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use etcdha_host::{Host, files};
+use etcdha_host::{Host, files, stat};
 use etcdha_inventory::EtcdSetup;
 use etcdha_inventory::matching::endpoint_owner;
 use etcdha_manifest::pod::StaticPod;
@@ -83,6 +83,28 @@ pub fn read_host(host: &Host, overrides: &Overrides) -> Result<HostReading, Init
     Ok(finish(reading, topology_note))
 }
 
+/// Like [`read_host`], for a command that has no cluster file and has to work on a damaged master.
+/// Such a host stays a master, although the manifest of its apiserver is missing or invalid.
+///
+/// # Errors
+/// As [`read_host`], if it is etcd's own files that can't be read.
+pub fn read_damaged_host(host: &Host) -> Result<HostReading, InitError> {
+    let overrides = Overrides::default();
+    let result = read_host(host, &overrides);
+    let may_be_damaged = match &result {
+        Ok(reading) => !reading.has_control_plane,
+        Err(error) => matches!(error, InitError::Manifest { .. }),
+    };
+    // kubeadm writes this kubeconfig on every master, and it stays when a manifest is lost.
+    if !may_be_damaged || !stat::exists(host.path("/etc/kubernetes/scheduler.conf"))? {
+        return result;
+    }
+    let Some(etcd) = read_manifest(host, "etcd.yaml", &mut Vec::new())? else {
+        return result;
+    };
+    with_etcd(host, &etcd, &collect_hints(host, &overrides, None)?, true)
+}
+
 /// Like [`read_host`], for several hosts of one cluster. A control plane node need not run etcd.
 /// The caller ends with [`finish`].
 ///
@@ -114,6 +136,9 @@ pub fn read_hosts(hosts: &[Host], overrides: &Overrides) -> Result<HostReading, 
 pub fn finish(mut reading: HostReading, topology: Option<&str>) -> HostReading {
     let spec = &mut reading.spec;
     drop_names_of_others(spec);
+    if spec.control_planes().next().is_none() && !spec.etcd.static_pod {
+        use_defaults_without_kubernetes(spec);
+    }
     if let Some((name, pair)) = &reading.apiserver_pair
         && let Some(member) = spec.member(name)
     {
@@ -147,6 +172,16 @@ pub fn finish(mut reading: HostReading, topology: Option<&str>) -> HostReading {
     notes.append(&mut reading.notes);
     reading.notes = notes;
     reading
+}
+
+/// Replaces the defaults that only make sense for Kubernetes.
+fn use_defaults_without_kubernetes(spec: &mut ClusterSpec) {
+    if spec.name == translate::DEFAULT_NAME {
+        "etcd".clone_into(&mut spec.name);
+    }
+    if !spec.etcd.has_tls() {
+        spec.pki.host_dir = "/etc/etcd/pki".into();
+    }
 }
 
 /// Reads a host with etcd, with a control plane, or with both.

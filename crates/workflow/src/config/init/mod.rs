@@ -16,15 +16,17 @@ mod pki;
 mod service;
 mod storage;
 mod translate;
+mod trial;
 mod urls;
 mod workers;
 mod write;
 
 pub use error::InitError;
-pub use host::{HostReading, finish, read_host, read_hosts};
+pub use host::{HostReading, finish, read_damaged_host, read_host, read_hosts};
 pub use merge::Contradiction;
 pub use other_members::add_other_members;
 pub use overrides::Overrides;
 pub(crate) use translate::DEFAULT_TOKEN;
+pub use trial::{Trial, try_cluster_file};
 pub use workers::add_workers;
 pub use write::write_cluster_file;

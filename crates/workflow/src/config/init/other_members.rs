@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use etcdha_clients::etcd::{MemberInfo, observe_all};
+use etcdha_clients::etcd::{ClusterView, MemberInfo, observe_all};
 use etcdha_host::probe::resolve;
 use etcdha_host::{Host, Hosts, parallel_map};
 use etcdha_inventory::matching::MatchBy;
-use etcdha_model::{ClusterSpec, MemberSpec};
+use etcdha_model::{ClusterSpec, MemberId, MemberSpec};
 
 use super::host::{HostReading, read_any};
 use super::identity::{node_of, other_name};
@@ -17,18 +17,64 @@ use super::merge::absorb_member;
 use super::overrides::Overrides;
 use super::urls::other_host;
 use crate::cluster::access::{AccessRequest, cluster_access};
+use crate::cluster::restore::members_in;
 use crate::{Cluster, ssh};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Replaces the members from `--initial-cluster` with the listed ones, and logs in to each.
-pub async fn add_other_members(reading: &mut HostReading, hosts: &Hosts, overrides: &Overrides) {
-    match member_list(&reading.spec, hosts).await {
-        Ok(listed) => adopt_list(reading, &listed, overrides),
-        Err(why) => reading
-            .notes
-            .push(format!("the members could not be listed: {why}")),
+/// Replaces the members from `--initial-cluster` with the listed ones, and logs in to each. Returns
+/// false if the members are not known, so that there may be more of them.
+pub async fn add_other_members(
+    reading: &mut HostReading,
+    hosts: &Hosts,
+    overrides: &Overrides,
+) -> bool {
+    let listed = match member_list(&reading.spec, hosts).await {
+        Ok(listed) => Some(listed),
+        Err(why) => {
+            let stored = stored_members(reading);
+            let instead = stored
+                .as_ref()
+                .map_or("", |_| "; they were read from its database");
+            reading
+                .notes
+                .push(format!("the members could not be listed: {why}{instead}"));
+            stored
+        }
+    };
+    if let Some(listed) = &listed {
+        adopt_list(reading, listed, overrides);
     }
+    read_members(reading, hosts, overrides);
+    listed.is_some()
+}
+
+/// Returns the members that the database on the host lists. `--initial-cluster` won't do, because on
+/// the first member it names only that member.
+fn stored_members(reading: &HostReading) -> Option<Vec<MemberInfo>> {
+    let database = reading
+        .host
+        .path(reading.spec.etcd.data_dir.join("member/snap/db"));
+    let stored = members_in(&database).ok()??.into_iter();
+    let listed = stored.map(|member| MemberInfo {
+        id: MemberId(member.id),
+        name: member.name,
+        peer_urls: member
+            .peer_urls
+            .iter()
+            .filter_map(|url| url.parse().ok())
+            .collect(),
+        client_urls: member
+            .client_urls
+            .iter()
+            .filter_map(|url| url.parse().ok())
+            .collect(),
+        is_learner: member.is_learner,
+    });
+    Some(listed.collect::<Vec<_>>()).filter(|listed| !listed.is_empty())
+}
+
+fn read_members(reading: &mut HostReading, hosts: &Hosts, overrides: &Overrides) {
     let members = &reading.spec.members;
     let Some(known) = members.iter().find(|it| it.ssh.is_some()).cloned() else {
         return;
@@ -57,7 +103,12 @@ pub async fn add_other_members(reading: &mut HostReading, hosts: &Hosts, overrid
 }
 
 async fn member_list(spec: &ClusterSpec, hosts: &Hosts) -> Result<Vec<MemberInfo>, String> {
-    let cluster = Cluster::new(spec.clone(), hosts.clone());
+    let view = observe_without_flags(&Cluster::new(spec.clone(), hosts.clone())).await?;
+    Ok(view.members.into_iter().map(|it| it.info).collect())
+}
+
+/// Asks etcd as a command does that is given nothing but this cluster file.
+pub(super) async fn observe_without_flags(cluster: &Cluster) -> Result<ClusterView, String> {
     let request = AccessRequest {
         endpoints: Vec::new(),
         cacert: None,
@@ -65,14 +116,14 @@ async fn member_list(spec: &ClusterSpec, hosts: &Hosts) -> Result<Vec<MemberInfo
         credentials: None,
         timeout: TIMEOUT,
     };
-    let access = cluster_access(request, Some(&cluster)).map_err(|error| error.to_string())?;
+    let access = cluster_access(request, Some(cluster)).map_err(|error| error.to_string())?;
     let view = observe_all(&access, None)
         .await
         .map_err(|error| error.to_string())?;
     if view.foreign().next().is_some() {
         return Err(view.several_clusters(&access).to_string());
     }
-    Ok(view.members.into_iter().map(|it| it.info).collect())
+    Ok(view)
 }
 
 fn adopt_list(reading: &mut HostReading, listed: &[MemberInfo], overrides: &Overrides) {

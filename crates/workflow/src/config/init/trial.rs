@@ -1,0 +1,52 @@
+//! Connects to etcd with a cluster file that was just made, to find out whether the file works.
+
+use etcdha_clients::etcd::{MemberView, Rejection};
+use etcdha_host::parallel_map;
+
+use super::other_members::observe_without_flags;
+use crate::Cluster;
+
+/// What a command with nothing but this cluster file would get from etcd.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Trial {
+    Connected {
+        answering: usize,
+        members: usize,
+    },
+    /// etcd answers, and wants a user.
+    NeedsUser(Rejection),
+    /// No member answers, and no host is known to run etcd.
+    NoMemberRuns,
+    /// A host runs etcd, but no member answers, for this reason.
+    Failed(String),
+}
+
+pub async fn try_cluster_file(cluster: &Cluster) -> Trial {
+    let about_user = |rejection: &Rejection| rejection.is_about_user();
+    let why = match observe_without_flags(cluster).await {
+        Ok(view) => {
+            let mut rejections = view.members.iter().filter_map(MemberView::rejection);
+            let answering = view.members.iter().filter(|member| member.status.is_ok());
+            let connected = Trial::Connected {
+                answering: answering.count(),
+                members: view.members.len(),
+            };
+            return rejections
+                .find(about_user)
+                .map_or(connected, Trial::NeedsUser);
+        }
+        Err(why) => why,
+    };
+    if let Some(rejection) = Rejection::in_message(&why).filter(about_user) {
+        return Trial::NeedsUser(rejection);
+    }
+    let runs = parallel_map(cluster.etcd_members(), |member| {
+        let node = cluster.node(member);
+        node.host.can_run() && node.runs("etcd").unwrap_or(false)
+    });
+    if runs.contains(&true) {
+        Trial::Failed(why)
+    } else {
+        Trial::NoMemberRuns
+    }
+}
