@@ -4,14 +4,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use etcdha_planner::commands::add::AddRequest;
+use etcdha_planner::commands::remove::RemoveRequest;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
 use etcdha_workflow::ObserveError;
 use etcdha_workflow::apply::{self, ApplyRequest, Inputs};
 use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::maintenance::has_begun_turns;
-use etcdha_workflow::member::add::{ExistingMembers, MemberAddRequest};
-use etcdha_workflow::member::remove::MemberRemoveRequest;
 use serde::Serialize;
 
 use super::apiserver::parse_wait;
@@ -23,7 +23,7 @@ use super::change::{
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::maintenance::SnapshotFirst;
-use super::member::{ExistingArgs, MAX_LAG};
+use super::member::ExistingArgs;
 use super::output::json::v1;
 use super::output::{Output, Page, Report, Style, sanitize};
 use super::packages::PackagesArgs;
@@ -31,7 +31,8 @@ use super::runtime::block_on;
 use super::session::Session;
 use super::status::{json_control_plane, print_control_plane};
 use super::undo::receipt_error;
-use super::{cluster_source, etcd, secrets};
+use super::{cluster_source, etcd};
+use crate::cli::member::change_request;
 
 /// Make the hosts agree with the cluster file: a new cluster, an endpoint, more nodes
 ///
@@ -147,8 +148,10 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
     request.packages = packages;
     (request.inputs, request.ignored_checks) = (inputs, args.ignore_preflight_errors.clone());
     request.add.allow_two = args.allow_two;
-    request.add.replace_certificates = args.existing.replace_certificates;
-    request.add.existing = args.existing.options(session.run.state());
+    request.add.request = AddRequest {
+        allow_two: request.add.allow_two,
+        ..args.existing.request()
+    };
     request.remove.allow_quorum_risk = args.allow_quorum_risk;
     let is_continued = request.is_continued;
     // While another run changes the hosts, their state would lead to misleading refusals.
@@ -224,9 +227,13 @@ pub(super) fn request(
     wait: Duration,
     session: &Session,
 ) -> Result<ApplyRequest, CliError> {
-    let (run, wait_seconds) = (&session.run, wait.as_secs());
+    let run = &session.run;
     let spec = cluster_source::connect(file.checked.spec, session);
     run.fetch_receipts().map_err(receipt_error)?;
+    let removal = RemoveRequest {
+        rejoins: true,
+        ..RemoveRequest::default()
+    };
     Ok(ApplyRequest {
         spec: spec.clone(),
         file: std::path::absolute(file.path)?,
@@ -242,28 +249,7 @@ pub(super) fn request(
             .filter(|it| has_begun_turns(it))
             .cloned()
             .map(Box::new),
-        add: MemberAddRequest {
-            spec: spec.clone(),
-            names: Vec::new(),
-            max_lag: MAX_LAG,
-            wait_seconds,
-            allow_two: false,
-            passphrase: secrets::ca_passphrase(),
-            replace_certificates: false,
-            backup_dir: run.backups(),
-            kubeconfig: None,
-            existing: ExistingMembers::default(),
-        },
-        remove: MemberRemoveRequest {
-            spec,
-            who: String::new(),
-            rejoins: true,
-            keep_apiservers: false,
-            allow_quorum_risk: false,
-            wait_seconds,
-            kubeconfig: None,
-            receipts: run.receipts(),
-            backup_dir: run.backups(),
-        },
+        add: change_request(&spec, run.state(), wait, AddRequest::new(Vec::new())),
+        remove: change_request(&spec, run.state(), wait, removal),
     })
 }

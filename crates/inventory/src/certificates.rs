@@ -1,9 +1,12 @@
 //! The certificates of the cluster and of the operator.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use etcdha_model::NodeName;
 use etcdha_pki::check::Finding;
+use etcdha_pki::inspect::CertificateFacts;
+use etcdha_pki::{CertificateAuthority, CertificateKind};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -62,5 +65,40 @@ impl OwnKubeconfig {
     pub fn expired_at(&self, now: Timestamp) -> Option<Timestamp> {
         let last = self.clients.iter().map(|client| client.not_after).max()?;
         (last < now).then_some(last)
+    }
+}
+
+/// The state of one certificate and key on a host.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PairState {
+    /// No certificate.
+    Missing,
+    /// A pair that is valid for this host under this CA.
+    Valid,
+    /// An invalid pair; holds the reasons.
+    Invalid(Vec<String>),
+}
+
+/// A separate CA for peers.
+#[derive(Clone, Debug)]
+pub struct PeerCa {
+    /// The file that `--peer-trusted-ca-file` names.
+    pub path: PathBuf,
+    pub trusted: Vec<CertificateFacts>,
+    /// The CA with its key, or the reason for which it can't sign.
+    pub signer: Result<Arc<CertificateAuthority>, String>,
+}
+
+impl PeerCa {
+    /// Returns the CAs that a certificate of this kind has to be signed by.
+    pub fn trusted_for<'a>(
+        peer_ca: Option<&'a Self>,
+        kind: CertificateKind,
+        otherwise: &'a [CertificateFacts],
+    ) -> &'a [CertificateFacts] {
+        match peer_ca {
+            Some(ca) if kind == CertificateKind::Peer => &ca.trusted,
+            _ => otherwise,
+        }
     }
 }

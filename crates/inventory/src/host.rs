@@ -5,8 +5,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use etcdha_formats::datadir::schema::MemberJson;
+use etcdha_host::node::Account;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{EtcdVersion, Host, NodeName, Refusal};
+use etcdha_model::{ClusterId, EtcdVersion, Host, MemberId, NodeName, Refusal};
+use etcdha_plan::Supervisor;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +30,11 @@ pub struct HostFacts {
     pub process: Fact<EtcdProcess>,
     #[serde(skip)]
     pub start_file: Fact<StartFile>,
+    /// It is also collected for a host that has left the cluster.
+    #[serde(skip)]
+    pub installed: Fact<InstalledMember>,
+    #[serde(skip)]
+    pub ports: Fact<PortSecurity>,
     #[serde(default, skip_serializing_if = "Fact::is_not_collected")]
     pub data: Fact<DataDirectory>,
     /// The member list in its member's own database.
@@ -95,6 +102,42 @@ pub struct StartFile {
     pub can_restart: bool,
 }
 
+/// What a removal has to stop and set aside on a host.
+#[derive(Clone, Debug)]
+pub struct InstalledMember {
+    /// The static pod or unit that runs it.
+    pub supervisor: Supervisor,
+    /// The unit that the operator has to stop.
+    pub unmanaged_unit: Option<String>,
+    /// Its data directory, with links resolved.
+    pub data_dir: PathBuf,
+    /// Its separate WAL directory, if it has one.
+    pub wal_dir: Option<PathBuf>,
+    /// The member and the cluster that the data belongs to.
+    pub data_identity: Option<(MemberId, ClusterId)>,
+    /// Whether there is data, even if it is too damaged to identify.
+    pub has_data: bool,
+}
+
+/// Who stops the old process and starts the new one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RestartedBy {
+    Kubelet,
+    /// etcdha restarts this unit.
+    Systemd(String),
+    /// etcdha may not control this unit, so it asks the operator to restart it.
+    Operator(String),
+}
+
+/// Which of a member's ports speak TLS, and who would have to read its keys.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct PortSecurity {
+    pub has_client_tls: bool,
+    pub has_peer_tls: bool,
+    /// The user of its service.
+    pub account: Option<Account>,
+}
+
 /// The data directory of a member.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -147,6 +190,8 @@ impl HostFacts {
             setup: Fact::NotCollected,
             process: Fact::NotCollected,
             start_file: Fact::NotCollected,
+            installed: Fact::NotCollected,
+            ports: Fact::NotCollected,
             data: Fact::NotCollected,
             stored_members: Fact::NotCollected,
             programs: Fact::NotCollected,

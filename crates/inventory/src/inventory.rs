@@ -11,6 +11,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::control_plane::ControlPlaneFacts;
 use crate::host_check::NodeCheckReport;
+use crate::joining::Joining;
+use crate::matching::node_of_member;
+use crate::moving::Moving;
+use crate::repointing::Repointing;
 use crate::{
     ApiserverRow, Certificates, Fact, HostFacts, JobRun, KubernetesView, LeaseRow, MemberConfig,
     OwnKubeconfig, Runs, Schedule,
@@ -47,6 +51,15 @@ pub struct Inventory {
     pub rotation: Fact<String>,
     pub host_check: Fact<NodeCheckReport>,
     pub runs: Fact<Runs>,
+    /// The node on which the cluster file expects the key of etcd's CA.
+    pub ca_host: Fact<NodeName>,
+    #[serde(skip)]
+    pub joining: Fact<Joining>,
+    #[serde(skip)]
+    pub moving: Fact<Moving>,
+    /// It is absent if no apiserver has to be repointed.
+    #[serde(skip)]
+    pub repointing: Fact<Repointing>,
 }
 
 /// What the members tell only when they are asked separately.
@@ -114,6 +127,25 @@ impl Inventory {
     pub fn member_configs(&self) -> Vec<MemberConfig> {
         let configs = self.hosts.iter().filter_map(|host| host.next_start.known());
         configs.cloned().collect()
+    }
+
+    /// Like [`Inventory::member_configs`], for the members that are in the list and answer. One whose
+    /// host was not reached has an entry that says so.
+    pub fn configs_of_listed_members(&self) -> Vec<MemberConfig> {
+        let Some((spec, view)) = self.declared.as_ref().zip(self.etcd.known()) else {
+            return Vec::new();
+        };
+        let running = view.members.iter().filter(|listed| listed.status.is_ok());
+        let configs = running.filter_map(|listed| {
+            let node = node_of_member(spec, listed)?;
+            let host = self.host(&node.name)?;
+            if !host.is_reached() {
+                return Some(MemberConfig::unknown(node, listed.info.id));
+            }
+            let config = host.next_start.known();
+            config.filter(|config| config.id == listed.info.id).cloned()
+        });
+        configs.collect()
     }
 
     /// Returns true if a run is known to be under way or interrupted. Such a run stops members and

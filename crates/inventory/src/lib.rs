@@ -6,6 +6,7 @@
 //! Invariant: a saved inventory holds no secret. The texts that planners edit are never saved.
 
 mod apiserver;
+pub mod apiserver_manifest;
 mod backups;
 mod certificates;
 pub mod control_plane;
@@ -14,25 +15,29 @@ mod fact;
 mod host;
 pub mod host_check;
 mod inventory;
+pub mod joining;
 mod kubernetes_view;
 pub mod matching;
 mod member_config;
+pub mod moving;
 mod part;
 pub mod pods;
+pub mod repointing;
 mod runs;
 mod saved;
 
 pub use apiserver::{ApiserverPod, ApiserverRow, EtcdServers, HeldLease, LeaseRow};
 pub use backups::{JobRun, Schedule};
-pub use certificates::{Certificates, ClientCertificate, Expiry, OwnKubeconfig};
+pub use certificates::{Certificates, ClientCertificate, Expiry, OwnKubeconfig, PairState, PeerCa};
 pub use etcd_setup::{EtcdSetup, MANIFEST_DIR};
 pub use fact::{Fact, Unknown};
 pub use host::{
-    Access, CertificateFault, DataDirectory, EtcdProcess, HostFacts, StartFile, Trouble,
+    Access, CertificateFault, DataDirectory, EtcdProcess, HostFacts, InstalledMember, PortSecurity,
+    RestartedBy, StartFile, Trouble,
 };
 pub use inventory::{ClusterFile, EtcdDetails, Inventory, OperatorFacts};
 pub use kubernetes_view::KubernetesView;
-pub use member_config::{ConfigError, MemberConfig};
+pub use member_config::{ConfigError, MemberConfig, joining_edit, read_pod};
 pub use part::Part;
 pub use runs::{PendingRemovals, Runs, UnfinishedRun};
 pub use saved::SavedInventoryError;
@@ -41,15 +46,16 @@ pub use saved::SavedInventoryError;
 /// a crate which depends only on this one can't send a request.
 pub mod etcd {
     pub use etcdha_clients::etcd::{
-        Alarm, ClusterView, MemberInfo, MemberStatus, MemberView, MembershipChange, NOSPACE,
-        OtherCluster, Quorum, QuorumRisk, QuorumStatus, Rejection, V2Contents,
+        Alarm, Changes, ClusterError, ClusterView, Consistency, MemberInfo, MemberStatus,
+        MemberView, MembershipChange, NOSPACE, OtherCluster, Quorum, QuorumRisk, QuorumStatus,
+        Rejection, V2Contents,
     };
 }
 
 /// The values in which the answers of Kubernetes are recorded.
 pub mod kubernetes {
     pub use etcdha_clients::apiserver::{
-        ClusterDns, ComponentHealth, DnsDeployment, ListedNode, NodeState, Pod, ProbeResult,
-        ProcessIdentity, ProxySync,
+        ClusterDns, ComponentHealth, DnsDeployment, EtcdFlags, ListedNode, NodeState, Pod,
+        ProbeResult, ProcessIdentity, ProxySync,
     };
 }

@@ -1,8 +1,11 @@
 //! What a running member will do at its next start, according to its manifest or unit.
 
-use etcdha_manifest::bootstrap::Bootstrap;
+use etcdha_manifest::bootstrap::{Bootstrap, joining_pod};
+use etcdha_manifest::lint::errors_of_running;
+use etcdha_manifest::pod::StaticPod;
+use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{MemberId, MemberSpec, NodeName};
-use etcdha_plan::WriteFile;
+use etcdha_plan::{FileExpectation, WriteFile};
 use serde::{Deserialize, Serialize};
 
 use crate::EtcdSetup;
@@ -64,5 +67,36 @@ impl MemberConfig {
             "{} was not checked for --initial-cluster-state=existing: {why}",
             self.node
         ))
+    }
+}
+
+/// Fills in what a member's manifest says.
+pub fn read_pod(config: &mut MemberConfig, pod: &ServiceFile) {
+    config.bootstrap = Bootstrap::of_pod(&pod.text);
+    config.join_edit = joining_pod(&pod.text).map(|new| joining_edit(pod, new));
+    let file = pod.path.display().to_string();
+    let Ok(parsed) = StaticPod::parse(pod.text.as_bytes()) else {
+        return;
+    };
+    config.pod = EtcdSetup::of_pod(pod.path.clone(), &parsed);
+    let findings = errors_of_running(&file, parsed).into_iter();
+    let errors = findings.map(|finding| ConfigError {
+        rule: finding.rule.id.to_owned(),
+        message: format!("{file}:{}: {}", finding.location.line, finding.message),
+        fix: finding.fix,
+    });
+    config.errors = errors.collect();
+}
+
+/// Returns the step that gives a member's file the contents with which it bootstraps no cluster.
+pub fn joining_edit(old: &ServiceFile, contents: String) -> WriteFile {
+    let name = old.path.file_name().unwrap_or_default().display();
+    WriteFile {
+        what: format!("{name} (state: existing)"),
+        path: old.path.clone(),
+        mode: old.mode,
+        contents,
+        expect: FileExpectation::of_text(&old.text),
+        starts: None,
     }
 }

@@ -8,12 +8,16 @@ pub enum Part {
     Etcd,
     /// When the certificates that the members serve expire.
     ServedCertificates,
+    /// Which of the members' ports speak TLS. It needs `Setups`.
+    PortSecurity,
     V2Keys,
     /// The settings in each member's files, and its process.
     Setups,
     /// The text of each member's manifest or unit.
     StartFiles,
     DataDirectories,
+    /// What a removal would stop and set aside on each host, and whose data that is.
+    InstalledMembers,
     /// The cluster's version, the members in each database, and the releases of the programs.
     Releases,
     /// What each running member would do at its next start.

@@ -10,12 +10,14 @@ pub mod commands;
 pub mod examine;
 pub mod findings;
 pub mod guards;
+pub mod issuing;
 pub mod kubeadm_config;
 pub mod leadership;
 #[cfg(test)]
 mod matching_tests;
+pub mod member_files;
 mod request;
 pub mod rolling;
 pub mod simulator;
 
-pub use request::{Command, Options, PromoteRequest, ReleaseRequest, Request};
+pub use request::{Command, Options, Planning, PromoteRequest, ReleaseRequest, Request};

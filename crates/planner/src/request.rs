@@ -1,12 +1,17 @@
 //! What an operator asks for, as a plain value. A finding's advice is such a value, too.
 
 use std::fmt;
+use std::ops::{Deref, DerefMut};
 
-use etcdha_model::{EtcdVersion, NodeName, shell_word};
+use etcdha_model::{ClusterSpec, EtcdVersion, NodeName, shell_word};
 use etcdha_plan::Receipt;
 
+use crate::commands::add::AddRequest;
+use crate::commands::remove::RemoveRequest;
+use crate::commands::repoint::RepointRequest;
+
 /// A change of the cluster. An empty list of names stands for all members.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub enum Request {
     Restart {
         names: Vec<NodeName>,
@@ -25,6 +30,61 @@ pub enum Request {
         to: Option<String>,
     },
     Promote(PromoteRequest),
+    Add(AddRequest),
+    Remove(RemoveRequest),
+    /// Like `Remove`, but it leaves a host alone that is a member.
+    Clean(RemoveRequest),
+    /// Puts `new` in the place of `old`, which may be the same node.
+    Replace {
+        old: NodeName,
+        new: NodeName,
+    },
+    Repoint(RepointRequest),
+}
+
+/// One command's request, together with the cluster file and the options that all commands have. It
+/// dereferences to the request.
+#[derive(Clone, Debug)]
+pub struct Planning<R> {
+    pub spec: ClusterSpec,
+    pub allow_quorum_risk: bool,
+    pub wait_seconds: u64,
+    pub request: R,
+}
+
+impl<R> Planning<R> {
+    pub fn new(spec: &ClusterSpec, options: &Options, request: R) -> Self {
+        Self {
+            spec: spec.clone(),
+            allow_quorum_risk: options.allow_quorum_risk,
+            wait_seconds: options.wait_seconds,
+            request,
+        }
+    }
+
+    /// Returns another request for the same cluster, with the same options.
+    pub(crate) fn with<S>(&self, request: S) -> Planning<S> {
+        Planning {
+            spec: self.spec.clone(),
+            allow_quorum_risk: self.allow_quorum_risk,
+            wait_seconds: self.wait_seconds,
+            request,
+        }
+    }
+}
+
+impl<R> Deref for Planning<R> {
+    type Target = R;
+
+    fn deref(&self) -> &R {
+        &self.request
+    }
+}
+
+impl<R> DerefMut for Planning<R> {
+    fn deref_mut(&mut self) -> &mut R {
+        &mut self.request
+    }
 }
 
 /// The release to go to.
@@ -100,7 +160,7 @@ pub(crate) fn abandon_first(is_continued: bool) -> &'static str {
 }
 
 /// A request as it is advised. It prints as its command line.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Command {
     pub request: Request,
     pub allow_quorum_risk: bool,
@@ -155,6 +215,26 @@ impl Request {
                 );
                 words
             }
+            Self::Add(add) => with_names("member add", &add.names),
+            Self::Remove(remove) => {
+                let mut words: Vec<String> = with_names("member remove", &[]);
+                words.push(remove.who.clone());
+                words
+            }
+            Self::Clean(clean) => {
+                let mut words: Vec<String> = with_names("node clean", &[]);
+                words.push(clean.who.clone());
+                words
+            }
+            Self::Replace { old, new } => {
+                let mut words: Vec<String> =
+                    with_names("member replace", std::slice::from_ref(old));
+                if new != old {
+                    words.extend(flag("--with", new.as_str()));
+                }
+                words
+            }
+            Self::Repoint(repoint) => with_names(repoint.selection.command(), &repoint.names),
             Self::Promote(promote) => {
                 let mut words: Vec<String> = with_names("member promote", &[]);
                 words.push(promote.who.clone());

@@ -19,6 +19,7 @@ pub mod node;
 mod observe_error;
 pub mod packages;
 pub mod receipts;
+pub mod request;
 pub mod run;
 pub mod snapshot;
 pub mod ssh;

@@ -3,20 +3,22 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::cli::member::change_request;
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_inventory::Inventory;
 use etcdha_model::{ClusterSpec, NodeName, parse_duration};
 use etcdha_plan::{Action, Applied, Context, Outcome as StepOutcome, Plan};
+use etcdha_planner::commands::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection, plan};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::apiserver::nodes::control_plane;
-use etcdha_workflow::apiserver::repoint::{
-    EtcdTlsFiles, Observed, RepointRequest, ServerSelection, bootstrap_warnings, observe, plan,
-};
+use etcdha_workflow::member::repoint::{bootstrap_warnings, observe};
 use etcdha_workflow::node::files::operator_node;
+use etcdha_workflow::request::ApiserverRequest;
 use serde::Serialize;
 
 use crate::cli::args::{ChangeArgs, EtcdArgs};
-use crate::cli::change::{Change, Changed, Scope, StateArgs, backups, receipts};
+use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -154,16 +156,13 @@ pub(super) fn roll(
     let kubeconfig = kubeconfig.map(std::path::absolute).transpose()?;
     let request = RepointRequest {
         names: names(args, &spec)?,
-        selection: target,
         files,
-        joining: Vec::new(),
-        moved: None,
         migrate: args.migrate,
-        wait_seconds: args.wait.as_secs(),
+        ..RepointRequest::new(target)
+    };
+    let request = ApiserverRequest {
         kubeconfig,
-        receipts: receipts(&args.state.dir()),
-        backup_dir: backups(&args.state.dir()),
-        spec,
+        ..change_request(&spec, &args.state.dir(), args.wait, request)
     };
     block_on(async {
         let checking = output.progress("checking the apiservers and their etcd");
@@ -171,7 +170,7 @@ pub(super) fn roll(
             .await
             .map_err(etcd::observe_error)?;
         checking.done();
-        let mut plan = plan(&request, &observed).map_err(CliError::refusal)?;
+        let mut plan = plan(&request.planning(), &observed).map_err(CliError::refusal)?;
         if !plan.is_empty() {
             plan.notes
                 .extend(bootstrap_warnings(&request, &access).await);
@@ -228,8 +227,8 @@ fn names(args: &RollArgs, spec: &ClusterSpec) -> Result<Vec<NodeName>, CliError>
 
 async fn apply(
     args: &RollArgs,
-    request: &RepointRequest,
-    observed: &Observed,
+    request: &ApiserverRequest,
+    observed: &Inventory,
     plan: Plan,
     session: &Session,
     output: &Output,
@@ -258,8 +257,8 @@ async fn apply(
 }
 
 fn report(
-    request: &RepointRequest,
-    observed: &Observed,
+    request: &ApiserverRequest,
+    observed: &Inventory,
     plan: &Plan,
     applied: Option<&Applied>,
 ) -> RollReport {
@@ -273,7 +272,7 @@ fn report(
 
 /// Returns the result for each selected apiserver.
 pub(in crate::cli) fn rows(
-    observed: &Observed,
+    observed: &Inventory,
     plan: &Plan,
     applied: Option<&Applied>,
 ) -> Vec<Row> {
@@ -292,16 +291,21 @@ pub(in crate::cli) fn rows(
         let mut steps = plan.steps.iter().filter(|step| step.on.name() == node);
         steps.any(|step| matches!(step.action, Action::RepointApiserver(_)))
     };
-    let rows = observed.nodes.iter().filter_map(|node| {
-        let wanted = node.desired.as_ref()?.as_ref().ok()?;
-        let name = node.name.to_string();
-        Some(Row {
-            servers: wanted.settings.etcd.flags.servers.clone(),
-            label: wanted.label.clone(),
-            changed: is_repointed(&name),
-            verification: verification_of(&name),
-            node: name,
-        })
-    });
+    let rows = observed
+        .repointing
+        .known()
+        .into_iter()
+        .flat_map(|facts| &facts.nodes)
+        .filter_map(|node| {
+            let wanted = node.desired.as_ref()?.as_ref().ok()?;
+            let name = node.name.to_string();
+            Some(Row {
+                servers: wanted.settings.etcd.flags.servers.clone(),
+                label: wanted.label.clone(),
+                changed: is_repointed(&name),
+                verification: verification_of(&name),
+                node: name,
+            })
+        });
     rows.collect()
 }

@@ -5,11 +5,12 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_pki::Strictness;
 use etcdha_plan::Context;
-use etcdha_workflow::certs::enable_tls::{EnableTlsRequest, observe, plan};
+use etcdha_planner::commands::enable_tls::plan;
 use etcdha_workflow::certs::files_in_use::with_files_in_use;
 use etcdha_workflow::certs::generate::{self, CertsDestination, CertsRequest, Existing};
 use etcdha_workflow::certs::on_host::ExpiryThreshold;
 use etcdha_workflow::maintenance::RollingRequest;
+use etcdha_workflow::maintenance::observe_tls;
 use jiff::Timestamp;
 
 use super::issue::{absolute, observe_error};
@@ -80,19 +81,16 @@ pub(super) fn run(args: &EnableTlsArgs, session: &Session, output: &Output) -> O
             access.endpoints.extend(before.endpoints);
         }
     }
-    let request = EnableTlsRequest {
-        rolling: RollingRequest {
-            spec: spec.clone(),
-            allow_quorum_risk: args.allow_quorum_risk,
-            wait_seconds: args.wait.as_secs(),
-            kubeconfig: None,
-            interrupted: session.run.interrupted().cloned().map(Box::new),
-        },
-        file: std::path::absolute(file.path)?,
-        close_plain: args.close_plain,
+    let rolling = RollingRequest {
+        spec: spec.clone(),
+        allow_quorum_risk: args.allow_quorum_risk,
+        wait_seconds: args.wait.as_secs(),
+        kubeconfig: None,
+        interrupted: session.run.interrupted().cloned().map(Box::new),
     };
+    let file = std::path::absolute(file.path)?;
     block_on(async {
-        let observed = observe(&request, &access)
+        let observed = observe_tls(&rolling, &file, &access)
             .await
             .map_err(etcd::observe_error)?;
         let certificates = CertsRequest {
@@ -108,18 +106,18 @@ pub(super) fn run(args: &EnableTlsArgs, session: &Session, output: &Output) -> O
         };
         let found = generate::observe(&certificates, Timestamp::now()).map_err(observe_error)?;
         let plan = generate::plan(&certificates, &found.observed)
-            .and_then(|it| plan(&request, &observed, it))
+            .and_then(|issuing| plan(&observed, args.close_plain, issuing))
             .map_err(CliError::refusal)?;
         let context = Context {
             access: Some(access),
             authority: found.authority,
-            ..request.rolling.spec.context_for(&plan)
+            ..rolling.spec.context_for(&plan)
         };
         let change = Change {
             plan,
             args: args.change,
             run: &session.run,
-            scope: Scope::cluster(&request.rolling.spec).and("certs"),
+            scope: Scope::cluster(&rolling.spec).and("certs"),
         };
         match change.run_and_report(context, output).await? {
             Changed::DryRun => {}

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use etcdha_inventory::PairState;
 use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_plan::{Action, Applied, Context, MakeLeaves, Outcome as StepOutcome, Plan};
@@ -11,7 +12,6 @@ use etcdha_workflow::certs::generate::{
     CertsDestination, CertsObservation, CertsRequest, GenError, NodeCerts, observe, plan,
 };
 use etcdha_workflow::certs::issuing::IssuingError;
-use etcdha_workflow::certs::on_host::PairState;
 use etcdha_workflow::certs::sign;
 use jiff::Timestamp;
 use serde::Serialize;

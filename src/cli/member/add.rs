@@ -6,7 +6,7 @@ use clap::Args;
 use etcdha_clients::etcd::{AvailabilityReport, ClusterAccess, Quorum, verify_consistency};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Topology, counted};
 use etcdha_plan::Outcome as StepOutcome;
-use etcdha_workflow::member::add::{AddSummary, MemberAddRequest};
+use etcdha_workflow::member::add::AddSummary;
 use etcdha_workflow::member::phases::{MemberChange, PhaseResult};
 use serde::Serialize;
 
@@ -17,7 +17,6 @@ use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, elapsed};
-
 use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
 
@@ -135,12 +134,10 @@ impl Report for GrowthReport {
 
 pub(super) fn run(args: &AddArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.common.cluster)?;
-    let request = MemberAddRequest {
-        names: names(args, &spec, session.run.resumed_targets())?,
-        max_lag: args.max_lag,
-        allow_two: args.allow_two,
-        ..args.common.addition(&spec, &args.existing, args.wait)
-    };
+    let mut request = args.common.addition(&spec, &args.existing, args.wait);
+    request.names = names(args, &spec, session.run.resumed_targets())?;
+    request.max_lag = args.max_lag;
+    request.allow_two = args.allow_two;
     let plan = async |access: &_| MemberChange::add(request, access).await;
     phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)
 }

@@ -4,11 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::Args;
-
 use etcdha_manifest::lint::all_rules;
+use etcdha_planner::commands::add::{AddRequest, ExistingMembers};
+use etcdha_planner::commands::remove::RemoveRequest;
 use etcdha_workflow::Cluster;
-use etcdha_workflow::member::add::{ExistingMembers, MemberAddRequest};
-use etcdha_workflow::member::remove::MemberRemoveRequest;
+use etcdha_workflow::request::{ChangeRequest, MemberAddRequest, MemberRemoveRequest};
 
 use super::remove::RemovalFlags;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
@@ -39,17 +39,19 @@ impl CommonArgs {
         existing: &ExistingArgs,
         wait: Duration,
     ) -> MemberAddRequest {
-        MemberAddRequest {
-            spec: spec.clone(),
-            names: Vec::new(),
-            max_lag: super::add::MAX_LAG,
-            wait_seconds: wait.as_secs(),
-            allow_two: false,
-            replace_certificates: existing.replace_certificates,
-            passphrase: secrets::ca_passphrase(),
+        self.request(spec, wait, existing.request())
+    }
+
+    /// Gives a request the parameters that all changes have.
+    pub(super) fn request<R>(
+        &self,
+        spec: &Cluster,
+        wait: Duration,
+        request: R,
+    ) -> ChangeRequest<R> {
+        ChangeRequest {
             kubeconfig: self.kubernetes.kubeconfig.clone(),
-            backup_dir: backups(&self.state.dir()),
-            existing: existing.options(&self.state.dir()),
+            ..change_request(spec, &self.state.dir(), wait, request)
         }
     }
 
@@ -59,17 +61,33 @@ impl CommonArgs {
         spec: &Cluster,
         how: &RemovalFlags,
     ) -> MemberRemoveRequest {
-        MemberRemoveRequest {
-            spec: spec.clone(),
-            who: String::new(),
-            rejoins: false,
+        let request = RemoveRequest {
             keep_apiservers: how.keep_apiservers,
+            ..RemoveRequest::default()
+        };
+        ChangeRequest {
             allow_quorum_risk: how.allow_quorum_risk,
-            wait_seconds: how.stop_wait.as_secs(),
-            kubeconfig: self.kubernetes.kubeconfig.clone(),
-            receipts: receipts(&self.state.dir()),
-            backup_dir: backups(&self.state.dir()),
+            ..self.request(spec, how.stop_wait, request)
         }
+    }
+}
+
+/// Returns a change without the operator's kubeconfig, which accepts no risk.
+pub(in crate::cli) fn change_request<R>(
+    spec: &Cluster,
+    state: &Path,
+    wait: Duration,
+    request: R,
+) -> ChangeRequest<R> {
+    ChangeRequest {
+        spec: spec.clone(),
+        wait_seconds: wait.as_secs(),
+        allow_quorum_risk: false,
+        kubeconfig: None,
+        passphrase: secrets::ca_passphrase(),
+        receipts: receipts(state),
+        backup_dir: backups(state),
+        request,
     }
 }
 
@@ -106,15 +124,16 @@ pub(in crate::cli) struct ExistingArgs {
 }
 
 impl ExistingArgs {
-    /// The options of the request.
-    pub(in crate::cli) fn options(&self, state: &Path) -> ExistingMembers {
-        ExistingMembers {
-            in_apply: None,
-            ignore_lint: self.lint.ignore_lint.clone(),
-            no_restart: self.no_restart,
-            restart_follows: false,
-            replaced: None,
-            receipts: receipts(state),
+    /// Returns an addition with these options, and without members so far.
+    pub(in crate::cli) fn request(&self) -> AddRequest {
+        AddRequest {
+            replace_certificates: self.replace_certificates,
+            existing: ExistingMembers {
+                ignore_lint: self.lint.ignore_lint.clone(),
+                no_restart: self.no_restart,
+                ..ExistingMembers::default()
+            },
+            ..AddRequest::new(Vec::new())
         }
     }
 }

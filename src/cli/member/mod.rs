@@ -11,8 +11,8 @@ mod roles;
 mod row;
 mod update;
 
-pub(super) use add::MAX_LAG;
 use clap::{Args, Subcommand};
+pub(super) use common::change_request;
 pub(super) use common::{CommonArgs, ExistingArgs};
 pub(super) use remove::clean_hosts;
 pub(super) use resize::{GrowArgs, ShrinkArgs, grow, shrink};

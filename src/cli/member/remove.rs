@@ -5,9 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_clients::etcd::AvailabilityReport;
 use etcdha_model::{NodeName, counted};
+use etcdha_planner::commands::remove::{COMMAND, RemoveSummary};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::member::phases::{MemberChange, Phase};
-use etcdha_workflow::member::remove::{COMMAND, RemoveSummary};
 use etcdha_workflow::node::check::NodeCheckError;
 use etcdha_workflow::node::clean::Prepared;
 use serde::Serialize;
@@ -15,14 +15,12 @@ use serde::Serialize;
 use super::common::CommonArgs;
 use super::phases;
 use crate::cli::apiserver::parse_wait;
+use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, elapsed};
-
 use crate::cli::session::Session;
-
-use crate::cli::cluster_source;
 
 /// Remove a member from the cluster, whether or not its host is up
 ///

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_model::NodeName;
-use etcdha_workflow::member::replace::replace;
+use etcdha_workflow::member::resize::replace;
 
 use super::add::etcd_member;
 use super::common::{CommonArgs, ExistingArgs};

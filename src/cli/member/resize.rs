@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_workflow::cluster::size;
+use etcdha_workflow::member::resize;
 
 use super::common::{CommonArgs, ExistingArgs};
 use super::phases;
@@ -79,13 +79,13 @@ fn odd(text: &str) -> Result<usize, String> {
 pub(in crate::cli) fn grow(args: &GrowArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.common.cluster)?;
     let add = args.common.addition(&spec, &args.existing, args.wait);
-    let plan = async |access: &_| size::grow(args.to, add, access).await;
+    let plan = async |access: &_| resize::grow(args.to, add, access).await;
     phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)
 }
 
 pub(in crate::cli) fn shrink(args: &ShrinkArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.common.cluster)?;
     let remove = args.common.removal(&spec, &args.how);
-    let plan = async |access: &_| size::shrink(args.to, remove, access).await;
+    let plan = async |access: &_| resize::shrink(args.to, remove, access).await;
     phases::run(&spec, &args.common, session, output, plan).map(|_| ExitCode::Done)
 }

@@ -9,17 +9,17 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::NodeName;
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{Context, Plan};
+use etcdha_planner::commands::update::{COMMAND, UpdateRequest, plan};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::certs::files_in_use::with_files_in_use;
 use etcdha_workflow::cluster::recover;
-use etcdha_workflow::member::update::{
-    COMMAND, MemberUpdateRequest, address_gone, declare, moved, observe, plan,
-};
+use etcdha_workflow::member::update::{address_gone, declare, moved, observe};
+use etcdha_workflow::request::MemberUpdateRequest;
 
 use super::add::etcd_member;
 use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
-use crate::cli::change::{Change, Changed, Scope, backups, receipts};
+use crate::cli::change::{Change, Changed, Scope};
 use crate::cli::cluster::recover_all;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
@@ -27,7 +27,7 @@ use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
-use crate::cli::{cluster_source, etcd, secrets};
+use crate::cli::{cluster_source, etcd};
 
 /// Move a member to another address, data in place
 ///
@@ -185,17 +185,14 @@ fn request(
         )?;
         spec.spec = moved(spec.spec, &args.node, address, keeps_old);
     }
-    Ok(MemberUpdateRequest {
+    let request = UpdateRequest {
         name: args.node.clone(),
-        wait_seconds: args.wait.as_secs(),
         declaration,
-        allow_quorum_risk: args.allow_quorum_risk,
         ignore_lint: args.lint.ignore_lint.clone(),
-        kubeconfig: args.common.kubernetes.kubeconfig.clone(),
-        receipts: receipts(&args.common.state.dir()),
-        passphrase: secrets::ca_passphrase(),
-        backup_dir: backups(&args.common.state.dir()),
-        spec,
+    };
+    Ok(MemberUpdateRequest {
+        allow_quorum_risk: args.allow_quorum_risk,
+        ..args.common.request(&spec, args.wait, request)
     })
 }
 
@@ -209,6 +206,6 @@ async fn planned_move(
     let found = observe(request, member, access)
         .await
         .map_err(etcd::observe_error)?;
-    let plan = plan(request, member, &found.observed).map_err(CliError::refusal)?;
+    let plan = plan(&request.planning(), member, &found.inventory).map_err(CliError::refusal)?;
     Ok((plan, found.access, found.authority))
 }

@@ -7,30 +7,29 @@ use clap::Args;
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, Quorum};
 use etcdha_model::{ClusterSpec, NodeName, Topology};
 use etcdha_plan::{Applied, Context, Plan};
+use etcdha_planner::commands::add::AddRequest;
+use etcdha_planner::commands::repoint::{RepointRequest, ServerSelection};
+use etcdha_planner::commands::topology::{plan, still_voting};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::apiserver::nodes::control_plane;
-use etcdha_workflow::apiserver::repoint::{RepointRequest, ServerSelection};
-use etcdha_workflow::cluster::topology::{
-    MoveObservation, TopologyMoveRequest, observe, plan, still_voting,
-};
-use etcdha_workflow::member::add::MemberAddRequest;
-
-use jiff::Timestamp;
+use etcdha_workflow::member::add::AddObservation;
+use etcdha_workflow::member::repoint::observe_move;
+use etcdha_workflow::request::{ApiserverRequest, MemberAddRequest};
 use serde::Serialize;
 
 use crate::cli::apiserver::{EtcdFileArgs, Row, parse_wait, rows};
 use crate::cli::args::{ChangeArgs, EtcdArgs};
-use crate::cli::change::{Change, Changed, Scope, StateArgs, backups, receipts};
+use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
-use crate::cli::member::ExistingArgs;
+use crate::cli::member::{ExistingArgs, change_request};
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, elapsed};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
-use crate::cli::{cluster_source, etcd, secrets};
+use crate::cli::{cluster_source, etcd};
 
 /// Move etcd between stacked and external, and repoint the apiservers
 ///
@@ -149,16 +148,16 @@ pub(super) fn run(args: &MoveArgs, session: &Session, output: &Output) -> Outcom
         return Err(nothing_moves(&spec));
     }
     let access = etcd::access(&args.etcd, Some(&spec))?;
-    let request = request(args, spec, session)?;
+    let request = request(args, &spec, session)?;
     block_on(async {
         let checking = output.progress("checking the cluster, the hosts and the apiservers");
-        let observation = observe(&request, &access, Timestamp::now()).await;
+        let observation = observe_move(&request.add, &request.repoint, &access).await;
         let observation = observation.map_err(etcd::observe_error)?;
         checking.done();
         let plan = plan(
-            &request,
-            &observation.members.observed,
-            &observation.apiservers,
+            &request.add.planning(),
+            &request.repoint.planning(),
+            &observation.inventory,
         );
         apply(
             args,
@@ -189,14 +188,14 @@ fn nothing_moves(spec: &ClusterSpec) -> CliError {
 
 fn request(
     args: &MoveArgs,
-    spec: Cluster,
+    spec: &Cluster,
     session: &Session,
 ) -> Result<TopologyMoveRequest, CliError> {
     let staying: Vec<NodeName> = spec
         .staying_members()
         .map(|member| member.name.clone())
         .collect();
-    let names: Vec<NodeName> = control_plane(&spec)
+    let names: Vec<NodeName> = control_plane(spec)
         .map(|member| member.name.clone())
         .collect();
     if names.is_empty() {
@@ -208,45 +207,45 @@ fn request(
     let state = args.state.dir();
     session.run.fetch_receipts().map_err(receipt_error)?;
     let kubeconfig = args.kubeconfig.as_ref();
+    let repoint = RepointRequest {
+        names,
+        files: args.files.options(),
+        joining: staying.clone(),
+        ..RepointRequest::new(ServerSelection::of(spec.topology))
+    };
+    let add = AddRequest {
+        names: staying,
+        max_lag: args.max_lag,
+        ..args.existing.request()
+    };
     Ok(TopologyMoveRequest {
-        repoint: RepointRequest {
-            names,
-            selection: ServerSelection::of(spec.topology),
-            files: args.files.options(),
-            joining: staying.clone(),
-            moved: None,
-            migrate: false,
-            wait_seconds: args.apiserver_wait.as_secs(),
+        repoint: ApiserverRequest {
             kubeconfig: kubeconfig.map(std::path::absolute).transpose()?,
-            receipts: receipts(&state),
-            backup_dir: backups(&state),
-            spec: spec.clone(),
+            ..change_request(spec, &state, args.apiserver_wait, repoint)
         },
         add: MemberAddRequest {
             kubeconfig: args.kubeconfig.clone(),
-            names: staying,
-            max_lag: args.max_lag,
-            wait_seconds: args.wait.as_secs(),
-            allow_two: false,
-            replace_certificates: args.existing.replace_certificates,
-            passphrase: secrets::ca_passphrase(),
-            backup_dir: backups(&state),
-            existing: args.existing.options(&state),
-            spec,
+            ..change_request(spec, &state, args.wait, add)
         },
     })
+}
+
+/// The members that stay, and the apiservers that are to use them.
+struct TopologyMoveRequest {
+    add: MemberAddRequest,
+    repoint: ApiserverRequest,
 }
 
 async fn apply(
     args: &MoveArgs,
     request: &TopologyMoveRequest,
-    observation: MoveObservation,
+    observation: AddObservation,
     plan: Plan,
     session: &Session,
     output: &Output,
 ) -> Outcome {
     let spec = &request.add.spec;
-    let view = &observation.members.observed.view;
+    let view = &observation.view;
     let before = view.quorum();
     let voters = plan.steps.iter().rev().find_map(|step| step.voters);
     let quorum = voters.map_or(before, |after| Quorum {
@@ -254,11 +253,11 @@ async fn apply(
     });
     let still_voting = still_voting(spec, view);
     let context = Context {
-        access: Some(observation.members.access.clone()),
-        authority: observation.members.authority,
+        access: Some(observation.access.clone()),
+        authority: observation.authority,
         ..spec.context_for(&plan)
     };
-    let availability = AvailabilityProbe::start(observation.members.access);
+    let availability = AvailabilityProbe::start(observation.access);
     let change = Change {
         plan: plan.clone(),
         args: args.change,
@@ -278,7 +277,7 @@ async fn apply(
         topology: spec.topology.as_str(),
         quorum,
         availability,
-        rows: rows(&observation.apiservers, &plan, applied.as_ref()),
+        rows: rows(&observation.inventory, &plan, applied.as_ref()),
         still_voting,
         receipt: applied.map(|applied| applied.receipt_path.display().to_string()),
     })?;

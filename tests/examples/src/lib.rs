@@ -8,9 +8,11 @@
 )]
 
 mod hosts;
+mod joining;
 mod members;
 mod parts;
 
 pub use hosts::{POD, add_apiservers, inventory, name, run_as_service, setup_of, with_nodes};
+pub use joining::{KUBEADM_POD, empty_hosts, first_member, templates};
 pub use members::{FILE, other, spec_of, view};
 pub use parts::only;

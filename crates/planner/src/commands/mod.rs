@@ -1,21 +1,35 @@
 //! One planner for each command. Each takes a request and an inventory, and returns a plan or a
 //! refusal.
 
+pub mod add;
 mod defrag;
+pub mod enable_tls;
 pub mod release;
+pub mod remove;
+pub mod replace;
+pub mod repoint;
 pub mod restart;
-pub mod roles;
 #[cfg(test)]
-mod tests;
+mod restart_guard_tests;
+pub mod roles;
+pub mod size;
+#[cfg(test)]
+pub(crate) mod tests;
+pub mod topology;
+pub mod update;
 
 use etcdha_inventory::{Inventory, Part};
 use etcdha_manifest::etcd_edit::FlagChanges;
-use etcdha_model::Refusal;
+use etcdha_model::{NodeName, Refusal};
 use etcdha_plan::Plan;
 
+use self::add::AddRequest;
+use self::remove::RemoveRequest;
+use crate::guards::known::{not_collected, require_cluster};
 use crate::guards::next_start::ensure_restart_keeps_members;
-use crate::rolling::{RollingCluster, Surroundings};
-use crate::{Options, Request};
+use crate::rolling::{RollingCluster, Surroundings, ensure_one_manifest};
+use crate::simulator::predict;
+use crate::{Options, Planning, Request};
 
 /// Returns the parts of the inventory that every change needs in which members take turns.
 pub fn needs_of_turns() -> Vec<Part> {
@@ -32,6 +46,10 @@ pub fn needs_of_turns() -> Vec<Part> {
 /// Returns the parts of the inventory that the planner of a request reads.
 pub fn needs(request: &Request) -> Vec<Part> {
     match request {
+        Request::Add(_) => add::NEEDS.into(),
+        Request::Remove(_) | Request::Clean(_) => remove::NEEDS.into(),
+        Request::Replace { .. } => [add::NEEDS, remove::NEEDS].concat(),
+        Request::Repoint(_) => Vec::new(),
         Request::MoveLeader { .. } => vec![Part::Etcd, Part::Kubernetes],
         Request::Promote(_) => vec![Part::Etcd, Part::Kubernetes, Part::NextStarts],
         Request::ChangeRelease(_) => [needs_of_turns(), vec![Part::Releases]].concat(),
@@ -56,12 +74,60 @@ pub fn plan(request: &Request, options: &Options, inventory: &Inventory) -> Resu
         Request::ChangeRelease(target) => release::plan(inventory, target, &cluster()?),
         Request::MoveLeader { to } => Ok(roles::move_leader(inventory, to.as_deref())?.0),
         Request::Promote(promote) => roles::promote(inventory, promote, options),
+        Request::Add(add) => add::plan(&planning(inventory, options, add)?, inventory),
+        Request::Clean(clean) if remove::Leaving::find(clean, inventory)?.listed.is_some() => {
+            Ok(Plan::default())
+        }
+        Request::Remove(remove) | Request::Clean(remove) => {
+            remove::plan(&planning(inventory, options, remove)?, inventory)
+        }
+        Request::Repoint(repoint) => {
+            repoint::plan(&planning(inventory, options, repoint)?, inventory)
+        }
+        Request::Replace { old, new } => {
+            plan_phases(&replacement(inventory, old, new)?, options, inventory)
+        }
     };
     match &planned {
         Ok(plan) => tracing::debug!(?request, steps = plan.steps.len(), "the request is planned"),
         Err(refusal) => tracing::debug!(?request, id = %refusal.id, "the request is refused"),
     }
     planned
+}
+
+/// Plans each phase on the inventory that the phases before it are predicted to leave.
+pub(crate) fn plan_phases(
+    phases: &[Request],
+    options: &Options,
+    inventory: &Inventory,
+) -> Result<Plan, Refusal> {
+    let mut joined = Plan::default();
+    let mut inventory = inventory.clone();
+    for phase in phases {
+        let planned = plan(phase, options, &inventory)?;
+        inventory = predict(inventory, &planned.steps);
+        joined.append_phase(planned);
+    }
+    Ok(joined)
+}
+
+fn replacement(
+    inventory: &Inventory,
+    old: &NodeName,
+    new: &NodeName,
+) -> Result<Vec<Request>, Refusal> {
+    let add = AddRequest::new(Vec::new());
+    replace::phases(inventory, (old, new), &add, &RemoveRequest::default())
+}
+
+fn planning<R: Clone>(
+    inventory: &Inventory,
+    options: &Options,
+    request: &R,
+) -> Result<Planning<R>, Refusal> {
+    let declared = inventory.declared.as_ref();
+    let spec = declared.ok_or_else(|| not_collected("the cluster file"))?;
+    Ok(Planning::new(spec, options, request.clone()))
 }
 
 /// Applies the guards of a request that need no file's text, which a report does not collect.
@@ -79,6 +145,20 @@ pub(crate) fn try_guards(
             defrag::plan(&cluster()?, names, *always).map(drop)
         }
         Request::EndNospace => defrag::plan_nospace(&cluster()?).map(drop),
+        Request::Add(add) => add::try_guards(
+            &planning(inventory, options, add)?,
+            require_cluster(inventory)?.1,
+        ),
+        Request::Remove(remove) | Request::Clean(remove) => {
+            remove::try_guards(&planning(inventory, options, remove)?, inventory)
+        }
+        Request::Replace { old, new } => {
+            // The addition is judged by the choice of the phases, as if the removal had happened.
+            let mut phases = replacement(inventory, old, new)?.into_iter().take(1);
+            phases.try_for_each(|first| try_guards(&first, options, inventory))
+        }
+        // Each of its guards needs a trial with the apiservers' own files.
+        Request::Repoint(_) => Ok(()),
         Request::MoveLeader { .. } | Request::Promote(_) => {
             plan(request, options, inventory).map(drop)
         }
@@ -91,6 +171,7 @@ pub(crate) fn try_guards(
                     return Err(member.unhealthy(options));
                 }
                 if let Some(setup) = inventory.host(name).and_then(|host| host.setup.known()) {
+                    ensure_one_manifest(name, setup)?;
                     ensure_restart_keeps_members(name, setup, &FlagChanges::new())?;
                 }
                 rolling.pause(name, &member.listed, None)?;

@@ -154,3 +154,13 @@ fn what_could_not_be_read_is_not_taken_for_absent() {
         );
     }
 }
+
+/// Returns a request for the cluster of this file, with the command line's usual options.
+pub(crate) fn planning<R>(cluster_file: &str, request: R) -> crate::Planning<R> {
+    crate::Planning {
+        spec: etcdha_model::ClusterSpec::parse(cluster_file).unwrap().spec,
+        allow_quorum_risk: false,
+        wait_seconds: 180,
+        request,
+    }
+}

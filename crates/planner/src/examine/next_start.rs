@@ -79,3 +79,37 @@ pub(crate) fn upgrade_hazard(
     let finding = Finding::new(FindingId::UpgradeWouldBootstrap, message);
     (view.voters().count() > 1).then(|| finding.with_fix_if("to prevent that", fix))
 }
+
+#[cfg(test)]
+mod tests {
+    use etcdha_examples::{first_member, spec_of, view};
+
+    use super::*;
+    use crate::guards::next_start::ensure_no_lint_errors;
+
+    #[test]
+    fn a_leftover_force_new_cluster_is_refused_unless_ignored() {
+        ensure_no_lint_errors(&[first_member(1, "initial-cluster-state=existing")], &[]).unwrap();
+        let forced = [first_member(1, "force-new-cluster")];
+        let refusal = ensure_no_lint_errors(&forced, &["M069".into()]).unwrap_err();
+        assert!(refusal.fix.contains("force-new-cluster"), "{refusal:?}");
+        assert!(refusal.fix.ends_with("--ignore-lint M068"), "{refusal:?}");
+        ensure_no_lint_errors(&forced, &["M068".into()]).unwrap();
+    }
+
+    #[test]
+    fn status_warns_only_if_there_are_other_members() {
+        let problems = |members: &[(u64, bool)], flag| {
+            let (problems, _) = warnings(&spec_of(3), &view(members), &[first_member(1, flag)]);
+            crate::findings::lines(&problems)
+        };
+        let three = [(1, true), (2, true), (3, true)];
+        assert_eq!(problems(&three[..1], "force-new-cluster"), [""; 0]);
+        assert_eq!(problems(&three, "initial-cluster-state=existing"), [""; 0]);
+        let found = problems(&three, "force-new-cluster");
+        assert!(found[0].contains("force-new-cluster"), "{found:?}");
+        assert!(found[1].contains("etcdha member add m1"), "{found:?}");
+        let found = problems(&three[..2], "initial-cluster-state=new");
+        assert!(found[0].contains("add a third member"), "{found:?}");
+    }
+}

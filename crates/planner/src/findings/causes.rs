@@ -5,7 +5,7 @@ use etcdha_pki::check::Rule;
 use super::{Danger, Finding, FindingId};
 
 /// A finding that nothing else explains, and those that it explains.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq)]
 pub struct Group<'a> {
     pub cause: &'a Finding,
     pub effects: Vec<&'a Finding>,

@@ -16,7 +16,7 @@ pub use causes::{Group, grouped};
 pub use id::{FindingId, UnknownFindingId};
 
 /// One thing that is wrong, or that could not be checked.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
     pub id: FindingId,
     /// This is the id's usual danger, unless the circumstances make it worse or better.
@@ -31,7 +31,7 @@ pub struct Finding {
 }
 
 /// The advice of a finding.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Fix {
     /// A clause that says when or where the action applies, such as "if it does not start".
     pub condition: Option<String>,

@@ -22,6 +22,11 @@ pub(crate) fn require_present<T>(fact: &Fact<T>, what: impl Display) -> Result<&
     require(fact, &what)?.ok_or_else(|| unknown(&what, &Unknown::NotCollected))
 }
 
+/// Returns the refusal for a fact that the command has failed to ask for.
+pub(crate) fn not_collected(what: impl Display) -> Refusal {
+    unknown(&what, &Unknown::NotCollected)
+}
+
 fn unknown(what: &dyn Display, why: &Unknown) -> Refusal {
     let fix = match why {
         Unknown::Unreadable(_) => "restore the access to it, then run this again",
@@ -38,9 +43,7 @@ fn unknown(what: &dyn Display, why: &Unknown) -> Refusal {
 ///
 /// # Errors
 /// `fact-unknown`.
-pub(crate) fn require_cluster(
-    inventory: &Inventory,
-) -> Result<(&ClusterSpec, &ClusterView), Refusal> {
+pub fn require_cluster(inventory: &Inventory) -> Result<(&ClusterSpec, &ClusterView), Refusal> {
     let declared = inventory.declared.as_ref();
     let spec = declared.ok_or_else(|| unknown(&"the cluster file", &Unknown::NotCollected))?;
     Ok((spec, require_present(&inventory.etcd, "the member list")?))

@@ -129,7 +129,7 @@ impl Rolling<'_> {
 }
 
 /// The kubelet would not necessarily start the manifest that etcdha edits.
-fn ensure_one_manifest(name: &NodeName, setup: &EtcdSetup) -> Result<(), Refusal> {
+pub(crate) fn ensure_one_manifest(name: &NodeName, setup: &EtcdSetup) -> Result<(), Refusal> {
     let Some(copy) = setup.copies.first() else {
         return Ok(());
     };

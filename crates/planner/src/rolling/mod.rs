@@ -17,8 +17,9 @@ use etcdha_model::{ClusterSpec, MemberId, Refusal};
 
 pub use cluster::{Member, MemberHost, RollingCluster};
 pub use edit::MemberEdit;
+pub(crate) use guards::ensure_one_manifest;
 pub use guards::member_unhealthy;
-pub use restart::{KubeletRedirect, Restart, RestartedBy};
+pub use restart::{KubeletRedirect, Restart};
 pub use surroundings::{Apiserver, Surroundings};
 pub use turns::Rolling;
 

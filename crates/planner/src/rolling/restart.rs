@@ -1,7 +1,7 @@
 //! Adds the turn in which a member restarts. No other code creates the step `RestartMember`.
 
-use etcdha_inventory::EtcdSetup;
 use etcdha_inventory::etcd::MemberView;
+use etcdha_inventory::{EtcdSetup, RestartedBy};
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{EtcdVersion, NodeName, Refusal};
 use etcdha_plan::{Action, RestartMember, StartService, WriteFile};
@@ -34,19 +34,9 @@ pub struct Restart<'a> {
     pub kubelet_redirect: Option<&'a KubeletRedirect>,
 }
 
-/// Who stops the old process and starts the new one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RestartedBy {
-    Kubelet,
-    /// etcdha restarts this unit.
-    Systemd(String),
-    /// etcdha may not control this unit, so it asks the operator to restart it.
-    Operator(String),
-}
-
 /// Points a master's kubelet at another apiserver for a while. A kubelet starts no static pod while
 /// its apiserver hangs, which that does without its only etcd member.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct KubeletRedirect {
     pub node: NodeName,
     /// What to do there before its member restarts.

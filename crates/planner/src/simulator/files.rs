@@ -1,7 +1,7 @@
 //! The effect of written files, and what a member does when it starts with them.
 
 use etcdha_inventory::{EtcdProcess, EtcdSetup, Fact, HostFacts, Inventory};
-use etcdha_manifest::bootstrap::has_force_flag;
+use etcdha_manifest::bootstrap::{Bootstrap, has_force_flag};
 use etcdha_model::{ClusterSpec, EtcdVersion};
 use etcdha_plan::WriteFile;
 
@@ -15,6 +15,14 @@ pub(super) fn write(host: &mut HostFacts, file: &WriteFile) {
         .filter(|start| start.file.path == file.path)
     {
         start.file.text.clone_from(&file.contents);
+    }
+    if let Some(config) = host.next_start.known_mut()
+        && config
+            .join_edit
+            .as_ref()
+            .is_ok_and(|edit| edit.path == file.path && edit.contents == file.contents)
+    {
+        config.bootstrap = Bootstrap::NeedsOthers;
     }
     let Some(setup) = host.setup.known() else {
         return;

@@ -194,7 +194,7 @@ fn learner(view: &mut ClusterView, target: &JoinTarget) -> usize {
         return position;
     }
     // etcd assigns the real id when the member is added.
-    let mut ids = (1..).map(MemberId);
+    let mut ids = (0x100..).map(MemberId);
     let id = ids
         .find(|id| view.member(*id).is_none())
         .unwrap_or(MemberId(0));

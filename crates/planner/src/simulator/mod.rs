@@ -5,14 +5,16 @@
 //! and the drains. Every other step leaves the inventory as it is.
 
 mod files;
+mod joining;
 mod members;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use etcdha_inventory::etcd::MemberView;
+use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::{Fact, Inventory};
-use etcdha_model::{EtcdVersion, NodeName};
+use etcdha_model::{ClusterSpec, EtcdVersion, NodeName};
 use etcdha_plan::{Action, RestartMember, SetDrained, Step, Target};
+use jiff::Timestamp;
 
 /// What a member or an apiserver answers between the start of its process and the end of its wait.
 const STARTING: &str = "it is starting";
@@ -45,6 +47,27 @@ impl Simulator {
     /// Gives the inventory the effect of a step that succeeds.
     pub fn apply(&mut self, step: &Step) {
         let node: Option<NodeName> = step.on.node().and_then(|name| name.parse().ok());
+        match &step.action {
+            Action::RetireMember(retire) => {
+                joining::retire(&mut self.inventory, node.as_ref(), retire);
+            }
+            Action::RemoveMember(remove) => {
+                if let Some(runs) = self.inventory.runs.known_mut() {
+                    runs.removals
+                        .uncleaned
+                        .extend(remove.name.parse::<NodeName>());
+                }
+            }
+            Action::RepointApiserver(repoint) => {
+                joining::repoint(&mut self.inventory, node.as_ref(), repoint);
+            }
+            _ => {}
+        }
+        self.change_members(node.clone(), step);
+        joining::prepare(&mut self.inventory, node.as_ref(), &step.action);
+    }
+
+    fn change_members(&mut self, node: Option<NodeName>, step: &Step) {
         match &step.action {
             Action::RestartMember(restart) => self.restart(node, restart),
             Action::WaitRestarted(_)
@@ -134,4 +157,19 @@ impl Simulator {
             drains.extend(drain.is_drained.then_some(drain.server));
         }
     }
+}
+
+/// Returns the member list as it will be after these steps.
+pub(crate) fn members_after(spec: &ClusterSpec, view: &ClusterView, steps: &[Step]) -> ClusterView {
+    let mut inventory = Inventory::new(Some(spec.clone()), Timestamp::UNIX_EPOCH);
+    inventory.etcd = Fact::Known(view.clone());
+    let after = predict(inventory, steps);
+    after.etcd.known().unwrap_or(view).clone()
+}
+
+/// Returns the inventory as it will be after these steps.
+pub fn predict(inventory: Inventory, steps: &[Step]) -> Inventory {
+    let mut simulator = Simulator::new(inventory);
+    steps.iter().for_each(|step| simulator.apply(step));
+    simulator.inventory
 }

@@ -11,10 +11,9 @@ use etcdha_clients::apiserver::accepts_credentials;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{Hosts, stat};
+use etcdha_inventory::apiserver_manifest::ApiserverSettings;
 use etcdha_model::{MemberSpec, NodeName};
 use etcdha_plan::{ApiserverTarget, CredentialFiles, Target};
-
-use super::nodes::ApiserverSettings;
 
 /// The path at which kubeadm puts the administrator's kubeconfig.
 pub(crate) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";

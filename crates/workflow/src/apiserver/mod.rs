@@ -3,4 +3,3 @@
 pub(crate) mod api;
 pub(crate) mod credentials;
 pub mod nodes;
-pub mod repoint;

@@ -10,6 +10,7 @@ use etcdha_host::stat;
 use etcdha_inventory::matching::is_node_of;
 use etcdha_model::{MemberSpec, NodeName, Role, file_text};
 use etcdha_plan::{Action, DeleteNode, DrainNode, KUBELET_CONF, Step, Target};
+use etcdha_planner::member_files::etcd_manifest;
 use serde_json::Value;
 
 use super::facts::{AbsentFacts, AbsentHost, Facts};
@@ -19,7 +20,6 @@ use super::{ApplyRequest, wipe};
 use crate::apiserver::credentials::ADMIN_CONF;
 use crate::certs::last_copies::keeping_last_copies;
 use crate::collect::schedules::has_schedule;
-use crate::node::files::etcd_manifest;
 use crate::{Cluster, ObserveError, node};
 
 /// Observes an absent node, given the Nodes that no other entry has and the cluster's CA.

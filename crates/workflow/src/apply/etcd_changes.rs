@@ -18,11 +18,11 @@ use etcdha_planner::rolling::MemberHost;
 use etcdha_planner::{ReleaseRequest, Request};
 
 use super::{ApplyRequest, order};
-use crate::apiserver::repoint::plan_incomplete;
 use crate::collect::collect_host;
 use crate::maintenance::{self, RollingRequest};
 use crate::member::add::is_restart_due;
 use crate::member::expected::Expected;
+use crate::member::repoint::plan_incomplete;
 use crate::{Cluster, ObserveError};
 
 const SETTINGS_TITLE: &str = "restart etcd with the settings of the file";
@@ -90,7 +90,7 @@ pub(super) async fn postponed(
     let mut restarts = Vec::new();
     match spec.topology {
         Topology::Stacked => {
-            if is_restart_due(spec, view, &add.existing.receipts, &add.backup_dir) {
+            if is_restart_due(spec, view, &add.receipts, &add.backup_dir) {
                 restarts.push("of the member that could bootstrap a second cluster".to_owned());
             }
         }
@@ -176,7 +176,7 @@ impl EtcdChange {
         let (etcd, rolling) = (&request.spec.etcd, request.rolling());
         if self == Self::Settings {
             let members = differing(&request.spec, &observe_settled(access).await?)?;
-            if expected.view.is_some()
+            if expected.changes_members()
                 || expected.is_upgraded
                 || (members.is_empty() && rolling.interrupted.is_none())
             {

@@ -46,11 +46,10 @@ use etcdha_planner::guards::health::ensure_user_is_accepted;
 use newcomers::Newcomers;
 
 use crate::cluster::access::{AccessRequest, cluster_access};
-use crate::member::add::MemberAddRequest;
 use crate::member::expected::Expected;
 use crate::member::phases::{MemberChange, Phase};
-use crate::member::remove::MemberRemoveRequest;
 use crate::packages::Packages;
+use crate::request::{MemberAddRequest, MemberRemoveRequest};
 use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, maintenance};
 

@@ -19,6 +19,7 @@ use etcdha_plan::{
     Action, ApiClient, ApplyAddon, KUBELET_CONF, KubeProxyEdit, KubeadmJoin, Plan,
     SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig,
 };
+use etcdha_planner::member_files::{etcd_manifest, supervisor_file};
 
 use super::endpoint::shared_endpoint;
 use super::facts::{ConfigMapFacts, Facts, KubeProxyFacts, KubeadmFacts, NodeFacts, is_node};
@@ -31,7 +32,7 @@ use crate::certs::ca_copy::CaCopy;
 use crate::collect::control_plane::named_server;
 use crate::frontend::files::installed_addresses;
 use crate::kubeadm::update;
-use crate::node::files::{etcd_manifest, kubeconfig_server, supervisor_file};
+use crate::node::files::kubeconfig_server;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// The scheduler and the controller manager use their own node's apiserver.

@@ -5,14 +5,15 @@ use std::sync::Arc;
 use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_inventory::matching::{MatchBy, is_listed_as};
 use etcdha_model::{MemberSpec, Topology};
+use etcdha_planner::commands::add::RestartInApply;
+use etcdha_planner::commands::repoint::{RepointRequest, ServerSelection};
 
 use super::facts::{AbsentFacts, AbsentHost, Facts, NodeFacts};
 use super::{ApplyRequest, Stage, absent, clients};
 use crate::Cluster;
-use crate::apiserver::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection};
-use crate::member::add::{MemberAddRequest, RestartInApply, is_restart_due};
+use crate::member::add::is_restart_due;
 use crate::member::phases::Phase;
-use crate::member::remove::MemberRemoveRequest;
+use crate::request::{ApiserverRequest, MemberRemoveRequest};
 
 /// Dead members leave before new ones join, and healthy ones after. The hosts of a cluster that
 /// `is_new` are prepared already.
@@ -138,17 +139,18 @@ fn growth(
         }
         add.names.push(member.name.clone());
     }
-    let (receipts, backups) = (&add.existing.receipts, &add.backup_dir);
+    let (receipts, backups) = (&add.receipts, &add.backup_dir);
     let grows = !add.names.is_empty();
     let restarts = !add.existing.no_restart
         && spec.topology == Topology::Stacked
         && facts.masters().count() == spec.control_planes().count()
         && facts.masters().count() > 2
         && (grows || is_restart_due(spec, view, receipts, backups));
-    let mut restart = MemberAddRequest {
-        names: facts.masters().map(|it| it.member.name.clone()).collect(),
-        ..add.clone()
-    };
+    let mut restart = add.clone();
+    restart.names = facts
+        .masters()
+        .map(|master| master.member.name.clone())
+        .collect();
     // A master that serves already has a front end only if the endpoint is the virtual address.
     let balances = |it: &&NodeFacts| {
         !it.frontend.is_empty()
@@ -159,6 +161,7 @@ fn growth(
     let front_ends = front_ends.filter(balances);
     let redirect = |node| clients::redirect_kubelet(spec, facts, node);
     restart.existing.in_apply = Some(RestartInApply {
+        is_prediction: false,
         front_ends: front_ends.map(|node| node.member.name.clone()).collect(),
         kubelet_redirects: facts.masters().filter_map(redirect).collect(),
     });
@@ -166,7 +169,8 @@ fn growth(
     let repoints = !add.existing.no_restart
         && spec.topology == Topology::External
         && (grows || view.members.iter().all(MemberView::is_healthy));
-    (add.existing.no_restart, add.existing.restart_follows) = (true, restarts);
+    add.existing.no_restart = true;
+    add.existing.restart_follows = restarts;
     phases.extend(grows.then_some(Phase::Add(add)));
     let last = restarts.then_some(Phase::Add(restart));
     (
@@ -175,20 +179,8 @@ fn growth(
     )
 }
 
-pub(super) fn repoint(request: &ApplyRequest) -> RepointRequest {
-    RepointRequest {
-        spec: request.spec.clone(),
-        names: Vec::new(),
-        selection: ServerSelection::All,
-        files: EtcdTlsFiles::default(),
-        joining: Vec::new(),
-        moved: None,
-        migrate: false,
-        wait_seconds: request.add.wait_seconds,
-        kubeconfig: None,
-        receipts: request.add.existing.receipts.clone(),
-        backup_dir: request.add.backup_dir.clone(),
-    }
+pub(super) fn repoint(request: &ApplyRequest) -> ApiserverRequest {
+    request.add.with(RepointRequest::new(ServerSelection::All))
 }
 
 /// The cluster, with the names that kubeadm requires of each stacked member's certificates: the

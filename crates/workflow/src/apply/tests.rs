@@ -4,6 +4,8 @@ use etcdha_clients::apiserver::ListedNode;
 use etcdha_inventory::control_plane::ConfigMap;
 use etcdha_model::{ClusterSpec, MemberSpec};
 use etcdha_plan::{KUBELET_CONF, Step};
+use etcdha_planner::commands::add::AddRequest;
+use etcdha_planner::commands::remove::RemoveRequest;
 use serde_json::json;
 
 use super::facts::{AbsentFacts, AbsentHost, ConfigMapFacts, KubeProxyFacts, NodeFacts};
@@ -13,8 +15,7 @@ use super::still_used::Servers;
 use super::*;
 use crate::apiserver::credentials::ADMIN_CONF;
 use crate::certs::ca_copy::CaCopy;
-use crate::member::add::tests::facts::request as add_request;
-use crate::member::remove::tests::request as remove_request;
+use crate::request::ChangeRequest;
 
 const HEAD: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
     etcd: {version: 3.5.30}\nmembers:\n- {name: m1, address: 10.0.0.11}\n\
@@ -148,8 +149,8 @@ pub(super) fn request() -> ApplyRequest {
         are_absent_named: false,
         is_continued: false,
         interrupted: None,
-        add: add_request(),
-        remove: remove_request("m1"),
+        add: change(AddRequest::new(Vec::new())),
+        remove: change(RemoveRequest::default()),
     }
 }
 
@@ -596,4 +597,17 @@ fn lvs_is_refused_beside_kube_proxy_in_the_mode_ipvs() {
     facts.kube_proxy.config_map["data"]["config.conf"] = "mode: ipvs".into();
     let refusal = preflight::check(&spec, &facts, &[]).unwrap_err();
     assert!(refusal.fix.contains("haproxy or nginx"), "{refusal:?}");
+}
+
+fn change<R>(request: R) -> ChangeRequest<R> {
+    ChangeRequest {
+        spec: etcdha_examples::spec_of(3).into(),
+        wait_seconds: 600,
+        allow_quorum_risk: false,
+        kubeconfig: None,
+        passphrase: None,
+        receipts: "/state/receipts".into(),
+        backup_dir: "/state/backups".into(),
+        request,
+    }
 }

@@ -4,18 +4,19 @@ use std::path::Path;
 
 use etcdha_host::node::Node;
 use etcdha_host::pairs::SecretBytes;
+use etcdha_inventory::PairState;
 use etcdha_model::{NodeName, RefusalId};
-use etcdha_pki::inspect;
+use etcdha_pki::{inspect, kinds_of};
 use etcdha_plan::{
     Action, FileExpectation, PlaceCertificates, Plan, ReadyPair, Step, Transient, WriteFile,
 };
+use etcdha_planner::member_files::{ca_in, pair_in};
 use jiff::Timestamp;
 
 use super::open::{OpenedBundle, public_paths};
 use super::{BundlingError, trusted};
 use crate::certs::names_in_use::NamesInUse;
-use crate::certs::on_host::{PairCriteria, PairState, check_pair};
-use crate::node::files::{ca_in, kinds_of, pair_in};
+use crate::certs::on_host::{PairCriteria, check_pair};
 use crate::{Refusal, node};
 
 /// Plans the installation. Without `replace`, valid certificates are kept, and any other file that

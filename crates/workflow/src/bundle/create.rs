@@ -8,6 +8,8 @@ use etcdha_formats::snapshot::packing::{PackOptions, pack};
 use etcdha_host::files;
 use etcdha_manifest::ClusterState;
 use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, SshSpec, hex, shell_word};
+use etcdha_pki::kinds_of;
+use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE, ca_in, etcd_manifest, pair_in};
 
 use super::{BundlingError, ensure_valid};
 use crate::Refusal;
@@ -15,7 +17,6 @@ use crate::config::file::DEFAULT_PATHS;
 use crate::frontend::files::{BINARY_ON_HOST, FrontendKind};
 use crate::frontend::write::{WriteError, WriteKind, WriteRequest, rendered};
 use crate::manifest::render::{MemberRequest, UnitRequest, render_pod, render_service};
-use crate::node::files::{MANIFEST_MODE, UNIT_MODE, ca_in, etcd_manifest, kinds_of, pair_in};
 
 /// The operator's options.
 #[derive(Clone, Debug)]

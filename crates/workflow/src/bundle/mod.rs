@@ -11,22 +11,25 @@ mod open;
 
 use std::io;
 
-pub use apply::plan;
-pub use create::{CreateRequest, FrontendOptions, file_name, make, store};
 use etcdha_formats::bundle::Bundle;
 use etcdha_formats::snapshot::packing::IdentityError;
 use etcdha_host::files::FileError;
+use etcdha_inventory::PairState;
 use etcdha_model::{ClusterSpec, MemberSpec, RefusalId};
 use etcdha_pki::check::TreeFile;
 use etcdha_pki::inspect::{self, CertificateFacts};
+use etcdha_pki::kinds_of;
+use etcdha_planner::member_files::{ca_in, pair_in};
 use jiff::Timestamp;
-pub use open::{OpenedBundle, open};
 
 use super::Refusal;
-use super::certs::on_host::{PairCriteria, PairState, check_pair_files};
+use super::certs::on_host::{PairCriteria, check_pair_files};
 use super::config::operator_file::SecretFileError;
 use super::frontend::write::WriteError;
-use super::node::files::{ca_in, kinds_of, pair_in};
+
+pub use apply::plan;
+pub use create::{CreateRequest, FrontendOptions, file_name, make, store};
+pub use open::{OpenedBundle, open};
 
 /// Why a bundle could not be created or used.
 #[derive(Debug, thiserror::Error)]

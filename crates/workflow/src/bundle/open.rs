@@ -8,12 +8,13 @@ use etcdha_formats::bundle::{Bundle, MAX_BYTES};
 use etcdha_formats::snapshot::packing::{Identities, Layer, decrypt, recognise};
 use etcdha_host::files::{self, FileError};
 use etcdha_model::{ClusterSpec, MemberSpec, RefusalId, Sha256, hex};
+use etcdha_pki::kinds_of;
+use etcdha_planner::member_files::{ca_in, pair_in};
 use zeroize::Zeroizing;
 
 use super::{BundlingError, ensure_valid};
 use crate::config::file::DEFAULT_PATHS;
 use crate::config::operator_file::read_secret;
-use crate::node::files::{ca_in, kinds_of, pair_in};
 use crate::{Cluster, Refusal, frontend};
 
 /// A validated bundle.

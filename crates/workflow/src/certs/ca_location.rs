@@ -9,18 +9,18 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_host::files;
 use etcdha_host::node::Node;
-use etcdha_host::{parallel_map, stat};
+use etcdha_host::{files, parallel_map, stat};
 use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, NodeName, node_path};
 use etcdha_pki::ca_paths_of;
 use etcdha_pki::inspect::{self, CertificateFacts, key_matches};
+use etcdha_planner::member_files::ca_in;
 use zeroize::Zeroizing;
 
 use super::files_in_use::presented_intermediates;
 use super::issuing::ca_files;
 use crate::Cluster;
-use crate::node::files::{ca_in, if_readable};
+use crate::node::files::if_readable;
 use crate::node::identity;
 
 /// The use of a copy in the place of the files that `pki.ca` names.

@@ -17,14 +17,15 @@ use etcdha_pki::check::{
 use etcdha_pki::inspect::{self, CertificateFacts, InspectError};
 use etcdha_pki::{CertificateKind, ca_paths_of, key_beside};
 use etcdha_plan::StoreCa;
+use etcdha_planner::member_files::pair_in;
 use jiff::Timestamp;
 
 use super::ca_location::{has_left, is_reachable};
 use super::issuing::ca_files;
 use super::lifetime::rotation_file;
 use super::paths::{CertsLocation, locations, unreadable_by_etcd};
-use super::peer_ca::PeerCa;
-use crate::node::files::{if_readable, pair_in};
+use crate::certs::peer_ca;
+use crate::node::files::if_readable;
 use crate::{Cluster, Refusal};
 
 /// Options common to all checks.
@@ -252,7 +253,7 @@ fn split_off_peers(
     let own_ca = own_ca.flat_map(|pair| tree.files.iter().filter(|file| file.path == pair.cert));
     let own_ca = own_ca.filter_map(|file| inspect::certificates(file.contents.as_ref().ok()?).ok());
     let for_clients: Vec<_> = own_ca.flatten().chain(trusted.iter().cloned()).collect();
-    let Some(ca) = if_readable(PeerCa::of_member(cluster, member, &for_clients))?.flatten() else {
+    let Some(ca) = if_readable(peer_ca::of_member(cluster, member, &for_clients))?.flatten() else {
         return Ok(None);
     };
     let authority = ExpectedPair {

@@ -9,19 +9,19 @@ use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, stat};
+use etcdha_inventory::PairState;
 use etcdha_model::{KeyAlgorithm, NodeName, RefusalId, counted};
 use etcdha_pki::{
     CertificateKind, LeafRequest, PairPaths, PublicKey, SigningRequest, TemplateFinding,
     request_path,
 };
 use etcdha_plan::{Action, MakeRequests, Plan, RequestIssue, Step, Transient, parse_key};
+use etcdha_planner::issuing::leaf_request;
 use jiff::Timestamp;
 
 use super::generate::{CertsRequest, EXPOSED_MODE_BITS, Existing, GenError, LeafState, NodeCerts};
-use super::issuing::leaf_request;
-use super::on_host::PairState;
-use crate::Refusal;
-use crate::certs;
+use super::issuing::IssuingError;
+use crate::{Refusal, certs};
 
 /// The observed keys, certificates and requests.
 #[derive(Debug)]
@@ -96,8 +96,8 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CsrObservation,
         for leaf in &node_certs.leaves {
             let templates = &observation.observed.templates;
 
-            let desired =
-                leaf_request(&request.spec, templates, member, leaf.kind, &leaf.retained)?;
+            let desired = leaf_request(&request.spec, templates, member, leaf.kind, &leaf.retained)
+                .map_err(IssuingError::from)?;
             let request_path = request_path(&leaf.paths);
             let state = state(request, host, leaf, &request_path, &desired)?;
             pairs.push(ObservedPair {

@@ -6,10 +6,10 @@ use etcdha_inventory::EtcdSetup;
 use etcdha_model::{MemberSpec, PairFiles, Role};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::inspect::{self, CertificateFacts};
+use etcdha_planner::member_files::{ca_in, pair_in};
 
 use crate::Cluster;
 use crate::node::etcd_setup::read_setup;
-use crate::node::files::{ca_in, pair_in};
 
 /// Returns the cluster with the files that its members' manifests and units name. A host that can't
 /// be read keeps the declared ones; whoever goes on to use it gets the error.

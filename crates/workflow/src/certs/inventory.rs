@@ -8,20 +8,22 @@ use std::path::{Path, PathBuf};
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, parallel_map};
+use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_model::{Endpoint, EtcdUrl, MemberSpec, NodeName, PkiLayout, PkiSpec, Role, Scheme};
-use etcdha_pki::ca_paths;
 use etcdha_pki::inspect::CertificateFacts;
+use etcdha_pki::{ca_paths, kinds_of};
 use etcdha_plan::certificate_file::{Chain, chains};
+use etcdha_planner::member_files::{ca_in, pair_in};
 use jiff::Timestamp;
 use zeroize::Zeroizing;
 
 use super::ca_location::{is_reachable, rotation_files};
 use super::issuing::ca_files;
 use crate::Cluster;
-use crate::apiserver::nodes::{FoundManifest, find_manifest};
+use crate::apiserver::nodes::find_manifest;
 use crate::frontend::files::CONFIG_DIR;
 use crate::node::etcd_setup::read_setup;
-use crate::node::files::{ca_in, if_readable, kinds_of, operator_node, pair_in};
+use crate::node::files::{if_readable, operator_node};
 use crate::node::identity;
 
 pub(crate) const ETCD: &str = "etcd";

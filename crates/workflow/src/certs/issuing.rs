@@ -3,22 +3,17 @@
 //! Everything is resolved here, so that issuing has nothing to decide.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 
 use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::{HostPath, Hosts};
-use etcdha_model::{CaFiles, ClusterSpec, MemberSpec, PkiSpec};
-use etcdha_pki::check::extra_names;
+use etcdha_model::{CaFiles, ClusterSpec, PkiSpec};
 use etcdha_pki::{
-    CaRequest, CertificateAuthority, CertificateKind, IssueError, LeafRequest, NameError, Parsed,
-    ProfileError, San, SanError, Strictness, Subject, TemplateDefaults, TemplateFinding,
-    TemplateSet, ca_paths, check_leaf, format_lifetime, parse_lifetime,
+    CaRequest, CertificateAuthority, NameError, Parsed, Strictness, TemplateDefaults,
+    TemplateFinding, TemplateSet, ca_paths, format_lifetime, parse_lifetime,
 };
-use etcdha_plan::{CaIssue, LeafIssue, LeafParams, Transient, parse_key};
-
-use super::names_in_use::Retained;
-use crate::node::files::pair_in;
+use etcdha_plan::{CaIssue, Transient, parse_key};
+use etcdha_planner::issuing::LeafError;
 
 /// Why certificates can't be requested.
 #[derive(Debug, thiserror::Error)]
@@ -29,23 +24,11 @@ pub enum IssuingError {
     /// A template is invalid.
     #[error(transparent)]
     Template(#[from] TemplateFinding),
-    /// A profile is missing or unusable.
     #[error(transparent)]
-    Profile(#[from] ProfileError),
-    /// A profile rejects a request.
-    #[error(transparent)]
-    Issue(#[from] IssueError),
+    Leaf(#[from] LeafError),
     /// A subject can't be encoded.
     #[error(transparent)]
     Name(#[from] NameError),
-    /// A name is not a valid SAN.
-    #[error("{place}: {source}")]
-    San {
-        /// Where the name was given.
-        place: String,
-        /// Why.
-        source: SanError,
-    },
     /// A lifetime is invalid.
     #[error("{field}: {reason}")]
     Lifetime {
@@ -167,139 +150,4 @@ pub(super) fn lifetime(
             reason: error.to_string(),
         }),
     }
-}
-
-/// Where a leaf's files are written.
-#[derive(Clone, Copy, Debug)]
-pub struct LeafDestination<'a> {
-    /// The node of the [`etcdha_plan::Context`] that they are written on.
-    pub on: &'a str,
-    /// The certificate directory there.
-    pub directory: &'a Path,
-    /// True if an existing pair is replaced.
-    pub replace: bool,
-}
-
-/// Describes a leaf certificate to issue.
-///
-/// # Errors
-/// If the templates or names do not allow it.
-pub(crate) fn leaf_issue(
-    spec: &ClusterSpec,
-    templates: &TemplateSet,
-    member: &MemberSpec,
-    kind: CertificateKind,
-    destination: LeafDestination<'_>,
-    retained: &Retained,
-) -> Result<LeafIssue, IssuingError> {
-    let template = templates.leaf(kind);
-    let request = leaf_request(spec, templates, member, kind, retained)?;
-    let paths = pair_in(destination.directory, spec, member, kind);
-    let profile = templates.config.profile_for(kind)?;
-    check_leaf(&profile, &request)?;
-    Ok(LeafIssue {
-        on: destination.on.to_owned(),
-        node: member.name.to_string(),
-        kind: kind.to_string(),
-        cert_path: paths.cert,
-        key_path: paths.key,
-        replace: destination.replace,
-        keeps_key: false,
-        expect: None,
-        subject: request.subject.to_string(),
-        names: request.sans.iter().map(ToString::to_string).collect(),
-        profile: profile.name.clone(),
-        key_algorithm: template.key.unwrap_or_default(),
-        order: Transient::new(LeafParams {
-            profile,
-            request,
-            authority: None,
-        }),
-    })
-}
-
-/// Subject and names of a leaf.
-///
-/// # Errors
-/// If the templates or names do not allow it.
-pub(crate) fn leaf_request(
-    spec: &ClusterSpec,
-    templates: &TemplateSet,
-    member: &MemberSpec,
-    kind: CertificateKind,
-    retained: &Retained,
-) -> Result<LeafRequest, IssuingError> {
-    let mut with_names = member.clone();
-    with_names.extra_names.extend_from_slice(&retained.names);
-    let template = templates.leaf(kind);
-    let subject = Subject {
-        common_name: Some(
-            allowed_peer_name(spec, member, kind)
-                .unwrap_or_else(|| common_name(templates, member, kind)),
-        ),
-        ..template.subject.clone()
-    };
-    Ok(LeafRequest {
-        subject: retained
-            .subject
-            .clone()
-            .map_or_else(|| subject.to_name(), Ok)?,
-        sans: names_of(spec, templates, &with_names, kind)?,
-        crl_url: template.crl_url.clone(),
-    })
-}
-
-/// The common name that peers require of this certificate, if any.
-fn allowed_peer_name(
-    spec: &ClusterSpec,
-    member: &MemberSpec,
-    kind: CertificateKind,
-) -> Option<String> {
-    let flag = spec
-        .etcd
-        .extra_args
-        .iter()
-        .rfind(|it| it.name == "peer-cert-allowed-cn")?;
-    let pair = |kind| pair_in(&spec.pki.host_dir, spec, member, kind);
-    let names = flag.value.split(',').filter(|it| !it.is_empty());
-    let name = names.min_by_key(|it| *it != member.name.as_str())?;
-    (pair(kind) == pair(CertificateKind::Peer)).then(|| name.to_owned())
-}
-
-fn common_name(templates: &TemplateSet, member: &MemberSpec, kind: CertificateKind) -> String {
-    let own = templates.leaf(kind).subject.common_name.clone();
-    let default = || {
-        kind.common_name()
-            .map_or_else(|| member.name.to_string(), str::to_owned)
-    };
-    own.filter(|name| !name.is_empty()).unwrap_or_else(default)
-}
-
-/// The names and addresses of a leaf: the node's own first, then those of the template.
-///
-/// # Errors
-/// If a name is not a valid SAN.
-pub(crate) fn names_of(
-    spec: &ClusterSpec,
-    templates: &TemplateSet,
-    member: &MemberSpec,
-    kind: CertificateKind,
-) -> Result<Vec<San>, IssuingError> {
-    let mut sans = Vec::new();
-    if kind.is_dialled() {
-        let own = [member.name.to_string(), "localhost".to_owned()];
-        let addresses = member.addresses().map(|address| address.to_string());
-        let loopbacks = ["127.0.0.1".to_owned(), "::1".to_owned()];
-        let named = own.into_iter().chain(addresses).chain(loopbacks);
-        for name in named.chain(extra_names(spec, member, kind)) {
-            let place = || format!("{}: extra name", member.name);
-            let san = name.parse();
-            sans.push(san.map_err(|source| IssuingError::San {
-                place: place(),
-                source,
-            })?);
-        }
-    }
-    sans.extend(templates.leaf(kind).hosts.iter().cloned());
-    Ok(etcdha_pki::distinct_sans(sans))
 }

@@ -7,7 +7,6 @@ pub(crate) mod chain;
 pub mod check;
 pub mod check_running;
 pub mod csr;
-pub mod enable_tls;
 pub mod files_in_use;
 pub mod generate;
 pub mod inventory;

@@ -13,6 +13,7 @@ use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec};
 use etcdha_pki::inspect::{self, CertificateFacts, covers};
 use etcdha_pki::{CertificateKind, Name, San, custom_leaf_paths};
+use etcdha_planner::issuing::Retained;
 
 use crate::node::etcd_service;
 
@@ -124,14 +125,4 @@ pub(crate) fn own_subject(
         .iter()
         .any(|other| other.name != member.name && other.name.as_str() == common_name);
     (!is_copied && leaf.is_trusted_by(trusted, chain)).then_some(subject)
-}
-
-/// What a new certificate keeps of the one that it replaces.
-#[derive(Clone, Debug, Default)]
-pub struct Retained {
-    /// Names and addresses.
-    pub names: Vec<String>,
-    /// True if `names` are all of the old names, and not only those in use.
-    pub has_all_names: bool,
-    pub subject: Option<Name>,
 }

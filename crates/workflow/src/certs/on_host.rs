@@ -6,6 +6,7 @@ use std::path::Path;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, pairs, stat};
+use etcdha_inventory::PairState;
 use etcdha_model::{ClusterSpec, MemberSpec};
 use etcdha_pki::check::{
     CheckRequest, ExpectedPair, NodeTree, Rule, Severity, TreeFile, check, extra_names,
@@ -14,17 +15,6 @@ use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{CertificateKind, PairPaths};
 use jiff::Timestamp;
 use zeroize::Zeroizing;
-
-/// The state of one certificate and key on a host.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum PairState {
-    /// No certificate.
-    Missing,
-    /// A pair that is valid for this host under this CA.
-    Valid,
-    /// An invalid pair; holds the reasons.
-    Invalid(Vec<String>),
-}
 
 /// When a certificate counts as about to expire.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

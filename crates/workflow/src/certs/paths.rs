@@ -11,8 +11,8 @@ use etcdha_host::{HostPath, stat};
 use etcdha_model::{MemberSpec, shell_word};
 use etcdha_pki::CertificateKind;
 use etcdha_pki::check::InaccessibleFile;
+use etcdha_planner::member_files::{ca_in, pair_in};
 
-use crate::node::files::{ca_in, pair_in};
 use crate::{Cluster, Refusal, node};
 
 /// A member's certificate directory.

@@ -3,17 +3,18 @@
 //! The cluster file does not name it. The members' own flags do, and its key is used where a member
 //! keeps it beside the certificate.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
+use etcdha_inventory::PeerCa;
 use etcdha_model::{MemberSpec, RefusalId};
 use etcdha_pki::inspect::{self, CertificateFacts};
-use etcdha_pki::{CertificateAuthority, CertificateKind, key_beside};
+use etcdha_pki::key_beside;
 use etcdha_plan::certificate_file::pem;
-use etcdha_plan::{FileExpectation, LeafIssue, WriteFile};
+use etcdha_plan::{FileExpectation, WriteFile};
 
 use super::ca_copy::CaCopy;
 use super::files_in_use::presented_intermediates;
@@ -22,157 +23,101 @@ use crate::node::etcd_setup::read_setup;
 use crate::node::identity;
 use crate::{Cluster, Refusal};
 
-/// A separate CA for peers.
-#[derive(Clone, Debug)]
-pub struct PeerCa {
-    /// The file that `--peer-trusted-ca-file` names.
-    pub(crate) path: PathBuf,
-    pub(crate) trusted: Vec<CertificateFacts>,
-    /// The CA with its key, or the reason for which it can't sign.
-    signer: Result<Arc<CertificateAuthority>, String>,
+/// Returns the CA that `member` trusts for its peers, unless that accepts what `signers` issue.
+/// Its key is not looked for.
+pub(crate) fn of_member(
+    spec: &Cluster,
+    member: &MemberSpec,
+    signers: &[CertificateFacts],
+) -> Result<Option<PeerCa>, FileError> {
+    let node = spec.node(member);
+    let Some(setup) = read_setup(spec, member, &node)? else {
+        return Ok(None);
+    };
+    let path = setup.file("peer-trusted-ca-file");
+    let Some(path) = path.filter(|path| setup.ca() != Some(path)) else {
+        return Ok(None);
+    };
+    let trusted = certificates_in(&node, path)?.unwrap_or_default();
+    let intermediates = presented_intermediates(spec, member)?;
+    if trusted.is_empty()
+        || signers
+            .iter()
+            .all(|ca| ca.is_trusted_by(&trusted, &intermediates))
+    {
+        return Ok(None);
+    }
+    tracing::debug!(node = %node.name, path = %path.display(), "peers have a CA of their own");
+    let key = key_beside(path);
+    Ok(Some(PeerCa {
+        path: path.to_owned(),
+        trusted,
+        signer: Err(format!(
+            "no member that can be reached has {}",
+            key.display()
+        )),
+    }))
 }
 
-impl PeerCa {
-    /// Returns the CA that `member` trusts for its peers, unless that accepts what `signers` issue.
-    /// Its key is not looked for.
-    pub(crate) fn of_member(
-        spec: &Cluster,
-        member: &MemberSpec,
-        signers: &[CertificateFacts],
-    ) -> Result<Option<Self>, FileError> {
-        let node = spec.node(member);
-        let Some(setup) = read_setup(spec, member, &node)? else {
-            return Ok(None);
-        };
-        let path = setup.file("peer-trusted-ca-file");
-        let Some(path) = path.filter(|path| setup.ca() != Some(path)) else {
-            return Ok(None);
-        };
-        let trusted = certificates_in(&node, path)?.unwrap_or_default();
-        let intermediates = presented_intermediates(spec, member)?;
-        if trusted.is_empty()
-            || signers
-                .iter()
-                .all(|ca| ca.is_trusted_by(&trusted, &intermediates))
-        {
-            return Ok(None);
+/// Like [`of_member`] for the first of these members that has one, with the key from
+/// whichever member keeps it.
+pub(crate) fn with_key<'m>(
+    spec: &Cluster,
+    members: impl IntoIterator<Item = &'m MemberSpec>,
+    signers: &[CertificateFacts],
+    passphrase: Option<&str>,
+) -> Result<Option<PeerCa>, FileError> {
+    let mut found = members
+        .into_iter()
+        .map(|member| of_member(spec, member, signers));
+    let Some(mut ca) = found.find_map(Result::transpose).transpose()? else {
+        return Ok(None);
+    };
+    for node in identity::reachable(spec, spec.etcd_members()) {
+        let key = node.path(key_beside(&ca.path));
+        if !stat::exists(&key)? {
+            continue;
         }
-        tracing::debug!(node = %node.name, path = %path.display(), "peers have a CA of their own");
-        let key = key_beside(path);
-        Ok(Some(Self {
-            path: path.to_owned(),
-            trusted,
-            signer: Err(format!(
-                "no member that can be reached has {}",
-                key.display()
-            )),
-        }))
-    }
-
-    /// Like [`PeerCa::of_member`] for the first of these members that has one, with the key from
-    /// whichever member keeps it.
-    pub(crate) fn with_key<'m>(
-        spec: &Cluster,
-        members: impl IntoIterator<Item = &'m MemberSpec>,
-        signers: &[CertificateFacts],
-        passphrase: Option<&str>,
-    ) -> Result<Option<Self>, FileError> {
-        let mut found = members
-            .into_iter()
-            .map(|member| Self::of_member(spec, member, signers));
-        let Some(mut ca) = found.find_map(Result::transpose).transpose()? else {
-            return Ok(None);
-        };
-        for node in identity::reachable(spec, spec.etcd_members()) {
-            let key = node.path(key_beside(&ca.path));
-            if !stat::exists(&key)? {
-                continue;
+        ca.signer = load_authority(&node.path(&ca.path), &key, passphrase).and_then(|signer| {
+            if signer.is_trusted_by(&ca.trusted) {
+                Ok(Arc::new(signer))
+            } else {
+                Err(format!("{key} belongs to another CA"))
             }
-            ca.signer = load_authority(&node.path(&ca.path), &key, passphrase).and_then(|signer| {
-                if signer.is_trusted_by(&ca.trusted) {
-                    Ok(Arc::new(signer))
-                } else {
-                    Err(format!("{key} belongs to another CA"))
-                }
-            });
-            if ca.signer.is_ok() {
-                break;
-            }
-        }
-        Ok(Some(ca))
-    }
-
-    /// Returns the CAs that a certificate of this kind has to be signed by.
-    pub(crate) fn trusted_for<'a>(
-        peer_ca: Option<&'a Self>,
-        kind: CertificateKind,
-        otherwise: &'a [CertificateFacts],
-    ) -> &'a [CertificateFacts] {
-        match peer_ca {
-            Some(ca) if kind == CertificateKind::Peer => &ca.trusted,
-            _ => otherwise,
+        });
+        if ca.signer.is_ok() {
+            break;
         }
     }
-
-    /// Lets the CA for peers sign a leaf, if there is such a CA and the leaf is a peer's.
-    ///
-    /// # Errors
-    /// `foreign-ca`, if its key can't be used.
-    pub(crate) fn assign(
-        peer_ca: Option<&Self>,
-        kind: CertificateKind,
-        leaf: LeafIssue,
-    ) -> Result<LeafIssue, Refusal> {
-        let Some(ca) = peer_ca.filter(|_| kind == CertificateKind::Peer) else {
-            return Ok(leaf);
-        };
-        match &ca.signer {
-            Ok(signer) => Ok(leaf.signed_by(Arc::clone(signer))),
-            Err(why) => {
-                let what = format!(
-                    "{} needs a certificate from the separate CA for peers, {}, but {why}",
-                    leaf.node,
-                    ca.path.display()
-                );
-                let fix = format!(
-                    "put the CA's key at {} on one member, or a valid pair at {} on {}",
-                    key_beside(&ca.path).display(),
-                    leaf.cert_path.display(),
-                    leaf.node
-                );
-                Err(Refusal::new(RefusalId::ForeignCa, what, fix))
-            }
-        }
-    }
-
-    /// Returns the step that gives a host this CA's certificate, if it lacks the file. The inner
-    /// error is for a host that has another CA there.
-    pub(crate) fn installation(
-        &self,
-        node: &Node,
-    ) -> Result<Result<Option<WriteFile>, Refusal>, FileError> {
-        let Some(held) = certificates_in(node, &self.path)? else {
-            return Ok(Ok(Some(WriteFile {
-                what: "the certificate of the CA for peers".to_owned(),
-                path: self.path.clone(),
-                mode: 0o644,
-                contents: pem(&self.trusted),
-                expect: FileExpectation::Absent,
-                starts: None,
-            })));
-        };
-        if CaCopy::of(&held, &self.trusted) != CaCopy::Foreign {
-            return Ok(Ok(None));
-        }
-        let what = format!(
-            "{} is not the CA that the members trust for peers",
-            node.path(&self.path)
-        );
-        let fix = "move it away: etcdha puts the right one there";
-        Ok(Err(Refusal::new(RefusalId::CertificateInvalid, what, fix)))
-    }
+    Ok(Some(ca))
 }
 
+/// Returns the step that gives a host this CA's certificate, if it lacks the file. The inner
+/// error is for a host that has another CA there.
+pub(crate) fn installation(
+    ca: &PeerCa,
+    node: &Node,
+) -> Result<Result<Option<WriteFile>, Refusal>, FileError> {
+    let Some(held) = certificates_in(node, &ca.path)? else {
+        return Ok(Ok(Some(WriteFile {
+            what: "the certificate of the CA for peers".to_owned(),
+            path: ca.path.clone(),
+            mode: 0o644,
+            contents: pem(&ca.trusted),
+            expect: FileExpectation::Absent,
+            starts: None,
+        })));
+    };
+    if CaCopy::of(&held, &ca.trusted) != CaCopy::Foreign {
+        return Ok(Ok(None));
+    }
+    let what = format!(
+        "{} is not the CA that the members trust for peers",
+        node.path(&ca.path)
+    );
+    let fix = "move it away: etcdha puts the right one there";
+    Ok(Err(Refusal::new(RefusalId::CertificateInvalid, what, fix)))
+}
 /// Returns `None` if there is no such file.
 fn certificates_in(node: &Node, path: &Path) -> Result<Option<Vec<CertificateFacts>>, FileError> {
     let bytes = node.read(path)?;

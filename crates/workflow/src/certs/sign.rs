@@ -219,7 +219,7 @@ impl Signer<'_> {
                 return Err(SignError::Kind { path });
             }
         };
-        let profile = profile.map_err(IssuingError::from)?;
+        let profile = profile.map_err(|error| IssuingError::Leaf(error.into()))?;
         let overrides = SignOverrides {
             sans: self.options.names.clone(),
             subject: None,

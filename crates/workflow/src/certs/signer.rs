@@ -9,12 +9,12 @@ use etcdha_model::{MemberSpec, NodeName};
 use etcdha_pki::CertificateAuthority;
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_plan::certificate_file::pem;
+use etcdha_planner::member_files::ca_in;
 
 use super::ca_location::on_node;
 use super::files_in_use::presented_intermediates;
 use super::issuing::{ca_files, load_declared_authority};
 use super::lifetime::rotation_file;
-use crate::node::files::ca_in;
 use crate::{Cluster, node};
 
 /// A CA that can sign.
@@ -119,9 +119,4 @@ pub(crate) fn signer(
         )),
         _ => Err(why),
     }
-}
-
-/// The plan note for a command that signs with another node's copy of the CA.
-pub(crate) fn ca_fallback_note(fallback_node: &NodeName) -> String {
-    format!("The CA's key is not where pki.ca says, so the copy on {fallback_node} signs.")
 }

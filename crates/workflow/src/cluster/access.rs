@@ -14,11 +14,10 @@ use etcdha_host::client_key::KeyFile;
 use etcdha_host::files::{self, FileError};
 use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, PkiSpec, Scheme};
 use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths};
+use etcdha_planner::member_files::{ca_in, pair_in};
 
-use crate::Cluster;
 use crate::certs::files_in_use::with_files_in_use;
-use crate::node;
-use crate::node::files::{ca_in, pair_in};
+use crate::{Cluster, node};
 
 /// The client pair, then the server pair as a last resort: it is also a client certificate.
 pub(crate) const CLIENT_KINDS: [CertificateKind; 2] =

@@ -4,6 +4,3 @@ pub mod access;
 pub(crate) mod hosts;
 pub mod recover;
 pub mod restore;
-pub mod second_cluster;
-pub mod size;
-pub mod topology;

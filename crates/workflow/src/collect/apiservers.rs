@@ -5,13 +5,14 @@ use std::path::{Path, PathBuf};
 use etcdha_clients::apiserver::{ApiAccess, ensure_ready, version};
 use etcdha_host::node::Node;
 use etcdha_host::{Hosts, parallel_map};
+use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::matching::server_names;
 use etcdha_inventory::{ApiserverPod, ApiserverRow, EtcdServers, Fact, Part};
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberSpec};
 
-use super::{Collector, Purpose};
+use super::Collector;
 use crate::apiserver::credentials::{credential_candidates, kubeconfigs, select_credentials};
-use crate::apiserver::nodes::{FoundManifest, find_manifest, running_flags};
+use crate::apiserver::nodes::{find_manifest, running_flags};
 use crate::node::files::operator_node;
 use crate::{Cluster, node};
 
@@ -20,7 +21,7 @@ impl Collector<'_> {
         self.when(Part::Apiservers, |spec| {
             let mut nodes = node::identity::reachable(spec, spec.control_planes());
             nodes.push(operator_node());
-            let is_change = self.sources.purpose == Purpose::Change;
+            let is_change = self.sources.is_for_change();
             // The steps of a change use the masters' own credentials, which a renewal keeps valid.
             let kubeconfig = self.sources.kubeconfig.filter(|_| !is_change);
             Fact::Known(parallel_map(spec.control_planes(), |member| {

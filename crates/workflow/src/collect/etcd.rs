@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use etcdha_clients::etcd::{
-    ClusterAccess, ClusterError, ClusterView, MemberView, Versions, observe_all, observe_settled,
-    v2_contents,
+    ClusterAccess, ClusterError, ClusterView, MemberView, Versions, observe_all,
+    observe_all_settled, observe_settled, v2_contents,
 };
 use etcdha_host::tls_probe;
 use etcdha_inventory::{EtcdDetails, Fact, Inventory, Part};
@@ -28,6 +28,7 @@ impl Collector<'_> {
         };
         let answer = match self.sources.purpose {
             Purpose::Change => self.wait(observe_settled(access)),
+            Purpose::Removal => self.wait(observe_all_settled(access, restored)),
             Purpose::Report | Purpose::Verdict => self.wait(observe_all(access, restored)),
         };
         match answer {

@@ -5,29 +5,29 @@ use std::path::Path;
 
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
-use etcdha_host::{parallel_map, stat};
+use etcdha_host::{parallel_map, stat, tls_probe};
 use etcdha_inventory::host_check::NodeCheckReport;
 use etcdha_inventory::matching::is_listed_as;
-use etcdha_inventory::{Access, Fact, HostFacts, Inventory, JobRun, Part};
-use etcdha_model::{MemberSpec, MetricValues, Role};
+use etcdha_inventory::{Access, Fact, HostFacts, Inventory, JobRun, Part, PortSecurity};
+use etcdha_model::{EtcdUrl, MemberSpec, MetricValues, Role};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::SetDrained;
 use jiff::Timestamp;
 
-use super::{Collector, member_host, next_start, pods, schedules, trouble};
-use crate::Cluster;
-use crate::frontend::files::installed;
+use super::{Collector, installed, member_host, next_start, pods, schedules, trouble};
 use crate::frontend::local::servers;
 use crate::node::check::{NodeCheckError, SlowProbes, check_with};
 use crate::node::files::if_readable;
 use crate::node::identity;
 use crate::snapshot::drill::last_drill;
+use crate::{Cluster, frontend};
 
 /// With `serverTLSBootstrap`, the kubelet serves this file instead, and rotates it.
 const KUBELET_ROTATED_SERVING: &str = "/var/lib/kubelet/pki/kubelet-server-current.pem";
 
 /// The parts for which the hosts of etcd and the control plane are visited.
-const OF_SERVERS: [Part; 6] = [
+const OF_SERVERS: [Part; 7] = [
+    Part::InstalledMembers,
     Part::Setups,
     Part::NextStarts,
     Part::Diagnoses,
@@ -70,6 +70,9 @@ impl Collector<'_> {
                 if has_front_ends && self.wants(Part::FrontEnds) {
                     add_front_end(spec, member, &mut host);
                 }
+                if self.wants(Part::InstalledMembers) {
+                    self.add_installed(spec, member, inventory, &mut host);
+                }
                 if host.is_reached() {
                     self.add_member_facts(spec, member, inventory, &mut host);
                     self.add_pods(spec, member, inventory, &mut host);
@@ -92,19 +95,69 @@ impl Collector<'_> {
         let view = inventory.etcd.known();
         let mut members = view.iter().flat_map(|view| &view.members);
         let listed = members.find(|listed| is_listed_as(spec, member, listed));
-        if let Some(run) = self.sources.run.filter(|_| self.wants(Part::NextStarts))
+        if let Some(backups) = self
+            .sources
+            .backups()
+            .filter(|_| self.wants(Part::NextStarts))
             && let Some(listed) = listed.filter(|listed| listed.status.is_ok())
         {
-            let config = next_start::of_member(spec, member, listed.info.id, &run.backups());
+            let config = next_start::of_member(spec, member, listed.info.id, &backups);
             host.next_start = Fact::Known(config);
         }
         let is_silent = view.is_none() || listed.is_some_and(|listed| listed.status.is_err());
         if is_silent && self.diagnoses(inventory) {
             trouble::add(spec, member, self.now, host);
         }
+        if self.wants(Part::PortSecurity) {
+            host.ports = self.ports(spec, member, host);
+        }
         if listed.is_some() && self.wants(Part::Releases) {
             member_host::add_releases(spec, member, self.sources.program, host);
         }
+    }
+
+    /// The cluster file may have taken the role from a node whose member still has to leave.
+    fn add_installed(
+        &self,
+        spec: &Cluster,
+        member: &MemberSpec,
+        inventory: &Inventory,
+        host: &mut HostFacts,
+    ) {
+        let mut listed = inventory
+            .etcd
+            .known()
+            .into_iter()
+            .flat_map(|view| &view.members);
+        let is_concerned = member.roles.contains(&Role::Etcd)
+            || self.sources.named == Some(member.name.as_str())
+            || listed.any(|listed| is_listed_as(spec, member, listed));
+        if !is_concerned {
+            return;
+        }
+        if host.access.is_not_collected() {
+            host.access = Fact::Known(access(spec, member));
+        }
+        if let Some(backups) = self.sources.backups().filter(|_| host.is_reached()) {
+            host.installed = installed::observe(spec, member, &backups);
+        }
+    }
+
+    fn ports(&self, spec: &Cluster, member: &MemberSpec, host: &HostFacts) -> Fact<PortSecurity> {
+        let has_tls = |url: EtcdUrl| {
+            let probe = tls_probe::probe(&spec.hosts, &url.host, url.port, self.sources.timeout);
+            self.wait(probe).is_ok()
+        };
+        let service = host.setup.known().and_then(|setup| setup.service.as_ref());
+        let user = service.and_then(|etcd| etcd.service.user.as_ref());
+        let account = user.map(|user| spec.node(member).account(user)).transpose();
+        Fact::read(account.map(|account| {
+            Some(PortSecurity {
+                has_client_tls: has_tls(spec.client_url(member).0),
+                has_peer_tls: has_tls(spec.peer_url(member).0),
+                account: account.flatten(),
+            })
+        }))
     }
 
     fn add_pods(
@@ -208,7 +261,9 @@ fn add_front_end(spec: &Cluster, member: &MemberSpec, host: &mut HostFacts) {
     if host.can_run() {
         let node = spec.node(member);
         host.drains = Fact::read(drains(&node).map(Some));
-        host.front_end = Fact::read(installed(&node.host).map(|file| file.as_ref().map(servers)));
+        host.front_end = Fact::read(
+            frontend::files::installed(&node.host).map(|file| file.as_ref().map(servers)),
+        );
     }
 }
 

@@ -11,16 +11,20 @@ mod certificates;
 pub(crate) mod control_plane;
 mod etcd;
 mod hosts;
+mod installed;
+pub(crate) mod joining;
 mod kubernetes;
 mod leases;
 mod member_host;
+pub(crate) mod moving;
 pub(crate) mod next_start;
 mod operator;
 mod pods;
+pub(crate) mod repointing;
 pub(crate) mod schedules;
 mod trouble;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread::{self, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
@@ -31,10 +35,12 @@ use etcdha_model::MemberSpec;
 use jiff::Timestamp;
 use tokio::runtime::Handle;
 
-pub(crate) use kubernetes::observe_kubernetes;
-
 use crate::Cluster;
+use crate::certs::ca_location::ca_key_holder;
+use crate::request::ChangeRequest;
 use crate::run::Run;
+
+pub(crate) use kubernetes::observe_kubernetes;
 
 /// What an inventory is collected for. That decides how patient the collector is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +51,8 @@ pub enum Purpose {
     Verdict,
     /// A change also waits for an election to end, and accepts the endpoints of only one cluster.
     Change,
+    /// A removal is a change that may also stop a host on which a second cluster runs.
+    Removal,
 }
 
 /// Where the collector looks.
@@ -56,8 +64,12 @@ pub struct Sources<'a> {
     pub access: Result<&'a ClusterAccess, &'a str>,
     /// The timeout of each request to an apiserver.
     pub timeout: Duration,
-    /// The run whose receipts and backups are read.
+    /// The run that knows whether another one is unfinished.
     pub run: Option<&'a Run>,
+    /// The directories of the receipts and of the backups, if they are not those of `run`.
+    pub state: Option<(&'a Path, &'a Path)>,
+    /// A node whose former member is wanted, although the cluster file gives it no such role.
+    pub named: Option<&'a str>,
     /// The kubeconfig that the operator has named.
     pub kubeconfig: Option<&'a Path>,
     /// The kubeconfig that `kubectl` uses by default. Only its expiry is checked.
@@ -80,6 +92,32 @@ impl<'a> Sources<'a> {
         }
     }
 
+    pub(crate) fn for_change<R>(
+        purpose: Purpose,
+        request: &'a ChangeRequest<R>,
+        access: &'a ClusterAccess,
+    ) -> Self {
+        Self {
+            state: Some((&request.receipts, &request.backup_dir)),
+            kubeconfig: request.kubeconfig.as_deref(),
+            ..Self::new(purpose, Some(&request.spec), access)
+        }
+    }
+
+    fn is_for_change(&self) -> bool {
+        matches!(self.purpose, Purpose::Change | Purpose::Removal)
+    }
+
+    fn receipts(&self) -> Option<PathBuf> {
+        let named = self.state.map(|(receipts, _)| receipts.to_owned());
+        named.or_else(|| self.run.map(Run::receipts))
+    }
+
+    fn backups(&self) -> Option<PathBuf> {
+        let named = self.state.map(|(_, backups)| backups.to_owned());
+        named.or_else(|| self.run.map(Run::backups))
+    }
+
     pub fn without_etcd(purpose: Purpose, spec: Option<&'a Cluster>, timeout: Duration) -> Self {
         Self {
             purpose,
@@ -87,6 +125,8 @@ impl<'a> Sources<'a> {
             access: Err("this command does not connect to etcd"),
             timeout,
             run: None,
+            state: None,
+            named: None,
             kubeconfig: None,
             home_kubeconfig: None,
             drill_metrics: None,
@@ -142,11 +182,27 @@ pub fn collect(sources: Sources<'_>, parts: &[Part]) -> Collection {
         inventory.operator = collector.operator(&inventory, &kubeconfigs, &authorities);
         etcd_error
     });
+    inventory.ca_host = collector.when(Part::InstalledMembers, |spec| {
+        ca_key_holder(spec).map_or(Fact::Absent, |node| Fact::Known(node.name.clone()))
+    });
     inventory.signing_key = collector.signing_key(&inventory);
     tracing::debug!(?parts, elapsed = ?begin.elapsed(), "collected the inventory");
     Collection {
         inventory,
         etcd_error,
+    }
+}
+
+/// Adds the apiservers and the front ends, for a command that has found out that it needs them.
+pub(crate) fn add_surroundings(sources: Sources<'_>, inventory: &mut Inventory) {
+    let more = collect(sources, &[Part::Apiservers, Part::FrontEnds]).inventory;
+    inventory.apiservers = more.apiservers;
+    for (host, more) in inventory.hosts.iter_mut().zip(more.hosts) {
+        if !more.access.is_not_collected() {
+            host.access = more.access;
+        }
+        host.front_end = more.front_end;
+        host.drains = more.drains;
     }
 }
 
@@ -179,7 +235,9 @@ impl Collector<'_> {
         let requests = Box::pin(requests);
         match self.sources.purpose {
             Purpose::Report => self.runtime.block_on(with_quick_reads(requests)),
-            Purpose::Verdict | Purpose::Change => self.runtime.block_on(requests),
+            Purpose::Verdict | Purpose::Change | Purpose::Removal => {
+                self.runtime.block_on(requests)
+            }
         }
     }
 
@@ -199,7 +257,7 @@ impl Collector<'_> {
                 inventory.kubernetes = join(kubernetes);
             };
             // A change waits until the members have settled, and must see the hosts as they are then.
-            let (view, error) = if self.sources.purpose == Purpose::Change {
+            let (view, error) = if self.sources.is_for_change() {
                 let answer = join(asking);
                 if answer.1.is_none() {
                     observe_others();

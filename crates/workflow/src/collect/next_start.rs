@@ -8,17 +8,14 @@ use etcdha_clients::etcd::ClusterView;
 use etcdha_host::files::FileError;
 use etcdha_host::parallel_map;
 use etcdha_inventory::matching::node_of_member;
-use etcdha_inventory::{ConfigError, EtcdSetup, MemberConfig};
-use etcdha_manifest::bootstrap::{
-    Bootstrap, FORCE_VARIABLE, forces_new_cluster, joining_pod, joining_service,
-};
-use etcdha_manifest::lint::errors_of_running;
-use etcdha_manifest::pod::StaticPod;
+use etcdha_inventory::{ConfigError, MemberConfig, joining_edit, read_pod};
+use etcdha_manifest::bootstrap::{Bootstrap, FORCE_VARIABLE, forces_new_cluster, joining_service};
+use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{MemberId, MemberSpec};
-use etcdha_plan::{FileExpectation, WriteFile};
+use etcdha_plan::WriteFile;
 use etcdha_planner::guards::next_start::FORCE_RULE;
 
-use crate::node::etcd_setup::pod::{self as etcd_pod, EtcdPod, FoundEtcd};
+use crate::node::etcd_setup::pod::{self as etcd_pod, FoundEtcd};
 use crate::node::etcd_setup::unit::{self as etcd_unit, EtcdUnit};
 use crate::{Cluster, node};
 
@@ -68,7 +65,14 @@ fn read(
         return Ok(());
     }
     match etcd_pod::find(&node, backup_dir).map_err(unreadable)? {
-        FoundEtcd::One(pod) if !pod.is_set_aside => read_pod(config, &pod),
+        FoundEtcd::One(pod) if !pod.is_set_aside => {
+            let file = ServiceFile {
+                path: pod.path,
+                mode: pod.mode,
+                text: pod.text,
+            };
+            read_pod(config, &file);
+        }
         FoundEtcd::Unreadable(path, why) => return Err(format!("{}: {why}", path.display())),
         FoundEtcd::Several(paths) => {
             return Err(format!("{} manifests hold an etcd", paths.len()));
@@ -76,23 +80,6 @@ fn read(
         _ => return Err("it has no manifest".to_owned()),
     }
     Ok(())
-}
-
-pub(crate) fn read_pod(config: &mut MemberConfig, pod: &EtcdPod) {
-    config.bootstrap = Bootstrap::of_pod(&pod.text);
-    config.join_edit = joining_pod(&pod.text).map(|new| edit(&pod.path, pod.mode, &pod.text, new));
-    let file = pod.path.display().to_string();
-    let Ok(parsed) = StaticPod::parse(pod.text.as_bytes()) else {
-        return;
-    };
-    config.pod = EtcdSetup::of_pod(pod.path.clone(), &parsed);
-    let findings = errors_of_running(&file, parsed).into_iter();
-    let errors = findings.map(|finding| ConfigError {
-        rule: finding.rule.id.to_owned(),
-        message: format!("{file}:{}: {}", finding.location.line, finding.message),
-        fix: finding.fix,
-    });
-    config.errors = errors.collect();
 }
 
 fn read_unit(config: &mut MemberConfig, unit: &EtcdUnit) {
@@ -121,68 +108,5 @@ fn read_unit(config: &mut MemberConfig, unit: &EtcdUnit) {
 /// Returns the edit that stops a member's unit from bootstrapping a cluster, or why there is none.
 pub(crate) fn joining_unit(unit: &EtcdUnit) -> Result<WriteFile, String> {
     let (file, new) = joining_service(&unit.etcd)?;
-    Ok(edit(&file.path, file.mode, &file.text, new))
-}
-
-fn edit(path: &Path, mode: u32, old: &str, contents: String) -> WriteFile {
-    let name = path.file_name().unwrap_or_default().display();
-    WriteFile {
-        what: format!("{name} (state: existing)"),
-        path: path.to_owned(),
-        mode,
-        contents,
-        expect: FileExpectation::of_text(old),
-        starts: None,
-    }
-}
-
-#[cfg(test)]
-pub(crate) mod tests {
-    use super::*;
-    use etcdha_examples::{spec_of, view};
-    use etcdha_planner::examine::next_start::warnings;
-    use etcdha_planner::guards::next_start::ensure_no_lint_errors;
-
-    /// kubeadm's first member on m1, with one more flag.
-    pub(crate) fn first_member(id: u64, flag: &str) -> MemberConfig {
-        let text = include_str!("../../../../tests/data/manifests/etcd-kubeadm-1.20.yaml");
-        let name = "    - --name=";
-        let mut config = MemberConfig::unknown(&spec_of(3).members[0], MemberId(id));
-        config.is_reachable = true;
-        read_pod(
-            &mut config,
-            &EtcdPod {
-                path: "/etc/kubernetes/manifests/etcd.yaml".into(),
-                text: text.replace(name, &format!("    - --{flag}\n{name}")),
-                ..EtcdPod::default()
-            },
-        );
-        config
-    }
-
-    #[test]
-    fn a_leftover_force_new_cluster_is_refused_unless_ignored() {
-        ensure_no_lint_errors(&[first_member(1, "initial-cluster-state=existing")], &[]).unwrap();
-        let forced = [first_member(1, "force-new-cluster")];
-        let refusal = ensure_no_lint_errors(&forced, &["M069".into()]).unwrap_err();
-        assert!(refusal.fix.contains("force-new-cluster"), "{refusal:?}");
-        assert!(refusal.fix.ends_with("--ignore-lint M068"), "{refusal:?}");
-        ensure_no_lint_errors(&forced, &["M068".into()]).unwrap();
-    }
-
-    #[test]
-    fn status_warns_only_if_there_are_other_members() {
-        let problems = |members: &[(u64, bool)], flag| {
-            let (problems, _) = warnings(&spec_of(3), &view(members), &[first_member(1, flag)]);
-            etcdha_planner::findings::lines(&problems)
-        };
-        let three = [(1, true), (2, true), (3, true)];
-        assert_eq!(problems(&three[..1], "force-new-cluster"), [""; 0]);
-        assert_eq!(problems(&three, "initial-cluster-state=existing"), [""; 0]);
-        let found = problems(&three, "force-new-cluster");
-        assert!(found[0].contains("force-new-cluster"), "{found:?}");
-        assert!(found[1].contains("etcdha member add m1"), "{found:?}");
-        let found = problems(&three[..2], "initial-cluster-state=new");
-        assert!(found[0].contains("add a third member"), "{found:?}");
-    }
+    Ok(joining_edit(file, new))
 }

@@ -16,6 +16,7 @@ use super::{Collector, hosts, schedules};
 use crate::config::writable::ensure_writable;
 use crate::member::pending_removals::read_removals;
 use crate::node::files::operator_node;
+use crate::run::Run;
 
 /// The client certificates that are embedded in a kubeconfig.
 pub(super) struct Kubeconfig<'a> {
@@ -60,17 +61,21 @@ impl<'a> Kubeconfig<'a> {
 
 impl<'a> Collector<'a> {
     pub(super) fn runs(&self) -> Fact<Runs> {
-        let Some(run) = self.sources.run else {
+        let Some(receipts) = self.sources.receipts() else {
             return Fact::NotCollected;
         };
         self.when(Part::Runs, |spec| {
-            let unfinished = run.unfinished().map(|found| UnfinishedRun {
-                description: found.to_string(),
-                is_running: found.is_running,
-            });
+            let unfinished =
+                self.sources
+                    .run
+                    .and_then(Run::unfinished)
+                    .map(|found| UnfinishedRun {
+                        description: found.to_string(),
+                        is_running: found.is_running,
+                    });
             Fact::Known(Runs {
                 unfinished,
-                removals: read_removals(spec, &run.receipts()),
+                removals: read_removals(spec, &receipts),
             })
         })
     }

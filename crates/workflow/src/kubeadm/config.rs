@@ -10,10 +10,10 @@ use etcdha_manifest::{ClusterState, RenderError, render};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Role, Topology};
 use etcdha_pki::check::extra_names;
 use etcdha_pki::{CertificateKind, custom_leaf_paths, leaf_paths};
+use etcdha_planner::member_files::{ca_in, pod_config};
 
 use crate::Refusal;
 use crate::manifest::render::store_document;
-use crate::node::files::{ca_in, pod_config};
 
 /// Which of kubeadm's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

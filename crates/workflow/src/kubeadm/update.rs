@@ -8,10 +8,10 @@ use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_model::{ClusterSpec, NodeName, RefusalId, Topology, counted, without_secret};
 use etcdha_plan::{Action, Plan, Step, Target, UpdateKubeadmConfig};
 use etcdha_planner::kubeadm_config::unread;
+use etcdha_planner::member_files::etcd_manifest;
 
 use super::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
 use crate::collect::observe_kubernetes;
-use crate::node::files::etcd_manifest;
 use crate::{Cluster, Refusal, node};
 
 /// The facts that the plan is based on.

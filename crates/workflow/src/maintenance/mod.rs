@@ -5,8 +5,6 @@
 
 pub mod alarm;
 pub mod compact;
-#[cfg(test)]
-pub(crate) mod tests;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -14,11 +12,12 @@ use std::time::{Duration, Instant};
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::{Inventory, Part};
 use etcdha_plan::{Action, Plan, Receipt};
-use etcdha_planner::rolling::{RollingCluster, Surroundings};
-use etcdha_planner::{Options, Request, commands};
+use etcdha_planner::commands::{self, enable_tls};
+use etcdha_planner::rolling::RollingCluster;
+use etcdha_planner::{Options, Request};
 
 use crate::collect::{Purpose, Sources, collect};
-use crate::{Cluster, ObserveError, Refusal};
+use crate::{Cluster, ObserveError};
 
 const SETTLE_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -74,6 +73,24 @@ pub async fn plan(
     Ok(commands::plan(request, &options, &inventory)?)
 }
 
+/// Collects what `certs enable-tls` needs. It edits the `cluster_file` at its end.
+///
+/// # Errors
+/// No member answers, or a host was not seen.
+pub async fn observe_tls(
+    rolling: &RollingRequest,
+    cluster_file: &Path,
+    access: &ClusterAccess,
+) -> Result<enable_tls::Facts, ObserveError> {
+    let sources = Sources {
+        cluster_file: Some(cluster_file),
+        ..rolling.sources(access)
+    };
+    let options = rolling.options();
+    let inventory = collect_settled(sources, &enable_tls::needs(), &options).await?;
+    Ok(enable_tls::Facts::of(&inventory, &options)?)
+}
+
 /// Collects the members for a command that adds turns to a plan of its own.
 pub(crate) async fn observe(
     rolling: &RollingRequest,
@@ -83,23 +100,6 @@ pub(crate) async fn observe(
     let parts = commands::needs_of_turns();
     let inventory = collect_settled(rolling.sources(access), &parts, &options).await?;
     Ok(RollingCluster::of(&inventory, &options)?)
-}
-
-/// Collects only what depends on the members, for a command that has observed these already.
-pub(crate) fn observe_surroundings(
-    spec: &Cluster,
-    kubeconfig: Option<&Path>,
-    timeout: Duration,
-    wait_seconds: u64,
-) -> Result<Surroundings, Refusal> {
-    let sources = Sources {
-        kubeconfig,
-        ..Sources::without_etcd(Purpose::Change, Some(spec), timeout)
-    };
-    Surroundings::of(
-        &collect(sources, &Surroundings::NEEDS).inventory,
-        wait_seconds,
-    )
 }
 
 /// A killed run may have left a member in the middle of its turn, which the kubelet, systemd or etcd

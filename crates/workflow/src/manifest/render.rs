@@ -6,9 +6,9 @@ use std::path::Path;
 use etcdha_host::files::{self, FileError};
 use etcdha_manifest::{ClusterState, RenderError, UnitError, UnitFiles, render, render_unit};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PeerUrl, RefusalId, ServiceSpec};
+use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE, pod_config, unit_config};
 
 use crate::Refusal;
-use crate::node::files::{MANIFEST_MODE, UNIT_MODE, pod_config, unit_config};
 
 /// Which member, and the cluster it starts in.
 #[derive(Clone, Debug)]

@@ -1,26 +1,20 @@
-//! The state that earlier phases of a command are expected to leave, so that later ones can be
-//! checked before anything is changed. Pure.
-
-use std::collections::BTreeMap;
+//! What the earlier phases of a command are going to change, so that later ones can be checked
+//! before anything is changed.
 
 use etcdha_clients::etcd::ClusterView;
-use etcdha_inventory::{Fact, Inventory};
+use etcdha_inventory::Inventory;
 use etcdha_model::{ClientUrl, ClusterSpec, NodeName};
-use etcdha_plan::{Action, Plan, RetireMember, Step};
-use etcdha_planner::simulator::Simulator;
-use jiff::Timestamp;
+use etcdha_plan::{Action, Step};
+use etcdha_planner::simulator::predict;
 
 use crate::apply::Facts;
+use crate::collect::Purpose;
 
 /// The effect of the plans so far. The default stands for the real state.
 #[derive(Debug, Default)]
 pub(crate) struct Expected {
-    /// The cluster afterwards; `None` if no plan has steps.
-    pub(crate) view: Option<ClusterView>,
-    /// The hosts whose etcd will be stopped and set aside, by node name.
-    pub(crate) retired: BTreeMap<String, RetireMember>,
-    /// Members that are in `view` but don't serve yet.
-    pub(crate) joining: Vec<NodeName>,
+    /// The steps of the additions and removals.
+    pub(crate) steps: Vec<Step>,
     /// For `apply`, the state before its first phase.
     pub(crate) control_plane: Option<Facts>,
     /// True if the members will run another release.
@@ -28,40 +22,43 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
-    /// Adds the effect of a plan that was made for `view`.
-    pub(crate) fn record(&mut self, spec: &ClusterSpec, view: &ClusterView, plan: &Plan) {
-        if plan.is_empty() {
-            return;
-        }
-        self.view = Some(self.view_after(spec, view, &plan.steps));
+    pub(crate) fn changes_members(&self) -> bool {
+        !self.steps.is_empty()
     }
 
-    /// Adds the effect of steps that were planned for `view`, and returns the view after them.
-    pub(crate) fn view_after(
-        &mut self,
-        spec: &ClusterSpec,
-        view: &ClusterView,
-        steps: &[Step],
-    ) -> ClusterView {
-        let mut inventory = Inventory::new(Some(spec.clone()), Timestamp::UNIX_EPOCH);
-        inventory.etcd = Fact::Known(view.clone());
-        let mut simulator = Simulator::new(inventory);
-        for step in steps {
-            simulator.apply(step);
-            match &step.action {
-                Action::RetireMember(retire) => {
-                    self.retired.insert(step.on.to_string(), retire.clone());
-                }
-                Action::Promote(promote) => self.joining.push(promote.member.name.clone()),
-                _ => {}
-            }
-        }
-        simulator.inventory.etcd.known().unwrap_or(view).clone()
+    pub(super) fn predict(&self, inventory: Inventory) -> Inventory {
+        predict(inventory, &self.steps)
     }
 
-    /// The endpoints of a view that serve already.
-    pub(crate) fn live_endpoints(&self, spec: &ClusterSpec, view: &ClusterView) -> Vec<ClientUrl> {
-        let joining = self.joining.iter().filter_map(|name| spec.member(name));
+    /// An earlier phase may stop a second cluster, which then is no reason to refuse a later one.
+    pub(super) fn purpose(&self) -> Purpose {
+        if self.changes_members() {
+            Purpose::Removal
+        } else {
+            Purpose::Change
+        }
+    }
+
+    /// Returns the members that are going to vote, but don't serve yet.
+    pub(crate) fn joining(&self) -> Vec<NodeName> {
+        let promoted = self.steps.iter().filter_map(|step| match &step.action {
+            Action::Promote(promote) => Some(promote.member.name.clone()),
+            _ => None,
+        });
+        promoted.collect()
+    }
+
+    /// Returns the hosts whose etcd is going to be stopped and set aside.
+    pub(crate) fn retired(&self) -> Vec<&str> {
+        let steps = self.steps.iter();
+        let retiring = steps.filter(|step| matches!(step.action, Action::RetireMember(_)));
+        retiring.map(|step| step.on.name()).collect()
+    }
+
+    /// Returns the endpoints of a predicted view that serve already.
+    pub(super) fn live_endpoints(&self, spec: &ClusterSpec, view: &ClusterView) -> Vec<ClientUrl> {
+        let names = self.joining();
+        let joining = names.iter().filter_map(|name| spec.member(name));
         let joining: Vec<_> = joining.map(|node| spec.client_url(node)).collect();
         let mut endpoints = view.live_endpoints();
         endpoints.retain(|url| !joining.contains(url));

@@ -1,14 +1,11 @@
-//! Workflows that change the membership, and the checks that they share.
+//! Changes of the members. The crate `planner` plans them from the inventories that are collected here.
 
 pub mod add;
 pub(crate) mod expected;
 pub(crate) mod files;
 pub mod pending_removals;
 pub mod phases;
-#[cfg(test)]
-mod quorum_tests;
-pub mod remove;
-pub mod replace;
-#[cfg(test)]
-mod restart_guard_tests;
+mod remove;
+pub mod repoint;
+pub mod resize;
 pub mod update;

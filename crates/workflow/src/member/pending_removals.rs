@@ -6,6 +6,7 @@ use std::path::Path;
 use etcdha_inventory::PendingRemovals;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
 use etcdha_plan::{Action, ClusterRecord, Receipt, RestoredCluster};
+use etcdha_planner::commands::replace;
 
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::read_all;
@@ -75,7 +76,7 @@ fn record_promotion(
 ) {
     // In 0.1.0, only the command line shows that an addition was part of a replacement.
     let (is_replacement, names) = match &receipt.request {
-        Some(request) => (request.command == super::replace::COMMAND, &request.targets),
+        Some(request) => (request.command == replace::COMMAND, &request.targets),
         None => (
             receipt.arguments.iter().any(|it| it == "replace"),
             &receipt.arguments,

@@ -9,15 +9,17 @@ use std::sync::Arc;
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, ClusterAccess, ClusterView};
 use etcdha_model::counted;
 use etcdha_plan::{Action, Context, Events, Outcome, Plan, Step};
-use jiff::Timestamp;
+use etcdha_planner::commands::add::two_voters_note;
+use etcdha_planner::commands::remove::RemoveSummary;
+use etcdha_planner::{Request, commands};
 
-use super::add::{self, AddSummary, MemberAddRequest};
+use super::add::{self, AddSummary};
 use super::expected::Expected;
-use super::remove::{self, MemberRemoveRequest, RemoveSummary};
-use crate::apiserver::repoint::{self, RepointRequest};
+use super::{remove, repoint};
 use crate::apply::{ApplyRequest, EtcdChange, Stage};
 use crate::node::check::NodeCheckError;
 use crate::node::clean::{self, Prepared};
+use crate::request::{ApiserverRequest, MemberAddRequest, MemberRemoveRequest};
 use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError};
 
@@ -33,7 +35,7 @@ pub enum Phase {
     /// Reverts `node prepare` on hosts that have neither Kubernetes nor etcd.
     Unprepare(Box<Cluster>, Prepared),
     /// Repoints the apiservers that use only some of the declared members.
-    UseAllMembers(RepointRequest),
+    UseAllMembers(ApiserverRequest),
     /// A phase of `apply` that changes no member.
     Apply(Arc<ApplyRequest>, Stage),
     /// A phase of `apply` that restarts the members in turn.
@@ -93,38 +95,35 @@ impl Phase {
     ) -> Result<Planned, ObserveError> {
         let (spec, plan, summary, access, authority) = match self {
             Self::Add(request) => {
-                let found = add::observe(request, access, expected, Timestamp::now()).await?;
-                let mut plan = add::plan(request, &found.observed)?;
-                // An earlier addition has that step already.
-                if expected.joining.is_empty() {
-                    add::update_kubeadm_config(request, &found.observed, access.timeout, &mut plan)
-                        .await;
+                let found = Box::pin(add::observe(request, access, expected)).await?;
+                let mut planning = request.planning();
+                if let Some(apply) = &mut planning.existing.in_apply {
+                    apply.is_prediction = expected.control_plane.is_some();
                 }
-                expected.record(&request.spec, &found.observed.view, &plan);
+                let mut plan = commands::add::plan(&planning, &found.inventory)?;
+                expected.steps.extend(plan.steps.iter().cloned());
                 plan.title = Some(title_of_addition(&plan));
-                let summary = Summary::Add(AddSummary::of(&found.observed, &plan));
+                let summary = Summary::Add(AddSummary::of(request, &found.view, &plan));
                 (&request.spec, plan, summary, found.access, found.authority)
             }
             Self::Remove(request) | Self::Clean(request) => {
-                let found = remove::observe(request, access, expected).await?;
-                let is_clean = matches!(self, Self::Clean(_));
-                let plan = if is_clean && found.observed.listed.is_some() {
-                    Plan::default()
-                } else {
-                    remove::plan(request, &found.observed)?
+                let (inventory, access) =
+                    Box::pin(remove::observe(request, access, expected)).await?;
+                let (kind, summarize): (fn(_) -> _, fn(_) -> _) = match self {
+                    Self::Clean(_) => (Request::Clean, Summary::Clean),
+                    _ => (Request::Remove, Summary::Remove),
                 };
-                expected.record(&request.spec, &found.observed.view, &plan);
-                let summary = RemoveSummary::of(request, &found.observed, &plan);
-                let summary = if is_clean {
-                    Summary::Clean(summary)
-                } else {
-                    Summary::Remove(summary)
-                };
-                (&request.spec, plan, summary, found.access, None)
+                let plan = commands::plan(
+                    &kind(request.request.clone()),
+                    &request.options(),
+                    &inventory,
+                )?;
+                expected.steps.extend(plan.steps.iter().cloned());
+                let summary = RemoveSummary::of(&request.planning(), &inventory, &plan)?;
+                (&request.spec, plan, summarize(summary), access, None)
             }
             Self::Unprepare(spec, prepared) => {
-                let retired: Vec<_> = expected.retired.keys().map(String::as_str).collect();
-                let (plan, failed) = clean::observe_and_plan(spec, prepared, &retired)?;
+                let (plan, failed) = clean::observe_and_plan(spec, prepared, &expected.retired())?;
                 (
                     &**spec,
                     plan,
@@ -134,7 +133,7 @@ impl Phase {
                 )
             }
             Self::UseAllMembers(request) => {
-                let plan = repoint::plan_incomplete(request, access, &expected.joining).await?;
+                let plan = repoint::plan_incomplete(request, access, &expected.joining()).await?;
                 (&request.spec, plan, Summary::Apply, access.clone(), None)
             }
             Self::Rolling(request, change) => {
@@ -191,7 +190,7 @@ impl MemberChange {
     ) -> Result<Self, ObserveError> {
         let mut planned = Vec::new();
         for phase in phases {
-            let is_prediction = expected.view.is_some();
+            let is_prediction = expected.changes_members();
             let mut next = Box::pin(phase.plan(access, &mut expected)).await?;
             if is_prediction {
                 // Its checks have passed on members that don't exist yet, or still do.
@@ -357,8 +356,8 @@ fn join(command: &str, phases: &[(&Phase, &Plan)]) -> Plan {
 /// Corrects the note that has step numbers, for a plan that follows `earlier` steps.
 fn renumbered(plan: &Plan, earlier: usize) -> Plan {
     let mut plan = plan.clone();
-    let old = add::two_voters_note(&plan.steps, 0);
-    let new = add::two_voters_note(&plan.steps, earlier);
+    let old = two_voters_note(&plan.steps, 0);
+    let new = two_voters_note(&plan.steps, earlier);
     let note = plan
         .notes
         .iter_mut()

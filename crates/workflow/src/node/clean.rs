@@ -17,9 +17,9 @@ use etcdha_plan::{
     Action, ChangeKernel, CleanFrontend, ClusterRecord, DependsOn, FileExpectation, Plan, Receipt,
     RemoveFile, WriteFile,
 };
+use etcdha_planner::member_files::etcd_manifest;
 
 use super::check::NodeCheckError;
-use super::files::etcd_manifest;
 use super::prepare::{DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave};
 use crate::frontend::files::{HOSTS, config_path};
 use crate::receipts::owner::is_for_other_cluster;

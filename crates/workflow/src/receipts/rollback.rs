@@ -15,10 +15,11 @@ use etcdha_plan::{
     Action, AddLearner, InstallCa, MakeLeaves, MakeRequests, Outcome, Receipt, ReplacedFile,
     Reversibility, Step, StepRecord, StepState, Target,
 };
+use etcdha_planner::member_files::{etcd_manifest, supervisor_file};
 use jiff::Timestamp;
 
 use crate::Cluster;
-use crate::node::files::{etcd_manifest, operator_node, supervisor_file};
+use crate::node::files::operator_node;
 
 /// Whether the member of a node votes.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -15,7 +15,7 @@ use crate::findings::{Danger, Finding, FindingId};
 const MAX_NAMES: usize = 8;
 
 /// Whether the control plane outlives any one master.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct ControlPlaneStatus {
     /// The nodes that have an apiserver.
     pub masters: Vec<NodeName>,

@@ -4,6 +4,7 @@
 //! plan through that breaks one of them.
 
 pub(crate) mod clusters;
+mod membership;
 mod rules;
 
 use std::cell::RefCell;

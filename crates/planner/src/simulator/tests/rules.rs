@@ -134,6 +134,7 @@ pub(super) fn check_end(request: &Request, start: &Inventory, end: &Inventory) {
             }
             Request::MoveLeader { to } => assert_eq!(Some(&leader.info.name), to.as_ref()),
             Request::Promote(_) => assert!(!member.info.is_learner),
+            _ => unreachable!("`membership.rs` has the commands that change the members"),
         }
     }
 }

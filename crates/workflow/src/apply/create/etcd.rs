@@ -18,6 +18,8 @@ use etcdha_plan::{
     Action, AddLearner, FileExpectation, FirstMember, JoinTarget, Plan, PrepareDataDir, Promote,
     SetService, Step, Target, VerifyMembers, WriteFile,
 };
+use etcdha_planner::commands::add::check_service_host;
+use etcdha_planner::member_files::{UNIT_MODE, chown_files, pod_config, unit_config};
 use jiff::Timestamp;
 
 use super::observe::{Bare, has_cluster};
@@ -26,8 +28,6 @@ use crate::apply::{ApplyRequest, declare, order};
 use crate::certs::generate::{self, CaState, CertsDestination, CertsRequest, Existing, GenError};
 use crate::certs::on_host::ExpiryThreshold;
 use crate::config::init::DEFAULT_TOKEN;
-use crate::member::add::{check_service_host, chown_files};
-use crate::node::files::{UNIT_MODE, pod_config, unit_config};
 use crate::{Cluster, ObserveError, Refusal};
 
 /// The host of an external member.

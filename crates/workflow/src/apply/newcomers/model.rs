@@ -13,6 +13,7 @@ use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
 use etcdha_manifest::patch::{Edit, patch};
 use etcdha_model::{KubernetesVersion, MemberSpec, NodeName, RefusalId, file_text};
 use etcdha_plan::{Action, FileExpectation, Step, WaitLease, WriteFile};
+use etcdha_planner::member_files::MANIFEST_MODE;
 use serde_json::Value;
 
 use crate::apply::ApplyRequest;
@@ -20,7 +21,6 @@ use crate::apply::facts::{Facts, NodeFacts};
 use crate::apply::kubelet::{self, KubeletFacts};
 use crate::apply::observe::{self, no_apiserver};
 use crate::apply::shared_files::{self, SharedFiles};
-use crate::node::files::MANIFEST_MODE;
 use crate::{ObserveError, Refusal};
 
 /// Longest wait for a component that has restarted to renew its lease, in seconds.

@@ -6,12 +6,16 @@ use std::thread;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, pairs, parallel_map, stat};
+use etcdha_inventory::{PairState, PeerCa};
 use etcdha_model::{CaFiles, MemberSpec, NodeName, RefusalId, Role};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{
     CertificateAuthority, CertificateKind, PairPaths, TemplateFinding, TemplateSet, check_issuer,
+    kinds_of,
 };
 use etcdha_plan::{FileExpectation, WriteFile};
+use etcdha_planner::issuing::Retained;
+use etcdha_planner::member_files::{ca_in, pair_in};
 use jiff::Timestamp;
 
 use super::keys::{self, KeyState};
@@ -19,11 +23,11 @@ use super::{CertsDestination, CertsRequest, Existing};
 use crate::certs::ca_location::is_reachable;
 use crate::certs::chain::bypassed_issuer;
 use crate::certs::issuing::{IssuingError, ca_files, load_declared_authority, load_templates};
-use crate::certs::names_in_use::{NamesInUse, Retained};
-use crate::certs::on_host::{PairCriteria, PairState, check_pair};
-use crate::certs::peer_ca::PeerCa;
+use crate::certs::names_in_use::NamesInUse;
+use crate::certs::on_host::{PairCriteria, check_pair};
+use crate::certs::peer_ca;
 use crate::certs::signer::add_presented_issuers;
-use crate::node::files::{ca_in, kinds_of, operator_node, pair_in};
+use crate::node::files::operator_node;
 use crate::{Refusal, node};
 
 /// What was found.
@@ -169,7 +173,7 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
             .as_ref()
             .filter(|_| member.roles.contains(&Role::Etcd))
         {
-            found.peer_ca_file = ca.installation(node)??;
+            found.peer_ca_file = peer_ca::installation(ca, node)??;
         }
     }
     let mut context_nodes = vec![operator_node()];
@@ -202,13 +206,13 @@ fn find_peer_ca(
     let nodes = node::identity::reachable(spec, spec.etcd_members());
     let members = nodes.iter().filter_map(|node| spec.member(&node.name));
     let with_own_ca = parallel_map(members, |member| {
-        Ok(PeerCa::of_member(spec, member, signers)?.map(|_| member))
+        Ok(peer_ca::of_member(spec, member, signers)?.map(|_| member))
     });
     let with_own_ca = with_own_ca
         .into_iter()
         .collect::<Result<Vec<_>, FileError>>()?;
     let passphrase = request.passphrase.as_deref().map(String::as_str);
-    PeerCa::with_key(spec, with_own_ca.into_iter().flatten(), signers, passphrase)
+    peer_ca::with_key(spec, with_own_ca.into_iter().flatten(), signers, passphrase)
 }
 
 fn node_of(request: &CertsRequest, member: &MemberSpec) -> Node {

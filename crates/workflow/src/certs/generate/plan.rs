@@ -1,18 +1,19 @@
 //! Which certificates are made, in which order. Pure: facts in, plan or refusal out.
 
+use etcdha_inventory::PairState;
 use etcdha_model::{KeyAlgorithm, RefusalId, counted};
 use etcdha_pki::KeyKind;
 use etcdha_plan::{Action, CaTarget, InstallCa, LeafIssue, MakeLeaves, Plan, Step, Target};
+use etcdha_planner::issuing::{
+    LeafDestination, assign_peer_ca, ca_fallback_note, leaf_issue, names_of,
+};
 
 use super::keys::{KeyNotes, KeyState};
 use super::observe::{CaState, LeafState, NodeCerts, Observed};
 use super::{CertsRequest, Existing};
 use crate::Refusal;
 use crate::certs::chain::chain_would_drop;
-use crate::certs::issuing::{LeafDestination, ca_issue, leaf_issue, names_of};
-use crate::certs::on_host::PairState;
-use crate::certs::peer_ca::PeerCa;
-use crate::certs::signer::ca_fallback_note;
+use crate::certs::issuing::ca_issue;
 
 /// Plans what is missing, or refuses.
 ///
@@ -39,7 +40,7 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
                     return Err(chain_would_drop(&node.name, &leaf.paths.cert, issuer));
                 }
                 let issue = issue(request, observed, node, leaf, replace)?;
-                let mut issue = PeerCa::assign(observed.peer_ca.as_ref(), leaf.kind, issue)?;
+                let mut issue = assign_peer_ca(observed.peer_ca.as_ref(), leaf.kind, issue)?;
                 if replace {
                     decide_key_reuse(&mut issue, request, leaf, &mut keys);
                     name_notes.extend(changed_names(request, observed, node, leaf));

@@ -7,14 +7,16 @@ use std::time::SystemTime;
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, Process};
 use etcdha_host::{parallel_map, probe, stat, systemd};
+use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::{Certificates, EtcdSetup, MANIFEST_DIR};
 use etcdha_model::{MemberSpec, NodeName, RefusalId, Role};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{CertificateAuthority, ca_paths_of, key_beside};
 use etcdha_plan::{KUBELET_CONF, Starter};
+use etcdha_planner::member_files::ca_in;
 use jiff::{SignedDuration, Timestamp};
 
-use crate::apiserver::nodes::{FoundManifest, find_manifest};
+use crate::apiserver::nodes::find_manifest;
 use crate::certs::ca_location::is_reachable;
 use crate::certs::inventory::{
     APISERVER, CONTROLLER_MANAGER, CertificateFile, CertificateFiles, ETCD, KUBELET, SCHEDULER,
@@ -23,7 +25,6 @@ use crate::certs::inventory::{
 use crate::certs::issuing::{ca_files, load_authority};
 use crate::maintenance::RollingRequest;
 use crate::node::etcd_setup::{find_process, read_setup};
-use crate::node::files::ca_in;
 use crate::node::identity;
 use crate::{Cluster, ObserveError, Refusal};
 

@@ -13,6 +13,7 @@ use etcdha_pki::CertificateKind;
 use etcdha_pki::inspect::{CertificateFacts, first_certificate, signed_by};
 use etcdha_plan::certificate_file::{Chain, pem};
 use etcdha_plan::{Action, Plan, StorePart, Transient, TrustProbe, VerifyTrust};
+use etcdha_planner::member_files::pair_in;
 
 use super::Observed;
 use super::draft::{Draft, Successors};
@@ -20,7 +21,6 @@ use super::observe::BACKDATE;
 use super::rotation::Rotation;
 use crate::certs::inventory::{APISERVER, ETCD};
 use crate::maintenance::RollingRequest;
-use crate::node::files::pair_in;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// How far to go.

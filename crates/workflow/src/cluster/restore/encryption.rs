@@ -11,6 +11,7 @@ use etcdha_formats::datadir::bolt::Image;
 use etcdha_formats::snapshot::{SnapshotError, ValueGroup, value_groups};
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
+use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_manifest::encryption_config::EncryptionConfig;
 use etcdha_manifest::flags::{Flags, Program};
 use etcdha_manifest::pod::{PathInPod, StaticPod};
@@ -21,7 +22,6 @@ use super::ClusterRestoreRequest;
 use super::observe::snapshot_file;
 use super::observed::{InspectedSnapshot, Observed, ObservedApiserver};
 use crate::Refusal;
-use crate::apiserver::nodes::FoundManifest;
 use crate::snapshot::encryption_keys_note;
 
 /// The flag of an apiserver that names its encryption configuration.

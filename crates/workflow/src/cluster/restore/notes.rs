@@ -2,13 +2,13 @@
 
 use std::path::PathBuf;
 
+use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_model::NodeName;
 use etcdha_plan::RestoredCluster;
 use etcdha_planner::examine::v2_keys;
 
 use super::observed::{MemberSupervisor, Observed};
 use super::{ClusterRestoreRequest, preflight};
-use crate::apiserver::nodes::FoundManifest;
 use crate::snapshot::restore::{Digest, ObservedSnapshot, downgrade_note};
 
 pub(super) fn headline(request: &ClusterRestoreRequest, count: usize) -> String {

@@ -17,8 +17,10 @@ use etcdha_host::staged_dir::is_same_mount;
 use etcdha_host::tcp::{TcpProbeResult, probe};
 use etcdha_host::{Hosts, stat, systemd};
 use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName};
 use etcdha_plan::{MARK, SET_ASIDE, client_writes, v2_keys};
+use etcdha_planner::member_files::MANIFEST_MODE;
 use futures_util::future::join_all;
 
 use super::access::user_of;
@@ -28,7 +30,7 @@ use super::observed::{
 };
 use super::{ClusterRestoreRequest, bootstrap_guard, running, undeclared, urls};
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
-use crate::apiserver::nodes::{FoundManifest, control_plane, find_manifest, find_manifest_in};
+use crate::apiserver::nodes::{control_plane, find_manifest, find_manifest_in};
 use crate::node::etcd_setup::pod::{self as etcd_pod, FoundEtcd};
 use crate::node::etcd_setup::unit as etcd_unit;
 use crate::node::files::operator_node;
@@ -313,7 +315,7 @@ async fn apiserver(
         if let FoundManifest::One(manifest) = &mut seen.manifest {
             let name = manifest.path.file_name().unwrap_or_default();
             manifest.path = Path::new(MANIFEST_DIR).join(name);
-            manifest.mode = node::files::MANIFEST_MODE;
+            manifest.mode = MANIFEST_MODE;
             seen.is_set_aside = true;
         }
     }

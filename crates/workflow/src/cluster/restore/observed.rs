@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use etcdha_clients::etcd::Rejection;
 use etcdha_formats::snapshot::{HashKv, ValueGroup};
 use etcdha_host::Host;
+use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_model::{ClientUrl, ClusterId, EtcdVersion, MemberId, NodeName, Revision};
 use etcdha_plan::{ApiserverTarget, OwnerIds, RestoreMark};
 
 use super::ClusterRestoreRequest;
 use super::encryption::FoundEncryption;
 use super::undeclared::UndeclaredMember;
-use crate::apiserver::nodes::FoundManifest;
 use crate::node::etcd_setup::pod::FoundEtcd;
 use crate::node::etcd_setup::unit::EtcdUnit;
 use crate::snapshot::restore::{ObservedDir, ObservedSnapshot};

@@ -10,6 +10,7 @@
 
 use std::path::{Path, PathBuf};
 
+use etcdha_inventory::apiserver_manifest::{ApiserverManifest, FoundManifest};
 use etcdha_manifest::patch::{Edit, patch};
 use etcdha_manifest::{ATTEMPT_ANNOTATION, attempt_of};
 use etcdha_model::{ClusterId, NodeName, RefusalId};
@@ -19,16 +20,14 @@ use etcdha_plan::{
     WaitApiserver, WaitRestored, WaitStopped,
 };
 
-use super::ClusterRestoreRequest;
 use super::notes::{checked, headline, notes, old_data_dirs};
 use super::observed::{MemberSupervisor, Observed, ObservedApiserver, ObservedMember};
 use super::preflight::{self, Revisions};
 use super::stages::{
     ensure_backup_path_free, ensure_free_space, ids, restored_members, stages, validated_snapshot,
 };
-use super::{access, bootstrap_guard, encryption, late_writes};
+use super::{ClusterRestoreRequest, access, bootstrap_guard, encryption, late_writes};
 use crate::Refusal;
-use crate::apiserver::nodes::{ApiserverManifest, FoundManifest};
 use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
 
 /// A plan, and the cluster that results from applying it.

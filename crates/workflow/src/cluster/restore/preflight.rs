@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use etcdha_host::Host;
+use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_model::{ClusterId, MemberId, MemberSpec, NodeName, RefusalId, bytes};
 use etcdha_planner::examine::v2_keys::describe as describe_v2_keys;
 
@@ -12,7 +13,6 @@ use super::observed::{
 };
 use super::{ClusterRestoreRequest, DEFAULT_BUMP, access, undeclared, urls};
 use crate::Refusal;
-use crate::apiserver::nodes::FoundManifest;
 use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
 use crate::snapshot::restore::RestoredIds;
 

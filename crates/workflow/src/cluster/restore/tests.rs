@@ -8,6 +8,7 @@ mod hosts;
 use etcdha_formats::snapshot::HashKv;
 use etcdha_formats::snapshot::restore::SnapshotSummary;
 use etcdha_host::Host;
+use etcdha_inventory::apiserver_manifest::{ApiserverManifest, FoundManifest, read_manifest};
 use etcdha_model::{ClusterId, ClusterSpec, EtcdVersion, MemberId, Revision};
 use etcdha_plan::{
     Action, ApiserverTarget, CredentialFiles, OwnerIds, RestoreMark, Reversibility, SET_ASIDE,
@@ -15,7 +16,6 @@ use etcdha_plan::{
 };
 
 use super::*;
-use crate::apiserver::nodes::{ApiserverManifest, FoundManifest, read_manifest};
 use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
 use crate::node::etcd_setup::unit::EtcdUnit;
 use crate::snapshot::restore::{Digest, ObservedDir, ObservedSnapshot, Occupancy};

@@ -10,9 +10,9 @@ use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, MemberSpec, PairFiles, PkiFiles, PkiLayout};
 use etcdha_pki::inspect::{CLIENT_AUTH, first_certificate};
 use etcdha_pki::{CertificateKind, key_beside};
+use etcdha_planner::member_files::{ca_in, pair_in};
 
 use super::storage::host_path;
-use crate::node::files::{ca_in, pair_in};
 
 /// Client certificates of kubespray, etcdadm and how-tos. `admin.pem` is Kubernetes' administrator.
 const CLIENTS: [&str; 6] = [

@@ -21,8 +21,7 @@ use etcdha_manifest::frontend_job::{
 };
 use etcdha_model::{ClusterSpec, Frontend, MemberSpec, PlaneChoice, decode_text};
 use etcdha_plan::SetDrained;
-
-use crate::node::files::{MANIFEST_MODE, UNIT_MODE};
+use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE};
 
 pub(crate) use hosts::{
     HOSTS, hosts, is_first_master, name_conflict, names, port_differs, resolves_to_self,

@@ -10,9 +10,9 @@ use etcdha_manifest::frontend::{
 };
 use etcdha_manifest::proxy_pod::{ProxyPod, ProxyProgram, render_proxy_pod};
 use etcdha_model::{ClusterSpec, MemberSpec, OutsideProxy};
+use etcdha_planner::member_files::MANIFEST_MODE;
 
 use super::NodeFile;
-use crate::node::files::MANIFEST_MODE;
 
 /// Where the configurations of pods are, each in a directory of its own.
 const POD_CONFIG_DIR: &str = "/etc/etcdha";

@@ -7,9 +7,9 @@ use etcdha_host::node::Node;
 use etcdha_inventory::EtcdSetup;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::MemberSpec;
+use etcdha_planner::member_files::etcd_manifest;
 
 use crate::node::etcd_setup::find_process;
-use crate::node::files::etcd_manifest;
 
 /// The manifests of etcd in one directory.
 #[derive(Debug, Default)]

@@ -9,10 +9,11 @@ use etcdha_host::stat;
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_model::EtcdVersion;
 use etcdha_plan::SET_ASIDE;
+use etcdha_planner::member_files::MANIFEST_MODE;
 
 use super::REQUIRED_FILE_FLAGS;
 use super::manifests::EtcdManifests;
-use crate::node::files::{MANIFEST_MODE, NOT_UTF8};
+use crate::node::files::NOT_UTF8;
 
 /// What was found of etcd's static pod.
 #[derive(Clone, Debug)]

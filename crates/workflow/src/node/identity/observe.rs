@@ -16,12 +16,13 @@ use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, MemberSpec, PkiLayout};
 use etcdha_pki::{CertificateKind, inspect};
+use etcdha_planner::member_files::pair_in;
 
 use super::RootId;
 use super::claims::{Claim, Source};
 use super::evaluate::HostFacts;
 use crate::node::etcd_service;
-use crate::node::files::{if_readable, pair_in};
+use crate::node::files::if_readable;
 
 /// Inspects the machine that would be treated as the member.
 pub(super) fn observe(

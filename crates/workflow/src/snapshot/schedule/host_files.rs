@@ -9,11 +9,11 @@ use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_model::{ClusterSpec, RefusalId, Sha256};
 use etcdha_plan::CopySecret;
+use etcdha_planner::member_files::{ca_in, pair_in};
 use zeroize::Zeroizing;
 
 use crate::Refusal;
 use crate::cluster::access::CLIENT_KINDS;
-use crate::node::files::{ca_in, pair_in};
 
 /// The directory on the host for copied files.
 const COPIES: &str = "/etc/etcdha/snapshot";

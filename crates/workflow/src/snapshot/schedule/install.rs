@@ -18,10 +18,10 @@ use etcdha_plan::{
     Action, CopySecret, FileExpectation, FirstSnapshot, Plan, RemoveFile, SetService, Step, Target,
     WriteFile,
 };
+use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE};
 
 use super::observe::Observed;
 use crate::Refusal;
-use crate::node::files::{MANIFEST_MODE, UNIT_MODE};
 use crate::node::program::HostProgram;
 
 pub(crate) const SERVICE: &str = "etcdha-snapshot.service";

@@ -15,14 +15,16 @@ use etcdha_model::systemd::ServiceFile;
 use etcdha_model::{Endpoint, Host, MemberId, MemberSpec, NodeName, RefusalId};
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::LeafIssue;
+use etcdha_planner::commands::update::no_ca;
 use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
 
 use super::MARKER;
 use crate::certs::signer::{signer, trusted};
+use crate::collect::moving::certificates;
 use crate::frontend::files::{CONFIG_DIR, CONFIG_FILE};
-use crate::member::update::{MemberUpdateRequest, certificates};
 use crate::node::etcd_setup::read_setup;
 use crate::node::files::kubeconfig_server;
+use crate::request::MemberUpdateRequest;
 use crate::{Cluster, ObserveError, Refusal, certs, node};
 
 const KUBECONFIGS: [&str; 5] = [
@@ -140,7 +142,7 @@ pub async fn observe(
         if has_etcd && let Some(mut moved) = find_move(spec, member, access).await? {
             moved.certificates = certificates::needed(spec, member, access, signer.as_ref().ok())?;
             if let (Err(why), [_, ..]) = (&signer, &moved.certificates[..]) {
-                return Err(certificates::no_ca(member, why).into());
+                return Err(no_ca(member, why).into());
             }
             if files.apiserver.is_some() {
                 moved.certificates.extend(certs::apiserver::with_host(

@@ -11,12 +11,13 @@ use etcdha_plan::{
     RemoveFile, ReplaceAddress, SetServer, SetService, StartService, Step, Target, UpdateMember,
     VerifyMembers, WaitApi, WaitPublished, WriteFile,
 };
+use etcdha_planner::commands::update::COMMAND;
 use etcdha_planner::guards::releases::require_supported;
 
 use super::MARKER;
 use super::observe::{Move, NodeFiles, Observed};
 use crate::Refusal;
-use crate::member::update::{COMMAND, MemberUpdateRequest};
+use crate::request::MemberUpdateRequest;
 
 const MARKER_MODE: u32 = 0o644;
 

@@ -1,0 +1,116 @@
+//! Plans `member add`, which joins new members to a running cluster and keeps its data in place.
+//!
+//! `facts.rs` takes the facts from the inventory, `preflight.rs` has the refusals, `plan.rs` orders
+//! the steps, and `services.rs` has those for members under systemd. All additions are planned before
+//! the first begins, because two voters are worse than one.
+
+mod bootstrap_state;
+mod facts;
+mod links;
+mod plan;
+mod preflight;
+mod releases;
+mod services;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use etcdha_inventory::{Inventory, Part};
+use etcdha_model::{NodeName, Refusal, Topology};
+use etcdha_plan::{Action, Plan};
+
+use self::facts::Facts;
+use crate::kubeadm_config::{set_state, update_endpoints};
+use crate::rolling::KubeletRedirect;
+use crate::{Planning, PromoteRequest};
+
+pub use facts::{may_restart_a_pod, newcomers};
+pub use plan::two_voters_note;
+pub use preflight::check_service_host;
+pub(super) use preflight::try_guards;
+pub(super) use releases::check_can_join;
+
+/// The parts of the inventory that every addition needs. It also needs `Inventory::joining`, and if
+/// [`may_restart_a_pod`], what depends on the members.
+pub const NEEDS: [Part; 4] = [
+    Part::Etcd,
+    Part::NextStarts,
+    Part::InstalledMembers,
+    Part::Kubernetes,
+];
+
+/// The parameters of `member add`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AddRequest {
+    /// The members to add, in order.
+    pub names: Vec<NodeName>,
+    /// The maximum number of raft entries that a learner may be behind when it is promoted.
+    pub max_lag: u64,
+    /// Accept two voters at the end, which are worse than one.
+    pub allow_two: bool,
+    /// Replace certificates on the new hosts that are not valid for them.
+    pub replace_certificates: bool,
+    /// How to treat the members that are already running.
+    pub existing: ExistingMembers,
+}
+
+impl AddRequest {
+    pub fn new(names: Vec<NodeName>) -> Self {
+        Self {
+            names,
+            max_lag: PromoteRequest::DEFAULT_MAX_LAG,
+            allow_two: false,
+            replace_certificates: false,
+            existing: ExistingMembers::default(),
+        }
+    }
+}
+
+/// Options for the members that are already running.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ExistingMembers {
+    /// Lint rules whose errors are accepted.
+    pub ignore_lint: Vec<String>,
+    /// Restart none of them, even if one could bootstrap a second cluster.
+    pub no_restart: bool,
+    /// A later phase restarts them, so the plan need not warn.
+    pub restart_follows: bool,
+    /// What `apply` adds if the restart is one of its phases.
+    pub in_apply: Option<RestartInApply>,
+    /// The member that is about to be removed.
+    pub replaced: Option<NodeName>,
+}
+
+/// What `apply` knows about the restart beyond what can be facts.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RestartInApply {
+    /// True if the earlier phases have not run yet, so that the new masters are still missing.
+    pub is_prediction: bool,
+    /// The nodes that will have a front end by then.
+    pub front_ends: Vec<NodeName>,
+    /// The masters whose apiservers keep running while their members restart.
+    pub kubelet_redirects: Vec<KubeletRedirect>,
+}
+
+/// Plans the addition.
+///
+/// # Errors
+/// Adding members now could harm the cluster, or can't succeed.
+pub fn plan(request: &Planning<AddRequest>, inventory: &Inventory) -> Result<Plan, Refusal> {
+    let facts = Facts::of(request, inventory)?;
+    let mut plan = plan::plan(request, &facts)?;
+    // kubeadm's ConfigMap is updated before any restart, during which an apiserver may be away. It
+    // has the endpoints of an external etcd. Stacked members are found by their pods.
+    let mut steps = plan.steps.iter();
+    let verification = steps.position(|step| matches!(step.action, Action::VerifyMembers(_)));
+    let position = verification.unwrap_or(0);
+    let spec = &request.spec;
+    let joining = spec
+        .staying_members()
+        .filter(|member| request.names.contains(&member.name));
+    let urls: Vec<_> = joining.map(|member| spec.client_url(member)).collect();
+    update_endpoints(&inventory.kubernetes, spec, &[], &urls, &mut plan, position);
+    if spec.topology == Topology::Stacked && preflight::voters_at_end(request, &facts.view) > 1 {
+        set_state(&inventory.kubernetes, &mut plan, position);
+    }
+    Ok(plan)
+}

@@ -1,0 +1,118 @@
+//! Plans `member remove`, which takes a member out of a running cluster, whether or not its host can
+//! be reached.
+//!
+//! The apiservers that use the member are repointed first. Then leadership moves, the member is
+//! removed, and only then is it stopped on its host. So wherever a run ends, no apiserver uses a
+//! removed member and no stopped member has a vote. The exception is a host that runs a second
+//! cluster, which is stopped first: it has no vote, and every write that it accepts is lost.
+
+mod facts;
+mod plan;
+mod preflight;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use etcdha_inventory::{Inventory, Part};
+use etcdha_model::Refusal;
+use etcdha_plan::{Plan, VotersAfter};
+
+use self::facts::{Facts, Host};
+use self::preflight::name_of;
+use super::repoint::{self, RepointRequest, ServerSelection};
+use crate::Planning;
+
+pub use facts::Leaving;
+
+/// The command's name in plans.
+pub const COMMAND: &str = "member remove";
+
+/// The parts of the inventory that a removal needs, besides `Inventory::repointing`.
+pub const NEEDS: [Part; 4] = [
+    Part::Etcd,
+    Part::Runs,
+    Part::InstalledMembers,
+    Part::Kubernetes,
+];
+
+/// The parameters of `member remove`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RemoveRequest {
+    /// The member: its node's name, its etcd name, or its ID in hex.
+    pub who: String,
+    /// Whether its host is about to rejoin, and so stays in the cluster file.
+    pub rejoins: bool,
+    /// Leave the apiservers as they are.
+    pub keep_apiservers: bool,
+}
+
+impl RemoveRequest {
+    pub fn new(who: &(impl ToString + ?Sized)) -> Self {
+        Self {
+            who: who.to_string(),
+            ..Self::default()
+        }
+    }
+}
+
+/// Plans the removal.
+///
+/// # Errors
+/// The cluster could lose its quorum, or an apiserver would have no etcd.
+pub fn plan(request: &Planning<RemoveRequest>, inventory: &Inventory) -> Result<Plan, Refusal> {
+    let facts = Facts::of(request, inventory)?;
+    preflight::check(request, &facts)?;
+    let repointing = if request.keep_apiservers {
+        Plan::default()
+    } else {
+        let selection = ServerSelection::of(request.spec.topology);
+        repoint::plan(&request.with(RepointRequest::new(selection)), inventory)?
+    };
+    Ok(plan::plan(request, &facts, repointing))
+}
+
+/// Applies the guards that need nothing from the member's host.
+pub(super) fn try_guards(
+    request: &Planning<RemoveRequest>,
+    inventory: &Inventory,
+) -> Result<(), Refusal> {
+    preflight::check(request, &Facts::of(request, inventory)?)
+}
+
+/// What a removal does, for its report.
+#[derive(Clone, Debug)]
+pub struct RemoveSummary {
+    /// The member.
+    pub name: String,
+    /// True if its node should then be removed from the cluster file.
+    pub is_surplus: bool,
+    /// The voting members afterwards.
+    pub after: VotersAfter,
+    /// Why its host is left unchanged.
+    pub host_skipped: Option<String>,
+}
+
+impl RemoveSummary {
+    /// # Errors
+    /// The inventory lacks the member list.
+    pub fn of(
+        request: &Planning<RemoveRequest>,
+        inventory: &Inventory,
+        plan: &Plan,
+    ) -> Result<Self, Refusal> {
+        let facts = &Facts::of(request, inventory)?;
+        let quorum = facts.view.quorum_status();
+        let after = plan.steps.last().and_then(|step| step.voters);
+        Ok(Self {
+            name: name_of(request, facts),
+            is_surplus: facts.node.is_some() && !request.rejoins,
+            after: after.unwrap_or(VotersAfter {
+                voters: quorum.voters,
+                tolerates: quorum.fault_tolerance().unwrap_or(0),
+            }),
+            host_skipped: match &facts.host {
+                Host::Unreachable(why) => Some(why.clone()),
+                Host::Unknown | Host::Found(_) => None,
+            },
+        })
+    }
+}

@@ -1,0 +1,154 @@
+//! The preflight checks of `member remove`.
+
+use etcdha_inventory::etcd::{MembershipChange, QuorumRisk, QuorumStatus};
+use etcdha_model::{Refusal, RefusalId};
+
+use super::RemoveRequest;
+use super::facts::{Facts, Host, find_by_data};
+use crate::Planning;
+use crate::guards::health::{at_risk_refusal, no_quorum, require_quorum};
+
+/// The member's name for messages.
+pub(crate) fn name_of(request: &Planning<RemoveRequest>, facts: &Facts) -> String {
+    match (&facts.node, &facts.listed) {
+        (Some(node), _) => node.name.to_string(),
+        (None, Some(listed)) => listed.info.display_name(),
+        (None, None) => request.who.clone(),
+    }
+}
+
+pub(super) fn check(request: &Planning<RemoveRequest>, facts: &Facts) -> Result<(), Refusal> {
+    check_member_known(request, facts)?;
+    check_cluster_identity(request, facts)?;
+    check_member_identity(request, facts)?;
+    // Require a quorum even if only the host is left to clean up: a partitioned member may not know
+    // of one that has joined since.
+    let before = require_quorum(&facts.view)?;
+    let after = quorum_status_after(facts);
+    let name = name_of(request, facts);
+    let Some(listed) = &facts.listed else {
+        return Ok(());
+    };
+    let at_risk_members = facts.kubernetes.at_risk(&request.spec, &facts.view);
+    match facts
+        .view
+        .check_change(MembershipChange::Leave, listed, &at_risk_members)
+    {
+        Ok(()) => Ok(()),
+        Err(QuorumRisk::NoQuorum) => Err(no_quorum(before)),
+        Err(QuorumRisk::LastMember) => {
+            let what = format!("{name} is the only voting member: its data is the cluster");
+            let fix = "save it first (etcdha snapshot save), then remove the whole cluster by hand";
+            Err(Refusal::new(RefusalId::LastMember, what, fix))
+        }
+        Err(QuorumRisk::NoFaultTolerance | QuorumRisk::MembersAtRisk)
+            if request.allow_quorum_risk =>
+        {
+            Ok(())
+        }
+        Err(QuorumRisk::MembersAtRisk) => Err(at_risk_refusal(&facts.kubernetes, &name)),
+        Err(risk) => Err(at_risk(&name, after, risk)),
+    }
+}
+
+/// The quorum status after the removal.
+pub(super) fn quorum_status_after(facts: &Facts) -> QuorumStatus {
+    let before = facts.view.quorum_status();
+    match &facts.listed {
+        Some(member) if !member.info.is_learner => before.without(member.is_healthy()),
+        _ => before,
+    }
+}
+
+fn check_member_known(request: &Planning<RemoveRequest>, facts: &Facts) -> Result<(), Refusal> {
+    if facts.node.is_some() || facts.listed.is_some() {
+        return Ok(());
+    }
+    let members = facts.view.members.iter();
+    let names: Vec<_> = members.map(|member| member.info.display_name()).collect();
+    let what = format!(
+        "{} is neither a member nor in the cluster file",
+        request.who
+    );
+    let fix = format!("name one of {}", names.join(", "));
+    Err(Refusal::new(RefusalId::UnknownMember, what, fix))
+}
+
+/// Checks that the host does not run an unrelated cluster, which would be stopped.
+fn check_cluster_identity(request: &Planning<RemoveRequest>, facts: &Facts) -> Result<(), Refusal> {
+    let Host::Found(host) = &facts.host else {
+        return Ok(());
+    };
+    let running = facts.view.cluster_id;
+    // The address is that of a member that is down, or a receipt says that the host was ours.
+    let is_ours = match (&facts.listed, &facts.node) {
+        (Some(listed), _) => listed.status.is_err(),
+        (None, Some(node)) => facts.earlier.uncleaned.contains(&node.name),
+        (None, None) => false,
+    };
+    let is_protected = |cluster| !is_ours || facts.earlier.restored == Some(cluster);
+    match host.data_identity {
+        Some((_, cluster)) if cluster != running && is_protected(cluster) => {
+            let name = name_of(request, facts);
+            let what =
+                format!("{name} holds data of cluster {cluster}, and cluster {running} answers");
+            let fix = "correct the address in the cluster file; where that data is only left over, move it away";
+            Err(Refusal::new(RefusalId::TwoClusters, what, fix))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks that address, name and data identify the same member. Otherwise the wrong running member
+/// could be stopped.
+fn check_member_identity(request: &Planning<RemoveRequest>, facts: &Facts) -> Result<(), Refusal> {
+    let Some(node) = &facts.node else {
+        return Ok(());
+    };
+    let by_data = find_by_data(&facts.view, &facts.host);
+    let mut members = facts.view.members.iter();
+    let by_name = members.find(|member| member.info.name == node.etcd_name());
+    let other = match &facts.listed {
+        Some(listed) => by_data.filter(|member| member.info.id != listed.info.id),
+        None => by_name.cloned(),
+    };
+    let Some(other) = other else { return Ok(()) };
+    let urls: Vec<_> = other
+        .info
+        .peer_urls
+        .iter()
+        .map(ToString::to_string)
+        .collect();
+    let what = format!(
+        "{} of the cluster file has {}; its name or its data is that of member {} at {}",
+        node.name,
+        request.spec.peer_url(node),
+        other.info.id,
+        urls.join(", ")
+    );
+    let fix = format!(
+        "correct the address in the cluster file, or name the member by its id: etcdha member remove {}",
+        other.info.id
+    );
+    Err(Refusal::new(RefusalId::MemberDiffers, what, fix))
+}
+
+fn at_risk(name: &str, after: QuorumStatus, risk: QuorumRisk) -> Refusal {
+    let left = format!(
+        "without {name}, {} of {} voting members work and {} are needed",
+        after.healthy,
+        after.voters,
+        after.quorum().needed()
+    );
+    let (what, fix) = match risk {
+        QuorumRisk::LosesQuorum => (
+            format!("{left}: all writes would end"),
+            "bring back the members that do not work, or remove one of them first",
+        ),
+        _ => (
+            format!("{left}: the next failure would end all writes"),
+            "add another member first (etcdha member add), or --allow-quorum-risk",
+        ),
+    };
+    Refusal::new(RefusalId::QuorumAtRisk, what, fix)
+}

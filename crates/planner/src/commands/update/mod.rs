@@ -1,0 +1,107 @@
+//! Plans `member update` for a host that has both its old and its new address.
+//!
+//! The certificate is reissued first, because peers check the caller's address. Then the member
+//! listens on both addresses, the others test the new one, and only then is the member list
+//! updated. Apiservers, kubeadm and the cluster file follow. An old address is dropped once it is
+//! no longer in the cluster file and nothing uses it.
+
+mod plan;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use etcdha_inventory::etcd::{ClusterView, MemberView};
+use etcdha_inventory::matching::MatchBy;
+use etcdha_inventory::moving::Moving;
+use etcdha_inventory::{Inventory, MemberConfig, Part};
+use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, Refusal, RefusalId};
+use etcdha_plan::{Plan, WriteFile};
+
+use super::repoint::{self, RepointRequest, ServerSelection};
+use crate::Planning;
+use crate::guards::health::loopback_peer;
+use crate::guards::known::{require_cluster, require_present};
+use crate::rolling::Surroundings;
+
+/// The command's name in plans and receipts.
+pub const COMMAND: &str = "member update";
+
+/// The parts of the inventory that a move needs, besides `Inventory::moving` and `repointing`.
+pub const NEEDS: [Part; 5] = [
+    Part::Etcd,
+    Part::NextStarts,
+    Part::Apiservers,
+    Part::Kubernetes,
+    Part::FrontEnds,
+];
+
+/// The parameters of `member update`. It is planned with the cluster file as that will be.
+#[derive(Clone, Debug)]
+pub struct UpdateRequest {
+    /// The member's node.
+    pub name: NodeName,
+    /// The edit of the cluster file, if that does not have the address yet.
+    pub declaration: Option<WriteFile>,
+    /// The lint rules whose errors on a running member are accepted.
+    pub ignore_lint: Vec<String>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Facts {
+    pub(crate) view: ClusterView,
+    /// Its entry in the member list.
+    pub(crate) listed: Option<MemberView>,
+    /// The configurations of the running members.
+    pub(crate) configs: Vec<MemberConfig>,
+    pub(crate) moving: Moving,
+    /// The plan for the apiservers that use a former address.
+    pub(crate) repointing: Result<Plan, Refusal>,
+    pub(crate) surroundings: Surroundings,
+}
+
+/// Plans the changes that make the member match the cluster file.
+///
+/// # Errors
+/// The cluster can't spare the member, or its new address would not work.
+pub fn plan(
+    request: &Planning<UpdateRequest>,
+    member: &MemberSpec,
+    inventory: &Inventory,
+) -> Result<Plan, Refusal> {
+    let (spec, view) = require_cluster(inventory)?;
+    let repoint = request.with(RepointRequest::new(ServerSelection::of(spec.topology)));
+    let facts = Facts {
+        view: view.clone(),
+        listed: listed(spec, member, view).cloned(),
+        configs: inventory.configs_of_listed_members(),
+        moving: require_present(&inventory.moving, "the state of the member's host")?.clone(),
+        repointing: repoint::plan(&repoint, inventory),
+        surroundings: Surroundings::of(inventory, request.wait_seconds)?,
+    };
+    plan::plan(request, member, &facts)
+}
+
+/// Finds the listed member that has one of the host's addresses, old or new.
+pub fn listed<'v>(
+    spec: &ClusterSpec,
+    member: &MemberSpec,
+    view: &'v ClusterView,
+) -> Option<&'v MemberView> {
+    let alone = loopback_peer(view).filter(|listed| listed.info.name == member.etcd_name());
+    MatchBy::AnyAddress
+        .find(spec, member, &view.members)
+        .or(alone)
+}
+
+/// The member's client URLs at its former addresses.
+pub fn former_urls(spec: &ClusterSpec, member: &MemberSpec) -> Vec<ClientUrl> {
+    let addresses = member.extra_addresses.iter();
+    addresses
+        .map(|ip| spec.etcd.client_url(Host::Ip(*ip)))
+        .collect()
+}
+
+/// Returns the refusal for a member that needs a certificate which no CA can sign.
+pub fn no_ca(member: &MemberSpec, why: &str) -> Refusal {
+    let what = format!("{} needs a certificate for its address: {why}", member.name);
+    Refusal::new(RefusalId::CaUnusable, what, "name the CA's files: pki.ca")
+}

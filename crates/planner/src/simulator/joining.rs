@@ -1,0 +1,163 @@
+//! The effect of steps on hosts that join or leave, and on the apiservers that follow them.
+
+use std::path::Path;
+
+use etcdha_inventory::apiserver_manifest::FoundManifest;
+use etcdha_inventory::joining::{CaFileState, DataDirState, JoiningHost, PortState};
+use etcdha_inventory::{InstalledMember, Inventory, PairState};
+use etcdha_model::NodeName;
+use etcdha_plan::{Action, FileExpectation, Repoint, RetireMember, Supervisor};
+
+use crate::member_files::{etcd_manifest, supervisor_file};
+
+/// Gives a host that joins the files and the data that a step leaves there.
+pub(super) fn prepare(inventory: &mut Inventory, node: Option<&NodeName>, action: &Action) {
+    let Some((spec, view)) = inventory.declared.as_ref().zip(inventory.etcd.known()) else {
+        return;
+    };
+    let mut hosts = inventory
+        .joining
+        .known_mut()
+        .into_iter()
+        .flat_map(|joining| &mut joining.hosts);
+    let Some((host, member)) = hosts
+        .find(|host| Some(&host.name) == node)
+        .and_then(|host| {
+            let member = spec.member(&host.name)?;
+            Some((host, member))
+        })
+    else {
+        return;
+    };
+    match action {
+        Action::InstallCa(_) => host.ca_file = CaFileState::Trusted,
+        Action::MakeLeaves(_) => host
+            .certificates
+            .iter_mut()
+            .for_each(|(_, state)| *state = PairState::Valid),
+        Action::WriteFile(file) if file.path == supervisor_file(spec, member) => {
+            host.manifest = Some(file.contents.clone());
+        }
+        Action::WaitCaughtUp(wait) => {
+            let mut members = view.members.iter();
+            let Some(listed) =
+                members.find(|listed| listed.info.peer_urls.contains(&wait.member.peer_url))
+            else {
+                return;
+            };
+            host.data_dir = DataDirState::Member {
+                member_id: listed.info.id,
+                cluster_id: view.cluster_id,
+            };
+            host.ports
+                .iter_mut()
+                .for_each(|(_, state)| *state = PortState::InUse);
+            let installed = inventory
+                .hosts
+                .iter_mut()
+                .find(|facts| facts.name == host.name);
+            if let Some(installed) = installed.and_then(|facts| facts.installed.known_mut()) {
+                installed.data_identity = Some((listed.info.id, view.cluster_id));
+                installed.has_data = true;
+                if let Some(text) = host.manifest.as_ref().filter(|_| host.service.is_none()) {
+                    installed.supervisor = Supervisor::Manifest {
+                        path: etcd_manifest(),
+                        expect: FileExpectation::of_text(text),
+                    };
+                }
+            }
+        }
+        _ => {}
+    }
+}
+
+/// Stops a host's etcd, and sets its files aside.
+pub(super) fn retire(inventory: &mut Inventory, node: Option<&NodeName>, retire: &RetireMember) {
+    let host = node.and_then(|name| inventory.host_mut(name));
+    if let Some(installed) = host.and_then(|host| host.installed.known_mut()) {
+        clear(installed);
+    }
+    if let Some(runs) = inventory.runs.known_mut() {
+        runs.removals.uncleaned.retain(|name| Some(name) != node);
+    }
+    let hosts = inventory
+        .joining
+        .known_mut()
+        .into_iter()
+        .flat_map(|joining| &mut joining.hosts);
+    for host in hosts.filter(|host| Some(&host.name) == node) {
+        vacate(host, retire);
+    }
+}
+
+fn clear(installed: &mut InstalledMember) {
+    installed.data_identity = None;
+    installed.has_data = false;
+    // A unit is disabled, but its file stays.
+    if matches!(installed.supervisor, Supervisor::Manifest { .. }) {
+        installed.supervisor = Supervisor::Nothing;
+    }
+}
+
+fn vacate(host: &mut JoiningHost, retire: &RetireMember) {
+    if retire.data_dir == host.resolved_data_dir {
+        let mut left = match &host.data_dir {
+            DataDirState::Occupied(names) => names.clone(),
+            DataDirState::Empty | DataDirState::Member { .. } => Vec::new(),
+        };
+        left.retain(|name| name != "member");
+        host.data_dir = if left.is_empty() {
+            DataDirState::Empty
+        } else {
+            DataDirState::Occupied(left)
+        };
+    }
+    if let Some(inherited) = host
+        .service
+        .as_mut()
+        .and_then(|service| service.inherited.as_mut())
+    {
+        inherited.runs_other = false;
+        if let Some(log) = inherited
+            .separate_log
+            .as_mut()
+            .filter(|_| retire.wal_dir.is_some())
+        {
+            log.owner = None;
+        }
+    }
+    if let Supervisor::Manifest { path, .. } = &retire.starter {
+        host.manifest
+            .take_if(|_| host.service.is_none() && *path == etcd_manifest());
+        host.other_etcd_manifests
+            .retain(|other| Path::new(other) != path);
+    }
+    for (_, state) in host
+        .ports
+        .iter_mut()
+        .filter(|(_, state)| *state == PortState::InUse)
+    {
+        *state = PortState::Free;
+    }
+}
+
+/// Lets an apiserver run with its new manifest.
+pub(super) fn repoint(inventory: &mut Inventory, node: Option<&NodeName>, repoint: &Repoint) {
+    let rows = inventory.apiservers.known_mut().into_iter().flatten();
+    let own = rows.filter(|row| node.is_some_and(|name| name.as_str() == row.node));
+    for pod in own.filter_map(|row| row.pod.known_mut()) {
+        pod.etcd = repoint.etcd.clone();
+    }
+    let nodes = inventory
+        .repointing
+        .known_mut()
+        .into_iter()
+        .flat_map(|facts| &mut facts.nodes);
+    for repointed in nodes.filter(|repointed| Some(&repointed.name) == node) {
+        if let FoundManifest::One(manifest) = &mut repointed.manifest {
+            manifest.text.clone_from(&repoint.file.contents);
+            manifest.settings.etcd = repoint.etcd.clone();
+        }
+        repointed.running = Some(repoint.etcd.flags.clone());
+    }
+}

@@ -1,0 +1,142 @@
+//! The commands under test, with the real planners.
+
+use etcdha_examples::name;
+use etcdha_inventory::Inventory;
+use etcdha_model::{NodeName, Refusal};
+use etcdha_plan::{Action, Plan, Step};
+
+use super::view;
+use crate::commands::add::AddRequest;
+use crate::commands::remove::RemoveRequest;
+use crate::commands::{self, enable_tls, roles, size, update};
+use crate::rolling::Surroundings;
+use crate::{Options, PromoteRequest, Request};
+
+/// A command. Hosts are given by their numbers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Command {
+    Add(u64),
+    Promote(u64),
+    MoveLeader(u64),
+    Remove { who: u64, allow_risk: bool },
+    Update { who: u64, allow_risk: bool },
+    Replace { who: u64, with: u64 },
+    Grow(usize),
+    Shrink(usize),
+    RestartOne(u64),
+    RestartAll,
+    EnableTls,
+}
+
+impl Command {
+    pub(super) fn changes_members(self) -> bool {
+        matches!(
+            self,
+            Self::Add(_)
+                | Self::Remove { .. }
+                | Self::Replace { .. }
+                | Self::Grow(_)
+                | Self::Shrink(_)
+        )
+    }
+
+    pub(super) fn plan(self, inventory: &Inventory) -> Result<Plan, Refusal> {
+        let mut options = Options::default();
+        let add = |names| {
+            Request::Add(AddRequest {
+                allow_two: true,
+                ..AddRequest::new(names)
+            })
+        };
+        let request = match self {
+            Self::Add(who) => add(vec![name(who)]),
+            Self::Promote(who) => Request::Promote(PromoteRequest {
+                allow_two: true,
+                ..PromoteRequest::new(name(who).as_str())
+            }),
+            Self::MoveLeader(who) => Request::MoveLeader {
+                to: Some(name(who).to_string()),
+            },
+            Self::Remove { who, allow_risk } => {
+                options.allow_quorum_risk = allow_risk;
+                Request::Remove(RemoveRequest::new(&name(who)))
+            }
+            Self::Update { who, allow_risk } => {
+                return plan_update(inventory, &name(who), allow_risk);
+            }
+            Self::Replace { who, with } => Request::Replace {
+                old: name(who),
+                new: name(with),
+            },
+            Self::Grow(voters) => {
+                let names = size::joining(
+                    inventory.declared.as_ref().unwrap(),
+                    view(inventory),
+                    voters,
+                )?;
+                // Adding a member that votes already only performs the restart that is due.
+                add(if names.is_empty() {
+                    vec![name(1)]
+                } else {
+                    names
+                })
+            }
+            Self::Shrink(voters) => {
+                let phases = size::shrinking(inventory, voters, &RemoveRequest::default())?;
+                return commands::plan_phases(&phases, &options, inventory);
+            }
+            Self::RestartOne(who) => Request::Restart {
+                names: vec![name(who)],
+            },
+            Self::RestartAll => Request::Restart { names: Vec::new() },
+            Self::EnableTls => return enable_tls::tests::enable_tls(inventory, false),
+        };
+        commands::plan(&request, &options, inventory)
+    }
+
+    /// Adds what a later run reads from the receipt of a replacement.
+    pub(super) fn record(self, step: &Step, inventory: &mut Inventory) {
+        if let (Self::Replace { who, with }, Action::Promote(_)) = (self, &step.action) {
+            let removals = &mut inventory.runs.known_mut().unwrap().removals;
+            removals.replaced = Some(name(with));
+            removals.superseded.extend((who != with).then(|| name(who)));
+        }
+    }
+
+    pub(super) fn check_end(self, inventory: &Inventory) {
+        let view = view(inventory);
+        let votes = |number| {
+            view.voters()
+                .any(|voter| voter.info.name == name(number).as_str())
+        };
+        let has_left = |number| {
+            let installed = inventory.host(&name(number)).unwrap().installed.known();
+            !votes(number) && !installed.unwrap().has_data
+        };
+        let voters = view.voters().count();
+        let is_done = match self {
+            Self::Add(who) => votes(who),
+            Self::Remove { who, .. } => has_left(who),
+            Self::Replace { who, with } => votes(with) && (who == with || has_left(who)),
+            Self::Grow(size) => voters >= size,
+            Self::Shrink(size) => voters <= size,
+            _ => true,
+        };
+        assert!(is_done, "{view:?}");
+    }
+}
+
+fn plan_update(inventory: &Inventory, who: &NodeName, allow_risk: bool) -> Result<Plan, Refusal> {
+    let mut request = update::tests::request("10.0.0.12");
+    let mut facts = update::tests::facts(&request, &[], &["10.0.0.12"]);
+    request.spec = inventory.declared.clone().unwrap();
+    request.name = who.clone();
+    request.allow_quorum_risk = allow_risk;
+    facts.moving.certificates.clear();
+    facts.view = view(inventory).clone();
+    facts.surroundings = Surroundings::of(inventory, 0)?;
+    facts.listed = roles::listed(&request.spec, &facts.view, who.as_str()).cloned();
+    let mut moved = request.spec.member(who).unwrap().clone();
+    moved.address = "10.0.0.22".parse().unwrap();
+    update::tests::plan(&request, &moved, &facts)
+}

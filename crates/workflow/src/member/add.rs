@@ -1,0 +1,168 @@
+//! Collects the inventory for `member add`, as it will be after the phases before it.
+
+use std::path::Path;
+
+use etcdha_clients::etcd::{ClusterAccess, ClusterView, Quorum};
+use etcdha_host::node::Node;
+use etcdha_inventory::joining::CaFileState;
+use etcdha_inventory::{Fact, Inventory, MemberConfig, Part};
+use etcdha_manifest::bootstrap::Bootstrap;
+use etcdha_model::ClientUrl;
+use etcdha_pki::CertificateAuthority;
+use etcdha_plan::{Action, ClusterRecord, Plan, Receipt, WaitPublished};
+use etcdha_planner::commands::add;
+use etcdha_planner::guards::known::require_cluster;
+
+use super::expected::Expected;
+use crate::collect::next_start::observe_next_starts;
+use crate::collect::{Sources, add_surroundings, collect, joining};
+use crate::receipts::owner::is_for_other_cluster;
+use crate::receipts::store::read_all;
+use crate::request::MemberAddRequest;
+use crate::{Cluster, ObserveError};
+
+/// The facts, with the CA and the cluster access needed to apply the plan.
+#[derive(Debug)]
+pub struct AddObservation {
+    pub inventory: Inventory,
+    /// The members in that inventory.
+    pub view: ClusterView,
+    /// The signing CA, if there is one.
+    pub authority: Option<CertificateAuthority>,
+    /// Access for the rest of the run: the members that respond, and those that will join.
+    pub access: ClusterAccess,
+}
+
+/// Collects all facts that `member add` needs, as they will be after the `expected` changes.
+///
+/// # Errors
+/// No member responds, a host is not the intended one, or its files can't be read.
+pub(crate) async fn observe(
+    request: &MemberAddRequest,
+    access: &ClusterAccess,
+    expected: &Expected,
+) -> Result<AddObservation, ObserveError> {
+    let spec = &request.spec;
+    await_interrupted_restart(request, access).await;
+    let sources = Sources::for_change(expected.purpose(), request, access);
+    let mut found = collect(sources, &[&add::NEEDS[..], &[Part::Runs]].concat()).with_etcd()?;
+    let predicted = expected.predict(found.clone());
+    let view = require_cluster(&predicted)?.1.clone();
+    if view.foreign().next().is_some() {
+        return Err(view.several_clusters(access).into());
+    }
+    let mut access = access.with_endpoints(expected.live_endpoints(spec, &view));
+    let (mut joining, authority) =
+        Box::pin(joining::observe(request, &predicted, &view, &mut access)).await?;
+    if let Some(facts) = &expected.control_plane {
+        for host in &mut joining.hosts {
+            host.is_kubelet_down &= !facts.is_to_join(&host.name);
+            // It is among the files that all masters share.
+            if host.ca_file == CaFileState::Missing {
+                host.ca_file = CaFileState::Trusted;
+            }
+        }
+    }
+    found.joining = Fact::Known(joining);
+    // This takes a login to every node, which no other addition needs.
+    if add::may_restart_a_pod(request, &predicted)
+        || interrupted_restart(spec, &request.receipts).is_some()
+    {
+        add_surroundings(sources, &mut found);
+    }
+    let joining = request.names.iter().filter_map(|name| spec.member(name));
+    access
+        .endpoints
+        .extend(joining.map(|member| spec.client_url(member)));
+    Ok(AddObservation {
+        inventory: expected.predict(found),
+        view,
+        authority,
+        access,
+    })
+}
+
+/// What an addition does, for its report.
+#[derive(Clone, Debug)]
+pub struct AddSummary {
+    /// The voting members afterwards.
+    pub quorum: Quorum,
+    /// The members that join.
+    pub added: Vec<String>,
+    /// The members that are restarted.
+    pub restarted: Vec<String>,
+    /// One endpoint of each member from before.
+    pub endpoints: Vec<ClientUrl>,
+}
+
+impl AddSummary {
+    pub(crate) fn of(request: &MemberAddRequest, view: &ClusterView, plan: &Plan) -> Self {
+        let after = plan.steps.iter().rev().find_map(|step| step.voters);
+        let steps = plan.steps.iter();
+        let restarts = steps.filter(|step| matches!(step.action, Action::RestartMember(_)));
+        let joining = add::newcomers(request, &request.spec, view)
+            .into_iter()
+            .filter(|_| !plan.is_empty());
+        let members = view.members.iter();
+        Self {
+            quorum: after.map_or(view.quorum(), |after| Quorum {
+                voters: after.voters,
+            }),
+            added: joining.map(|target| target.name.to_string()).collect(),
+            restarted: restarts.map(|step| step.on.to_string()).collect(),
+            endpoints: members
+                .filter_map(|member| member.info.client_urls.first().cloned())
+                .collect(),
+        }
+    }
+}
+
+/// Whether a `member add` whose members have all joined still has to restart one.
+pub(crate) fn is_restart_due(
+    spec: &Cluster,
+    view: &ClusterView,
+    receipts: &Path,
+    backup_dir: &Path,
+) -> bool {
+    let bootstraps = |it: &MemberConfig| it.bootstrap == Bootstrap::Founds && it.join_edit.is_ok();
+    view.voters().count() > 2
+        && (interrupted_restart(spec, receipts).is_some()
+            || observe_next_starts(spec, view, backup_dir)
+                .iter()
+                .any(bootstraps))
+}
+
+/// Waits for a restart that an interrupted run triggered. The kubelet completes it, but until then
+/// preflight would refuse the member as unhealthy.
+async fn await_interrupted_restart(request: &MemberAddRequest, access: &ClusterAccess) {
+    if let Some((node, wait)) = interrupted_restart(&request.spec, &request.receipts) {
+        // If the member does not come back, preflight reports that.
+        let _ = wait.wait(access, &node, &drop).await;
+    }
+}
+
+/// If the latest run was interrupted during a restart, returns the node and the pending wait.
+fn interrupted_restart(spec: &Cluster, receipts: &Path) -> Option<(Node, WaitPublished)> {
+    let cluster = ClusterRecord::of(spec);
+    let known = read_all(receipts).ok()?.receipts.into_iter();
+    let mut known = known.map(|it| it.receipt);
+    let receipt = known.rfind(|it| !is_for_other_cluster(it, Some(&cluster)));
+    let receipt = receipt.filter(Receipt::is_unfinished)?;
+    let steps = receipt.plan.steps.windows(2).zip(&receipt.steps).rev();
+    let mut begun = steps.filter(|(_, record)| record.state.has_begun());
+    begun.find_map(|(pair, _)| {
+        let (Action::RestartMember(restart), Action::WaitPublished(wait)) =
+            (&pair[0].action, &pair[1].action)
+        else {
+            return None;
+        };
+        let mut wait = Some(wait.clone()).filter(|it| it.flag.is_some())?;
+        let node = spec.node(spec.member(&pair[0].on.node()?.parse().ok()?)?);
+        let found = node.read(&restart.file.path).ok()??;
+        // The manifest is still the old one, so the stopped pod comes back with its old flags.
+        if Bootstrap::of_pod(&String::from_utf8_lossy(&found)) != Bootstrap::NeedsOthers {
+            wait.flag = None;
+        }
+        Some((node, wait))
+    })
+}
