@@ -198,6 +198,11 @@ mod tests {
         );
     }
 
+    #[test]
+    fn a_proxy_whose_name_is_not_ascii_is_an_error() {
+        assert!(proxy_for("https://a.a", "%4aé", "").is_err());
+    }
+
     proptest! {
         #[test]
         fn no_setting_panics(proxy in "[a%é:@/0-9]{0,20}", no_proxy in "[a*.,:/0-9\\[\\]]{0,20}") {
