@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "a helper that fails, fails its test")]
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -17,10 +18,10 @@ fn rust_files(dir: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
-        if path.is_dir() {
+        if path.is_dir() && !path.ends_with("tests") {
             files.extend(rust_files(&path));
         } else if path.extension().is_some_and(|extension| extension == "rs")
-            && !path.ends_with("tests.rs")
+            && !path.to_string_lossy().ends_with("tests.rs")
         {
             files.push(path);
         }
@@ -43,4 +44,107 @@ fn one_file_starts_processes() {
             || code.contains("process::{") && code.contains("Command::new(")
     });
     assert_eq!(found, [root.join("crates/host/src/process.rs")]);
+}
+
+#[test]
+fn the_command_line_has_no_guards() {
+    let mut found = rust_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+    found.retain(|file| {
+        without_comments_and_tests(&fs::read_to_string(file).unwrap()).contains("Refusal::new(")
+    });
+    assert!(found.is_empty(), "{found:?}");
+}
+
+/// Returns the first name of each path that follows `prefix`. In a group, it returns that of each.
+fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
+    let first_name = |path: &'a str| {
+        let mut words = path
+            .trim_start()
+            .split(|c: char| !c.is_alphanumeric() && c != '_');
+        words.next().unwrap()
+    };
+    let mut names = Vec::new();
+    for (position, _) in code.match_indices(prefix) {
+        let rest = &code[position + prefix.len()..];
+        match rest.strip_prefix('{') {
+            Some(group) => {
+                names.extend(group.split(';').next().unwrap().split(',').map(first_name))
+            }
+            None => names.push(first_name(rest)),
+        }
+    }
+    names
+}
+
+/// Returns the top-level modules of a crate, each with the others that it uses.
+fn dependencies(source: &Path) -> BTreeMap<String, BTreeSet<String>> {
+    let root = without_comments_and_tests(&fs::read_to_string(source.join("lib.rs")).unwrap());
+    let exports: Vec<_> = root
+        .split("pub use ")
+        .skip(1)
+        .map(|export| export.split(';').next().unwrap())
+        .collect();
+    let module_of = |name: &str| {
+        let exports_it = |export: &&&str| {
+            export
+                .split(|c: char| !c.is_alphanumeric() && c != '_')
+                .skip(1)
+                .any(|word| word == name)
+        };
+        let export = exports.iter().find(exports_it).filter(|_| {
+            name.starts_with(char::is_uppercase) || !root.contains(&format!("mod {name};"))
+        });
+        export
+            .map_or(name, |export| export.split("::").next().unwrap())
+            .to_owned()
+    };
+    let mut graph = BTreeMap::<_, BTreeSet<_>>::new();
+    for file in rust_files(source) {
+        let relative = file.strip_prefix(source).unwrap().with_extension("");
+        let mut modules: Vec<_> = relative.iter().map(|part| part.to_str().unwrap()).collect();
+        modules.retain(|module| *module != "mod");
+        let code = without_comments_and_tests(&fs::read_to_string(&file).unwrap());
+        let to_the_root = "super::".repeat(modules.len());
+        let used = [
+            names_after(&code, "crate::"),
+            names_after(&code, &to_the_root),
+        ]
+        .concat();
+        let others = used
+            .into_iter()
+            .map(module_of)
+            .filter(|other| other != modules[0]);
+        graph
+            .entry(modules[0].to_owned())
+            .or_default()
+            .extend(others);
+    }
+    graph
+}
+
+#[test]
+fn no_folders_depend_on_each_other_in_a_cycle() {
+    for name in ["workflow", "planner"] {
+        let source = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .join("crates")
+            .join(name)
+            .join("src");
+        let mut graph = dependencies(&source);
+        assert!(
+            graph.values().filter(|used| used.len() > 2).count() > 1,
+            "{graph:?}"
+        );
+        // Whatever uses none of the remaining modules, or is used by none, is in no cycle.
+        loop {
+            let before = graph.clone();
+            graph.retain(|module, used| {
+                used.retain(|other| before.contains_key(other));
+                !used.is_empty() && before.values().any(|others| others.contains(module))
+            });
+            if graph == before {
+                break;
+            }
+        }
+        assert!(graph.is_empty(), "in {name}: {graph:#?}");
+    }
 }

@@ -4,10 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use etcdha_planner::commands::add::AddRequest;
-use etcdha_planner::commands::remove::RemoveRequest;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
+use etcdha_planner::request::{AddRequest, RemoveRequest};
 use etcdha_workflow::ObserveError;
 use etcdha_workflow::apply::{self, ApplyRequest, Inputs};
 use etcdha_workflow::config::file::ClusterFile;

@@ -12,7 +12,7 @@ use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::{
     ClusterFile, ClusterFileError, DEFAULT_PATHS, load_cluster_file,
 };
-use etcdha_workflow::config::init::{InitError, Overrides, add_other_members, read_damaged_host};
+use etcdha_workflow::discover::{InitError, Overrides, add_other_members, read_damaged_host};
 use etcdha_workflow::ssh::{SshError, named_target};
 
 use super::cluster_args::{CaArgs, ClusterArgs};

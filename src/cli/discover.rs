@@ -7,7 +7,7 @@ use etcdha_host::Host;
 use etcdha_model::{SSH_DESTINATION_FORMS, counted, is_ssh_destination};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
-use etcdha_workflow::config::init::{
+use etcdha_workflow::discover::{
     Trial, add_other_members, add_workers, finish, read_hosts, try_cluster_file,
 };
 use etcdha_workflow::ssh::complete_destinations;

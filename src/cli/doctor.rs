@@ -8,8 +8,8 @@ use etcdha_host::files;
 use etcdha_inventory::{Inventory, JobRun};
 use etcdha_planner::examine::doctor::{Examination, html};
 use etcdha_planner::findings::{Danger, FindingId, grouped};
-use etcdha_workflow::cluster::access::cluster_access;
 use etcdha_workflow::collect::{Purpose, Sources, collect};
+use etcdha_workflow::hosts::etcd_access::cluster_access;
 use serde::Serialize;
 
 use super::args::{EtcdArgs, KubeconfigArgs};

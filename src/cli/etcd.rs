@@ -3,7 +3,7 @@
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, NO_CLIENT_CERTIFICATE, Rejection};
 use etcdha_model::{ClientUrl, ClusterId, RefusalId};
 use etcdha_planner::guards::health::rejected_by;
-use etcdha_workflow::cluster::access::{AccessError, AccessRequest, cluster_access};
+use etcdha_workflow::hosts::etcd_access::{AccessError, AccessRequest, cluster_access};
 use etcdha_workflow::{Cluster, ObserveError};
 
 use super::args::EtcdArgs;

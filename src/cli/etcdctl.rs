@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 
 use etcdha_clients::etcd::Credentials;
 use etcdha_model::ClientUrl;
-use etcdha_workflow::cluster::access::AccessRequest;
+use etcdha_workflow::hosts::etcd_access::AccessRequest;
 use zeroize::Zeroizing;
 
 use super::error::CliError;

@@ -5,12 +5,11 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use etcdha_host::Host;
 use etcdha_model::{CheckedSpec, ClusterSpec, RefusalId, ServiceSpec, counted};
-use etcdha_workflow::Refusal;
 use etcdha_workflow::config::file::DEFAULT_PATHS;
-use etcdha_workflow::config::init::{
+use etcdha_workflow::discover::{
     Contradiction, HostReading, InitError, Overrides, read_host, write_cluster_file,
 };
-use etcdha_workflow::ssh;
+use etcdha_workflow::{Refusal, ssh};
 use serde::Serialize;
 
 use super::cluster_args::ClusterArgs;
@@ -323,11 +322,7 @@ pub(super) fn host_error(error: InitError) -> CliError {
             } else {
                 "make them equal (or finish the upgrade that is under way), or read fewer hosts"
             };
-            CliError::refusal(Refusal::new(
-                RefusalId::HostsDisagree,
-                lines.join("\n"),
-                fix,
-            ))
+            CliError::refused(RefusalId::HostsDisagree, lines.join("\n")).fix(fix)
         }
         InitError::File(_) => CliError::from(error),
     }

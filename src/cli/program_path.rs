@@ -3,8 +3,7 @@
 
 use std::path::Path;
 
-use etcdha_workflow::frontend::files::BINARY_ON_HOST;
-use etcdha_workflow::node::program::{OUTSIDE_USR, PACKAGED};
+use etcdha_workflow::hosts::program::{BINARY_ON_HOST, OUTSIDE_USR, PACKAGED};
 
 /// Returns the default path of the program on a host.
 pub(super) fn default_program_path() -> &'static str {

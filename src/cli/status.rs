@@ -289,7 +289,10 @@ fn no_answer(error: &ClusterError, inventory: &Inventory) -> CliError {
     if fixes.is_empty() {
         return shown;
     }
-    let shown = fixes.into_iter().fold(shown.without_fixes(), CliError::fix);
+    let shown = fixes
+        .iter()
+        .map(ToString::to_string)
+        .fold(shown.without_fixes(), CliError::fix);
     let members = inventory
         .declared
         .iter()

@@ -12,6 +12,7 @@ mod certs_show;
 mod cfssl;
 mod config;
 mod docs;
+mod doctor;
 mod documents;
 mod etcd_releases;
 mod frontend;

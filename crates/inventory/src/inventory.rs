@@ -72,6 +72,8 @@ pub struct EtcdDetails {
     pub cluster_versions: BTreeMap<MemberId, Fact<(u64, u64)>>,
     /// It is absent if no member shows a key, which does not prove that there is none.
     pub v2_contents: Fact<V2Contents>,
+    /// True if etcdha has logged in with a password, as other clients then do.
+    pub uses_password: bool,
 }
 
 /// The facts about the machine on which etcdha runs.

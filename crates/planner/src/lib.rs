@@ -16,7 +16,7 @@ pub mod leadership;
 #[cfg(test)]
 mod matching_tests;
 pub mod member_files;
-mod request;
+pub mod request;
 pub mod rolling;
 pub mod simulator;
 

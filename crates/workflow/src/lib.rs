@@ -1,16 +1,21 @@
 //! Workflows, grouped by noun: observe, plan, and hand the plan over to be applied.
 //!
 //! Invariant: this crate connects the libraries to each other and to the disk; it prints nothing.
+//! Its folders don't depend on each other in a cycle, which `tests/source_rules` checks.
 
 pub mod apiserver;
 pub mod apply;
 pub mod bundle;
+pub mod cert_lifetime;
 pub mod certs;
 pub mod cluster;
 pub mod collect;
 pub mod config;
+pub mod discover;
 mod documents;
 pub mod frontend;
+pub mod hosts;
+mod issuing_error;
 pub mod kubeadm;
 pub mod maintenance;
 pub mod manifest;
@@ -24,7 +29,8 @@ pub mod run;
 pub mod snapshot;
 pub mod ssh;
 
-pub use cluster::hosts::Cluster;
 pub use documents::write_documents;
 pub use etcdha_model::Refusal;
+pub use hosts::cluster::Cluster;
+pub use issuing_error::IssuingError;
 pub use observe_error::ObserveError;

@@ -5,9 +5,8 @@ use etcdha_host::files::FileError;
 use etcdha_plan::ReceiptError;
 
 use super::Refusal;
-use super::certs::issuing::IssuingError;
-use super::cluster::access::AccessError;
-use super::node::check::NodeCheckError;
+use crate::IssuingError;
+use crate::hosts::etcd_access::AccessError;
 
 /// Why observing failed.
 #[derive(Debug, thiserror::Error)]
@@ -30,13 +29,4 @@ pub enum ObserveError {
     /// A check refused what was found, such as a host that is not the intended one.
     #[error("inspect the hosts")]
     Refused(#[from] Refusal),
-}
-
-impl From<NodeCheckError> for ObserveError {
-    fn from(error: NodeCheckError) -> Self {
-        match error {
-            NodeCheckError::Host(refusal) => Self::Refused(refusal),
-            NodeCheckError::File(error) => Self::File(error),
-        }
-    }
 }

@@ -3,10 +3,7 @@
 use std::ops::{Deref, DerefMut};
 use std::path::PathBuf;
 
-use etcdha_planner::commands::add::AddRequest;
-use etcdha_planner::commands::remove::RemoveRequest;
-use etcdha_planner::commands::repoint::RepointRequest;
-use etcdha_planner::commands::update::UpdateRequest;
+use etcdha_planner::request::{AddRequest, RemoveRequest, RepointRequest, UpdateRequest};
 use etcdha_planner::{Options, Planning};
 use zeroize::Zeroizing;
 

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use clap::Args;
 use etcdha_model::{ClientUrl, ClusterSpec};
-use etcdha_planner::commands::repoint::{EtcdTlsFiles, ServerSelection};
+use etcdha_planner::request::{EtcdTlsFiles, ServerSelection};
 
 use super::roll::{RollArgs, roll};
 use crate::cli::error::Outcome;

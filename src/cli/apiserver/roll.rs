@@ -3,17 +3,17 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::cli::member::change_request;
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_inventory::Inventory;
 use etcdha_model::{ClusterSpec, NodeName, parse_duration};
 use etcdha_plan::{Action, Applied, Context, Outcome as StepOutcome, Plan};
-use etcdha_planner::commands::repoint::{EtcdTlsFiles, RepointRequest, ServerSelection, plan};
+use etcdha_planner::commands::repoint::plan;
+use etcdha_planner::request::{EtcdTlsFiles, RepointRequest, ServerSelection};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::apiserver::nodes::control_plane;
+use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::member::repoint::{bootstrap_warnings, observe};
-use etcdha_workflow::node::files::operator_node;
 use etcdha_workflow::request::ApiserverRequest;
 use serde::Serialize;
 
@@ -22,6 +22,7 @@ use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
+use crate::cli::member::change_request;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table, sanitize};
 use crate::cli::runtime::block_on;

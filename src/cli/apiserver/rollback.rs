@@ -1,7 +1,7 @@
 //! `etcdha apiserver rollback`.
 
 use clap::Args;
-use etcdha_planner::commands::repoint::{EtcdTlsFiles, ServerSelection};
+use etcdha_planner::request::{EtcdTlsFiles, ServerSelection};
 
 use super::roll::{RollArgs, roll};
 use crate::cli::error::Outcome;

@@ -2,9 +2,9 @@
 
 use clap::Args;
 use etcdha_pki::parse_lifetime;
-use etcdha_workflow::certs::files_in_use::with_files_in_use;
-use etcdha_workflow::certs::lifetime::rotate::RotateOptions;
-use etcdha_workflow::certs::lifetime::{self, Observed};
+use etcdha_workflow::cert_lifetime::rotate::RotateOptions;
+use etcdha_workflow::cert_lifetime::{self, Observed};
+use etcdha_workflow::hosts::files_in_use::with_files_in_use;
 use etcdha_workflow::{Cluster, ObserveError};
 use jiff::SignedDuration;
 
@@ -79,7 +79,7 @@ fn connect<'a>(
 }
 
 pub(super) fn observe(spec: &Cluster) -> Result<Observed, ObserveError> {
-    lifetime::observe(
+    cert_lifetime::observe(
         spec,
         secrets::ca_passphrase().as_deref().map(String::as_str),
     )
@@ -89,7 +89,7 @@ pub(super) fn renew(args: &RenewCaArgs, session: &Session, output: &Output) -> O
     let command = connect(&args.rolling, session, output)?;
     let request = args.rolling.request(&command.spec, session);
     command.run("no CA would last longer", async {
-        lifetime::renew::plan_authorities(
+        cert_lifetime::renew::plan_authorities(
             &request,
             &observe(&request.spec)?,
             args.validity,
@@ -108,8 +108,13 @@ pub(super) fn rotate(args: &RotateCaArgs, session: &Session, output: &Output) ->
     let request = args.rolling.request(&command.spec, session);
     block_on(async {
         let planning = async {
-            lifetime::rotate::plan(&request, &observe(&request.spec)?, options, &command.access)
-                .await
+            cert_lifetime::rotate::plan(
+                &request,
+                &observe(&request.spec)?,
+                options,
+                &command.access,
+            )
+            .await
         };
         let planned = Box::pin(planning).await.map_err(etcd::observe_error)?;
         command.access = planned.access;

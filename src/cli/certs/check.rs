@@ -12,8 +12,8 @@ use etcdha_workflow::certs::check::{
     check_member,
 };
 use etcdha_workflow::certs::check_running;
-use etcdha_workflow::certs::files_in_use::with_files_in_use;
 use etcdha_workflow::certs::inventory::CertificateFiles;
+use etcdha_workflow::hosts::files_in_use::with_files_in_use;
 use jiff::Timestamp;
 use serde::Serialize;
 

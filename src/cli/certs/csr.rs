@@ -30,8 +30,12 @@ use crate::cli::session::Session;
 /// key, to pki/nodes/NAME or, with --hosts, directly to the hosts. Sign the requests with
 /// `etcdha certs sign`.
 ///
+/// With --all, the requests are for the renewal of a running cluster whose CA is kept elsewhere.
+/// They cover Kubernetes and its kubeconfigs, too, and are written to pki/requests/NAME.
+///
 /// Example:
 ///   $ etcdha certs csr
+///   $ etcdha certs csr --all
 ///   $ etcdha certs csr --hosts --member m1=10.0.0.11
 ///
 /// Exit codes: 0 nothing is missing, 3 refused, 5 an existing certificate is invalid
@@ -41,6 +45,10 @@ pub(super) struct CsrArgs {
     /// Nodes to make requests for; all by default
     #[arg(value_name = "NODE", value_delimiter = ',')]
     nodes: Vec<NodeName>,
+
+    /// Request a successor for every certificate in use whose CA's key is not at hand
+    #[arg(long, conflicts_with_all = ["kind", "replace", "hosts", "strict"], help_heading = "Behaviour")]
+    all: bool,
 
     /// Only requests of this kind: server, peer, healthcheck-client, apiserver-etcd-client
     #[arg(long, value_name = "KIND", value_parser = parse_kind, help_heading = "Behaviour")]
@@ -184,6 +192,10 @@ impl Report for CsrReport {
 }
 
 pub(super) fn run(args: &CsrArgs, session: &Session, output: &Output) -> Outcome {
+    if args.all {
+        let spec = absolute(cluster_source::load(session, &args.cluster)?);
+        return super::csr_all::run(&spec, &args.nodes, args.change, session, output);
+    }
     let request = request(args, session)?;
     let observation = observe(&request, Timestamp::now()).map_err(observe_error)?;
     let plan = plan(&request, &observation).map_err(CliError::refusal)?;

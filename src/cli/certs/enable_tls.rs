@@ -6,11 +6,10 @@ use clap::Args;
 use etcdha_pki::Strictness;
 use etcdha_plan::Context;
 use etcdha_planner::commands::enable_tls::plan;
-use etcdha_workflow::certs::files_in_use::with_files_in_use;
 use etcdha_workflow::certs::generate::{self, CertsDestination, CertsRequest, Existing};
 use etcdha_workflow::certs::on_host::ExpiryThreshold;
-use etcdha_workflow::maintenance::RollingRequest;
-use etcdha_workflow::maintenance::observe_tls;
+use etcdha_workflow::hosts::files_in_use::with_files_in_use;
+use etcdha_workflow::maintenance::{RollingRequest, observe_tls};
 use jiff::Timestamp;
 
 use super::issue::{absolute, observe_error};

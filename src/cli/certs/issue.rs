@@ -7,12 +7,11 @@ use etcdha_inventory::PairState;
 use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_plan::{Action, Applied, Context, MakeLeaves, Outcome as StepOutcome, Plan};
-use etcdha_workflow::Cluster;
 use etcdha_workflow::certs::generate::{
     CertsDestination, CertsObservation, CertsRequest, GenError, NodeCerts, observe, plan,
 };
-use etcdha_workflow::certs::issuing::IssuingError;
 use etcdha_workflow::certs::sign;
+use etcdha_workflow::{Cluster, IssuingError};
 use jiff::Timestamp;
 use serde::Serialize;
 

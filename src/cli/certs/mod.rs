@@ -3,6 +3,7 @@
 mod authority;
 mod check;
 mod csr;
+mod csr_all;
 mod details;
 mod enable_tls;
 mod expiring;

@@ -4,19 +4,20 @@ use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_pki::{CertificateKind, Strictness};
 use etcdha_workflow::Cluster;
-use etcdha_workflow::certs::files_in_use::with_files_in_use;
+use etcdha_workflow::cert_lifetime::renew;
 use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest, Existing};
-use etcdha_workflow::certs::lifetime::{ensure_no_rotation, renew};
 use etcdha_workflow::certs::on_host::ExpiryThreshold;
+use etcdha_workflow::certs::rotation_file::ensure_no_rotation;
+use etcdha_workflow::hosts::files_in_use::with_files_in_use;
 
 use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
 use crate::cli::cluster_args::ClusterArgs;
-use crate::cli::cluster_source::{ThisHost, load_or_read_host};
+use crate::cli::cluster_source::{self, ThisHost, load_or_read_host};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::maintenance::{Maintenance, RollingArgs};
 use crate::cli::output::Output;
 use crate::cli::session::Session;
-use crate::cli::{cluster_source, etcd, secrets};
+use crate::cli::{etcd, secrets};
 
 /// Renew certificates in place, with the same CA and the names from the cluster file
 ///

@@ -8,7 +8,7 @@ use etcdha_pki::{RevocationList, RevocationReason, Serial, parse_lifetime};
 use etcdha_plan::Context;
 use etcdha_workflow::Refusal;
 use etcdha_workflow::certs::revoke::{
-    RevokeError, RevokeObservation, RevokeOptions, Target, observe, plan,
+    RevokeError, RevokeObservation, RevokeOptions, Target, ensure_list_is_at_hand, observe, plan,
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
@@ -216,22 +216,8 @@ fn build_options(args: &RevokeArgs, session: &Session) -> Result<RevokeOptions, 
     let mut pki = cluster.map(|found| found.spec.pki).unwrap_or_default();
     let copy = pki.ca.clone();
     args.ca.apply_to(&mut pki);
-    // The list lies beside the CA that the file names. A new one would lack the earlier revocations.
-    if let Some(fallback) = fallback
-        && pki.ca == copy
-        && args.crl.is_none()
-    {
-        let what = format!(
-            "the CA's key is not where pki.ca says; {} has a copy, but may lack the list of earlier \
-             revocations",
-            fallback.node
-        );
-        let fix = "name the current list, or the file for a first one: --crl FILE";
-        return Err(CliError::refusal(Refusal::new(
-            RefusalId::CaUnusable,
-            what,
-            fix,
-        )));
+    if pki.ca == copy && args.crl.is_none() {
+        ensure_list_is_at_hand(fallback.as_ref()).map_err(CliError::refusal)?;
     }
     Ok(RevokeOptions {
         pki,

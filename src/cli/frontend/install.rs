@@ -12,6 +12,7 @@ use etcdha_workflow::frontend::install::{
     plan_removal, with_own_file,
 };
 use etcdha_workflow::frontend::local::{drains_file, load_drains};
+use etcdha_workflow::hosts::identity;
 use etcdha_workflow::node;
 
 use super::frontend_error;
@@ -103,7 +104,7 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     };
     let named = |name| args.nodes.is_empty() || args.nodes.contains(name);
     let selected = request.spec.members.iter().filter(|it| named(&it.name));
-    node::identity::ensure(&request.spec, selected)?;
+    identity::ensure(&request.spec, selected)?;
     let mut nodes = observe(&request).map_err(CliError::from)?;
     observe_local_kernel(args, &request, &mut nodes)?;
     let plan = if args.remove {

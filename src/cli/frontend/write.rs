@@ -9,8 +9,9 @@ use etcdha_workflow::frontend::files::{FrontendKind, ProxyKind};
 use etcdha_workflow::frontend::write::{
     WriteError, WriteKind, WriteRequest, obstacle, plan, rendered,
 };
+use etcdha_workflow::hosts::files::operator_node;
+use etcdha_workflow::hosts::identity;
 use etcdha_workflow::node;
-use etcdha_workflow::node::files::operator_node;
 
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
@@ -124,7 +125,7 @@ pub(super) fn run(args: &WriteArgs, session: &Session, output: &Output) -> Outco
         directory: args.dir.as_deref(),
     };
     if args.dir.is_none() && !args.stdout {
-        node::identity::ensure(&spec, [request.member])?;
+        identity::ensure(&spec, [request.member])?;
     }
     let files = rendered(&request).map_err(write_error)?;
     if !args.stdout

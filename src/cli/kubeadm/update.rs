@@ -2,8 +2,8 @@
 
 use clap::Args;
 use etcdha_plan::Context;
+use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::kubeadm::update::{observe, plan};
-use etcdha_workflow::node::files::operator_node;
 
 use crate::cli::args::{ChangeArgs, KubeconfigArgs, TimeoutArgs};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};

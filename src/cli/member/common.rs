@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_manifest::lint::all_rules;
-use etcdha_planner::commands::add::{AddRequest, ExistingMembers};
-use etcdha_planner::commands::remove::RemoveRequest;
+use etcdha_planner::request::{AddRequest, ExistingMembers, RemoveRequest};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::request::{ChangeRequest, MemberAddRequest, MemberRemoveRequest};
 

@@ -9,10 +9,11 @@ use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::NodeName;
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{Context, Plan};
-use etcdha_planner::commands::update::{COMMAND, UpdateRequest, plan};
+use etcdha_planner::commands::update::{COMMAND, plan};
+use etcdha_planner::request::UpdateRequest;
 use etcdha_workflow::Cluster;
-use etcdha_workflow::certs::files_in_use::with_files_in_use;
 use etcdha_workflow::cluster::recover;
+use etcdha_workflow::hosts::files_in_use::with_files_in_use;
 use etcdha_workflow::member::update::{address_gone, declare, moved, observe};
 use etcdha_workflow::request::MemberUpdateRequest;
 

@@ -4,9 +4,9 @@ use clap::Args;
 use etcdha_model::{
     ClusterSpec, MemberSpec, NodeName, SSH_DESTINATION_FORMS, SshDestination, is_ssh_destination,
 };
-use etcdha_workflow::member::pending_removals::read_removals;
 use etcdha_workflow::node::check::NodeCheckError;
 use etcdha_workflow::node::clean::Prepared;
+use etcdha_workflow::receipts::removals::read_removals;
 use etcdha_workflow::ssh::clean;
 use etcdha_workflow::{Cluster, node};
 use serde::Serialize;

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use etcdha_model::NodeName;
-
+use etcdha_workflow::hosts::identity;
 use etcdha_workflow::node::prepare::{observe, plan};
 use etcdha_workflow::{node, packages};
 
@@ -61,7 +61,7 @@ pub(super) fn run(args: &PrepareArgs, session: &Session, output: &Output) -> Out
         .members
         .iter()
         .filter(|member| is_selected(&member.name));
-    node::identity::ensure(&spec, selected.clone())?;
+    identity::ensure(&spec, selected.clone())?;
     let hosts = observe(&spec, &args.nodes).map_err(CliError::from)?;
     let mut plan = plan(&spec, &hosts).map_err(CliError::refusal)?;
     if let Some(source) = &source {

@@ -7,7 +7,7 @@ use etcdha_clients::s3::S3Access;
 use etcdha_formats::snapshot::Retention;
 use etcdha_model::{SnapshotLocation, parse_duration};
 use etcdha_plan::Context;
-use etcdha_workflow::node::files::operator_node;
+use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::run::Run;
 use etcdha_workflow::snapshot::store::{
     PruneDecision, PruneRequest, StoredSnapshot, is_intact, list_snapshots, plan,

@@ -8,18 +8,16 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use etcdha_host::machine;
 use etcdha_model::{RefusalId, shell_word};
-use etcdha_plan::Journal;
 use etcdha_plan::{
-    Action, ClusterRecord, Context, Receipt, ReceiptError, RolledBack, Target, roll_back,
+    Action, ClusterRecord, Context, Journal, Receipt, ReceiptError, RolledBack, Target, roll_back,
 };
 use etcdha_workflow::Cluster;
-use etcdha_workflow::node::files::operator_node;
+use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::receipts::owner::{Owner, is_for_other_cluster, owner};
 use etcdha_workflow::receipts::rollback::{
     Rollback, affected_nodes, expired, plan_rollback, vote_here, votes,
 };
-use etcdha_workflow::receipts::store;
-use etcdha_workflow::receipts::store::{FoundReceipt, Listing, read_all};
+use etcdha_workflow::receipts::store::{self, FoundReceipt, Listing, read_all};
 use etcdha_workflow::receipts::undo_checks::{
     check_old_addresses, unreachable_hosts, writes_to_restored_data,
 };

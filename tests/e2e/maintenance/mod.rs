@@ -2,8 +2,10 @@
 //! Kubernetes is in `three_masters/maintenance.rs`.
 
 mod authority;
+mod external_ca;
 mod inherited;
 mod monitoring;
+mod prediction;
 mod releases;
 mod restart;
 mod single_master;

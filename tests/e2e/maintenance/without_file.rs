@@ -3,7 +3,7 @@
 use std::fs;
 
 use crate::support::BINARY;
-use crate::takeover::fixture::{Installed, assert_has};
+use crate::takeover::fixture::{Installed, NAMES, assert_has, shell};
 use crate::takeover::layouts::Layout;
 
 #[test]
@@ -22,4 +22,17 @@ fn one_of_three_members_needs_a_cluster_file_for_changes_but_not_for_checks() {
     }
     assert_has(&run("certs check"), "Not checked: e2, e3");
     assert_has(&run("doctor"), "not checked on e2, e3");
+
+    // The files of a first member name only itself, so its database has to tell of the others.
+    for name in NAMES {
+        shell(cluster.hosts.host(name), "systemctl stop etcd");
+    }
+    shell(
+        e1,
+        "sed -i '/^ETCD_INITIAL_CLUSTER=/s/,.*//' /etc/etcd/etcd.env",
+    );
+    assert_has(
+        &run("certs renew --all --yes"),
+        "this host is one of 3 members",
+    );
 }

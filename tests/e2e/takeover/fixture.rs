@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use etcdha_testbed::{BedConfig, Host, HostConfig, KubeadmPki, Leaf, wait};
 
-use super::layouts::{Layout, key_of};
+use super::layouts::{Layout, PEER_CA, SEPARATE_LOG, key_of};
 use crate::kubernetes::masters::Masters;
 use crate::support::{PROGRAM, TIMEOUT};
 
@@ -23,6 +23,8 @@ impl Installed {
         let hosts = Masters::booted(configs.fold(BedConfig::new(PROGRAM), BedConfig::host));
         let all = &hosts.bed.hosts()[..NAMES.len()];
         let pki = KubeadmPki::create(&hosts.bed.scratch().unwrap()).unwrap();
+        let peer_pki = (layout == Layout::Script)
+            .then(|| KubeadmPki::create(&hosts.bed.scratch().unwrap()).unwrap());
         let names = String::from_iter(
             all.iter()
                 .map(|it| format!("{} {}.lab\n", it.address(), it.name())),
@@ -37,6 +39,9 @@ impl Installed {
         }
         for host in &all[..members] {
             certify(layout, &pki, host, &all[..members]);
+            if let Some(pki) = &peer_pki {
+                certify_peer(pki, host);
+            }
             layout.configure(host, &all[..members]);
             shell(
                 host,
@@ -77,7 +82,7 @@ impl Installed {
         shell(
             self.hosts.host(name),
             &format!(
-                "systemctl stop etcd; rm -r {}/member",
+                "systemctl stop etcd; rm -r {}/member; rm -rf {SEPARATE_LOG}",
                 self.layout.data_dir()
             ),
         );
@@ -129,6 +134,28 @@ fn certify(layout: Layout, pki: &KubeadmPki, host: &Host, all: &[Host]) {
         pki.issue("leaf", &leaf).unwrap();
         copy("leaf.crt", &path);
         copy("leaf.key", &key_of(&path));
+    }
+}
+
+/// Replaces a host's pair for peers with one from another CA.
+fn certify_peer(pki: &KubeadmPki, host: &Host) {
+    let leaf = Leaf {
+        common_name: "peer",
+        organization: None,
+        sans: vec![format!(
+            "DNS:{},IP:{},DNS:localhost,IP:127.0.0.1",
+            host.name(),
+            host.address()
+        )],
+        usages: "serverAuth,clientAuth",
+    };
+    pki.issue("leaf", &leaf).unwrap();
+    let copy = |from: &str, to: &str| fs::copy(pki.dir().join(from), host.path(to)).unwrap();
+    copy("leaf.crt", "/etc/etcd/pki/peer.crt");
+    copy("leaf.key", "/etc/etcd/pki/peer.key");
+    copy("etcd/ca.crt", PEER_CA);
+    if host.name() == "e1" {
+        copy("etcd/ca.key", &key_of(PEER_CA));
     }
 }
 

@@ -9,6 +9,10 @@ use super::fixture::shell;
 
 pub(super) const UNIT: &str = "/etc/systemd/system/etcd.service";
 
+/// The directory of the log and the CA for peers in [`Layout::Script`].
+pub(super) const SEPARATE_LOG: &str = "/srv/log/etcd";
+pub(super) const PEER_CA: &str = "/etc/etcd/pki/peer-ca.crt";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Layout {
     /// Variables; members are numbered, and certificates are named after the hosts.
@@ -21,16 +25,19 @@ pub(crate) enum Layout {
     Debian,
     /// A configuration file that only etcd's user reads. Here with DNS names and other ports.
     ConfigFile,
+    /// A script adds the data directory to the variables. The log is kept elsewhere, and peers have
+    /// a CA of their own.
+    Script,
 }
 
-use Layout::{ConfigFile, Debian, Etcdadm, Kubeasz, Kubespray};
+use Layout::{ConfigFile, Debian, Etcdadm, Kubeasz, Kubespray, Script};
 
 impl Layout {
     pub(super) fn data_dir(self) -> &'static str {
-        if self == Debian {
-            "/var/lib/etcd/default"
-        } else {
-            "/var/lib/etcd"
+        match self {
+            Debian => "/var/lib/etcd/default",
+            Script => "/srv/etcd",
+            _ => "/var/lib/etcd",
         }
     }
 
@@ -47,7 +54,7 @@ impl Layout {
         match self {
             Kubespray => "/etc/etcd.env",
             Kubeasz => UNIT,
-            Etcdadm => "/etc/etcd/etcd.env",
+            Etcdadm | Script => "/etc/etcd/etcd.env",
             Debian => "/etc/default/etcd",
             ConfigFile => "/etc/etcd/etcd.yml",
         }
@@ -61,7 +68,7 @@ impl Layout {
                 ["ca.pem", "member-@.pem", "member-@.pem", "admin-@.pem"],
             ),
             Kubeasz => ("etcd/ssl", ["ca.pem", "etcd.pem", "etcd.pem", "etcd.pem"]),
-            Etcdadm => (
+            Etcdadm | Script => (
                 "etcd/pki",
                 [
                     "ca.crt",
@@ -94,7 +101,7 @@ impl Layout {
             Etcdadm => format!("https://[{}]:{port}", host.address6()),
             Debian => format!("http://{}:{port}", host.address()),
             ConfigFile => format!("https://{}.lab:1{port}", host.name()),
-            Kubespray | Kubeasz => format!("https://{}:{port}", host.address()),
+            Kubespray | Kubeasz | Script => format!("https://{}:{port}", host.address()),
         }
     }
 
@@ -103,7 +110,7 @@ impl Layout {
         match self {
             Kubeasz | Debian => "http://127.0.0.1:2379",
             ConfigFile => "https://127.0.0.1:12379",
-            Kubespray | Etcdadm => "https://127.0.0.1:2379",
+            Kubespray | Etcdadm | Script => "https://127.0.0.1:2379",
         }
     }
 
@@ -123,6 +130,17 @@ impl Layout {
             host,
             "useradd --system etcd; install -d -m 700 -o etcd /var/lib/etcd",
         );
+        if self == Script {
+            let script = format!(
+                "#!/bin/sh\nexec /usr/local/bin/etcd --data-dir {}\n",
+                self.data_dir()
+            );
+            host.write("/usr/local/bin/etcd-start.sh", &script).unwrap();
+            shell(
+                host,
+                "chmod 755 /usr/local/bin/etcd-start.sh; mkdir -p /srv/log",
+            );
+        }
         if self != Debian {
             host.install(&binaries.etcd(release).unwrap()).unwrap();
             return;
@@ -167,7 +185,12 @@ impl Layout {
                 .into_iter()
                 .zip(listeners),
         );
-        if self != Debian {
+        if self == Script {
+            settings.extend([
+                ("name", self.member_name(host)),
+                ("wal-dir", SEPARATE_LOG.to_owned()),
+            ]);
+        } else if self != Debian {
             settings.extend([
                 ("name", self.member_name(host)),
                 ("data-dir", self.data_dir().to_owned()),
@@ -183,7 +206,14 @@ impl Layout {
             settings.extend([
                 ("peer-key-file", key_of(&peer)),
                 ("peer-cert-file", peer),
-                ("peer-trusted-ca-file", ca),
+                (
+                    "peer-trusted-ca-file",
+                    if self == Script {
+                        PEER_CA.to_owned()
+                    } else {
+                        ca
+                    },
+                ),
             ]);
         }
         settings
@@ -221,6 +251,10 @@ impl Layout {
             Etcdadm => (
                 format!("EnvironmentFile={file}\n{start}\nRestart=on-failure\nRestartSec=5s"),
                 variables + "ETCD_PEER_CERT_ALLOWED_CN=installer\nGOMAXPROCS=1\n",
+            ),
+            Script => (
+                format!("EnvironmentFile={file}\n{start}-start.sh\nRestart=always"),
+                variables + "ETCD_PEER_CLIENT_CERT_AUTH=true\n",
             ),
             Debian => (String::new(), variables),
             ConfigFile => {

@@ -196,3 +196,8 @@ fn of_debian() {
 fn of_a_configuration_file() {
     live_through(Layout::ConfigFile);
 }
+
+#[test]
+fn of_a_script_with_a_separate_log_and_a_ca_for_peers() {
+    live_through(Layout::Script);
+}

@@ -201,7 +201,8 @@ fn usage(cert: &LocatedCert<'_>, used_as: PairUse, findings: &mut Findings) {
 
 /// Checks that a certificate of unknown use was signed by any known CA.
 fn issuer(cert: &LocatedCert<'_>, known_cas: &Authorities<'_>, findings: &mut Findings) {
-    if cert.facts.self_signed && cert.facts.is_ca() {
+    // An intermediate CA is trusted by itself, and its root is often kept elsewhere.
+    if cert.facts.is_ca() {
         return;
     }
     if !known_cas.may_have_signed(cert.facts) {

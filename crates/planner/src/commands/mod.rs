@@ -23,10 +23,10 @@ use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{NodeName, Refusal};
 use etcdha_plan::Plan;
 
-use self::add::AddRequest;
-use self::remove::RemoveRequest;
 use crate::guards::known::{not_collected, require_cluster};
 use crate::guards::next_start::ensure_restart_keeps_members;
+use crate::request::AddRequest;
+use crate::request::RemoveRequest;
 use crate::rolling::{RollingCluster, Surroundings, ensure_one_manifest};
 use crate::simulator::predict;
 use crate::{Options, Planning, Request};
@@ -145,6 +145,15 @@ pub(crate) fn try_guards(
             defrag::plan(&cluster()?, names, *always).map(drop)
         }
         Request::EndNospace => defrag::plan_nospace(&cluster()?).map(drop),
+        // Without names, the command adds all members of the cluster file.
+        Request::Add(add) if add.names.is_empty() => {
+            let members = require_cluster(inventory)?.0.staying_members();
+            let names: Vec<_> = members.map(|member| member.name.clone()).collect();
+            if names.is_empty() {
+                return Ok(());
+            }
+            try_guards(&Request::Add(AddRequest::new(names)), options, inventory)
+        }
         Request::Add(add) => add::try_guards(
             &planning(inventory, options, add)?,
             require_cluster(inventory)?.1,

@@ -7,11 +7,11 @@ use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::{Inventory, PendingRemovals};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId};
 
-use super::add::{AddRequest, check_can_join};
-use super::remove::RemoveRequest;
+use super::add::check_can_join;
 use crate::Request;
 use crate::guards::health::{ensure_can_add_member, require_quorum};
 use crate::guards::known::require_cluster;
+use crate::request::{AddRequest, RemoveRequest};
 
 /// The command's name in plans and receipts.
 pub const COMMAND: &str = "member replace";

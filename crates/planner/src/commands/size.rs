@@ -7,9 +7,9 @@ use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::matching::MatchBy;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId, counted};
 
-use super::remove::RemoveRequest;
 use crate::Request;
 use crate::guards::known::require_cluster;
+use crate::request::RemoveRequest;
 
 /// The name of `cluster shrink` in plans.
 pub const SHRINK: &str = "cluster shrink";

@@ -11,10 +11,10 @@ use etcdha_inventory::matching::MatchBy;
 use etcdha_model::{ClusterSpec, Refusal, Topology, counted};
 use etcdha_plan::{Action, Plan, Step};
 
-use super::add::{self, AddRequest};
-use super::repoint::{self, RepointRequest};
+use super::{add, repoint};
 use crate::Planning;
 use crate::guards::known::require_cluster;
+use crate::request::{AddRequest, RepointRequest};
 
 /// Plans the move.
 ///

@@ -6,9 +6,9 @@
 use etcdha_inventory::Inventory;
 use etcdha_model::RefusalId;
 
-use crate::Options;
 use crate::commands::try_guards;
 use crate::findings::{Finding, Fix};
+use crate::{Options, Request};
 
 pub(super) fn adapt(findings: &mut [Finding], inventory: &Inventory) {
     // Without a cluster file it is unknown on which cluster file the command would be run.
@@ -38,7 +38,12 @@ fn adapt_fix(fix: &mut Fix, inventory: &Inventory) {
     };
     let mut conditions = Vec::from_iter(fix.condition.as_deref());
     let mut refusal = refusal_with(false);
-    if refusal == Some(RefusalId::QuorumAtRisk) {
+    // A removal lowers the tolerance for good, so its risk is not advised.
+    let only_pauses = !matches!(
+        command.request,
+        Request::Remove(_) | Request::Replace { .. }
+    );
+    if refusal == Some(RefusalId::QuorumAtRisk) && only_pauses {
         refusal = refusal_with(true);
         command.allow_quorum_risk = true;
         conditions.push("when clients can bear a short pause");
@@ -53,6 +58,11 @@ fn precondition(refusal: RefusalId) -> &'static str {
         | RefusalId::NoQuorum
         | RefusalId::LearnerLimit
         | RefusalId::AlarmRaised => "once all members are healthy and vote",
+        RefusalId::QuorumAtRisk => "once the cluster can spare it",
+        RefusalId::TwoVoters => "once the cluster file names a third member",
+        RefusalId::VersionMismatch | RefusalId::PromotionsForgotten => {
+            "once etcd.version in the cluster file is the release that runs"
+        }
         RefusalId::NodeAboutToFail => "once the other masters are ready and not cordoned",
         RefusalId::DefragUnsafe => "once the members run a late release of 3.5",
         RefusalId::DiskSpace => "once each member has room for a copy of its database",

@@ -7,7 +7,9 @@ use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, MemberSpec, Revision};
 
 use super::second_cluster::Stray;
 use super::status::MemberRow;
+use crate::Request;
 use crate::findings::{Finding, FindingId};
+use crate::request::AddRequest;
 
 /// The differences between the cluster file and the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -83,7 +85,11 @@ impl MemberDiff {
             let message =
                 format!("the cluster file names {names}, and the cluster does not list {them}");
             let finding = Finding::new(FindingId::MemberNotListed, message);
-            notes.push(finding.with_fix_if(format!("to add {them}"), "etcdha member add"));
+            notes.push(
+                finding
+                    .with_condition(format!("to add {them}"))
+                    .with_request(Request::Add(AddRequest::new(Vec::new()))),
+            );
         }
         if !self.undeclared.is_empty() {
             let names = self.undeclared.join(", ");

@@ -8,6 +8,7 @@ use super::release_notes::downgrade_problem;
 use super::status::{ClusterStatus, MemberRole, MemberRow, WARN_DAYS};
 use crate::findings::{Danger, Finding, FindingId};
 use crate::guards::health::ensure_no_alarm;
+use crate::request::RemoveRequest;
 use crate::{PromoteRequest, Request};
 
 /// How many entries a voter may lag behind the leader before that is reported. etcd keeps this many
@@ -103,8 +104,12 @@ fn learner(row: &MemberRow, view: &ClusterView) -> Option<Finding> {
     let message = format!("{} is a learner: it does not vote yet", row.name);
     let finding = Finding::new(FindingId::Learner, message);
     if row.unhealthy_reason.is_some() && !row.has_only_alarms {
-        let action = format!("etcdha member remove {name}");
-        return Some(finding.with_fix_if("if it does not start", action));
+        let removal = Request::Remove(RemoveRequest::new(name));
+        return Some(
+            finding
+                .with_condition("if it does not start")
+                .with_request(removal),
+        );
     }
     // Two voters tolerate no failure, so they are only a stage on the way to three.
     let allow_two = view.quorum().voters == 1;

@@ -7,7 +7,7 @@ use etcdha_manifest::bootstrap::Bootstrap;
 use etcdha_model::{ClusterSpec, MemberSpec};
 
 use crate::findings::{Danger, Finding, FindingId};
-use crate::guards::next_start::FORCE_RULE;
+use crate::guards::next_start::{FORCE_RULE, bootstrap_warning};
 use crate::kubeadm_config::by_hand;
 
 /// Returns the problems and the notes for `status`. A single member can't cause a split, and one
@@ -41,21 +41,6 @@ pub fn warnings(
         }
     }
     (problems, notes)
-}
-
-/// The warning for a member that would bootstrap a second cluster.
-pub fn bootstrap_warning(config: &MemberConfig, voters: usize) -> Finding {
-    let node = &config.node;
-    let fix = match &config.join_edit {
-        Ok(_) if config.pod.is_some() && voters < 3 => {
-            "add a third member with etcdha member add, which then restarts it".to_owned()
-        }
-        Ok(_) if config.pod.is_some() => format!("etcdha member add {node} (restarts its etcd)"),
-        Ok(_) => format!("etcdha member add {node}"),
-        Err(why) => format!("set --initial-cluster-state=existing by hand, because {why}"),
-    };
-    let message = format!("{node} would bootstrap a second cluster on an empty disk");
-    Finding::new(FindingId::CouldBootstrap, message).with_fix_if("to prevent that", fix)
 }
 
 /// Returns the note for `status` if `kubeadm upgrade` would let a member bootstrap a second

@@ -8,7 +8,9 @@ use etcdha_inventory::{Fact, KubernetesView};
 use etcdha_model::{ClusterSpec, MemberId, Role};
 
 use super::status::ClusterStatus;
+use crate::Request;
 use crate::findings::{Finding, FindingId};
+use crate::request::RemoveRequest;
 
 /// What is unusual about a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +75,9 @@ impl Remark {
             ),
         };
         let finding = Finding::new(id, format!("{name} {what}"));
-        finding.with_fix_if(condition, format!("etcdha member remove {name}"))
+        finding
+            .with_condition(condition)
+            .with_request(Request::Remove(RemoveRequest::new(name)))
     }
 }
 

@@ -117,6 +117,12 @@ finding_ids! {
     DatabaseFragmented "database-fragmented" Etcd Warning;
     /// A database has reached 80 % of its quota.
     QuotaNearlyFull "quota-nearly-full" Etcd Warning;
+    /// Members talk to their clients or to each other without TLS, on more than loopback.
+    PlainHttp "plain-http" Etcd Notice;
+    /// Nothing compacts the history, so the database grows until it reaches its quota.
+    NoCompaction "no-compaction" Etcd Notice;
+    /// The members have different values for a setting that they should share.
+    SettingsDiffer "settings-differ" Etcd Notice;
     /// A member would remove all others at its next start.
     ForceNewCluster "force-new-cluster" Etcd Warning;
     /// A member would start a second cluster on an empty disk.

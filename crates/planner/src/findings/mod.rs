@@ -41,6 +41,25 @@ pub struct Fix {
     pub command: Option<Command>,
 }
 
+impl Fix {
+    pub(crate) fn action(action: impl Into<String>) -> Self {
+        Self {
+            action: Some(action.into()),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) fn request(request: Request) -> Self {
+        Self {
+            command: Some(Command {
+                request,
+                allow_quorum_risk: false,
+            }),
+            ..Self::default()
+        }
+    }
+}
+
 impl Finding {
     pub fn new(id: FindingId, message: impl fmt::Display) -> Self {
         Self {
@@ -68,11 +87,7 @@ impl Finding {
 
     #[must_use]
     pub fn with_fix(mut self, action: impl Into<String>) -> Self {
-        self.fix = Some(Fix {
-            condition: None,
-            action: Some(action.into()),
-            command: None,
-        });
+        self.fix = Some(Fix::action(action));
         self
     }
 
@@ -93,10 +108,7 @@ impl Finding {
     /// Advises a request, after the action that the finding may have already.
     #[must_use]
     pub(crate) fn with_request(mut self, request: Request) -> Self {
-        self.fix.get_or_insert_default().command = Some(Command {
-            request,
-            allow_quorum_risk: false,
-        });
+        self.fix.get_or_insert_default().command = Fix::request(request).command;
         self
     }
 

@@ -5,6 +5,10 @@ use etcdha_manifest::bootstrap::{FORCE_FLAG, FORCE_VARIABLE, has_force_flag};
 use etcdha_manifest::etcd_edit::FlagChanges;
 use etcdha_model::{NodeName, Refusal, RefusalId};
 
+use crate::Request;
+use crate::findings::{Finding, FindingId};
+use crate::request::AddRequest;
+
 /// The id of the lint rule about `--force-new-cluster`.
 pub const FORCE_RULE: &str = "M068";
 
@@ -63,4 +67,27 @@ pub fn ensure_no_lint_errors(configs: &[MemberConfig], ignored: &[String]) -> Re
     );
     let what = lines.collect::<Vec<_>>().join("\n");
     Err(Refusal::new(RefusalId::LintError, what, fix))
+}
+
+/// Returns the warning for a member that would bootstrap a second cluster.
+pub fn bootstrap_warning(config: &MemberConfig, voters: usize) -> Finding {
+    let node = &config.node;
+    let message = format!("{node} would bootstrap a second cluster on an empty disk");
+    let finding = Finding::new(FindingId::CouldBootstrap, message);
+    let condition = "to prevent that";
+    let add = Request::Add(AddRequest::new(vec![node.clone()]));
+    match &config.join_edit {
+        Ok(_) if config.pod.is_some() && voters < 3 => finding.with_fix_if(
+            condition,
+            "add a third member with etcdha member add, which then restarts it",
+        ),
+        Ok(_) if config.pod.is_some() => finding
+            .with_condition("to prevent that with a restart of its etcd")
+            .with_request(add),
+        Ok(_) => finding.with_condition(condition).with_request(add),
+        Err(why) => finding.with_fix_if(
+            condition,
+            format!("set --initial-cluster-state=existing by hand, because {why}"),
+        ),
+    }
 }

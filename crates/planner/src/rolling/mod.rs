@@ -19,7 +19,7 @@ pub use cluster::{Member, MemberHost, RollingCluster};
 pub use edit::MemberEdit;
 pub(crate) use guards::ensure_one_manifest;
 pub use guards::member_unhealthy;
-pub use restart::{KubeletRedirect, Restart};
+pub use restart::Restart;
 pub use surroundings::{Apiserver, Surroundings};
 pub use turns::Rolling;
 

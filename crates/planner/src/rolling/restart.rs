@@ -9,6 +9,7 @@ use etcdha_plan::{Action, RestartMember, StartService, WriteFile};
 use super::Rolling;
 use super::guards::VOTERS_FOR_A_TURN;
 use super::turns::Turn;
+use crate::request::KubeletRedirect;
 
 /// The restart of one member, as a command asks for it.
 #[derive(Debug)]
@@ -32,17 +33,6 @@ pub struct Restart<'a> {
     pub proofs: Vec<Action>,
     /// If this is set, an apiserver that depends on the member keeps running.
     pub kubelet_redirect: Option<&'a KubeletRedirect>,
-}
-
-/// Points a master's kubelet at another apiserver for a while. A kubelet starts no static pod while
-/// its apiserver hangs, which that does without its only etcd member.
-#[derive(Clone, Debug, PartialEq)]
-pub struct KubeletRedirect {
-    pub node: NodeName,
-    /// What to do there before its member restarts.
-    pub before: [Action; 2],
-    /// What to do there afterwards.
-    pub after: [Action; 2],
 }
 
 impl<'a> Restart<'a> {

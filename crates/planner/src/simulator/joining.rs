@@ -4,7 +4,7 @@ use std::path::Path;
 
 use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::joining::{CaFileState, DataDirState, JoiningHost, PortState};
-use etcdha_inventory::{InstalledMember, Inventory, PairState};
+use etcdha_inventory::{Fact, InstalledMember, Inventory, PairState};
 use etcdha_model::NodeName;
 use etcdha_plan::{Action, FileExpectation, Repoint, RetireMember, Supervisor};
 
@@ -74,8 +74,9 @@ pub(super) fn prepare(inventory: &mut Inventory, node: Option<&NodeName>, action
 /// Stops a host's etcd, and sets its files aside.
 pub(super) fn retire(inventory: &mut Inventory, node: Option<&NodeName>, retire: &RetireMember) {
     let host = node.and_then(|name| inventory.host_mut(name));
-    if let Some(installed) = host.and_then(|host| host.installed.known_mut()) {
-        clear(installed);
+    if let Some(host) = host {
+        host.process = Fact::Absent;
+        host.installed.known_mut().into_iter().for_each(clear);
     }
     if let Some(runs) = inventory.runs.known_mut() {
         runs.removals.uncleaned.retain(|name| Some(name) != node);

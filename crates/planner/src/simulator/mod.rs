@@ -58,6 +58,12 @@ impl Simulator {
                         .extend(remove.name.parse::<NodeName>());
                 }
             }
+            Action::WaitStarted(_) => {
+                let host = node.as_ref().and_then(|name| self.inventory.host_mut(name));
+                if let Some(host) = host.filter(|host| host.process.known().is_none()) {
+                    host.process = Fact::Known(files::next_process(host));
+                }
+            }
             Action::RepointApiserver(repoint) => {
                 joining::repoint(&mut self.inventory, node.as_ref(), repoint);
             }

@@ -9,7 +9,8 @@ use etcdha_plan::CredentialFiles;
 use futures_util::future::select_ok;
 
 use super::credentials::{ADMIN_CONF, has_file, kubeconfigs};
-use crate::node::files::operator_node;
+use crate::hosts::files::operator_node;
+use crate::hosts::identity;
 use crate::{Cluster, node};
 
 /// Credentials, and every address at which an apiserver may serve.
@@ -36,7 +37,7 @@ impl Api {
         }
         let nodes = match kubeconfig {
             Some(_) => vec![operator_node()],
-            None => node::identity::reachable(spec, spec.control_planes()),
+            None => identity::reachable(spec, spec.control_planes()),
         };
         let mut unread = None;
         let holders = nodes.iter().filter(|node| {

@@ -16,7 +16,8 @@ use etcdha_manifest::pod::{PathInPod, StaticPod, VolumeSource};
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName, Role};
 use etcdha_planner::member_files::MANIFEST_MODE;
 
-use crate::node::files::NOT_UTF8;
+use crate::hosts::files::NOT_UTF8;
+use crate::hosts::identity;
 use crate::{Cluster, node};
 
 /// The nodes that run an apiserver, in the file's order.
@@ -42,7 +43,7 @@ pub(crate) fn apiservers_where(
     condition: impl Fn(&[ClientUrl]) -> bool,
 ) -> Result<Vec<NodeName>, FileError> {
     let mut names = Vec::new();
-    for node in node::identity::reachable(spec, control_plane(spec)) {
+    for node in identity::reachable(spec, control_plane(spec)) {
         if let Some(member) = spec.member(&node.name)
             && let FoundManifest::One(manifest) = find_manifest(&node, member, spec)?
             && condition(&manifest.settings.etcd.dial)

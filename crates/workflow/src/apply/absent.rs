@@ -20,6 +20,7 @@ use super::{ApplyRequest, wipe};
 use crate::apiserver::credentials::ADMIN_CONF;
 use crate::certs::last_copies::keeping_last_copies;
 use crate::collect::schedules::has_schedule;
+use crate::hosts::identity;
 use crate::{Cluster, ObserveError, node};
 
 /// Observes an absent node, given the Nodes that no other entry has and the cluster's CA.
@@ -36,7 +37,7 @@ pub(super) fn observe(
         })
     };
     let spec = with_member(&request.spec, member);
-    let is_reached = node::identity::ensure(&spec, [member]).is_ok() && spec.host(member).can_run();
+    let is_reached = identity::ensure(&spec, [member]).is_ok() && spec.host(member).can_run();
     let mut own = listed.iter().find(is_named);
     if is_reached && let Some(name) = certified_name(request, &spec, member, ca)? {
         own = listed.iter().find(|node| node.name == name);
@@ -95,7 +96,7 @@ fn warn_of_last_schedule(spec: &Cluster, facts: &Facts) -> Result<Option<String>
     if leaving.is_empty() {
         return Ok(None);
     }
-    for node in node::identity::reachable(spec, spec.all_but_workers()) {
+    for node in identity::reachable(spec, spec.all_but_workers()) {
         if has_schedule(&node)? {
             return Ok(None);
         }

@@ -7,7 +7,7 @@ use etcdha_plan::{
     Action, ApiClient, KUBELET_CONF, Kubelet, Plan, SetConfigMapServer, SetServer, Step, Target,
     WaitApi,
 };
-use etcdha_planner::rolling::KubeletRedirect;
+use etcdha_planner::request::KubeletRedirect;
 
 use super::endpoint::shared_endpoint;
 use super::facts::{ConfigMapFacts, Facts, NodeFacts};

@@ -14,9 +14,9 @@ use etcdha_plan::{FileExpectation, WriteFile};
 use super::endpoint::{default_endpoint, observe_name};
 use super::observe::find_source;
 use super::{ApplyRequest, preflight};
-use crate::certs::issuing::ca_files;
 use crate::config::writable::ensure_writable;
 use crate::frontend::files::CONFIG_DIR;
+use crate::hosts::ca_location::ca_files;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// What the file lacks.

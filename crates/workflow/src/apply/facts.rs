@@ -158,10 +158,10 @@ impl Facts {
         found.filter(|_| !self.kube_proxy.daemon_set.is_null())
     }
 
-    /// True for a host on which `apply` is going to start the kubelet.
-    pub(crate) fn is_to_join(&self, name: &NodeName) -> bool {
-        let mut nodes = self.nodes.iter();
-        nodes.any(|node| node.member.name == *name && !node.has_joined())
+    /// Returns the hosts that are not nodes of the cluster yet.
+    pub(super) fn nodes_to_join(&self) -> Vec<NodeName> {
+        let new = self.nodes.iter().filter(|node| !node.has_joined());
+        new.map(|node| node.member.name.clone()).collect()
     }
 }
 

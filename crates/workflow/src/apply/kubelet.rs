@@ -14,7 +14,7 @@ use etcdha_model::systemd::Service;
 use etcdha_pki::inspect::first_certificate;
 use etcdha_plan::{CredentialFiles, KUBELET_CONF};
 
-use crate::node::files::{environment_of, removal};
+use crate::hosts::files::{environment_of, removal};
 
 /// The drop-in that extends `NO_PROXY`. It comes last, so that it takes precedence.
 pub(super) const BYPASS_DROP_IN: &str =

@@ -24,6 +24,7 @@ mod kubelet;
 mod newcomers;
 mod observe;
 mod order;
+mod phase;
 mod preflight;
 pub mod reset;
 mod resolve;
@@ -44,11 +45,12 @@ use etcdha_model::counted;
 use etcdha_plan::{Context, Events, Plan, Receipt, WriteFile};
 use etcdha_planner::guards::health::ensure_user_is_accepted;
 use newcomers::Newcomers;
+use phase::Work;
 
-use crate::cluster::access::{AccessRequest, cluster_access};
-use crate::member::expected::Expected;
+use crate::hosts::etcd_access::{AccessRequest, cluster_access};
 use crate::member::phases::{MemberChange, Phase};
 use crate::packages::Packages;
+use crate::receipts::APPLY;
 use crate::request::{MemberAddRequest, MemberRemoveRequest};
 use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, maintenance};
@@ -58,9 +60,6 @@ pub(crate) use facts::Facts;
 pub use inputs::Inputs;
 pub use stage::Stage;
 pub use verify::{dependents, verify};
-
-/// The command's name in plans and receipts.
-pub(crate) const COMMAND: &str = "apply";
 
 /// The parameters of `apply`.
 #[derive(Clone, Debug)]
@@ -124,12 +123,12 @@ pub struct Planned {
     pub plan: Plan,
     /// The cluster, with the defaults that the plan puts into its file.
     pub spec: Cluster,
-    work: Work,
+    course: Course,
 }
 
-enum Work {
+enum Course {
     Create(Box<Creation>),
-    Change(Box<MemberChange>),
+    Change(Box<MemberChange<phase::Phase>>),
 }
 
 /// Checks the hosts, Kubernetes and etcd, plans all phases, and changes nothing.
@@ -146,12 +145,12 @@ pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
     request.declaration = declare::defaults(&mut spec, &request.file, is_new, are_checks_refused)?;
     let gets_blind_checks = spec.frontend.accept != request.spec.frontend.accept;
     request.set_spec(spec.clone());
-    let (mut plan, work) = if is_new {
+    let (mut plan, course) = if is_new {
         let creation = Box::pin(Creation::plan(request)).await?;
-        (creation.plan.clone(), Work::Create(Box::new(creation)))
+        (creation.plan.clone(), Course::Create(Box::new(creation)))
     } else {
         let change = Box::pin(plan_change(request, false)).await?;
-        (change.plan.clone(), Work::Change(Box::new(change)))
+        (change.plan.clone(), Course::Change(Box::new(change)))
     };
     plan.notes
         .extend(gets_blind_checks.then(|| declare::BLIND_CHECKS.to_owned()));
@@ -165,11 +164,14 @@ pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
     } else {
         format!("make cluster {} agree with its file ({size})", spec.name)
     };
-    Ok(Planned { plan, spec, work })
+    Ok(Planned { plan, spec, course })
 }
 
 /// Plans for a cluster that runs. The hosts of one that `is_new` are prepared already.
-async fn plan_change(request: ApplyRequest, is_new: bool) -> Result<MemberChange, ObserveError> {
+async fn plan_change(
+    request: ApplyRequest,
+    is_new: bool,
+) -> Result<MemberChange<phase::Phase>, ObserveError> {
     let skipped = preflight::check_access(&request.spec)?;
     if request.interrupted.is_some() {
         // This waits for the member and the apiserver whose turn it was.
@@ -192,24 +194,15 @@ async fn plan_change(request: ApplyRequest, is_new: bool) -> Result<MemberChange
     let changes_members = is_new
         || phases
             .iter()
-            .any(|it| matches!(it, Phase::Add(_) | Phase::Remove(_)));
+            .any(|work| matches!(work, Work::Members(Phase::Add(_) | Phase::Remove(_))));
     if changes_members && changes.contains(&EtcdChange::Release) {
         changes.clear();
         notes.push(
             "Members change first. For the newer etcd.version, run etcdha apply again.".to_owned(),
         );
     }
-    phases.extend(
-        changes
-            .into_iter()
-            .map(|it| Phase::Rolling(Arc::clone(&request), it)),
-    );
-    let expected = Expected {
-        control_plane: Some(facts),
-        ..Expected::default()
-    };
-    let mut change =
-        MemberChange::plan_from(expected, COMMAND, phases, Vec::new(), &access).await?;
+    phases.extend(changes.into_iter().map(Work::Turns));
+    let mut change = phase::plan_all(APPLY, phases, &request, facts, &access).await?;
     change.plan.notes.splice(0..0, notes);
     change.plan.postponed = Box::pin(etcd_changes::postponed(&request, &view, &access)).await?;
     change.plan.differences.extend(differences);
@@ -222,9 +215,9 @@ impl Planned {
     /// # Errors
     /// A step failed, or the cluster has changed so that a later phase is refused after all.
     pub async fn apply(self, run: ActiveRun<'_>, events: &dyn Events) -> Result<(), RunError> {
-        let (run, change) = match self.work {
-            Work::Change(change) => (run, *change),
-            Work::Create(creation) => {
+        let (run, change) = match self.course {
+            Course::Change(change) => (run, *change),
+            Course::Create(creation) => {
                 let (run, request) = Box::pin(creation.apply(run, events)).await?;
                 run.plan_next(Box::pin(plan_change(request, true))).await?
             }

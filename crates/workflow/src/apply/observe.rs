@@ -31,8 +31,8 @@ use crate::apiserver::credentials::{ADMIN_CONF, admin_conf};
 use crate::certs::ca_copy::CaCopy;
 use crate::collect::control_plane::named_server;
 use crate::frontend::files::installed_addresses;
+use crate::hosts::files::kubeconfig_server;
 use crate::kubeadm::update;
-use crate::node::files::kubeconfig_server;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// The scheduler and the controller manager use their own node's apiserver.

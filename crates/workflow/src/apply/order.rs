@@ -1,14 +1,12 @@
 //! The phases of `apply`, in the order that ARCHITECTURE.md explains.
 
-use std::sync::Arc;
-
 use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_inventory::matching::{MatchBy, is_listed_as};
 use etcdha_model::{MemberSpec, Topology};
-use etcdha_planner::commands::add::RestartInApply;
-use etcdha_planner::commands::repoint::{RepointRequest, ServerSelection};
+use etcdha_planner::request::{RepointRequest, RestartInApply, ServerSelection};
 
 use super::facts::{AbsentFacts, AbsentHost, Facts, NodeFacts};
+use super::phase::Work;
 use super::{ApplyRequest, Stage, absent, clients};
 use crate::Cluster;
 use crate::member::add::is_restart_due;
@@ -18,12 +16,11 @@ use crate::request::{ApiserverRequest, MemberRemoveRequest};
 /// Dead members leave before new ones join, and healthy ones after. The hosts of a cluster that
 /// `is_new` are prepared already.
 pub(super) fn phases(
-    request: &Arc<ApplyRequest>,
+    request: &ApplyRequest,
     facts: &Facts,
     view: &ClusterView,
     is_new: bool,
-) -> Vec<Phase> {
-    let stage = |stage| Phase::Apply(Arc::clone(request), stage);
+) -> Vec<Work> {
     let before = [
         Stage::Packages,
         Stage::Preflight,
@@ -37,7 +34,7 @@ pub(super) fn phases(
         Stage::Clients,
         Stage::Join,
     ];
-    let mut phases = Vec::from(before.map(stage));
+    let mut phases = Vec::from(before.map(Work::Nodes));
     phases.drain(..if is_new { 3 } else { 0 });
     let (dead, healthy) = departures(request, facts, view);
     let (growth, restart) = growth(request, facts, view);
@@ -49,34 +46,25 @@ pub(super) fn phases(
         Stage::Addons,
         Stage::SpreadDns,
     ];
-    phases.extend(after.map(stage));
+    phases.extend(after.map(Work::Nodes));
     phases.extend(
         restart
             .into_iter()
-            .chain([stage(Stage::Undrain)])
+            .chain([Work::Nodes(Stage::Undrain)])
             .chain(healthy),
     );
     phases
 }
 
 /// The phases by which the absent nodes leave, and nothing else.
-pub(super) fn leaving(
-    request: &Arc<ApplyRequest>,
-    facts: &Facts,
-    view: &ClusterView,
-) -> Vec<Phase> {
+pub(super) fn leaving(request: &ApplyRequest, facts: &Facts, view: &ClusterView) -> Vec<Work> {
     let (dead, healthy) = departures(request, facts, view);
-    let nodes = Phase::Apply(Arc::clone(request), Stage::DeleteNodes);
+    let nodes = Work::Nodes(Stage::DeleteNodes);
     [nodes].into_iter().chain(dead).chain(healthy).collect()
 }
 
 /// The removals of absent members that are dead, and the phases for all other absent nodes.
-fn departures(
-    request: &Arc<ApplyRequest>,
-    facts: &Facts,
-    view: &ClusterView,
-) -> (Vec<Phase>, Vec<Phase>) {
-    let stage = |stage| Phase::Apply(Arc::clone(request), stage);
+fn departures(request: &ApplyRequest, facts: &Facts, view: &ClusterView) -> (Vec<Work>, Vec<Work>) {
     let is_dead = |it: &&AbsentFacts| listed(view, request, it).is_some_and(|it| !it.is_healthy());
     let dead = facts.absent.iter().filter(is_dead);
     let dead = dead.map(|it| removal(view, request, it)).collect();
@@ -89,13 +77,13 @@ fn departures(
         phases.extend(
             absent
                 .has_joined()
-                .then(|| stage(Stage::Drain(name.clone()))),
+                .then(|| Work::Nodes(Stage::Drain(name.clone()))),
         );
         phases.extend(leaves.then(|| removal(view, request, absent)));
         phases.extend(
             absent
                 .has_joined()
-                .then(|| stage(Stage::Reset(name.clone()))),
+                .then(|| Work::Nodes(Stage::Reset(name.clone()))),
         );
     }
     (dead, phases)
@@ -111,30 +99,30 @@ fn listed<'v>(
 }
 
 /// A removal touches no host that its cluster file does not name.
-fn removal(view: &ClusterView, request: &ApplyRequest, absent: &AbsentFacts) -> Phase {
-    Phase::Remove(match (absent.host, listed(view, request, absent)) {
-        (AbsentHost::Unavailable, Some(member)) => request.remove.for_member(&member.info.id),
-        _ => MemberRemoveRequest {
-            spec: absent::with_member(&request.spec, &absent.member),
-            ..request.remove.for_member(&absent.member.name)
+fn removal(view: &ClusterView, request: &ApplyRequest, absent: &AbsentFacts) -> Work {
+    Work::Members(Phase::Remove(
+        match (absent.host, listed(view, request, absent)) {
+            (AbsentHost::Unavailable, Some(member)) => request.remove.for_member(&member.info.id),
+            _ => MemberRemoveRequest {
+                spec: absent::with_member(&request.spec, &absent.member),
+                ..request.remove.for_member(&absent.member.name)
+            },
         },
-    })
+    ))
 }
 
 /// The phases after which every declared member votes, and the one that restarts what needs it then:
 /// stacked members that could bootstrap a second cluster, or apiservers that lack an external one.
-fn growth(
-    request: &ApplyRequest,
-    facts: &Facts,
-    view: &ClusterView,
-) -> (Vec<Phase>, Option<Phase>) {
+fn growth(request: &ApplyRequest, facts: &Facts, view: &ClusterView) -> (Vec<Work>, Option<Work>) {
     let (spec, mut add, mut phases) = (&request.spec, request.add.clone(), Vec::new());
     add.spec = with_etcd_names(spec, facts);
     for (member, is_set_up) in &facts.etcd_hosts {
         match voter(spec, view, member) {
             Some(it) if it.is_healthy() || *is_set_up => continue,
             // Its host was reinstalled.
-            Some(_) => phases.push(Phase::Remove(request.remove.for_member(&member.name))),
+            Some(_) => phases.push(Work::Members(Phase::Remove(
+                request.remove.for_member(&member.name),
+            ))),
             None => {}
         }
         add.names.push(member.name.clone());
@@ -171,11 +159,12 @@ fn growth(
         && (grows || view.members.iter().all(MemberView::is_healthy));
     add.existing.no_restart = true;
     add.existing.restart_follows = restarts;
-    phases.extend(grows.then_some(Phase::Add(add)));
+    phases.extend(grows.then_some(Work::Members(Phase::Add(add))));
     let last = restarts.then_some(Phase::Add(restart));
     (
         phases,
-        last.or_else(|| repoints.then(|| Phase::UseAllMembers(repoint(request)))),
+        last.or_else(|| repoints.then(|| Phase::UseAllMembers(repoint(request))))
+            .map(Work::Members),
     )
 }
 

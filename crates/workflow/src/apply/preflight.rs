@@ -14,6 +14,7 @@ use super::endpoint::shared_endpoint;
 use super::facts::{Facts, NodeFacts, is_node};
 use super::kube_proxy;
 use crate::certs::ca_copy::CaCopy;
+use crate::hosts::identity;
 use crate::{Cluster, Refusal, node};
 
 /// The members whose hosts can be logged in to. The others are left alone: a large cluster always
@@ -29,7 +30,7 @@ pub(super) fn reachable(spec: &Cluster) -> Vec<&MemberSpec> {
 /// Checks that every reachable host is the right one and can run programs. Returns the others.
 pub(super) fn check_access(spec: &Cluster) -> Result<Vec<MemberSpec>, Refusal> {
     let reachable = reachable(spec);
-    node::identity::ensure(spec, reachable.iter().copied())?;
+    identity::ensure(spec, reachable.iter().copied())?;
     let fits = |member: &MemberSpec| match spec.topology {
         Topology::Stacked => member.roles == Topology::Stacked.default_roles(),
         Topology::External => true,

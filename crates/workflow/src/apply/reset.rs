@@ -13,24 +13,23 @@ use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted};
-use etcdha_plan::{Events, KUBELET_CONF, Plan, Step};
+use etcdha_plan::{Context, Events, KUBELET_CONF, Plan, Step};
 use etcdha_planner::guards::health::{ensure_user_is_accepted, rejected_by};
 
 use super::facts::is_node;
 use super::observe::{self, NODE_CA, has_other_ca};
 use super::still_used::{self, Servers};
-use super::{ApplyRequest, absent, check_hosts, order, preflight, stage, wipe};
+use super::{ApplyRequest, absent, check_hosts, order, phase, preflight, stage, wipe};
 use crate::certs::last_copies::keeping_last_copies;
-use crate::cluster::access::{AccessError, cluster_access};
-use crate::member::expected::Expected;
+use crate::hosts::etcd_access::{AccessError, cluster_access};
+use crate::hosts::identity;
 use crate::member::phases::MemberChange;
 use crate::node;
 use crate::node::clean::{self, Prepared};
+use crate::receipts::RESET;
+use crate::run::phases::{Phase, Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, Refusal};
-
-/// The command's name in plans and receipts.
-pub(crate) const COMMAND: &str = "reset";
 
 /// A reset, planned.
 pub struct Reset {
@@ -41,7 +40,29 @@ pub struct Reset {
     request: ApplyRequest,
     members: Vec<MemberSpec>,
     prepared: Prepared,
-    leave: Option<MemberChange>,
+    leave: Option<MemberChange<phase::Phase>>,
+    /// The predictions of the last two phases.
+    later: [Plan; 2],
+}
+
+/// The phases that need no running cluster.
+enum LastPhase {
+    Wipe,
+    Unprepare,
+}
+
+impl Phase for LastPhase {
+    type Shared = Reset;
+    type Summary = ();
+
+    async fn plan_now(&self, reset: &Reset) -> Result<PlannedPhase<()>, ObserveError> {
+        let plan = match self {
+            Self::Wipe => reset.wipe(&reset.members)?,
+            Self::Unprepare => reset.unprepare()?,
+        };
+        let context = reset.request.context_for(&plan);
+        Ok(PlannedPhase::new(plan, context))
+    }
 }
 
 impl Reset {
@@ -53,7 +74,7 @@ impl Reset {
         let spec = &request.spec;
         let is_named = |it: &&MemberSpec| names.is_empty() || names.contains(&it.name);
         let members: Vec<_> = spec.members.iter().filter(is_named).cloned().collect();
-        node::identity::ensure_running(spec, &members)?;
+        identity::ensure_running(spec, &members)?;
         preflight::ensure_can_run(spec, &members)?;
         ensure_one_cluster(spec, &members)?;
         let (mut has_data, mut is_used) = (false, false);
@@ -82,11 +103,13 @@ impl Reset {
             members,
             prepared,
             leave,
+            later: Default::default(),
         };
-        for phase in reset.later_phases()? {
+        reset.later = reset.later_phases()?;
+        for phase in reset.later.clone() {
             reset.plan.append_phase(phase);
         }
-        COMMAND.clone_into(&mut reset.plan.command);
+        RESET.clone_into(&mut reset.plan.command);
         reset.plan.headline = reset.headline(ends);
         reset.plan.notes.extend((ends && is_used).then(|| {
             "The cluster ends. Its keys are kept on the hosts, in /var/lib/etcdha/backups. A snapshot \
@@ -117,13 +140,16 @@ impl Reset {
             let later = &self.plan.steps[leave.plan.steps.len()..];
             (run, _) = Box::pin(leave.apply_before(run, later, events)).await?;
         }
-        let planning = async { Ok((self.wipe(&self.members)?, self.unprepare()?.steps)) };
-        let (mut run, (plan, later)) = run.plan_next(planning).await?;
-        let context = self.request.context_for(&plan);
-        run.apply(plan, later, context, events).await?;
-        let (mut run, plan) = run.plan_next(async { self.unprepare() }).await?;
-        let context = self.request.context_for(&plan);
-        run.apply(plan, Vec::new(), context, events).await?;
+        let predicted = |plan: &Plan| PlannedPhase::new(plan.clone(), Context::default());
+        let [wipe, unprepare] = &self.later;
+        let phases = Phases {
+            planned: vec![
+                (LastPhase::Wipe, predicted(wipe)),
+                (LastPhase::Unprepare, predicted(unprepare)),
+            ],
+            are_predictions: true,
+        };
+        let (run, _) = phases.apply(&self, run, &[], events).await?;
         run.finish(events);
         Ok(())
     }
@@ -177,7 +203,7 @@ impl Reset {
 
 /// A wrong address in the file must not wipe a node of another cluster.
 fn ensure_one_cluster(spec: &Cluster, members: &[MemberSpec]) -> Result<(), ObserveError> {
-    for master in node::identity::reachable(spec, spec.control_planes()) {
+    for master in identity::reachable(spec, spec.control_planes()) {
         let Some(ca) = master.read(Path::new(NODE_CA))? else {
             continue;
         };
@@ -268,7 +294,7 @@ fn ensure_no_member_runs(spec: &Cluster) -> Result<(), ObserveError> {
 async fn plan_leaving(
     request: &ApplyRequest,
     members: &[MemberSpec],
-) -> Result<MemberChange, ObserveError> {
+) -> Result<MemberChange<phase::Phase>, ObserveError> {
     let whole = &request.spec;
     let (mut request, mut spec) = (request.clone(), whole.clone());
     spec.members.retain(|it| !members.contains(it));
@@ -282,13 +308,8 @@ async fn plan_leaving(
     let warnings = Box::pin(absent::warnings(&request, &facts)).await?;
     let view = etcd::observe_settled(&access).await?;
     ensure_user_is_accepted(&view)?;
-    let phases = order::leaving(&Arc::new(request), &facts, &view);
-    let expected = Expected {
-        control_plane: Some(facts),
-        ..Expected::default()
-    };
-    let mut change =
-        MemberChange::plan_from(expected, COMMAND, phases, Vec::new(), &access).await?;
+    let phases = order::leaving(&request, &facts, &view);
+    let mut change = phase::plan_all(RESET, phases, &Arc::new(request), facts, &access).await?;
     change.plan.notes.extend(warnings);
     Ok(change)
 }

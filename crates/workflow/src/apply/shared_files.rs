@@ -16,7 +16,7 @@ use etcdha_manifest::kubeadm::component::{ComponentPod, HostVolume};
 use etcdha_model::{NodeName, RefusalId, node_path};
 use etcdha_plan::CopyFromMaster;
 
-use crate::certs::issuing::ca_files;
+use crate::hosts::ca_location::ca_files;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// What a running master has, and a new one needs.

@@ -4,8 +4,7 @@ use etcdha_clients::apiserver::ListedNode;
 use etcdha_inventory::control_plane::ConfigMap;
 use etcdha_model::{ClusterSpec, MemberSpec};
 use etcdha_plan::{KUBELET_CONF, Step};
-use etcdha_planner::commands::add::AddRequest;
-use etcdha_planner::commands::remove::RemoveRequest;
+use etcdha_planner::request::{AddRequest, RemoveRequest};
 use serde_json::json;
 
 use super::facts::{AbsentFacts, AbsentHost, ConfigMapFacts, KubeProxyFacts, NodeFacts};

@@ -19,8 +19,8 @@ use super::kubelet::{self, KubeletFacts};
 use super::newcomers::read_pod;
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
-use crate::member::files::MemberFiles;
-use crate::node::files::removal;
+use crate::hosts::files::removal;
+use crate::hosts::installed::MemberFiles;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// Stops the member and sets its data aside. An external one also loses its unit and certificates.

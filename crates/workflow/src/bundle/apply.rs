@@ -17,6 +17,7 @@ use super::open::{OpenedBundle, public_paths};
 use super::{BundlingError, trusted};
 use crate::certs::names_in_use::NamesInUse;
 use crate::certs::on_host::{PairCriteria, check_pair};
+use crate::hosts::identity;
 use crate::{Refusal, node};
 
 /// Plans the installation. Without `replace`, valid certificates are kept, and any other file that
@@ -29,7 +30,7 @@ pub fn plan(opened: &OpenedBundle, replace: bool) -> Result<Plan, BundlingError>
         ..
     } = opened;
     // Match by address: a host in another cluster may have the same name.
-    if !node::identity::on_this_machine(spec).contains(&member.name) {
+    if !identity::on_this_machine(spec).contains(&member.name) {
         let what = format!(
             "this is the bundle of {} in cluster {}, and this machine does not have its address {}",
             member.name, spec.name, member.address
@@ -41,7 +42,7 @@ pub fn plan(opened: &OpenedBundle, replace: bool) -> Result<Plan, BundlingError>
         )
         .into());
     }
-    node::identity::ensure(spec, [member])?;
+    identity::ensure(spec, [member])?;
     let node = spec.node(member);
     let mut notes = Vec::new();
     let certificates = certificates(opened, &node, replace, &mut notes)?;

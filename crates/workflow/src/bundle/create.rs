@@ -14,8 +14,9 @@ use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE, ca_in, etcd_manifes
 use super::{BundlingError, ensure_valid};
 use crate::Refusal;
 use crate::config::file::DEFAULT_PATHS;
-use crate::frontend::files::{BINARY_ON_HOST, FrontendKind};
+use crate::frontend::files::FrontendKind;
 use crate::frontend::write::{WriteError, WriteKind, WriteRequest, rendered};
+use crate::hosts::program::BINARY_ON_HOST;
 use crate::manifest::render::{MemberRequest, UnitRequest, render_pod, render_service};
 
 /// The operator's options.

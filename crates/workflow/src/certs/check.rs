@@ -20,12 +20,11 @@ use etcdha_plan::StoreCa;
 use etcdha_planner::member_files::pair_in;
 use jiff::Timestamp;
 
-use super::ca_location::{has_left, is_reachable};
-use super::issuing::ca_files;
-use super::lifetime::rotation_file;
 use super::paths::{CertsLocation, locations, unreadable_by_etcd};
+use super::rotation_file::rotation_file;
 use crate::certs::peer_ca;
-use crate::node::files::if_readable;
+use crate::hosts::ca_location::{ca_files, has_left, is_reachable};
+use crate::hosts::files::if_readable;
 use crate::{Cluster, Refusal};
 
 /// Options common to all checks.

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use etcdha_host::tls_probe;
-use etcdha_model::NodeName;
+use etcdha_model::{NodeName, shell_word};
 use etcdha_pki::check::{CheckRequest, Finding, Location, Rule, Severity, check_lifetime};
+use etcdha_pki::inspect::CertificateFacts;
+use etcdha_pki::key_beside;
 use futures_util::future::join_all;
 
 use super::check::{CheckOptions, CheckReport, CheckedTree};
@@ -39,14 +41,10 @@ pub async fn extend(
     };
     for file in files().filter(is_new) {
         count(report, file, options);
-        let damage = file.damage.clone().map(|why| {
-            finding(
-                Rule::DamagedPem,
-                file,
-                why,
-                "restore the file, or have kubeadm write it again",
-            )
-        });
+        let damage = file
+            .damage
+            .clone()
+            .map(|why| finding(Rule::DamagedPem, file, why, &advice_for_damaged(file)));
         let certificates = file
             .certificates()
             .filter(|_| !file.is_rotated_by_kubelet(options.now));
@@ -80,6 +78,7 @@ pub async fn extend(
             _ => {}
         }
     }
+    correct_advice(&mut report.findings, inventory);
     let workers = spec
         .workers()
         .filter(|it| it.is_elsewhere())
@@ -87,6 +86,52 @@ pub async fn extend(
     report
         .not_checked
         .extend(workers.filter(|it| is_wanted(it) && inventory.unreachable.contains(it)));
+}
+
+/// The rules advise for one directory of etcd's files. Other advice applies to kubeadm's files, and
+/// to a CA of which another file has a renewed copy.
+fn correct_advice(findings: &mut [Finding], inventory: &CertificateFiles) {
+    let is_renewed = |old: &CertificateFacts| {
+        let mut all = inventory.certificates();
+        old.is_ca() && all.any(|other| other.is_same_ca(old) && other.not_after > old.not_after)
+    };
+    for finding in findings {
+        let mut files = inventory.files.iter();
+        let Some(file) = files.find(|file| file.host_path().shown() == finding.location.path)
+        else {
+            continue;
+        };
+        let first_to_end = file.certificates().min_by_key(|found| found.not_after);
+        match finding.rule {
+            Rule::EmptyFile | Rule::DamagedPem | Rule::WrongKind if !file.is_for_etcd => {
+                finding.fix = advice_for_damaged(file);
+            }
+            Rule::Expired | Rule::ExpiresSoon if first_to_end.is_some_and(is_renewed) => {
+                "other files have the renewed CA; to spread it: etcdha certs renew-ca"
+                    .clone_into(&mut finding.fix);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// kubeadm issues these two without its configuration, if both files of the pair are gone.
+fn advice_for_damaged(file: &CertificateFile) -> String {
+    let name = file.path.file_stem().unwrap_or_default().to_string_lossy();
+    let Some(directory) = file
+        .path
+        .parent()
+        .filter(|_| matches!(&*name, "front-proxy-client" | "apiserver-kubelet-client"))
+    else {
+        return "restore the file from a backup, or have kubeadm write it again".to_owned();
+    };
+    format!(
+        "restore it from a backup, or on {}: rm {} {} && kubeadm init phase certs {name} --cert-dir {}",
+        file.node.name,
+        shell_word(&file.path),
+        shell_word(key_beside(&file.path)),
+        shell_word(directory)
+    )
 }
 
 fn count(report: &mut CheckReport, file: &CertificateFile, options: &CheckOptions) {

@@ -20,8 +20,7 @@ use etcdha_planner::issuing::leaf_request;
 use jiff::Timestamp;
 
 use super::generate::{CertsRequest, EXPOSED_MODE_BITS, Existing, GenError, LeafState, NodeCerts};
-use super::issuing::IssuingError;
-use crate::{Refusal, certs};
+use crate::{IssuingError, Refusal, certs};
 
 /// The observed keys, certificates and requests.
 #[derive(Debug)]

@@ -17,14 +17,13 @@ use etcdha_planner::member_files::{ca_in, pair_in};
 use jiff::Timestamp;
 use zeroize::Zeroizing;
 
-use super::ca_location::{is_reachable, rotation_files};
-use super::issuing::ca_files;
 use crate::Cluster;
 use crate::apiserver::nodes::find_manifest;
 use crate::frontend::files::CONFIG_DIR;
-use crate::node::etcd_setup::read_setup;
-use crate::node::files::{if_readable, operator_node};
-use crate::node::identity;
+use crate::hosts::ca_location::{ca_files, is_reachable, rotation_files};
+use crate::hosts::etcd_setup::read_setup;
+use crate::hosts::files::{if_readable, operator_node};
+use crate::hosts::identity;
 
 pub(crate) const ETCD: &str = "etcd";
 pub(crate) const APISERVER: &str = "kube-apiserver";

@@ -15,29 +15,8 @@ use etcdha_pki::{
 use etcdha_plan::{CaIssue, Transient, parse_key};
 use etcdha_planner::issuing::LeafError;
 
-/// Why certificates can't be requested.
-#[derive(Debug, thiserror::Error)]
-pub enum IssuingError {
-    /// A template or key file can't be read.
-    #[error(transparent)]
-    File(#[from] FileError),
-    /// A template is invalid.
-    #[error(transparent)]
-    Template(#[from] TemplateFinding),
-    #[error(transparent)]
-    Leaf(#[from] LeafError),
-    /// A subject can't be encoded.
-    #[error(transparent)]
-    Name(#[from] NameError),
-    /// A lifetime is invalid.
-    #[error("{field}: {reason}")]
-    Lifetime {
-        /// The field of the cluster file.
-        field: &'static str,
-        /// What is wrong.
-        reason: String,
-    },
-}
+use crate::IssuingError;
+use crate::hosts::ca_location::ca_files;
 
 /// Loads the templates. Files in the operator's directory override the built-in ones, which take
 /// their defaults from the cluster file.
@@ -72,18 +51,6 @@ pub(crate) fn load_templates(
         value: parsed.value.with_defaults(defaults),
         warnings: parsed.warnings,
     })
-}
-
-/// Where the CA's certificate and key are.
-pub(crate) fn ca_files(pki: &PkiSpec) -> CaFiles {
-    if let Some(files) = &pki.ca {
-        return files.clone();
-    }
-    let names = ca_paths(pki.layout);
-    CaFiles {
-        cert: pki.dir.join(names.cert),
-        key: pki.dir.join(names.key),
-    }
 }
 
 /// Loads the CA that signs. The text of an error says what is wrong with which file.
@@ -138,7 +105,7 @@ pub(crate) fn ca_issue(
     })
 }
 
-pub(super) fn lifetime(
+pub(crate) fn lifetime(
     field: &'static str,
     text: Option<&str>,
 ) -> Result<Option<jiff::SignedDuration>, IssuingError> {

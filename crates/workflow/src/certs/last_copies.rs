@@ -15,7 +15,7 @@ use etcdha_pki::inspect::{self, CertificateFacts, key_matches};
 use etcdha_plan::{Action, KeepDirectory};
 
 use crate::Cluster;
-use crate::node::identity;
+use crate::hosts::identity;
 
 /// The backups of the root user, which is who resets a host.
 const BACKUPS: &str = "/var/lib/etcdha/backups";

@@ -2,22 +2,20 @@
 
 pub(crate) mod apiserver;
 pub(crate) mod ca_copy;
-pub mod ca_location;
 pub(crate) mod chain;
 pub mod check;
 pub mod check_running;
 pub mod csr;
-pub mod files_in_use;
 pub mod generate;
 pub mod inventory;
 pub mod issuing;
 pub(crate) mod last_copies;
-pub mod lifetime;
 pub mod names_in_use;
 pub mod on_host;
 pub(crate) mod paths;
 pub(crate) mod peer_ca;
 pub mod revoke;
+pub mod rotation_file;
 pub mod show;
 pub mod sign;
 pub(crate) mod signer;

@@ -15,7 +15,7 @@ use etcdha_pki::inspect::{self, CertificateFacts, covers};
 use etcdha_pki::{CertificateKind, Name, San, custom_leaf_paths};
 use etcdha_planner::issuing::Retained;
 
-use crate::node::etcd_service;
+use crate::hosts::etcd_service;
 
 /// The etcd flags that hold its addresses. The last one is a name that peer certificates must have.
 const ETCD_FLAGS: [&str; 5] = [

@@ -13,6 +13,7 @@ use etcdha_pki::CertificateKind;
 use etcdha_pki::check::InaccessibleFile;
 use etcdha_planner::member_files::{ca_in, pair_in};
 
+use crate::hosts::identity;
 use crate::{Cluster, Refusal, node};
 
 /// A member's certificate directory.
@@ -37,14 +38,14 @@ pub(crate) fn locations<'m>(
     members: &[&'m MemberSpec],
 ) -> Result<Vec<CertsLocation>, Refusal> {
     let elsewhere = members.iter().copied().filter(|it| it.is_elsewhere());
-    node::identity::ensure(cluster, elsewhere)?;
+    identity::ensure(cluster, elsewhere)?;
     // Both candidates are on this machine, where a user may not see all directories.
     let is_visible = |dir: &HostPath| matches!(stat::is_dir(dir), Ok(true));
     let folders = HostPath::from(cluster.pki.dir.join("nodes"));
     let folder = |member: &MemberSpec| folders.join(member.name.as_str());
     let place = |member: &&'m MemberSpec| {
         let host = cluster.node(member).path(&cluster.pki.host_dir);
-        let is_here = || is_visible(&host) && node::identity::ensure(cluster, [*member]).is_ok();
+        let is_here = || is_visible(&host) && identity::ensure(cluster, [*member]).is_ok();
         if member.is_elsewhere() || is_here() {
             CertsLocation::Host(host)
         } else if is_visible(&folders) {
@@ -82,7 +83,7 @@ pub(crate) fn unreadable_by_etcd(
     let node = cluster.node(member);
     let is_on_host = || {
         *directory == node.path(&cluster.pki.host_dir)
-            && node::identity::ensure(cluster, [member]).is_ok()
+            && identity::ensure(cluster, [member]).is_ok()
     };
     if cluster.is_static_pod(member) || !is_on_host() {
         return Ok(Vec::new());

@@ -17,10 +17,10 @@ use etcdha_plan::certificate_file::pem;
 use etcdha_plan::{FileExpectation, WriteFile};
 
 use super::ca_copy::CaCopy;
-use super::files_in_use::presented_intermediates;
 use super::issuing::load_authority;
-use crate::node::etcd_setup::read_setup;
-use crate::node::identity;
+use crate::hosts::etcd_setup::read_setup;
+use crate::hosts::files_in_use::presented_intermediates;
+use crate::hosts::identity;
 use crate::{Cluster, Refusal};
 
 /// Returns the CA that `member` trusts for its peers, unless that accepts what `signers` issue.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use etcdha_host::Hosts;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
-use etcdha_model::{CaFiles, PkiSpec};
+use etcdha_model::{CaFiles, PkiSpec, Refusal, RefusalId};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::{
     CertificateAuthority, CrlError, Revocation, RevocationList, RevocationReason, Serial,
@@ -19,10 +19,10 @@ use jiff::{SignedDuration, Timestamp};
 use zeroize::Zeroizing;
 
 use super::generate::local_step;
-use super::issuing::{ca_files, load_declared_authority};
+use super::issuing::load_declared_authority;
 use super::sign::{absolute, ca_unusable};
-use crate::Refusal;
-use crate::node::files::operator_node;
+use crate::hosts::ca_location::{CaFallback, ca_files};
+use crate::hosts::files::operator_node;
 
 /// The operator's options.
 #[derive(Clone, Debug)]
@@ -294,4 +294,22 @@ fn list(
             lifetime: options.lifetime,
         }),
     }
+}
+
+/// The list lies beside the CA that the cluster file names. A new one beside a copy of the CA would
+/// lack the earlier revocations.
+///
+/// # Errors
+/// `ca-unusable`, if such a copy is used.
+pub fn ensure_list_is_at_hand(fallback: Option<&CaFallback>) -> Result<(), Refusal> {
+    let Some(fallback) = fallback else {
+        return Ok(());
+    };
+    let what = format!(
+        "the CA's key is not where pki.ca says; {} has a copy, but may lack the list of earlier \
+         revocations",
+        fallback.node
+    );
+    let fix = "name the current list, or the file for a first one: --crl FILE";
+    Err(Refusal::new(RefusalId::CaUnusable, what, fix))
 }

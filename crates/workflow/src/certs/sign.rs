@@ -23,10 +23,11 @@ use jiff::Timestamp;
 use zeroize::Zeroizing;
 
 use super::generate::local_step;
-use super::issuing::{IssuingError, ca_files, load_declared_authority, load_templates};
+use super::issuing::{load_declared_authority, load_templates};
 use super::on_host::ExpiryThreshold;
-use crate::Refusal;
-use crate::node::files::operator_node;
+use crate::hosts::ca_location::ca_files;
+use crate::hosts::files::operator_node;
+use crate::{IssuingError, Refusal};
 
 /// The operator's options.
 #[derive(Clone, Debug)]

@@ -11,10 +11,11 @@ use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_plan::certificate_file::pem;
 use etcdha_planner::member_files::ca_in;
 
-use super::ca_location::on_node;
-use super::files_in_use::presented_intermediates;
-use super::issuing::{ca_files, load_declared_authority};
-use super::lifetime::rotation_file;
+use super::issuing::load_declared_authority;
+use super::rotation_file::rotation_file;
+use crate::hosts::ca_location::{ca_files, on_node};
+use crate::hosts::files_in_use::presented_intermediates;
+use crate::hosts::identity;
 use crate::{Cluster, node};
 
 /// A CA that can sign.
@@ -71,7 +72,7 @@ pub(crate) fn add_presented_issuers(spec: &Cluster, authority: &mut CertificateA
     if authority.intermediates().is_empty() {
         return;
     }
-    for node in node::identity::reachable(spec, spec.etcd_members()) {
+    for node in identity::reachable(spec, spec.etcd_members()) {
         // If no member can be read, the chain stays short, and the CA counts as not trusted.
         if let Some(member) = spec.member(&node.name)
             && let Ok(presented) = presented_intermediates(spec, member)

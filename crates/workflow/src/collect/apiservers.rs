@@ -13,13 +13,14 @@ use etcdha_model::{ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberSpec};
 use super::Collector;
 use crate::apiserver::credentials::{credential_candidates, kubeconfigs, select_credentials};
 use crate::apiserver::nodes::{find_manifest, running_flags};
-use crate::node::files::operator_node;
+use crate::hosts::files::operator_node;
+use crate::hosts::identity;
 use crate::{Cluster, node};
 
 impl Collector<'_> {
     pub(super) fn apiservers(&self) -> Fact<Vec<ApiserverRow>> {
         self.when(Part::Apiservers, |spec| {
-            let mut nodes = node::identity::reachable(spec, spec.control_planes());
+            let mut nodes = identity::reachable(spec, spec.control_planes());
             nodes.push(operator_node());
             let is_change = self.sources.is_for_change();
             // The steps of a change use the masters' own credentials, which a renewal keeps valid.
@@ -40,7 +41,7 @@ impl Collector<'_> {
 
 /// The manifest of a node, or why it can't be read here.
 fn manifest(spec: &Cluster, member: &MemberSpec) -> Result<FoundManifest, String> {
-    match node::identity::ensure(spec, [member]) {
+    match identity::ensure(spec, [member]) {
         Ok(()) => find_manifest(&spec.node(member), member, spec)
             .map_err(|error| format!("{error}: {}", error.source)),
         // Its files are not accessible from here, but its apiserver may respond.

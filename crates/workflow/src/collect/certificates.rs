@@ -13,10 +13,10 @@ use super::Collector;
 use crate::Cluster;
 use crate::certs::check::{CheckError, CheckOptions, CheckReport, check_cluster};
 use crate::certs::check_running;
-use crate::certs::files_in_use::with_files_in_use;
 use crate::certs::inventory::CertificateFiles;
-use crate::certs::issuing::ca_files;
-use crate::certs::lifetime::rotation_file;
+use crate::certs::rotation_file::rotation_file;
+use crate::hosts::ca_location::ca_files;
+use crate::hosts::files_in_use::with_files_in_use;
 
 impl Collector<'_> {
     /// Returns the results of the rules, and the CAs of the cluster.

@@ -45,6 +45,7 @@ impl Collector<'_> {
         let Some((view, access)) = inventory.etcd.known().zip(self.sources.access.ok()) else {
             return details;
         };
+        details.uses_password = access.credentials.is_some();
         let answering: Vec<_> = view
             .members
             .iter()

@@ -16,9 +16,9 @@ use jiff::Timestamp;
 
 use super::{Collector, installed, member_host, next_start, pods, schedules, trouble};
 use crate::frontend::local::servers;
+use crate::hosts::files::if_readable;
+use crate::hosts::identity;
 use crate::node::check::{NodeCheckError, SlowProbes, check_with};
-use crate::node::files::if_readable;
-use crate::node::identity;
 use crate::snapshot::drill::last_drill;
 use crate::{Cluster, frontend};
 

@@ -8,7 +8,7 @@ use etcdha_model::MemberSpec;
 use etcdha_plan::{FileExpectation, Supervisor};
 
 use crate::Cluster;
-use crate::member::files::MemberFiles;
+use crate::hosts::installed::MemberFiles;
 
 pub(super) fn observe(
     spec: &Cluster,

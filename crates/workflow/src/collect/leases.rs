@@ -8,7 +8,7 @@ use etcdha_model::ClientUrl;
 use jiff::Timestamp;
 
 use super::Collector;
-use crate::node::identity;
+use crate::hosts::identity;
 
 /// The names of the leader election leases.
 const LEASES: [&str; 2] = ["kube-scheduler", "kube-controller-manager"];

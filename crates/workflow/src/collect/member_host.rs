@@ -17,9 +17,9 @@ use etcdha_plan::REMOVED;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::Cluster;
-use crate::cluster::restore::members_in;
-use crate::node::etcd_service;
-use crate::node::etcd_setup::{find_process, read_setup};
+use crate::hosts::etcd_service;
+use crate::hosts::etcd_setup::{find_process, read_setup};
+use crate::hosts::stored_members::members_in;
 
 /// A process's age is known only in whole seconds, and takes a while to arrive.
 const AGE_TOLERANCE: Duration = Duration::from_secs(3);

@@ -36,7 +36,7 @@ use jiff::Timestamp;
 use tokio::runtime::Handle;
 
 use crate::Cluster;
-use crate::certs::ca_location::ca_key_holder;
+use crate::hosts::ca_location::ca_key_holder;
 use crate::request::ChangeRequest;
 use crate::run::Run;
 

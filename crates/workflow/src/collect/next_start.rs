@@ -15,8 +15,9 @@ use etcdha_model::{MemberId, MemberSpec};
 use etcdha_plan::WriteFile;
 use etcdha_planner::guards::next_start::FORCE_RULE;
 
-use crate::node::etcd_setup::pod::{self as etcd_pod, FoundEtcd};
-use crate::node::etcd_setup::unit::{self as etcd_unit, EtcdUnit};
+use crate::hosts::etcd_setup::pod::{self as etcd_pod, FoundEtcd};
+use crate::hosts::etcd_setup::unit::{self as etcd_unit, EtcdUnit};
+use crate::hosts::identity;
 use crate::{Cluster, node};
 
 /// Reads the configuration of every member that answers and is in the cluster file.
@@ -29,7 +30,7 @@ pub(crate) fn observe_next_starts(
     let declared = running.filter_map(|listed| Some((node_of_member(spec, listed)?, listed)));
     parallel_map(
         declared,
-        |(member, listed)| match node::identity::ensure_running(spec, [member]) {
+        |(member, listed)| match identity::ensure_running(spec, [member]) {
             Ok(()) => of_member(spec, member, listed.info.id, backup_dir),
             Err(_) => MemberConfig::unknown(member, listed.info.id),
         },

@@ -14,8 +14,8 @@ use zeroize::Zeroizing;
 
 use super::{Collector, hosts, schedules};
 use crate::config::writable::ensure_writable;
-use crate::member::pending_removals::read_removals;
-use crate::node::files::operator_node;
+use crate::hosts::files::operator_node;
+use crate::receipts::removals::read_removals;
 use crate::run::Run;
 
 /// The client certificates that are embedded in a kubeconfig.

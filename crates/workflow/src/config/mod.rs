@@ -1,6 +1,5 @@
-//! The cluster file: finding, reading and creating it, and the other files that an operator names.
+//! The cluster file: finding and reading it, and the other files that an operator names.
 
 pub mod file;
-pub mod init;
 pub mod operator_file;
 pub(crate) mod writable;

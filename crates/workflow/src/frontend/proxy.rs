@@ -20,8 +20,8 @@ use etcdha_plan::{
 use super::files::{ProxyKind, ProxyRequest, proxy_configuration};
 use super::install::has_ip_vs;
 use super::selinux;
-use crate::node::files::removal;
-use crate::node::program;
+use crate::hosts::files::removal;
+use crate::hosts::program;
 use crate::{Cluster, ObserveError, Refusal};
 
 const DIRECTORY: &str = "/etc/etcdha/proxy";

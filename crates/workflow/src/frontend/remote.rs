@@ -13,7 +13,7 @@ use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
 use super::files::config_path;
 use super::local::{ServerOverrides, ServerState, controller_installed, read_status};
 use crate::Cluster;
-use crate::node::identity;
+use crate::hosts::identity;
 
 /// A check makes a few rounds of connections, each with its own timeout.
 const TIMEOUT: Duration = Duration::from_secs(300);

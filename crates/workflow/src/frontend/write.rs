@@ -15,6 +15,7 @@ use super::files::{
     CONFIG_DIR, FrontendKind, HOSTS, NodeFile, NodeRequest, ProxyKind, ProxyRequest, files, hosts,
     name_conflict, names, port_differs, proxy_files, resolves_to_self,
 };
+use crate::hosts::identity;
 use crate::{Cluster, Refusal, node};
 
 /// What is written.
@@ -127,7 +128,7 @@ fn block(request: &WriteRequest<'_>) -> Result<(Vec<u8>, Vec<HostName>), WriteEr
     let apiserver = Path::new(MANIFEST_DIR).join("kube-apiserver.yaml");
     // The first master runs `kubeadm init` only while no other serves. After a reset it joins.
     let mut is_first = super::files::is_first_master(spec, member);
-    for other in node::identity::reachable(spec, spec.control_planes().filter(|_| is_first)) {
+    for other in identity::reachable(spec, spec.control_planes().filter(|_| is_first)) {
         is_first &= !stat::is_file(other.path(&apiserver))?;
     }
     let names = |serves| {
@@ -137,7 +138,7 @@ fn block(request: &WriteRequest<'_>) -> Result<(Vec<u8>, Vec<HostName>), WriteEr
             resolves_to_self(spec, member, serves || is_first),
         )
     };
-    match node::identity::ensure(spec, [member]) {
+    match identity::ensure(spec, [member]) {
         Ok(()) => {
             let found = fs::read_optional(on_node(request, Path::new(HOSTS)))?;
             Ok((found.unwrap_or_default(), names(has(request, &apiserver)?)))
@@ -155,7 +156,7 @@ fn block(request: &WriteRequest<'_>) -> Result<(Vec<u8>, Vec<HostName>), WriteEr
 
 /// True for a file that the node has, as far as that can be seen from here.
 fn has(request: &WriteRequest<'_>, path: &Path) -> Result<bool, FileError> {
-    let is_known = node::identity::ensure(request.spec, [request.member]).is_ok();
+    let is_known = identity::ensure(request.spec, [request.member]).is_ok();
     Ok(is_known && stat::is_file(on_node(request, path))?)
 }
 
@@ -276,10 +277,10 @@ fn read_ca(request: &WriteRequest<'_>) -> Result<String, WriteError> {
 fn default_ca(request: &WriteRequest<'_>) -> Result<HostPath, WriteError> {
     let default_path = etcdha_model::ProbeTrust::default().ca;
     let (spec, own) = (request.spec, request.member);
-    if node::identity::ensure(spec, [own]).is_ok() {
+    if identity::ensure(spec, [own]).is_ok() {
         return Ok(on_node(request, &default_path));
     }
-    for other in node::identity::reachable(spec, &spec.members) {
+    for other in identity::reachable(spec, &spec.members) {
         let path = other.path(&default_path);
         if stat::is_file(&path)? {
             return Ok(path);

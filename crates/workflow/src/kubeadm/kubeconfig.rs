@@ -21,6 +21,7 @@ use zeroize::Zeroizing;
 
 use crate::apiserver::credentials::admin_conf;
 use crate::certs::issuing::load_authority;
+use crate::hosts::identity;
 use crate::{Cluster, Refusal, node};
 
 /// A kubeconfig.
@@ -55,7 +56,7 @@ pub async fn admin_kubeconfig(
     timeout: Duration,
 ) -> Result<AdminKubeconfig, Refusal> {
     let mut reasons = Vec::new();
-    let masters = node::identity::reachable(spec, spec.control_planes());
+    let masters = identity::reachable(spec, spec.control_planes());
     let issued = masters.iter().find_map(|master| {
         let issued = issue(spec, master, validity);
         issued

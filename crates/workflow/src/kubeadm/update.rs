@@ -12,6 +12,7 @@ use etcdha_planner::member_files::etcd_manifest;
 
 use super::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
 use crate::collect::observe_kubernetes;
+use crate::hosts::identity;
 use crate::{Cluster, Refusal, node};
 
 /// The facts that the plan is based on.
@@ -33,7 +34,7 @@ pub async fn observe(
     timeout: Duration,
 ) -> Result<Observed, FileError> {
     let mut etcd_pods = Vec::new();
-    for node in node::identity::reachable(spec, spec.control_planes()) {
+    for node in identity::reachable(spec, spec.control_planes()) {
         etcd_pods.push((node.name.clone(), node.read(&etcd_manifest())?.is_some()));
     }
     let kubernetes = observe_kubernetes(spec, kubeconfig, timeout).await;

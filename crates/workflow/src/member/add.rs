@@ -54,9 +54,9 @@ pub(crate) async fn observe(
     let mut access = access.with_endpoints(expected.live_endpoints(spec, &view));
     let (mut joining, authority) =
         Box::pin(joining::observe(request, &predicted, &view, &mut access)).await?;
-    if let Some(facts) = &expected.control_plane {
+    if let Some(nodes) = &expected.nodes_to_join {
         for host in &mut joining.hosts {
-            host.is_kubelet_down &= !facts.is_to_join(&host.name);
+            host.is_kubelet_down &= !nodes.contains(&host.name);
             // It is among the files that all masters share.
             if host.ca_file == CaFileState::Missing {
                 host.ca_file = CaFileState::Trusted;

@@ -7,16 +7,15 @@ use etcdha_model::{ClientUrl, ClusterSpec, NodeName};
 use etcdha_plan::{Action, Step};
 use etcdha_planner::simulator::predict;
 
-use crate::apply::Facts;
 use crate::collect::Purpose;
 
 /// The effect of the plans so far. The default stands for the real state.
 #[derive(Debug, Default)]
-pub(crate) struct Expected {
+pub struct Expected {
     /// The steps of the additions and removals.
     pub(crate) steps: Vec<Step>,
-    /// For `apply`, the state before its first phase.
-    pub(crate) control_plane: Option<Facts>,
+    /// The hosts that `apply` is going to join to Kubernetes. It is only set until its first phase.
+    pub(crate) nodes_to_join: Option<Vec<NodeName>>,
     /// True if the members will run another release.
     pub(crate) is_upgraded: bool,
 }

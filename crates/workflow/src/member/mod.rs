@@ -2,8 +2,6 @@
 
 pub mod add;
 pub(crate) mod expected;
-pub(crate) mod files;
-pub mod pending_removals;
 pub mod phases;
 mod remove;
 pub mod repoint;

@@ -1,10 +1,6 @@
-//! Plans and applies a sequence of phases, such as additions and removals, as one run.
+//! The phases that change the members, and the plan that joins them.
 //!
-//! All phases are planned before the first change, each on the state that those before it are
-//! expected to leave, so that a refusal of any of them changes nothing. When its turn comes, a later
-//! phase is observed and planned again, under the same lock and in the same receipt.
-
-use std::sync::Arc;
+//! Each is planned on the state that those before it are predicted to leave.
 
 use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, ClusterAccess, ClusterView};
 use etcdha_model::counted;
@@ -16,10 +12,10 @@ use etcdha_planner::{Request, commands};
 use super::add::{self, AddSummary};
 use super::expected::Expected;
 use super::{remove, repoint};
-use crate::apply::{ApplyRequest, EtcdChange, Stage};
 use crate::node::check::NodeCheckError;
 use crate::node::clean::{self, Prepared};
 use crate::request::{ApiserverRequest, MemberAddRequest, MemberRemoveRequest};
+use crate::run::phases::{self, Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError};
 
@@ -36,10 +32,6 @@ pub enum Phase {
     Unprepare(Box<Cluster>, Prepared),
     /// Repoints the apiservers that use only some of the declared members.
     UseAllMembers(ApiserverRequest),
-    /// A phase of `apply` that changes no member.
-    Apply(Arc<ApplyRequest>, Stage),
-    /// A phase of `apply` that restarts the members in turn.
-    Rolling(Arc<ApplyRequest>, EtcdChange),
 }
 
 /// What a phase does, for its report.
@@ -57,48 +49,59 @@ pub enum Summary {
     Apply,
 }
 
-/// A phase that is done.
-#[derive(Debug)]
-pub struct PhaseResult {
-    /// What it did.
-    pub summary: Summary,
-    /// The outcome of each step; empty if there was nothing to do.
-    pub outcomes: Vec<Outcome>,
-    /// What writers have noticed.
-    pub availability: AvailabilityReport,
+pub type PhaseResult = phases::PhaseResult<Summary>;
+
+/// A phase that can be planned before the additions and removals that precede it have happened.
+pub trait Predicted: phases::Phase<Shared = ClusterAccess, Summary = Summary> {
+    /// Observes and plans. `expected` is what earlier phases will change, and gets this one's share.
+    fn predict(
+        &self,
+        access: &ClusterAccess,
+        expected: &mut Expected,
+    ) -> impl Future<Output = Result<PlannedPhase<Summary>, ObserveError>>;
+
+    /// Returns true if its notes are shown although it has no steps.
+    fn warns_without_steps(&self) -> bool;
 }
 
 /// The phases of a command, planned.
-pub struct MemberChange {
+pub struct MemberChange<P: Predicted = Phase> {
     /// The steps of all phases.
     pub plan: Plan,
     /// The members that the request was resolved to.
     pub targets: Vec<String>,
-    phases: Vec<(Phase, Planned)>,
+    phases: Vec<(P, PlannedPhase<Summary>)>,
     access: ClusterAccess,
 }
 
-struct Planned {
-    plan: Plan,
-    context: Context,
-    summary: Summary,
-    /// The members that serve during the phase.
-    access: ClusterAccess,
+impl phases::Phase for Phase {
+    type Shared = ClusterAccess;
+    type Summary = Summary;
+
+    async fn plan_now(
+        &self,
+        access: &ClusterAccess,
+    ) -> Result<PlannedPhase<Summary>, ObserveError> {
+        self.predict(access, &mut Expected::default()).await
+    }
 }
 
-impl Phase {
-    /// Observes and plans. `expected` is what earlier phases will change, and gets this one's share.
-    async fn plan(
+impl Predicted for Phase {
+    fn warns_without_steps(&self) -> bool {
+        matches!(self, Self::Add(request) if request.existing.in_apply.is_some())
+    }
+
+    async fn predict(
         &self,
         access: &ClusterAccess,
         expected: &mut Expected,
-    ) -> Result<Planned, ObserveError> {
+    ) -> Result<PlannedPhase<Summary>, ObserveError> {
         let (spec, plan, summary, access, authority) = match self {
             Self::Add(request) => {
                 let found = Box::pin(add::observe(request, access, expected)).await?;
                 let mut planning = request.planning();
                 if let Some(apply) = &mut planning.existing.in_apply {
-                    apply.is_prediction = expected.control_plane.is_some();
+                    apply.is_prediction = expected.nodes_to_join.is_some();
                 }
                 let mut plan = commands::add::plan(&planning, &found.inventory)?;
                 expected.steps.extend(plan.steps.iter().cloned());
@@ -136,32 +139,17 @@ impl Phase {
                 let plan = repoint::plan_incomplete(request, access, &expected.joining()).await?;
                 (&request.spec, plan, Summary::Apply, access.clone(), None)
             }
-            Self::Rolling(request, change) => {
-                let plan = Box::pin(change.plan(request, access, expected)).await?;
-                (&request.spec, plan, Summary::Apply, access.clone(), None)
-            }
-            Self::Apply(request, stage) => {
-                let plan = stage.plan(request, expected.control_plane.as_ref()).await?;
-                // Its steps may also run on nodes that are absent.
-                let context = request.context_for(&plan);
-                return Ok(Planned {
-                    plan,
-                    context,
-                    summary: Summary::Apply,
-                    access: access.clone(),
-                });
-            }
         };
         let context = Context {
             access: Some(access.clone()),
             authority,
             ..spec.context_for(&plan)
         };
-        Ok(Planned {
+        Ok(PlannedPhase {
             plan,
             context,
             summary,
-            access,
+            serving: Some(access),
         })
     }
 }
@@ -178,34 +166,6 @@ impl MemberChange {
         access: &ClusterAccess,
     ) -> Result<Self, ObserveError> {
         Self::plan_from(Expected::default(), command, phases, targets, access).await
-    }
-
-    /// As [`MemberChange::plan`], with facts that were observed already.
-    pub(crate) async fn plan_from(
-        mut expected: Expected,
-        command: &str,
-        phases: Vec<Phase>,
-        targets: Vec<String>,
-        access: &ClusterAccess,
-    ) -> Result<Self, ObserveError> {
-        let mut planned = Vec::new();
-        for phase in phases {
-            let is_prediction = expected.changes_members();
-            let mut next = Box::pin(phase.plan(access, &mut expected)).await?;
-            if is_prediction {
-                // Its checks have passed on members that don't exist yet, or still do.
-                next.plan.checked.clear();
-            }
-            planned.push((phase, next));
-        }
-        let plans = planned.iter().map(|(phase, next)| (phase, &next.plan));
-        let plan = join(command, &Vec::from_iter(plans));
-        Ok(Self {
-            plan,
-            targets,
-            phases: planned,
-            access: access.clone(),
-        })
     }
 
     /// Plans `member add`.
@@ -236,6 +196,36 @@ impl MemberChange {
             access: access.clone(),
         }
     }
+}
+
+impl<P: Predicted> MemberChange<P> {
+    /// As [`MemberChange::plan`], with facts that were observed already.
+    pub(crate) async fn plan_from(
+        mut expected: Expected,
+        command: &str,
+        phases: Vec<P>,
+        targets: Vec<String>,
+        access: &ClusterAccess,
+    ) -> Result<Self, ObserveError> {
+        let mut planned = Vec::new();
+        for phase in phases {
+            let is_prediction = expected.changes_members();
+            let mut next = Box::pin(phase.predict(access, &mut expected)).await?;
+            if is_prediction {
+                // Its checks have passed on members that don't exist yet, or still do.
+                next.plan.checked.clear();
+            }
+            planned.push((phase, next));
+        }
+        let plans = planned.iter().map(|(phase, next)| (phase, &next.plan));
+        let plan = join(command, &Vec::from_iter(plans));
+        Ok(Self {
+            plan,
+            targets,
+            phases: planned,
+            access: access.clone(),
+        })
+    }
 
     /// True for a command that needs no phase. The plan's headline says why.
     pub fn is_unneeded(&self) -> bool {
@@ -244,12 +234,8 @@ impl MemberChange {
 
     /// The results of a plan without steps.
     pub fn unchanged(self) -> Vec<PhaseResult> {
-        let result = |(_, planned): (Phase, Planned)| PhaseResult {
-            summary: planned.summary,
-            outcomes: Vec::new(),
-            availability: AvailabilityReport::default(),
-        };
-        self.phases.into_iter().map(result).collect()
+        let phases = self.phases.into_iter();
+        phases.map(|(_, planned)| planned.unchanged()).collect()
     }
 
     /// Applies the phases and ends the run.
@@ -269,40 +255,15 @@ impl MemberChange {
     /// Applies the phases of a run that goes on with the steps `last`.
     pub(crate) async fn apply_before<'r>(
         self,
-        mut run: ActiveRun<'r>,
+        run: ActiveRun<'r>,
         last: &[Step],
         events: &dyn Events,
     ) -> Result<(ActiveRun<'r>, Vec<PhaseResult>), RunError> {
-        let mut results: Vec<PhaseResult> = Vec::new();
-        let mut phases = self.phases.into_iter();
-        let mut has_changed = false;
-        while let Some((phase, mut planned)) = phases.next() {
-            let stays_empty = planned.plan.is_empty()
-                && matches!(&phase, Phase::Apply(request, stage) if !stage.may_gain_work(request));
-            if !stays_empty && has_changed {
-                let mut real = Expected::default();
-                let planning = Box::pin(phase.plan(&self.access, &mut real));
-                (run, planned) = run.plan_next(planning).await?;
-            }
-            let later = phases
-                .as_slice()
-                .iter()
-                .flat_map(|(_, it)| it.plan.steps.clone())
-                .chain(last.iter().cloned());
-            let probe = AvailabilityProbe::start(planned.access);
-            let outcomes = run
-                .apply(planned.plan, later.collect(), planned.context, events)
-                .await?;
-            // The checks of new masters leave everything that a plan depends on as it was.
-            has_changed |=
-                !outcomes.is_empty() && !matches!(phase, Phase::Apply(_, Stage::Preflight));
-            results.push(PhaseResult {
-                summary: planned.summary,
-                outcomes,
-                availability: probe.finish().await,
-            });
-        }
-        Ok((run, results))
+        let phases = Phases {
+            planned: self.phases,
+            are_predictions: false,
+        };
+        phases.apply(&self.access, run, last, events).await
     }
 }
 
@@ -322,7 +283,7 @@ fn title_of_addition(plan: &Plan) -> String {
 ///
 /// A change of members that has no steps is left out with its notes, unless it is the last phase
 /// and has to say why there is nothing to do. A phase of `apply` may warn without having steps.
-fn join(command: &str, phases: &[(&Phase, &Plan)]) -> Plan {
+fn join(command: &str, phases: &[(&impl Predicted, &Plan)]) -> Plan {
     let mut joined = Plan {
         command: command.to_owned(),
         ..Plan::default()
@@ -334,12 +295,7 @@ fn join(command: &str, phases: &[(&Phase, &Plan)]) -> Plan {
         if is_main {
             headlines.push(plan.headline.as_str());
         }
-        let is_of_apply = match phase {
-            Phase::Apply(..) => true,
-            Phase::Add(request) => request.existing.in_apply.is_some(),
-            _ => false,
-        };
-        if is_main || is_of_apply || !plan.phases.is_empty() {
+        if is_main || phase.warns_without_steps() || !plan.phases.is_empty() {
             joined.append_phase(renumbered(plan, joined.steps.len()));
         }
     }

@@ -7,10 +7,10 @@ use etcdha_inventory::repointing::{Repointing, Serving};
 use etcdha_inventory::{Fact, Inventory, Part, PendingRemovals};
 use etcdha_model::{MemberSpec, Role};
 use etcdha_planner::commands::remove::{self, Leaving};
-use etcdha_planner::commands::repoint::{RepointRequest, ServerSelection};
 use etcdha_planner::commands::{replace, size};
 use etcdha_planner::examine::second_cluster::explain;
 use etcdha_planner::guards::known::require_cluster;
+use etcdha_planner::request::{RepointRequest, ServerSelection};
 
 use super::expected::Expected;
 use crate::apiserver::nodes::apiservers_using;

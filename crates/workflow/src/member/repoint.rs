@@ -4,8 +4,9 @@ use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_inventory::{Fact, Inventory};
 use etcdha_model::NodeName;
 use etcdha_plan::Plan;
-use etcdha_planner::commands::repoint::{self, RepointRequest, ServerSelection};
+use etcdha_planner::commands::repoint;
 use etcdha_planner::examine::next_start;
+use etcdha_planner::request::{RepointRequest, ServerSelection};
 use jiff::Timestamp;
 
 use super::add::{self, AddObservation};
@@ -14,6 +15,7 @@ use crate::ObserveError;
 use crate::apiserver::nodes::apiservers_where;
 use crate::collect::next_start::observe_next_starts;
 use crate::collect::repointing::{self, unverified_first};
+use crate::receipts::APPLY;
 use crate::request::{ApiserverRequest, MemberAddRequest};
 
 /// Collects the apiservers that the request names. etcd need not answer, unless its members are to
@@ -58,7 +60,7 @@ pub(crate) async fn plan_incomplete(
         used.iter().all(|url| all.contains(url)) && all.iter().any(|url| !used.contains(url))
     })?;
     let request = request.with(RepointRequest {
-        names: unverified_first(spec, &request.receipts, &[crate::apply::COMMAND], names),
+        names: unverified_first(spec, &request.receipts, &[APPLY], names),
         joining: joining.to_vec(),
         ..request.request.clone()
     });

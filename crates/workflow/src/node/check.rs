@@ -11,8 +11,9 @@ use etcdha_host::{Host, parallel_map, stat};
 use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Severity};
 
-use super::files::if_readable;
-use crate::{Cluster, Refusal, node};
+use crate::hosts::files::if_readable;
+use crate::hosts::{cgroups, identity};
+use crate::{Cluster, ObserveError, Refusal, node};
 
 /// A host that takes longer to resolve a node's name is better off with a line in `/etc/hosts`, so
 /// `node prepare` does not wait for a name server that is down.
@@ -30,6 +31,15 @@ pub enum NodeCheckError {
     /// A host can't be read.
     #[error(transparent)]
     File(#[from] FileError),
+}
+
+impl From<NodeCheckError> for ObserveError {
+    fn from(error: NodeCheckError) -> Self {
+        match error {
+            NodeCheckError::Host(refusal) => Self::Refused(refusal),
+            NodeCheckError::File(error) => Self::File(error),
+        }
+    }
 }
 
 /// The facts collected from the hosts.
@@ -91,7 +101,7 @@ fn mark_rejections(spec: &Cluster, host: &mut CheckedHost) -> Result<(), FileErr
             continue;
         };
         if *result != ConnectResult::Refused
-            || node::identity::ensure_running(spec, [to]).is_err()
+            || identity::ensure_running(spec, [to]).is_err()
             || !spec.host(to).can_run()
         {
             continue;
@@ -127,7 +137,7 @@ pub(crate) fn observe_hosts(
     let is_selected = |member: &&MemberSpec| only.is_empty() || only.contains(&member.name);
     let (mut observations, mut to_probe) = (HostObservations::default(), Vec::new());
     let selected = spec.members.iter().filter(is_selected);
-    let identify = |it| (it, spec.host(it), node::identity::ensure(spec, [it]));
+    let identify = |it| (it, spec.host(it), identity::ensure(spec, [it]));
     for (member, host, identity) in parallel_map(selected, identify) {
         if let Some(error) = host.login_error() {
             observations.unreachable_hosts.push(Finding {
@@ -152,7 +162,7 @@ pub(crate) fn observe_hosts(
     observations.checked = checked.into_iter().collect::<Result<_, _>>()?;
     let hosts = observations.checked.iter_mut();
     let cgroups = hosts.filter_map(|host| host.facts.cgroups.as_mut());
-    super::cgroups::expect_cluster_config(spec, cgroups)?;
+    cgroups::expect_cluster_config(spec, cgroups)?;
     Ok(observations)
 }
 

@@ -22,9 +22,11 @@ use etcdha_planner::member_files::etcd_manifest;
 use super::check::NodeCheckError;
 use super::prepare::{DISABLED_PREFIX, FILE_HEADER, FSTAB, interleave};
 use crate::frontend::files::{HOSTS, config_path};
+use crate::hosts::identity;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::read_all;
-use crate::{Cluster, ObserveError, Refusal, apply, node};
+use crate::receipts::{APPLY, RESET};
+use crate::{Cluster, ObserveError, Refusal, node};
 
 const COMMAND: &str = "node clean";
 
@@ -55,7 +57,7 @@ fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
     for (step, record) in receipt.plan.steps.iter().zip(&receipt.steps) {
         match receipt.command() {
             // Its other steps stop former members, on hosts that may stay prepared.
-            COMMAND | apply::reset::COMMAND if is_done && step.depends_on == DependsOn::OwnHost => {
+            COMMAND | RESET if is_done && step.depends_on == DependsOn::OwnHost => {
                 prepared.remove(step.on.name());
             }
             command if record.state.has_begun() && prepares(command, &step.action) => {
@@ -74,13 +76,9 @@ fn apply_receipt(prepared: &mut Prepared, receipt: &Receipt) {
 /// True for a step that makes a host ready to join: of `node prepare`, or of its front end.
 fn prepares(command: &str, action: &Action) -> bool {
     match (command, action) {
-        (node::prepare::COMMAND, _) | (apply::COMMAND, Action::ChangeKernel(_)) => true,
-        (apply::COMMAND | "frontend install", Action::WriteFile(file))
-            if file.path == config_path() =>
-        {
-            true
-        }
-        (apply::COMMAND, Action::WriteFile(file)) => {
+        (node::prepare::COMMAND, _) | (APPLY, Action::ChangeKernel(_)) => true,
+        (APPLY | "frontend install", Action::WriteFile(file)) if file.path == config_path() => true,
+        (APPLY, Action::WriteFile(file)) => {
             file.contents.starts_with(FILE_HEADER)
                 || FILES.iter().any(|path| file.path == Path::new(path))
         }
@@ -151,7 +149,7 @@ fn observe_host(
     kernel: &[ChangeKernel],
     is_retired: bool,
 ) -> Result<HostToClean, NodeCheckError> {
-    node::identity::ensure_running(spec, [member])?;
+    identity::ensure_running(spec, [member])?;
     let node = spec.node(member);
     let has = |path: &str| stat::at(node.path(path)).map(|found| found.is_some());
     let mut host = HostToClean {

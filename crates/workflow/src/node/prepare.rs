@@ -18,6 +18,7 @@ use etcdha_plan::{Action, ChangeKernel, FileExpectation, Plan, Step, WriteFile};
 
 use super::check::{HostObservations, NodeCheckError, SlowProbes, observe_hosts};
 use crate::frontend::files::{HOSTS, name_conflict};
+use crate::hosts::files::operator_node;
 use crate::{Cluster, Refusal};
 
 /// The command name in plans and receipts.
@@ -64,7 +65,7 @@ pub fn observe(spec: &Cluster, only: &[NodeName]) -> Result<Vec<HostToPrepare>, 
     let findings = evaluate(&checked);
     let host = |checked: CheckedHost| {
         let member = spec.member(&checked.name);
-        let node = member.map_or_else(super::files::operator_node, |it| spec.node(it));
+        let node = member.map_or_else(operator_node, |it| spec.node(it));
         let read = |path: &str| Node::read(&node, Path::new(path));
         let (mut modes, mut masked) = (BTreeMap::new(), Vec::new());
         for path in [FSTAB, HOSTS] {

@@ -11,8 +11,8 @@ use etcdha_model::{MemberSpec, NodeName, RefusalId};
 use etcdha_plan::KUBELET_CONF;
 
 use super::{KUBELET_UNIT, Packages, RUNTIME_UNIT};
+use crate::hosts::identity;
 use crate::node::check::host_roles;
-use crate::node::identity;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// Where most files go, and where containerd keeps images.

@@ -19,7 +19,7 @@ use etcdha_planner::member_files::{etcd_manifest, supervisor_file};
 use jiff::Timestamp;
 
 use crate::Cluster;
-use crate::node::files::operator_node;
+use crate::hosts::files::operator_node;
 
 /// Whether the member of a node votes.
 #[derive(Clone, Debug, PartialEq, Eq)]

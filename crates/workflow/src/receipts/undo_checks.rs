@@ -5,16 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use etcdha_host::Hosts;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_host::probe;
 use etcdha_host::tcp::{self, TcpProbeResult};
+use etcdha_host::{Hosts, probe};
 use etcdha_model::{EtcdUrl, Host, RefusalId, counted};
 use etcdha_plan::{Action, Receipt, Step, StepRecord, Target};
 
 use super::rollback::Rollback;
-use crate::node::etcd_setup::unit::flag_in_file;
+use crate::hosts::etcd_setup::unit::flag_in_file;
+use crate::hosts::identity;
 use crate::{Cluster, Refusal, node};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -43,7 +43,7 @@ pub fn unreachable_hosts(
         let mut refused = None;
         for host in changed.iter().filter_map(Target::node) {
             let member = members.iter().find(|member| member.name.as_str() == host);
-            let why = match member.map(|member| node::identity::ensure_running(spec, [*member])) {
+            let why = match member.map(|member| identity::ensure_running(spec, [*member])) {
                 None => format!("{host} is not in the cluster file"),
                 Some(Err(refusal)) if refusal.id == RefusalId::HostRootMissing => {
                     refused.insert(refusal).what.clone()
@@ -60,7 +60,7 @@ pub fn unreachable_hosts(
         }
     }
     members.retain(|member| !unreachable.contains_key(&(&member.name).into()));
-    node::identity::ensure(spec, members)?;
+    identity::ensure(spec, members)?;
     Ok(unreachable)
 }
 

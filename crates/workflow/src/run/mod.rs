@@ -5,6 +5,7 @@
 
 mod active;
 mod baseline;
+pub mod phases;
 mod scope;
 mod unfinished;
 

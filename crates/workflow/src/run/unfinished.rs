@@ -9,9 +9,9 @@ use etcdha_host::{Host, HostPath, Hosts, files, parallel_map};
 use etcdha_plan::{ClusterRecord, Receipt, ReceiptError, Request, RunResult};
 use etcdha_planner::commands::release::needs_snapshot;
 
-use crate::apply;
 use crate::receipts::owner::{Owner, owner};
 use crate::receipts::store::{Digests, concerns_hosts};
+use crate::receipts::{APPLY, RESET};
 
 /// A run with changes in effect that has neither finished nor been undone or abandoned.
 #[derive(Clone, Debug)]
@@ -77,7 +77,7 @@ pub(super) fn continues(request: &Request, planned: Option<&str>, receipt: &Rece
             .iter()
             .any(|it| earlier.targets.contains(it));
     // A reset is the way out of a cluster that could not be created, or a host that could not join.
-    let is_way_out = request.command == apply::reset::COMMAND && earlier.command == apply::COMMAND;
+    let is_way_out = request.command == RESET && earlier.command == APPLY;
     // An upgrade that has stopped half way can also be taken back.
     let is_way_back = request.command == "downgrade" && needs_snapshot(&receipt.plan);
     // A database that is too large even without its history needs a higher quota first.

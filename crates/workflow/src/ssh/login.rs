@@ -4,15 +4,14 @@
 //! master prompts on the terminal and all further connections share it, so that the user is asked
 //! only once.
 
-use std::env;
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, ChildStdout};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, mpsc};
-use std::thread;
 use std::time::Duration;
+use std::{env, thread};
 
 use etcdha_host::process::{
     SupervisedChild, find_in_path, raise_open_files_limit, run_interactive,
@@ -21,10 +20,10 @@ use etcdha_host::{files, locked, stat};
 use tempfile::TempDir;
 
 use super::error::SshError;
+use super::local::is_local_address;
 use super::password::Passwords;
 use super::program::Builds;
 use super::scripts::MARKER;
-use crate::node::identity::is_local_address;
 
 /// How long the user has to answer a prompt.
 pub(super) const PROMPT_TIMEOUT: Duration = Duration::from_secs(300);

@@ -8,6 +8,7 @@ mod clean;
 mod destination;
 mod error;
 mod glibc;
+pub(crate) mod local;
 mod login;
 mod password;
 mod program;

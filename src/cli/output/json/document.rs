@@ -6,7 +6,7 @@ use crate::cli::error::CliError;
 use crate::cli::output::Report;
 
 /// Within this version, fields are only ever added.
-const API_VERSION: &str = "etcdha.dev/v1";
+pub(super) const API_VERSION: &str = "etcdha.dev/v1";
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]

@@ -6,7 +6,8 @@ use etcdha_plan::{Action, Context};
 use etcdha_workflow::cluster::restore::{
     ClusterRestoreRequest, DEFAULT_BUMP, Observed, PlannedRestore, observe, observe_snapshot, plan,
 };
-use etcdha_workflow::node::files::operator_node;
+use etcdha_workflow::hosts::files::operator_node;
+use etcdha_workflow::hosts::identity;
 use etcdha_workflow::{Cluster, Refusal, node};
 
 use super::super::source;
@@ -59,7 +60,7 @@ impl ClusterRestore {
             let checking = output.progress("checking every host");
             let hosts = request.spec.all_but_workers();
             let hosts = hosts.filter(|member| !request.is_left_out(&member.name));
-            node::identity::ensure(&request.spec, hosts).map_err(suggest_without)?;
+            identity::ensure(&request.spec, hosts).map_err(suggest_without)?;
             let observed = observe(&request, snapshot, &access).await?;
             checking.done();
             if let Some(unknown) = observed.unknown_left_out(&request) {

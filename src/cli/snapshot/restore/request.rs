@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 use etcdha_model::{ClusterSpec, MemberSpec, PeerUrl, SnapshotLocation, Topology};
 use etcdha_plan::InitialPeer;
 use etcdha_workflow::cluster::restore::{MemberSupervisor, supervisor_of};
+use etcdha_workflow::hosts::files::operator_node;
+use etcdha_workflow::hosts::identity;
 use etcdha_workflow::node;
-use etcdha_workflow::node::files::operator_node;
 use etcdha_workflow::snapshot::restore::{RequestedOwner, RestoreRequest};
 
 use super::RestoreArgs;
@@ -68,7 +69,7 @@ impl RestoreArgs {
         if let (Some(spec), Some(member)) = (&spec, member)
             && (self.data_dir.is_none() || member.is_elsewhere())
         {
-            node::identity::ensure(spec, [member])?;
+            identity::ensure(spec, [member])?;
         }
         let name = match (&self.name, member) {
             // Use the name as it appears in the initial cluster.

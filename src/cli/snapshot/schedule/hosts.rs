@@ -6,6 +6,7 @@
 use std::path::PathBuf;
 
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Scheme};
+use etcdha_workflow::hosts::identity;
 use etcdha_workflow::snapshot::schedule::{HostFiles, HostFilesError};
 use etcdha_workflow::{Cluster, node};
 
@@ -42,10 +43,10 @@ pub(super) fn choose(nodes: &[NodeName], session: &Session) -> Result<Option<Mem
         spec.etcd_members().collect()
     } else {
         let is_here =
-            |it: &&MemberSpec| !it.is_elsewhere() && node::identity::ensure(&spec, [*it]).is_ok();
+            |it: &&MemberSpec| !it.is_elsewhere() && identity::ensure(&spec, [*it]).is_ok();
         spec.etcd_members().find(is_here).into_iter().collect()
     };
-    node::identity::ensure_running(&spec, chosen.iter().copied()).map_err(|refusal| {
+    identity::ensure_running(&spec, chosen.iter().copied()).map_err(|refusal| {
         CliError::refusal(refusal).fix("or install it on the other hosts only: --nodes NAMES")
     })?;
     let chosen: Vec<_> = chosen.into_iter().cloned().collect();

@@ -10,8 +10,9 @@ use etcdha_host::node::{HOST_STATE, Node};
 use etcdha_manifest::snapshot_job::{SnapshotJob, status_file};
 use etcdha_model::{ClusterSpec, NodeName, ResourceList, Sha256, parse_duration};
 use etcdha_plan::Context;
+use etcdha_workflow::hosts::files::operator_node;
+use etcdha_workflow::hosts::program;
 use etcdha_workflow::node;
-use etcdha_workflow::node::files::operator_node;
 use etcdha_workflow::snapshot::schedule::{
     HostFiles, InstallRequest, JobFile, next_commands, observe, plan, rendered,
 };
@@ -265,7 +266,7 @@ impl InstallArgs {
         let program = match &self.binary {
             Some(binary) => binary.clone(),
             None if self.kind == Kind::Systemd => {
-                node::program::default_path(node)?.display().to_string()
+                program::default_path(node)?.display().to_string()
             }
             None => "etcdha".to_owned(),
         };

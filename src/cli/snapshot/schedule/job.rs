@@ -133,8 +133,8 @@ impl JobArgs {
     pub(super) fn args(&self, config: Option<&Path>) -> Result<Vec<String>, CliError> {
         if self.etcd.user.is_some() {
             return Err(
-                CliError::usage("--user is a secret and is not written into files")
-                    .fix("set ETCDHA_USER in the environment file or in the Secret"),
+                CliError::usage("--user or ETCDHA_USER is set, and etcdha writes no password into a job")
+                    .fix("run this without it. Before that, put ETCDHA_USER=NAME:PASSWORD into /etc/etcdha/snapshot.env on each host, with mode 0600, or into the Secret of a CronJob"),
             );
         }
         let mut args = ArgList::default();

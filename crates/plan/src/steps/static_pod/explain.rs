@@ -30,7 +30,19 @@ pub(in crate::steps) fn explain<'a>(
 ) -> StepError {
     with_findings(context, hosts, error, |node| match find(node, name) {
         Some(pod) => diagnose(&pod),
-        None => diagnose_service(node, name),
+        None => diagnose_service(node, name).or_else(|| silent_service(node, name)),
+    })
+}
+
+/// On a host without static pods, etcd is a service, and the kubelet has nothing to do with it.
+fn silent_service(node: &Node, name: &str) -> Option<Diagnosis> {
+    let is_service = name == ETCD && node.manifests(Path::new(MANIFESTS)).ok()?.is_empty();
+    is_service.then(|| Diagnosis {
+        reason: format!(
+            "{}: no reason was found in the journal of its etcd",
+            node.name
+        ),
+        fix: format!("on {}: journalctl --unit '*etcd*' --lines 50", node.name),
     })
 }
 

@@ -13,11 +13,9 @@ use etcdha_plan::{Action, Plan, WaitPublished};
 
 use super::plan::Builder;
 use super::preflight::voters_at_end;
-use crate::examine::next_start::bootstrap_warning;
-use crate::guards::next_start::FORCE_RULE;
-use crate::rolling::{
-    ApiPause, KubeletRedirect, Policy, Restart, Rolling, Situation, Surroundings,
-};
+use crate::guards::next_start::{FORCE_RULE, bootstrap_warning};
+use crate::request::KubeletRedirect;
+use crate::rolling::{ApiPause, Policy, Restart, Rolling, Situation, Surroundings};
 use crate::simulator::members_after;
 
 /// Timeout for a restart, in seconds.

@@ -7,10 +7,10 @@ use etcdha_inventory::{Inventory, MemberConfig};
 use etcdha_manifest::bootstrap::Bootstrap;
 use etcdha_model::{ClusterId, ClusterSpec, MemberSpec, NodeName, Refusal};
 
-use super::AddRequest;
 use super::bootstrap_state::RESTART_TIMEOUT;
 use crate::Planning;
 use crate::guards::known::{not_collected, require_cluster, require_present};
+use crate::request::AddRequest;
 use crate::rolling::Surroundings;
 
 #[derive(Clone, Debug)]

@@ -20,7 +20,7 @@ use etcdha_plan::{Action, Plan};
 
 use self::facts::Facts;
 use crate::kubeadm_config::{set_state, update_endpoints};
-use crate::rolling::KubeletRedirect;
+use crate::request::{AddRequest, KubeletRedirect};
 use crate::{Planning, PromoteRequest};
 
 pub use facts::{may_restart_a_pod, newcomers};
@@ -37,59 +37,6 @@ pub const NEEDS: [Part; 4] = [
     Part::InstalledMembers,
     Part::Kubernetes,
 ];
-
-/// The parameters of `member add`.
-#[derive(Clone, Debug, PartialEq)]
-pub struct AddRequest {
-    /// The members to add, in order.
-    pub names: Vec<NodeName>,
-    /// The maximum number of raft entries that a learner may be behind when it is promoted.
-    pub max_lag: u64,
-    /// Accept two voters at the end, which are worse than one.
-    pub allow_two: bool,
-    /// Replace certificates on the new hosts that are not valid for them.
-    pub replace_certificates: bool,
-    /// How to treat the members that are already running.
-    pub existing: ExistingMembers,
-}
-
-impl AddRequest {
-    pub fn new(names: Vec<NodeName>) -> Self {
-        Self {
-            names,
-            max_lag: PromoteRequest::DEFAULT_MAX_LAG,
-            allow_two: false,
-            replace_certificates: false,
-            existing: ExistingMembers::default(),
-        }
-    }
-}
-
-/// Options for the members that are already running.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct ExistingMembers {
-    /// Lint rules whose errors are accepted.
-    pub ignore_lint: Vec<String>,
-    /// Restart none of them, even if one could bootstrap a second cluster.
-    pub no_restart: bool,
-    /// A later phase restarts them, so the plan need not warn.
-    pub restart_follows: bool,
-    /// What `apply` adds if the restart is one of its phases.
-    pub in_apply: Option<RestartInApply>,
-    /// The member that is about to be removed.
-    pub replaced: Option<NodeName>,
-}
-
-/// What `apply` knows about the restart beyond what can be facts.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct RestartInApply {
-    /// True if the earlier phases have not run yet, so that the new masters are still missing.
-    pub is_prediction: bool,
-    /// The nodes that will have a front end by then.
-    pub front_ends: Vec<NodeName>,
-    /// The masters whose apiservers keep running while their members restart.
-    pub kubelet_redirects: Vec<KubeletRedirect>,
-}
 
 /// Plans the addition.
 ///

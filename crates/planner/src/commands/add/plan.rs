@@ -21,11 +21,12 @@ use etcdha_plan::{
 
 use super::facts::Facts;
 use super::preflight::{self, Membership};
-use super::{AddRequest, links, releases};
+use super::{links, releases};
 use crate::Planning;
 use crate::guards::releases::releases as running_releases;
 use crate::issuing::{LeafDestination, Retained, assign_peer_ca, ca_fallback_note, leaf_issue};
 use crate::member_files::{MANIFEST_MODE, ca_in, etcd_manifest, pod_config};
+use crate::request::AddRequest;
 
 /// How long every voter must have been connected before etcd accepts another member
 /// (`HealthInterval` in etcd's `server/etcdserver/server.go`). The wait happens while the new

@@ -10,12 +10,13 @@ use etcdha_model::{MemberSpec, PeerUrl, Refusal, RefusalId, bytes, shell_word};
 use etcdha_pki::CertificateKind;
 
 use super::facts::Facts;
-use super::{AddRequest, links, releases};
+use super::{links, releases};
 use crate::Planning;
 use crate::guards::health::{
     ensure_can_add_member, ensure_no_alarm, ensure_no_loopback_peer, no_quorum,
 };
 use crate::guards::next_start::ensure_no_lint_errors;
+use crate::request::AddRequest;
 
 /// Every refusal of this command; `docs/refusals.md` explains each.
 #[cfg(test)]

@@ -4,13 +4,13 @@ use etcdha_inventory::etcd::ClusterView;
 use etcdha_manifest::{ClusterState, render, render_unit};
 use etcdha_model::{ClusterSpec, FORGOTTEN_PROMOTIONS, MemberSpec, Refusal, RefusalId};
 
-use super::AddRequest;
 use super::facts::Facts;
 use crate::Planning;
 use crate::guards::releases::{
     self, END_DOWNGRADE, forgotten_promotions, pending_downgrade, releases, require_supported,
 };
 use crate::member_files::{pod_config, unit_config};
+use crate::request::AddRequest;
 
 /// Checks that `member` could join with the release and flags of the cluster file. `member replace`
 /// calls this before it removes the old member.

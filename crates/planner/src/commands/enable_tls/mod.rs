@@ -40,6 +40,7 @@ pub struct Facts {
     /// The nodes whose apiservers reach etcd without TLS.
     plain_apiservers: Vec<NodeName>,
     cluster_file: ClusterFile,
+    has_passwords: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -92,6 +93,7 @@ impl Facts {
             cluster,
             members,
             plain_apiservers,
+            has_passwords: inventory.etcd_details.uses_password,
             cluster_file: require_present(&inventory.operator.cluster_file, "the cluster file")?
                 .clone(),
         })

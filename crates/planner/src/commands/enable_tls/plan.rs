@@ -12,6 +12,9 @@ use super::{Facts, TlsMember};
 use crate::member_files::{chown_files, pod_config};
 use crate::rolling::{ApiPause, Restart, Rolling};
 
+const GATEWAY_NOTE: &str = "Clients that send a password over HTTP, such as Patroni and APISIX, need \
+    a client certificate without a common name. etcd rejects all others. See docs/existing-clusters.md.";
+
 /// Adds the restarts to `plan`, which issues the missing certificates. With `close_plain`, the members
 /// stop serving clients without TLS.
 ///
@@ -53,6 +56,8 @@ pub fn plan(facts: &Facts, close_plain: bool, mut plan: Plan) -> Result<Plan, Re
         );
     }
     plan.command = "certs enable-tls".into();
+    plan.notes
+        .extend((facts.has_passwords && !plan.is_empty()).then(|| GATEWAY_NOTE.to_owned()));
     plan.headline = format!("switch cluster {} to mutual TLS", facts.spec.name);
     Ok(plan)
 }

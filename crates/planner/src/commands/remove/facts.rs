@@ -5,9 +5,9 @@ use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::{Fact, InstalledMember, Inventory, KubernetesView, PendingRemovals};
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, Refusal};
 
-use super::RemoveRequest;
 use crate::commands::roles;
 use crate::guards::known::{ensure_reached, require_cluster, require_host};
+use crate::request::RemoveRequest;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Facts {

@@ -18,8 +18,9 @@ use etcdha_plan::{Plan, VotersAfter};
 
 use self::facts::{Facts, Host};
 use self::preflight::name_of;
-use super::repoint::{self, RepointRequest, ServerSelection};
+use super::repoint;
 use crate::Planning;
+use crate::request::{RemoveRequest, RepointRequest, ServerSelection};
 
 pub use facts::Leaving;
 
@@ -33,26 +34,6 @@ pub const NEEDS: [Part; 4] = [
     Part::InstalledMembers,
     Part::Kubernetes,
 ];
-
-/// The parameters of `member remove`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RemoveRequest {
-    /// The member: its node's name, its etcd name, or its ID in hex.
-    pub who: String,
-    /// Whether its host is about to rejoin, and so stays in the cluster file.
-    pub rejoins: bool,
-    /// Leave the apiservers as they are.
-    pub keep_apiservers: bool,
-}
-
-impl RemoveRequest {
-    pub fn new(who: &(impl ToString + ?Sized)) -> Self {
-        Self {
-            who: who.to_string(),
-            ..Self::default()
-        }
-    }
-}
 
 /// Plans the removal.
 ///

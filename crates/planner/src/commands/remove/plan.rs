@@ -7,12 +7,12 @@ use etcdha_plan::{
     Action, Plan, RemoveMember, RetireMember, Step, StopService, Supervisor, Target, VerifyMembers,
 };
 
-use super::RemoveRequest;
 use super::facts::{Facts, Host};
 use super::preflight::{name_of, quorum_status_after};
 use crate::Planning;
 use crate::kubeadm_config::update_endpoints;
 use crate::leadership::{move_leader_away, with_voters, working_voters};
+use crate::request::RemoveRequest;
 
 /// Plans a removal that has passed its checks. `repointing` takes the apiservers off the member.
 pub(super) fn plan(request: &Planning<RemoveRequest>, facts: &Facts, repointing: Plan) -> Plan {

@@ -3,10 +3,10 @@
 use etcdha_inventory::etcd::{MembershipChange, QuorumRisk, QuorumStatus};
 use etcdha_model::{Refusal, RefusalId};
 
-use super::RemoveRequest;
 use super::facts::{Facts, Host, find_by_data};
 use crate::Planning;
 use crate::guards::health::{at_risk_refusal, no_quorum, require_quorum};
+use crate::request::RemoveRequest;
 
 /// The member's name for messages.
 pub(crate) fn name_of(request: &Planning<RemoveRequest>, facts: &Facts) -> String {

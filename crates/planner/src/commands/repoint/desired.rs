@@ -10,9 +10,9 @@ use etcdha_manifest::node_address::with_node_address;
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, Refusal, RefusalId};
 use etcdha_pki::CertificateKind;
 
-use super::{RepointRequest, ServerSelection};
 use crate::Planning;
 use crate::member_files::{ca_in, pair_in};
+use crate::request::{RepointRequest, ServerSelection};
 
 /// Returns the node's manifest, edited to use the requested etcd servers and the TLS `files`.
 ///

@@ -13,8 +13,9 @@ use etcdha_plan::{
     WaitApiserver, WriteFile,
 };
 
-use super::{RepointRequest, ServerSelection, preflight};
+use super::preflight;
 use crate::Planning;
+use crate::request::{RepointRequest, ServerSelection};
 
 /// Plans the rolling update, or refuses it.
 ///

@@ -4,8 +4,8 @@ use etcdha_inventory::apiserver_manifest::{FileProblem, FoundManifest};
 use etcdha_inventory::repointing::{DesiredManifest, RepointedNode, Repointing, Serving};
 use etcdha_model::{ClusterId, Refusal, RefusalId};
 
-use super::RepointRequest;
 use crate::Planning;
+use crate::request::RepointRequest;
 
 /// Every refusal of these commands; `docs/refusals.md` explains each.
 #[cfg(test)]

@@ -20,8 +20,8 @@ use etcdha_plan::{
 
 use super::plan::plan;
 use super::preflight::REFUSALS;
-use super::{RepointRequest, ServerSelection};
 use crate::Planning;
+use crate::request::{RepointRequest, ServerSelection};
 
 const FILE: &str = "\
 apiVersion: etcdha.dev/v1alpha1

@@ -16,10 +16,11 @@ use etcdha_inventory::{Inventory, MemberConfig, Part};
 use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, Refusal, RefusalId};
 use etcdha_plan::{Plan, WriteFile};
 
-use super::repoint::{self, RepointRequest, ServerSelection};
+use super::repoint;
 use crate::Planning;
 use crate::guards::health::loopback_peer;
 use crate::guards::known::{require_cluster, require_present};
+use crate::request::{RepointRequest, ServerSelection, UpdateRequest};
 use crate::rolling::Surroundings;
 
 /// The command's name in plans and receipts.
@@ -33,17 +34,6 @@ pub const NEEDS: [Part; 5] = [
     Part::Kubernetes,
     Part::FrontEnds,
 ];
-
-/// The parameters of `member update`. It is planned with the cluster file as that will be.
-#[derive(Clone, Debug)]
-pub struct UpdateRequest {
-    /// The member's node.
-    pub name: NodeName,
-    /// The edit of the cluster file, if that does not have the address yet.
-    pub declaration: Option<WriteFile>,
-    /// The lint rules whose errors on a running member are accepted.
-    pub ignore_lint: Vec<String>,
-}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Facts {

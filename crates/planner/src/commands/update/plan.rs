@@ -8,7 +8,7 @@ use etcdha_plan::{
     Action, FileExpectation, MakeLeaves, Plan, Target, UpdateMember, VerifyMembers, WaitPublished,
 };
 
-use super::{Facts, UpdateRequest, former_urls, no_ca};
+use super::{Facts, former_urls, no_ca};
 use crate::Planning;
 use crate::guards::health::ensure_no_alarm;
 use crate::guards::next_start::{FORCE_RULE, ensure_no_lint_errors};
@@ -16,6 +16,7 @@ use crate::guards::releases::{fault_of, require_supported};
 use crate::issuing::ca_fallback_note;
 use crate::kubeadm_config::update_endpoints;
 use crate::leadership::with_voters;
+use crate::request::UpdateRequest;
 use crate::rolling::{ApiPause, Policy, Restart, Rolling, Situation, member_unhealthy};
 
 pub(crate) fn plan(

@@ -11,25 +11,25 @@ use etcdha_inventory::etcd::Rejection;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName};
 
 use self::evaluate::{Facts, RUNS_IN_SILENCE, Remedy, evaluate};
-use crate::findings::{Danger, Finding, FindingId};
+use crate::Request;
+use crate::findings::{Danger, Finding, FindingId, Fix};
 
 /// Why a member does not answer, and what to do.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Diagnosis {
     pub node: NodeName,
     /// What its host shows.
     pub cause: String,
     /// What to do; `None` if the cause lies elsewhere.
-    pub fix: Option<String>,
+    pub fix: Option<Fix>,
 }
 
 impl Diagnosis {
     pub fn finding(&self, danger: Danger) -> Finding {
         let finding = Finding::new(FindingId::MemberFault, self);
-        let finding = finding.on(self.node.as_str()).with_danger(danger);
-        match &self.fix {
-            Some(fix) => finding.with_fix(fix),
-            None => finding,
+        Finding {
+            fix: self.fix.clone(),
+            ..finding.on(self.node.as_str()).with_danger(danger)
         }
     }
 
@@ -59,7 +59,9 @@ pub fn diagnose_outage(inventory: &Inventory) -> Vec<Diagnosis> {
         // The members that reject this client may well have a quorum.
         found.retain(Diagnosis::may_explain_rejection);
         for diagnosis in &mut found {
-            diagnosis.fix.take_if(|fix| fix == RECOVER);
+            diagnosis
+                .fix
+                .take_if(|fix| fix.action.as_deref() == Some(RECOVER));
         }
     }
     found
@@ -102,9 +104,12 @@ pub(super) fn diagnose<'m>(
     let is_last_resort = !has_quorum && !has_remedy;
     let found = found.into_iter().map(|(node, cause, remedy)| {
         let fix = match remedy {
-            Remedy::Run(fix) => Some(fix),
-            Remedy::Rebuild if has_quorum => Some(format!("etcdha member replace {node}")),
-            Remedy::Rebuild => is_last_resort.then(|| RECOVER.to_owned()),
+            Remedy::Run(action) => Some(Fix::action(action)),
+            Remedy::Rebuild if has_quorum => Some(Fix::request(Request::Replace {
+                old: node.clone(),
+                new: node.clone(),
+            })),
+            Remedy::Rebuild => is_last_resort.then(|| Fix::action(RECOVER)),
             Remedy::Unknown => None,
         };
         Diagnosis { node, cause, fix }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{Inventory, JobRun, UnfinishedRun};
 use etcdha_model::{ClusterSpec, EtcdVersion, NodeName, Severity, bytes, counted, shell_word};
 use etcdha_pki::check::Rule;
@@ -14,6 +15,7 @@ use crate::examine::status::ClusterStatus;
 use crate::examine::{advice, schedules, v2_keys};
 use crate::findings::Danger::{Critical, Notice, Warning};
 use crate::findings::{Finding, FindingId};
+use crate::request::RemoveRequest;
 use crate::{ReleaseRequest, Request};
 
 const QUOTA_WARNING_PERCENT: u64 = 80;
@@ -40,6 +42,25 @@ fn with_upgrade(mut finding: Finding, spec: &ClusterSpec, to: EtcdVersion) -> Fi
         image: None,
         binary: has_service.then(|| "/PATH/etcd".to_owned()),
     }))
+}
+
+/// Returns true for a node that is declared, but is no member and has no apiserver yet. It gets its
+/// certificates when it joins.
+fn is_to_join(inventory: &Inventory, name: &NodeName) -> bool {
+    let Some((spec, view)) = inventory.declared.as_ref().zip(inventory.etcd.known()) else {
+        return false;
+    };
+    let mut rows = inventory.apiserver_rows().iter();
+    let has_apiserver = rows.any(|row| row.node == name.as_str() && !row.pod.is_absent());
+    let is_listed = |node| {
+        view.members
+            .iter()
+            .any(|listed| is_listed_as(spec, node, listed))
+    };
+    !has_apiserver
+        && spec
+            .etcd_members()
+            .any(|node| node.name == *name && !is_listed(node))
 }
 
 impl Examination {
@@ -74,7 +95,7 @@ impl Examination {
         for name in &runs.removals.uncleaned {
             let message = format!("{name} may still have the files of a removed member");
             let finding = Finding::new(FindingId::RemovedMemberFiles, message);
-            self.add(finding.with_fix(format!("etcdha node clean {name}")));
+            self.add(finding.with_request(Request::Clean(RemoveRequest::new(name))));
         }
     }
 
@@ -179,6 +200,12 @@ impl Examination {
         let renews_all = violations.any(|violation| violation.fix.ends_with("--all"));
         let mut groups = BTreeMap::new();
         for violation in &report.violations {
+            let node = violation.location.node.as_ref();
+            if violation.rule == Rule::MissingFile
+                && node.is_some_and(|node| is_to_join(inventory, node))
+            {
+                continue;
+            }
             let danger = match (violation.rule, violation.severity) {
                 (Rule::Expired | Rule::NotYetValid | Rule::KeyMismatch, _) => Critical,
                 (Rule::ExpiresSoon | Rule::StaleCrl, _) | (_, Severity::Error) => Warning,

@@ -8,6 +8,7 @@ pub mod html;
 mod kubeconfigs;
 pub mod metrics;
 mod outage;
+mod settings;
 #[cfg(test)]
 mod tests;
 
@@ -71,6 +72,7 @@ impl Examination {
         };
         found.add_runs(inventory);
         found.add_hosts(inventory, spec);
+        found.findings.extend(settings::findings(inventory, spec));
         found.add_schedules(schedules::Findings::of(inventory));
         found.add_drills(inventory);
         found.add_host_check(&inventory.host_check);

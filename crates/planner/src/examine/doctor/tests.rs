@@ -87,7 +87,14 @@ fn an_advised_command_ends_its_finding_unless_the_advice_says_what_has_to_come_f
             let Some(fix) = finding.fix.as_ref().filter(|_| tried.insert(finding.id)) else {
                 continue;
             };
-            let Some(command) = &fix.command else {
+            // `simulator/tests/membership/` has the advice that changes the members.
+            let keeps_members = |command: &&Command| {
+                !matches!(
+                    command.request,
+                    Request::Add(_) | Request::Remove(_) | Request::Replace { .. }
+                )
+            };
+            let Some(command) = fix.command.as_ref().filter(keeps_members) else {
                 continue;
             };
             let mut simulator = Simulator::new(inventory.clone());

@@ -27,7 +27,7 @@ use crate::apply::facts::Facts;
 use crate::apply::{ApplyRequest, declare, order};
 use crate::certs::generate::{self, CaState, CertsDestination, CertsRequest, Existing, GenError};
 use crate::certs::on_host::ExpiryThreshold;
-use crate::config::init::DEFAULT_TOKEN;
+use crate::discover::DEFAULT_TOKEN;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// The host of an external member.

@@ -11,13 +11,16 @@ use etcdha_plan::{
     Action, Context, Events, InitFiles, InitPart, KubeadmInit, Plan, Step, Transient,
 };
 use observe::Bare;
-pub(super) use observe::is_due;
 
 use super::shared_files::Missing;
-use super::{ApplyRequest, COMMAND, addons, check_hosts, http_proxy, join, stage};
+use super::{ApplyRequest, addons, check_hosts, http_proxy, join, stage};
 use crate::ObserveError;
 use crate::frontend::proxy;
+use crate::receipts::APPLY;
+use crate::run::phases::{self, Phases, PlannedPhase};
 use crate::run::{ActiveRun, RunError};
+
+pub(super) use observe::is_due;
 
 /// The phases up to the first apiserver, planned.
 pub(super) struct Creation {
@@ -67,7 +70,7 @@ impl Creation {
             phases.push((phase, plan));
         }
         let mut plan = Plan {
-            command: COMMAND.to_owned(),
+            command: APPLY.to_owned(),
             notes: bare.notes.clone(),
             ..Plan::default()
         };
@@ -96,23 +99,34 @@ impl Creation {
     /// Applies the phases, and returns the request for the rest of the run.
     pub(super) async fn apply<'r>(
         mut self,
-        mut run: ActiveRun<'r>,
+        run: ActiveRun<'r>,
         events: &dyn Events,
     ) -> Result<(ActiveRun<'r>, ApplyRequest), RunError> {
-        let mut phases = self.phases.iter();
-        while let Some((phase, expected)) = phases.next() {
-            if expected.is_empty() {
-                continue;
-            }
-            let planning = Box::pin(phase.plan(&self.request, &self.bare, false));
-            let (plan, context);
-            (run, (plan, context)) = run.plan_next(planning).await?;
-            let later = phases.as_slice().iter().flat_map(|(_, it)| &it.steps);
-            let later = later.chain(&self.later).cloned().collect();
-            run.apply(plan, later, context, events).await?;
-        }
+        let predicted = self
+            .phases
+            .iter()
+            .map(|(phase, plan)| (*phase, PlannedPhase::new(plan.clone(), Context::default())));
+        let phases = Phases {
+            planned: predicted.collect(),
+            are_predictions: true,
+        };
+        let (run, _) = phases.apply(&self, run, &self.later, events).await?;
         self.request.declaration = None;
         Ok((run, self.request))
+    }
+}
+
+impl phases::Phase for Phase {
+    type Shared = Creation;
+    type Summary = ();
+
+    async fn plan_now(&self, creation: &Creation) -> Result<PlannedPhase<()>, ObserveError> {
+        let (plan, context) = Box::pin(self.plan(&creation.request, &creation.bare, false)).await?;
+        Ok(PlannedPhase::new(plan, context))
+    }
+
+    fn may_gain_work(&self) -> bool {
+        false
     }
 }
 

@@ -20,15 +20,16 @@ use jiff::Timestamp;
 
 use super::keys::{self, KeyState};
 use super::{CertsDestination, CertsRequest, Existing};
-use crate::certs::ca_location::is_reachable;
 use crate::certs::chain::bypassed_issuer;
-use crate::certs::issuing::{IssuingError, ca_files, load_declared_authority, load_templates};
+use crate::certs::issuing::{load_declared_authority, load_templates};
 use crate::certs::names_in_use::NamesInUse;
 use crate::certs::on_host::{PairCriteria, check_pair};
 use crate::certs::peer_ca;
 use crate::certs::signer::add_presented_issuers;
-use crate::node::files::operator_node;
-use crate::{Refusal, node};
+use crate::hosts::ca_location::{ca_files, is_reachable};
+use crate::hosts::files::operator_node;
+use crate::hosts::identity;
+use crate::{IssuingError, Refusal, node};
 
 /// What was found.
 #[derive(Debug)]
@@ -153,7 +154,7 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
         .collect();
     let mut peer_ca = None;
     if request.destination == CertsDestination::Hosts {
-        node::identity::ensure(spec, selected.iter().map(|(_, member)| *member))?;
+        identity::ensure(spec, selected.iter().map(|(_, member)| *member))?;
         if request.kinds.is_empty() || request.kinds.contains(&CertificateKind::Peer) {
             peer_ca = find_peer_ca(request, &trusted)?;
         }
@@ -203,7 +204,7 @@ fn find_peer_ca(
     signers: &[CertificateFacts],
 ) -> Result<Option<PeerCa>, FileError> {
     let spec = &request.spec;
-    let nodes = node::identity::reachable(spec, spec.etcd_members());
+    let nodes = identity::reachable(spec, spec.etcd_members());
     let members = nodes.iter().filter_map(|node| spec.member(&node.name));
     let with_own_ca = parallel_map(members, |member| {
         Ok(peer_ca::of_member(spec, member, signers)?.map(|_| member))

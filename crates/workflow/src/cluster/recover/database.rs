@@ -12,7 +12,7 @@ use etcdha_formats::snapshot::verify::{self, Severity, verify_contents};
 use etcdha_host::files;
 use jiff::Timestamp;
 
-use crate::cluster::restore::members_in;
+use crate::hosts::stored_members::members_in;
 
 /// A database whose pages and entries are all well formed.
 #[derive(Clone, Debug, Default)]

@@ -16,9 +16,10 @@ use etcdha_planner::guards::health::{ensure_user_is_accepted, rejected_by};
 use rustix::io::Errno;
 use tokio::time::sleep;
 
-use crate::cluster::restore::members_in;
-use crate::member::files::MemberFiles;
-use crate::node::etcd_setup::unit as etcd_unit;
+use crate::hosts::etcd_setup::unit as etcd_unit;
+use crate::hosts::identity;
+use crate::hosts::installed::MemberFiles;
+use crate::hosts::stored_members::members_in;
 use crate::{Cluster, Refusal, node};
 
 /// How long a log is watched for growth. Kubernetes renews its leases more often than this.
@@ -86,7 +87,7 @@ pub async fn observe(
     let (mut observation, mut has_strays) = (RecoveryObservation::default(), false);
     for member in spec.etcd_members() {
         let name = member.name.clone();
-        if let Err(refusal) = node::identity::ensure_running(spec, [member]) {
+        if let Err(refusal) = identity::ensure_running(spec, [member]) {
             observation.unreachable.push(name.clone());
             observation.lost.push((name, refusal.what));
             continue;

@@ -13,8 +13,8 @@ use super::disk::{DiskCopies, copy};
 use super::history::databases;
 use super::image_store;
 use super::observe::RecoveryObservation;
-use crate::member::files::MemberFiles;
-use crate::node::etcd_setup::unit as etcd_unit;
+use crate::hosts::etcd_setup::unit as etcd_unit;
+use crate::hosts::installed::MemberFiles;
 use crate::snapshot::drill::{EtcdProgram, find_program};
 use crate::{Cluster, Refusal};
 

@@ -12,7 +12,7 @@ use super::ClusterRestoreRequest;
 use super::observed::{MemberSupervisor, Observed, ObservedApiserver};
 use crate::collect::next_start::joining_unit;
 use crate::collect::observe_kubernetes;
-use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
+use crate::hosts::etcd_setup::pod::{EtcdPod, FoundEtcd};
 
 /// The text that the pod is started with.
 pub(super) fn manifest(pod: &EtcdPod) -> String {

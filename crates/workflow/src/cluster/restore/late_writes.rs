@@ -14,6 +14,7 @@ use etcdha_plan::{StageData, VerifyNoWrites, client_writes};
 use super::ClusterRestoreRequest;
 use super::observe::locate;
 use super::observed::Observed;
+use crate::hosts::identity;
 use crate::{Cluster, node};
 
 /// Term and index of the last client write of every member whose log can be read.
@@ -22,7 +23,7 @@ pub type LastWrites = BTreeMap<NodeName, Option<(u64, u64)>>;
 /// Reads the last writes, for a caller that is about to build the snapshot from these members'
 /// disks.
 pub fn last_writes(spec: &Cluster, backup_dir: &Path) -> LastWrites {
-    let nodes = node::identity::reachable(spec, spec.etcd_members());
+    let nodes = identity::reachable(spec, spec.etcd_members());
     let found = parallel_map(&nodes, |node| {
         let located = locate(spec, spec.member(&node.name)?, backup_dir).ok()?;
         let in_data = located.data_dir.map(|path| path.join("member/wal"));

@@ -40,7 +40,6 @@ pub use observed::{MemberSupervisor, Observed};
 pub use plan::{PlannedRestore, plan};
 #[cfg(test)]
 pub(crate) use undeclared::UndeclaredMember;
-pub(crate) use undeclared::read as members_in;
 
 use crate::Cluster;
 

@@ -31,9 +31,10 @@ use super::observed::{
 use super::{ClusterRestoreRequest, bootstrap_guard, running, undeclared, urls};
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{control_plane, find_manifest, find_manifest_in};
-use crate::node::etcd_setup::pod::{self as etcd_pod, FoundEtcd};
-use crate::node::etcd_setup::unit as etcd_unit;
-use crate::node::files::operator_node;
+use crate::hosts::etcd_setup::pod::{self as etcd_pod, FoundEtcd};
+use crate::hosts::etcd_setup::unit as etcd_unit;
+use crate::hosts::files::operator_node;
+use crate::hosts::identity;
 use crate::snapshot::restore::RequestedOwner;
 use crate::{Cluster, node, snapshot};
 
@@ -323,7 +324,7 @@ async fn apiserver(
         return Ok(seen);
     };
     seen.encryption = encryption::find(&node, &manifest.text)?;
-    let mut nodes = node::identity::reachable(spec, control_plane(spec));
+    let mut nodes = identity::reachable(spec, control_plane(spec));
     nodes.push(operator_node());
     let candidates = credential_candidates(
         request.kubeconfig.as_deref(),

@@ -13,8 +13,8 @@ use etcdha_plan::{ApiserverTarget, OwnerIds, RestoreMark};
 use super::ClusterRestoreRequest;
 use super::encryption::FoundEncryption;
 use super::undeclared::UndeclaredMember;
-use crate::node::etcd_setup::pod::FoundEtcd;
-use crate::node::etcd_setup::unit::EtcdUnit;
+use crate::hosts::etcd_setup::pod::FoundEtcd;
+use crate::hosts::etcd_setup::unit::EtcdUnit;
 use crate::snapshot::restore::{ObservedDir, ObservedSnapshot};
 
 /// What was found.

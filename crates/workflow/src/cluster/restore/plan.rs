@@ -28,7 +28,7 @@ use super::stages::{
 };
 use super::{ClusterRestoreRequest, access, bootstrap_guard, encryption, late_writes};
 use crate::Refusal;
-use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
+use crate::hosts::etcd_setup::pod::{EtcdPod, FoundEtcd};
 
 /// A plan, and the cluster that results from applying it.
 #[derive(Clone, Debug)]

@@ -13,7 +13,7 @@ use super::observed::{
 };
 use super::{ClusterRestoreRequest, DEFAULT_BUMP, access, undeclared, urls};
 use crate::Refusal;
-use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
+use crate::hosts::etcd_setup::pod::{EtcdPod, FoundEtcd};
 use crate::snapshot::restore::RestoredIds;
 
 /// How many revisions a running cluster may write between being observed and being stopped.

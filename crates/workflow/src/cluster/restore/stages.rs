@@ -23,7 +23,7 @@ pub(super) fn validated_snapshot<'a>(
     request: &ClusterRestoreRequest,
     observed: &'a Observed,
 ) -> Result<&'a ObservedSnapshot, Refusal> {
-    let here = crate::node::files::operator_node();
+    let here = crate::hosts::files::operator_node();
     let dir = ObservedDir {
         path: PathBuf::from("/"),
         occupancy: Occupancy::Empty,

@@ -16,8 +16,8 @@ use etcdha_plan::{
 };
 
 use super::*;
-use crate::node::etcd_setup::pod::{EtcdPod, FoundEtcd};
-use crate::node::etcd_setup::unit::EtcdUnit;
+use crate::hosts::etcd_setup::pod::{EtcdPod, FoundEtcd};
+use crate::hosts::etcd_setup::unit::EtcdUnit;
 use crate::snapshot::restore::{Digest, ObservedDir, ObservedSnapshot, Occupancy};
 
 const FILE: &str = "\

@@ -20,6 +20,7 @@ use tokio::task::JoinSet;
 use super::ClusterRestoreRequest;
 use super::observed::{Observed, ObservedMember};
 use crate::Refusal;
+use crate::hosts::stored_members::{listed, members_in};
 
 /// Timeout of one connection attempt: a member that serves clients accepts immediately.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -147,12 +148,7 @@ fn host_member_list(member: &ObservedMember) -> Result<Option<MemberList>, FileE
     };
     let path = member.host.path(data.data_dir.path.join("member/snap/db"));
     let known_by = format!("the data on {}", member.name);
-    Ok(read(&path)?.map(|members| MemberList { known_by, members }))
-}
-
-/// Returns the members that a database lists, or `None` if it is missing or damaged.
-pub(crate) fn read(path: &HostPath) -> Result<Option<Vec<MemberJson>>, FileError> {
-    HostFile::parse(path, |file| listed(&Image::open(file).ok()?).ok())
+    Ok(members_in(&path)?.map(|members| MemberList { known_by, members }))
 }
 
 /// Returns the snapshot's member list, unless none of its members is at one of our addresses:
@@ -179,20 +175,6 @@ fn snapshot_member_list(
         known_by: "the snapshot".to_owned(),
         members,
     })
-}
-
-fn listed<R: ReadAt>(image: &Image<R>) -> Result<Vec<MemberJson>, BoltError> {
-    let mut members = Vec::new();
-    for bucket in image.buckets()? {
-        if BucketName::parse(&bucket.name) != Some(BucketName::Members) {
-            continue;
-        }
-        let mut entries = image.entries(&bucket);
-        while let Some(entry) = entries.next()? {
-            members.extend(MemberJson::parse(entry.value));
-        }
-    }
-    Ok(members)
 }
 
 /// Returns the URL at which the member responds. Its address may have been reused, so an etcd that

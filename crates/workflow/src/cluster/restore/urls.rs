@@ -13,7 +13,7 @@ use etcdha_pki::inspect::first_certificate;
 use super::ClusterRestoreRequest;
 use super::observed::{MemberSupervisor, ObservedMember};
 use crate::Refusal;
-use crate::node::etcd_setup::pod::FoundEtcd;
+use crate::hosts::etcd_setup::pod::FoundEtcd;
 
 /// What etcd advertises without the flag.
 const DEFAULT_PEER_URL: &str = "http://localhost:2380";

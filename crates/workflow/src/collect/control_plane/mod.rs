@@ -32,7 +32,8 @@ use jiff::Timestamp;
 use super::Collector;
 use crate::apiserver::api::Api;
 use crate::frontend::files::{HEALTH, config_path, installed_addresses};
-use crate::node::files::kubeconfig_server;
+use crate::hosts::files::kubeconfig_server;
+use crate::hosts::identity;
 use crate::{Cluster, node};
 
 const KUBECONFIGS: [&str; 4] = [
@@ -232,7 +233,7 @@ pub(crate) fn named_server(
 fn log_in(spec: &Cluster, facts: &mut ControlPlaneFacts) -> Vec<Node> {
     let members = spec.control_planes().chain(spec.workers());
     let tried = parallel_map(members, |member| {
-        node::identity::ensure(spec, [member]).map(|()| spec.node(member))
+        identity::ensure(spec, [member]).map(|()| spec.node(member))
     });
     let mut nodes = Vec::new();
     for node in tried {

@@ -14,7 +14,7 @@ use etcdha_pki::CertificateKind;
 use etcdha_planner::member_files::pair_in;
 
 use crate::Cluster;
-use crate::node::etcd_service::{self, FoundEtcdService};
+use crate::hosts::etcd_service::{self, FoundEtcdService};
 
 fn separate_log(
     node: &Node,

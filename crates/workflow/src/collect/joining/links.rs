@@ -16,7 +16,7 @@ use etcdha_pki::inspect::{covers, first_certificate};
 use etcdha_planner::member_files::pair_in;
 
 use crate::Cluster;
-use crate::node::etcd_setup::read_setup;
+use crate::hosts::etcd_setup::read_setup;
 
 /// Tries the connections from the hosts on which programs can be run.
 pub(super) fn observe(

@@ -35,6 +35,7 @@ use crate::certs::names_in_use::own_subject;
 use crate::certs::on_host::{PairCriteria, check_pair};
 use crate::certs::peer_ca;
 use crate::certs::signer::{signer, trusted, use_renewed_cas};
+use crate::hosts::{cgroups, identity};
 use crate::request::MemberAddRequest;
 use crate::{Cluster, ObserveError, node};
 
@@ -75,8 +76,8 @@ pub(crate) async fn observe(
     let passphrase = request.passphrase.as_deref().map(String::as_str);
     let signer = signer(spec, passphrase, &trusted);
     let new_members = newcomers(request, spec, view);
-    node::identity::ensure_running(spec, new_members.iter().copied())?;
-    node::cgroups::ensure_same_drivers(spec, &new_members)?;
+    identity::ensure_running(spec, new_members.iter().copied())?;
+    cgroups::ensure_same_drivers(spec, &new_members)?;
     let clocks = clocks(spec, view, access, &new_members).await?;
     let standard = PairCriteria {
         spec,

@@ -12,18 +12,18 @@ use etcdha_inventory::{EtcdSetup, Fact, Inventory, RestartedBy};
 use etcdha_manifest::readdress_service;
 use etcdha_model::{Host, MemberSpec};
 use etcdha_pki::CertificateAuthority;
-use etcdha_planner::commands::repoint::{RepointRequest, ServerSelection};
 use etcdha_planner::commands::update::{self, former_urls};
 use etcdha_planner::guards::known::require_cluster;
+use etcdha_planner::request::{RepointRequest, ServerSelection};
 
 use super::repointing::{self, unverified_first};
 use super::{Purpose, Sources, collect};
 use crate::apiserver::nodes::apiservers_using;
 use crate::certs::signer::{signer, trusted};
-use crate::member::files::MemberFiles;
-use crate::node::{self, etcd_service};
+use crate::hosts::installed::MemberFiles;
+use crate::hosts::{etcd_service, identity};
 use crate::request::MemberUpdateRequest;
-use crate::{ObserveError, certs};
+use crate::{ObserveError, certs, node};
 
 /// The facts, with the CA and the cluster access needed to apply the plan.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ pub async fn observe(
     let sources = Sources::for_change(Purpose::Change, request, &known);
     let mut inventory = collect(sources, &update::NEEDS).with_etcd()?;
     let view = require_cluster(&inventory)?.1.clone();
-    node::identity::ensure_running(spec, [member])?;
+    identity::ensure_running(spec, [member])?;
     let passphrase = request.passphrase.as_deref().map(String::as_str);
     let signer = signer(spec, passphrase, &trusted(access));
     let certificates = certificates::needed(spec, member, access, signer.as_ref().ok())?;

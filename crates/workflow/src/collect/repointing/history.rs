@@ -5,8 +5,9 @@ use std::path::Path;
 use etcdha_inventory::repointing::LastRepoint;
 use etcdha_model::NodeName;
 use etcdha_plan::{Action, ClusterRecord, FileExpectation, Receipt, StepState};
-use etcdha_planner::commands::repoint::ServerSelection;
+use etcdha_planner::request::ServerSelection;
 
+use crate::hosts::identity;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::{FoundReceipt, list};
 use crate::{Cluster, node};
@@ -28,7 +29,7 @@ pub(crate) fn unverified_first(
         let masters = spec.control_planes();
         let interrupted = masters
             .filter(|it| change_in(&found.receipt, &it.name).is_some_and(|last| !last.is_verified));
-        for node in node::identity::reachable(spec, interrupted) {
+        for node in identity::reachable(spec, interrupted) {
             names.retain(|name| *name != node.name);
             names.insert(0, node.name);
         }

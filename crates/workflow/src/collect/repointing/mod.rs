@@ -19,14 +19,16 @@ use etcdha_inventory::matching::server_names;
 use etcdha_inventory::repointing::{DesiredManifest, RepointedNode, Repointing, Serving};
 use etcdha_model::{ClientUrl, ClusterId, Host, MemberSpec, RefusalId};
 use etcdha_plan::{ApiserverTarget, ClusterRecord};
-use etcdha_planner::commands::repoint::{ServerSelection, desired};
+use etcdha_planner::commands::repoint::desired;
+use etcdha_planner::request::ServerSelection;
 use futures_util::future::join_all;
 
 use self::etcd::{compare_clusters, listed_urls, probe_servers};
 use self::history::{last_change, last_repoint};
 use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{control_plane, file_problems, find_manifest, running_flags};
-use crate::node::files::operator_node;
+use crate::hosts::files::operator_node;
+use crate::hosts::identity;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::{FoundReceipt, list};
 use crate::request::ApiserverRequest;
@@ -56,8 +58,8 @@ pub(crate) async fn observe(
     } else {
         None
     };
-    node::identity::ensure_named(&request.spec, &request.names)?;
-    let mut nodes = node::identity::reachable(&request.spec, control_plane(&request.spec));
+    identity::ensure_named(&request.spec, &request.names)?;
+    let mut nodes = identity::reachable(&request.spec, control_plane(&request.spec));
     nodes.push(operator_node());
     // Hosts of two clusters may have the same names, and one directory may hold receipts of both.
     let cluster = ClusterRecord::of(&request.spec);

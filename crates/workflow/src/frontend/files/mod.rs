@@ -41,8 +41,6 @@ pub const HEALTH: SocketAddr =
     SocketAddr::new(std::net::IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 10269);
 /// The program in the image.
 pub(crate) const BINARY_IN_IMAGE: &str = "/etcdha";
-/// The program on a host.
-pub const BINARY_ON_HOST: &str = "/usr/local/bin/etcdha";
 /// The image, as `scripts/image` names it. No registry has this name, so it is never pulled.
 pub(crate) const IMAGE: &str = concat!("localhost/etcdha:", env!("CARGO_PKG_VERSION"));
 

@@ -3,6 +3,7 @@
 use etcdha_model::Frontend;
 
 use super::*;
+use crate::hosts::program::BINARY_ON_HOST;
 
 const CLUSTER: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: a\netcd: {version: 3.5.16}\n\
     apiserver: {controlPlaneEndpoint: 'api.example:6443'}\n\

@@ -6,6 +6,7 @@
 //! is set only after the front end runs. When a unit replaces a pod, or a pod a unit, the old one
 //! is removed only after the new one runs.
 
+mod controller;
 mod deployment;
 mod observe;
 mod plan;
@@ -15,6 +16,7 @@ mod tests;
 
 use std::path::PathBuf;
 
+pub use controller::ensure_no_controller;
 use etcdha_model::NodeName;
 pub(crate) use observe::{FoundFile, has_ip_vs, is_hosts_file};
 #[cfg(test)]

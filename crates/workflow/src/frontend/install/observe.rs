@@ -27,9 +27,10 @@ use crate::frontend::local::{
     FrontendError, KernelChange, ServerOverrides, plan_change, plan_removals, probe_servers,
     without_refusing,
 };
+use crate::hosts::files::{if_readable, kubeconfig_server, operator_node};
+use crate::hosts::identity;
+use crate::hosts::program::{self, HostProgram};
 use crate::node;
-use crate::node::files::{if_readable, kubeconfig_server, operator_node};
-use crate::node::program::HostProgram;
 
 /// Where kubeadm puts the CA of the apiservers.
 const KUBERNETES_CA: &str = "/etc/kubernetes/pki/ca.crt";
@@ -115,7 +116,7 @@ pub fn observe(request: &InstallRequest) -> Result<Vec<ObservedNode>, FileError>
     let spec = &request.spec;
     let is_selected = |name: &NodeName| request.nodes.is_empty() || request.nodes.contains(name);
     let hosts = parallel_map(&spec.members, |member| {
-        let is_known = is_selected(&member.name) || node::identity::ensure(spec, [member]).is_ok();
+        let is_known = is_selected(&member.name) || identity::ensure(spec, [member]).is_ok();
         is_known.then(|| spec.node(member))
     });
     let hosts: Vec<_> = hosts.into_iter().flatten().collect();
@@ -135,8 +136,8 @@ pub fn observe(request: &InstallRequest) -> Result<Vec<ObservedNode>, FileError>
             let unit = node.files.get(&unit_path());
             let installed = unit.and_then(|unit| frontend_job::program_in(&unit.bytes));
             let path = request.binary.clone().or(installed);
-            let path = path.map_or_else(|| node::program::default_path(host), Ok)?;
-            let program = node::program::observe(host, &path)?;
+            let path = path.map_or_else(|| program::default_path(host), Ok)?;
+            let program = program::observe(host, &path)?;
             node.program = Some((path, program));
         }
         Ok(node)

@@ -15,14 +15,13 @@ use etcdha_plan::{
 use super::InstallRequest;
 use super::deployment::Deployment;
 use super::observe::{ObservedNode, UNIT, UnitFacts, is_hosts_file, selected_nodes};
-use crate::Refusal;
-use crate::frontend;
 use crate::frontend::files::{
-    BINARY_IN_IMAGE, BINARY_ON_HOST, CONFIG_DIR, CONFIG_FILE, FrontendKind, HOSTS, NodeFile,
-    NodeRequest, is_first_master, pod_path, resolves_to_self, unit_path,
+    BINARY_IN_IMAGE, CONFIG_DIR, CONFIG_FILE, FrontendKind, HOSTS, NodeFile, NodeRequest,
+    is_first_master, pod_path, resolves_to_self, unit_path,
 };
 use crate::frontend::local::without_drained;
-use crate::node::program::HostProgram;
+use crate::hosts::program::{BINARY_ON_HOST, HostProgram};
+use crate::{Refusal, frontend};
 
 /// Longest wait for a unit to run, in seconds.
 const UNIT_TIMEOUT: u64 = 30;

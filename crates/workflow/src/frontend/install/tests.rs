@@ -8,8 +8,8 @@ use etcdha_plan::{Action, InstallProgram, Plan};
 
 use super::*;
 use crate::Refusal;
-use crate::frontend::files::{BINARY_ON_HOST, HOSTS};
-use crate::node::program::HostProgram;
+use crate::frontend::files::HOSTS;
+use crate::hosts::program::{BINARY_ON_HOST, HostProgram};
 
 const CLUSTER: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: a\netcd: {version: 3.5.16}\n\
     apiserver: {controlPlaneEndpoint: 'api.example:6443'}\nfrontend: {vip: 169.254.247.1}\nmembers:\n\

@@ -10,7 +10,7 @@ use etcdha_model::PeerUrl;
 use etcdha_plan::InitialPeer;
 
 use super::{DrillRequest, EtcdProgram, NAME};
-use crate::node::files::operator_node;
+use crate::hosts::files::operator_node;
 use crate::snapshot;
 use crate::snapshot::restore::{ObserveError, RequestedOwner, RestoreRequest};
 use crate::snapshot::source::Source;

@@ -226,7 +226,7 @@ mod tests {
 
     use super::super::observe::ObservedScratch;
     use super::*;
-    use crate::node::files::operator_node;
+    use crate::hosts::files::operator_node;
     use crate::snapshot::restore::{
         Digest, ObservedDir, Occupancy, RequestedOwner, RestoreRequest,
     };

@@ -15,7 +15,7 @@ use super::compare::{Check, CompareError, compare, file_facts};
 use super::plan::DrillPlan;
 use super::server::{BootOptions, Server, ServerError};
 use super::spot::SpotCheck;
-use crate::node::files::operator_node;
+use crate::hosts::files::operator_node;
 use crate::snapshot::inspect::SnapshotReadError;
 
 /// A phase of the drill.

@@ -13,7 +13,7 @@ use etcdha_planner::member_files::{ca_in, pair_in};
 use zeroize::Zeroizing;
 
 use crate::Refusal;
-use crate::cluster::access::CLIENT_KINDS;
+use crate::hosts::etcd_access::CLIENT_KINDS;
 
 /// The directory on the host for copied files.
 const COPIES: &str = "/etc/etcdha/snapshot";

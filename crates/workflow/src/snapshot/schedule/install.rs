@@ -22,7 +22,7 @@ use etcdha_planner::member_files::{MANIFEST_MODE, UNIT_MODE};
 
 use super::observe::Observed;
 use crate::Refusal;
-use crate::node::program::HostProgram;
+use crate::hosts::program::HostProgram;
 
 pub(crate) const SERVICE: &str = "etcdha-snapshot.service";
 pub(crate) const TIMER: &str = Schedule::TIMER;

@@ -7,8 +7,8 @@ use etcdha_host::files::{self, FileError};
 use etcdha_host::systemd;
 
 use super::install::{InstallRequest, JobFile, SERVICE, TIMER};
+use crate::hosts::program::{self, HostProgram};
 use crate::node;
-use crate::node::program::HostProgram;
 
 /// The state of one host.
 #[derive(Clone, Debug, Default)]
@@ -37,7 +37,7 @@ pub fn observe(request: &InstallRequest) -> Result<Observed, FileError> {
     let mut observed = Observed::default();
     match request.file {
         JobFile::Systemd if is_in_place => {
-            observed.program = Some(node::program::observe(node, request.program())?);
+            observed.program = Some(program::observe(node, request.program())?);
             observed.can_run = systemd::is_controllable(&node.host)?;
             if observed.can_run {
                 observed.timer_is_on =

@@ -11,7 +11,7 @@ use etcdha_model::ResourceList;
 use etcdha_plan::InstallProgram;
 
 use super::*;
-use crate::node::program::HostProgram;
+use crate::hosts::program::HostProgram;
 
 fn node(name: &str, root: &Path) -> Node {
     Node {

@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// The raised alarms.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AlarmList {
     /// Each of them, CORRUPT first.
     pub alarms: Vec<Alarm>,
@@ -11,6 +12,7 @@ pub struct AlarmList {
 
 /// One member's alarm.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Alarm {
     /// The member's name; null if it is no longer listed.

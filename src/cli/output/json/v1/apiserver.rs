@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// The result of repointing apiservers.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ApiserverRepointResult<'a> {
     /// The cluster's name.
@@ -18,6 +19,7 @@ pub struct ApiserverRepointResult<'a> {
 
 /// The result for one apiserver.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct RepointedApiserver<'a> {
     /// The node.
@@ -32,6 +34,7 @@ pub struct RepointedApiserver<'a> {
 
 /// The apiservers of a cluster.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ApiserverStatus<'a> {
     /// The cluster's name.
@@ -52,6 +55,7 @@ pub struct ApiserverStatus<'a> {
 
 /// One apiserver.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Apiserver {
     /// The node.
@@ -74,6 +78,7 @@ pub struct Apiserver {
 
 /// A lease and its holder.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Leader {
     /// The lease's name.

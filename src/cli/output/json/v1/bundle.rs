@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// The bundles that were created.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BundleList {
     /// One for each node.
     pub bundles: Vec<Bundle>,
@@ -11,6 +12,7 @@ pub struct BundleList {
 
 /// A bundle.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Bundle {
     /// Its file.
     pub file: String,
@@ -28,6 +30,7 @@ pub struct Bundle {
 
 /// A file in a bundle.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct BundleFile {
     /// Its path on the node.
     pub path: String,
@@ -41,6 +44,7 @@ pub struct BundleFile {
 
 /// An archive of programs, units and images.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Packages {
     /// Its file.
     pub file: String,
@@ -58,6 +62,7 @@ pub struct Packages {
 
 /// A program, a unit or a configuration file.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PackageFile {
     /// Its path on a node.
     pub path: String,
@@ -71,6 +76,7 @@ pub struct PackageFile {
 
 /// An archive of container images.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ImageArchive {
     /// The names of its images.
     pub names: Vec<String>,

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 /// The contents of files, or the chain that a server presents.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateList {
     /// The server; absent for files.
@@ -20,6 +21,7 @@ pub struct CertificateList {
 
 /// A TLS server.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct TlsServer {
     /// `HOST:PORT`.
@@ -38,6 +40,7 @@ pub struct TlsServer {
 
 /// A file or block that cannot be read.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct UnreadableItem {
     /// The file or server.
@@ -48,6 +51,7 @@ pub struct UnreadableItem {
 
 /// A block. Exactly one of the last five fields is present, named by `kind`.
 #[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateItem {
     /// The file or server.
@@ -77,6 +81,7 @@ pub struct CertificateItem {
 
 /// A certificate.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Certificate {
     /// RFC 4514.
@@ -88,8 +93,10 @@ pub struct Certificate {
     /// Decimal.
     pub serial_decimal: String,
     /// First instant of validity.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub not_before: Timestamp,
     /// Last instant of validity.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub not_after: Timestamp,
     /// Whole days until then; negative once it has passed.
     pub days_left: i64,
@@ -108,6 +115,7 @@ pub struct Certificate {
 
 /// The extensions of a certificate or request.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Extensions {
     /// Subject alternative names.
@@ -137,6 +145,7 @@ pub struct Extensions {
 
 /// Subject alternative names by kind.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Names {
     /// DNS names.
@@ -153,6 +162,7 @@ pub struct Names {
 
 /// A public key.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct PublicKey {
     /// Such as `RSA`, `ECDSA P-256`, `Ed25519`.
@@ -163,6 +173,7 @@ pub struct PublicKey {
 
 /// A private key.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct PrivateKey {
     /// `PKCS#8`, `PKCS#1`, `SEC1`, …
@@ -175,6 +186,7 @@ pub struct PrivateKey {
 
 /// A certificate signing request.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateRequest {
     /// RFC 4514.
@@ -192,6 +204,7 @@ pub struct CertificateRequest {
 
 /// A revocation list.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct RevocationList {
     /// RFC 4514.
@@ -199,8 +212,10 @@ pub struct RevocationList {
     /// Its number, decimal.
     pub number: Option<String>,
     /// When it was issued.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub this_update: Timestamp,
     /// When the next one is due.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub next_update: Option<Timestamp>,
     /// Such as `ECDSA with SHA-256`.
     pub signature_algorithm: String,
@@ -210,11 +225,13 @@ pub struct RevocationList {
 
 /// A revoked certificate.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Revoked {
     /// Serial number, hex.
     pub serial: String,
     /// When it was revoked.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub revoked_at: Timestamp,
     /// The reason, if the list gives one.
     pub reason: Option<String>,
@@ -222,6 +239,7 @@ pub struct Revoked {
 
 /// The outcome of a check.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateCheck {
     /// True without any finding.
@@ -243,6 +261,7 @@ pub struct CertificateCheck {
 
 /// A directory that was checked.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CheckedTree {
     /// The node that it belongs to, if any.
@@ -259,6 +278,7 @@ pub struct CheckedTree {
 
 /// A rule violation.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateFinding {
     /// The rule's id, such as `P060`; it never changes its meaning.
@@ -281,6 +301,7 @@ pub struct CertificateFinding {
 
 /// The result of `etcdha certs gen` or `etcdha certs renew`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateIssue {
     /// The CA.
@@ -293,6 +314,7 @@ pub struct CertificateIssue {
 
 /// A CA that signs.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct IssuedCa {
     /// Its certificate's file.
@@ -307,6 +329,7 @@ pub struct IssuedCa {
 
 /// The result for one certificate.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct IssuedCertificate {
     /// The node.

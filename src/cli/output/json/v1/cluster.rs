@@ -6,6 +6,7 @@ use super::{Apiserver, Leader};
 
 /// The cluster at a glance.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterStatus {
     /// The name in the cluster file.
@@ -44,6 +45,7 @@ pub struct ClusterStatus {
 
 /// The result of `apply`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ApplyResult {
     /// `applied`, or `unchanged` if there was nothing to do.
@@ -63,6 +65,7 @@ pub struct ApplyResult {
 
 /// The result of `reset`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ResetResult {
     /// `applied`, or `unchanged` if there was nothing to do.
     pub result: &'static str,
@@ -74,6 +77,7 @@ pub struct ResetResult {
 
 /// Whether the control plane outlives any one master.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ControlPlane {
     /// Null if nothing speaks against it, but something could not be checked.
@@ -88,6 +92,7 @@ pub struct ControlPlane {
 
 /// Something that fails when a single master dies.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Weakness {
     /// A stable id.
@@ -100,6 +105,7 @@ pub struct Weakness {
 
 /// A cluster that answers instead of the expected one.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct OtherCluster {
     /// Its id, hex.
@@ -112,6 +118,7 @@ pub struct OtherCluster {
 
 /// The members of a cluster.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct MemberList {
     /// The cluster's id, hex.
@@ -122,6 +129,7 @@ pub struct MemberList {
 
 /// One member.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Member {
     /// Its name, or its id while it has not started.
@@ -167,6 +175,7 @@ pub struct Member {
 
 /// The requested role of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub enum MemberRole {
     /// The leader.
@@ -177,6 +186,7 @@ pub enum MemberRole {
 
 /// The result of changing a member's role.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct MemberRoleResult<'a> {
     /// The cluster's name.
@@ -193,6 +203,7 @@ pub struct MemberRoleResult<'a> {
 
 /// The result of removing a member.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct MemberRemoveResult<'a> {
     /// The cluster's name.
@@ -215,6 +226,7 @@ pub struct MemberRemoveResult<'a> {
 
 /// The result of adding members.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct MemberAddResult<'a> {
     /// The cluster's name.

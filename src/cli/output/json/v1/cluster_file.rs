@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// The cluster file that was written, or would be.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ClusterFile {
     /// Its path.

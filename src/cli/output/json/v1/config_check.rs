@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// What is wrong with a cluster file.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ConfigCheck {
     /// The file.
@@ -16,6 +17,7 @@ pub struct ConfigCheck {
 
 /// One error or warning.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ConfigFinding {
     /// `error` or `warning`.

@@ -7,11 +7,13 @@ use super::Member;
 
 /// All that `doctor` has found.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct DoctorReport<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// When it was examined.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub checked_at: Timestamp,
     /// True if there are only notices.
     pub healthy: bool,
@@ -33,6 +35,7 @@ pub struct DoctorReport<'a> {
 
 /// One thing that is wrong.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct DoctorFinding<'a> {
     /// Its kind; `docs/findings.md` lists them.
@@ -49,6 +52,7 @@ pub struct DoctorFinding<'a> {
 
 /// A file with certificates.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateExpiry<'a> {
     /// Its node.
@@ -56,16 +60,19 @@ pub struct CertificateExpiry<'a> {
     /// Its path there.
     pub path: &'a str,
     /// When the first of them expires.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub not_after: Timestamp,
 }
 
 /// A run of a backup job.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct BackupRun<'a> {
     /// Its host.
     pub node: &'a str,
     /// When it ended.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub finished_at: Timestamp,
     /// Whether it succeeded.
     pub succeeded: bool,

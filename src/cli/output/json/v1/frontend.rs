@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// The results of `frontend status` or `frontend check` on several nodes.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendNodes {
     /// True if no node has a problem.
@@ -14,6 +15,7 @@ pub struct FrontendNodes {
 
 /// The result on one node.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendNode {
     /// Its name.
@@ -28,6 +30,7 @@ pub struct FrontendNode {
 
 /// The planned kernel changes.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendPlan {
     /// `ipvs` or `nft`.
@@ -38,6 +41,7 @@ pub struct FrontendPlan {
 
 /// One change.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendOperation {
     /// `addServer`, `setRoute` …
@@ -54,6 +58,7 @@ pub struct FrontendOperation {
 
 /// A front end that was set up.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendSetup {
     /// `ipvs` or `nft`.
@@ -68,6 +73,7 @@ pub struct FrontendSetup {
 
 /// Whether something answers.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendAnswer {
     /// `ADDRESS:PORT`.
@@ -78,6 +84,7 @@ pub struct FrontendAnswer {
 
 /// A front end that was removed.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendRemoval {
     /// How many changes it took.
@@ -86,6 +93,7 @@ pub struct FrontendRemoval {
 
 /// The planned changes of a drain or undrain.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendDrainPlan {
     /// The file that lists the drained servers.
@@ -102,6 +110,7 @@ pub struct FrontendDrainPlan {
 
 /// Servers that are drained.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendDrains {
     /// All that are drained now.
@@ -114,6 +123,7 @@ pub struct FrontendDrains {
 
 /// A drained server.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendDrained {
     /// `ADDRESS:PORT`.
@@ -124,6 +134,7 @@ pub struct FrontendDrained {
 
 /// The state of the front end in the kernel.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendStatus<'a> {
     /// `ipvs` or `nft`.
@@ -152,6 +163,7 @@ pub struct FrontendStatus<'a> {
 
 /// A virtual service.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendService {
     /// `ADDRESS:PORT`.
@@ -168,6 +180,7 @@ pub struct FrontendService {
 
 /// A server.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendServer {
     /// `ADDRESS:PORT`.
@@ -203,6 +216,7 @@ pub struct FrontendServer {
 
 /// What a check found.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendCheck<'a> {
     /// `ipvs` or `nft`.
@@ -215,6 +229,7 @@ pub struct FrontendCheck<'a> {
 
 /// One finding.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendFinding<'a> {
     /// `error` or `warning`.
@@ -229,6 +244,7 @@ pub struct FrontendFinding<'a> {
 
 /// What `frontend lint` found.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendLint<'a> {
     /// True without errors.
@@ -249,6 +265,7 @@ pub struct FrontendLint<'a> {
 
 /// A file in which something was checked.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendLintChecked<'a> {
     /// The file.
@@ -263,6 +280,7 @@ pub struct FrontendLintChecked<'a> {
 
 /// A file in which nothing was checked.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendLintUnchecked<'a> {
     /// The file.
@@ -273,6 +291,7 @@ pub struct FrontendLintUnchecked<'a> {
 
 /// A rule violation.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct FrontendLintFinding<'a> {
     /// The rule's id, such as `F011`; it never changes its meaning.

@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// A file for kubeadm.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct KubeadmConfig {
     /// The API version of kubeadm's documents: `v1beta2`, `v1beta3` or `v1beta4`.

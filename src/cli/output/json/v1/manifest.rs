@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// `etcdha manifest lint`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestLint {
     /// True without errors.
@@ -22,6 +23,7 @@ pub struct ManifestLint {
 
 /// A rule violation.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestFinding {
     /// The rule's id, such as `M012`; it never changes its meaning.
@@ -44,6 +46,7 @@ pub struct ManifestFinding {
 
 /// A rule that was skipped because information about the host is missing.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct UncheckedRule {
     /// The rule's id.
@@ -58,6 +61,7 @@ pub struct UncheckedRule {
 
 /// `etcdha manifest systemd`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SystemdUnit {
     /// The member.

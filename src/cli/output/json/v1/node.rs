@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// Hosts from which etcdha was removed.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct NodeCleaning {
     pub(in crate::cli) hosts: Vec<CleanedHost>,
@@ -11,6 +12,7 @@ pub(in crate::cli) struct NodeCleaning {
 
 /// A host.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct CleanedHost {
     pub(in crate::cli) name: String,
@@ -20,6 +22,7 @@ pub(in crate::cli) struct CleanedHost {
 
 /// Hosts that were checked.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct NodeCheck {
     /// True without any finding.
@@ -34,6 +37,7 @@ pub(in crate::cli) struct NodeCheck {
 
 /// A host.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct CheckedNode {
     pub(in crate::cli) name: String,
@@ -46,6 +50,7 @@ pub(in crate::cli) struct CheckedNode {
 
 /// Something that is wrong with a host.
 #[derive(Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct NodeFinding {
     /// `N001` and so on.

@@ -5,6 +5,7 @@ use serde::Serialize;
 
 /// What would be done.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Plan<'a> {
     /// The command.
@@ -21,6 +22,7 @@ pub struct Plan<'a> {
 
 /// What `apply` or `reset` would do: every step, and the summary that people are shown.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct PhasedPlan<'a> {
     /// The fields of every plan.
@@ -42,6 +44,7 @@ pub struct PhasedPlan<'a> {
 
 /// One phase.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PlanPhase<'a> {
     /// What it does.
     pub title: &'a str,
@@ -51,6 +54,7 @@ pub struct PlanPhase<'a> {
 
 /// One step.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct PlanStep<'a> {
     /// Its number, from 1.
@@ -66,11 +70,13 @@ pub struct PlanStep<'a> {
     /// How many members can fail after this step.
     pub tolerates_failures: Option<usize>,
     /// The full action, as stored in receipts.
+    #[cfg_attr(test, schemars(with = "serde_json::Value"))]
     pub action: &'a Action,
 }
 
 /// The steps that `etcdha undo` would undo.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct UndoPlan<'a> {
     /// The receipt's file.
@@ -96,6 +102,7 @@ pub struct UndoPlan<'a> {
 
 /// The result of a command that has no report of its own.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ChangeResult {
     /// `applied`, `undone`, or `unchanged` if there was nothing to do.
     pub result: &'static str,

@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// The result of creating signing requests.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateRequestList {
     /// Every requested CSR.
@@ -12,6 +13,7 @@ pub struct CertificateRequestList {
 
 /// A signing request of a node.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct MadeRequest {
     /// The node.
@@ -36,6 +38,7 @@ pub struct MadeRequest {
 
 /// The result of signing requests.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateSigning {
     /// The CA that signs, by its subject.
@@ -48,6 +51,7 @@ pub struct CertificateSigning {
 
 /// A signing request and its certificate.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SignedRequest {
     /// The request's file.
@@ -70,6 +74,7 @@ pub struct SignedRequest {
 
 /// A revocation list after a change.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CertificateRevocation {
     /// The list's file, DER.
@@ -88,6 +93,7 @@ pub struct CertificateRevocation {
 
 /// A certificate that was to be revoked.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct RevokedCertificate {
     /// Its serial number, hex.

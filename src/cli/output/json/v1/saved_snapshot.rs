@@ -5,6 +5,7 @@ use serde::Serialize;
 
 /// The result of `snapshot save --dry-run`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotSavePlan {
     /// Where the snapshot would go.
@@ -23,6 +24,7 @@ pub struct SnapshotSavePlan {
 
 /// The result of `snapshot save`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotSaved {
     /// The snapshot.
@@ -34,6 +36,7 @@ pub struct SnapshotSaved {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<PlaceReason>,
     /// Its record, which is also stored next to it.
+    #[cfg_attr(test, schemars(with = "serde_json::Value"))]
     pub record: SnapshotRecord,
     /// The duration of the transfer, in seconds.
     pub transfer_seconds: f64,
@@ -52,6 +55,7 @@ pub struct SnapshotSaved {
 
 /// A member and the reason why it is listed.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct MemberReason {
     /// Its name.
@@ -62,6 +66,7 @@ pub struct MemberReason {
 
 /// A destination and the reason why it is listed.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct PlaceReason {
     /// The destination.
@@ -72,6 +77,7 @@ pub struct PlaceReason {
 
 /// The snapshots of a directory, oldest first.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotList {
     /// The snapshots.
@@ -80,6 +86,7 @@ pub struct SnapshotList {
 
 /// A stored snapshot.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotItem {
     /// The file.
@@ -95,11 +102,13 @@ pub struct SnapshotItem {
     pub problem: Option<String>,
     /// The record beside it.
     #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<serde_json::Value>"))]
     pub record: Option<SnapshotRecord>,
 }
 
 /// The result of `snapshot prune`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotPruning {
     /// Every snapshot of the directory, oldest first.
@@ -108,6 +117,7 @@ pub struct SnapshotPruning {
 
 /// The result for one snapshot.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct PrunedSnapshot {
     /// The snapshot.

@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// What a snapshot holds. The first five fields are those of `etcdutl snapshot status -w json`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotStatus {
     /// CRC-32C over all buckets.
@@ -25,6 +26,7 @@ pub struct SnapshotStatus {
 
 /// A HashKV. The first three fields are those of etcdutl 3.6.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotHashKv {
     /// The hash.
@@ -41,6 +43,7 @@ pub struct SnapshotHashKv {
 
 /// The result of `snapshot verify`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotVerification {
     /// The file.
@@ -78,6 +81,7 @@ pub struct SnapshotVerification {
 
 /// Something that is wrong with a snapshot.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotFinding {
     /// The rule's id.
@@ -96,6 +100,7 @@ pub struct SnapshotFinding {
 
 /// What is in a snapshot.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotInspection {
     /// Bytes of the image.
@@ -140,6 +145,7 @@ pub struct SnapshotInspection {
 
 /// A bucket.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotBucket {
     /// Its name.
@@ -152,6 +158,7 @@ pub struct SnapshotBucket {
 
 /// Live keys of a prefix.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotPrefix {
     /// The prefix.
@@ -164,6 +171,7 @@ pub struct SnapshotPrefix {
 
 /// A live key.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotKey {
     /// The key.
@@ -176,6 +184,7 @@ pub struct SnapshotKey {
 
 /// A lease.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotLease {
     /// Hex.
@@ -188,6 +197,7 @@ pub struct SnapshotLease {
 
 /// An alarm.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotAlarm {
     /// The member that raised it, hex.
@@ -198,6 +208,7 @@ pub struct SnapshotAlarm {
 
 /// A member.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotMember {
     /// Hex.

@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// What a drill would do.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotDrillPlan {
     /// The file.
@@ -32,6 +33,7 @@ pub struct SnapshotDrillPlan {
 
 /// What a drill found.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotDrill {
     /// True if the backup works.
@@ -77,6 +79,7 @@ pub struct SnapshotDrill {
 
 /// One comparison of the file with the server.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct DrillCheck {
     /// What was compared.
@@ -91,6 +94,7 @@ pub struct DrillCheck {
 
 /// A key that was spot-checked. Never includes its value.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct DrillSpotKey {
     /// The key.

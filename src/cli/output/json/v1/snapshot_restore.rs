@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// A member whose data directory was built from a snapshot.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotRestore {
     /// `restored`, or `unchanged` if an earlier run has done it.
@@ -44,6 +45,7 @@ pub struct SnapshotRestore {
 
 /// A cluster restored from a snapshot.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SnapshotClusterRestore<'a> {
     /// `restored`, or `unchanged` if there was nothing to do.
@@ -85,6 +87,7 @@ pub struct SnapshotClusterRestore<'a> {
 
 /// A member of the restored cluster.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct RestoredClusterMember {
     /// Its name.
@@ -95,6 +98,7 @@ pub struct RestoredClusterMember {
 
 /// Data that was set aside on a node.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct OldData {
     /// The node.

@@ -6,6 +6,7 @@ use super::RepointedApiserver;
 
 /// The result of a topology move.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct TopologyMoveResult<'a> {
     /// The cluster's name.

@@ -4,6 +4,7 @@ use serde::Serialize;
 
 /// The version of etcdha.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Version {
     /// The release.

@@ -8,8 +8,8 @@ use super::fixtures::{facts, member, request};
 use crate::Planning;
 use crate::commands::add::facts::Facts;
 use crate::commands::add::plan::plan;
-use crate::commands::add::{AddRequest, RestartInApply};
 use crate::commands::restart_guard_tests::with_apiservers;
+use crate::request::{AddRequest, RestartInApply};
 
 fn planned(change: fn(&mut Planning<AddRequest>, &mut Facts)) -> Plan {
     let mut request = request();

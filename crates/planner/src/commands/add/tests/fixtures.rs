@@ -8,8 +8,8 @@ use etcdha_inventory::joining::{CaFileState, JoiningHost};
 use etcdha_model::{ClusterId, MemberId, Revision};
 
 use crate::Planning;
-use crate::commands::add::AddRequest;
 use crate::commands::add::facts::Facts;
+use crate::request::AddRequest;
 use crate::rolling::Surroundings;
 
 const FILE: &str = "\

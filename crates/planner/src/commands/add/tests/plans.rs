@@ -7,9 +7,9 @@ use etcdha_plan::{Action, FileExpectation, Plan, Reversibility, WriteFile};
 
 use super::fixtures::{CLUSTER, facts, member, prepare, request, unstarted};
 use crate::Planning;
-use crate::commands::add::AddRequest;
 use crate::commands::add::facts::Facts;
 use crate::commands::add::plan::plan;
+use crate::request::AddRequest;
 
 /// One line for each step, as the operator sees it.
 fn lines(plan: &Plan) -> String {

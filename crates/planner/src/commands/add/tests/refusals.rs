@@ -11,10 +11,10 @@ use etcdha_model::{ClusterId, MemberId, Refusal, Topology};
 
 use super::fixtures::{CLUSTER, facts, member, request, unstarted};
 use crate::Planning;
-use crate::commands::add::AddRequest;
 use crate::commands::add::facts::Facts;
 use crate::commands::add::plan::plan;
 use crate::commands::add::preflight::REFUSALS;
+use crate::request::AddRequest;
 
 /// Turns the members into systemd services, and returns the first one's.
 fn under_systemd<'a>(

@@ -6,9 +6,8 @@ use etcdha_model::{NodeName, Refusal};
 use etcdha_plan::{Action, Plan, Step};
 
 use super::view;
-use crate::commands::add::AddRequest;
-use crate::commands::remove::RemoveRequest;
-use crate::commands::{self, enable_tls, roles, size, update};
+use crate::commands::{self, enable_tls, replace, roles, size, update};
+use crate::request::{AddRequest, RemoveRequest};
 use crate::rolling::Surroundings;
 use crate::{Options, PromoteRequest, Request};
 
@@ -40,12 +39,23 @@ impl Command {
         )
     }
 
+    /// If only the restart of m1 is left, and a node is cordoned, this follows the refusal's advice.
     pub(super) fn plan(self, inventory: &Inventory) -> Result<Plan, Refusal> {
+        match self.plan_with(inventory, false) {
+            Err(refusal) if refusal.fix.contains("--no-restart") => self.plan_with(inventory, true),
+            planned => planned,
+        }
+    }
+
+    fn plan_with(self, inventory: &Inventory, no_restart: bool) -> Result<Plan, Refusal> {
         let mut options = Options::default();
+        let mut addition = AddRequest::new(Vec::new());
+        addition.allow_two = true;
+        addition.existing.no_restart = no_restart;
         let add = |names| {
             Request::Add(AddRequest {
-                allow_two: true,
-                ..AddRequest::new(names)
+                names,
+                ..addition.clone()
             })
         };
         let request = match self {
@@ -64,10 +74,12 @@ impl Command {
             Self::Update { who, allow_risk } => {
                 return plan_update(inventory, &name(who), allow_risk);
             }
-            Self::Replace { who, with } => Request::Replace {
-                old: name(who),
-                new: name(with),
-            },
+            Self::Replace { who, with } => {
+                let nodes = (&name(who), &name(with));
+                let phases =
+                    replace::phases(inventory, nodes, &addition, &RemoveRequest::default())?;
+                return commands::plan_phases(&phases, &options, inventory);
+            }
             Self::Grow(voters) => {
                 let names = size::joining(
                     inventory.declared.as_ref().unwrap(),

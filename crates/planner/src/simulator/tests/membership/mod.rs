@@ -7,10 +7,10 @@ mod clusters;
 mod commands;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use etcdha_inventory::Inventory;
 use etcdha_inventory::etcd::{ClusterView, MemberView};
+use etcdha_inventory::{Fact, Inventory, Trouble};
 use etcdha_plan::{Action, Plan, Step, Target};
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
@@ -18,7 +18,10 @@ use proptest::test_runner::TestRunner;
 use self::clusters::{Member, inventory_of};
 use self::commands::Command;
 use crate::commands::enable_tls::tests::POD as PLAIN_POD;
+use crate::examine::doctor::Examination;
+use crate::findings::FindingId;
 use crate::simulator::Simulator;
+use crate::{Options, Request};
 
 /// Most cases are refused, so this takes more of them than other property tests.
 const CASES_FACTOR: u32 = 24;
@@ -257,4 +260,73 @@ fn no_plan_loses_the_quorum_whoever_fails_next_and_wherever_it_is_killed() {
     for kind in ["Add", "Grow", "Remove", "Replace", "Shrink"] {
         assert!(tallies[kind].kills > 0, "{kind}: {tallies:?}");
     }
+}
+
+#[test]
+fn an_advised_change_of_the_members_is_not_refused_unless_the_advice_says_what_comes_first() {
+    let mut runner = TestRunner::new(ProptestConfig {
+        failure_persistence: None,
+        max_shrink_iters: 0,
+        ..ProptestConfig::with_cases(150)
+    });
+    let planned = RefCell::new(BTreeSet::new());
+    let result = runner.run(&cases(), |(members, _)| {
+        let mut inventory = inventory_of(&members, None);
+        // A member that is down has lost its data, and one host of the cluster file has not joined.
+        for (member, host) in members
+            .iter()
+            .zip(&mut inventory.hosts)
+            .filter(|(member, _)| !member.works)
+        {
+            host.data.known_mut().unwrap().has_log = !member.votes;
+            host.process = Fact::Absent;
+            host.trouble = Fact::Known(Trouble::default());
+        }
+        let spec = inventory.declared.as_mut().unwrap();
+        spec.members.truncate(members.len() + 1);
+        let spec = spec.clone();
+        for finding in Examination::of(&inventory, &spec, &[]).findings {
+            let fix = finding.fix.clone().unwrap_or_default();
+            let is_for_later = fix
+                .condition
+                .is_some_and(|condition| condition.contains("once "));
+            let Some(mut command) = fix.command.filter(|_| !is_for_later) else {
+                continue;
+            };
+            match &mut command.request {
+                Request::Add(add) if add.names.is_empty() => {
+                    add.names = spec
+                        .members
+                        .iter()
+                        .map(|member| member.name.clone())
+                        .collect()
+                }
+                Request::Add(_) | Request::Remove(_) | Request::Replace { .. } => {}
+                _ => continue,
+            }
+            let refusal =
+                crate::commands::plan(&command.request, &Options::default(), &inventory).err();
+            // A cordoned node postpones the restart, and the refusal says so.
+            assert!(
+                refusal
+                    .as_ref()
+                    .is_none_or(|refusal| refusal.fix.contains("--no-restart")),
+                "{finding}: {refusal:?}"
+            );
+            planned.borrow_mut().insert(finding.id);
+        }
+        Ok(())
+    });
+    result.unwrap();
+    let expected = [
+        FindingId::MemberFault,
+        FindingId::Learner,
+        FindingId::CouldBootstrap,
+        FindingId::MemberNotListed,
+    ];
+    let planned = planned.into_inner();
+    assert!(
+        expected.iter().all(|id| planned.contains(id)),
+        "{planned:?}"
+    );
 }

@@ -22,8 +22,9 @@ use super::MARKER;
 use crate::certs::signer::{signer, trusted};
 use crate::collect::moving::certificates;
 use crate::frontend::files::{CONFIG_DIR, CONFIG_FILE};
-use crate::node::etcd_setup::read_setup;
-use crate::node::files::kubeconfig_server;
+use crate::hosts::etcd_setup::read_setup;
+use crate::hosts::files::kubeconfig_server;
+use crate::hosts::identity;
 use crate::request::MemberUpdateRequest;
 use crate::{Cluster, ObserveError, Refusal, certs, node};
 
@@ -105,7 +106,7 @@ pub async fn observe(
     // While the old address may be there, the other workflow checks the host by both addresses.
     match (
         find_move(spec, member, access).await,
-        node::identity::ensure_running(spec, [member]),
+        identity::ensure_running(spec, [member]),
     ) {
         (Ok(None), _) | (Err(_), Err(_)) => return Ok(None),
         (Ok(Some(_)), identity) => identity?,
@@ -131,7 +132,7 @@ pub async fn observe(
         unreachable: Vec::new(),
         view,
     };
-    let reachable = node::identity::reachable(spec, &spec.members);
+    let reachable = identity::reachable(spec, &spec.members);
     for member in &spec.members {
         let has_etcd = spec.etcd_members().any(|it| it.name == member.name);
         let Some(node) = reachable.iter().find(|it| it.name == member.name) else {

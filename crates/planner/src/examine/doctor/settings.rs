@@ -1,0 +1,155 @@
+//! The rules of `doctor` for the settings that the members run with.
+
+use std::collections::BTreeMap;
+
+use etcdha_inventory::{EtcdSetup, Inventory};
+use etcdha_model::{ClusterSpec, NodeName, Scheme};
+
+use crate::findings::{Finding, FindingId};
+
+/// The settings that make a member answer differently from its peers, each with its default.
+const SHARED: [(&str, &str); 6] = [
+    ("enable-v2", "false"),
+    ("heartbeat-interval", "100"),
+    ("election-timeout", "1000"),
+    ("max-request-bytes", "1572864"),
+    ("max-txn-ops", "128"),
+    ("auto-compaction-retention", "0"),
+];
+
+pub(super) fn findings(inventory: &Inventory, spec: &ClusterSpec) -> Vec<Finding> {
+    let members = spec.etcd_members().filter_map(|member| {
+        let host = inventory.host(&member.name)?;
+        // A host whose etcd does not run may have a package's defaults, and has yet to join.
+        host.process.known()?;
+        let setup = host
+            .setup
+            .known()
+            .filter(|setup| !setup.settings.is_empty())?;
+        Some((&member.name, setup))
+    });
+    let members: Vec<_> = members.collect();
+    let mut found = Vec::from_iter(plain_http(&members));
+    // An apiserver compacts every five minutes by itself.
+    if spec.control_planes().next().is_none() {
+        found.extend(no_compaction(&members));
+    }
+    found.extend(
+        SHARED
+            .iter()
+            .filter_map(|(flag, default)| difference(&members, flag, default)),
+    );
+    found
+}
+
+/// Returns the value of a flag, or `None` if the member's files don't determine it.
+fn value<'a>(setup: &'a EtcdSetup, flag: &str, default: &'a str) -> Option<&'a str> {
+    let is_unknown = setup.unresolved.iter().any(|unresolved| unresolved == flag);
+    (!is_unknown).then(|| setup.value(flag).unwrap_or(default))
+}
+
+fn plain_http(members: &[(&NodeName, &EtcdSetup)]) -> Option<Finding> {
+    let is_open = |flag: &str| {
+        let mut urls = members.iter().flat_map(|(_, setup)| setup.urls(flag));
+        urls.any(|url| url.scheme == Scheme::Http && !url.host.is_loopback())
+    };
+    let (whom, fix) = match (is_open("listen-client-urls"), is_open("listen-peer-urls")) {
+        (false, false) => return None,
+        (true, false) => (
+            "clients",
+            "etcdha certs enable-tls, move the clients to https, then etcdha certs enable-tls --close-plain",
+        ),
+        (false, true) => ("peers", "etcdha certs enable-tls"),
+        (true, true) => ("clients and peers", "etcdha certs enable-tls"),
+    };
+    let message =
+        format!("etcd accepts {whom} without TLS, so its traffic can be read on the network");
+    Some(Finding::new(FindingId::PlainHttp, message).with_fix(fix))
+}
+
+fn no_compaction(members: &[(&NodeName, &EtcdSetup)]) -> Option<Finding> {
+    let never_compacts =
+        |(_, setup): &(_, &EtcdSetup)| value(setup, "auto-compaction-retention", "0") == Some("0");
+    if members.is_empty() || !members.iter().all(never_compacts) {
+        return None;
+    }
+    let message = "no member compacts the history, so the database grows with every write";
+    let fix = "add auto-compaction-retention with a value such as 8h to etcd.extraArgs, then: etcdha member restart --settings";
+    Some(
+        Finding::new(FindingId::NoCompaction, message).with_fix_if("unless a client compacts", fix),
+    )
+}
+
+fn difference(members: &[(&NodeName, &EtcdSetup)], flag: &str, default: &str) -> Option<Finding> {
+    let mut names_by_value: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (name, setup) in members {
+        if let Some(value) = value(setup, flag, default) {
+            names_by_value
+                .entry(value.to_lowercase())
+                .or_default()
+                .push(name.as_str());
+        }
+    }
+    if names_by_value.len() < 2 {
+        return None;
+    }
+    let values = names_by_value
+        .iter()
+        .map(|(value, names)| format!("{value} on {}", names.join(", ")));
+    let message = format!("--{flag} is {}", Vec::from_iter(values).join(", but "));
+    let fix = format!(
+        "give {flag} the right value in etcd.extraArgs, then: etcdha member restart --settings"
+    );
+    Some(Finding::new(FindingId::SettingsDiffer, message).with_fix(fix))
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_examples::{POD, inventory, setup_of, spec_of, view};
+    use etcdha_inventory::Fact;
+    use etcdha_model::Role;
+
+    use super::*;
+
+    /// Returns the messages for three members without Kubernetes, each with these flags.
+    fn messages(flags: [&str; 3]) -> Vec<String> {
+        let mut spec = spec_of(3);
+        for member in &mut spec.members {
+            member.roles.remove(&Role::ControlPlane);
+        }
+        let mut inventory = inventory(&spec, view(&[(1, true), (2, true), (3, true)]), POD);
+        for (host, flags) in inventory.hosts.iter_mut().zip(flags) {
+            let lines: String = flags
+                .split_whitespace()
+                .map(|flag| format!("    - {flag}\n"))
+                .collect();
+            host.setup = Fact::Known(setup_of(&format!("{POD}{lines}")));
+        }
+        let found = findings(&inventory, &spec).into_iter();
+        found.map(|finding| finding.message).collect()
+    }
+
+    const COMPACTS: &str = "--auto-compaction-retention=1h";
+
+    #[test]
+    fn a_default_that_is_spelled_out_and_plain_http_on_loopback_are_fine() {
+        let spelled_out =
+            format!("{COMPACTS} --enable-v2=False --listen-client-urls=http://127.0.0.1:2379");
+        assert_eq!(messages([COMPACTS, &spelled_out, COMPACTS]), [""; 0]);
+    }
+
+    #[test]
+    fn each_rule_names_what_it_has_found() {
+        assert!(messages([""; 3])[0].starts_with("no member compacts"));
+        let odd = format!("{COMPACTS} --enable-v2=true --listen-peer-urls=http://10.0.0.12:2380");
+        let found = messages([COMPACTS, &odd, COMPACTS]);
+        assert!(
+            found[0].starts_with("etcd accepts peers without TLS"),
+            "{found:?}"
+        );
+        assert_eq!(
+            found[1..],
+            ["--enable-v2 is false on m1, m3, but true on m2"]
+        );
+    }
+}

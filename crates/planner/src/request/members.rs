@@ -1,0 +1,101 @@
+//! The requests that change the members.
+
+use etcdha_model::NodeName;
+use etcdha_plan::{Action, WriteFile};
+
+use super::PromoteRequest;
+
+/// The parameters of `member add`.
+#[derive(Clone, Debug, PartialEq)]
+pub struct AddRequest {
+    /// The members to add, in order.
+    pub names: Vec<NodeName>,
+    /// The maximum number of raft entries that a learner may be behind when it is promoted.
+    pub max_lag: u64,
+    /// Accept two voters at the end, which are worse than one.
+    pub allow_two: bool,
+    /// Replace certificates on the new hosts that are not valid for them.
+    pub replace_certificates: bool,
+    /// How to treat the members that are already running.
+    pub existing: ExistingMembers,
+}
+
+impl AddRequest {
+    pub fn new(names: Vec<NodeName>) -> Self {
+        Self {
+            names,
+            max_lag: PromoteRequest::DEFAULT_MAX_LAG,
+            allow_two: false,
+            replace_certificates: false,
+            existing: ExistingMembers::default(),
+        }
+    }
+}
+
+/// Options for the members that are already running.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct ExistingMembers {
+    /// Lint rules whose errors are accepted.
+    pub ignore_lint: Vec<String>,
+    /// Restart none of them, even if one could bootstrap a second cluster.
+    pub no_restart: bool,
+    /// A later phase restarts them, so the plan need not warn.
+    pub restart_follows: bool,
+    /// What `apply` adds if the restart is one of its phases.
+    pub in_apply: Option<RestartInApply>,
+    /// The member that is about to be removed.
+    pub replaced: Option<NodeName>,
+}
+
+/// What `apply` knows about the restart beyond what can be facts.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RestartInApply {
+    /// True if the earlier phases have not run yet, so that the new masters are still missing.
+    pub is_prediction: bool,
+    /// The nodes that will have a front end by then.
+    pub front_ends: Vec<NodeName>,
+    /// The masters whose apiservers keep running while their members restart.
+    pub kubelet_redirects: Vec<KubeletRedirect>,
+}
+
+/// Points a master's kubelet at another apiserver for a while. A kubelet starts no static pod while
+/// its apiserver hangs, which that does without its only etcd member.
+#[derive(Clone, Debug, PartialEq)]
+pub struct KubeletRedirect {
+    pub node: NodeName,
+    /// What to do there before its member restarts.
+    pub before: [Action; 2],
+    /// What to do there afterwards.
+    pub after: [Action; 2],
+}
+
+/// The parameters of `member remove`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RemoveRequest {
+    /// The member: its node's name, its etcd name, or its ID in hex.
+    pub who: String,
+    /// Whether its host is about to rejoin, and so stays in the cluster file.
+    pub rejoins: bool,
+    /// Leave the apiservers as they are.
+    pub keep_apiservers: bool,
+}
+
+impl RemoveRequest {
+    pub fn new(who: &(impl ToString + ?Sized)) -> Self {
+        Self {
+            who: who.to_string(),
+            ..Self::default()
+        }
+    }
+}
+
+/// The parameters of `member update`. It is planned with the cluster file as that will be.
+#[derive(Clone, Debug)]
+pub struct UpdateRequest {
+    /// The member's node.
+    pub name: NodeName,
+    /// The edit of the cluster file, if that does not have the address yet.
+    pub declaration: Option<WriteFile>,
+    /// The lint rules whose errors on a running member are accepted.
+    pub ignore_lint: Vec<String>,
+}

@@ -1,0 +1,348 @@
+//! `certs renew --all` and `certs renew-ca`: later expiries for the same keys.
+
+use std::path::PathBuf;
+
+use etcdha_clients::etcd::ClusterAccess;
+use etcdha_model::{NodeName, RefusalId};
+use etcdha_pki::inspect::{CertificateFacts, signed_by};
+use etcdha_plan::{Action, Plan, SetClusterInfoCa, Step};
+use etcdha_planner::examine::status::WARN_DAYS;
+use jiff::{SignedDuration, Timestamp};
+
+use super::Observed;
+use super::draft::{Draft, Successors, date};
+use super::observe::BACKDATE;
+use super::requests::successor_from_issuer;
+use crate::certs::inventory::{
+    APISERVER, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER, kubernetes_dir,
+};
+use crate::certs::issuing::lifetime;
+use crate::certs::rotation_file::ensure_no_rotation;
+use crate::maintenance::RollingRequest;
+use crate::{ObserveError, Refusal};
+
+const RENEW_CA: &str = "renew the CA";
+
+const YEAR: SignedDuration = SignedDuration::from_hours(365 * 24);
+
+/// An apiserver makes a certificate for its own requests when it starts, which in most releases
+/// lasts a year. One that is older than this many seconds might not last until the next renewal.
+const MAX_APISERVER_AGE: u64 = 60 * 24 * 3600;
+
+/// Plans the renewal of all leaves on `nodes`, or on all nodes, and of CAs that have expired. With
+/// `within`, only of the leaves that have fewer days left.
+///
+/// # Errors
+/// A certificate that is about to expire has no CA's key, or a restart is refused.
+pub async fn plan_all(
+    request: &RollingRequest,
+    observed: &Observed,
+    nodes: &[NodeName],
+    within: Option<i64>,
+    access: &ClusterAccess,
+) -> Result<Plan, ObserveError> {
+    // The pause of an only apiserver can't be avoided, so it is a note in the plan and needs no flag.
+    let apiservers = observed.programs.keys().filter(|(_, it)| *it == APISERVER);
+    let is_single = apiservers.count() == 1 && observed.inventory.unreachable.is_empty();
+    let request = &RollingRequest {
+        allow_quorum_risk: request.allow_quorum_risk || is_single,
+        ..request.clone()
+    };
+    let (spec, mut draft) = (&request.spec, Draft::new(request, observed));
+    let is_selected = |node: &NodeName| nodes.is_empty() || nodes.contains(node);
+    let validity = lifetime("pki.caValidity", spec.pki.ca_validity.as_deref())?;
+    draft.renew_authorities(validity, |ca| ca.not_after < observed.now)?;
+    draft.renew_leaves(
+        lifetime("pki.leafValidity", spec.pki.leaf_validity.as_deref())?,
+        within,
+        is_selected,
+    )?;
+    let was_down = |node: &NodeName| {
+        draft.earlier_steps().iter().any(|step| {
+            step.on == node.into()
+                && matches!(&step.action, Action::RestartProgram(it) if it.in_place)
+        })
+    };
+    let is_down = |node: &NodeName| {
+        let is_changed = draft.plan.steps.iter().any(|step| step.on == node.into());
+        was_down(node) || (is_changed && observed.is_out_of_service(node))
+    };
+    let down = Vec::from_iter(
+        spec.members
+            .iter()
+            .map(|it| it.name.clone())
+            .filter(is_down),
+    );
+    if !draft.plan.is_empty() {
+        let old = observed
+            .programs
+            .iter()
+            .filter(|((_, name), it)| *name == APISERVER && it.age > MAX_APISERVER_AGE);
+        let may_restart = |node| {
+            if down.is_empty() {
+                is_selected(node)
+            } else {
+                down.contains(node)
+            }
+        };
+        draft.due.extend(
+            old.filter(|((node, _), _)| may_restart(node))
+                .map(|(key, _)| key.clone()),
+        );
+    }
+    // An abandoned run may have replaced the files and left out the restarts.
+    let outdated = observed.programs.iter();
+    let outdated =
+        outdated.filter(|((node, _), program)| program.has_outdated_leaf && is_selected(node));
+    draft.due.extend(outdated.map(|(key, _)| key.clone()));
+    draft.restart_and_verify(&down, access).await?;
+    Ok(draft.finish("certs renew", "renew all certificates"))
+}
+
+/// Plans the renewal of the CAs of etcd and Kubernetes, in every file that has them.
+///
+/// # Errors
+/// The cluster does not work, or a CA that is about to expire can't be renewed.
+pub async fn plan_authorities(
+    request: &RollingRequest,
+    observed: &Observed,
+    validity: Option<SignedDuration>,
+    access: &ClusterAccess,
+) -> Result<Plan, ObserveError> {
+    let (spec, mut draft) = (&request.spec, Draft::new(request, observed));
+    observed.ensure_intact(request)?;
+    ensure_no_rotation(spec)?;
+    draft.renew_authorities(
+        validity.or(lifetime("pki.caValidity", spec.pki.ca_validity.as_deref())?),
+        |_| true,
+    )?;
+    // An abandoned run may have replaced the files and left out the restarts.
+    let outdated = observed
+        .programs
+        .iter()
+        .filter(|(_, it)| it.has_outdated_ca);
+    draft.due.extend(outdated.map(|(key, _)| key.clone()));
+    draft.restart_and_verify(&[], access).await?;
+    Ok(draft.finish("certs renew-ca", "renew the CAs"))
+}
+
+/// The new expiry, unless it gains less than a hundredth. So a second run has nothing to do.
+fn later_end(
+    old: &CertificateFacts,
+    now: Timestamp,
+    validity: SignedDuration,
+    limit: Timestamp,
+) -> Option<Timestamp> {
+    let end = now
+        .checked_add(validity)
+        .unwrap_or(Timestamp::MAX)
+        .min(limit);
+    (end.duration_since(old.not_after) > end.duration_since(now).abs() / 100).then_some(end)
+}
+
+impl Draft<'_> {
+    /// The copy of a leaf's CA that expires last.
+    fn issuer(&self, leaf: &CertificateFacts) -> Option<CertificateFacts> {
+        let issuers = self
+            .inventory
+            .certificates()
+            .filter(|it| it.is_ca() && signed_by(leaf, it).is_ok());
+        issuers.max_by_key(|it| it.not_after).cloned()
+    }
+
+    fn leaves(&self) -> Vec<CertificateFacts> {
+        self.inventory
+            .certificates()
+            .filter(|it| !it.is_ca())
+            .cloned()
+            .collect()
+    }
+
+    /// A bundle may also hold CAs that sign nothing any more. Those are left to expire.
+    fn renew_authorities(
+        &mut self,
+        validity: Option<SignedDuration>,
+        is_wanted: impl Fn(&CertificateFacts) -> bool,
+    ) -> Result<(), Refusal> {
+        let (now, mut successors, mut newest) =
+            (self.observed.now, Successors::default(), Vec::new());
+        for ca in Vec::from_iter(self.leaves().iter().filter_map(|it| self.issuer(it))) {
+            let end = later_end(&ca, now, validity.unwrap_or(10 * YEAR), Timestamp::MAX)
+                .filter(|_| is_wanted(&ca));
+            newest.push(
+                match (end, self.observed.authority(&ca).filter(|_| ca.self_signed)) {
+                    (Some(end), Some(authority)) => {
+                        self.note(format!(
+                            "The CA {} gets the expiry {} (now {}).",
+                            ca.subject.text,
+                            date(end),
+                            date(ca.not_after)
+                        ));
+                        successors.sign(&ca, authority, ca.not_before..=end)?
+                    }
+                    (Some(_), None) => self.skip(&ca).map(|()| ca)?,
+                    (None, _) => ca,
+                },
+            );
+        }
+        self.edit(RENEW_CA, |_, chain| {
+            for old in chain.iter_mut().filter(|it| is_wanted(it)) {
+                let is_successor = |it: &&CertificateFacts| {
+                    it.public_key.same_key(&old.public_key)
+                        && (&it.subject, &it.issuer) == (&old.subject, &old.issuer)
+                };
+                *old = newest.iter().find(is_successor).unwrap_or(old).clone();
+            }
+            Ok(())
+        })
+    }
+
+    fn renew_leaves(
+        &mut self,
+        validity: Option<SignedDuration>,
+        within: Option<i64>,
+        is_selected: impl Fn(&NodeName) -> bool,
+    ) -> Result<(), Refusal> {
+        let (observed, now) = (self.observed, self.observed.now);
+        let issuers = Vec::from_iter(self.leaves().iter().filter_map(|it| self.issuer(it)));
+        let (mut successors, mut skipped, mut ends) =
+            (Successors::default(), Vec::new(), Vec::new());
+        self.edit("renew certificates", |file, chain| {
+            let is_due = |it: &&mut CertificateFacts| {
+                !it.is_ca() && within.is_none_or(|days| it.days_left(now) < days)
+            };
+            let is_ours = is_selected(&file.node.name) && !file.is_rotated_by_kubelet(now);
+            let Some(leaf) = chain.first_mut().filter(is_due).filter(|_| is_ours) else {
+                return Ok(());
+            };
+            let ca = issuers.iter().find(|ca| signed_by(leaf, ca).is_ok());
+            if let Some(signed) = successor_from_issuer(observed, leaf, ca)? {
+                ends.push(signed.not_after);
+                *leaf = signed.clone();
+                return Ok(());
+            }
+            let Some((ca, authority)) = ca.and_then(|ca| Some((ca, observed.authority(ca)?)))
+            else {
+                skipped.push(leaf.clone());
+                return Ok(());
+            };
+            let validity = validity
+                .unwrap_or((leaf.not_after.duration_since(leaf.not_before) - BACKDATE).max(YEAR));
+            if let Some(end) = later_end(leaf, now, validity, ca.not_after) {
+                *leaf = successors.sign(leaf, authority, now - BACKDATE..=end)?;
+                ends.push(end);
+            }
+            Ok(())
+        })?;
+        if let Some(first) = ends.into_iter().min() {
+            self.note(format!(
+                "The first of the new certificates expires on {}. Copies of admin.conf, such \
+                 as ~/.kube/config, stay as they are.",
+                date(first)
+            ));
+        }
+        if issuers.iter().any(|ca| ca.not_after < now + YEAR) {
+            self.note(
+                "A CA ends within a year, and no certificate lasts longer: etcdha certs renew-ca",
+            );
+        }
+        skipped.iter().try_for_each(|it| self.skip(it))
+    }
+
+    /// A certificate that can't be signed is left alone only while it has time.
+    fn skip(&mut self, old: &CertificateFacts) -> Result<(), Refusal> {
+        let what = format!(
+            "{} expires on {}, and the key of its issuer {} was not found",
+            old.subject.text,
+            date(old.not_after),
+            old.issuer.text
+        );
+        if old.days_left(self.observed.now) >= WARN_DAYS {
+            self.note(format!("Not renewed: {what}."));
+            return Ok(());
+        }
+        let what = [&[what][..], &self.observed.key_errors].concat().join("\n");
+        let fix = if old.is_ca() {
+            "put that key beside its certificate on a master, or have the issuer renew it"
+        } else {
+            "put that key beside its certificate on a master, or make requests for the issuer: etcdha certs csr --all"
+        };
+        Err(Refusal::new(RefusalId::CaUnusable, what, fix))
+    }
+
+    async fn restart_and_verify(
+        &mut self,
+        down: &[NodeName],
+        access: &ClusterAccess,
+    ) -> Result<(), ObserveError> {
+        if self.plan.is_empty() && self.due.is_empty() && self.request.interrupted.is_none() {
+            return Ok(());
+        }
+        let (observed, is_new_for_etcd) = (self.observed, self.is_due(ETCD));
+        let was_abandoned = self.plan.is_empty()
+            && self.due.iter().any(|key| {
+                key.1 == KUBELET
+                    && observed
+                        .programs
+                        .get(key)
+                        .is_some_and(|it| it.has_outdated_ca)
+            });
+        self.revive(down)?;
+        self.restart_servers(access).await?;
+        self.verify_served(|node, name| {
+            let is_revived =
+                down.contains(node) && observed.programs.contains_key(&(node.clone(), name));
+            is_revived || observed.runs(node, name)
+        });
+        for (node, name) in down.iter().flat_map(|node| {
+            [APISERVER, KUBELET, CONTROLLER_MANAGER, SCHEDULER].map(|it| (node, it))
+        }) {
+            self.wait_for(node, name)
+                .into_iter()
+                .for_each(|it| self.push_parallel(node, it));
+        }
+        self.restart_clients();
+        self.publish_authority(was_abandoned);
+        if self.any_api().is_none() && observed.programs.keys().any(|(_, name)| *name != ETCD) {
+            self.note(
+                "No master has an admin.conf. Without --kubeconfig, Kubernetes is not verified, \
+                 and cluster-info stays as it is.",
+            );
+        }
+        if is_new_for_etcd {
+            self.note("Other clients of etcd need the renewed CA before the old one expires.");
+        }
+        Ok(())
+    }
+
+    fn publish_authority(&mut self, was_abandoned: bool) {
+        let ca = kubernetes_dir(&self.request.spec).join("ca.crt");
+        let is_changed = self
+            .plan
+            .steps
+            .iter()
+            .chain(self.earlier_steps())
+            .any(|step| match &step.action {
+                // An issuer's renewal of the CA is put into ca.crt by hand, and spread from there.
+                Action::ReplaceCertificates(replace) => {
+                    let is_kubeconfig = |path: &PathBuf| {
+                        path.extension()
+                            .is_some_and(|extension| extension == "conf")
+                    };
+                    replace.paths.contains(&ca)
+                        || (replace.what == RENEW_CA && replace.paths.iter().any(is_kubeconfig))
+                }
+                action => matches!(action, Action::SetClusterInfoCa(_)),
+            });
+        if let Some((node, api)) = self.any_api().filter(|_| is_changed || was_abandoned) {
+            self.plan.steps.push(Step::new(
+                &node,
+                Action::SetClusterInfoCa(SetClusterInfoCa { api, ca }),
+            ));
+            self.note(
+                "Running pods, kube-proxy among them, proxies and kubeconfigs elsewhere keep \
+                 the old CA. Restart or replace them before it expires.",
+            );
+        }
+    }
+}

@@ -1,0 +1,302 @@
+//! Renewal by a CA whose key etcdha does not have: `certs csr --all` makes a request for each
+//! certificate, and `certs renew --all` installs what the issuer returns.
+//!
+//! Invariant: the keys stay the same, so a certificate fits whenever it comes back.
+
+use std::path::{Path, PathBuf};
+
+use etcdha_host::client_key::{ClientIdentity, KeyFile};
+use etcdha_host::files;
+use etcdha_model::{NodeName, RefusalId, counted};
+use etcdha_pki::inspect::{CertificateFacts, first_certificate, signed_by};
+use etcdha_pki::{Name, San, SigningRequest, key_beside};
+use etcdha_plan::certificate_file::pem;
+use etcdha_plan::{
+    Action, CredentialFiles, FileExpectation, Plan, Step, Target, WriteFile, parse_key,
+};
+
+use super::Observed;
+use super::observe::BACKDATE;
+use crate::certs::inventory::{CertificateFile, ETCD};
+use crate::{Cluster, ObserveError, Refusal};
+
+/// A request for the successor of a certificate.
+#[derive(Clone, Debug)]
+pub struct RenewalRequest {
+    pub node: NodeName,
+    /// Where the request is or will be, on the operator's machine.
+    pub path: PathBuf,
+    /// The file on the node that has the key.
+    pub key_path: PathBuf,
+    pub certificate: CertificateFacts,
+    /// True if an earlier run has made it.
+    pub exists: bool,
+}
+
+/// The directory of the requests, and of the certificates that come back.
+pub fn directory(spec: &Cluster) -> PathBuf {
+    spec.pki.dir.join("requests")
+}
+
+/// Plans a request for each certificate on `nodes`, or on all nodes, that etcdha can't sign itself.
+///
+/// # Errors
+/// The key of such a certificate can't be used.
+pub fn plan(
+    spec: &Cluster,
+    observed: &Observed,
+    nodes: &[NodeName],
+) -> Result<(Plan, Vec<RenewalRequest>), ObserveError> {
+    let mut requests: Vec<RenewalRequest> = Vec::new();
+    let mut steps = Vec::new();
+    for file in &observed.inventory.files {
+        let node = &file.node.name;
+        let is_selected = spec.member(node).is_some() && (nodes.is_empty() || nodes.contains(node));
+        if !is_selected || file.is_rotated_by_kubelet(observed.now) {
+            continue;
+        }
+        let leaves = file.chains.iter().filter_map(|chain| chain.first());
+        for leaf in leaves.filter(|leaf| !leaf.is_ca() && !can_sign(observed, leaf)) {
+            if requests.iter().any(|request| request.certificate == *leaf) {
+                continue;
+            }
+            let (key_path, wanted) = signing_request(observed, file, leaf)?;
+            let path = unused_path(&directory(spec).join(node.as_str()), &file.path, &requests);
+            let old = files::read_optional(&path)?;
+            let found = old
+                .as_deref()
+                .and_then(|bytes| SigningRequest::from_bytes(bytes).ok());
+            let exists = found.is_some_and(|found| {
+                found.public_key() == wanted.public_key()
+                    && found.subject() == wanted.subject()
+                    && found.sans() == wanted.sans()
+            });
+            let write = WriteFile {
+                what: path.display().to_string(),
+                path: path.clone(),
+                mode: 0o644,
+                contents: wanted.pem(),
+                expect: old
+                    .as_deref()
+                    .map_or(FileExpectation::Absent, FileExpectation::of),
+                starts: None,
+            };
+            steps.extend((!exists).then(|| Step::new(Target::Operator, Action::WriteFile(write))));
+            requests.push(RenewalRequest {
+                node: node.clone(),
+                path,
+                key_path,
+                certificate: leaf.clone(),
+                exists,
+            });
+        }
+    }
+    let away = observed.inventory.unreachable.iter();
+    let plan = Plan {
+        command: "certs csr".into(),
+        headline: format!(
+            "make {} for cluster {}",
+            counted(steps.len(), "signing request"),
+            spec.name
+        ),
+        steps,
+        notes: away
+            .map(|name| format!("{name} can't be reached, and gets no requests."))
+            .collect(),
+        ..Plan::default()
+    };
+    Ok((plan, requests))
+}
+
+fn can_sign(observed: &Observed, leaf: &CertificateFacts) -> bool {
+    let mut issuers = observed.inventory.certificates();
+    issuers.any(|ca| ca.is_ca() && observed.authority(ca).is_some() && signed_by(leaf, ca).is_ok())
+}
+
+/// Names a request after its certificate's file, such as `admin.csr` or `etcd-peer.csr`.
+fn unused_path(directory: &Path, file: &Path, taken: &[RenewalRequest]) -> PathBuf {
+    let stem = file.file_stem().unwrap_or_default().to_string_lossy();
+    let prefix = if file.parent().is_some_and(|parent| parent.ends_with("etcd")) {
+        "etcd-"
+    } else {
+        ""
+    };
+    let mut path = directory.join(format!("{prefix}{stem}.csr"));
+    let mut number = 1;
+    while taken.iter().any(|request| request.path == path) {
+        number += 1;
+        path = directory.join(format!("{prefix}{stem}-{number}.csr"));
+    }
+    path
+}
+
+/// Returns the path of a certificate's key, and a request with its subject and names. The node signs it.
+fn signing_request(
+    observed: &Observed,
+    file: &CertificateFile,
+    leaf: &CertificateFacts,
+) -> Result<(PathBuf, SigningRequest), Refusal> {
+    let unusable = |why: &dyn std::fmt::Display| {
+        let what = format!("no request can be made for {}: {why}", file.host_path());
+        let fix = "put its unencrypted key beside it, or name only the other nodes";
+        Refusal::new(RefusalId::KeyUnusable, what, fix)
+    };
+    let (path, key) = read_key(observed, file).map_err(|why| unusable(&why))?;
+    ClientIdentity::from_pem(pem(std::slice::from_ref(leaf)).as_bytes(), &key)
+        .map_err(|error| unusable(&error))?;
+    let key = parse_key(&key, None).map_err(|error| unusable(&error))?;
+    let subject = Name::from_der(&leaf.subject.der).map_err(|error| unusable(&error))?;
+    let names = leaf.extensions.names.iter().map(|name| name.parse::<San>());
+    let names = names
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|error| unusable(&error))?;
+    let request =
+        SigningRequest::create(&key, &subject, &names).map_err(|error| unusable(&error))?;
+    Ok((path, request))
+}
+
+fn read_key(observed: &Observed, file: &CertificateFile) -> Result<(PathBuf, KeyFile), String> {
+    let node = &file.node;
+    if file
+        .path
+        .extension()
+        .is_some_and(|extension| extension == "conf")
+    {
+        let kubeconfig = CredentialFiles::Kubeconfig {
+            on: node.name.to_string(),
+            path: file.path.clone(),
+        };
+        let credentials = kubeconfig
+            .load(std::slice::from_ref(node))
+            .map_err(|error| error.to_string())?;
+        let (_, key) = credentials.identity.ok_or("it has no key")?;
+        return Ok((file.path.clone(), key));
+    }
+    let etcd = observed.programs.get(&(node.name.clone(), ETCD));
+    let setup = etcd.and_then(|program| program.setup.as_ref());
+    let mut pairs = ["", "peer-"]
+        .into_iter()
+        .filter_map(|prefix| setup?.pair(prefix));
+    let path = match pairs.find(|pair| pair.cert == file.path) {
+        Some(pair) => pair.key,
+        None if file.is_kubelets_own() => file.path.clone(),
+        None => key_beside(&file.path),
+    };
+    let key =
+        KeyFile::read(node.path(&path)).map_err(|error| format!("{error}: {}", error.source))?;
+    Ok((path, key))
+}
+
+/// Reads the certificates that lie beside the requests.
+pub(super) fn read_returned(
+    spec: &Cluster,
+) -> Result<Vec<(PathBuf, CertificateFacts)>, ObserveError> {
+    let mut returned = Vec::new();
+    for node in &spec.members {
+        let directory = directory(spec).join(node.name.as_str());
+        for name in files::list(&directory)? {
+            let path = directory.join(name);
+            if !path
+                .extension()
+                .is_some_and(|extension| extension == "crt" || extension == "pem")
+            {
+                continue;
+            }
+            let certificate = first_certificate(&files::read(&path)?).map_err(|error| {
+                let fix = "put the certificate there as PEM, or remove the file";
+                Refusal::new(
+                    RefusalId::CertificateUnreadable,
+                    format!("{}: {error}", path.display()),
+                    fix,
+                )
+            })?;
+            returned.push((path, certificate));
+        }
+    }
+    Ok(returned)
+}
+
+/// Returns the certificate that the issuer has returned for `old`, whose CA is `ca`.
+///
+/// # Errors
+/// It would not be accepted wherever `old` is.
+pub(super) fn successor_from_issuer<'o>(
+    observed: &'o Observed,
+    old: &CertificateFacts,
+    ca: Option<&CertificateFacts>,
+) -> Result<Option<&'o CertificateFacts>, Refusal> {
+    // Two certificates may share a key, and each then has a successor with its own subject.
+    let later = observed.returned.iter().filter(|(_, new)| {
+        new.public_key.same_key(&old.public_key) && new.not_after > old.not_after
+    });
+    let best =
+        later.max_by_key(|(_, new)| (defect(observed, old, new, ca).is_none(), new.not_after));
+    let Some((path, new)) = best else {
+        return Ok(None);
+    };
+    let Some(defect) = defect(observed, old, new, ca) else {
+        return Ok(Some(new));
+    };
+    let what = format!("{} can't replace its predecessor: {defect}", path.display());
+    Err(Refusal::new(
+        RefusalId::CertificateInvalid,
+        what,
+        "have the request signed again, or remove that file",
+    ))
+}
+
+fn defect(
+    observed: &Observed,
+    old: &CertificateFacts,
+    new: &CertificateFacts,
+    ca: Option<&CertificateFacts>,
+) -> Option<String> {
+    if ca.is_none_or(|ca| signed_by(new, ca).is_err()) {
+        return Some(format!(
+            "it is not signed by the same CA, {}",
+            old.issuer.text
+        ));
+    }
+    // An issuer may write the parts of a subject in another order.
+    let parts = |facts: &CertificateFacts| {
+        let mut parts: Vec<_> = facts
+            .subject
+            .text
+            .split(',')
+            .map(|part| part.trim().to_owned())
+            .collect();
+        parts.sort();
+        parts
+    };
+    if parts(new) != parts(old) {
+        return Some(format!(
+            "its subject is {}, expected {}",
+            new.subject.text, old.subject.text
+        ));
+    }
+    if new.is_ca() || new.not_before > observed.now + BACKDATE || new.not_after < observed.now {
+        return Some(format!(
+            "it is a CA's certificate, or is not valid now ({} to {})",
+            new.not_before, new.not_after
+        ));
+    }
+    let names: Vec<_> = new.extensions.names.iter().collect();
+    if let Some(lost) = old
+        .extensions
+        .names
+        .iter()
+        .find(|name| !names.contains(name))
+    {
+        return Some(format!("it lacks the name {lost}"));
+    }
+    // Without the extension, a certificate may be used for everything.
+    let allowed = new.extensions.extended_key_usage.as_ref()?;
+    let both = ["server auth", "client auth"].map(str::to_owned);
+    let needed = old
+        .extensions
+        .extended_key_usage
+        .as_deref()
+        .unwrap_or(&both);
+    let lost = needed.iter().find(|usage| !allowed.contains(usage))?;
+    Some(format!("it lacks the usage {lost}"))
+}

@@ -1,0 +1,244 @@
+//! Resolves how a command connects to etcd: from flags first, then from the cluster file and
+//! kubeadm's default paths.
+//!
+//! Invariant: a named file that can't be read is an error; a missing file on the search path is
+//! skipped.
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use etcdha_clients::etcd::{ClusterAccess, Credentials, TlsMaterial};
+use etcdha_host::HostPath;
+use etcdha_host::client_key::KeyFile;
+use etcdha_host::files::{self, FileError};
+use etcdha_model::{ClientUrl, MemberSpec, PkiLayout, PkiSpec, Scheme};
+use etcdha_pki::{CertificateKind, PairPaths, ca_paths, leaf_paths};
+use etcdha_planner::member_files::{ca_in, pair_in};
+
+use super::files_in_use::with_files_in_use;
+use super::identity;
+use crate::{Cluster, node};
+
+/// The client pair, then the server pair as a last resort: it is also a client certificate.
+pub(crate) const CLIENT_KINDS: [CertificateKind; 2] =
+    [CertificateKind::HealthcheckClient, CertificateKind::Server];
+
+/// The operator's etcd connection options; empty and absent fields are looked up.
+#[derive(Clone, Debug)]
+pub struct AccessRequest {
+    /// Client URLs.
+    pub endpoints: Vec<ClientUrl>,
+    /// CA file.
+    pub cacert: Option<PathBuf>,
+    /// Client certificate and key files.
+    pub identity: Option<(PathBuf, PathBuf)>,
+    /// User of etcd's own authentication.
+    pub credentials: Option<Credentials>,
+    /// Timeout of each call.
+    pub timeout: Duration,
+}
+
+/// Why etcd can't be reached.
+#[derive(Debug, thiserror::Error)]
+pub enum AccessError {
+    /// A named file can't be read.
+    #[error(transparent)]
+    File(#[from] FileError),
+    /// No CA was named and none was found.
+    #[error("no CA certificate to verify etcd with; looked for {}", .looked.join(", "))]
+    NoCa {
+        /// Where it was looked for.
+        looked: Vec<String>,
+    },
+}
+
+/// Resolves flags and cluster file.
+pub fn cluster_access(
+    request: AccessRequest,
+    spec: Option<&Cluster>,
+) -> Result<ClusterAccess, AccessError> {
+    let endpoints = endpoints(request.endpoints, spec);
+    let needs_tls = endpoints.iter().any(|url| url.0.scheme == Scheme::Https);
+    let tls = if needs_tls {
+        Some(tls(
+            request.cacert.as_ref(),
+            request.identity.as_ref(),
+            spec,
+        )?)
+    } else {
+        None
+    };
+    Ok(ClusterAccess {
+        endpoints,
+        tls,
+        credentials: request.credentials,
+        hosts: spec.map(|spec| spec.hosts.clone()).unwrap_or_default(),
+        timeout: request.timeout,
+    })
+}
+
+fn endpoints(named: Vec<ClientUrl>, spec: Option<&Cluster>) -> Vec<ClientUrl> {
+    if !named.is_empty() {
+        // An operator who names a loopback address means this machine, for example a tunnel.
+        let names_loopback = named.iter().any(|url| url.0.host.is_loopback());
+        if let Some(spec) = spec.filter(|_| names_loopback) {
+            spec.hosts.forget_loopback_owners();
+        }
+        return named;
+    }
+    match spec {
+        Some(spec) => spec
+            .etcd_members()
+            .map(|member| spec.client_url(member))
+            .collect(),
+        None => {
+            let loopback = etcdha_model::Host::Ip(std::net::Ipv4Addr::LOCALHOST.into());
+            vec![ClientUrl::https(loopback, 2379)]
+        }
+    }
+}
+
+fn tls(
+    cacert: Option<&PathBuf>,
+    identity: Option<&(PathBuf, PathBuf)>,
+    spec: Option<&Cluster>,
+) -> Result<TlsMaterial, AccessError> {
+    let search = |spec: Option<&Cluster>| {
+        let search_paths = SearchPaths::of(spec);
+        let ca = match cacert {
+            Some(path) => files::read(path)?,
+            None => search_paths.first_ca()?,
+        };
+        let identity = match identity {
+            Some((cert, key)) => Some((files::read(cert)?, KeyFile::read(key)?)),
+            None => search_paths.first_identity()?,
+        };
+        Ok(TlsMaterial { ca, identity })
+    };
+    match (search(spec), spec) {
+        (Err(AccessError::NoCa { .. }) | Ok(TlsMaterial { identity: None, .. }), Some(spec)) => {
+            search(Some(&with_files_in_use(spec.clone())))
+        }
+        (found, _) => found,
+    }
+}
+
+/// A client certificate and its key, PEM.
+type Identity = (Vec<u8>, KeyFile);
+
+/// The search path for certificates, best first.
+#[derive(Default)]
+struct SearchPaths {
+    cas: Vec<HostPath>,
+    identities: Vec<(HostPath, HostPath)>,
+}
+
+impl SearchPaths {
+    fn of(spec: Option<&Cluster>) -> Self {
+        let mut paths = Self::default();
+        let layout = spec.map_or(PkiLayout::Kubeadm, |spec| spec.pki.layout);
+        if let Some(spec) = spec {
+            paths
+                .cas
+                .extend(spec.pki.ca.as_ref().map(|ca| spec.hosts.resolve(&ca.cert)));
+            paths
+                .cas
+                .push(spec.pki.dir.join(ca_paths(layout).cert).into());
+            for member in spec.etcd_members() {
+                let directory = spec.pki.dir.join("nodes").join(member.name.as_str());
+                let pairs = CLIENT_KINDS.map(|kind| pair_in(&directory, spec, member, kind));
+                paths.add(HostPath::from, ca_in(&directory, spec), pairs);
+            }
+            // With another host's CA, every server would be rejected, or another cluster's trusted.
+            let is_its_own = |member: &&MemberSpec| {
+                !member.is_elsewhere() || identity::ensure(spec, [*member]).is_ok()
+            };
+            for member in spec.etcd_members().filter(is_its_own) {
+                let (host, directory) = (spec.host(member), &spec.pki.host_dir);
+                let pairs = CLIENT_KINDS.map(|kind| pair_in(directory, spec, member, kind));
+                paths.add(|file| host.path(file), ca_in(directory, spec), pairs);
+            }
+        }
+        let pairs = CLIENT_KINDS.map(|kind| leaf_paths(layout, kind, 1));
+        paths.add(
+            |file| HostPath::from(PkiSpec::KUBEADM_DIR).join(file),
+            ca_paths(layout).cert,
+            pairs,
+        );
+        paths
+    }
+
+    fn add(&mut self, locate: impl Fn(PathBuf) -> HostPath, ca: PathBuf, pairs: [PairPaths; 2]) {
+        self.cas.push(locate(ca));
+        self.identities
+            .extend(pairs.map(|pair| (locate(pair.cert), locate(pair.key))));
+    }
+
+    fn first_ca(&self) -> Result<Vec<u8>, AccessError> {
+        for path in &self.cas {
+            if let Some(bytes) = read_if_available(path)? {
+                return Ok(bytes);
+            }
+        }
+        let mut looked = Vec::new();
+        for path in self.cas.iter().map(ToString::to_string) {
+            if !looked.contains(&path) {
+                looked.push(path);
+            }
+        }
+        Err(AccessError::NoCa { looked })
+    }
+
+    fn first_identity(&self) -> Result<Option<Identity>, AccessError> {
+        for (cert, key) in &self.identities {
+            if let (Some(cert), Some(pem)) = (read_if_available(cert)?, read_if_available(key)?) {
+                return Ok(Some((cert, KeyFile::of(key, pem))));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Reads a file if it exists. An unreachable host is skipped: another may have the same files.
+fn read_if_available(path: &HostPath) -> Result<Option<Vec<u8>>, FileError> {
+    match files::read_optional(path) {
+        Err(error) if error.source.kind() == ErrorKind::NotConnected => Ok(None),
+        read => read,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(endpoint: &str) -> AccessRequest {
+        AccessRequest {
+            endpoints: vec![endpoint.parse().unwrap()],
+            cacert: None,
+            identity: None,
+            credentials: None,
+            timeout: Duration::from_secs(1),
+        }
+    }
+
+    #[test]
+    fn clear_text_endpoints_need_no_certificates() {
+        assert!(
+            cluster_access(request("http://127.0.0.1:2379"), None)
+                .unwrap()
+                .tls
+                .is_none()
+        );
+    }
+
+    #[test]
+    fn a_named_file_must_be_there() {
+        let request = AccessRequest {
+            cacert: Some("/none/ca.crt".into()),
+            ..request("https://127.0.0.1:2379")
+        };
+        let error = cluster_access(request, None).unwrap_err();
+        assert_eq!(error.to_string(), "read /none/ca.crt");
+    }
+}

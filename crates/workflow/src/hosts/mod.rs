@@ -1,0 +1,15 @@
+//! The hosts of a cluster file: how they are reached, whether they are the right ones, and how their
+//! files are read. Every other folder builds on this one.
+
+pub mod ca_location;
+pub(crate) mod cgroups;
+pub(crate) mod cluster;
+pub mod etcd_access;
+pub(crate) mod etcd_service;
+pub(crate) mod etcd_setup;
+pub mod files;
+pub mod files_in_use;
+pub mod identity;
+pub(crate) mod installed;
+pub mod program;
+pub(crate) mod stored_members;

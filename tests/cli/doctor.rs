@@ -1,0 +1,108 @@
+//! `doctor --from`, and the command lines that findings advise.
+
+use std::fs;
+use std::path::Path;
+
+use etcdha::cli::tree;
+use etcdha_planner::request::{AddRequest, RemoveRequest, RepointRequest, ServerSelection};
+use etcdha_planner::{Command, PromoteRequest, ReleaseRequest, Request};
+
+use crate::harness::Sandbox;
+
+/// A master and a worker whose scheduler's manifest was deleted, as this release first saved them.
+const SAVED: &str = "tests/data/inventories/scheduler-deleted.json";
+
+fn saved() -> String {
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(SAVED)).unwrap()
+}
+
+fn examine(text: &str) -> String {
+    let sandbox = Sandbox::with_state();
+    fs::write(sandbox.path().join("saved.json"), text).unwrap();
+    sandbox.run("doctor --from saved.json").all()
+}
+
+#[test]
+fn a_saved_inventory_is_examined_without_its_cluster() {
+    let found = examine(&saved());
+    assert!(
+        found.contains("kube-scheduler") && found.contains("[manifest-missing]"),
+        "{found}"
+    );
+    let from_windows = format!("\u{feff}{}", saved().replace('\n', "\r\n"));
+    assert_eq!(examine(&from_windows), found);
+}
+
+#[test]
+fn another_file_gets_one_error_that_says_what_was_found() {
+    let saved = saved();
+    for (text, reason) in [
+        ("", "not JSON"),
+        (&saved[..saved.len() / 2], "not JSON"),
+        (r#"{"kind": "DoctorReport"}"#, "DoctorReport"),
+        (&saved.replace("\"hosts\": [", "\"hosts\": [1,"), "invalid"),
+    ] {
+        let said = examine(text);
+        assert!(
+            said.contains("saved.json") && said.contains(reason),
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn every_kind_of_advice_is_a_valid_command_line() {
+    let names = || vec!["m1".parse().unwrap()];
+    let release = |is_downgrade| {
+        Request::ChangeRelease(ReleaseRequest {
+            to: "3.5.30".parse().unwrap(),
+            is_downgrade,
+            image: Some("etcd:3.5.30".to_owned()),
+            binary: Some("/opt/etcd".to_owned()),
+        })
+    };
+    let promotion = PromoteRequest {
+        max_lag: 5,
+        allow_two: true,
+        ignore_lint: vec!["M069".to_owned()],
+        ..PromoteRequest::new("m1")
+    };
+    let pausing = [
+        Request::Restart { names: names() },
+        Request::ApplySettings { names: names() },
+        Request::Defragment {
+            names: names(),
+            always: true,
+        },
+        Request::EndNospace,
+        release(false),
+        release(true),
+    ];
+    let others = [
+        Request::MoveLeader {
+            to: Some("m1".to_owned()),
+        },
+        Request::Promote(promotion),
+        Request::Add(AddRequest::new(names())),
+        Request::Remove(RemoveRequest::new("m1")),
+        Request::Clean(RemoveRequest::new("m1")),
+        Request::Replace {
+            old: "m1".parse().unwrap(),
+            new: "m2".parse().unwrap(),
+        },
+        Request::Repoint(RepointRequest::new(ServerSelection::All)),
+    ];
+    let pausing = pausing.map(|request| (request, true));
+    for (request, allow_quorum_risk) in pausing
+        .into_iter()
+        .chain(others.map(|request| (request, false)))
+    {
+        let command = Command {
+            request,
+            allow_quorum_risk,
+        };
+        let words = [vec!["etcdha".to_owned()], command.arguments()].concat();
+        let parsed = tree().try_get_matches_from(words);
+        parsed.unwrap_or_else(|error| panic!("{command}: {error}"));
+    }
+}
