@@ -68,7 +68,7 @@ fn names_after<'a>(code: &'a str, prefix: &str) -> Vec<&'a str> {
         let rest = &code[position + prefix.len()..];
         match rest.strip_prefix('{') {
             Some(group) => {
-                names.extend(group.split(';').next().unwrap().split(',').map(first_name))
+                names.extend(group.split(';').next().unwrap().split(',').map(first_name));
             }
             None => names.push(first_name(rest)),
         }

@@ -6,9 +6,9 @@ use std::time::Duration;
 use clap::Args;
 use etcdha_planner::examine::control_plane::ControlPlaneStatus;
 use etcdha_planner::findings::lines;
-use etcdha_planner::request::{AddRequest, RemoveRequest};
+use etcdha_planner::request::{AddRequest, Inputs, RemoveRequest};
 use etcdha_workflow::ObserveError;
-use etcdha_workflow::apply::{self, ApplyRequest, Inputs};
+use etcdha_workflow::apply::{self, ApplyRequest};
 use etcdha_workflow::config::file::ClusterFile;
 use etcdha_workflow::maintenance::has_begun_turns;
 use serde::Serialize;
@@ -141,7 +141,7 @@ impl ApplyReport {
 
 pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outcome {
     let file = cluster_source::read(session)?.ok_or_else(cluster_source::no_file)?;
-    let inputs = Inputs::read(&file.checked.spec)?;
+    let inputs = apply::read_inputs(&file.checked.spec)?;
     let packages = args.packages.open(output)?;
     let mut request = request(file, &args.etcd, args.wait, session)?;
     request.packages = packages;

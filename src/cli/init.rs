@@ -9,7 +9,7 @@ use etcdha_workflow::config::file::DEFAULT_PATHS;
 use etcdha_workflow::discover::{
     Contradiction, HostReading, InitError, Overrides, read_host, write_cluster_file,
 };
-use etcdha_workflow::{Refusal, ssh};
+use etcdha_workflow::ssh;
 use serde::Serialize;
 
 use super::cluster_args::ClusterArgs;

@@ -18,7 +18,7 @@ fn saved() -> String {
 
 fn examine(text: &str) -> String {
     let sandbox = Sandbox::with_state();
-    fs::write(sandbox.path().join("saved.json"), text).unwrap();
+    sandbox.file("saved.json", text);
     sandbox.run("doctor --from saved.json").all()
 }
 

@@ -1,4 +1,4 @@
-//! Pluralization for messages.
+//! Counts and lists for messages.
 
 use std::fmt::Display;
 
@@ -13,9 +13,27 @@ pub fn counted<N: Copy + Display + PartialEq + From<u8>>(count: N, noun: &str) -
     }
 }
 
+/// The most names that a message lists.
+const MAX_NAMES: usize = 8;
+
+/// Lists the first few names, and counts the others.
+pub fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
+    let mut names = names.into_iter();
+    let first: Vec<_> = names.by_ref().take(MAX_NAMES).collect();
+    match names.count() {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_lists_of_nodes_are_cut() {
+        assert_eq!(some_of(["w"; 10]), "w, w, w, w, w, w, w, w and 2 more");
+    }
 
     #[test]
     fn one_is_singular_and_all_else_is_not() {

@@ -37,7 +37,7 @@ mod virtual_service;
 pub mod yaml;
 
 use as_text::{serde_as_text, serialize_as_text};
-pub use counted::counted;
+pub use counted::{counted, some_of};
 pub use drains::{Drains, DrainsError};
 pub use duration::{DurationError, parse_duration};
 pub use endpoint::{Endpoint, EndpointError};

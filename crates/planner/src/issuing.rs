@@ -6,11 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use etcdha_inventory::PeerCa;
+use etcdha_inventory::issuance::Retained;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Refusal, RefusalId};
 use etcdha_pki::check::extra_names;
 use etcdha_pki::{
-    CertificateKind, IssueError, LeafRequest, Name, NameError, ProfileError, San, SanError,
-    Subject, TemplateSet, check_leaf, key_beside,
+    CertificateKind, IssueError, LeafRequest, NameError, ProfileError, San, SanError, Subject,
+    TemplateSet, check_leaf, key_beside,
 };
 use etcdha_plan::{LeafIssue, LeafParams, Transient};
 
@@ -31,16 +32,6 @@ pub enum LeafError {
     /// A name is not a valid SAN. `place` says where it was given.
     #[error("{place}: {source}")]
     San { place: String, source: SanError },
-}
-
-/// What a new certificate keeps of the one that it replaces.
-#[derive(Clone, Debug, Default)]
-pub struct Retained {
-    /// Names and addresses.
-    pub names: Vec<String>,
-    /// True if `names` are all of the old names, and not only those in use.
-    pub has_all_names: bool,
-    pub subject: Option<Name>,
 }
 
 /// Where a leaf's files are written.
@@ -212,4 +203,14 @@ pub fn assign_peer_ca(
 /// The plan note for a command that signs with another node's copy of the CA.
 pub fn ca_fallback_note(fallback_node: &NodeName) -> String {
     format!("The CA's key is not where pki.ca says, so the copy on {fallback_node} signs.")
+}
+/// Returns the refusal for a certificate whose successor would bypass `issuer`.
+pub fn chain_would_drop(node: &NodeName, certificate: &Path, issuer: &str) -> Refusal {
+    let what = format!(
+        "{node}: {} was issued by the intermediate CA {issuer}, and pki.ca names a root, so a \
+         renewal would drop its chain",
+        certificate.display()
+    );
+    let fix = "name that CA and its key under pki.ca, or have its owner renew the certificate";
+    Refusal::new(RefusalId::ForeignCa, what, fix)
 }

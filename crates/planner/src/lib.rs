@@ -7,6 +7,7 @@
 //! forbids the standard library's files, clocks and variables here.
 
 pub mod commands;
+pub mod credentials;
 pub mod examine;
 pub mod findings;
 pub mod guards;

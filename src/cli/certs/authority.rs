@@ -1,11 +1,11 @@
 //! `etcdha certs renew-ca` and `etcdha certs rotate-ca`.
 
 use clap::Args;
+use etcdha_inventory::certificate_files::CertificateUse;
 use etcdha_pki::parse_lifetime;
-use etcdha_workflow::cert_lifetime::rotate::RotateOptions;
-use etcdha_workflow::cert_lifetime::{self, Observed};
+use etcdha_planner::commands::cert_lifetime::rotate::RotateOptions;
 use etcdha_workflow::hosts::files_in_use::with_files_in_use;
-use etcdha_workflow::{Cluster, ObserveError};
+use etcdha_workflow::{Cluster, ObserveError, cert_lifetime};
 use jiff::SignedDuration;
 
 use super::issue::absolute;
@@ -78,7 +78,7 @@ fn connect<'a>(
     Ok(command)
 }
 
-pub(super) fn observe(spec: &Cluster) -> Result<Observed, ObserveError> {
+pub(super) fn observe(spec: &Cluster) -> Result<CertificateUse, ObserveError> {
     cert_lifetime::observe(
         spec,
         secrets::ca_passphrase().as_deref().map(String::as_str),
@@ -89,7 +89,7 @@ pub(super) fn renew(args: &RenewCaArgs, session: &Session, output: &Output) -> O
     let command = connect(&args.rolling, session, output)?;
     let request = args.rolling.request(&command.spec, session);
     command.run("no CA would last longer", async {
-        cert_lifetime::renew::plan_authorities(
+        cert_lifetime::renew_authorities(
             &request,
             &observe(&request.spec)?,
             args.validity,
@@ -108,16 +108,11 @@ pub(super) fn rotate(args: &RotateCaArgs, session: &Session, output: &Output) ->
     let request = args.rolling.request(&command.spec, session);
     block_on(async {
         let planning = async {
-            cert_lifetime::rotate::plan(
-                &request,
-                &observe(&request.spec)?,
-                options,
-                &command.access,
-            )
-            .await
+            cert_lifetime::rotate(&request, &observe(&request.spec)?, options, &command.access)
+                .await
         };
-        let planned = Box::pin(planning).await.map_err(etcd::observe_error)?;
-        command.access = planned.access;
+        let (planned, access) = Box::pin(planning).await.map_err(etcd::observe_error)?;
+        command.access = access;
         Box::pin(command.apply(planned.plan, "the new CA is in place")).await?;
         if planned.is_last || args.rolling.common.change.dry_run {
             return Ok(ExitCode::Done);

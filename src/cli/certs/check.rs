@@ -5,14 +5,13 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use etcdha_host::HostPath;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, counted, is_ssh_destination};
-use etcdha_pki::check::{Finding, Rule, Severity};
-use etcdha_planner::examine::status::WARN_DAYS;
+use etcdha_pki::check::{Finding, Rule, Severity, WARN_DAYS};
 use etcdha_workflow::certs::check::{
     CheckError, CheckOptions, CheckReport, CheckedTree, check_cluster, check_directory,
     check_member,
 };
 use etcdha_workflow::certs::check_running;
-use etcdha_workflow::certs::inventory::CertificateFiles;
+use etcdha_workflow::certs::inventory::read_certificate_files;
 use etcdha_workflow::hosts::files_in_use::with_files_in_use;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -256,7 +255,7 @@ fn check(
         let only = args.node.as_ref().map(|node| member(&cluster, node));
         let only = only.transpose()?;
         let mut report = check_cluster(&cluster, only, options).map_err(check_error)?;
-        let (inventory, only) = (CertificateFiles::observe(&cluster)?, args.node.as_ref());
+        let (inventory, only) = (read_certificate_files(&cluster)?, args.node.as_ref());
         block_on(check_running::extend(
             &mut report,
             &cluster,

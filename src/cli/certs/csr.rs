@@ -4,8 +4,9 @@ use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_pki::{CertificateKind, Strictness};
 use etcdha_plan::Context;
+use etcdha_planner::request::Existing;
 use etcdha_workflow::certs::csr::{ObservedPair, RequestState, observe, plan};
-use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest, Existing};
+use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest};
 use jiff::Timestamp;
 use serde::Serialize;
 

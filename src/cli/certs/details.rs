@@ -3,11 +3,11 @@
 use std::fmt::Display;
 
 use etcdha_model::counted;
+use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::{
     CertificateFacts, CrlFacts, ExtensionFacts, Item, Material, RequestFacts, SerialNumber,
     ValidityStatus,
 };
-use etcdha_planner::examine::status::WARN_DAYS;
 use jiff::Timestamp;
 
 use crate::cli::output::{Page, Style, sanitize};

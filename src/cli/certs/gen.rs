@@ -3,7 +3,8 @@
 use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_pki::Strictness;
-use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest, Existing};
+use etcdha_planner::request::Existing;
+use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest};
 
 use super::expiring::ExpiringArgs;
 use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};

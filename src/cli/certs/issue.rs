@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use etcdha_inventory::PairState;
+use etcdha_inventory::issuance::NodeCerts;
 use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_plan::{Action, Applied, Context, MakeLeaves, Outcome as StepOutcome, Plan};
 use etcdha_workflow::certs::generate::{
-    CertsDestination, CertsObservation, CertsRequest, GenError, NodeCerts, observe, plan,
+    CertsDestination, CertsObservation, CertsRequest, GenError, observe, plan,
 };
 use etcdha_workflow::certs::sign;
 use etcdha_workflow::{Cluster, IssuingError};

@@ -3,9 +3,10 @@
 use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_pki::{CertificateKind, Strictness};
+use etcdha_planner::request::Existing;
 use etcdha_workflow::Cluster;
-use etcdha_workflow::cert_lifetime::renew;
-use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest, Existing};
+use etcdha_workflow::cert_lifetime::renew_all;
+use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest};
 use etcdha_workflow::certs::on_host::ExpiryThreshold;
 use etcdha_workflow::certs::rotation_file::ensure_no_rotation;
 use etcdha_workflow::hosts::files_in_use::with_files_in_use;
@@ -148,7 +149,7 @@ fn all(args: &RenewArgs, spec: Cluster, session: &Session, output: &Output) -> O
     let command = Maintenance::new(spec, access, common.change, session, output);
     command.run("no certificate would last longer", async {
         let observed = super::authority::observe(&request.spec)?;
-        renew::plan_all(
+        renew_all(
             &request,
             &observed,
             &args.nodes,

@@ -1,15 +1,7 @@
 //! `etcdha frontend clean`.
 
-use std::time::Duration;
-
 use clap::Args;
-use etcdha_balancer::controller;
-use etcdha_host::Hosts;
-use etcdha_host::node::Process;
-use etcdha_model::RefusalId;
 use etcdha_plan::Context;
-use etcdha_workflow::Refusal;
-use etcdha_workflow::frontend::files::HEALTH;
 use etcdha_workflow::frontend::install::{
     clean, drains_elsewhere, ensure_no_controller, observe_here, observe_kernel_for_removal,
     with_own_file,
@@ -17,7 +9,6 @@ use etcdha_workflow::frontend::install::{
 use etcdha_workflow::frontend::local::{controller_installed, drains_file};
 use etcdha_workflow::hosts::files::operator_node;
 use serde::Serialize;
-use tokio::time::{Instant, sleep};
 
 use super::frontend_error;
 use super::target::TargetArgs;

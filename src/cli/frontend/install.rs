@@ -13,7 +13,6 @@ use etcdha_workflow::frontend::install::{
 };
 use etcdha_workflow::frontend::local::{drains_file, load_drains};
 use etcdha_workflow::hosts::identity;
-use etcdha_workflow::node;
 
 use super::frontend_error;
 use crate::cli::args::ChangeArgs;

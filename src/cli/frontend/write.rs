@@ -11,7 +11,6 @@ use etcdha_workflow::frontend::write::{
 };
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::identity;
-use etcdha_workflow::node;
 
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use clap::Args;
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_inventory::lost_address::LostAddress;
 use etcdha_model::NodeName;
 use etcdha_pki::CertificateAuthority;
 use etcdha_plan::{Context, Plan};
+use etcdha_planner::commands::update::address_gone::plan as plan_without_address;
 use etcdha_planner::commands::update::{COMMAND, plan};
 use etcdha_planner::request::UpdateRequest;
 use etcdha_workflow::Cluster;
@@ -133,12 +135,10 @@ fn update(
         let gone = address_gone::observe(&only_new, member, &access)
             .await
             .map_err(etcd::observe_error)?;
-        let needs_recovery = gone
-            .as_ref()
-            .is_some_and(address_gone::Observed::needs_recovery);
+        let needs_recovery = gone.as_ref().is_some_and(LostAddress::needs_recovery);
         let (plan, access, authority) = match gone {
             Some(gone) => (
-                address_gone::plan(&only_new, &gone).map_err(CliError::refusal)?,
+                plan_without_address(&only_new.planning(), &gone).map_err(CliError::refusal)?,
                 access,
                 gone.authority,
             ),

@@ -4,7 +4,7 @@ use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_workflow::hosts::identity;
 use etcdha_workflow::node::prepare::{observe, plan};
-use etcdha_workflow::{node, packages};
+use etcdha_workflow::packages;
 
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};

@@ -19,7 +19,7 @@ fn what_the_issuer_returns_is_checked_and_installed() {
     assert_has(&etcdha(hosts, 0, "certs csr --all"), "No request is needed");
     for file in ["ca.pem", "ca-key.pem"] {
         fs::copy(
-            e1.path(&format!("/etc/kubernetes/ssl/{file}")),
+            e1.path(format!("/etc/kubernetes/ssl/{file}")),
             hosts.file(file),
         )
         .unwrap();

@@ -14,5 +14,5 @@ mod parts;
 
 pub use hosts::{POD, add_apiservers, inventory, name, run_as_service, setup_of, with_nodes};
 pub use joining::{KUBEADM_POD, empty_hosts, first_member, templates};
-pub use members::{FILE, other, spec_of, view};
+pub use members::{FILE, MASTERS_AND_WORKER, other, spec_of, spec_with_endpoint, view};
 pub use parts::only;

@@ -88,3 +88,24 @@ pub fn other(id: u64, hosts: &[u64]) -> OtherCluster {
         revision: None,
     }
 }
+
+/// A cluster file with three masters and a worker, and no endpoint.
+pub const MASTERS_AND_WORKER: &str = "\
+apiVersion: etcdha.dev/v1alpha1
+kind: Cluster
+name: prod
+etcd: {version: 3.5.30}
+members:
+- {name: m1, address: 10.0.0.11}
+- {name: m2, address: 10.0.0.12}
+- {name: m3, address: 10.0.0.13}
+- {name: w1, address: 10.0.0.21, roles: [worker]}
+";
+
+/// Returns that cluster with the endpoint that `apply` gives it.
+pub fn spec_with_endpoint() -> ClusterSpec {
+    let defaults = "apiserver: {controlPlaneEndpoint: 'api.prod.internal:6443'}\nfrontend: {vip: 169.254.247.1}\n";
+    ClusterSpec::parse(&format!("{MASTERS_AND_WORKER}{defaults}"))
+        .unwrap()
+        .spec
+}

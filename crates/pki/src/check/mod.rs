@@ -24,3 +24,7 @@ pub use finding::{Finding, Location, Severity, check};
 pub use quality::check_lifetime;
 pub use rule::Rule;
 pub use tree::{CheckRequest, ExpectedPair, InaccessibleFile, NodeTree, PairUse, TreeFile};
+
+/// Certificates that expire within this many days are a problem: a month is enough to notice, plan
+/// and renew.
+pub const WARN_DAYS: i64 = 30;

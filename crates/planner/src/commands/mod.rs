@@ -2,8 +2,11 @@
 //! refusal.
 
 pub mod add;
+pub mod apply;
+pub mod cert_lifetime;
 mod defrag;
 pub mod enable_tls;
+pub mod issue;
 pub mod release;
 pub mod remove;
 pub mod replace;

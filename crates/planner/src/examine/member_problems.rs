@@ -2,10 +2,11 @@
 
 use etcdha_inventory::etcd::{ClusterView, MemberView, NOSPACE};
 use etcdha_model::counted;
+use etcdha_pki::check::WARN_DAYS;
 
 use super::declared_members::OtherMembers;
 use super::release_notes::downgrade_problem;
-use super::status::{ClusterStatus, MemberRole, MemberRow, WARN_DAYS};
+use super::status::{ClusterStatus, MemberRole, MemberRow};
 use crate::findings::{Danger, Finding, FindingId};
 use crate::guards::health::ensure_no_alarm;
 use crate::request::RemoveRequest;

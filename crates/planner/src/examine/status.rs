@@ -19,10 +19,6 @@ use crate::findings::{Danger, Finding, FindingId};
 use crate::guards::health::ensure_no_loopback_peer;
 use crate::guards::releases::pending_downgrade;
 
-/// Certificates that expire within this many days are a problem: a month is enough to notice, plan
-/// and renew.
-pub const WARN_DAYS: i64 = 30;
-
 /// A summary of the cluster's state.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ClusterStatus {
@@ -91,6 +87,7 @@ impl ClusterStatus {
         ));
         status.add_diagnoses(inventory, spec);
         advice::adapt(&mut status.problems, inventory);
+        advice::adapt(&mut status.notes, inventory);
         Some(status)
     }
 

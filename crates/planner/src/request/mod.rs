@@ -1,7 +1,9 @@
 //! What an operator asks for, as a plain value. A finding's advice is such a value, too.
 
 mod apiservers;
+mod certificates;
 mod members;
+mod nodes;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -10,9 +12,11 @@ use etcdha_model::{ClusterSpec, EtcdVersion, NodeName, shell_word};
 use etcdha_plan::Receipt;
 
 pub use apiservers::{EtcdTlsFiles, RepointRequest, ServerSelection};
+pub use certificates::{Existing, IssueRequest};
 pub use members::{
     AddRequest, ExistingMembers, KubeletRedirect, RemoveRequest, RestartInApply, UpdateRequest,
 };
+pub use nodes::{Addon, Inputs, NodesRequest};
 
 /// A change of the cluster. An empty list of names stands for all members.
 #[derive(Clone, Debug, PartialEq)]

@@ -6,12 +6,13 @@ use std::time::Duration;
 use etcdha_clients::apiserver::{ApiAccess, ApiError};
 use etcdha_model::{ApiserverUrl, Host, MemberSpec};
 use etcdha_plan::CredentialFiles;
+use etcdha_planner::credentials::{ADMIN_CONF, kubeconfigs};
 use futures_util::future::select_ok;
 
-use super::credentials::{ADMIN_CONF, has_file, kubeconfigs};
+use super::credentials::has_file;
+use crate::Cluster;
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
-use crate::{Cluster, node};
 
 /// Credentials, and every address at which an apiserver may serve.
 pub(crate) struct Api {

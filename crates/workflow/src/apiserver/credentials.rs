@@ -12,34 +12,9 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{Hosts, stat};
 use etcdha_inventory::apiserver_manifest::ApiserverSettings;
-use etcdha_model::{MemberSpec, NodeName};
-use etcdha_plan::{ApiserverTarget, CredentialFiles, Target};
-
-/// The path at which kubeadm puts the administrator's kubeconfig.
-pub(crate) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
-
-/// Returns the kubeconfigs to try, best first. `masters` are those that have an `admin.conf`.
-///
-/// The iterator is lazy, so a caller that needs only one kubeconfig asks no further hosts.
-pub(crate) fn kubeconfigs<'a>(
-    of_operator: Option<&Path>,
-    masters: impl IntoIterator<Item = &'a NodeName>,
-) -> impl Iterator<Item = CredentialFiles> {
-    let named = of_operator.map(|path| CredentialFiles::Kubeconfig {
-        on: Target::Operator.to_string(),
-        path: path.to_owned(),
-    });
-    let masters = named.is_none().then_some(masters).into_iter().flatten();
-    named.into_iter().chain(masters.map(admin_conf))
-}
-
-/// Returns the administrator's kubeconfig on a master.
-pub(crate) fn admin_conf(master: &NodeName) -> CredentialFiles {
-    CredentialFiles::Kubeconfig {
-        on: master.to_string(),
-        path: ADMIN_CONF.into(),
-    }
-}
+use etcdha_model::MemberSpec;
+use etcdha_plan::{ApiserverTarget, CredentialFiles};
+use etcdha_planner::credentials::{ADMIN_CONF, kubeconfigs};
 
 /// Returns true if a file with credentials is there. A user who is not root may be unable to see
 /// one on this machine.
@@ -117,6 +92,9 @@ pub(crate) async fn select_credentials(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use etcdha_model::NodeName;
+    use etcdha_plan::Target;
+    use etcdha_planner::credentials::admin_conf;
 
     #[test]
     fn the_operators_kubeconfig_rules_out_those_of_the_masters() {

@@ -16,9 +16,9 @@ use etcdha_manifest::pod::{PathInPod, StaticPod, VolumeSource};
 use etcdha_model::{ClientUrl, ClusterSpec, MemberSpec, NodeName, Role};
 use etcdha_planner::member_files::MANIFEST_MODE;
 
+use crate::Cluster;
 use crate::hosts::files::NOT_UTF8;
 use crate::hosts::identity;
-use crate::{Cluster, node};
 
 /// The nodes that run an apiserver, in the file's order.
 pub fn control_plane(spec: &ClusterSpec) -> impl Iterator<Item = &MemberSpec> {

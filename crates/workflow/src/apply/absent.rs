@@ -8,20 +8,20 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
 use etcdha_inventory::matching::is_node_of;
+use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes};
 use etcdha_model::{MemberSpec, NodeName, Role, file_text};
-use etcdha_plan::{Action, DeleteNode, DrainNode, KUBELET_CONF, Step, Target};
+use etcdha_plan::{KUBELET_CONF, Step};
+use etcdha_planner::commands::apply::absent::{delete_node, joined};
 use etcdha_planner::member_files::etcd_manifest;
 use serde_json::Value;
 
-use super::facts::{AbsentFacts, AbsentHost, Facts};
-use super::kubelet::KubeletFacts;
 use super::observe::{self, has_other_ca};
 use super::{ApplyRequest, wipe};
-use crate::apiserver::credentials::ADMIN_CONF;
+use crate::apply::kubelet;
 use crate::certs::last_copies::keeping_last_copies;
 use crate::collect::schedules::has_schedule;
 use crate::hosts::identity;
-use crate::{Cluster, ObserveError, node};
+use crate::{Cluster, ObserveError};
 
 /// Observes an absent node, given the Nodes that no other entry has and the cluster's CA.
 pub(super) fn observe(
@@ -72,13 +72,13 @@ fn certified_name(
     if !(request.are_absent_named || has_member) || has_other_ca(&node, ca)? {
         return Ok(None);
     }
-    Ok(KubeletFacts::observe(&node)?.node_name)
+    Ok(kubelet::observe(&node)?.node_name)
 }
 
 /// Returns a warning for each job that only the leaving nodes do.
 pub(super) async fn warnings(
     request: &ApplyRequest,
-    facts: &Facts,
+    facts: &ClusterNodes,
 ) -> Result<Vec<String>, ObserveError> {
     let pods = warn_of_last_node(request, facts).await?;
     let snapshots = warn_of_last_schedule(&request.spec, facts)?;
@@ -86,7 +86,10 @@ pub(super) async fn warnings(
 }
 
 /// Warns if a leaving host saves scheduled snapshots, and no host that stays is seen to.
-fn warn_of_last_schedule(spec: &Cluster, facts: &Facts) -> Result<Option<String>, FileError> {
+fn warn_of_last_schedule(
+    spec: &Cluster,
+    facts: &ClusterNodes,
+) -> Result<Option<String>, FileError> {
     let mut leaving = Vec::new();
     for absent in facts.absent.iter().filter(|absent| absent.has_joined()) {
         if has_schedule(&spec.node(&absent.member))? {
@@ -112,7 +115,7 @@ fn warn_of_last_schedule(spec: &Cluster, facts: &Facts) -> Result<Option<String>
 /// take their place.
 async fn warn_of_last_node(
     request: &ApplyRequest,
-    facts: &Facts,
+    facts: &ClusterNodes,
 ) -> Result<Option<String>, ObserveError> {
     let leaving = facts.absent.iter().filter(|absent| absent.has_joined());
     let leaving: Vec<_> = leaving
@@ -155,47 +158,9 @@ pub(super) fn with_member(spec: &Cluster, member: &MemberSpec) -> Cluster {
     spec
 }
 
-/// Deletes the Nodes whose kubelets are gone. This comes first, because they would count as nodes
-/// that lack the front end.
-pub(super) fn delete_nodes(facts: &Facts) -> Vec<Step> {
-    let gone = facts.absent.iter().filter(|it| match it.host {
-        AbsentHost::Joined { .. } => false,
-        AbsentHost::Bare => true,
-        AbsentHost::Unavailable => it.listed.as_ref().is_some_and(|node| !node.is_ready),
-    });
-    let steps = gone.filter_map(|it| delete_node(facts, it));
-    steps
-        .map(|action| Step::new(Target::Cluster, action))
-        .collect()
-}
-
-fn delete_node(facts: &Facts, absent: &AbsentFacts) -> Option<Action> {
-    Some(Action::DeleteNode(DeleteNode {
-        api: facts.api.clone(),
-        name: absent.listed.as_ref()?.name.clone(),
-    }))
-}
-
-fn joined<'f>(facts: &'f Facts, name: &NodeName) -> Option<&'f AbsentFacts> {
-    let mut absent = facts.absent.iter();
-    absent.find(|it| it.member.name == *name && it.has_joined())
-}
-
-/// Without a kubelet that reports, no eviction would ever end.
-pub(super) fn drain(request: &ApplyRequest, facts: &Facts, name: &NodeName) -> Option<Step> {
-    let listed = joined(facts, name)?.listed.as_ref();
-    let drain = DrainNode {
-        name: listed.filter(|it| it.is_ready)?.name.clone(),
-        url: facts.api.url.clone(),
-        kubeconfig: ADMIN_CONF.into(),
-        deadline_seconds: request.add.wait_seconds,
-    };
-    Some(Step::new(&facts.source, Action::DrainNode(drain)))
-}
-
 pub(super) fn reset(
     spec: &Cluster,
-    facts: &Facts,
+    facts: &ClusterNodes,
     name: &NodeName,
 ) -> Result<Vec<Step>, ObserveError> {
     let Some(absent) = joined(facts, name) else {

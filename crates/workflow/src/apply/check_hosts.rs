@@ -8,20 +8,21 @@ use etcdha_host::node::check::{Rule, evaluate};
 use etcdha_host::probe::{self, ConnectResult, ProbeRequest};
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{kubeadm, parallel_map};
+use etcdha_inventory::nodes::{AbsentFacts, ClusterNodes, NodeFacts};
 use etcdha_model::{KubernetesVersion, MemberSpec, RefusalId, Severity};
+use etcdha_planner::commands::apply::preflight::check_programs;
 
-use super::facts::{AbsentFacts, Facts, NodeFacts};
 use super::{ApplyRequest, shared_files};
 use crate::frontend::proxy;
 use crate::node::check::{KUBELET_PORT, SlowProbes, observe_hosts};
 use crate::packages::Packages;
 use crate::{Cluster, ObserveError, Refusal};
 
-/// How many minor releases a kubelet may be behind the apiservers (Kubernetes' version skew policy).
-const KUBELET_SKEW: u64 = 3;
-
 /// Returns the first refusal that applies.
-pub(super) async fn check(request: &ApplyRequest, facts: &Facts) -> Result<(), ObserveError> {
+pub(super) async fn check(
+    request: &ApplyRequest,
+    facts: &ClusterNodes,
+) -> Result<(), ObserveError> {
     let spec = &request.spec;
     let is_new = |node: &&NodeFacts| !node.has_joined() || node.is_new_master();
     let new: Vec<_> = facts.nodes.iter().filter(is_new).collect();
@@ -63,7 +64,7 @@ pub(super) fn versions(
 
 pub(super) async fn check_leaving(
     request: &ApplyRequest,
-    facts: &Facts,
+    facts: &ClusterNodes,
 ) -> Result<(), ObserveError> {
     for absent in &facts.absent {
         check_absent(request, facts, absent).await?;
@@ -71,7 +72,7 @@ pub(super) async fn check_leaving(
     Ok(())
 }
 
-fn check_kubectl(spec: &Cluster, facts: &Facts, purpose: &str) -> Result<(), ObserveError> {
+fn check_kubectl(spec: &Cluster, facts: &ClusterNodes, purpose: &str) -> Result<(), ObserveError> {
     for source in spec.nodes(spec.member(&facts.source)) {
         if !kubeadm::has_kubectl(&source.host)? {
             let what = format!("{} has no kubectl to {purpose}", source.name);
@@ -85,7 +86,7 @@ fn check_kubectl(spec: &Cluster, facts: &Facts, purpose: &str) -> Result<(), Obs
 
 async fn check_absent(
     request: &ApplyRequest,
-    facts: &Facts,
+    facts: &ClusterNodes,
     absent: &AbsentFacts,
 ) -> Result<(), ObserveError> {
     let spec = &request.spec;
@@ -102,28 +103,6 @@ async fn check_absent(
         // The reset must not delete the last copy of a CA's key.
         if !member.is_worker() {
             shared_files::list(spec, &source, &facts.kubeadm.config, &[])?;
-        }
-    }
-    Ok(())
-}
-
-pub(super) fn check_programs(
-    member: &MemberSpec,
-    [kubeadm, kubelet]: [Option<KubernetesVersion>; 2],
-    cluster: Option<&KubernetesVersion>,
-) -> Result<(), Refusal> {
-    let name = &member.name;
-    let release = cluster.map_or("of the cluster".to_owned(), ToString::to_string);
-    for (program, found, skew) in [("kubeadm", kubeadm, 0), ("kubelet", kubelet, KUBELET_SKEW)] {
-        let fix = format!("install {program} {release} on {name}, or bring it with --packages");
-        let Some(found) = found else {
-            let what = format!("{name} has no {program}");
-            return Err(Refusal::new(RefusalId::KubernetesMissing, what, fix));
-        };
-        let behind = cluster.map(|it| it.minor().checked_sub(found.minor()));
-        if behind.is_some_and(|behind| behind.is_none_or(|minors| minors > skew)) {
-            let what = format!("{name} has {program} {found}, and the cluster runs {release}");
-            return Err(Refusal::new(RefusalId::ReleaseDiffers, what, fix));
         }
     }
     Ok(())
@@ -164,7 +143,7 @@ async fn check_old_node(
 /// Refuses the errors of `node check` that `node prepare` does not correct.
 fn check_findings(
     request: &ApplyRequest,
-    facts: &Facts,
+    facts: &ClusterNodes,
     new: &[&NodeFacts],
 ) -> Result<(), ObserveError> {
     let spec = &request.spec;
@@ -196,7 +175,7 @@ fn check_findings(
 }
 
 /// A front end would hide whatever serves at its address already.
-fn check_vip(spec: &Cluster, facts: &Facts) -> Result<(), ObserveError> {
+fn check_vip(spec: &Cluster, facts: &ClusterNodes) -> Result<(), ObserveError> {
     let services = spec.node_frontend().services.into_keys();
     let request = ProbeRequest {
         servers: services

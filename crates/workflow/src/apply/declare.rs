@@ -10,8 +10,9 @@ use etcdha_manifest::member_lists::{with_accepted_codes, with_ca, with_setting};
 use etcdha_model::{CaFiles, ClusterSpec, Endpoint, MemberSpec, RefusalId};
 use etcdha_pki::ca_paths_of;
 use etcdha_plan::{FileExpectation, WriteFile};
+use etcdha_planner::commands::apply::endpoint::default_endpoint;
 
-use super::endpoint::{default_endpoint, observe_name};
+use super::endpoint::observe_name;
 use super::observe::find_source;
 use super::{ApplyRequest, preflight};
 use crate::config::writable::ensure_writable;
@@ -166,5 +167,30 @@ impl Defaults {
         if let Some(codes) = &self.accept {
             spec.frontend.accept.clone_from(codes);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_inventory::nodes::NameUse;
+
+    use super::*;
+
+    #[test]
+    fn the_defaults_can_be_added_to_a_generated_file() {
+        let generated = ClusterSpec::parse(etcdha_examples::MASTERS_AND_WORKER)
+            .unwrap()
+            .spec;
+        let defaults = Defaults {
+            endpoint: default_endpoint(&generated, NameUse::Shared),
+            ca: Some(CaFiles {
+                cert: "m1:/a,b/ca.crt".into(),
+                key: "m1:/ca.key".into(),
+            }),
+            accept: Some(vec![401]),
+        };
+        let before = generated.render();
+        let after = defaults.edited(&before).unwrap();
+        assert_eq!(after.lines().count(), before.lines().count() + 4);
     }
 }

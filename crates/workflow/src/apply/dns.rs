@@ -1,32 +1,22 @@
-//! Plans the step that spreads cluster DNS if all its pods are on one master, as they are after
-//! `kubeadm init`. Kubernetes would move them only five minutes after that master's death.
+//! Reads where the pods of cluster DNS run, and which nodes would take one.
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, ClusterDns, nodes_that_take};
+use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
 use etcdha_model::RefusalId;
-use etcdha_plan::{Action, Plan, SpreadDns, Step, Target};
+use etcdha_plan::Plan;
+use etcdha_planner::commands::apply::dns::{self, DnsFacts};
 use jiff::{SignedDuration, Timestamp};
 
 use super::ApplyRequest;
-use super::facts::{Facts, NodeFacts};
 use crate::{ObserveError, Refusal};
 
 /// For this long after `kubeadm init`, CoreDNS may be waiting for a network plugin among the add-ons.
 const NEW_CLUSTER: SignedDuration = SignedDuration::from_mins(15);
 
-/// What the decision rests on.
-struct Observed<'a> {
-    dns: ClusterDns,
-    /// The Nodes of the file's masters.
-    masters: Vec<&'a str>,
-    /// Some of the ready Nodes that take the pods of DNS.
-    suitable: Vec<String>,
-    /// True if a node has yet to join or to become ready.
-    expects_nodes: bool,
-    /// True if the pods may be waiting for a network plugin that this run installs.
-    expects_network: bool,
-}
-
-pub(super) async fn plan(request: &ApplyRequest, facts: &Facts) -> Result<Plan, ObserveError> {
+pub(super) async fn plan(
+    request: &ApplyRequest,
+    facts: &ClusterNodes,
+) -> Result<Plan, ObserveError> {
     if facts.masters().count() < 2 {
         return Ok(Plan::default());
     }
@@ -41,29 +31,14 @@ pub(super) async fn plan(request: &ApplyRequest, facts: &Facts) -> Result<Plan, 
     let access = super::observe::access(request, facts)?;
     let observed = observe(&access, request, facts).await;
     let observed = observed.map_err(|error| unreadable(error.to_string()))?;
-    let mut plan = Plan::default();
-    if observed.needs_step() {
-        let api = facts.api.clone();
-        plan.steps.push(Step::new(
-            Target::Cluster,
-            Action::SpreadDns(SpreadDns { api }),
-        ));
-        if observed
-            .dns
-            .deployment
-            .is_some_and(|deployment| deployment.replicas < 2)
-        {
-            plan.notes.push("CoreDNS gets a second replica.".to_owned());
-        }
-    }
-    Ok(plan)
+    Ok(dns::plan(&observed, facts))
 }
 
 async fn observe<'a>(
     access: &ApiAccess,
     request: &ApplyRequest,
-    facts: &'a Facts,
-) -> Result<Observed<'a>, ApiError> {
+    facts: &'a ClusterNodes,
+) -> Result<DnsFacts<'a>, ApiError> {
     let dns = ClusterDns::read(access).await?;
     let mut suitable = Vec::new();
     let mut is_new = false;
@@ -79,93 +54,11 @@ async fn observe<'a>(
     let is_ready = |node: &NodeFacts| {
         node.has_joined() && node.listed.as_ref().is_some_and(|listed| listed.is_ready)
     };
-    Ok(Observed {
+    Ok(DnsFacts {
         dns,
         masters: facts.masters().map(NodeFacts::node_name).collect(),
         suitable,
         expects_nodes: !facts.nodes.iter().all(is_ready),
         expects_network: is_new && !request.inputs.addons.is_empty(),
     })
-}
-
-impl Observed<'_> {
-    fn needs_step(&self) -> bool {
-        let mut remaining = self.dns.pods.iter().filter(|pod| !pod.is_terminating);
-        // A killed run has left this pod outside its ReplicaSet.
-        if remaining.any(|pod| pod.labels.contains_key(SpreadDns::RELEASED)) {
-            return true;
-        }
-        if self.dns.deployment.is_none() {
-            return false;
-        }
-        match self.dns.only_node() {
-            Some(only) => {
-                let has_other = self.suitable.iter().any(|node| node != only);
-                self.masters.contains(&only) && (has_other || self.expects_nodes)
-            }
-            None => self.dns.serving_nodes().is_empty() && self.expects_network,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use etcdha_clients::apiserver::{DnsDeployment, Pod};
-
-    use super::*;
-
-    /// Three masters that all take pods, with a ready pod of DNS on each of `nodes`.
-    fn serving_on(nodes: &[&str]) -> Observed<'static> {
-        let pod = |node: &&str| Pod {
-            node: Some((*node).to_owned()),
-            is_ready: true,
-            ..Pod::default()
-        };
-        Observed {
-            dns: ClusterDns {
-                pods: nodes.iter().map(pod).collect(),
-                deployment: Some(DnsDeployment::default()),
-            },
-            masters: vec!["m1", "m2", "m3"],
-            suitable: vec!["m1".to_owned(), "m2".to_owned()],
-            expects_nodes: false,
-            expects_network: false,
-        }
-    }
-
-    #[test]
-    fn only_dns_on_a_single_master_is_spread() {
-        assert!(serving_on(&["m1", "m1"]).needs_step());
-        assert!(serving_on(&["m1"]).needs_step());
-        assert!(!serving_on(&["m1", "m2"]).needs_step());
-        assert!(!serving_on(&["w1", "w1"]).needs_step());
-    }
-
-    #[test]
-    fn the_step_is_predicted_for_nodes_that_have_yet_to_join() {
-        let mut observed = serving_on(&["m1", "m1"]);
-        observed.suitable.truncate(1);
-        assert!(!observed.needs_step());
-        observed.expects_nodes = true;
-        assert!(observed.needs_step());
-    }
-
-    #[test]
-    fn pods_that_can_run_nowhere_are_not_waited_for() {
-        let mut observed = serving_on(&[]);
-        observed.expects_nodes = true;
-        assert!(!observed.needs_step());
-        observed.expects_network = true;
-        assert!(observed.needs_step());
-        observed.dns.deployment = None;
-        assert!(!observed.needs_step());
-    }
-
-    #[test]
-    fn what_a_killed_run_has_left_is_finished() {
-        let mut observed = serving_on(&["m1", "m1", "m2"]);
-        let labels = &mut observed.dns.pods[0].labels;
-        labels.insert(SpreadDns::RELEASED.to_owned(), "abc".to_owned());
-        assert!(observed.needs_step());
-    }
 }

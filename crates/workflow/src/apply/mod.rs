@@ -7,19 +7,14 @@
 //! Invariant: nothing that is only missing from the file is removed.
 
 mod absent;
-mod addons;
 mod check_hosts;
-mod clients;
 mod create;
 mod declare;
 mod dns;
 mod endpoint;
 mod etcd_changes;
-mod facts;
 mod http_proxy;
 mod inputs;
-mod join;
-mod kube_proxy;
 mod kubelet;
 mod newcomers;
 mod observe;
@@ -31,8 +26,6 @@ mod resolve;
 mod shared_files;
 mod stage;
 mod still_used;
-#[cfg(test)]
-pub(crate) mod tests;
 mod verify;
 mod wipe;
 
@@ -43,8 +36,10 @@ use create::Creation;
 use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_model::counted;
 use etcdha_plan::{Context, Events, Plan, Receipt, WriteFile};
+use etcdha_planner::Planning;
+use etcdha_planner::commands::apply as planner;
 use etcdha_planner::guards::health::ensure_user_is_accepted;
-use newcomers::Newcomers;
+use etcdha_planner::request::{Inputs, NodesRequest};
 use phase::Work;
 
 use crate::hosts::etcd_access::{AccessRequest, cluster_access};
@@ -56,8 +51,7 @@ use crate::run::{ActiveRun, RunError};
 use crate::{Cluster, ObserveError, maintenance};
 
 pub use etcd_changes::EtcdChange;
-pub(crate) use facts::Facts;
-pub use inputs::Inputs;
+pub use inputs::read_inputs;
 pub use stage::Stage;
 pub use verify::{dependents, verify};
 
@@ -106,6 +100,14 @@ impl ApplyRequest {
         context
     }
 
+    fn planning(&self) -> Planning<NodesRequest> {
+        let request = NodesRequest {
+            inputs: self.inputs.clone(),
+            ignored_checks: self.ignored_checks.clone(),
+        };
+        Planning::new(&self.spec, &self.add.options(), request)
+    }
+
     fn etcd(&self) -> Result<ClusterAccess, ObserveError> {
         Ok(cluster_access(self.access.clone(), Some(&self.spec))?)
     }
@@ -134,7 +136,7 @@ enum Course {
 /// Checks the hosts, Kubernetes and etcd, plans all phases, and changes nothing.
 ///
 /// # Errors
-/// Facts can't be collected, or any phase is refused.
+/// ClusterNodes can't be collected, or any phase is refused.
 pub async fn plan(mut request: ApplyRequest) -> Result<Planned, ObserveError> {
     let skipped = preflight::check_access(&request.spec)?;
     let is_new = create::is_due(&request.spec, &skipped)?;
@@ -178,12 +180,16 @@ async fn plan_change(
         maintenance::observe(&request.rolling(), &request.etcd()?).await?;
     }
     let mut facts = Box::pin(observe::observe(&request)).await?;
-    let mut notes = preflight::check(&request.spec, &facts, &skipped)?;
+    let mut notes = planner::preflight::check(&request.spec, &facts, &skipped)?;
     Box::pin(check_hosts::check(&request, &facts)).await?;
-    still_used::ensure_unused(&request.spec, &facts, still_used::Servers::Declared)?;
+    still_used::ensure_unused(
+        &request.spec,
+        &facts,
+        planner::still_used::Servers::Declared,
+    )?;
     notes.extend(Box::pin(absent::warnings(&request, &facts)).await?);
     notes.extend(still_used::single_holder_warning(&request.spec, &facts)?);
-    facts.newcomers = Box::pin(Newcomers::observe(&request, &facts)).await?;
+    facts.newcomers = Box::pin(newcomers::observe(&request, &facts)).await?;
     notes.extend(facts.newcomers.warnings.iter().cloned());
     let differences = facts.newcomers.differences.clone();
     let access = request.etcd()?;

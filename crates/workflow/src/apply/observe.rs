@@ -10,25 +10,29 @@ use etcdha_clients::apiserver::{
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{parallel_map, stat};
+use etcdha_inventory::CaCopy;
 use etcdha_inventory::control_plane::ConfigMap;
 use etcdha_inventory::matching::is_node_of;
+use etcdha_inventory::nodes::{
+    ClusterNodes, ConfigMapFacts, KubeProxyFacts, KubeadmFacts, NODE_CA, NameUse, Newcomers,
+    NodeFacts, is_node,
+};
 use etcdha_manifest::kubeadm::{ClusterConfiguration, server_of};
 use etcdha_manifest::proxy_variables::bypass;
-use etcdha_model::{ApiserverUrl, Host, MemberSpec, NodeName, RefusalId, Role, Topology};
+use etcdha_model::{MemberSpec, RefusalId, Role, Topology};
 use etcdha_plan::{
     Action, ApiClient, ApplyAddon, KUBELET_CONF, KubeProxyEdit, KubeadmJoin, Plan,
     SetConfigMapServer, SetDrained, SetServer, UpdateKubeadmConfig,
 };
+use etcdha_planner::commands::apply as planner;
+use etcdha_planner::commands::apply::clients::api_of;
+use etcdha_planner::commands::apply::endpoint::shared_endpoint;
+use etcdha_planner::credentials::ADMIN_CONF;
 use etcdha_planner::member_files::{etcd_manifest, supervisor_file};
 
-use super::endpoint::shared_endpoint;
-use super::facts::{ConfigMapFacts, Facts, KubeProxyFacts, KubeadmFacts, NodeFacts, is_node};
-use super::kubelet::KubeletFacts;
-use super::newcomers::Newcomers;
-use super::resolve::{NameUse, name_use};
+use super::resolve::name_use;
 use super::{ApplyRequest, absent, preflight};
-use crate::apiserver::credentials::{ADMIN_CONF, admin_conf};
-use crate::certs::ca_copy::CaCopy;
+use crate::apply::kubelet;
 use crate::collect::control_plane::named_server;
 use crate::frontend::files::installed_addresses;
 use crate::hosts::files::kubeconfig_server;
@@ -38,13 +42,10 @@ use crate::{Cluster, ObserveError, Refusal};
 /// The scheduler and the controller manager use their own node's apiserver.
 const KUBECONFIGS: [&str; 3] = [ADMIN_CONF, "/etc/kubernetes/super-admin.conf", KUBELET_CONF];
 
-/// Where a kubelet has the cluster's CA, whatever `certificatesDir` says.
-pub(super) const NODE_CA: &str = "/etc/kubernetes/pki/ca.crt";
-
 const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 
 /// Observes the cluster, whose hosts have passed the identity check.
-pub(super) async fn observe(request: &ApplyRequest) -> Result<Facts, ObserveError> {
+pub(super) async fn observe(request: &ApplyRequest) -> Result<ClusterNodes, ObserveError> {
     let spec = &request.spec;
     let members = preflight::reachable(spec);
     let (source, api, access) = find_source(spec, &members, request.access.timeout).await?;
@@ -78,7 +79,7 @@ pub(super) async fn observe(request: &ApplyRequest) -> Result<Facts, ObserveErro
     });
     let absent = absent.into_iter().collect::<Result<Vec<_>, _>>()?;
     other_nodes.retain(|it| absent.iter().all(|node| node.listed.as_ref() != Some(it)));
-    Ok(Facts {
+    Ok(ClusterNodes {
         absent,
         source: source.name,
         api,
@@ -103,7 +104,7 @@ fn needs_restart_for_proxy(spec: &Cluster, node: &NodeFacts) -> bool {
 }
 
 /// Returns access to the source's apiserver.
-pub(super) fn access(request: &ApplyRequest, facts: &Facts) -> Result<ApiAccess, Refusal> {
+pub(super) fn access(request: &ApplyRequest, facts: &ClusterNodes) -> Result<ApiAccess, Refusal> {
     let spec = &request.spec;
     let holder = spec.nodes(spec.member(&facts.source));
     let credentials = facts.api.credentials.load(&holder);
@@ -132,14 +133,6 @@ pub(super) fn etcd_hosts(
         Ok(((*member).clone(), is_set_up))
     });
     hosts.into_iter().collect()
-}
-
-/// The apiserver of a master, with the credentials that `holder` has.
-pub(super) fn api_of(spec: &Cluster, member: &MemberSpec, holder: &NodeName) -> ApiClient {
-    ApiClient {
-        url: ApiserverUrl::https(Host::Ip(member.address), spec.apiserver.port),
-        credentials: admin_conf(holder),
-    }
 }
 
 /// Finds the first master that has an administrator's kubeconfig and a ready apiserver.
@@ -242,7 +235,9 @@ pub(super) fn kubeadm(
     let text = text.ok_or_else(|| unread("it does not exist".into()))?;
     let (live, api) = ClusterConfiguration::parse(text).map_err(unread)?;
     if live.is_external() != (spec.topology == Topology::External) {
-        return Err(preflight::topology_differs("kubeadm's configuration"));
+        return Err(planner::preflight::topology_differs(
+            "kubeadm's configuration",
+        ));
     }
     let observed = update::Observed {
         config: Ok(UpdateKubeadmConfig {
@@ -303,9 +298,7 @@ pub(super) fn observe_node(
     let [apiserver, controller_manager, scheduler] = KubeadmJoin::MANIFESTS.map(exists);
     let drained = files::list(node.path(SetDrained::MARKS))?;
     let has_joined = kubeconfigs.iter().any(|(path, _)| *path == KUBELET_CONF);
-    let kubelet = has_joined
-        .then(|| KubeletFacts::observe(node))
-        .transpose()?;
+    let kubelet = has_joined.then(|| kubelet::observe(node)).transpose()?;
     let kubelet = kubelet.unwrap_or_default();
     let named = |name: &str| listed.iter().find(|listed| listed.name == name);
     let own = match &kubelet.node_name {

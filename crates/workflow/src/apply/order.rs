@@ -2,12 +2,13 @@
 
 use etcdha_clients::etcd::{ClusterView, MemberView};
 use etcdha_inventory::matching::{MatchBy, is_listed_as};
+use etcdha_inventory::nodes::{AbsentFacts, AbsentHost, ClusterNodes, NodeFacts};
 use etcdha_model::{MemberSpec, Topology};
+use etcdha_planner::commands::apply::clients;
 use etcdha_planner::request::{RepointRequest, RestartInApply, ServerSelection};
 
-use super::facts::{AbsentFacts, AbsentHost, Facts, NodeFacts};
 use super::phase::Work;
-use super::{ApplyRequest, Stage, absent, clients};
+use super::{ApplyRequest, Stage, absent};
 use crate::Cluster;
 use crate::member::add::is_restart_due;
 use crate::member::phases::Phase;
@@ -17,7 +18,7 @@ use crate::request::{ApiserverRequest, MemberRemoveRequest};
 /// `is_new` are prepared already.
 pub(super) fn phases(
     request: &ApplyRequest,
-    facts: &Facts,
+    facts: &ClusterNodes,
     view: &ClusterView,
     is_new: bool,
 ) -> Vec<Work> {
@@ -57,14 +58,22 @@ pub(super) fn phases(
 }
 
 /// The phases by which the absent nodes leave, and nothing else.
-pub(super) fn leaving(request: &ApplyRequest, facts: &Facts, view: &ClusterView) -> Vec<Work> {
+pub(super) fn leaving(
+    request: &ApplyRequest,
+    facts: &ClusterNodes,
+    view: &ClusterView,
+) -> Vec<Work> {
     let (dead, healthy) = departures(request, facts, view);
     let nodes = Work::Nodes(Stage::DeleteNodes);
     [nodes].into_iter().chain(dead).chain(healthy).collect()
 }
 
 /// The removals of absent members that are dead, and the phases for all other absent nodes.
-fn departures(request: &ApplyRequest, facts: &Facts, view: &ClusterView) -> (Vec<Work>, Vec<Work>) {
+fn departures(
+    request: &ApplyRequest,
+    facts: &ClusterNodes,
+    view: &ClusterView,
+) -> (Vec<Work>, Vec<Work>) {
     let is_dead = |it: &&AbsentFacts| listed(view, request, it).is_some_and(|it| !it.is_healthy());
     let dead = facts.absent.iter().filter(is_dead);
     let dead = dead.map(|it| removal(view, request, it)).collect();
@@ -113,7 +122,11 @@ fn removal(view: &ClusterView, request: &ApplyRequest, absent: &AbsentFacts) -> 
 
 /// The phases after which every declared member votes, and the one that restarts what needs it then:
 /// stacked members that could bootstrap a second cluster, or apiservers that lack an external one.
-fn growth(request: &ApplyRequest, facts: &Facts, view: &ClusterView) -> (Vec<Work>, Option<Work>) {
+fn growth(
+    request: &ApplyRequest,
+    facts: &ClusterNodes,
+    view: &ClusterView,
+) -> (Vec<Work>, Option<Work>) {
     let (spec, mut add, mut phases) = (&request.spec, request.add.clone(), Vec::new());
     add.spec = with_etcd_names(spec, facts);
     for (member, is_set_up) in &facts.etcd_hosts {
@@ -174,7 +187,7 @@ pub(super) fn repoint(request: &ApplyRequest) -> ApiserverRequest {
 
 /// The cluster, with the names that kubeadm requires of each stacked member's certificates: the
 /// list in its configuration, and the name of the member's Node.
-pub(super) fn with_etcd_names(spec: &Cluster, facts: &Facts) -> Cluster {
+pub(super) fn with_etcd_names(spec: &Cluster, facts: &ClusterNodes) -> Cluster {
     let mut spec = spec.clone();
     let names = facts.kubeadm.config.etcd_names();
     spec.pki.extra_names.extend(names.map(str::to_owned));

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use etcdha_clients::etcd::ClusterAccess;
+use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_plan::Context;
 
-use super::{ApplyRequest, EtcdChange, Facts, Stage};
+use super::{ApplyRequest, EtcdChange, Stage};
 use crate::ObserveError;
 use crate::member::expected::Expected;
 use crate::member::phases::{self as members, MemberChange, Predicted, Summary};
@@ -13,6 +14,7 @@ use crate::run::phases::{self, PlannedPhase};
 
 /// What a phase does.
 #[derive(Clone, Debug)]
+#[expect(clippy::large_enum_variant, reason = "a run has only a few phases")]
 pub(super) enum Work {
     Members(members::Phase),
     /// It changes no member.
@@ -25,7 +27,7 @@ pub(super) struct Phase {
     work: Work,
     request: Arc<ApplyRequest>,
     /// The state before the first phase, from which all phases are predicted.
-    initial: Arc<Facts>,
+    initial: Arc<ClusterNodes>,
 }
 
 /// Plans these phases of `command`, and changes nothing.
@@ -33,7 +35,7 @@ pub(super) async fn plan_all(
     command: &str,
     works: Vec<Work>,
     request: &Arc<ApplyRequest>,
-    facts: Facts,
+    facts: ClusterNodes,
     access: &ClusterAccess,
 ) -> Result<MemberChange<Phase>, ObserveError> {
     let expected = Expected {

@@ -12,19 +12,19 @@ use etcdha_clients::etcd::{self, ClusterAccess};
 use etcdha_host::{parallel_map, stat};
 use etcdha_inventory::MANIFEST_DIR;
 use etcdha_inventory::matching::is_listed_as;
-use etcdha_model::{ClusterSpec, MemberSpec, NodeName, RefusalId, counted};
+use etcdha_inventory::nodes::{NODE_CA, is_node};
+use etcdha_model::{MemberSpec, NodeName, RefusalId, counted};
 use etcdha_plan::{Context, Events, KUBELET_CONF, Plan, Step};
+use etcdha_planner::commands::apply::preflight::ensure_all_members;
+use etcdha_planner::commands::apply::still_used::Servers;
 use etcdha_planner::guards::health::{ensure_user_is_accepted, rejected_by};
 
-use super::facts::is_node;
-use super::observe::{self, NODE_CA, has_other_ca};
-use super::still_used::{self, Servers};
-use super::{ApplyRequest, absent, check_hosts, order, phase, preflight, stage, wipe};
+use super::observe::{self, has_other_ca};
+use super::{ApplyRequest, absent, check_hosts, order, phase, preflight, stage, still_used, wipe};
 use crate::certs::last_copies::keeping_last_copies;
 use crate::hosts::etcd_access::{AccessError, cluster_access};
 use crate::hosts::identity;
 use crate::member::phases::MemberChange;
-use crate::node;
 use crate::node::clean::{self, Prepared};
 use crate::receipts::RESET;
 use crate::run::phases::{Phase, Phases, PlannedPhase};
@@ -69,7 +69,7 @@ impl Reset {
     /// Plans the reset of these nodes, or of all, and changes nothing.
     ///
     /// # Errors
-    /// Facts can't be collected, or any phase is refused.
+    /// ClusterNodes can't be collected, or any phase is refused.
     pub async fn plan(request: ApplyRequest, names: &[NodeName]) -> Result<Self, ObserveError> {
         let spec = &request.spec;
         let is_named = |it: &&MemberSpec| names.is_empty() || names.contains(&it.name);
@@ -223,26 +223,6 @@ fn ensure_one_cluster(spec: &Cluster, members: &[MemberSpec]) -> Result<(), Obse
         break;
     }
     Ok(())
-}
-
-/// Without masters nothing takes a member out of an external etcd, which would lose its quorum.
-pub(super) fn ensure_all_members(
-    spec: &ClusterSpec,
-    members: &[MemberSpec],
-    has_data: bool,
-) -> Result<(), Refusal> {
-    let Some(other) = spec
-        .etcd_members()
-        .find(|it| has_data && !members.contains(it))
-    else {
-        return Ok(());
-    };
-    let what = format!(
-        "some of etcd's members would be reset, and {} would not",
-        other.name
-    );
-    let fix = "name all of them or none, or run etcdha member remove first";
-    Err(Refusal::new(RefusalId::EtcdPartlyReset, what, fix))
 }
 
 /// With an outdated file, the reset would take the quorum from members that are meant to stay. A

@@ -3,74 +3,36 @@
 //! An endpoint's spelling says nothing: a name may be a load balancer's, or a line in `/etc/hosts`
 //! with the first master's address.
 
-use std::net::IpAddr;
-
 use etcdha_host::files::FileError;
 use etcdha_host::probe::{self, ProbeRequest};
 use etcdha_host::{parallel_map, stat};
+use etcdha_inventory::nodes::{NameUse, Resolved, is_node};
 use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
 use etcdha_plan::KUBELET_CONF;
 
-use super::facts::is_node;
 use super::preflight;
 use crate::Cluster;
 
-/// A node's way to a server.
-#[derive(Clone, Debug)]
-pub(super) struct Resolved {
-    pub(super) node: MemberSpec,
-    pub(super) server: Endpoint,
-    /// The server's addresses on that node; empty if it has none.
-    pub(super) addresses: Vec<IpAddr>,
-}
-
-impl Resolved {
-    pub(super) fn observe(
-        spec: &Cluster,
-        node: &MemberSpec,
-        server: &Endpoint,
-    ) -> Result<Self, FileError> {
-        let addresses = match &server.host {
-            Host::Ip(address) => vec![*address],
-            Host::Dns(name) => {
-                let request = ProbeRequest {
-                    names: vec![name.clone()],
-                    ..ProbeRequest::default()
-                };
-                probe::run(&spec.host(node), &request)?.names.concat()
-            }
-        };
-        Ok(Self {
-            node: node.clone(),
-            server: server.clone(),
-            addresses,
-        })
-    }
-
-    /// The master that has all of these addresses. A loopback address is the node's own.
-    pub(super) fn only_master<'s>(&self, spec: &'s ClusterSpec) -> Option<&'s MemberSpec> {
-        let absent = spec.absent.iter().filter(|member| !member.is_worker());
-        let mut masters = spec.control_planes().chain(absent);
-        masters.find(|master| {
-            let is_own = |address: &IpAddr| {
-                let is_local = address.is_loopback() && self.server.port == spec.apiserver.port;
-                master.addresses().any(|own| own == *address)
-                    || (is_local && master.name == self.node.name)
+pub(super) fn resolve(
+    spec: &Cluster,
+    node: &MemberSpec,
+    server: &Endpoint,
+) -> Result<Resolved, FileError> {
+    let addresses = match &server.host {
+        Host::Ip(address) => vec![*address],
+        Host::Dns(name) => {
+            let request = ProbeRequest {
+                names: vec![name.clone()],
+                ..ProbeRequest::default()
             };
-            !self.addresses.is_empty() && self.addresses.iter().all(is_own)
-        })
-    }
-}
-
-/// What a name stands for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum NameUse {
-    /// It leads to a load balancer, to several masters, or nowhere.
-    Shared,
-    /// It was made for the API, and each node finds a single master behind it.
-    OneMaster,
-    /// It is a master's own host name, which other services need as it is.
-    HostName,
+            probe::run(&spec.host(node), &request)?.names.concat()
+        }
+    };
+    Ok(Resolved {
+        node: node.clone(),
+        server: server.clone(),
+        addresses,
+    })
 }
 
 /// Asks the nodes of the cluster where an endpoint leads. While there are none, it asks all hosts.
@@ -87,7 +49,7 @@ pub(super) fn name_use(spec: &Cluster, endpoint: &Endpoint) -> Result<NameUse, F
     let joined = joined.into_iter().filter_map(Result::transpose);
     let joined: Vec<_> = joined.collect::<Result<_, FileError>>()?;
     let asked = if joined.is_empty() { hosts } else { joined };
-    let ways = parallel_map(asked, |member| Resolved::observe(spec, member, endpoint));
+    let ways = parallel_map(asked, |member| resolve(spec, member, endpoint));
     Ok(judge(
         spec,
         &ways.into_iter().collect::<Result<Vec<_>, _>>()?,
@@ -124,7 +86,7 @@ mod tests {
 
     #[test]
     fn a_name_is_judged_by_where_it_leads_on_every_node() {
-        let spec = super::super::tests::spec();
+        let spec = etcdha_examples::spec_with_endpoint();
         let judged = |name: &str, on_m1: &str, on_w1: &str| {
             let way = |index: usize, addresses: &str| Resolved {
                 node: spec.members[index].clone(),

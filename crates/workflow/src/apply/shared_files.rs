@@ -3,7 +3,7 @@
 //! None of them is read here, because many hold secrets. Each host computes their digests, and lists
 //! the further files that they name.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
@@ -11,34 +11,14 @@ use etcdha_host::named_paths;
 use etcdha_host::node::Node;
 use etcdha_host::program::digest;
 use etcdha_host::stat::{self, FileKind};
+use etcdha_inventory::nodes::{Missing, SharedFiles};
 use etcdha_manifest::kubeadm::ClusterConfiguration;
 use etcdha_manifest::kubeadm::component::{ComponentPod, HostVolume};
-use etcdha_model::{NodeName, RefusalId, node_path};
+use etcdha_model::{RefusalId, node_path};
 use etcdha_plan::CopyFromMaster;
 
 use crate::hosts::ca_location::ca_files;
 use crate::{Cluster, ObserveError, Refusal};
-
-/// What a running master has, and a new one needs.
-#[derive(Clone, Debug, Default)]
-pub(super) struct SharedFiles {
-    /// The files by path. One with a digest must be the same on all masters; the others are only in
-    /// the same volume, and are copied if they are missing.
-    files: BTreeMap<PathBuf, Option<String>>,
-    /// The volumes of the pods, other than kubeadm's own.
-    volumes: Vec<HostVolume>,
-    /// The sockets in those volumes at which another program on the host serves, as a KMS plugin.
-    sockets: BTreeSet<PathBuf>,
-}
-
-/// What a new master lacks of that.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Missing {
-    /// The master that has it, unless that is the source of all other facts.
-    pub(super) from: Option<NodeName>,
-    pub(super) files: Vec<PathBuf>,
-    pub(super) directories: Vec<PathBuf>,
-}
 
 /// Lists the keys of a master, and what its `pods` read.
 pub(super) fn list(
@@ -63,65 +43,67 @@ pub(super) fn list(
         found.files.insert(path, Some(digest));
     }
     for pod in pods {
-        found.add_pod(source, pod, config.certificates_dir())?;
+        add_pod(&mut found, source, pod, config.certificates_dir())?;
     }
     Ok(found)
 }
 
-impl SharedFiles {
-    fn add_pod(&mut self, source: &Node, pod: &ComponentPod, pki: &Path) -> Result<(), FileError> {
-        for file in pod.named_files(pki) {
-            if stat::is_file(source.path(&file.path))? {
-                if let Some(volume) = &file.volume {
-                    for path in files_below(source, volume)? {
-                        self.files.entry(path).or_default();
-                    }
-                }
-                self.add_files_named_in(source, pod, &file.path, pki)?;
-                let digest = digest(source.path(&file.path))?;
-                self.files.insert(file.path, digest);
-            }
-        }
-        for path in pod.trusted_files() {
-            if stat::is_file(source.path(path))? {
-                self.files.entry(path.to_owned()).or_default();
-            }
-        }
-        for volume in pod.host_volumes(pki) {
-            // A sidecar may serve the socket, and it comes with the pod.
-            if !pod.has_sidecar() {
-                self.sockets.extend(sockets_at(source, &volume.path)?);
-            }
-            self.volumes.push(volume);
-        }
-        Ok(())
-    }
-
-    /// Follows the paths in a configuration file, and those in the files that they lead to.
-    fn add_files_named_in(
-        &mut self,
-        source: &Node,
-        pod: &ComponentPod,
-        file: &Path,
-        pki: &Path,
-    ) -> Result<(), FileError> {
-        let mut seen = BTreeSet::from([file.to_owned()]);
-        let mut unread = vec![file.to_owned()];
-        while let Some(file) = unread.pop() {
-            for named in named_paths::in_file(source.path(&file))? {
-                if let Some(path) = pod.file_named_in(&file, &named, pki)
-                    && stat::is_file(source.path(&path))?
-                    && seen.insert(path.clone())
-                {
-                    self.files.entry(path.clone()).or_default();
-                    unread.push(path);
+fn add_pod(
+    found: &mut SharedFiles,
+    source: &Node,
+    pod: &ComponentPod,
+    pki: &Path,
+) -> Result<(), FileError> {
+    for file in pod.named_files(pki) {
+        if stat::is_file(source.path(&file.path))? {
+            if let Some(volume) = &file.volume {
+                for path in files_below(source, volume)? {
+                    found.files.entry(path).or_default();
                 }
             }
+            add_files_named_in(found, source, pod, &file.path, pki)?;
+            let digest = digest(source.path(&file.path))?;
+            found.files.insert(file.path, digest);
         }
-        Ok(())
     }
+    for path in pod.trusted_files() {
+        if stat::is_file(source.path(path))? {
+            found.files.entry(path.to_owned()).or_default();
+        }
+    }
+    for volume in pod.host_volumes(pki) {
+        // A sidecar may serve the socket, and it comes with the pod.
+        if !pod.has_sidecar() {
+            found.sockets.extend(sockets_at(source, &volume.path)?);
+        }
+        found.volumes.push(volume);
+    }
+    Ok(())
 }
 
+/// Follows the paths in a configuration file, and those in the files that they lead to.
+fn add_files_named_in(
+    found: &mut SharedFiles,
+    source: &Node,
+    pod: &ComponentPod,
+    file: &Path,
+    pki: &Path,
+) -> Result<(), FileError> {
+    let mut seen = BTreeSet::from([file.to_owned()]);
+    let mut unread = vec![file.to_owned()];
+    while let Some(file) = unread.pop() {
+        for named in named_paths::in_file(source.path(&file))? {
+            if let Some(path) = pod.file_named_in(&file, &named, pki)
+                && stat::is_file(source.path(&path))?
+                && seen.insert(path.clone())
+            {
+                found.files.entry(path.clone()).or_default();
+                unread.push(path);
+            }
+        }
+    }
+    Ok(())
+}
 /// Returns true if a host has a path, or a writable file system for it.
 pub(super) fn can_have(node: &Node, path: &Path) -> Result<bool, FileError> {
     Ok(stat::exists(node.path(path))? || !node.is_read_only(path)?)

@@ -1,12 +1,12 @@
 //! The phases of `apply` other than the changes of etcd's members.
 
+use etcdha_inventory::nodes::{ClusterNodes, NODE_CA};
 use etcdha_model::{ApiserverUrl, Host, NodeName};
 use etcdha_plan::{Action, MakeLeaves, Plan, SetDrained, Step, Target};
+use etcdha_planner::commands::apply::endpoint::shared_endpoint;
+use etcdha_planner::commands::apply::{self as planner, addons, clients, join, kube_proxy};
 
-use super::endpoint::shared_endpoint;
-use super::facts::Facts;
-use super::newcomers::Newcomers;
-use super::{ApplyRequest, absent, addons, clients, dns, http_proxy, join, kube_proxy, observe};
+use super::{ApplyRequest, absent, dns, http_proxy, newcomers, observe};
 use crate::frontend::files::FrontendKind;
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
@@ -65,7 +65,7 @@ impl Stage {
     pub(crate) async fn plan(
         &self,
         request: &ApplyRequest,
-        initial: Option<&Facts>,
+        initial: Option<&ClusterNodes>,
     ) -> Result<Plan, ObserveError> {
         let spec = &request.spec;
         let facts = match initial {
@@ -76,18 +76,28 @@ impl Stage {
             Self::Packages => ("install the packages", packages(request, facts)?),
             Self::Declare => ("declare the endpoint", declare(request)),
             Self::Proxy => ("start the proxies", proxies(spec, facts)?),
-            Self::Addons => ("apply the add-ons", of_steps(addons::plan(request, facts))),
+            Self::Addons => (
+                "apply the add-ons",
+                of_steps(addons::plan(&request.planning(), facts)),
+            ),
             Self::SpreadDns => ("spread CoreDNS", dns::plan(request, facts).await?),
             Self::Undrain => ("undrain an apiserver", undrain(facts)),
-            Self::DeleteNodes => ("delete old Nodes", of_steps(absent::delete_nodes(facts))),
+            Self::DeleteNodes => (
+                "delete old Nodes",
+                of_steps(planner::absent::delete_nodes(facts)),
+            ),
             Self::Drain(name) => (
                 "drain a node",
-                of_steps(Vec::from_iter(absent::drain(request, facts, name))),
+                of_steps(Vec::from_iter(planner::absent::drain(
+                    &request.planning(),
+                    facts,
+                    name,
+                ))),
             ),
             Self::Reset(name) => ("reset a node", of_steps(absent::reset(spec, facts, name)?)),
             Self::Preflight => (
                 "check the new masters",
-                of_steps(join::preflight(request, facts)),
+                of_steps(join::preflight(&request.planning(), facts)),
             ),
             Self::Prepare => ("prepare the new hosts", prepare(spec, facts)?),
             Self::Configure => ("give the masters the endpoint", configure(spec, facts)?),
@@ -101,10 +111,13 @@ impl Stage {
             ),
             Self::Frontend => ("install the front end", frontend(spec, facts, &[])?),
             Self::Clients => ("let clients use the endpoint", clients::plan(spec, facts)),
-            Self::Join => ("join the nodes", of_steps(join::nodes(request, facts))),
+            Self::Join => (
+                "join the nodes",
+                of_steps(join::nodes(&request.planning(), facts)),
+            ),
             Self::ControlPlane => (
                 "start the new control planes",
-                of_steps(join::control_planes(request, facts)),
+                of_steps(join::control_planes(&request.planning(), facts)),
             ),
             Self::OwnApiserver => {
                 let new = facts.masters().filter(|it| !it.has_apiserver());
@@ -136,19 +149,19 @@ impl Stage {
         }
     }
 
-    async fn observe(&self, request: &ApplyRequest) -> Result<Facts, ObserveError> {
+    async fn observe(&self, request: &ApplyRequest) -> Result<ClusterNodes, ObserveError> {
         let mut facts = Box::pin(observe::observe(request)).await?;
         if matches!(
             self,
             Self::Preflight | Self::Configure | Self::Join | Self::ControlPlane
         ) {
-            facts.newcomers = Box::pin(Newcomers::observe(request, &facts)).await?;
+            facts.newcomers = Box::pin(newcomers::observe(request, &facts)).await?;
         }
         Ok(facts)
     }
 }
 
-pub(super) fn packages(request: &ApplyRequest, facts: &Facts) -> Result<Plan, ObserveError> {
+pub(super) fn packages(request: &ApplyRequest, facts: &ClusterNodes) -> Result<Plan, ObserveError> {
     let Some(source) = &request.packages else {
         return Ok(Plan::default());
     };
@@ -168,7 +181,7 @@ pub(super) fn declare(request: &ApplyRequest) -> Plan {
     ))
 }
 
-fn undrain(facts: &Facts) -> Plan {
+fn undrain(facts: &ClusterNodes) -> Plan {
     let mut steps = Vec::new();
     for node in &facts.nodes {
         steps.extend(
@@ -180,7 +193,7 @@ fn undrain(facts: &Facts) -> Plan {
     of_steps(steps)
 }
 
-fn proxies(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
+fn proxies(spec: &Cluster, facts: &ClusterNodes) -> Result<Plan, ObserveError> {
     let planned = proxy::plan(spec, &facts.names())?;
     let mut steps = planned.services;
     let outside = spec.frontend.proxy.outside().filter(|_| !steps.is_empty());
@@ -207,7 +220,7 @@ fn sets_own_name(step: &Step, new: &[&NodeName]) -> bool {
         && new.iter().any(|name| step.on == (*name).into())
 }
 
-pub(super) fn prepare(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
+pub(super) fn prepare(spec: &Cluster, facts: &ClusterNodes) -> Result<Plan, ObserveError> {
     let bare = facts.nodes.iter().filter(|node| !node.has_joined());
     let bare: Vec<_> = bare.map(|node| node.member.name.clone()).collect();
     let mut plan = Plan::default();
@@ -219,7 +232,7 @@ pub(super) fn prepare(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveErro
     Ok(plan)
 }
 
-fn configure(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
+fn configure(spec: &Cluster, facts: &ClusterNodes) -> Result<Plan, ObserveError> {
     let mut plan = facts.kubeadm.update.clone();
     plan.notes
         .retain(|note| !facts.newcomers.outdated_notes.contains(note));
@@ -255,7 +268,7 @@ fn configure(spec: &Cluster, facts: &Facts) -> Result<Plan, ObserveError> {
 /// name what `apply` does next.
 pub(super) fn frontend(
     spec: &Cluster,
-    facts: &Facts,
+    facts: &ClusterNodes,
     serving: &[&NodeName],
 ) -> Result<Plan, ObserveError> {
     if spec.frontend.vip.is_none() {
@@ -280,7 +293,7 @@ pub(super) fn frontend(
     let mut source = spec.nodes(spec.member(&facts.source)).into_iter();
     let ca = source
         .next()
-        .map(|it| it.read(observe::NODE_CA.as_ref()))
+        .map(|it| it.read(NODE_CA.as_ref()))
         .transpose()?;
     let ca = String::from_utf8_lossy(&ca.flatten().unwrap_or_default()).into_owned();
     let steps = install::plan_with_ca(&request, &nodes, || Ok(ca))?

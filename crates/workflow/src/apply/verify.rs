@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError};
 use etcdha_inventory::Part;
+use etcdha_planner::commands::apply::endpoint::shared_endpoint;
 use etcdha_planner::examine::control_plane::{ControlPlaneStatus, evaluate};
 use etcdha_planner::examine::status::ClusterStatus;
 use etcdha_planner::findings::{Finding, FindingId};
 use tokio::time::{Instant, sleep};
 
-use super::endpoint::shared_endpoint;
 use super::{observe, preflight};
 use crate::Cluster;
 use crate::collect::control_plane::pinned_workloads;

@@ -14,9 +14,8 @@ use etcdha_plan::{
     Supervisor,
 };
 
-use super::ApplyRequest;
-use super::kubelet::{self, KubeletFacts};
 use super::newcomers::read_pod;
+use super::{ApplyRequest, kubelet};
 use crate::frontend::install::{self, InstallRequest};
 use crate::frontend::proxy;
 use crate::hosts::files::removal;
@@ -135,9 +134,7 @@ pub(super) fn node(
     if has_kubernetes {
         actions.push(Action::KubeadmReset(KubeadmReset {
             certificates_dir: certificates_dir.to_owned(),
-            cri_socket: KubeletFacts::observe(&node)?
-                .cri_socket()
-                .map(str::to_owned),
+            cri_socket: kubelet::observe(&node)?.cri_socket().map(str::to_owned),
         }));
     }
     Ok(actions)

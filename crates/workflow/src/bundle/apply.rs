@@ -15,10 +15,10 @@ use jiff::Timestamp;
 
 use super::open::{OpenedBundle, public_paths};
 use super::{BundlingError, trusted};
+use crate::Refusal;
 use crate::certs::names_in_use::NamesInUse;
 use crate::certs::on_host::{PairCriteria, check_pair};
 use crate::hosts::identity;
-use crate::{Refusal, node};
 
 /// Plans the installation. Without `replace`, valid certificates are kept, and any other file that
 /// differs is refused.

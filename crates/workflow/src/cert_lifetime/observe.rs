@@ -1,74 +1,41 @@
 //! Collects certificates, CA keys, clocks and processes, from files and ssh alone.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::SystemTime;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, Process};
 use etcdha_host::{parallel_map, probe, stat, systemd};
+use etcdha_inventory::MANIFEST_DIR;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
-use etcdha_inventory::{Certificates, EtcdSetup, MANIFEST_DIR};
-use etcdha_model::{MemberSpec, NodeName, RefusalId, Role};
+use etcdha_inventory::certificate_files::{
+    APISERVER, BACKDATE, CONTROLLER_MANAGER, CertificateFile, CertificateFiles, CertificateUse,
+    ETCD, KUBELET, Program, SCHEDULER, kubernetes_dir,
+};
+use etcdha_model::{MemberSpec, RefusalId, Role};
 use etcdha_pki::inspect::CertificateFacts;
-use etcdha_pki::{CertificateAuthority, ca_paths_of, key_beside};
+use etcdha_pki::{ca_paths_of, key_beside};
 use etcdha_plan::{KUBELET_CONF, Starter};
 use etcdha_planner::member_files::ca_in;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::apiserver::nodes::find_manifest;
-use crate::certs::inventory::{
-    APISERVER, CONTROLLER_MANAGER, CertificateFile, CertificateFiles, ETCD, KUBELET, SCHEDULER,
-    kubernetes_dir,
-};
+use crate::certs::inventory::read_certificate_files;
 use crate::certs::issuing::load_authority;
 use crate::hosts::ca_location::{ca_files, is_reachable};
 use crate::hosts::etcd_setup::{find_process, read_setup};
 use crate::hosts::identity;
-use crate::maintenance::RollingRequest;
 use crate::{Cluster, ObserveError, Refusal};
-
-/// New certificates are valid from this long ago, so clocks may differ by less.
-pub(crate) const BACKDATE: SignedDuration = Certificates::CLOCK_TOLERANCE;
 
 /// How exactly the start of a process can be compared with the time of a file.
 const START_PRECISION: SignedDuration = SignedDuration::from_secs(3);
-
-/// The input of the planners.
-#[derive(Debug)]
-pub struct Observed {
-    pub(super) now: Timestamp,
-    pub(super) inventory: CertificateFiles,
-    /// The CAs whose keys were found.
-    pub(super) authorities: Vec<CertificateAuthority>,
-    /// The certificates that an issuer has returned for the requests of `certs csr --all`.
-    pub(super) returned: Vec<(PathBuf, CertificateFacts)>,
-    /// Why a key that exists can't be used.
-    pub(super) key_errors: Vec<String>,
-    /// What each node is set up to run.
-    pub(super) programs: BTreeMap<(NodeName, &'static str), Program>,
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Program {
-    pub(super) starter: Starter,
-    /// The ID and start time of each process.
-    pub(super) processes: Vec<(u32, u64)>,
-    /// How long the oldest has run, in seconds.
-    pub(super) age: u64,
-    /// True if a file with a CA has changed since the program read it.
-    pub(super) has_outdated_ca: bool,
-    /// True if that holds for a file with its own certificate.
-    pub(super) has_outdated_leaf: bool,
-    /// The files that start it, if it is etcd.
-    pub(super) setup: Option<EtcdSetup>,
-}
 
 /// Observes all nodes that can be reached.
 ///
 /// # Errors
 /// A file can't be read or is damaged, or a clock is wrong.
-pub fn observe(spec: &Cluster, passphrase: Option<&str>) -> Result<Observed, ObserveError> {
+pub fn observe(spec: &Cluster, passphrase: Option<&str>) -> Result<CertificateUse, ObserveError> {
     // A host that is down is left out, but one that is another machine is a mistake in the file.
     let answer = parallel_map(&spec.members, |it| {
         spec.node(it).host.login_error().is_none()
@@ -80,11 +47,17 @@ pub fn observe(spec: &Cluster, passphrase: Option<&str>) -> Result<Observed, Obs
             .zip(answer)
             .filter_map(|(it, answers)| answers.then_some(it)),
     )?;
-    let mut observed = Observed {
-        inventory: CertificateFiles::observe(spec)?,
+    let mut observed = CertificateUse {
+        inventory: read_certificate_files(spec)?,
         now: Timestamp::now(),
         authorities: Vec::new(),
         key_errors: Vec::new(),
+        unreached: spec
+            .all_but_workers()
+            .filter_map(|member| {
+                Some((member.name.clone(), identity::ensure(spec, [member]).err()?))
+            })
+            .collect(),
         returned: super::requests::read_returned(spec)?,
         programs: BTreeMap::new(),
     };
@@ -110,116 +83,62 @@ pub fn observe(spec: &Cluster, passphrase: Option<&str>) -> Result<Observed, Obs
         .files
         .iter()
         .try_for_each(|it| ensure_usable(it, observed.now))?;
-    observed.load_authorities(spec, &reachable, passphrase)?;
+    load_authorities(&mut observed, spec, &reachable, passphrase)?;
     Ok(observed)
 }
 
-impl Observed {
-    fn load_authorities(
-        &mut self,
-        spec: &Cluster,
-        members: &[&MemberSpec],
-        passphrase: Option<&str>,
-    ) -> Result<(), FileError> {
-        let (declared, directory) = (ca_files(&spec.pki), &spec.pki.host_dir);
-        let mut pairs = Vec::new();
-        if is_reachable(spec, &declared.key) {
-            pairs.push([declared.cert, declared.key].map(|it| spec.hosts.resolve(&it)));
-        }
-        for node in spec.nodes(members.iter().copied().filter(|it| !it.is_worker())) {
+fn load_authorities(
+    found: &mut CertificateUse,
+    spec: &Cluster,
+    members: &[&MemberSpec],
+    passphrase: Option<&str>,
+) -> Result<(), FileError> {
+    let (declared, directory) = (ca_files(&spec.pki), &spec.pki.host_dir);
+    let mut pairs = Vec::new();
+    if is_reachable(spec, &declared.key) {
+        pairs.push([declared.cert, declared.key].map(|it| spec.hosts.resolve(&it)));
+    }
+    for node in spec.nodes(members.iter().copied().filter(|it| !it.is_worker())) {
+        pairs.push(
+            [
+                ca_in(directory, spec),
+                directory.join(ca_paths_of(&spec.pki).key),
+            ]
+            .map(|it| node.path(it)),
+        );
+        for name in ["ca", "front-proxy-ca"] {
             pairs.push(
-                [
-                    ca_in(directory, spec),
-                    directory.join(ca_paths_of(&spec.pki).key),
-                ]
-                .map(|it| node.path(it)),
+                ["crt", "key"]
+                    .map(|it| node.path(kubernetes_dir(spec).join(name).with_extension(it))),
             );
-            for name in ["ca", "front-proxy-ca"] {
-                pairs.push(
-                    ["crt", "key"]
-                        .map(|it| node.path(kubernetes_dir(spec).join(name).with_extension(it))),
-                );
+        }
+    }
+    // A separate CA for peers is known only from the members' flags.
+    for ((name, _), program) in &found.programs {
+        let setup = program.setup.as_ref();
+        let own_ca = setup.and_then(|setup| {
+            setup
+                .file("peer-trusted-ca-file")
+                .filter(|path| setup.ca() != Some(path))
+        });
+        if let Some((member, cert)) = spec.member(name).zip(own_ca) {
+            let node = spec.node(member);
+            pairs.push([node.path(cert), node.path(key_beside(cert))]);
+        }
+    }
+    for [cert, key] in pairs {
+        if stat::exists(&key)? {
+            match load_authority(&cert, &key, passphrase) {
+                Ok(authority) => found.authorities.push(authority),
+                Err(why) => found.key_errors.push(why),
             }
         }
-        // A separate CA for peers is known only from the members' flags.
-        for ((name, _), program) in &self.programs {
-            let setup = program.setup.as_ref();
-            let own_ca = setup.and_then(|setup| {
-                setup
-                    .file("peer-trusted-ca-file")
-                    .filter(|path| setup.ca() != Some(path))
-            });
-            if let Some((member, cert)) = spec.member(name).zip(own_ca) {
-                let node = spec.node(member);
-                pairs.push([node.path(cert), node.path(key_beside(cert))]);
-            }
-        }
-        for [cert, key] in pairs {
-            if stat::exists(&key)? {
-                match load_authority(&cert, &key, passphrase) {
-                    Ok(authority) => self.authorities.push(authority),
-                    Err(why) => self.key_errors.push(why),
-                }
-            }
-        }
-        Ok(())
     }
-
-    pub(super) fn runs(&self, node: &NodeName, program: &'static str) -> bool {
-        self.programs
-            .get(&(node.clone(), program))
-            .is_some_and(|it| !it.processes.is_empty())
-    }
-
-    /// The key of a CA, if it was found.
-    pub(super) fn authority(&self, ca: &CertificateFacts) -> Option<&CertificateAuthority> {
-        self.authorities.iter().find(|it| it.is_subject_of(ca))
-    }
-
-    /// The files on a node with a leaf that has expired, or with only CAs that have.
-    fn expired<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = &'a CertificateFile> {
-        let is_over = |it: &CertificateFacts| it.not_after < self.now;
-        self.inventory.on(node).filter(move |file| {
-            file.chains.iter().any(|chain| {
-                chain.iter().all(is_over) || chain.iter().any(|it| !it.is_ca() && is_over(it))
-            })
-        })
-    }
-
-    /// True if an expiry has stopped a program of the node, as that of admin.conf does not.
-    pub(super) fn is_out_of_service(&self, node: &NodeName) -> bool {
-        self.expired(node)
-            .any(|it| !it.readers.is_empty() || !it.servers.is_empty())
-    }
-
-    /// Restarts in turn need a cluster that works, and a CA's change must reach all of it.
-    pub(super) fn ensure_intact(&self, request: &RollingRequest) -> Result<(), Refusal> {
-        let spec = &request.spec;
-        for member in spec.all_but_workers() {
-            identity::ensure(spec, [member]).map_err(|mut refusal| {
-                refusal.fix += &format!(
-                    "; if it is lost: {}",
-                    request.options().continue_without(&member.name)
-                );
-                refusal
-            })?;
-        }
-        match spec
-            .all_but_workers()
-            .find_map(|it| self.expired(&it.name).next())
-        {
-            Some(file) => Err(Refusal::new(
-                RefusalId::CertificatesExpired,
-                format!("{} has expired", file.host_path()),
-                "first: etcdha certs renew --all",
-            )),
-            None => Ok(()),
-        }
-    }
+    Ok(())
 }
 
 fn ensure_usable(file: &CertificateFile, now: Timestamp) -> Result<(), Refusal> {
-    let path = file.host_path();
+    let path = file.shown.display();
     if let Some(why) = &file.damage {
         let fix =
             "restore it, or reissue it: etcdha certs renew for etcd's, kubeadm for the others";
@@ -322,7 +241,7 @@ fn find_programs(
         starters.extend(stat::exists(node.path(&path))?.then_some((name, Starter::Manifest(path))));
     }
     for (name, starter) in starters {
-        found.push((name, Program::new(starter, &node.processes(name)?)));
+        found.push((name, program(starter, &node.processes(name)?)));
     }
     if let Some(setup) =
         read_setup(spec, member, &node)?.filter(|_| member.roles.contains(&Role::Etcd))
@@ -336,26 +255,24 @@ fn find_programs(
             Some(etcd) => Starter::Unit(etcd.service.specifiers.unit.clone()),
             None => Starter::Manifest(setup.path.clone()),
         };
-        let mut program = Program::new(starter, process.as_slice());
-        program.setup = Some(setup);
-        found.push((ETCD, program));
+        let mut etcd = program(starter, process.as_slice());
+        etcd.setup = Some(setup);
+        found.push((ETCD, etcd));
     }
     Ok(found)
 }
 
-impl Program {
-    fn new(starter: Starter, processes: &[Process]) -> Self {
-        Self {
-            starter,
-            has_outdated_ca: false,
-            has_outdated_leaf: false,
-            setup: None,
-            age: processes
-                .iter()
-                .filter_map(|it| it.age_seconds)
-                .max()
-                .unwrap_or(0),
-            processes: processes.iter().map(|it| (it.pid, it.started)).collect(),
-        }
+fn program(starter: Starter, processes: &[Process]) -> Program {
+    Program {
+        starter,
+        has_outdated_ca: false,
+        has_outdated_leaf: false,
+        setup: None,
+        age: processes
+            .iter()
+            .filter_map(|it| it.age_seconds)
+            .max()
+            .unwrap_or(0),
+        processes: processes.iter().map(|it| (it.pid, it.started)).collect(),
     }
 }

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::client_key::{ClientIdentity, KeyFile};
 use etcdha_host::files;
+use etcdha_host::node::Node;
+use etcdha_inventory::certificate_files::{CertificateFile, CertificateUse, ETCD};
 use etcdha_model::{NodeName, RefusalId, counted};
 use etcdha_pki::inspect::{CertificateFacts, first_certificate, signed_by};
 use etcdha_pki::{Name, San, SigningRequest, key_beside};
@@ -15,9 +17,7 @@ use etcdha_plan::{
     Action, CredentialFiles, FileExpectation, Plan, Step, Target, WriteFile, parse_key,
 };
 
-use super::Observed;
-use super::observe::BACKDATE;
-use crate::certs::inventory::{CertificateFile, ETCD};
+use crate::certs::inventory::node_of;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// A request for the successor of a certificate.
@@ -44,13 +44,13 @@ pub fn directory(spec: &Cluster) -> PathBuf {
 /// The key of such a certificate can't be used.
 pub fn plan(
     spec: &Cluster,
-    observed: &Observed,
+    observed: &CertificateUse,
     nodes: &[NodeName],
 ) -> Result<(Plan, Vec<RenewalRequest>), ObserveError> {
     let mut requests: Vec<RenewalRequest> = Vec::new();
     let mut steps = Vec::new();
     for file in &observed.inventory.files {
-        let node = &file.node.name;
+        let node = &file.node;
         let is_selected = spec.member(node).is_some() && (nodes.is_empty() || nodes.contains(node));
         if !is_selected || file.is_rotated_by_kubelet(observed.now) {
             continue;
@@ -60,7 +60,7 @@ pub fn plan(
             if requests.iter().any(|request| request.certificate == *leaf) {
                 continue;
             }
-            let (key_path, wanted) = signing_request(observed, file, leaf)?;
+            let (key_path, wanted) = signing_request(spec, observed, file, leaf)?;
             let path = unused_path(&directory(spec).join(node.as_str()), &file.path, &requests);
             let old = files::read_optional(&path)?;
             let found = old
@@ -108,7 +108,7 @@ pub fn plan(
     Ok((plan, requests))
 }
 
-fn can_sign(observed: &Observed, leaf: &CertificateFacts) -> bool {
+fn can_sign(observed: &CertificateUse, leaf: &CertificateFacts) -> bool {
     let mut issuers = observed.inventory.certificates();
     issuers.any(|ca| ca.is_ca() && observed.authority(ca).is_some() && signed_by(leaf, ca).is_ok())
 }
@@ -132,16 +132,18 @@ fn unused_path(directory: &Path, file: &Path, taken: &[RenewalRequest]) -> PathB
 
 /// Returns the path of a certificate's key, and a request with its subject and names. The node signs it.
 fn signing_request(
-    observed: &Observed,
+    spec: &Cluster,
+    observed: &CertificateUse,
     file: &CertificateFile,
     leaf: &CertificateFacts,
 ) -> Result<(PathBuf, SigningRequest), Refusal> {
     let unusable = |why: &dyn std::fmt::Display| {
-        let what = format!("no request can be made for {}: {why}", file.host_path());
+        let what = format!("no request can be made for {}: {why}", file.shown.display());
         let fix = "put its unencrypted key beside it, or name only the other nodes";
         Refusal::new(RefusalId::KeyUnusable, what, fix)
     };
-    let (path, key) = read_key(observed, file).map_err(|why| unusable(&why))?;
+    let (path, key) =
+        read_key(&node_of(spec, file), observed, file).map_err(|why| unusable(&why))?;
     ClientIdentity::from_pem(pem(std::slice::from_ref(leaf)).as_bytes(), &key)
         .map_err(|error| unusable(&error))?;
     let key = parse_key(&key, None).map_err(|error| unusable(&error))?;
@@ -155,8 +157,11 @@ fn signing_request(
     Ok((path, request))
 }
 
-fn read_key(observed: &Observed, file: &CertificateFile) -> Result<(PathBuf, KeyFile), String> {
-    let node = &file.node;
+fn read_key(
+    node: &Node,
+    observed: &CertificateUse,
+    file: &CertificateFile,
+) -> Result<(PathBuf, KeyFile), String> {
     if file
         .path
         .extension()
@@ -214,89 +219,4 @@ pub(super) fn read_returned(
         }
     }
     Ok(returned)
-}
-
-/// Returns the certificate that the issuer has returned for `old`, whose CA is `ca`.
-///
-/// # Errors
-/// It would not be accepted wherever `old` is.
-pub(super) fn successor_from_issuer<'o>(
-    observed: &'o Observed,
-    old: &CertificateFacts,
-    ca: Option<&CertificateFacts>,
-) -> Result<Option<&'o CertificateFacts>, Refusal> {
-    // Two certificates may share a key, and each then has a successor with its own subject.
-    let later = observed.returned.iter().filter(|(_, new)| {
-        new.public_key.same_key(&old.public_key) && new.not_after > old.not_after
-    });
-    let best =
-        later.max_by_key(|(_, new)| (defect(observed, old, new, ca).is_none(), new.not_after));
-    let Some((path, new)) = best else {
-        return Ok(None);
-    };
-    let Some(defect) = defect(observed, old, new, ca) else {
-        return Ok(Some(new));
-    };
-    let what = format!("{} can't replace its predecessor: {defect}", path.display());
-    Err(Refusal::new(
-        RefusalId::CertificateInvalid,
-        what,
-        "have the request signed again, or remove that file",
-    ))
-}
-
-fn defect(
-    observed: &Observed,
-    old: &CertificateFacts,
-    new: &CertificateFacts,
-    ca: Option<&CertificateFacts>,
-) -> Option<String> {
-    if ca.is_none_or(|ca| signed_by(new, ca).is_err()) {
-        return Some(format!(
-            "it is not signed by the same CA, {}",
-            old.issuer.text
-        ));
-    }
-    // An issuer may write the parts of a subject in another order.
-    let parts = |facts: &CertificateFacts| {
-        let mut parts: Vec<_> = facts
-            .subject
-            .text
-            .split(',')
-            .map(|part| part.trim().to_owned())
-            .collect();
-        parts.sort();
-        parts
-    };
-    if parts(new) != parts(old) {
-        return Some(format!(
-            "its subject is {}, expected {}",
-            new.subject.text, old.subject.text
-        ));
-    }
-    if new.is_ca() || new.not_before > observed.now + BACKDATE || new.not_after < observed.now {
-        return Some(format!(
-            "it is a CA's certificate, or is not valid now ({} to {})",
-            new.not_before, new.not_after
-        ));
-    }
-    let names: Vec<_> = new.extensions.names.iter().collect();
-    if let Some(lost) = old
-        .extensions
-        .names
-        .iter()
-        .find(|name| !names.contains(name))
-    {
-        return Some(format!("it lacks the name {lost}"));
-    }
-    // Without the extension, a certificate may be used for everything.
-    let allowed = new.extensions.extended_key_usage.as_ref()?;
-    let both = ["server auth", "client auth"].map(str::to_owned);
-    let needed = old
-        .extensions
-        .extended_key_usage
-        .as_deref()
-        .unwrap_or(&both);
-    let lost = needed.iter().find(|usage| !allowed.contains(usage))?;
-    Some(format!("it lacks the usage {lost}"))
 }

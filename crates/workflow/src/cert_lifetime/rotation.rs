@@ -3,22 +3,24 @@
 //! It holds the new key, the new CA, the old CA, and the old leaves, with which the last gate
 //! proves that the old CA is refused.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
+use etcdha_host::node::check::clients;
 use etcdha_host::pairs::SecretBytes;
 use etcdha_host::{HostPath, stat};
-use etcdha_model::{CaFiles, PkiLayout, RefusalId, Topology};
+use etcdha_inventory::certificate_files::{APISERVER, CertificateFile, CertificateUse, ETCD};
+use etcdha_model::{CaFiles, MemberSpec, PkiLayout, RefusalId, Topology};
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_pki::{CaRequest, CertificateAuthority, Strictness, Subject, ca_paths_of, issue_ca};
 use etcdha_plan::certificate_file::{chains, pem};
 use etcdha_plan::{Action, Step, StoreCa, StorePart, Transient, generate_key};
+use etcdha_planner::commands::cert_lifetime::draft::cannot_sign;
 use zeroize::Zeroizing;
 
-use super::Observed;
-use super::draft::cannot_sign;
-use crate::certs::inventory::{CertificateFile, ETCD, locate};
+use crate::certs::inventory::locate;
 use crate::certs::issuing::{load_authority, load_templates};
 use crate::certs::rotation_file::FILE;
 use crate::hosts::ca_location::{is_reachable, rotation_files};
@@ -38,7 +40,7 @@ pub(super) struct Rotation {
 impl Rotation {
     /// Reads the rotation that is under way, or prepares one. Its key is then only in the memory of
     /// the host that will store it.
-    pub(super) fn open(spec: &Cluster, observed: &Observed) -> Result<Self, ObserveError> {
+    pub(super) fn open(spec: &Cluster, observed: &CertificateUse) -> Result<Self, ObserveError> {
         let declared = rotation_files(spec);
         if !is_reachable(spec, &declared.key) {
             let what = format!(
@@ -165,7 +167,7 @@ impl Rotation {
 }
 
 /// The one CA of the members' certificates, followed by its leaves.
-fn in_use(observed: &Observed) -> Result<Vec<CertificateFacts>, Refusal> {
+fn in_use(observed: &CertificateUse) -> Result<Vec<CertificateFacts>, Refusal> {
     let inventory = &observed.inventory;
     let served = inventory
         .files
@@ -190,7 +192,7 @@ fn in_use(observed: &Observed) -> Result<Vec<CertificateFacts>, Refusal> {
     if let Some(file) = inventory.files.iter().find(is_shared) {
         return Err(unusable(&format!(
             "Kubernetes uses the same CA, in {}",
-            file.host_path()
+            file.shown.display()
         )));
     }
     let leaves = inventory
@@ -205,4 +207,34 @@ fn unusable(why: &str) -> Refusal {
         format!("etcd's CA can't be rotated: {why}"),
         "if it only expires: etcdha certs renew-ca",
     )
+}
+
+/// Finds the clients of etcd that get no new certificates from etcdha.
+pub(super) fn other_clients(
+    spec: &Cluster,
+    observed: &CertificateUse,
+) -> Result<Vec<String>, FileError> {
+    let known = Vec::from_iter(spec.all_but_workers().flat_map(MemberSpec::addresses));
+    let mut found = BTreeSet::new();
+    for node in spec.nodes(spec.all_but_workers()) {
+        let addresses = clients(&node, spec.etcd.client_port)?
+            .into_iter()
+            .map(|it| it.ip());
+        found.extend(
+            addresses
+                .filter(|it| !it.is_loopback() && !known.contains(it))
+                .map(|it| it.to_string()),
+        );
+        if !observed
+            .programs
+            .contains_key(&(node.name.clone(), APISERVER))
+            && !node.processes(APISERVER)?.is_empty()
+        {
+            found.insert(format!(
+                "the apiserver of {}, which is no static pod",
+                node.name
+            ));
+        }
+    }
+    Ok(Vec::from_iter(found))
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use etcdha_host::tls_probe;
+use etcdha_inventory::certificate_files::{CertificateFile, CertificateFiles};
 use etcdha_model::{NodeName, shell_word};
 use etcdha_pki::check::{CheckRequest, Finding, Location, Rule, Severity, check_lifetime};
 use etcdha_pki::inspect::CertificateFacts;
@@ -10,7 +11,7 @@ use etcdha_pki::key_beside;
 use futures_util::future::join_all;
 
 use super::check::{CheckOptions, CheckReport, CheckedTree};
-use super::inventory::{CertificateFile, CertificateFiles};
+use super::inventory::node_of;
 use crate::Cluster;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,7 +26,7 @@ pub async fn extend(
     options: &CheckOptions,
 ) {
     let is_wanted = |node: &NodeName| only.is_none_or(|it| it == node);
-    let files = || inventory.files.iter().filter(|it| is_wanted(&it.node.name));
+    let files = || inventory.files.iter().filter(|it| is_wanted(&it.node));
     let request = CheckRequest {
         nodes: Vec::new(),
         trusted: Vec::new(),
@@ -34,13 +35,10 @@ pub async fn extend(
     };
     let walked = Vec::from_iter(report.trees.iter().map(|it| it.dir.clone()));
     let is_new = |file: &&CertificateFile| {
-        !file.is_for_etcd
-            && !walked
-                .iter()
-                .any(|it| file.host_path().shown().starts_with(it))
+        !file.is_for_etcd && !walked.iter().any(|it| file.shown.starts_with(it))
     };
     for file in files().filter(is_new) {
-        count(report, file, options);
+        count(report, spec, file, options);
         let damage = file
             .damage
             .clone()
@@ -97,8 +95,7 @@ fn correct_advice(findings: &mut [Finding], inventory: &CertificateFiles) {
     };
     for finding in findings {
         let mut files = inventory.files.iter();
-        let Some(file) = files.find(|file| file.host_path().shown() == finding.location.path)
-        else {
+        let Some(file) = files.find(|file| file.shown == finding.location.path) else {
             continue;
         };
         let first_to_end = file.certificates().min_by_key(|found| found.not_after);
@@ -127,14 +124,14 @@ fn advice_for_damaged(file: &CertificateFile) -> String {
     };
     format!(
         "restore it from a backup, or on {}: rm {} {} && kubeadm init phase certs {name} --cert-dir {}",
-        file.node.name,
+        file.node,
         shell_word(&file.path),
         shell_word(key_beside(&file.path)),
         shell_word(directory)
     )
 }
 
-fn count(report: &mut CheckReport, file: &CertificateFile, options: &CheckOptions) {
+fn count(report: &mut CheckReport, spec: &Cluster, file: &CertificateFile, options: &CheckOptions) {
     let Location { node, path, .. } = location(file);
     let index = report
         .trees
@@ -142,7 +139,7 @@ fn count(report: &mut CheckReport, file: &CertificateFile, options: &CheckOption
         .position(|it| it.node == node)
         .unwrap_or(report.trees.len());
     if index == report.trees.len() {
-        let dir = file.node.path("/etc/kubernetes").shown();
+        let dir = node_of(spec, file).path("/etc/kubernetes").shown();
         report.trees.push(CheckedTree {
             node,
             dir,
@@ -168,8 +165,8 @@ fn count(report: &mut CheckReport, file: &CertificateFile, options: &CheckOption
 
 fn location(file: &CertificateFile) -> Location {
     Location {
-        node: Some(file.node.name.clone()),
-        path: file.host_path().shown(),
+        node: Some(file.node.clone()),
+        path: file.shown.clone(),
         line: None,
     }
 }

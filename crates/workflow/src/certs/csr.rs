@@ -10,6 +10,7 @@ use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, stat};
 use etcdha_inventory::PairState;
+use etcdha_inventory::issuance::{LeafState, NodeCerts};
 use etcdha_model::{KeyAlgorithm, NodeName, RefusalId, counted};
 use etcdha_pki::{
     CertificateKind, LeafRequest, PairPaths, PublicKey, SigningRequest, TemplateFinding,
@@ -17,9 +18,10 @@ use etcdha_pki::{
 };
 use etcdha_plan::{Action, MakeRequests, Plan, RequestIssue, Step, Transient, parse_key};
 use etcdha_planner::issuing::leaf_request;
+use etcdha_planner::request::Existing;
 use jiff::Timestamp;
 
-use super::generate::{CertsRequest, EXPOSED_MODE_BITS, Existing, GenError, LeafState, NodeCerts};
+use super::generate::{CertsRequest, EXPOSED_MODE_BITS, GenError};
 use crate::{IssuingError, Refusal, certs};
 
 /// The observed keys, certificates and requests.

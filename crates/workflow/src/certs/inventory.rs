@@ -5,16 +5,18 @@
 
 use std::path::{Path, PathBuf};
 
-use etcdha_host::files::{self, FileError};
+use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
-use etcdha_host::{HostPath, parallel_map};
+use etcdha_host::parallel_map;
 use etcdha_inventory::apiserver_manifest::FoundManifest;
-use etcdha_model::{Endpoint, EtcdUrl, MemberSpec, NodeName, PkiLayout, PkiSpec, Role, Scheme};
-use etcdha_pki::inspect::CertificateFacts;
+use etcdha_inventory::certificate_files::{
+    APISERVER, CONTROLLER_MANAGER, CertificateFile, CertificateFiles, ETCD, KUBELET, SCHEDULER,
+    kubernetes_dir,
+};
+use etcdha_model::{Endpoint, EtcdUrl, MemberSpec, Role, Scheme};
 use etcdha_pki::{ca_paths, kinds_of};
-use etcdha_plan::certificate_file::{Chain, chains};
+use etcdha_plan::certificate_file::chains;
 use etcdha_planner::member_files::{ca_in, pair_in};
-use jiff::Timestamp;
 use zeroize::Zeroizing;
 
 use crate::Cluster;
@@ -25,16 +27,8 @@ use crate::hosts::etcd_setup::read_setup;
 use crate::hosts::files::{if_readable, operator_node};
 use crate::hosts::identity;
 
-pub(crate) const ETCD: &str = "etcd";
-pub(crate) const APISERVER: &str = "kube-apiserver";
-pub(crate) const CONTROLLER_MANAGER: &str = "kube-controller-manager";
-pub(crate) const SCHEDULER: &str = "kube-scheduler";
-pub(crate) const KUBELET: &str = "kubelet";
-
 /// The programs that read a file only when they start.
 type Readers = &'static [&'static str];
-
-const KUBELET_PKI: &str = "/var/lib/kubelet/pki";
 
 /// kubeadm's files, absolute or in its directory of certificates.
 const KUBERNETES_FILES: [(&str, Readers); 13] = [
@@ -62,135 +56,85 @@ const KUBERNETES_FILES: [(&str, Readers); 13] = [
     ),
 ];
 
-/// The certificates of a cluster.
-#[derive(Clone, Debug, Default)]
-pub struct CertificateFiles {
-    /// The files that exist, each once.
-    pub files: Vec<CertificateFile>,
-    /// The nodes whose hosts can't be read.
-    pub unreachable: Vec<NodeName>,
+/// A file that may exist, with the host on which to look for it.
+struct Candidate {
+    host: Node,
+    file: CertificateFile,
 }
 
-/// A PEM file or a kubeconfig.
-#[derive(Clone, Debug)]
-pub struct CertificateFile {
-    /// Its node, or the operator's machine.
-    pub node: Node,
-    /// Its path there.
-    pub path: PathBuf,
-    pub(crate) chains: Vec<Chain>,
-    /// Why it has none.
-    pub(crate) damage: Option<String>,
-    /// False if it is for connections to Kubernetes, too.
-    pub(crate) is_for_etcd: bool,
-    pub(crate) readers: Vec<&'static str>,
-    /// The ports that present it, with their programs.
-    pub(crate) servers: Vec<(&'static str, Endpoint)>,
-}
-
-impl CertificateFile {
+impl Candidate {
     fn at(node: &Node, path: PathBuf, is_for_etcd: bool, readers: Readers) -> Self {
-        Self {
-            node: node.clone(),
+        let file = CertificateFile {
+            node: node.name.clone(),
+            shown: node.path(&path).shown(),
             path,
             chains: Vec::new(),
             damage: None,
             is_for_etcd,
             readers: readers.to_vec(),
             servers: Vec::new(),
+        };
+        Self {
+            host: node.clone(),
+            file,
         }
     }
 
-    pub(crate) fn host_path(&self) -> HostPath {
-        self.node.path(&self.path)
-    }
-
-    /// All of its certificates.
-    pub fn certificates(&self) -> impl Iterator<Item = &CertificateFacts> {
-        self.chains.iter().flatten()
-    }
-
-    /// True for a kubelet's own file while the kubelet is still expected to replace it, which it
-    /// does by 90 % of the lifetime.
-    pub fn is_rotated_by_kubelet(&self, now: Timestamp) -> bool {
-        let has_time = |it: &CertificateFacts| {
-            it.not_after.duration_since(now) > it.not_after.duration_since(it.not_before) / 10
-        };
-        self.is_kubelets_own() && self.certificates().all(has_time)
-    }
-
-    pub(crate) fn is_kubelets_own(&self) -> bool {
-        self.path.starts_with(KUBELET_PKI)
-    }
-
     fn read(mut self) -> Result<Option<Self>, FileError> {
-        let Some(bytes) = files::read_optional(self.host_path())?.map(Zeroizing::new) else {
+        let Some(bytes) = self.host.read(&self.file.path)?.map(Zeroizing::new) else {
             return Ok(None);
         };
         match chains(&bytes) {
-            Ok(chains) => self.chains = chains,
-            Err(why) => self.damage = Some(why),
+            Ok(chains) => self.file.chains = chains,
+            Err(why) => self.file.damage = Some(why),
         }
         Ok(Some(self))
     }
 }
 
-impl CertificateFiles {
-    /// Reads the files of all nodes, and the operator's copies of etcd's.
-    ///
-    /// # Errors
-    /// A file of a host that answers can't be read.
-    pub fn observe(spec: &Cluster) -> Result<Self, FileError> {
-        let (mut inventory, mut all) = (Self::default(), Vec::new());
-        let read = |member| {
-            identity::ensure(spec, [member])
-                .ok()
-                .map(|()| of_member(spec, member))
+/// Reads the files of all nodes, and the operator's copies of etcd's.
+///
+/// # Errors
+/// A file of a host that answers can't be read.
+pub fn read_certificate_files(spec: &Cluster) -> Result<CertificateFiles, FileError> {
+    let mut inventory = CertificateFiles::default();
+    let mut all = Vec::new();
+    let read = |member| {
+        identity::ensure(spec, [member])
+            .ok()
+            .map(|()| of_member(spec, member))
+    };
+    for (member, found) in spec.members.iter().zip(parallel_map(&spec.members, read)) {
+        match found {
+            Some(files) => all.extend(files?),
+            None => inventory.unreachable.push(member.name.clone()),
+        }
+    }
+    for candidate in of_operator(spec) {
+        all.extend(if_readable(candidate.read())?.flatten());
+    }
+    let mut distinct: Vec<Candidate> = Vec::new();
+    for found in all {
+        let is_same = |known: &&mut Candidate| {
+            known.file.path == found.file.path && known.host.host == found.host.host
         };
-        for (member, found) in spec.members.iter().zip(parallel_map(&spec.members, read)) {
-            match found {
-                Some(files) => all.extend(files?),
-                None => inventory.unreachable.push(member.name.clone()),
+        match distinct.iter_mut().find(is_same) {
+            None => distinct.push(found),
+            Some(Candidate { file: known, .. }) => {
+                known.is_for_etcd &= found.file.is_for_etcd;
+                known.readers.extend(found.file.readers);
+                known.servers.extend(found.file.servers);
             }
         }
-        for file in of_operator(spec) {
-            all.extend(if_readable(file.read())?.flatten());
-        }
-        for file in all {
-            match inventory
-                .files
-                .iter_mut()
-                .find(|it| it.node.host == file.node.host && it.path == file.path)
-            {
-                None => inventory.files.push(file),
-                Some(known) => {
-                    known.is_for_etcd &= file.is_for_etcd;
-                    known.readers.extend(file.readers);
-                    known.servers.extend(file.servers);
-                }
-            }
-        }
-        Ok(inventory)
     }
-
-    pub(crate) fn on<'a>(
-        &'a self,
-        node: &'a NodeName,
-    ) -> impl Iterator<Item = &'a CertificateFile> {
-        self.files.iter().filter(move |it| it.node.name == *node)
-    }
-
-    pub(crate) fn certificates(&self) -> impl Iterator<Item = &CertificateFacts> {
-        self.files.iter().flat_map(CertificateFile::certificates)
-    }
+    inventory.files = distinct.into_iter().map(|found| found.file).collect();
+    Ok(inventory)
 }
 
-/// kubeadm's directory of certificates. With another layout, the declared one is etcd's alone.
-pub(crate) fn kubernetes_dir(spec: &Cluster) -> PathBuf {
-    match spec.pki.layout {
-        PkiLayout::Kubeadm => spec.pki.host_dir.clone(),
-        PkiLayout::Cfssl => PkiSpec::default().host_dir,
-    }
+/// Returns the host that has a file.
+pub(crate) fn node_of(spec: &Cluster, file: &CertificateFile) -> Node {
+    spec.member(&file.node)
+        .map_or_else(operator_node, |member| spec.node(member))
 }
 
 /// The node of a path in the cluster file, such as `m1:/etc/ca.crt`, and the path there.
@@ -205,7 +149,7 @@ pub(crate) fn locate(spec: &Cluster, path: &Path) -> (Node, PathBuf) {
     found.unwrap_or_else(|| (operator_node(), path.to_owned()))
 }
 
-fn of_member(spec: &Cluster, member: &MemberSpec) -> Result<Vec<CertificateFile>, FileError> {
+fn of_member(spec: &Cluster, member: &MemberSpec) -> Result<Vec<Candidate>, FileError> {
     let (node, directory) = (spec.node(member), kubernetes_dir(spec));
     let mut files = if member.is_worker() {
         Vec::new()
@@ -219,25 +163,23 @@ fn of_member(spec: &Cluster, member: &MemberSpec) -> Result<Vec<CertificateFile>
     if let Some(etcd) = apiserver.as_ref().map(|it| it.etcd.clone()) {
         files.extend(
             etcd.ca_file
-                .map(|it| CertificateFile::at(&node, it, true, &[APISERVER])),
+                .map(|it| Candidate::at(&node, it, true, &[APISERVER])),
         );
-        files.extend(
-            etcd.cert_file
-                .map(|it| CertificateFile::at(&node, it, true, &[])),
-        );
+        files.extend(etcd.cert_file.map(|it| Candidate::at(&node, it, true, &[])));
     }
     // Other installers keep etcd's own ca.crt in that directory.
     for (name, readers) in KUBERNETES_FILES
         .into_iter()
         .filter(|(name, _)| apiserver.is_some() || name.starts_with('/'))
     {
-        let mut file = CertificateFile::at(&node, directory.join(name), false, readers);
+        let mut file = Candidate::at(&node, directory.join(name), false, readers);
         let server = apiserver.as_ref().filter(|_| name == "apiserver.crt");
-        file.servers
+        file.file
+            .servers
             .extend(server.map(|it| (APISERVER, it.url.endpoint())));
         files.push(file);
     }
-    files.push(CertificateFile::at(
+    files.push(Candidate::at(
         &node,
         Path::new(CONFIG_DIR).join("ca.crt"),
         false,
@@ -249,11 +191,7 @@ fn of_member(spec: &Cluster, member: &MemberSpec) -> Result<Vec<CertificateFile>
         .collect()
 }
 
-fn of_etcd(
-    spec: &Cluster,
-    member: &MemberSpec,
-    node: &Node,
-) -> Result<Vec<CertificateFile>, FileError> {
+fn of_etcd(spec: &Cluster, member: &MemberSpec, node: &Node) -> Result<Vec<Candidate>, FileError> {
     let mut files = declared(spec, member, node, &spec.pki.host_dir);
     let setup = read_setup(spec, member, node)?.filter(|_| member.roles.contains(&Role::Etcd));
     for (prefix, url) in [
@@ -262,12 +200,15 @@ fn of_etcd(
     ] {
         let named = |flag: &str, readers| {
             let path = setup.as_ref()?.file(&format!("{prefix}{flag}"))?;
-            Some(CertificateFile::at(node, path.to_owned(), true, readers))
+            Some(Candidate::at(node, path.to_owned(), true, readers))
         };
         let EtcdUrl { scheme, host, port } = url;
         let servers =
             Vec::from_iter((scheme == Scheme::Https).then_some((ETCD, Endpoint { host, port })));
-        files.extend(named("cert-file", &[]).map(|file| CertificateFile { servers, ..file }));
+        files.extend(named("cert-file", &[]).map(|mut found| {
+            found.file.servers = servers;
+            found
+        }));
         files.extend(named("client-cert-file", &[]));
         files.extend(named("trusted-ca-file", &[ETCD]));
     }
@@ -275,7 +216,7 @@ fn of_etcd(
 }
 
 /// etcdha itself connects with these, if they exist.
-fn of_operator(spec: &Cluster) -> Vec<CertificateFile> {
+fn of_operator(spec: &Cluster) -> Vec<Candidate> {
     let authorities = [
         ca_files(&spec.pki).cert,
         rotation_files(spec).cert,
@@ -285,7 +226,7 @@ fn of_operator(spec: &Cluster) -> Vec<CertificateFile> {
         .into_iter()
         .filter(|path| is_reachable(spec, path))
         .map(|path| locate(spec, &path));
-    let authorities = authorities.map(|(node, path)| CertificateFile::at(&node, path, true, &[]));
+    let authorities = authorities.map(|(node, path)| Candidate::at(&node, path, true, &[]));
     let copies = spec.all_but_workers().flat_map(|it| {
         declared(
             spec,
@@ -297,17 +238,12 @@ fn of_operator(spec: &Cluster) -> Vec<CertificateFile> {
     authorities.chain(copies).collect()
 }
 
-fn declared(
-    spec: &Cluster,
-    member: &MemberSpec,
-    node: &Node,
-    directory: &Path,
-) -> Vec<CertificateFile> {
+fn declared(spec: &Cluster, member: &MemberSpec, node: &Node, directory: &Path) -> Vec<Candidate> {
     let leaves = kinds_of(spec, member)
         .into_iter()
         .map(|kind| pair_in(directory, spec, member, kind).cert);
     leaves
         .chain([ca_in(directory, spec)])
-        .map(|path| CertificateFile::at(node, path, true, &[]))
+        .map(|path| Candidate::at(node, path, true, &[]))
         .collect()
 }

@@ -5,18 +5,15 @@
 use std::collections::BTreeMap;
 
 use etcdha_host::client_key::KeyFile;
-use etcdha_host::files::{self, FileError};
+use etcdha_host::files;
 use etcdha_host::{HostPath, Hosts};
-use etcdha_model::{CaFiles, ClusterSpec, PkiSpec};
+use etcdha_model::{CaFiles, PkiSpec};
 use etcdha_pki::{
-    CaRequest, CertificateAuthority, NameError, Parsed, Strictness, TemplateDefaults,
-    TemplateFinding, TemplateSet, ca_paths, format_lifetime, parse_lifetime,
+    CertificateAuthority, Parsed, Strictness, TemplateDefaults, TemplateSet, parse_lifetime,
 };
-use etcdha_plan::{CaIssue, Transient, parse_key};
-use etcdha_planner::issuing::LeafError;
+use etcdha_plan::parse_key;
 
 use crate::IssuingError;
-use crate::hosts::ca_location::ca_files;
 
 /// Loads the templates. Files in the operator's directory override the built-in ones, which take
 /// their defaults from the cluster file.
@@ -83,26 +80,6 @@ pub(crate) fn load_declared_authority(
 ) -> Result<CertificateAuthority, String> {
     let (cert, key) = (hosts.resolve(&files.cert), hosts.resolve(&files.key));
     load_authority(&cert, &key, passphrase)
-}
-
-/// Describes the CA to create.
-///
-/// # Errors
-/// If the subject can't be encoded, or a lifetime is invalid.
-pub(crate) fn ca_issue(
-    spec: &ClusterSpec,
-    templates: &TemplateSet,
-) -> Result<CaIssue, IssuingError> {
-    let request = CaRequest::from_template(&templates.ca)?;
-    let files = ca_files(&spec.pki);
-    Ok(CaIssue {
-        cert_path: files.cert,
-        key_path: files.key,
-        subject: request.subject.to_string(),
-        lifetime: format_lifetime(request.ca.expiry),
-        key_algorithm: templates.ca.key.unwrap_or_default(),
-        order: Transient::new(request),
-    })
 }
 
 pub(crate) fn lifetime(

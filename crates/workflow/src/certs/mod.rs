@@ -1,7 +1,6 @@
 //! Workflows for certificates: issuing, checking, showing and revoking them.
 
 pub(crate) mod apiserver;
-pub(crate) mod ca_copy;
 pub(crate) mod chain;
 pub mod check;
 pub mod check_running;

@@ -7,13 +7,13 @@ use std::path::Path;
 
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
+use etcdha_inventory::issuance::Retained;
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
 use etcdha_manifest::flags::Program;
 use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, EtcdUrl, Host, MemberSpec};
 use etcdha_pki::inspect::{self, CertificateFacts, covers};
 use etcdha_pki::{CertificateKind, Name, San, custom_leaf_paths};
-use etcdha_planner::issuing::Retained;
 
 use crate::hosts::etcd_service;
 

@@ -14,7 +14,7 @@ use etcdha_pki::check::InaccessibleFile;
 use etcdha_planner::member_files::{ca_in, pair_in};
 
 use crate::hosts::identity;
-use crate::{Cluster, Refusal, node};
+use crate::{Cluster, Refusal};
 
 /// A member's certificate directory.
 #[derive(Clone, Debug, PartialEq, Eq)]

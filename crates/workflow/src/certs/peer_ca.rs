@@ -9,14 +9,13 @@ use std::sync::Arc;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::stat;
-use etcdha_inventory::PeerCa;
+use etcdha_inventory::{CaCopy, PeerCa};
 use etcdha_model::{MemberSpec, RefusalId};
 use etcdha_pki::inspect::{self, CertificateFacts};
 use etcdha_pki::key_beside;
 use etcdha_plan::certificate_file::pem;
 use etcdha_plan::{FileExpectation, WriteFile};
 
-use super::ca_copy::CaCopy;
 use super::issuing::load_authority;
 use crate::hosts::etcd_setup::read_setup;
 use crate::hosts::files_in_use::presented_intermediates;

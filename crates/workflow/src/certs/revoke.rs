@@ -15,10 +15,10 @@ use etcdha_pki::{
     format_lifetime,
 };
 use etcdha_plan::{Action, CopyCrl, CrlParams, CrlWrite, FileExpectation, Plan, Transient};
+use etcdha_planner::commands::issue::local_step;
 use jiff::{SignedDuration, Timestamp};
 use zeroize::Zeroizing;
 
-use super::generate::local_step;
 use super::issuing::load_declared_authority;
 use super::sign::{absolute, ca_unusable};
 use crate::hosts::ca_location::{CaFallback, ca_files};

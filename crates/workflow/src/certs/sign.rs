@@ -19,10 +19,10 @@ use etcdha_pki::{
 use etcdha_plan::{
     Action, CaTarget, FileExpectation, InstallCa, Plan, RequestSign, SignParams, Transient,
 };
+use etcdha_planner::commands::issue::local_step;
 use jiff::Timestamp;
 use zeroize::Zeroizing;
 
-use super::generate::local_step;
 use super::issuing::{load_declared_authority, load_templates};
 use super::on_host::ExpiryThreshold;
 use crate::hosts::ca_location::ca_files;

@@ -13,10 +13,10 @@ use etcdha_planner::member_files::ca_in;
 
 use super::issuing::load_declared_authority;
 use super::rotation_file::rotation_file;
+use crate::Cluster;
 use crate::hosts::ca_location::{ca_files, on_node};
 use crate::hosts::files_in_use::presented_intermediates;
 use crate::hosts::identity;
-use crate::{Cluster, node};
 
 /// A CA that can sign.
 pub(crate) struct Signer {

@@ -9,13 +9,14 @@ use etcdha_inventory::apiserver_manifest::FoundManifest;
 use etcdha_inventory::matching::server_names;
 use etcdha_inventory::{ApiserverPod, ApiserverRow, EtcdServers, Fact, Part};
 use etcdha_model::{ApiserverUrl, ClientUrl, ClusterSpec, Host, MemberSpec};
+use etcdha_planner::credentials::kubeconfigs;
 
 use super::Collector;
-use crate::apiserver::credentials::{credential_candidates, kubeconfigs, select_credentials};
+use crate::Cluster;
+use crate::apiserver::credentials::{credential_candidates, select_credentials};
 use crate::apiserver::nodes::{find_manifest, running_flags};
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
-use crate::{Cluster, node};
 
 impl Collector<'_> {
     pub(super) fn apiservers(&self) -> Fact<Vec<ApiserverRow>> {

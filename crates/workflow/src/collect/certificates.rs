@@ -4,16 +4,17 @@ use std::error::Error;
 use std::path::PathBuf;
 
 use etcdha_host::stat;
+use etcdha_inventory::certificate_files::CertificateFiles;
 use etcdha_inventory::{Certificates, Expiry, Fact, Inventory, Part};
+use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::CertificateFacts;
-use etcdha_planner::examine::status::WARN_DAYS;
 use jiff::Timestamp;
 
 use super::Collector;
 use crate::Cluster;
 use crate::certs::check::{CheckError, CheckOptions, CheckReport, check_cluster};
 use crate::certs::check_running;
-use crate::certs::inventory::CertificateFiles;
+use crate::certs::inventory::read_certificate_files;
 use crate::certs::rotation_file::rotation_file;
 use crate::hosts::ca_location::ca_files;
 use crate::hosts::files_in_use::with_files_in_use;
@@ -79,7 +80,7 @@ fn expiries(files: &CertificateFiles, now: Timestamp) -> Vec<Expiry> {
         let first_end = file.certificates().map(|found| found.not_after).min();
         expiries.extend(first_end.map(|not_after| Expiry {
             not_after,
-            node: file.node.name.to_string(),
+            node: file.node.to_string(),
             path: file.path.display().to_string(),
         }));
     }
@@ -93,7 +94,7 @@ async fn check(
     now: Timestamp,
 ) -> Result<(CheckReport, CertificateFiles), CheckError> {
     let spec = with_files_in_use(spec.clone());
-    let files = CertificateFiles::observe(&spec)?;
+    let files = read_certificate_files(&spec)?;
     let options = CheckOptions {
         trust: None,
         warn_days: WARN_DAYS,

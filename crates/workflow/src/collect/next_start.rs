@@ -15,10 +15,10 @@ use etcdha_model::{MemberId, MemberSpec};
 use etcdha_plan::WriteFile;
 use etcdha_planner::guards::next_start::FORCE_RULE;
 
+use crate::Cluster;
 use crate::hosts::etcd_setup::pod::{self as etcd_pod, FoundEtcd};
 use crate::hosts::etcd_setup::unit::{self as etcd_unit, EtcdUnit};
 use crate::hosts::identity;
-use crate::{Cluster, node};
 
 /// Reads the configuration of every member that answers and is in the cluster file.
 pub(crate) fn observe_next_starts(

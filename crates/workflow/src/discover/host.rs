@@ -10,6 +10,7 @@ use etcdha_manifest::pod::StaticPod;
 use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, NodeName, PairFiles};
 use etcdha_pki::CertificateKind;
 use etcdha_plan::REMOVED;
+use etcdha_planner::credentials::ADMIN_CONF;
 
 use super::certificates::{adopt_ca, adopt_leaves, count_certificates, drop_names_of_others};
 use super::control_plane::{self, ControlPlaneFacts, ControlPlaneFiles, drop_default_sans};
@@ -20,7 +21,6 @@ use super::merge::{format_args_sorted, merge, roles, shared_etcd_settings};
 use super::overrides::Overrides;
 use super::translate::{self, Translation};
 use super::{pki, service};
-use crate::apiserver::credentials::ADMIN_CONF;
 use crate::frontend;
 use crate::hosts::files::if_readable;
 

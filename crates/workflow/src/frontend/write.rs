@@ -16,7 +16,7 @@ use super::files::{
     name_conflict, names, port_differs, proxy_files, resolves_to_self,
 };
 use crate::hosts::identity;
-use crate::{Cluster, Refusal, node};
+use crate::{Cluster, Refusal};
 
 /// What is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,7 +18,7 @@ use etcdha_planner::member_files::{ca_in, pair_in};
 
 use super::files_in_use::with_files_in_use;
 use super::identity;
-use crate::{Cluster, node};
+use crate::Cluster;
 
 /// The client pair, then the server pair as a last resort: it is also a client certificate.
 pub(crate) const CLIENT_KINDS: [CertificateKind; 2] =

@@ -2,7 +2,6 @@
 //! files are read. Every other folder builds on this one.
 
 pub mod ca_location;
-pub(crate) mod cgroups;
 pub(crate) mod cluster;
 pub mod etcd_access;
 pub(crate) mod etcd_service;

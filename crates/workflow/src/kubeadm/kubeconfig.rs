@@ -14,15 +14,15 @@ use etcdha_pki::inspect::first_certificate;
 use etcdha_pki::{
     ExtendedUsage, KeyUsage, LeafRequest, Name, PrivateKey, Profile, Usages, issue_leaf,
 };
+use etcdha_planner::credentials::admin_conf;
 use futures_util::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use crate::apiserver::credentials::admin_conf;
 use crate::certs::issuing::load_authority;
 use crate::hosts::identity;
-use crate::{Cluster, Refusal, node};
+use crate::{Cluster, Refusal};
 
 /// A kubeconfig.
 pub struct AdminKubeconfig {

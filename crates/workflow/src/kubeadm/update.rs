@@ -13,7 +13,7 @@ use etcdha_planner::member_files::etcd_manifest;
 use super::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
 use crate::collect::observe_kubernetes;
 use crate::hosts::identity;
-use crate::{Cluster, Refusal, node};
+use crate::{Cluster, Refusal};
 
 /// The facts that the plan is based on.
 #[derive(Clone, Debug)]

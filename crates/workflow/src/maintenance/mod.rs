@@ -95,11 +95,10 @@ pub async fn observe_tls(
 pub(crate) async fn observe(
     rolling: &RollingRequest,
     access: &ClusterAccess,
-) -> Result<RollingCluster, ObserveError> {
+) -> Result<Inventory, ObserveError> {
     let options = rolling.options();
     let parts = commands::needs_of_turns();
-    let inventory = collect_settled(rolling.sources(access), &parts, &options).await?;
-    Ok(RollingCluster::of(&inventory, &options)?)
+    collect_settled(rolling.sources(access), &parts, &options).await
 }
 
 /// A killed run may have left a member in the middle of its turn, which the kubelet, systemd or etcd

@@ -2,9 +2,9 @@
 //!
 //! Each is planned on the state that those before it are predicted to leave.
 
-use etcdha_clients::etcd::{AvailabilityProbe, AvailabilityReport, ClusterAccess, ClusterView};
+use etcdha_clients::etcd::{ClusterAccess, ClusterView};
 use etcdha_model::counted;
-use etcdha_plan::{Action, Context, Events, Outcome, Plan, Step};
+use etcdha_plan::{Action, Context, Events, Plan, Step};
 use etcdha_planner::commands::add::two_voters_note;
 use etcdha_planner::commands::remove::RemoveSummary;
 use etcdha_planner::{Request, commands};

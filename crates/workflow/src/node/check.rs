@@ -11,9 +11,10 @@ use etcdha_host::{Host, parallel_map, stat};
 use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport};
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, PlaneChoice, ProxyMode, Role, Severity};
 
+use super::cgroups;
 use crate::hosts::files::if_readable;
-use crate::hosts::{cgroups, identity};
-use crate::{Cluster, ObserveError, Refusal, node};
+use crate::hosts::identity;
+use crate::{Cluster, ObserveError, Refusal};
 
 /// A host that takes longer to resolve a node's name is better off with a line in `/etc/hosts`, so
 /// `node prepare` does not wait for a name server that is down.

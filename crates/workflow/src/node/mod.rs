@@ -1,5 +1,6 @@
 //! Workflows for hosts: checking, preparing and cleaning them.
 
+pub(crate) mod cgroups;
 pub mod check;
 pub mod clean;
 pub mod prepare;

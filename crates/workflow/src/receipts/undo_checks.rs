@@ -15,7 +15,7 @@ use etcdha_plan::{Action, Receipt, Step, StepRecord, Target};
 use super::rollback::Rollback;
 use crate::hosts::etcd_setup::unit::flag_in_file;
 use crate::hosts::identity;
-use crate::{Cluster, Refusal, node};
+use crate::{Cluster, Refusal};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 

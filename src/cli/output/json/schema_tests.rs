@@ -82,7 +82,7 @@ fn the_published_schema_is_current_and_has_every_kind() {
     let path = root().join("docs/json-schema.json");
     let text = format!("{schema:#}\n");
     if std::env::var_os("ETCDHA_BLESS").is_some() {
-        fs::write(&path, &text).unwrap();
+        etcdha_host::files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();
     }
     let is_current = fs::read_to_string(&path).is_ok_and(|published| published == text);
     assert!(is_current, "run ETCDHA_BLESS=1 cargo test --lib schema");

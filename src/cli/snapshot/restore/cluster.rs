@@ -8,7 +8,7 @@ use etcdha_workflow::cluster::restore::{
 };
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::identity;
-use etcdha_workflow::{Cluster, Refusal, node};
+use etcdha_workflow::{Cluster, Refusal};
 
 use super::super::source;
 use super::cluster_report::ClusterRestoreReport;

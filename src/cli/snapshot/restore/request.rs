@@ -7,7 +7,6 @@ use etcdha_plan::InitialPeer;
 use etcdha_workflow::cluster::restore::{MemberSupervisor, supervisor_of};
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::identity;
-use etcdha_workflow::node;
 use etcdha_workflow::snapshot::restore::{RequestedOwner, RestoreRequest};
 
 use super::RestoreArgs;

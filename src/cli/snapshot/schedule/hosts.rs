@@ -6,9 +6,9 @@
 use std::path::PathBuf;
 
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Scheme};
+use etcdha_workflow::Cluster;
 use etcdha_workflow::hosts::identity;
 use etcdha_workflow::snapshot::schedule::{HostFiles, HostFilesError};
-use etcdha_workflow::{Cluster, node};
 
 use super::job::JobArgs;
 use crate::cli::cluster_source;

@@ -12,7 +12,6 @@ use etcdha_model::{ClusterSpec, NodeName, ResourceList, Sha256, parse_duration};
 use etcdha_plan::Context;
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::program;
-use etcdha_workflow::node;
 use etcdha_workflow::snapshot::schedule::{
     HostFiles, InstallRequest, JobFile, next_commands, observe, plan, rendered,
 };

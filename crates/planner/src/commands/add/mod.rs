@@ -15,13 +15,13 @@ mod services;
 pub(crate) mod tests;
 
 use etcdha_inventory::{Inventory, Part};
-use etcdha_model::{NodeName, Refusal, Topology};
+use etcdha_model::{Refusal, Topology};
 use etcdha_plan::{Action, Plan};
 
 use self::facts::Facts;
+use crate::Planning;
 use crate::kubeadm_config::{set_state, update_endpoints};
-use crate::request::{AddRequest, KubeletRedirect};
-use crate::{Planning, PromoteRequest};
+use crate::request::AddRequest;
 
 pub use facts::{may_restart_a_pod, newcomers};
 pub use plan::two_voters_note;

@@ -9,6 +9,7 @@
 
 use etcdha_inventory::PairState;
 use etcdha_inventory::etcd::{MemberView, Quorum};
+use etcdha_inventory::issuance::Retained;
 use etcdha_inventory::joining::{CaFileState, DataDirState, JoiningHost};
 use etcdha_manifest as manifest;
 use etcdha_manifest::EtcdPodConfig;
@@ -24,7 +25,7 @@ use super::preflight::{self, Membership};
 use super::{links, releases};
 use crate::Planning;
 use crate::guards::releases::releases as running_releases;
-use crate::issuing::{LeafDestination, Retained, assign_peer_ca, ca_fallback_note, leaf_issue};
+use crate::issuing::{LeafDestination, assign_peer_ca, ca_fallback_note, leaf_issue};
 use crate::member_files::{MANIFEST_MODE, ca_in, etcd_manifest, pod_config};
 use crate::request::AddRequest;
 

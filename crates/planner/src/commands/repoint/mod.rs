@@ -10,10 +10,8 @@ mod preflight;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use std::path::PathBuf;
-
 use etcdha_inventory::Inventory;
-use etcdha_model::{ClientUrl, NodeName, Refusal, Topology};
+use etcdha_model::Refusal;
 use etcdha_plan::Plan;
 
 use crate::Planning;

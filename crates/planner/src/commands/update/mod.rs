@@ -5,6 +5,7 @@
 //! updated. Apiservers, kubeadm and the cluster file follow. An old address is dropped once it is
 //! no longer in the cluster file and nothing uses it.
 
+pub mod address_gone;
 mod plan;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -13,8 +14,8 @@ use etcdha_inventory::etcd::{ClusterView, MemberView};
 use etcdha_inventory::matching::MatchBy;
 use etcdha_inventory::moving::Moving;
 use etcdha_inventory::{Inventory, MemberConfig, Part};
-use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, NodeName, Refusal, RefusalId};
-use etcdha_plan::{Plan, WriteFile};
+use etcdha_model::{ClientUrl, ClusterSpec, Host, MemberSpec, Refusal, RefusalId};
+use etcdha_plan::Plan;
 
 use super::repoint;
 use crate::Planning;

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use etcdha_examples::view;
+use etcdha_inventory::issuance::Retained;
 use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::moving::MovedFiles;
 use etcdha_manifest::{EtcdAddresses, readdress};
@@ -11,7 +12,7 @@ use etcdha_pki::CertificateKind;
 use etcdha_plan::{LeafIssue, Step};
 
 use super::*;
-use crate::issuing::{LeafDestination, Retained, leaf_issue};
+use crate::issuing::{LeafDestination, leaf_issue};
 use crate::rolling::Surroundings;
 
 pub(crate) use super::plan::plan;

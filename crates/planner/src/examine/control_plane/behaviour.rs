@@ -9,9 +9,9 @@ use etcdha_inventory::control_plane::{
     ApiserverProbes, Behaviour, ControlPlaneFacts, ELECTED, Master, NodeFacts,
 };
 use etcdha_inventory::kubernetes::{ComponentHealth, ProbeResult, ProxySync};
-use etcdha_model::{NodeName, counted};
+use etcdha_model::{NodeName, counted, some_of};
 
-use super::evaluate::{ControlPlaneStatus, some_of};
+use super::evaluate::ControlPlaneStatus;
 use crate::findings::{Finding, FindingId};
 
 /// Newer patch releases of kubeadm issue a client certificate that needs this binding, and `kubeadm

@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_inventory::control_plane::{ConfigMap, ControlPlaneFacts, KUBELET_CONF, Master};
 use etcdha_inventory::matching::endpoint_owner;
-use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec, NodeName, Topology, counted};
+use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec, NodeName, Topology, counted, some_of};
+use etcdha_pki::check::WARN_DAYS;
 
 use super::behaviour;
 use super::route::Route;
-use crate::examine::status::{ClusterStatus, MemberRole, WARN_DAYS};
+use crate::examine::status::{ClusterStatus, MemberRole};
 use crate::findings::{Danger, Finding, FindingId};
-
-/// The most names that a message lists.
-const MAX_NAMES: usize = 8;
 
 /// Whether the control plane outlives any one master.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -419,15 +417,5 @@ impl Evaluation<'_> {
                 self.status.add_unanswered(line);
             }
         }
-    }
-}
-
-/// Lists the first few names, and counts the others.
-pub fn some_of<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let mut names = names.into_iter();
-    let first: Vec<_> = names.by_ref().take(MAX_NAMES).collect();
-    match names.count() {
-        0 => first.join(", "),
-        more => format!("{} and {more} more", first.join(", ")),
     }
 }

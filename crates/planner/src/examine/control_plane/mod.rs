@@ -10,4 +10,4 @@ mod route;
 #[cfg(test)]
 mod tests;
 
-pub use evaluate::{ControlPlaneStatus, evaluate, some_of};
+pub use evaluate::{ControlPlaneStatus, evaluate};

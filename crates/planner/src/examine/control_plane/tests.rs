@@ -14,7 +14,6 @@ use etcdha_inventory::kubernetes::{
 };
 use etcdha_model::{ClusterSpec, Endpoint, Host};
 
-use super::evaluate::some_of;
 use super::*;
 use crate::examine::status::cluster_status;
 
@@ -419,11 +418,6 @@ fn a_single_master_is_healthy_until_its_certificate_runs_out() {
             .message
             .contains("on m1 expired 1 day ago")
     );
-}
-
-#[test]
-fn long_lists_of_nodes_are_cut() {
-    assert_eq!(some_of(["w"; 10]), "w, w, w, w, w, w, w, w and 2 more");
 }
 
 #[test]

@@ -26,7 +26,7 @@ const DAMAGE: [&str; 9] = [
 
 /// The cause for a member that runs and does not answer, if its host shows nothing wrong.
 pub(super) const RUNS_IN_SILENCE: &str =
-    "etcd runs, so it waits for the other members or is cut off";
+    "etcd runs, so it waits for other members, is cut off, or is too slow";
 
 /// What helps.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -4,11 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_inventory::host_check::{CheckedNode, NodeCheckReport, Rule};
 use etcdha_inventory::{Access, Certificates, EtcdSetup, Fact, HostFacts, Inventory};
-use etcdha_model::{ClusterSpec, MemberSpec, Role, Severity, shell_word};
+use etcdha_model::{ClusterSpec, MemberSpec, Role, Severity, shell_word, some_of};
 use jiff::SignedDuration;
 
 use super::Examination;
-use crate::examine::control_plane::some_of;
 use crate::findings::Danger::{Critical, Notice, Warning};
 use crate::findings::{Finding, FindingId};
 

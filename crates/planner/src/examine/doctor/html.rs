@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_model::{Html, bytes, counted};
+use etcdha_pki::check::WARN_DAYS;
 
 use super::Examination;
 use crate::examine::overview::Overview;
-use crate::examine::status::{MemberRole, WARN_DAYS};
+use crate::examine::status::MemberRole;
 use crate::findings::Danger;
 
 /// The end of the timeline. Its scale is logarithmic, and style.css has the places of its marks.

@@ -1,10 +1,10 @@
 //! Judges the kubeconfigs that the operator uses with `kubectl`.
 
 use etcdha_inventory::{Inventory, OwnKubeconfig};
+use etcdha_pki::check::WARN_DAYS;
 use jiff::{SignedDuration, Timestamp};
 
 use super::Examination;
-use crate::examine::status::WARN_DAYS;
 use crate::findings::{Finding, FindingId};
 
 impl Examination {

@@ -74,7 +74,8 @@ fn no_compaction(members: &[(&NodeName, &EtcdSetup)]) -> Option<Finding> {
         return None;
     }
     let message = "no member compacts the history, so the database grows with every write";
-    let fix = "add auto-compaction-retention with a value such as 8h to etcd.extraArgs, then: etcdha member restart --settings";
+    let fix = "add {name: auto-compaction-retention, value: 8h} to the list etcd.extraArgs, then: \
+               etcdha member restart --settings";
     Some(
         Finding::new(FindingId::NoCompaction, message).with_fix_if("unless a client compacts", fix),
     )

@@ -10,6 +10,8 @@ use etcdha_formats::datadir::BootstrapCluster;
 use etcdha_formats::datadir::wal::empty_segment;
 use etcdha_host::node::{Account, DataDirState};
 use etcdha_host::{parallel_map, stat, systemd};
+use etcdha_inventory::issuance::CaState;
+use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_manifest::bootstrap::joining_pod;
 use etcdha_manifest::{ClusterState, render, render_unit};
 use etcdha_model::{MemberSpec, RefusalId, Topology};
@@ -20,12 +22,12 @@ use etcdha_plan::{
 };
 use etcdha_planner::commands::add::check_service_host;
 use etcdha_planner::member_files::{UNIT_MODE, chown_files, pod_config, unit_config};
+use etcdha_planner::request::Existing;
 use jiff::Timestamp;
 
 use super::observe::{Bare, has_cluster};
-use crate::apply::facts::Facts;
 use crate::apply::{ApplyRequest, declare, order};
-use crate::certs::generate::{self, CaState, CertsDestination, CertsRequest, Existing, GenError};
+use crate::certs::generate::{self, CertsDestination, CertsRequest, GenError};
 use crate::certs::on_host::ExpiryThreshold;
 use crate::discover::DEFAULT_TOKEN;
 use crate::{Cluster, ObserveError, Refusal};
@@ -315,7 +317,7 @@ pub(super) async fn ensure_unused(
 }
 
 /// The outline of the stacked members' joins.
-pub(super) fn growth(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
+pub(super) fn growth(request: &ApplyRequest, facts: &ClusterNodes) -> Vec<Step> {
     let is_stacked = request.spec.topology == Topology::Stacked;
     let mut steps = Vec::new();
     for node in facts.masters().filter(|_| is_stacked) {

@@ -7,13 +7,14 @@
 mod etcd;
 mod observe;
 
+use etcdha_inventory::nodes::Missing;
 use etcdha_plan::{
     Action, Context, Events, InitFiles, InitPart, KubeadmInit, Plan, Step, Transient,
 };
+use etcdha_planner::commands::apply::{addons, join};
 use observe::Bare;
 
-use super::shared_files::Missing;
-use super::{ApplyRequest, addons, check_hosts, http_proxy, join, stage};
+use super::{ApplyRequest, check_hosts, http_proxy, stage};
 use crate::ObserveError;
 use crate::frontend::proxy;
 use crate::receipts::APPLY;
@@ -143,7 +144,7 @@ impl Phase {
         let (headline, mut plan) = match self {
             Self::Packages => ("install the packages", stage::packages(request, facts)?),
             Self::Preflight => {
-                let mut steps = join::preflight(request, facts);
+                let mut steps = join::preflight(&request.planning(), facts);
                 steps.retain(|_| !bare.is_resumed);
                 ("check the masters", stage::of_steps(steps))
             }
@@ -211,17 +212,20 @@ fn outline(request: &ApplyRequest, bare: &Bare) -> Result<Plan, ObserveError> {
         facts.newcomers.expect_missing(&node.member.name, missing);
     }
     let phases = [
-        ("join the nodes", join::nodes(request, &facts)),
+        ("join the nodes", join::nodes(&request.planning(), &facts)),
         ("add the other etcd members", etcd::growth(request, &facts)),
         (
             "start the new control planes",
-            join::control_planes(request, &facts),
+            join::control_planes(&request.planning(), &facts),
         ),
         (
             "start the proxies",
             proxy::plan(&request.spec, &bare.facts.names())?.services,
         ),
-        ("apply the add-ons", addons::plan(request, &facts)),
+        (
+            "apply the add-ons",
+            addons::plan(&request.planning(), &facts),
+        ),
     ];
     let mut outline = Plan::default();
     for (headline, steps) in phases {

@@ -4,18 +4,22 @@ use std::path::Path;
 
 use etcdha_host::node::DataDirState;
 use etcdha_host::{parallel_map, stat};
+use etcdha_inventory::nodes::{
+    ClusterNodes, KubeProxyFacts, KubeadmFacts, NODE_CA, Newcomers, NodeFacts, is_node,
+};
 use etcdha_manifest::kubeadm::component::{FLEX_VOLUME_FLAG, WRITABLE_FLEX_VOLUME_DIR};
 use etcdha_manifest::kubeadm::{InitConfig, KubeadmApi};
 use etcdha_model::{KubernetesVersion, MemberSpec, RefusalId, Topology};
 use etcdha_plan::{FirstMember, KubeadmInit, Plan};
+use etcdha_planner::commands::apply as planner;
+use etcdha_planner::commands::apply::clients::api_of;
+use etcdha_planner::commands::apply::preflight::check_programs;
+use etcdha_planner::credentials::ADMIN_CONF;
 use serde_json::Value;
 
 use super::etcd::{self, EtcdHost};
-use crate::apiserver::credentials::ADMIN_CONF;
-use crate::apply::facts::{Facts, KubeProxyFacts, KubeadmFacts, NodeFacts, is_node};
 use crate::apply::inputs::unusable_config;
-use crate::apply::newcomers::Newcomers;
-use crate::apply::observe::{NODE_CA, api_of, etcd_hosts, observe_node};
+use crate::apply::observe::{etcd_hosts, observe_node};
 use crate::apply::{ApplyRequest, absent, check_hosts, preflight, shared_files};
 use crate::kubeadm::config::{KubeadmKind, KubeadmRequest, render_kubeadm_config};
 use crate::{Cluster, ObserveError, Refusal};
@@ -23,7 +27,7 @@ use crate::{Cluster, ObserveError, Refusal};
 /// Hosts without a cluster.
 pub(super) struct Bare {
     /// The facts, as if the first master served already but had not joined.
-    pub(super) facts: Facts,
+    pub(super) facts: ClusterNodes,
     pub(super) config: InitConfig,
     /// Only a stacked etcd has one.
     pub(super) first_member: Option<FirstMember>,
@@ -104,7 +108,7 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
         .map(|node| check_hosts::versions(request, node))
         .transpose()?;
     let (config, api, notes) = configuration(request, first, installed.unwrap_or_default())?;
-    let facts = Facts {
+    let facts = ClusterNodes {
         source: first.name.clone(),
         api: api_of(spec, first, &first.name),
         kubeadm: KubeadmFacts {
@@ -125,7 +129,7 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
         etcd_hosts: etcd_hosts(spec, &preflight::reachable(spec))?,
         absent: Vec::new(),
     };
-    preflight::check_nodes(&facts)?;
+    planner::preflight::check_nodes(&facts)?;
     ensure_named_files(spec, first, &config)?;
     ensure_flex_volume_dir(spec, first, &config)?;
     Ok(Bare {
@@ -168,7 +172,7 @@ fn configuration(
     let [kubeadm, _] = installed.clone();
     let declared = spec.kubernetes.version.take().or_else(|| user.version());
     spec.kubernetes.version = declared.or(kubeadm);
-    check_hosts::check_programs(first, installed, spec.kubernetes.version.as_ref())?;
+    check_programs(first, installed, spec.kubernetes.version.as_ref())?;
     let rendered = render_kubeadm_config(&KubeadmRequest {
         spec: &spec,
         kind: KubeadmKind::Init,

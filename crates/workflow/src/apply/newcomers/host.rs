@@ -2,101 +2,78 @@
 //! kubeadm would write for it.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 use std::path::Path;
 
 use etcdha_host::node::Node;
 use etcdha_host::{kubeadm, probe, stat};
+use etcdha_inventory::nodes::{ClusterNodes, Missing, Model, NewHost, NodeFacts};
 use etcdha_manifest::kubeadm::NewMaster;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod};
 use etcdha_model::RefusalId;
 use etcdha_model::systemd::Service;
+use etcdha_planner::commands::apply::join;
+use etcdha_planner::commands::apply::newcomers::kubelet::named_paths;
 
-use super::kubelet::named_paths;
-use super::model::Model;
-use crate::apply::facts::{Facts, NodeFacts};
-use crate::apply::shared_files::{self, Missing};
-use crate::apply::{ApplyRequest, join, kubelet};
+use crate::apply::{ApplyRequest, kubelet, shared_files};
 use crate::{ObserveError, Refusal};
 
 /// kubeadm looks for a runtime unless it is given one, and rendering needs none.
 const UNUSED_SOCKET: &str = "unix:///run/unused.sock";
 
-/// A host that is to become a node, or a master.
-pub(super) struct NewHost<'a> {
-    pub(super) facts: &'a NodeFacts,
-    /// Its addresses in the cluster file that it really has, unlike one behind address translation.
-    pub(super) addresses: Vec<IpAddr>,
-    /// Its kubelet's unit, if it has not joined.
-    pub(super) service: Service,
-    /// The paths in the settings for its kubelet that the model has and this host lacks.
-    pub(super) lacking_paths: BTreeSet<String>,
-    /// For a new master, the pods that kubeadm would write, in the order of [`Component::ALL`].
-    pub(super) rendered: Option<Vec<ComponentPod>>,
-    pub(super) missing: Missing,
-    /// True if the model's directory for FlexVolume drivers can't be created here.
-    pub(super) moves_flex_volumes: bool,
-}
-
-impl<'a> NewHost<'a> {
-    pub(super) fn observe(
-        request: &ApplyRequest,
-        cluster: &Facts,
-        model: &Model,
-        facts: &'a NodeFacts,
-    ) -> Result<Self, ObserveError> {
-        let node = request.spec.node(&facts.member);
-        let model_node = request.spec.node(&model.member);
-        let mut host = Self {
-            facts,
-            addresses: Vec::new(),
-            service: Service::default(),
-            lacking_paths: BTreeSet::new(),
-            rendered: None,
-            missing: Missing::default(),
-            moves_flex_volumes: false,
-        };
-        if !facts.has_joined() {
-            host.service = kubelet::service(&node)?;
-            for address in facts.member.addresses() {
-                if probe::can_listen(&node.host, address)? {
-                    host.addresses.push(address);
-                }
-            }
-            for path in named_paths(model) {
-                let is_on = |node: &Node| stat::exists(node.path(Path::new(&path)));
-                if !is_on(&node)? && is_on(&model_node)? {
-                    host.lacking_paths.insert(path);
-                }
+pub(super) fn observe<'a>(
+    request: &ApplyRequest,
+    cluster: &ClusterNodes,
+    model: &Model,
+    facts: &'a NodeFacts,
+) -> Result<NewHost<'a>, ObserveError> {
+    let node = request.spec.node(&facts.member);
+    let model_node = request.spec.node(&model.member);
+    let mut host = NewHost {
+        facts,
+        addresses: Vec::new(),
+        service: Service::default(),
+        lacking_paths: BTreeSet::new(),
+        rendered: None,
+        missing: Missing::default(),
+        moves_flex_volumes: false,
+    };
+    if !facts.has_joined() {
+        host.service = kubelet::service(&node)?;
+        for address in facts.member.addresses() {
+            if probe::can_listen(&node.host, address)? {
+                host.addresses.push(address);
             }
         }
-        if facts.is_new_master() {
-            host.missing = shared_files::missing(&model.files, &model_node, &node)?;
-            for path in model.pods.iter().filter_map(ComponentPod::flex_volume_dir) {
-                host.moves_flex_volumes = !shared_files::can_have(&node, &path)?;
+        for path in named_paths(model) {
+            let is_on = |node: &Node| stat::exists(node.path(Path::new(&path)));
+            if !is_on(&node)? && is_on(&model_node)? {
+                host.lacking_paths.insert(path);
             }
-            // With packages, the host gets its kubeadm only later.
-            let has_kubeadm = request.packages.is_none() || facts.has_joined();
-            let renderer = if has_kubeadm { &node } else { &model_node };
-            host.rendered = Some(render(request, cluster, facts, renderer)?);
         }
-        Ok(host)
     }
-
-    pub(super) fn is_bare_master(&self) -> bool {
-        !self.facts.has_joined() && !self.facts.member.is_worker()
+    if facts.is_new_master() {
+        host.missing = shared_files::missing(&model.files, &model_node, &node)?;
+        for path in model.pods.iter().filter_map(ComponentPod::flex_volume_dir) {
+            host.moves_flex_volumes = !shared_files::can_have(&node, &path)?;
+        }
+        // With packages, the host gets its kubeadm only later.
+        let has_kubeadm = request.packages.is_none() || facts.has_joined();
+        let renderer = if has_kubeadm { &node } else { &model_node };
+        host.rendered = Some(render(request, cluster, facts, renderer)?);
     }
+    Ok(host)
 }
 
 fn render(
     request: &ApplyRequest,
-    cluster: &Facts,
+    cluster: &ClusterNodes,
     facts: &NodeFacts,
     renderer: &Node,
 ) -> Result<Vec<ComponentPod>, ObserveError> {
+    let planning = request.planning();
     let master = NewMaster {
         cri_socket: Some(UNUSED_SOCKET),
-        ..join::new_master(request, cluster, facts)
+        ..join::new_master(&planning, cluster, facts)
     };
     let config = cluster.kubeadm.config.for_rendering(&master);
     let unusable = |why: String| {

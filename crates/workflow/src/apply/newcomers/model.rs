@@ -1,144 +1,107 @@
 //! Reads the running master that new ones are to be like.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::path::Path;
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, config_map_entry};
 use etcdha_host::node::Node;
 use etcdha_host::probe;
 use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::nodes::{ClusterNodes, Model, NodeFacts, SharedFiles};
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
 use etcdha_manifest::patch::{Edit, patch};
-use etcdha_model::{KubernetesVersion, MemberSpec, NodeName, RefusalId, file_text};
+use etcdha_model::{KubernetesVersion, RefusalId, file_text};
 use etcdha_plan::{Action, FileExpectation, Step, WaitLease, WriteFile};
 use etcdha_planner::member_files::MANIFEST_MODE;
-use serde_json::Value;
 
-use crate::apply::ApplyRequest;
-use crate::apply::facts::{Facts, NodeFacts};
-use crate::apply::kubelet::{self, KubeletFacts};
 use crate::apply::observe::{self, no_apiserver};
-use crate::apply::shared_files::{self, SharedFiles};
+use crate::apply::{ApplyRequest, kubelet, shared_files};
 use crate::{ObserveError, Refusal};
 
 /// Longest wait for a component that has restarted to renew its lease, in seconds.
 const ELECTION_TIMEOUT: u64 = 180;
 
-/// The running master. If only workers join, nothing is read but `member`, `kubelet`,
-/// `shared_kubelet` and `apiservers`.
-pub(super) struct Model {
-    pub(super) member: MemberSpec,
-    pub(super) node_name: String,
-    /// The Nodes of all masters that have joined, by the names of the Nodes.
-    pub(super) nodes: BTreeMap<String, Value>,
-    /// Its pods, in the order of [`Component::ALL`].
-    pub(super) pods: Vec<ComponentPod>,
-    /// The apiserver of each master that has one. All of them will call the new kubelets.
-    pub(super) apiservers: Vec<(NodeName, ComponentPod)>,
-    pub(super) kubelet: KubeletFacts,
-    /// The variables that its kubelet's unit sets.
-    pub(super) kubelet_variables: BTreeMap<String, String>,
-    /// The configuration that kubeadm gives the kubelet of each new node.
-    pub(super) shared_kubelet: KubeletConfiguration,
-    /// The addresses in its flags that its host has and the cluster file lacks.
-    pub(super) other_addresses: Vec<IpAddr>,
-    /// Its manifests that are neither etcd's, the control plane's nor etcdha's.
-    pub(super) other_manifests: Vec<String>,
-    pub(super) files: SharedFiles,
-    /// The steps that switch leader election on, wherever a running master has it off.
-    pub(super) elections: Vec<Step>,
-}
-
-impl Model {
-    pub(super) async fn observe(
-        request: &ApplyRequest,
-        facts: &Facts,
-    ) -> Result<Self, ObserveError> {
-        let access = &observe::access(request, facts)?;
-        let spec = &request.spec;
-        let master = choose(facts)?;
-        let unanswered = |error: ApiError| no_apiserver(&[error.to_string()]);
-        let mut model = Self {
-            member: master.member.clone(),
-            node_name: master.node_name().to_owned(),
-            nodes: BTreeMap::new(),
-            pods: Vec::new(),
-            apiservers: Vec::new(),
-            kubelet: master.kubelet.clone(),
-            kubelet_variables: BTreeMap::new(),
-            shared_kubelet: shared_kubelet(facts, access).await.map_err(unanswered)?,
-            other_addresses: Vec::new(),
-            other_manifests: Vec::new(),
-            files: SharedFiles::default(),
-            elections: Vec::new(),
-        };
+pub(super) async fn observe(
+    request: &ApplyRequest,
+    facts: &ClusterNodes,
+) -> Result<Model, ObserveError> {
+    let access = &observe::access(request, facts)?;
+    let spec = &request.spec;
+    let master = choose(facts)?;
+    let unanswered = |error: ApiError| no_apiserver(&[error.to_string()]);
+    let mut model = Model {
+        member: master.member.clone(),
+        node_name: master.node_name().to_owned(),
+        nodes: BTreeMap::new(),
+        pods: Vec::new(),
+        apiservers: Vec::new(),
+        kubelet: master.kubelet.clone(),
+        kubelet_variables: BTreeMap::new(),
+        shared_kubelet: shared_kubelet(facts, access).await.map_err(unanswered)?,
+        other_addresses: Vec::new(),
+        other_manifests: Vec::new(),
+        files: SharedFiles::default(),
+        elections: Vec::new(),
+    };
+    let node = spec.node(&master.member);
+    for master in facts.masters().filter(|master| master.has_apiserver()) {
+        let (pod, _) = read_pod(&spec.node(&master.member), Component::Apiserver)?;
+        model.apiservers.push((master.member.name.clone(), pod));
+    }
+    if !facts.masters().any(NodeFacts::is_joining) {
+        return Ok(model);
+    }
+    for master in facts.masters().filter(|master| master.has_joined()) {
+        let name = master.node_name();
+        let object = access.object(&format!("/api/v1/nodes/{name}")).await;
+        let object = object.map_err(unanswered)?.unwrap_or_default();
+        model.nodes.insert(name.to_owned(), object);
+    }
+    read_host(&mut model, &node, facts, request.is_continued)?;
+    model.files = shared_files::list(spec, &node, &facts.kubeadm.config, &model.pods)?;
+    for master in facts.masters().filter(|master| master.is_marked()) {
         let node = spec.node(&master.member);
-        for master in facts.masters().filter(|master| master.has_apiserver()) {
-            let (pod, _) = read_pod(&spec.node(&master.member), Component::Apiserver)?;
-            model.apiservers.push((master.member.name.clone(), pod));
-        }
-        if !facts.masters().any(NodeFacts::is_joining) {
-            return Ok(model);
-        }
-        for master in facts.masters().filter(|master| master.has_joined()) {
-            let name = master.node_name();
-            let object = access.object(&format!("/api/v1/nodes/{name}")).await;
-            let object = object.map_err(unanswered)?.unwrap_or_default();
-            model.nodes.insert(name.to_owned(), object);
-        }
-        model.read_host(&node, facts, request.is_continued)?;
-        model.files = shared_files::list(spec, &node, &facts.kubeadm.config, &model.pods)?;
-        for master in facts.masters().filter(|master| master.is_marked()) {
-            let node = spec.node(&master.member);
-            ensure_same_release(&node, facts)?;
-            model.elections.extend(elections(&node, facts)?);
-        }
-        Ok(model)
+        ensure_same_release(&node, facts)?;
+        model.elections.extend(elections(&node, facts)?);
     }
-
-    /// Its Node.
-    pub(super) fn node(&self) -> &Value {
-        self.nodes.get(&self.node_name).unwrap_or(&Value::Null)
-    }
-
-    fn read_host(
-        &mut self,
-        node: &Node,
-        facts: &Facts,
-        is_continued: bool,
-    ) -> Result<(), ObserveError> {
-        for component in Component::ALL {
-            let (pod, _) = read_pod(node, component)?;
-            if facts.masters().any(NodeFacts::is_new_master) {
-                ensure_runs_as_written(node, &pod, is_continued)?;
-            }
-            self.pods.push(pod);
-        }
-        let in_kubelet = self.kubelet.flags.values().flatten();
-        let in_kubelet = in_kubelet.filter_map(|value| value.parse().ok());
-        let in_pods = self.pods.iter().flat_map(ComponentPod::flag_addresses);
-        for address in in_pods.chain(in_kubelet) {
-            let is_known = self.member.addresses().any(|own| own == address);
-            let is_everywhere = address.is_loopback() || address.is_unspecified();
-            if !is_known && !is_everywhere && probe::can_listen(&node.host, address)? {
-                self.other_addresses.push(address);
-            }
-        }
-        self.kubelet_variables = kubelet::service(node)?.environment();
-        self.other_manifests = node.manifests(Path::new(MANIFEST_DIR))?;
-        self.other_manifests.retain(|file| {
-            let stem = file.trim_end_matches(".yaml");
-            let is_component = Component::ALL.iter().any(|known| known.name() == stem);
-            !is_component && stem != "etcd" && !stem.starts_with("etcdha")
-        });
-        Ok(())
-    }
+    Ok(model)
 }
 
+fn read_host(
+    model: &mut Model,
+    node: &Node,
+    facts: &ClusterNodes,
+    is_continued: bool,
+) -> Result<(), ObserveError> {
+    for component in Component::ALL {
+        let (pod, _) = read_pod(node, component)?;
+        if facts.masters().any(NodeFacts::is_new_master) {
+            ensure_runs_as_written(node, &pod, is_continued)?;
+        }
+        model.pods.push(pod);
+    }
+    let in_kubelet = model.kubelet.flags.values().flatten();
+    let in_kubelet = in_kubelet.filter_map(|value| value.parse().ok());
+    let in_pods = model.pods.iter().flat_map(ComponentPod::flag_addresses);
+    for address in in_pods.chain(in_kubelet) {
+        let is_known = model.member.addresses().any(|own| own == address);
+        let is_everywhere = address.is_loopback() || address.is_unspecified();
+        if !is_known && !is_everywhere && probe::can_listen(&node.host, address)? {
+            model.other_addresses.push(address);
+        }
+    }
+    model.kubelet_variables = kubelet::service(node)?.environment();
+    model.other_manifests = node.manifests(Path::new(MANIFEST_DIR))?;
+    model.other_manifests.retain(|file| {
+        let stem = file.trim_end_matches(".yaml");
+        let is_component = Component::ALL.iter().any(|known| known.name() == stem);
+        !is_component && stem != "etcd" && !stem.starts_with("etcdha")
+    });
+    Ok(())
+}
 /// The source serves, so it is preferred. It may be a new master that a killed run has left.
-fn choose(facts: &Facts) -> Result<&NodeFacts, Refusal> {
+fn choose(facts: &ClusterNodes) -> Result<&NodeFacts, Refusal> {
     let masters = facts
         .masters()
         .filter(|master| !master.manifests.contains(&false));
@@ -153,7 +116,7 @@ fn choose(facts: &Facts) -> Result<&NodeFacts, Refusal> {
 
 /// Before 1.24, the ConfigMap's name ends with the minor release.
 async fn shared_kubelet(
-    facts: &Facts,
+    facts: &ClusterNodes,
     access: &ApiAccess,
 ) -> Result<KubeletConfiguration, ApiError> {
     let version = facts.kubeadm.config.version();
@@ -227,7 +190,7 @@ fn ensure_runs_as_written(
     Err(Refusal::new(RefusalId::HostUnexpected, what, fix).into())
 }
 
-fn ensure_same_release(node: &Node, facts: &Facts) -> Result<(), ObserveError> {
+fn ensure_same_release(node: &Node, facts: &ClusterNodes) -> Result<(), ObserveError> {
     let (pod, _) = read_pod(node, Component::Apiserver)?;
     let running = pod.images().next().and_then(KubernetesVersion::from_image);
     if let Some((own, cluster)) = running.zip(facts.kubeadm.config.version())
@@ -244,7 +207,7 @@ fn ensure_same_release(node: &Node, facts: &Facts) -> Result<(), ObserveError> {
 }
 
 /// Without election, the old master's scheduler and controllers would act beside the new leader's.
-fn elections(node: &Node, facts: &Facts) -> Result<Vec<Step>, ObserveError> {
+fn elections(node: &Node, facts: &ClusterNodes) -> Result<Vec<Step>, ObserveError> {
     let mut steps = Vec::new();
     for component in [Component::ControllerManager, Component::Scheduler] {
         let (pod, text) = read_pod(node, component)?;

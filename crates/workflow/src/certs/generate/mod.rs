@@ -6,21 +6,23 @@
 
 mod keys;
 mod observe;
-mod plan;
 
 use std::path::PathBuf;
 
-use etcdha_model::NodeName;
+use etcdha_inventory::issuance::Issuance;
+use etcdha_model::{NodeName, Refusal};
 use etcdha_pki::{CertificateKind, Strictness};
-pub(crate) use keys::EXPOSED_MODE_BITS;
-pub(crate) use observe::{CaState, LeafState};
-pub use observe::{CertsObservation, GenError, NodeCerts, observe};
-pub(crate) use plan::local_step;
-pub use plan::plan;
+use etcdha_plan::Plan;
+use etcdha_planner::commands::issue;
+use etcdha_planner::request::{Existing, IssueRequest};
+use etcdha_planner::{Options, Planning};
 use zeroize::Zeroizing;
 
 use super::on_host::ExpiryThreshold;
 use crate::Cluster;
+
+pub(crate) use keys::EXPOSED_MODE_BITS;
+pub use observe::{CertsObservation, GenError, observe};
 
 /// The operator's options.
 #[derive(Clone, Debug)]
@@ -57,22 +59,17 @@ pub enum CertsDestination {
     Hosts,
 }
 
-impl Existing {
-    /// True if only existing certificates are renewed.
-    pub(crate) fn only_renews(self) -> bool {
-        matches!(self, Self::Renew | Self::RenewInvalid)
-    }
-}
-
-/// What to do with existing certificates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Existing {
-    /// Keep all, and report the invalid ones.
-    Keep,
-    /// Replace the invalid ones.
-    ReplaceInvalid,
-    /// Replace every existing pair; don't create missing ones.
-    Renew,
-    /// Replace existing pairs that are invalid; don't create missing ones.
-    RenewInvalid,
+/// Plans what is missing.
+///
+/// # Errors
+/// The CA can't sign what is needed, or a node has another CA's certificate.
+pub fn plan(request: &CertsRequest, facts: &Issuance) -> Result<Plan, Refusal> {
+    let wanted = IssueRequest {
+        existing: request.existing,
+        new_keys: request.new_keys,
+    };
+    issue::plan(
+        &Planning::new(&request.spec, &Options::default(), wanted),
+        facts,
+    )
 }

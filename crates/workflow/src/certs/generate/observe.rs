@@ -1,25 +1,21 @@
 //! Inspects the CA and each node's certificates and keys. Changes nothing.
 
-use std::path::PathBuf;
 use std::thread;
 
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::Node;
 use etcdha_host::{HostPath, pairs, parallel_map, stat};
+use etcdha_inventory::issuance::{CaState, Issuance, KeyState, LeafState, NodeCerts};
 use etcdha_inventory::{PairState, PeerCa};
-use etcdha_model::{CaFiles, MemberSpec, NodeName, RefusalId, Role};
+use etcdha_model::{CaFiles, MemberSpec, RefusalId, Role};
 use etcdha_pki::inspect::{self, CertificateFacts};
-use etcdha_pki::{
-    CertificateAuthority, CertificateKind, PairPaths, TemplateFinding, TemplateSet, check_issuer,
-    kinds_of,
-};
-use etcdha_plan::{FileExpectation, WriteFile};
-use etcdha_planner::issuing::Retained;
+use etcdha_pki::{CertificateAuthority, CertificateKind, check_issuer, kinds_of};
+use etcdha_plan::FileExpectation;
 use etcdha_planner::member_files::{ca_in, pair_in};
+use etcdha_planner::request::Existing;
 use jiff::Timestamp;
 
-use super::keys::{self, KeyState};
-use super::{CertsDestination, CertsRequest, Existing};
+use super::{CertsDestination, CertsRequest, keys};
 use crate::certs::chain::bypassed_issuer;
 use crate::certs::issuing::{load_declared_authority, load_templates};
 use crate::certs::names_in_use::NamesInUse;
@@ -29,86 +25,17 @@ use crate::certs::signer::add_presented_issuers;
 use crate::hosts::ca_location::{ca_files, is_reachable};
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
-use crate::{IssuingError, Refusal, node};
-
-/// What was found.
-#[derive(Debug)]
-pub struct Observed {
-    pub ca_files: CaFiles,
-    /// The state of the CA.
-    pub ca: CaState,
-    /// The node whose copy of the CA signs, if the configured one is unavailable.
-    pub ca_fallback_node: Option<NodeName>,
-    /// Whether the CA's certificate was found, even if the CA can't sign.
-    pub has_ca_certificate: bool,
-    /// What certificates are made from.
-    pub templates: TemplateSet,
-    /// Warnings about the templates.
-    pub warnings: Vec<TemplateFinding>,
-    pub peer_ca: Option<PeerCa>,
-    /// The nodes asked for.
-    pub nodes: Vec<NodeCerts>,
-}
+use crate::{IssuingError, Refusal};
 
 /// The observed facts, with the CA and the nodes needed to apply the plan.
 #[derive(Debug)]
 pub struct CertsObservation {
     /// The facts.
-    pub observed: Observed,
+    pub observed: Issuance,
     /// The signing CA, if there is one.
     pub authority: Option<CertificateAuthority>,
     /// The nodes for the plan's context.
     pub context_nodes: Vec<Node>,
-}
-
-/// The state of the CA.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CaState {
-    /// There is none: it will be made.
-    Absent,
-    /// It can sign.
-    Ready,
-    /// It exists but can't sign; holds the reason.
-    Unusable(String),
-}
-
-/// A node's certificate directory and what is in it.
-#[derive(Clone, Debug)]
-pub struct NodeCerts {
-    pub name: NodeName,
-    /// The node in the plan's context that holds its files.
-    pub on: String,
-    /// Its certificate directory there.
-    pub directory: PathBuf,
-    /// The path of the CA certificate on that node.
-    pub ca_path: PathBuf,
-    /// Whether the CA certificate is present; `Err` describes what is there instead.
-    pub has_ca: Result<bool, String>,
-    /// The step that gives it the CA for peers, if there is one and it lacks that.
-    pub peer_ca_file: Option<WriteFile>,
-    /// Its pairs.
-    pub leaves: Vec<LeafState>,
-}
-
-/// A pair and what was found.
-#[derive(Clone, Debug)]
-pub struct LeafState {
-    /// What it is for.
-    pub kind: CertificateKind,
-    /// Where it is or will be.
-    pub paths: PairPaths,
-    /// What was found.
-    pub state: PairState,
-    /// SHA-256 of the certificate file, if it exists and pairs are being replaced.
-    pub certificate: Option<FileExpectation>,
-    /// The state of its key, if pairs are being replaced.
-    pub key: KeyState,
-    /// The names in the existing certificate.
-    pub names: Vec<String>,
-    /// What a new certificate keeps of it.
-    pub retained: Retained,
-    /// The intermediate CA in its chain, if the signing CA would leave that out.
-    pub bypassed_issuer: Option<String>,
 }
 
 /// Why observation failed.
@@ -181,7 +108,7 @@ pub fn observe(request: &CertsRequest, now: Timestamp) -> Result<CertsObservatio
     if request.destination == CertsDestination::Hosts {
         context_nodes.extend(selected.into_iter().map(|(node, _)| node));
     }
-    let observed = Observed {
+    let observed = Issuance {
         ca_files: files,
         ca,
         ca_fallback_node: spec.ca_fallback.as_ref().map(|used| used.node.clone()),

@@ -20,7 +20,7 @@ use crate::hosts::etcd_setup::unit as etcd_unit;
 use crate::hosts::identity;
 use crate::hosts::installed::MemberFiles;
 use crate::hosts::stored_members::members_in;
-use crate::{Cluster, Refusal, node};
+use crate::{Cluster, Refusal};
 
 /// How long a log is watched for growth. Kubernetes renews its leases more often than this.
 const GROWTH_WINDOW: Duration = Duration::from_secs(10);

@@ -14,8 +14,8 @@ use etcdha_plan::{StageData, VerifyNoWrites, client_writes};
 use super::ClusterRestoreRequest;
 use super::observe::locate;
 use super::observed::Observed;
+use crate::Cluster;
 use crate::hosts::identity;
-use crate::{Cluster, node};
 
 /// Term and index of the last client write of every member whose log can be read.
 pub type LastWrites = BTreeMap<NodeName, Option<(u64, u64)>>;

@@ -36,7 +36,7 @@ use crate::hosts::etcd_setup::unit as etcd_unit;
 use crate::hosts::files::operator_node;
 use crate::hosts::identity;
 use crate::snapshot::restore::RequestedOwner;
-use crate::{Cluster, node, snapshot};
+use crate::{Cluster, snapshot};
 
 pub use crate::snapshot::restore::ObserveError;
 

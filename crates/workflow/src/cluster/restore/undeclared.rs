@@ -8,11 +8,9 @@
 use std::time::Duration;
 
 use etcdha_clients::etcd::{ClusterAccess, Connection};
-use etcdha_formats::datadir::bolt::{BoltError, Image, ReadAt};
-use etcdha_formats::datadir::schema::{BucketName, MemberJson};
-use etcdha_host::HostPath;
+use etcdha_formats::datadir::bolt::Image;
+use etcdha_formats::datadir::schema::MemberJson;
 use etcdha_host::files::FileError;
-use etcdha_host::node::HostFile;
 use etcdha_host::tcp::{TcpProbeResult, probe};
 use etcdha_model::{ClientUrl, ClusterId, ClusterSpec, EtcdUrl, Host, RefusalId};
 use tokio::task::JoinSet;

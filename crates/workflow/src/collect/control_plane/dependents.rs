@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_clients::apiserver::{ApiAccess, ApiError, Pages, config_map_path};
 use etcdha_inventory::matching::endpoint_owner;
-use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec};
-use etcdha_planner::examine::control_plane::some_of;
+use etcdha_model::{ClusterSpec, Endpoint, Host, MemberSpec, some_of};
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
 
@@ -232,7 +231,7 @@ mod tests {
 
     #[test]
     fn the_advice_suits_the_setting_and_the_network_of_its_pods() {
-        let spec = crate::apply::tests::spec();
+        let spec = etcdha_examples::spec_with_endpoint();
         let endpoint = spec.control_plane_endpoint().unwrap();
         let agent = workload("DaemonSet", true);
         let controller = workload("Deployment", false);
@@ -257,7 +256,7 @@ mod tests {
 
     #[test]
     fn only_a_single_masters_apiserver_counts() {
-        let spec = crate::apply::tests::spec();
+        let spec = etcdha_examples::spec_with_endpoint();
         for (name, value, expected) in [
             ("KUBERNETES_SERVICE_HOST", "10.0.0.11", Some("m1")),
             ("k8s-service-host", "m2", Some("m2")),

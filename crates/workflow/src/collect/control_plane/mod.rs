@@ -30,11 +30,11 @@ use futures_util::future::{join_all, try_join_all};
 use jiff::Timestamp;
 
 use super::Collector;
+use crate::Cluster;
 use crate::apiserver::api::Api;
 use crate::frontend::files::{HEALTH, config_path, installed_addresses};
 use crate::hosts::files::kubeconfig_server;
 use crate::hosts::identity;
-use crate::{Cluster, node};
 
 const KUBECONFIGS: [&str; 4] = [
     KUBELET_CONF,

@@ -19,7 +19,7 @@ use etcdha_inventory::joining::{
     CaFileState, ConsistencyError, Joining, JoiningHost, JoiningService, PortState,
 };
 use etcdha_inventory::matching::MatchBy;
-use etcdha_inventory::{Inventory, MANIFEST_DIR, PairState, PeerCa};
+use etcdha_inventory::{CaCopy, Inventory, MANIFEST_DIR, PairState, PeerCa};
 use etcdha_manifest::{EtcdService, attempt_of, holds_etcd_pod};
 use etcdha_model::{MemberSpec, file_text};
 use etcdha_pki::inspect::{self, CertificateFacts};
@@ -29,15 +29,15 @@ use etcdha_planner::member_files::{ca_in, etcd_manifest, pair_in, supervisor_fil
 use futures_util::future::join_all;
 use tokio::task::JoinSet;
 
-use crate::certs::ca_copy::CaCopy;
 use crate::certs::issuing::load_templates;
 use crate::certs::names_in_use::own_subject;
 use crate::certs::on_host::{PairCriteria, check_pair};
 use crate::certs::peer_ca;
 use crate::certs::signer::{signer, trusted, use_renewed_cas};
-use crate::hosts::{cgroups, identity};
+use crate::hosts::identity;
+use crate::node::cgroups;
 use crate::request::MemberAddRequest;
-use crate::{Cluster, ObserveError, node};
+use crate::{Cluster, ObserveError};
 
 /// How long a host may take to answer or refuse a connection.
 const PORT_TIMEOUT: Duration = Duration::from_secs(3);

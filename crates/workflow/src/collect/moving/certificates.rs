@@ -6,11 +6,11 @@ use etcdha_model::{MemberSpec, RefusalId};
 use etcdha_pki::inspect::first_certificate;
 use etcdha_pki::{Strictness, kinds_of};
 use etcdha_plan::LeafIssue;
-use etcdha_planner::issuing::{LeafDestination, assign_peer_ca, leaf_issue};
+use etcdha_planner::issuing::{LeafDestination, assign_peer_ca, chain_would_drop, leaf_issue};
 use etcdha_planner::member_files::pair_in;
 use jiff::Timestamp;
 
-use crate::certs::chain::{bypassed_issuer, chain_would_drop};
+use crate::certs::chain::bypassed_issuer;
 use crate::certs::issuing::load_templates;
 use crate::certs::names_in_use::NamesInUse;
 use crate::certs::on_host::{PairCriteria, check_pair};

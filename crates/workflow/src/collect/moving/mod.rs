@@ -1,6 +1,7 @@
 //! Collects the inventory for `member update`.
 
-pub(crate) mod certificates;
+pub mod address_gone;
+mod certificates;
 mod kubeadm_node;
 
 use etcdha_clients::etcd::ClusterAccess;
@@ -23,7 +24,7 @@ use crate::certs::signer::{signer, trusted};
 use crate::hosts::installed::MemberFiles;
 use crate::hosts::{etcd_service, identity};
 use crate::request::MemberUpdateRequest;
-use crate::{ObserveError, certs, node};
+use crate::{ObserveError, certs};
 
 /// The facts, with the CA and the cluster access needed to apply the plan.
 #[derive(Debug)]

@@ -7,10 +7,10 @@ use etcdha_model::NodeName;
 use etcdha_plan::{Action, ClusterRecord, FileExpectation, Receipt, StepState};
 use etcdha_planner::request::ServerSelection;
 
+use crate::Cluster;
 use crate::hosts::identity;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::{FoundReceipt, list};
-use crate::{Cluster, node};
 
 /// Returns `names`, preceded by the node at which the latest run of `command` was interrupted: its
 /// apiserver may still be restarting.

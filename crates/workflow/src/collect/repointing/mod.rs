@@ -32,7 +32,7 @@ use crate::hosts::identity;
 use crate::receipts::owner::is_for_other_cluster;
 use crate::receipts::store::{FoundReceipt, list};
 use crate::request::ApiserverRequest;
-use crate::{ObserveError, Refusal, node};
+use crate::{ObserveError, Refusal};
 
 pub(crate) use history::unverified_first;
 

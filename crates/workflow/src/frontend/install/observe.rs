@@ -30,7 +30,6 @@ use crate::frontend::local::{
 use crate::hosts::files::{if_readable, kubeconfig_server, operator_node};
 use crate::hosts::identity;
 use crate::hosts::program::{self, HostProgram};
-use crate::node;
 
 /// Where kubeadm puts the CA of the apiservers.
 const KUBERNETES_CA: &str = "/etc/kubernetes/pki/ca.crt";

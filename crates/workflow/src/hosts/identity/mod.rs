@@ -11,7 +11,6 @@ mod observe;
 #[cfg(test)]
 mod tests;
 
-use std::net::IpAddr;
 use std::path::Path;
 
 use etcdha_host::files::FileError;

@@ -5,8 +5,6 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use etcdha_balancer::dataplane::RouteOwner;
-use etcdha_balancer::dataplane::route::Routes;
 use etcdha_host::files::FileError;
 use etcdha_host::node::Node;
 use etcdha_host::{Host, machine};

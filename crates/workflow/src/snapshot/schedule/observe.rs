@@ -8,7 +8,6 @@ use etcdha_host::systemd;
 
 use super::install::{InstallRequest, JobFile, SERVICE, TIMER};
 use crate::hosts::program::{self, HostProgram};
-use crate::node;
 
 /// The state of one host.
 #[derive(Clone, Debug, Default)]

@@ -1,16 +1,22 @@
 //! Clusters of up to eight members, of which some are down or cordoned, beside hosts that are free.
 
+use std::sync::LazyLock;
+
 use etcdha_examples::{POD, empty_hosts, first_member, inventory, name, spec_of, view, with_nodes};
 use etcdha_inventory::joining::{CaFileState, DataDirState, PortState};
 use etcdha_inventory::kubernetes::NodeState;
-use etcdha_inventory::{Fact, InstalledMember, Inventory, PairState, Runs};
-use etcdha_model::MemberId;
+use etcdha_inventory::{Fact, InstalledMember, Inventory, MemberConfig, PairState, Runs};
+use etcdha_model::{ClusterSpec, MemberId};
 use etcdha_plan::{FileExpectation, Supervisor};
 
 use crate::member_files::etcd_manifest;
 
 /// The hosts in the cluster file: seven voters, a learner, and one that is always free.
 const HOSTS: u64 = 9;
+
+static SPEC: LazyLock<ClusterSpec> = LazyLock::new(|| spec_of(HOSTS));
+static FIRST_MEMBER: LazyLock<MemberConfig> =
+    LazyLock::new(|| first_member(1, "initial-cluster-state=new"));
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Member {
@@ -23,7 +29,7 @@ pub(super) struct Member {
 
 /// Returns a cluster of these members whose hosts give no reason for a refusal.
 pub(super) fn inventory_of(members: &[Member], manifest: Option<&str>) -> Inventory {
-    let spec = spec_of(HOSTS);
+    let spec = SPEC.clone();
     let states: Vec<_> = members
         .iter()
         .map(|member| (member.id, member.works))
@@ -80,6 +86,6 @@ pub(super) fn inventory_of(members: &[Member], manifest: Option<&str>) -> Invent
     }
     inventory.joining = Fact::Known(joining);
     // As after `kubeadm init`, m1 could bootstrap a second cluster, so a growth restarts it.
-    inventory.hosts[0].next_start = Fact::Known(first_member(1, "initial-cluster-state=new"));
+    inventory.hosts[0].next_start = Fact::Known(FIRST_MEMBER.clone());
     inventory
 }

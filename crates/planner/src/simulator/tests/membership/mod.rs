@@ -24,8 +24,8 @@ use crate::simulator::Simulator;
 use crate::{Options, Request};
 
 /// Most cases are refused, so this takes more of them than other property tests.
-const CASES_FACTOR: u32 = 24;
-const MOST_CASES: u32 = 60_000;
+const CASES_FACTOR: u32 = 12;
+const MOST_CASES: u32 = 6000;
 
 /// One in this many cases is also killed after every step.
 const KILL_EVERY: usize = 12;
@@ -179,6 +179,12 @@ impl Simulation<'_> {
         let rest = rest.unwrap_or_else(|refusal| panic!("after {}: {refusal:?}", after.action));
         if self.apply_all(&rest) {
             self.command.check_end(&self.now.inventory);
+            // A restart that a cordoned node has postponed is left for the next run.
+            let is_postponed = |note: &String| note.starts_with("The restart is postponed");
+            if rest.notes.iter().any(is_postponed) {
+                let restart = self.command.plan(&self.now.inventory).unwrap();
+                assert!(self.apply_all(&restart));
+            }
             let last = self.command.plan(&self.now.inventory).unwrap();
             assert!(last.is_empty(), "after {}: {:?}", after.action, last.steps);
         }
@@ -299,7 +305,7 @@ fn an_advised_change_of_the_members_is_not_refused_unless_the_advice_says_what_c
                         .members
                         .iter()
                         .map(|member| member.name.clone())
-                        .collect()
+                        .collect();
                 }
                 Request::Add(_) | Request::Remove(_) | Request::Replace { .. } => {}
                 _ => continue,

@@ -8,23 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use etcdha_inventory::MANIFEST_DIR;
+use etcdha_inventory::nodes::{ClusterNodes, Model, NODE_CA, NewHost, Newcomer, Newcomers};
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{HostChange, flag_values};
 use etcdha_manifest::proxy_variables::{bypass, is_proxy_variable};
-use etcdha_model::ClusterSpec;
+use etcdha_model::{ClusterSpec, Refusal, some_of};
 use etcdha_plan::{FileExpectation, WriteFile};
-use etcdha_planner::examine::control_plane::some_of;
 use serde_json::Value;
 
-use super::host::NewHost;
-use super::model::Model;
+use super::not_transferable;
 use super::pods::with_host_change;
-use super::{Newcomer, Newcomers, not_transferable};
-use crate::Refusal;
-use crate::apply::facts::Facts;
-use crate::apply::http_proxy::direct_hosts;
-use crate::apply::kubelet::{ENVIRONMENT_DROP_IN, drop_in};
-use crate::apply::observe::NODE_CA;
+use crate::commands::apply::http_proxy::direct_hosts;
+use crate::commands::apply::kubelet::{ENVIRONMENT_DROP_IN, drop_in};
 
 /// The flags that kubeadm or this module set for each node, and those that identify one.
 const OWN_FLAGS: [&str; 12] = [
@@ -74,7 +69,7 @@ const FIRST_PATCHED_MINOR: u64 = 25;
 const DEFAULT_RESOLV_CONF: &str = "/etc/resolv.conf";
 
 /// The paths that the settings for a new kubelet may name, and that must exist for it to work.
-pub(super) fn named_paths(model: &Model) -> Vec<String> {
+pub fn named_paths(model: &Model) -> Vec<String> {
     let edits = config_edits(model);
     let flags: Vec<_> = extra_flags(model).collect();
     let flags = flags.iter().map(|(_, value)| value.as_str());
@@ -89,7 +84,7 @@ pub(super) fn named_paths(model: &Model) -> Vec<String> {
 
 pub(super) fn give(
     spec: &ClusterSpec,
-    facts: &Facts,
+    facts: &ClusterNodes,
     model: &Model,
     host: &NewHost<'_>,
     newcomer: &mut Newcomer,
@@ -346,7 +341,7 @@ fn adapted(
 }
 
 fn config_patch(
-    facts: &Facts,
+    facts: &ClusterNodes,
     model: &Model,
     host: &NewHost<'_>,
     edits: &KubeletConfiguration,
@@ -369,7 +364,7 @@ fn config_patch(
 /// A host that has its own settings for an HTTP proxy gets none of the model's.
 fn environment(
     spec: &ClusterSpec,
-    facts: &Facts,
+    facts: &ClusterNodes,
     model: &Model,
     host: &NewHost<'_>,
 ) -> Option<WriteFile> {

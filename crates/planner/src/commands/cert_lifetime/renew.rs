@@ -2,24 +2,19 @@
 
 use std::path::PathBuf;
 
-use etcdha_clients::etcd::ClusterAccess;
-use etcdha_model::{NodeName, RefusalId};
+use etcdha_inventory::certificate_files::{
+    APISERVER, BACKDATE, CONTROLLER_MANAGER, CertificateUse, ETCD, KUBELET, SCHEDULER,
+    kubernetes_dir,
+};
+use etcdha_model::{NodeName, Refusal, RefusalId};
+use etcdha_pki::check::WARN_DAYS;
 use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_plan::{Action, Plan, SetClusterInfoCa, Step};
-use etcdha_planner::examine::status::WARN_DAYS;
 use jiff::{SignedDuration, Timestamp};
 
-use super::Observed;
 use super::draft::{Draft, Successors, date};
-use super::observe::BACKDATE;
-use super::requests::successor_from_issuer;
-use crate::certs::inventory::{
-    APISERVER, CONTROLLER_MANAGER, ETCD, KUBELET, SCHEDULER, kubernetes_dir,
-};
-use crate::certs::issuing::lifetime;
-use crate::certs::rotation_file::ensure_no_rotation;
-use crate::maintenance::RollingRequest;
-use crate::{ObserveError, Refusal};
+use super::returned::successor_from_issuer;
+use super::{Renewal, Stop, ensure_intact};
 
 const RENEW_CA: &str = "renew the CA";
 
@@ -34,29 +29,24 @@ const MAX_APISERVER_AGE: u64 = 60 * 24 * 3600;
 ///
 /// # Errors
 /// A certificate that is about to expire has no CA's key, or a restart is refused.
-pub async fn plan_all(
-    request: &RollingRequest,
-    observed: &Observed,
+pub fn plan_all(
+    request: &Renewal,
+    observed: &CertificateUse,
     nodes: &[NodeName],
     within: Option<i64>,
-    access: &ClusterAccess,
-) -> Result<Plan, ObserveError> {
+) -> Result<Plan, Stop> {
     // The pause of an only apiserver can't be avoided, so it is a note in the plan and needs no flag.
     let apiservers = observed.programs.keys().filter(|(_, it)| *it == APISERVER);
     let is_single = apiservers.count() == 1 && observed.inventory.unreachable.is_empty();
-    let request = &RollingRequest {
-        allow_quorum_risk: request.allow_quorum_risk || is_single,
-        ..request.clone()
-    };
-    let (spec, mut draft) = (&request.spec, Draft::new(request, observed));
+    let mut request = request.clone();
+    request.options.allow_quorum_risk |= is_single;
+    let request = &request;
+    let spec = &request.spec;
+    let mut draft = Draft::new(request, observed);
     let is_selected = |node: &NodeName| nodes.is_empty() || nodes.contains(node);
-    let validity = lifetime("pki.caValidity", spec.pki.ca_validity.as_deref())?;
+    let validity = request.ca_validity;
     draft.renew_authorities(validity, |ca| ca.not_after < observed.now)?;
-    draft.renew_leaves(
-        lifetime("pki.leafValidity", spec.pki.leaf_validity.as_deref())?,
-        within,
-        is_selected,
-    )?;
+    draft.renew_leaves(request.leaf_validity, within, is_selected)?;
     let was_down = |node: &NodeName| {
         draft.earlier_steps().iter().any(|step| {
             step.on == node.into()
@@ -95,7 +85,7 @@ pub async fn plan_all(
     let outdated =
         outdated.filter(|((node, _), program)| program.has_outdated_leaf && is_selected(node));
     draft.due.extend(outdated.map(|(key, _)| key.clone()));
-    draft.restart_and_verify(&down, access).await?;
+    draft.restart_and_verify(&down)?;
     Ok(draft.finish("certs renew", "renew all certificates"))
 }
 
@@ -103,26 +93,17 @@ pub async fn plan_all(
 ///
 /// # Errors
 /// The cluster does not work, or a CA that is about to expire can't be renewed.
-pub async fn plan_authorities(
-    request: &RollingRequest,
-    observed: &Observed,
-    validity: Option<SignedDuration>,
-    access: &ClusterAccess,
-) -> Result<Plan, ObserveError> {
-    let (spec, mut draft) = (&request.spec, Draft::new(request, observed));
-    observed.ensure_intact(request)?;
-    ensure_no_rotation(spec)?;
-    draft.renew_authorities(
-        validity.or(lifetime("pki.caValidity", spec.pki.ca_validity.as_deref())?),
-        |_| true,
-    )?;
+pub fn plan_authorities(request: &Renewal, observed: &CertificateUse) -> Result<Plan, Stop> {
+    let mut draft = Draft::new(request, observed);
+    ensure_intact(request, observed)?;
+    draft.renew_authorities(request.ca_validity, |_| true)?;
     // An abandoned run may have replaced the files and left out the restarts.
     let outdated = observed
         .programs
         .iter()
         .filter(|(_, it)| it.has_outdated_ca);
     draft.due.extend(outdated.map(|(key, _)| key.clone()));
-    draft.restart_and_verify(&[], access).await?;
+    draft.restart_and_verify(&[])?;
     Ok(draft.finish("certs renew-ca", "renew the CAs"))
 }
 
@@ -211,7 +192,7 @@ impl Draft<'_> {
             let is_due = |it: &&mut CertificateFacts| {
                 !it.is_ca() && within.is_none_or(|days| it.days_left(now) < days)
             };
-            let is_ours = is_selected(&file.node.name) && !file.is_rotated_by_kubelet(now);
+            let is_ours = is_selected(&file.node) && !file.is_rotated_by_kubelet(now);
             let Some(leaf) = chain.first_mut().filter(is_due).filter(|_| is_ours) else {
                 return Ok(());
             };
@@ -270,12 +251,9 @@ impl Draft<'_> {
         Err(Refusal::new(RefusalId::CaUnusable, what, fix))
     }
 
-    async fn restart_and_verify(
-        &mut self,
-        down: &[NodeName],
-        access: &ClusterAccess,
-    ) -> Result<(), ObserveError> {
-        if self.plan.is_empty() && self.due.is_empty() && self.request.interrupted.is_none() {
+    fn restart_and_verify(&mut self, down: &[NodeName]) -> Result<(), Stop> {
+        if self.plan.is_empty() && self.due.is_empty() && self.request.options.interrupted.is_none()
+        {
             return Ok(());
         }
         let (observed, is_new_for_etcd) = (self.observed, self.is_due(ETCD));
@@ -288,7 +266,7 @@ impl Draft<'_> {
                         .is_some_and(|it| it.has_outdated_ca)
             });
         self.revive(down)?;
-        self.restart_servers(access).await?;
+        self.restart_servers()?;
         self.verify_served(|node, name| {
             let is_revived =
                 down.contains(node) && observed.programs.contains_key(&(node.clone(), name));

@@ -1,20 +1,20 @@
 //! What the hosts that join are given, from facts. m2 is bare, and m3 is a worker.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use etcdha_inventory::nodes::{KubeletFacts, Missing};
 use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
 use etcdha_model::systemd::{Service, Specifiers, Unit};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::apply::kubelet::KubeletFacts;
-use crate::apply::tests::{request, stock};
+use crate::commands::apply::tests::{request, stock};
 
 const MANIFESTS: [&str; 3] = [
-    include_str!("../../../../../tests/data/control-plane/kube-apiserver.yaml"),
-    include_str!("../../../../../tests/data/control-plane/kube-controller-manager.yaml"),
-    include_str!("../../../../../tests/data/control-plane/kube-scheduler.yaml"),
+    include_str!("../../../../../../tests/data/control-plane/kube-apiserver.yaml"),
+    include_str!("../../../../../../tests/data/control-plane/kube-controller-manager.yaml"),
+    include_str!("../../../../../../tests/data/control-plane/kube-scheduler.yaml"),
 ];
 const NO_LOAD_BALANCER: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
@@ -53,7 +53,7 @@ fn model() -> Model {
         shared_kubelet: config,
         other_addresses: Vec::new(),
         other_manifests: Vec::new(),
-        files: crate::apply::shared_files::SharedFiles::default(),
+        files: etcdha_inventory::nodes::SharedFiles::default(),
         elections: Vec::new(),
     }
 }
@@ -75,7 +75,7 @@ fn compared(model: &Model, change: impl Fn(&mut NewHost<'_>)) -> Result<Newcomer
         }
     });
     change(&mut hosts[0]);
-    Newcomers::compare(&request(), &facts, model, &hosts)
+    compare(&request(), &facts, model, &hosts)
 }
 
 fn given(newcomers: &Newcomers) -> [Newcomer; 2] {

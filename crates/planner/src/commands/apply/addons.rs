@@ -1,13 +1,13 @@
-//! Plans the add-ons whose files differ from what was last applied. Pure.
+//! Plans the add-ons whose files differ from what was last applied.
 
+use etcdha_inventory::nodes::ClusterNodes;
 use etcdha_plan::{Action, ApplyAddon, FileExpectation, Step};
 
-use super::ApplyRequest;
-use super::facts::Facts;
-use super::inputs::Addon;
-use crate::apiserver::credentials::ADMIN_CONF;
+use crate::Planning;
+use crate::credentials::ADMIN_CONF;
+use crate::request::{Addon, NodesRequest};
 
-pub(super) fn plan(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
+pub fn plan(request: &Planning<NodesRequest>, facts: &ClusterNodes) -> Vec<Step> {
     let is_due = |it: &&Addon| facts.addons[&it.name] != it.sha256.as_str();
     let step = |addon: &Addon| {
         let apply = ApplyAddon {

@@ -4,24 +4,18 @@
 //! accepted under either CA, so one round of restarts is enough. Without it, or to give other
 //! clients time, a first round makes everybody trust both.
 
-use std::collections::BTreeSet;
-
-use etcdha_clients::etcd::ClusterAccess;
-use etcdha_host::node::check::clients;
-use etcdha_model::{MemberSpec, RefusalId, Scheme};
+use etcdha_inventory::certificate_files::{
+    APISERVER, BACKDATE, CertificateUse, ETCD, RotationState,
+};
+use etcdha_model::{MemberSpec, Refusal, RefusalId, Scheme};
 use etcdha_pki::CertificateKind;
-use etcdha_pki::inspect::{CertificateFacts, first_certificate, signed_by};
+use etcdha_pki::inspect::{CertificateFacts, signed_by};
 use etcdha_plan::certificate_file::{Chain, pem};
 use etcdha_plan::{Action, Plan, StorePart, Transient, TrustProbe, VerifyTrust};
-use etcdha_planner::member_files::pair_in;
 
-use super::Observed;
 use super::draft::{Draft, Successors};
-use super::observe::BACKDATE;
-use super::rotation::Rotation;
-use crate::certs::inventory::{APISERVER, ETCD};
-use crate::maintenance::RollingRequest;
-use crate::{Cluster, ObserveError, Refusal};
+use super::{Renewal, Stop, ensure_intact};
+use crate::member_files::pair_in;
 
 /// How far to go.
 #[derive(Clone, Copy, Debug)]
@@ -37,15 +31,15 @@ pub struct RotateOptions {
 pub struct Planned {
     /// Its steps.
     pub plan: Plan,
-    /// The access that works during all of them.
-    pub access: ClusterAccess,
+    /// The certificates with which etcdha has to connect during them, if those are new ones.
+    pub own_chain: Option<Chain>,
     /// False if the old CA is still trusted afterwards.
     pub is_last: bool,
 }
 
 struct Planner<'a> {
     draft: Draft<'a>,
-    rotation: &'a Rotation,
+    rotation: &'a RotationState,
     successors: Successors,
     /// The new CA as signed by the old one.
     cross: Option<CertificateFacts>,
@@ -55,15 +49,13 @@ struct Planner<'a> {
 ///
 /// # Errors
 /// The cluster does not work, has other clients, or its CA is not etcd's alone.
-pub async fn plan(
-    request: &RollingRequest,
-    observed: &Observed,
+pub fn plan(
+    request: &Renewal,
+    observed: &CertificateUse,
     options: RotateOptions,
-    access: &ClusterAccess,
-) -> Result<Planned, ObserveError> {
-    let spec = &request.spec;
-    observed.ensure_intact(request)?;
-    let rotation = &Rotation::open(spec, observed)?;
+    rotation: &RotationState,
+) -> Result<Planned, Stop> {
+    ensure_intact(request, observed)?;
     let mut planner = Planner {
         draft: Draft::new(request, observed),
         rotation,
@@ -75,9 +67,10 @@ pub async fn plan(
         .earlier_steps()
         .iter()
         .any(|it| matches!(&it.action, Action::StoreCa(it) if it.part == StorePart::End));
-    if rotation.is_new
+    if rotation.begin.is_some()
         && was_last
         && request
+            .options
             .interrupted
             .as_ref()
             .is_some_and(|it| it.steps.iter().all(|it| it.state.has_begun()))
@@ -85,7 +78,7 @@ pub async fn plan(
         // It was killed in its last step.
         return Ok(Planned {
             plan: Plan::default(),
-            access: access.clone(),
+            own_chain: None,
             is_last: true,
         });
     }
@@ -106,15 +99,14 @@ pub async fn plan(
     let is_last = !options.keep_old && (planner.cross.is_some() || !has_old_leaves);
     let spares_clients = options.keep_old && (planner.cross.is_some() || !has_old_leaves);
     planner.draft.note(other_clients(
-        spec,
-        observed,
+        &rotation.other_clients,
         options.allow_other_clients || spares_clients,
     )?);
-    planner.draft.plan.steps.extend(rotation.begin());
+    planner.draft.plan.steps.extend(rotation.begin.clone());
     // The key is installed after the restarts. Without a receipt, nothing shows which of them are
     // done.
     let is_installed = observed.authority(&rotation.new).is_some();
-    if request.interrupted.is_none() && (is_last || !is_installed) {
+    if request.options.interrupted.is_none() && (is_last || !is_installed) {
         planner.draft.due.extend(
             observed
                 .programs
@@ -124,61 +116,61 @@ pub async fn plan(
         );
     }
     let what = if is_last {
-        planner.replace_old(access).await?;
+        planner.replace_old()?;
         "rotate the etcd CA"
     } else {
-        if has_old_leaves || !is_installed || request.interrupted.is_some() {
-            planner.add_new(access).await?;
+        if has_old_leaves || !is_installed || request.options.interrupted.is_some() {
+            planner.add_new()?;
         }
         "add a new CA to the etcd"
     };
     Ok(Planned {
-        access: planner.access(access, is_last)?,
+        own_chain: planner.own_chain(is_last)?,
         plan: planner.draft.finish("certs rotate-ca", what),
         is_last,
     })
 }
 
 impl Planner<'_> {
-    async fn add_new(&mut self, access: &ClusterAccess) -> Result<(), ObserveError> {
+    fn add_new(&mut self) -> Result<(), Stop> {
         self.trust(
             "trust both CAs",
             &[self.rotation.new.clone(), self.rotation.old.clone()],
         )?;
-        self.draft.restart_servers(access).await?;
+        self.draft.restart_servers()?;
         // The cross certificate would hide a member that lacks the new CA. The leaves get it for
         // clients that have only the old one.
         let cross = self.cross.take();
         self.gate("the new CA is accepted", false)?;
         self.cross = cross;
         self.reissue()?;
-        self.install()?;
+        self.install();
         self.draft
             .note("The old CA stays trusted until a second round of restarts.");
         Ok(())
     }
 
-    async fn replace_old(&mut self, access: &ClusterAccess) -> Result<(), ObserveError> {
+    fn replace_old(&mut self) -> Result<(), Stop> {
         let new = &self.rotation.new;
         self.gate("the new leaves are accepted", false)?;
         self.reissue()?;
         self.trust("trust only the new CA", std::slice::from_ref(new))?;
-        self.draft.restart_servers(access).await?;
+        self.draft.restart_servers()?;
         self.gate("only the new CA is accepted", true)?;
         self.draft.edit("drop the cross certificate", |_, chain| {
             chain.retain(|it| it.self_signed || !it.public_key.same_key(&new.public_key));
             Ok(())
         })?;
-        self.install()?;
-        self.draft.plan.steps.push(self.rotation.end());
+        self.install();
+        self.draft.plan.steps.push(self.rotation.end.clone());
         Ok(())
     }
 
-    fn install(&mut self) -> Result<(), ObserveError> {
+    fn install(&mut self) {
         let programs = &self.draft.observed.programs;
         self.draft
             .verify_served(|node, it| it == ETCD && programs.contains_key(&(node.clone(), it)));
-        let (step, notes) = self.rotation.install(&self.draft.request.spec)?;
+        let (step, notes) = self.rotation.install.clone();
         self.draft.plan.steps.push(step);
         for note in notes {
             self.draft.note(note);
@@ -186,7 +178,6 @@ impl Planner<'_> {
         self.draft.note(
             "The new key has no passphrase. Run no kubeadm join, upgrade or certs renew meanwhile.",
         );
-        Ok(())
     }
 
     fn is_old_leaf(&self, certificate: &CertificateFacts) -> bool {
@@ -314,50 +305,16 @@ impl Planner<'_> {
     }
 
     /// etcdha is a client of etcd, too.
-    fn access(&mut self, access: &ClusterAccess, is_last: bool) -> Result<ClusterAccess, Refusal> {
-        let mut access = access.clone();
-        if let Some(tls) = &mut access.tls {
-            tls.ca = pem(&[self.rotation.new.clone(), self.rotation.old.clone()]).into();
-            if let Some((file, _)) = tls.identity.as_mut().filter(|_| is_last)
-                && let Some(old) = first_certificate(file)
-                    .ok()
-                    .filter(|it| self.is_old_leaf(it))
-            {
-                *file = pem(&self.successor(&[old])?).into();
-            }
-        }
-        Ok(access)
+    fn own_chain(&mut self, is_last: bool) -> Result<Option<Chain>, Refusal> {
+        let own = self.rotation.own_certificate.as_ref();
+        let old = own.filter(|old| is_last && self.is_old_leaf(old));
+        old.map(|old| self.successor(std::slice::from_ref(old)))
+            .transpose()
     }
 }
 
 /// Returns the note on the clients that get no new certificates from etcdha.
-fn other_clients(
-    spec: &Cluster,
-    observed: &Observed,
-    are_allowed: bool,
-) -> Result<String, ObserveError> {
-    let known = Vec::from_iter(spec.all_but_workers().flat_map(MemberSpec::addresses));
-    let mut found = BTreeSet::new();
-    for node in spec.nodes(spec.all_but_workers()) {
-        let addresses = clients(&node, spec.etcd.client_port)?
-            .into_iter()
-            .map(|it| it.ip());
-        found.extend(
-            addresses
-                .filter(|it| !it.is_loopback() && !known.contains(it))
-                .map(|it| it.to_string()),
-        );
-        if !observed
-            .programs
-            .contains_key(&(node.name.clone(), APISERVER))
-            && !node.processes(APISERVER)?.is_empty()
-        {
-            found.insert(format!(
-                "the apiserver of {}, which is no static pod",
-                node.name
-            ));
-        }
-    }
+fn other_clients(found: &[String], are_allowed: bool) -> Result<String, Refusal> {
     if found.is_empty() {
         return Ok(
             "No other host is connected to etcd now. Jobs, and other programs on these hosts, \
@@ -367,12 +324,12 @@ fn other_clients(
     }
     let what = format!(
         "etcd has other clients, which need the new CA and new certificates: {}",
-        Vec::from_iter(found).join("; ")
+        found.join("; ")
     );
     if are_allowed {
         return Ok(what);
     }
     let fix = "if the old CA has its key and no pathlen 0, --keep-old gives them time; to go on \
              all the same: --allow-other-clients";
-    Err(Refusal::new(RefusalId::OtherClients, what, fix).into())
+    Err(Refusal::new(RefusalId::OtherClients, what, fix))
 }

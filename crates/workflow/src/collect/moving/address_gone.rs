@@ -1,32 +1,27 @@
 //! Finds the members whose addresses are gone, and the files that name those. Read-only.
 
-use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-use etcdha_clients::etcd::{self, ClusterAccess, ClusterError, ClusterView, Rejection};
+use etcdha_clients::etcd::{self, ClusterAccess, ClusterError, Rejection};
 use etcdha_host::files::FileError;
 use etcdha_host::node::{Node, service_file};
 use etcdha_host::tcp::{self, TcpProbeResult};
 use etcdha_host::{probe, systemd};
+use etcdha_inventory::lost_address::{LostAddress, MARKER, Move, NodeFiles};
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR};
-use etcdha_manifest::EtcdService;
 use etcdha_manifest::etcd_edit::FlagChanges;
-use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{Endpoint, Host, MemberId, MemberSpec, NodeName, RefusalId};
-use etcdha_pki::CertificateAuthority;
-use etcdha_plan::LeafIssue;
+use etcdha_model::{Host, MemberId, MemberSpec, RefusalId};
 use etcdha_planner::commands::update::no_ca;
 use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
 
-use super::MARKER;
+use super::certificates;
 use crate::certs::signer::{signer, trusted};
-use crate::collect::moving::certificates;
 use crate::frontend::files::{CONFIG_DIR, CONFIG_FILE};
 use crate::hosts::etcd_setup::read_setup;
 use crate::hosts::files::kubeconfig_server;
 use crate::hosts::identity;
 use crate::request::MemberUpdateRequest;
-use crate::{Cluster, ObserveError, Refusal, certs, node};
+use crate::{Cluster, ObserveError, Refusal, certs};
 
 const KUBECONFIGS: [&str; 5] = [
     "admin",
@@ -44,64 +39,13 @@ const SETTINGS: [&str; 4] = [
     "/etc/sysconfig/kubelet",
 ];
 
-/// The input of the planner.
-#[derive(Debug)]
-pub struct Observed {
-    /// The CA, if its key can be used.
-    pub authority: Option<CertificateAuthority>,
-    pub(super) moves: Vec<Move>,
-    /// The cluster, if a member answers.
-    pub(super) view: Option<ClusterView>,
-    /// Whether a member may still be where the others look for it.
-    pub(super) has_unmoved: bool,
-    pub(super) nodes: Vec<NodeFiles>,
-    pub(super) unreachable: Vec<NodeName>,
-}
-
-/// A member whose address is gone.
-#[derive(Debug)]
-pub(super) struct Move {
-    /// The member, with its new address.
-    pub(super) member: MemberSpec,
-    pub(super) old: IpAddr,
-    pub(super) id: MemberId,
-    /// Its manifest, or the files of its service.
-    pub(super) files: Vec<ServiceFile>,
-    pub(super) service: Option<EtcdService>,
-    pub(super) certificates: Vec<LeafIssue>,
-}
-
-/// The files of Kubernetes on a node.
-#[derive(Debug)]
-pub(super) struct NodeFiles {
-    pub(super) member: MemberSpec,
-    pub(super) has_systemd: bool,
-    pub(super) can_run: bool,
-    pub(super) settings: Vec<ServiceFile>,
-    pub(super) kubeconfigs: Vec<(PathBuf, Endpoint)>,
-    pub(super) apiserver: Option<ServiceFile>,
-    /// The controller manager and the scheduler, which read their kubeconfigs once.
-    pub(super) controllers: Vec<ServiceFile>,
-}
-
-impl Observed {
-    /// True if no member can find another, so that only a recovery gives them a new member list.
-    pub fn needs_recovery(&self) -> bool {
-        let is_listed_by_address = self.moves.iter().all(|it| it.member.peer_host.is_none());
-        self.moves.len() > 1
-            && is_listed_by_address
-            && !self.has_unmoved
-            && !self.view.as_ref().is_some_and(|it| it.has_quorum)
-    }
-}
-
 /// Returns `None` unless the old address of `member` is gone. Other members whose addresses are gone
 /// move with it, because there may be no quorum without them.
 pub async fn observe(
     request: &MemberUpdateRequest,
     member: &MemberSpec,
     access: &ClusterAccess,
-) -> Result<Option<Observed>, ObserveError> {
+) -> Result<Option<LostAddress>, ObserveError> {
     let spec = &request.spec;
     // While the old address may be there, the other workflow checks the host by both addresses.
     match (
@@ -124,7 +68,7 @@ pub async fn observe(
         request.passphrase.as_deref().map(String::as_str),
         &trusted(access),
     );
-    let mut found = Observed {
+    let mut found = LostAddress {
         authority: None,
         moves: Vec::new(),
         has_unmoved: false,

@@ -3,21 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use etcdha_model::{NodeName, RefusalId};
+use etcdha_inventory::certificate_files::{CertificateFile, CertificateFiles, CertificateUse};
+use etcdha_model::{NodeName, Refusal, RefusalId};
 use etcdha_pki::inspect::CertificateFacts;
 use etcdha_pki::{CertificateAuthority, reissue};
 use etcdha_plan::certificate_file::Chain;
 use etcdha_plan::{Action, Plan, ReplaceCertificates, Step, Transient, VerifyServed};
 use jiff::Timestamp;
 
-use super::Observed;
-use crate::Refusal;
-use crate::certs::inventory::{CertificateFile, CertificateFiles};
-use crate::maintenance::RollingRequest;
+use super::Renewal;
 
 pub(super) struct Draft<'a> {
-    pub(super) request: &'a RollingRequest,
-    pub(super) observed: &'a Observed,
+    pub(super) request: &'a Renewal,
+    pub(super) observed: &'a CertificateUse,
     pub(super) inventory: CertificateFiles,
     /// The programs that have to restart.
     pub(super) due: BTreeSet<(NodeName, &'static str)>,
@@ -26,7 +24,7 @@ pub(super) struct Draft<'a> {
 
 impl<'a> Draft<'a> {
     /// A process that an interrupted run was to end is due if it still runs.
-    pub(super) fn new(request: &'a RollingRequest, observed: &'a Observed) -> Self {
+    pub(super) fn new(request: &'a Renewal, observed: &'a CertificateUse) -> Self {
         let mut draft = Self {
             request,
             observed,
@@ -56,6 +54,7 @@ impl<'a> Draft<'a> {
     /// The steps of the run that is continued.
     pub(super) fn earlier_steps(&self) -> &'a [Step] {
         self.request
+            .options
             .interrupted
             .as_ref()
             .map_or(&[], |it| &it.plan.steps)
@@ -75,11 +74,11 @@ impl<'a> Draft<'a> {
             if new != file.chains {
                 let old = std::mem::replace(&mut file.chains, new.clone());
                 by_node
-                    .entry(file.node.name.clone())
+                    .entry(file.node.clone())
                     .or_default()
                     .extend([(file.path.clone(), [old, new])]);
                 self.due
-                    .extend(file.readers.iter().map(|it| (file.node.name.clone(), *it)));
+                    .extend(file.readers.iter().map(|it| (file.node.clone(), *it)));
             }
         }
         self.due
@@ -121,7 +120,7 @@ impl<'a> Draft<'a> {
             });
             let step = VerifyServed {
                 servers: servers.collect(),
-                deadline_seconds: self.request.wait_seconds,
+                deadline_seconds: self.request.options.wait_seconds,
             };
             if !step.servers.is_empty() {
                 self.push_parallel(node, Action::VerifyServed(step));
@@ -167,7 +166,7 @@ impl Successors {
     }
 }
 
-pub(super) fn cannot_sign(why: &dyn std::fmt::Display) -> Refusal {
+pub fn cannot_sign(why: &dyn std::fmt::Display) -> Refusal {
     Refusal::new(
         RefusalId::CaUnusable,
         format!("a certificate can't be signed: {why}"),

@@ -1,20 +1,19 @@
-//! Plans what kube-proxy needs before the front end arrives, and before it uses the endpoint. Pure.
+//! Plans what kube-proxy needs before the front end arrives, and before it uses the endpoint.
 //!
 //! All nodes share one ConfigMap. A node that `apply` can't reach has no front end, so its
 //! kube-proxy could not resolve the endpoint's name. Until that node is finished, the pods get the
 //! old server's address as a second address of that name.
 
+use etcdha_inventory::nodes::{ClusterNodes, ConfigMapFacts, NodeFacts};
 use etcdha_manifest::kubeadm::kube_proxy::alias_of;
-use etcdha_model::{ClusterSpec, Endpoint, Host};
+use etcdha_model::{ClusterSpec, Endpoint, Host, some_of};
 use etcdha_plan::{Action, EditKubeProxy, KubeProxyEdit, Plan, Step, Target};
-use etcdha_planner::examine::control_plane::some_of;
 
 use super::clients;
 use super::endpoint::shared_endpoint;
-use super::facts::{ConfigMapFacts, Facts, NodeFacts};
 
 /// Plans the edits and the restart that come before the front end is installed.
-pub(super) fn before_frontend(spec: &ClusterSpec, facts: &Facts) -> Plan {
+pub fn before_frontend(spec: &ClusterSpec, facts: &ClusterNodes) -> Plan {
     let mut plan = Plan::default();
     let (Some(config_map), Some(endpoint)) = (facts.kube_proxy_map(), shared_endpoint(spec)) else {
         return plan;
@@ -56,7 +55,7 @@ pub(super) fn before_frontend(spec: &ClusterSpec, facts: &Facts) -> Plan {
 }
 
 /// Returns the step that removes the fallback address, once every Node has the front end.
-pub(super) fn fallback_removal(spec: &ClusterSpec, facts: &Facts) -> Option<Step> {
+pub fn fallback_removal(spec: &ClusterSpec, facts: &ClusterNodes) -> Option<Step> {
     let Host::Dns(name) = shared_endpoint(spec)?.host else {
         return None;
     };
@@ -75,7 +74,7 @@ pub(super) fn fallback_removal(spec: &ClusterSpec, facts: &Facts) -> Option<Step
 
 fn fallback(
     spec: &ClusterSpec,
-    facts: &Facts,
+    facts: &ClusterNodes,
     config_map: &ConfigMapFacts,
     endpoint: &Endpoint,
 ) -> Option<KubeProxyEdit> {
@@ -92,11 +91,11 @@ fn fallback(
 }
 
 /// Returns true if a node without a front end can reach the endpoint through that fallback.
-pub(super) fn can_fall_back(spec: &ClusterSpec, endpoint: &Endpoint) -> bool {
+pub fn can_fall_back(spec: &ClusterSpec, endpoint: &Endpoint) -> bool {
     matches!(endpoint.host, Host::Dns(_)) && endpoint.port == spec.apiserver.port
 }
 
-fn describe(facts: &Facts, edit: &KubeProxyEdit) -> String {
+fn describe(facts: &ClusterNodes, edit: &KubeProxyEdit) -> String {
     match edit {
         KubeProxyEdit::Exclude(_) => {
             "kube-proxy runs in the mode ipvs, and gets the front end's address in excludeCIDRs."
@@ -112,7 +111,7 @@ fn describe(facts: &Facts, edit: &KubeProxyEdit) -> String {
     }
 }
 
-fn step(facts: &Facts, edit: KubeProxyEdit) -> Step {
+fn step(facts: &ClusterNodes, edit: KubeProxyEdit) -> Step {
     let api = facts.api.clone();
     let action = Action::EditKubeProxy(EditKubeProxy { api, edit });
     Step::new(Target::Cluster, action)

@@ -1,18 +1,17 @@
 //! Restarts the programs that read a changed file only once, and waits until they work.
 
-use etcdha_clients::etcd::ClusterAccess;
-use etcdha_manifest::etcd_edit::FlagChanges;
-use etcdha_model::{ApiserverUrl, Host, NodeName, RefusalId};
-use etcdha_plan::{Action, ApiClient, RestartProgram, Step, WaitApi, WaitLease};
-use etcdha_planner::guards::next_start::ensure_restart_keeps_members;
-use etcdha_planner::rolling::{MemberEdit, RollingCluster};
-
-use super::draft::Draft;
-use crate::apiserver::credentials::{ADMIN_CONF, kubeconfigs};
-use crate::certs::inventory::{
+use etcdha_inventory::certificate_files::{
     APISERVER, CONTROLLER_MANAGER, CertificateFile, ETCD, KUBELET, SCHEDULER,
 };
-use crate::{ObserveError, Refusal, maintenance};
+use etcdha_manifest::etcd_edit::FlagChanges;
+use etcdha_model::{ApiserverUrl, Host, NodeName, Refusal, RefusalId};
+use etcdha_plan::{Action, ApiClient, RestartProgram, Step, WaitApi, WaitLease};
+
+use super::Stop;
+use super::draft::Draft;
+use crate::credentials::{ADMIN_CONF, kubeconfigs};
+use crate::guards::next_start::ensure_restart_keeps_members;
+use crate::rolling::{MemberEdit, RollingCluster};
 
 impl Draft<'_> {
     /// Takes a program from those that are due.
@@ -34,10 +33,7 @@ impl Draft<'_> {
     }
 
     /// Members and apiservers, in turn.
-    pub(super) async fn restart_servers(
-        &mut self,
-        access: &ClusterAccess,
-    ) -> Result<(), ObserveError> {
+    pub(super) fn restart_servers(&mut self) -> Result<(), Stop> {
         let was_rolling = self.earlier_steps().iter().any(|it| {
             matches!(
                 it.action,
@@ -47,7 +43,8 @@ impl Draft<'_> {
         if !self.is_due(ETCD) && !self.is_due(APISERVER) && !was_rolling {
             return Ok(());
         }
-        let observed = maintenance::observe(self.request, access).await?;
+        let inventory = self.request.members.as_ref().ok_or(Stop::NeedsMembers)?;
+        let observed = RollingCluster::of(inventory, &self.request.options)?;
         let mut rolling = observed.rolling()?;
         if self.is_due(ETCD) {
             self.ensure_no_former_member(&observed)?;
@@ -93,7 +90,7 @@ impl Draft<'_> {
                     format!("{name} has an etcd that is not a member of the cluster"),
                     format!(
                         "if it is a former member, set its data aside: {}etcdha member remove {name}",
-                        self.request.options().abandon_first()
+                        self.request.options.abandon_first()
                     ),
                 ));
             }
@@ -172,7 +169,7 @@ impl Draft<'_> {
 
     /// The step that sees a program of Kubernetes work, if the node has that program.
     pub(super) fn wait_for(&self, node: &NodeName, name: &'static str) -> Option<Action> {
-        let deadline_seconds = self.request.wait_seconds;
+        let deadline_seconds = self.request.options.wait_seconds;
         self.observed.programs.get(&(node.clone(), name))?;
         if name == APISERVER {
             return Some(Action::WaitApi(WaitApi {

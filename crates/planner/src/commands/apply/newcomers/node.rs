@@ -3,14 +3,13 @@
 //! A node that has joined keeps its taints, so one that took pods still takes them. A bare host gets
 //! the model's.
 
+use etcdha_inventory::nodes::{ClusterNodes, Model, Newcomer, Newcomers, NodeFacts};
 use etcdha_manifest::kubeadm::JoiningNode;
-use etcdha_planner::examine::control_plane::some_of;
+use etcdha_model::some_of;
 use serde_json::{Value, json};
 
-use super::model::Model;
-use super::{Newcomer, Newcomers};
-use crate::apply::ApplyRequest;
-use crate::apply::facts::{Facts, NodeFacts};
+use crate::Planning;
+use crate::request::NodesRequest;
 
 const ROLE_PREFIX: &str = "node-role.kubernetes.io/";
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
@@ -68,8 +67,8 @@ fn is_operators(model: &Model, (name, value): &(String, String)) -> bool {
 /// Says which masters take pods afterwards, and which of the model's labels and annotations are not
 /// copied.
 pub(super) fn explain(
-    request: &ApplyRequest,
-    facts: &Facts,
+    request: &Planning<NodesRequest>,
+    facts: &ClusterNodes,
     model: &Model,
     newcomers: &mut Newcomers,
 ) {

@@ -6,8 +6,8 @@ use etcdha_host::node::check::{CgroupFacts, KubeletCgroups};
 use etcdha_host::parallel_map;
 use etcdha_model::{MemberSpec, RefusalId};
 
-use super::files::if_readable;
-use super::identity;
+use crate::hosts::files::if_readable;
+use crate::hosts::identity;
 use crate::{Cluster, ObserveError, Refusal};
 
 /// Gives the hosts whose kubelets have no configuration yet that of the cluster.

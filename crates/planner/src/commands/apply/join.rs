@@ -1,9 +1,10 @@
-//! Plans the calls of kubeadm that make a host a node, and a node a master. Pure.
+//! Plans the calls of kubeadm that make a host a node, and a node a master.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use etcdha_inventory::control_plane::{ConfigMap, ELECTED};
+use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
 use etcdha_manifest::kubeadm::{JoinConfig, NewMaster, render_join};
 use etcdha_model::{ClusterSpec, Topology};
 use etcdha_plan::{
@@ -12,9 +13,10 @@ use etcdha_plan::{
     WaitComponent,
 };
 
+use super::clients;
 use super::endpoint::shared_endpoint;
-use super::facts::{Facts, NodeFacts};
-use super::{ApplyRequest, clients, observe};
+use crate::Planning;
+use crate::request::NodesRequest;
 
 /// Longest wait for a new component, in seconds. Its image is there by then.
 const COMPONENT_TIMEOUT: u64 = 300;
@@ -39,7 +41,7 @@ const PREPARED_CHECKS: [&str; 5] = [
 ];
 
 /// Checks the new masters and pulls their images. This needs no cluster, so it can come first.
-pub(super) fn preflight(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
+pub fn preflight(request: &Planning<NodesRequest>, facts: &ClusterNodes) -> Vec<Step> {
     let spec = &request.spec;
     // Once it has etcd, it has passed these checks, and would now fail them.
     let is_due =
@@ -77,9 +79,9 @@ pub(super) fn preflight(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
 }
 
 /// A new master, as kubeadm's phases of `init` need it.
-pub(super) fn new_master<'a>(
-    request: &'a ApplyRequest,
-    facts: &Facts,
+pub fn new_master<'a>(
+    request: &'a Planning<NodesRequest>,
+    facts: &ClusterNodes,
     node: &'a NodeFacts,
 ) -> NewMaster<'a> {
     NewMaster {
@@ -93,7 +95,7 @@ pub(super) fn new_master<'a>(
 
 /// The images without which a node that joins would not work. kubeadm alone knows the tags of the
 /// pause image and of CoreDNS, so they are not among them.
-pub(super) fn images(spec: &ClusterSpec, facts: &Facts, node: &NodeFacts) -> Vec<String> {
+pub fn images(spec: &ClusterSpec, facts: &ClusterNodes, node: &NodeFacts) -> Vec<String> {
     let mut programs = Vec::new();
     if node.is_new_master() {
         programs.extend([
@@ -116,7 +118,7 @@ pub(super) fn images(spec: &ClusterSpec, facts: &Facts, node: &NodeFacts) -> Vec
         .collect()
 }
 
-fn ignored_checks(request: &ApplyRequest, node: &NodeFacts, own: &[&str]) -> Vec<String> {
+fn ignored_checks(request: &Planning<NodesRequest>, node: &NodeFacts, own: &[&str]) -> Vec<String> {
     let has_kubelet = node.has_joined() || node.has_kubelet_flags;
     let own = own
         .iter()
@@ -130,7 +132,7 @@ fn ignored_checks(request: &ApplyRequest, node: &NodeFacts, own: &[&str]) -> Vec
 }
 
 /// Hosts work in parallel.
-pub(super) fn nodes(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
+pub fn nodes(request: &Planning<NodesRequest>, facts: &ClusterNodes) -> Vec<Step> {
     let mut steps = Vec::new();
     for node in &facts.nodes {
         let step = |action| Step::new(&node.member.name, action).independent();
@@ -171,7 +173,7 @@ pub(super) fn nodes(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
 }
 
 /// Masters are marked only after all their components serve, so that a failure can be undone.
-pub(super) fn control_planes(request: &ApplyRequest, facts: &Facts) -> Vec<Step> {
+pub fn control_planes(request: &Planning<NodesRequest>, facts: &ClusterNodes) -> Vec<Step> {
     let unmarked = || facts.masters().filter(|node| !node.is_marked());
     let mut steps = Vec::new();
     for node in unmarked() {
@@ -184,7 +186,7 @@ pub(super) fn control_planes(request: &ApplyRequest, facts: &Facts) -> Vec<Step>
             api: facts.api.clone(),
             certificate: certificates.join("apiserver-kubelet-client.crt"),
         })));
-        let own = observe::api_of(&request.spec, &node.member, &facts.source);
+        let own = clients::api_of(&request.spec, &node.member, &facts.source);
         steps.push(clients::wait(facts, node, own.url, COMPONENT_TIMEOUT));
         for component in ELECTED {
             steps.push(step(Action::WaitComponent(WaitComponent {
@@ -205,7 +207,12 @@ pub(super) fn control_planes(request: &ApplyRequest, facts: &Facts) -> Vec<Step>
     steps
 }
 
-fn kubeadm(request: &ApplyRequest, facts: &Facts, node: &NodeFacts, part: JoinPart) -> Step {
+fn kubeadm(
+    request: &Planning<NodesRequest>,
+    facts: &ClusterNodes,
+    node: &NodeFacts,
+    part: JoinPart,
+) -> Step {
     let (spec, member) = (&request.spec, &node.member);
     let is_node = part == JoinPart::Node;
     let newcomer = facts.newcomers.of(node);

@@ -1,17 +1,18 @@
-//! Points the kubeconfigs on the nodes and in ConfigMaps at the endpoint. Pure.
+//! Points the kubeconfigs on the nodes and in ConfigMaps at the endpoint.
 
 use etcdha_inventory::control_plane::ConfigMap;
 use etcdha_inventory::matching::endpoint_owner;
-use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host};
+use etcdha_inventory::nodes::{ClusterNodes, ConfigMapFacts, NodeFacts};
+use etcdha_model::{ApiserverUrl, ClusterSpec, Endpoint, Host, MemberSpec, NodeName};
 use etcdha_plan::{
     Action, ApiClient, KUBELET_CONF, Kubelet, Plan, SetConfigMapServer, SetServer, Step, Target,
     WaitApi,
 };
-use etcdha_planner::request::KubeletRedirect;
 
 use super::endpoint::shared_endpoint;
-use super::facts::{ConfigMapFacts, Facts, NodeFacts};
 use super::kube_proxy;
+use crate::credentials::admin_conf;
+use crate::request::KubeletRedirect;
 
 /// Longest wait for the endpoint, in seconds. An apiserver that misses the change of its
 /// certificate looks again every minute.
@@ -23,7 +24,7 @@ const OUTSIDE_NOTE: &str = "etcdha does not change kubeconfigs on other machines
 const JOIN_NOTE: &str = "From now on a plain kubeadm join needs the front end on that host. Add nodes \
                          with apply, or run etcdha frontend install for them first.";
 
-pub(super) fn plan(spec: &ClusterSpec, facts: &Facts) -> Plan {
+pub fn plan(spec: &ClusterSpec, facts: &ClusterNodes) -> Plan {
     let endpoint = shared_endpoint(spec);
     let mut changes = Vec::new();
     for node in &facts.nodes {
@@ -74,7 +75,7 @@ pub(super) fn plan(spec: &ClusterSpec, facts: &Facts) -> Plan {
 }
 
 /// A step that gives a ConfigMap's kubeconfig a server. For kube-proxy it also restarts the pods.
-pub(super) fn set_config_map_server(facts: &Facts, found: &ConfigMapFacts, to: &Endpoint) -> Step {
+pub fn set_config_map_server(facts: &ClusterNodes, found: &ConfigMapFacts, to: &Endpoint) -> Step {
     let [namespace, name, key] = found.map.location().map(str::to_owned);
     let step = SetConfigMapServer {
         api: facts.api.clone(),
@@ -88,7 +89,7 @@ pub(super) fn set_config_map_server(facts: &Facts, found: &ConfigMapFacts, to: &
 }
 
 /// A step that waits until a node reaches a ready apiserver at `url`.
-pub(super) fn wait(facts: &Facts, node: &NodeFacts, url: ApiserverUrl, seconds: u64) -> Step {
+pub fn wait(facts: &ClusterNodes, node: &NodeFacts, url: ApiserverUrl, seconds: u64) -> Step {
     let wait = WaitApi {
         api: ApiClient {
             url,
@@ -101,9 +102,9 @@ pub(super) fn wait(facts: &Facts, node: &NodeFacts, url: ApiserverUrl, seconds: 
 
 /// Lets a master's kubelet use another master, and then the server that [`plan`] leaves it with. If
 /// a run is killed in between, the next one's [`plan`] points it at the endpoint.
-pub(super) fn redirect_kubelet(
+pub fn redirect_kubelet(
     spec: &ClusterSpec,
-    facts: &Facts,
+    facts: &ClusterNodes,
     node: &NodeFacts,
 ) -> Option<KubeletRedirect> {
     let mut files = node.kubeconfigs.iter();
@@ -154,7 +155,7 @@ fn stays(spec: &ClusterSpec, node: &NodeFacts, path: &str, server: &Endpoint) ->
 /// These steps run one at a time. A kubelet that restarts reports its pods as not ready until it
 /// has probed them, which must not happen to all pods of a Service at once.
 fn set_server(
-    facts: &Facts,
+    facts: &ClusterNodes,
     node: &NodeFacts,
     path: &str,
     from: &Endpoint,
@@ -174,4 +175,12 @@ fn set_server(
     };
     let action = Action::SetServer(Box::new(step));
     (from != to || restarts).then(|| Step::new(&node.member.name, action))
+}
+
+/// The apiserver of a master, with the credentials that `holder` has.
+pub fn api_of(spec: &ClusterSpec, member: &MemberSpec, holder: &NodeName) -> ApiClient {
+    ApiClient {
+        url: ApiserverUrl::https(Host::Ip(member.address), spec.apiserver.port),
+        credentials: admin_conf(holder),
+    }
 }

@@ -1,41 +1,28 @@
 //! What `apply` plans and refuses, from facts.
 
-use etcdha_clients::apiserver::ListedNode;
+use etcdha_examples::{MASTERS_AND_WORKER as HEAD, spec_with_endpoint as spec};
+use etcdha_inventory::CaCopy;
 use etcdha_inventory::control_plane::ConfigMap;
-use etcdha_model::{ClusterSpec, MemberSpec};
-use etcdha_plan::{KUBELET_CONF, Step};
-use etcdha_planner::request::{AddRequest, RemoveRequest};
+use etcdha_inventory::kubernetes::ListedNode;
+use etcdha_inventory::nodes::{
+    AbsentFacts, AbsentHost, ClusterNodes, ConfigMapFacts, KubeProxyFacts, KubeadmFacts,
+    KubeletFacts, Missing, NameUse, Newcomers, NodeFacts, Resolved,
+};
+use etcdha_manifest::kubeadm::ClusterConfiguration;
+use etcdha_model::{ClusterSpec, MemberSpec, Refusal};
+use etcdha_plan::{Action, KUBELET_CONF, Plan, Step, Target, UpdateKubeadmConfig};
 use serde_json::json;
 
-use super::facts::{AbsentFacts, AbsentHost, ConfigMapFacts, KubeProxyFacts, NodeFacts};
-use super::resolve::{NameUse, Resolved};
-use super::shared_files::Missing;
 use super::still_used::Servers;
 use super::*;
-use crate::apiserver::credentials::ADMIN_CONF;
-use crate::certs::ca_copy::CaCopy;
-use crate::request::ChangeRequest;
+use crate::Planning;
+use crate::credentials::ADMIN_CONF;
+use crate::request::NodesRequest;
 
-const HEAD: &str = "apiVersion: etcdha.dev/v1alpha1\nkind: Cluster\nname: prod\n\
-    etcd: {version: 3.5.30}\nmembers:\n- {name: m1, address: 10.0.0.11}\n\
-    - {name: m2, address: 10.0.0.12}\n- {name: m3, address: 10.0.0.13}\n\
-    - {name: w1, address: 10.0.0.21, roles: [worker]}\n";
 const ENDPOINT: &str = "api.prod.internal:6443";
 const M1: &str = "10.0.0.11:6443";
 
-pub(crate) fn spec() -> Cluster {
-    let defaults = declare::Defaults {
-        endpoint: endpoint::default_endpoint(
-            &ClusterSpec::parse(HEAD).unwrap().spec,
-            NameUse::Shared,
-        ),
-        ..declare::Defaults::default()
-    };
-    let text = defaults.edited(HEAD).unwrap();
-    ClusterSpec::parse(&text).unwrap().spec.into()
-}
-
-fn listed(name: &str, is_control_plane: bool) -> ListedNode {
+pub(super) fn listed(name: &str, is_control_plane: bool) -> ListedNode {
     ListedNode {
         name: name.to_owned(),
         address: None,
@@ -56,11 +43,11 @@ fn bare(member: &MemberSpec) -> NodeFacts {
         has_kubelet_flags: false,
         is_restart_due: false,
         drained: Vec::new(),
-        kubelet: kubelet::KubeletFacts::default(),
+        kubelet: KubeletFacts::default(),
     }
 }
 
-fn join(node: &mut NodeFacts, server: &str, is_master: bool) {
+pub(super) fn join(node: &mut NodeFacts, server: &str, is_master: bool) {
     node.listed = Some(listed(node.member.name.as_str(), is_master));
     node.kubeconfigs = vec![(KUBELET_CONF, server.parse().unwrap())];
     if is_master {
@@ -70,11 +57,20 @@ fn join(node: &mut NodeFacts, server: &str, is_master: bool) {
 }
 
 /// A stock cluster of m1 and the workers m3 and w1. m2 is bare.
-pub(super) fn stock() -> Facts {
+pub(super) fn stock() -> ClusterNodes {
     let spec = spec();
     let source = spec.members[0].name.clone();
-    let api = observe::api_of(&spec, &spec.members[0], &source);
+    let api = clients::api_of(&spec, &spec.members[0], &source);
     let config = "apiVersion: kubeadm.k8s.io/v1beta4\netcd: {local: {dataDir: /var/lib/etcd}}\n";
+    let with_endpoint = format!("{config}controlPlaneEndpoint: {ENDPOINT}\n");
+    let (parsed, kubeadm_api) = ClusterConfiguration::parse(&with_endpoint).unwrap();
+    let update = Action::UpdateKubeadmConfig(UpdateKubeadmConfig {
+        url: api.url.clone(),
+        credentials: api.credentials.clone(),
+        before: config.to_owned(),
+        after: with_endpoint,
+        what: None,
+    });
     let mut nodes: Vec<_> = spec.members.iter().map(bare).collect();
     for index in [0, 2, 3] {
         join(&mut nodes[index], M1, index == 0);
@@ -92,14 +88,24 @@ pub(super) fn stock() -> Facts {
         };
         newcomers.expect_missing(&node.member.name, missing);
     }
-    Facts {
+    ClusterNodes {
         newcomers,
         kube_proxy: KubeProxyFacts {
             config_map: json!({"data": {"config.conf": "mode: ''"}}),
             daemon_set: json!({"spec": {"template": {"spec": {"containers": [{}]}}}}),
         },
         source,
-        kubeadm: observe::kubeadm(&spec, &api, Some(config)).unwrap(),
+        kubeadm: KubeadmFacts {
+            endpoint: None,
+            leads_to_one_master: false,
+            text: config.to_owned(),
+            update: Plan {
+                steps: vec![Step::new(Target::Cluster, update)],
+                ..Plan::default()
+            },
+            config: parsed,
+            api: kubeadm_api,
+        },
         api,
         config_maps: [ConfigMap::ClusterInfo, ConfigMap::KubeProxy]
             .map(map)
@@ -114,7 +120,7 @@ pub(super) fn stock() -> Facts {
 }
 
 /// The same cluster after `apply`.
-fn finished() -> Facts {
+fn finished() -> ClusterNodes {
     let mut facts = stock();
     for node in &mut facts.nodes {
         join(node, ENDPOINT, !node.member.is_worker());
@@ -130,30 +136,16 @@ fn finished() -> Facts {
     facts
 }
 
-pub(super) fn request() -> ApplyRequest {
-    ApplyRequest {
+pub(super) fn request() -> Planning<NodesRequest> {
+    Planning {
         spec: spec(),
-        file: PathBuf::new(),
-        declaration: None,
-        inputs: Inputs::default(),
-        packages: None,
-        access: AccessRequest {
-            endpoints: Vec::new(),
-            cacert: None,
-            identity: None,
-            credentials: None,
-            timeout: std::time::Duration::ZERO,
-        },
-        ignored_checks: Vec::new(),
-        are_absent_named: false,
-        is_continued: false,
-        interrupted: None,
-        add: change(AddRequest::new(Vec::new())),
-        remove: change(RemoveRequest::default()),
+        allow_quorum_risk: false,
+        wait_seconds: 600,
+        request: NodesRequest::default(),
     }
 }
 
-fn steps(facts: &Facts) -> String {
+fn steps(facts: &ClusterNodes) -> String {
     let request = request();
     let steps = [
         join::preflight(&request, facts),
@@ -219,7 +211,7 @@ fn what_a_killed_run_has_left_is_finished() {
 
 #[test]
 fn a_redirected_kubelet_returns_even_after_a_killed_run() {
-    let redirect = |facts: &Facts| {
+    let redirect = |facts: &ClusterNodes| {
         let found = clients::redirect_kubelet(&spec(), facts, &facts.nodes[0])?;
         let actions = found.before.iter().chain(&found.after);
         Some(Vec::from_iter(actions.map(ToString::to_string)).join("\n"))
@@ -262,7 +254,7 @@ fn a_node_that_has_missed_a_renewal_of_the_ca_is_accepted_and_named() {
 
 #[test]
 fn hosts_that_contradict_the_file_are_refused() {
-    let refused = |id: &str, change: fn(&mut Facts)| {
+    let refused = |id: &str, change: fn(&mut ClusterNodes)| {
         let mut facts = stock();
         change(&mut facts);
         assert_eq!(
@@ -302,7 +294,7 @@ fn a_deleted_line_is_reported_and_not_acted_on() {
 
 #[test]
 fn a_host_that_is_down_is_skipped_unless_it_is_needed() {
-    let check = |mut facts: Facts| {
+    let check = |mut facts: ClusterNodes| {
         let down = facts.nodes.remove(1);
         facts.other_nodes.extend(down.listed);
         preflight::check(&spec(), &facts, &[down.member]).map_err(|it| it.id.as_str())
@@ -382,7 +374,7 @@ fn the_last_masters_behind_a_name_do_not_leave() {
         addresses: vec![spec.members[0].address, spec.members[1].address],
     };
     let m1 = spec.members[0].clone();
-    let is_refused = |spec: &ClusterSpec, facts: &Facts, servers| {
+    let is_refused = |spec: &ClusterSpec, facts: &ClusterNodes, servers| {
         let ways = std::slice::from_ref(&way);
         still_used::ensure_name_keeps_a_master(spec, facts, &m1, ways, servers).is_err()
     };
@@ -400,8 +392,8 @@ fn the_last_masters_behind_a_name_do_not_leave() {
 fn a_reset_takes_neither_the_endpoint_nor_a_part_of_etcd() {
     let spec = spec();
     let [m1, m2] = [0, 1].map(|index| [spec.members[index].clone()]);
-    let id = |result: Result<(), crate::Refusal>| result.err().map(|it| it.id.as_str());
-    let leaving = |master: &[MemberSpec; 1], facts: &Facts, server: &str, address: &str| {
+    let id = |result: Result<(), Refusal>| result.err().map(|it| it.id.as_str());
+    let leaving = |master: &[MemberSpec; 1], facts: &ClusterNodes, server: &str, address: &str| {
         let way = Resolved {
             node: spec.members[3].clone(),
             server: server.parse().unwrap(),
@@ -424,11 +416,11 @@ fn a_reset_takes_neither_the_endpoint_nor_a_part_of_etcd() {
     assert_eq!(leaving(&m1, &facts, ENDPOINT, "169.254.247.1"), in_use);
     assert_eq!(leaving(&m2, &facts, ENDPOINT, "169.254.247.1"), None);
     assert_eq!(
-        id(reset::ensure_all_members(&spec, &m1, true)),
+        id(preflight::ensure_all_members(&spec, &m1, true)),
         Some("etcd-partly-reset")
     );
     assert_eq!(
-        id(reset::ensure_all_members(&spec, &spec.members, true)),
+        id(preflight::ensure_all_members(&spec, &spec.members, true)),
         None
     );
 }
@@ -446,7 +438,7 @@ fn kubeadm_and_the_kubelet_must_suit_the_cluster() {
         (["v1.34.3", "v1.30.0"], Some("release-differs")),
     ] {
         let found = versions.map(|text| text.parse().ok());
-        let result = check_hosts::check_programs(&spec().members[1], found, cluster.as_ref());
+        let result = preflight::check_programs(&spec().members[1], found, cluster.as_ref());
         assert_eq!(
             result.err().map(|it| it.id.as_str()),
             expected,
@@ -471,31 +463,15 @@ fn only_several_masters_without_an_endpoint_get_the_default() {
     assert_eq!(default(HEAD.split("- {name: m2").next().unwrap()), None);
 }
 
-#[test]
-fn the_defaults_can_be_added_to_a_generated_file() {
-    let generated = ClusterSpec::parse(HEAD).unwrap().spec;
-    let defaults = declare::Defaults {
-        endpoint: endpoint::default_endpoint(&generated, NameUse::Shared),
-        ca: Some(etcdha_model::CaFiles {
-            cert: "m1:/a,b/ca.crt".into(),
-            key: "m1:/ca.key".into(),
-        }),
-        accept: Some(vec![401]),
-    };
-    let before = generated.render();
-    let after = defaults.edited(&before).unwrap();
-    assert_eq!(after.lines().count(), before.lines().count() + 4);
-}
-
 /// The cluster after an `apply` that could not reach a worker.
-fn with_fallback() -> Facts {
+fn with_fallback() -> ClusterNodes {
     let mut facts = finished();
     let aliases = json!([{"ip": "10.0.0.11", "hostnames": ["api.prod.internal"]}]);
     facts.kube_proxy.daemon_set["spec"]["template"]["spec"]["hostAliases"] = aliases;
     facts
 }
 
-fn kube_proxy_steps(facts: &Facts) -> String {
+fn kube_proxy_steps(facts: &ClusterNodes) -> String {
     let planned = steps(facts);
     let lines = planned.lines().filter(|line| line.starts_with("all "));
     Vec::from_iter(lines).join("\n")
@@ -581,7 +557,7 @@ fn two_entries_for_one_node_are_refused() {
 
 #[test]
 fn the_plan_says_that_a_plain_join_will_need_the_front_end() {
-    let mentions_it = |facts: &Facts| {
+    let mentions_it = |facts: &ClusterNodes| {
         let notes = clients::plan(&spec(), facts).notes;
         notes.iter().any(|note| note.contains("plain kubeadm join"))
     };
@@ -596,17 +572,4 @@ fn lvs_is_refused_beside_kube_proxy_in_the_mode_ipvs() {
     facts.kube_proxy.config_map["data"]["config.conf"] = "mode: ipvs".into();
     let refusal = preflight::check(&spec, &facts, &[]).unwrap_err();
     assert!(refusal.fix.contains("haproxy or nginx"), "{refusal:?}");
-}
-
-fn change<R>(request: R) -> ChangeRequest<R> {
-    ChangeRequest {
-        spec: etcdha_examples::spec_of(3).into(),
-        wait_seconds: 600,
-        allow_quorum_risk: false,
-        kubeconfig: None,
-        passphrase: None,
-        receipts: "/state/receipts".into(),
-        backup_dir: "/state/backups".into(),
-        request,
-    }
 }

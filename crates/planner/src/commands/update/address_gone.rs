@@ -1,23 +1,29 @@
-//! The order of steps. Pure: facts in, plan or refusal out.
+//! Plans `member update` for members whose hosts have lost their old addresses.
+//!
+//! Nothing that names such an address works, so it is replaced wherever etcd and kubeadm keep it.
+//! The files come first, because the member list can only change once a quorum answers. A member that
+//! has moved can still call one that has not, which is enough for that.
+//!
+//! Invariant: a marker on the host keeps the old address until the last step, so that a repeated run
+//! finds it when no other file has it any more.
 
 use std::path::Path;
 
+use etcdha_inventory::lost_address::{LostAddress, MARKER, Move, NodeFiles};
 use etcdha_inventory::matching::MatchBy;
 use etcdha_manifest::another_attempt;
 use etcdha_model::systemd::ServiceFile;
-use etcdha_model::{ApiserverUrl, Endpoint, Host, RefusalId, Sha256, hex, replace_word};
+use etcdha_model::{ApiserverUrl, Endpoint, Host, Refusal, RefusalId, Sha256, hex, replace_word};
 use etcdha_plan::{
     Action, ApiClient, CredentialFiles, FileExpectation, KUBELET_CONF, MakeLeaves, Plan,
     RemoveFile, ReplaceAddress, SetServer, SetService, StartService, Step, Target, UpdateMember,
     VerifyMembers, WaitApi, WaitPublished, WriteFile,
 };
-use etcdha_planner::commands::update::COMMAND;
-use etcdha_planner::guards::releases::require_supported;
 
-use super::MARKER;
-use super::observe::{Move, NodeFiles, Observed};
-use crate::Refusal;
-use crate::request::MemberUpdateRequest;
+use super::COMMAND;
+use crate::Planning;
+use crate::guards::releases::require_supported;
+use crate::request::UpdateRequest;
 
 const MARKER_MODE: u32 = 0o644;
 
@@ -25,7 +31,7 @@ const MARKER_MODE: u32 = 0o644;
 ///
 /// # Errors
 /// `address-in-use`, `unknown-member`, `member-is-learner`, `version-mismatch`, `update-by-hand`.
-pub fn plan(request: &MemberUpdateRequest, observed: &Observed) -> Result<Plan, Refusal> {
+pub fn plan(request: &Planning<UpdateRequest>, observed: &LostAddress) -> Result<Plan, Refusal> {
     let mut builder = Builder {
         request,
         observed,
@@ -95,7 +101,11 @@ pub fn plan(request: &MemberUpdateRequest, observed: &Observed) -> Result<Plan, 
     })
 }
 
-fn check(request: &MemberUpdateRequest, observed: &Observed, moved: &Move) -> Result<(), Refusal> {
+fn check(
+    request: &Planning<UpdateRequest>,
+    observed: &LostAddress,
+    moved: &Move,
+) -> Result<(), Refusal> {
     let (name, old) = (&moved.member.name, moved.old);
     if let Some(heir) = request.spec.members.iter().find(|it| it.address == old) {
         let what = format!(
@@ -131,7 +141,7 @@ fn check(request: &MemberUpdateRequest, observed: &Observed, moved: &Move) -> Re
     }
 }
 
-fn notes(observed: &Observed) -> Vec<String> {
+fn notes(observed: &LostAddress) -> Vec<String> {
     let away = observed.unreachable.iter();
     let mut notes = Vec::from_iter(
         away.map(|name| format!("{name} can't be reached, so its files keep the old address.")),
@@ -156,8 +166,8 @@ fn marker(moved: &Move) -> WriteFile {
 }
 
 struct Builder<'a> {
-    request: &'a MemberUpdateRequest,
-    observed: &'a Observed,
+    request: &'a Planning<UpdateRequest>,
+    observed: &'a LostAddress,
     steps: Vec<Step>,
 }
 

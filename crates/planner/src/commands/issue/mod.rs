@@ -1,31 +1,33 @@
-//! Which certificates are made, in which order. Pure: facts in, plan or refusal out.
+//! Plans `certs gen` and `certs renew`: which certificates are made, and in which order.
+
+mod keys;
 
 use etcdha_inventory::PairState;
-use etcdha_model::{KeyAlgorithm, RefusalId, counted};
-use etcdha_pki::KeyKind;
-use etcdha_plan::{Action, CaTarget, InstallCa, LeafIssue, MakeLeaves, Plan, Step, Target};
-use etcdha_planner::issuing::{
-    LeafDestination, assign_peer_ca, ca_fallback_note, leaf_issue, names_of,
+use etcdha_inventory::issuance::{CaState, Issuance, KeyState, LeafState, NodeCerts};
+use etcdha_model::{CaFiles, KeyAlgorithm, Refusal, RefusalId, counted};
+use etcdha_pki::{CaRequest, KeyKind, NameError, TemplateSet, format_lifetime};
+use etcdha_plan::{
+    Action, CaIssue, CaTarget, InstallCa, LeafIssue, MakeLeaves, Plan, Step, Target, Transient,
 };
 
-use super::keys::{KeyNotes, KeyState};
-use super::observe::{CaState, LeafState, NodeCerts, Observed};
-use super::{CertsRequest, Existing};
-use crate::Refusal;
-use crate::certs::chain::chain_would_drop;
-use crate::certs::issuing::ca_issue;
+use self::keys::KeyNotes;
+use crate::Planning;
+use crate::issuing::{
+    LeafDestination, assign_peer_ca, ca_fallback_note, chain_would_drop, leaf_issue, names_of,
+};
+use crate::request::{Existing, IssueRequest};
 
 /// Plans what is missing, or refuses.
 ///
 /// # Errors
 /// A [`Refusal`] if the CA can't sign what is needed, or a node has another CA's certificate.
-pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal> {
+pub fn plan(request: &Planning<IssueRequest>, facts: &Issuance) -> Result<Plan, Refusal> {
     let mut steps = Vec::new();
     let mut leaves = Vec::new();
     let mut targets = Vec::new();
     let mut keys = KeyNotes::default();
     let mut name_notes = Vec::new();
-    for node in &observed.nodes {
+    for node in &facts.nodes {
         if !request.existing.only_renews() && node.has_ca != Ok(true) {
             targets.push(CaTarget {
                 on: node.on.clone(),
@@ -39,11 +41,11 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
                 {
                     return Err(chain_would_drop(&node.name, &leaf.paths.cert, issuer));
                 }
-                let issue = issue(request, observed, node, leaf, replace)?;
-                let mut issue = assign_peer_ca(observed.peer_ca.as_ref(), leaf.kind, issue)?;
+                let issue = issue(request, facts, node, leaf, replace)?;
+                let mut issue = assign_peer_ca(facts.peer_ca.as_ref(), leaf.kind, issue)?;
                 if replace {
                     decide_key_reuse(&mut issue, request, leaf, &mut keys);
-                    name_notes.extend(changed_names(request, observed, node, leaf));
+                    name_notes.extend(changed_names(request, facts, node, leaf));
                 }
                 leaves.push(issue);
             }
@@ -52,34 +54,34 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
     let needs_ca = !leaves.is_empty() || !targets.is_empty();
     // If the CA is missing and won't be created, report that: what the nodes hold is probably the
     // right one, and must not be moved away.
-    let creates_ca = observed.ca == CaState::Absent && !request.existing.only_renews();
-    if observed.has_ca_certificate || creates_ca {
-        for node in &observed.nodes {
-            ensure_no_foreign_ca(node, observed)?;
+    let creates_ca = facts.ca == CaState::Absent && !request.existing.only_renews();
+    if facts.has_ca_certificate || creates_ca {
+        for node in &facts.nodes {
+            ensure_no_foreign_ca(node, facts)?;
         }
     }
-    match &observed.ca {
+    match &facts.ca {
         CaState::Unusable(why) if needs_ca => {
-            return Err(ca_unusable(why, observed));
+            return Err(ca_unusable(why, facts));
         }
         CaState::Absent if request.existing.only_renews() && needs_ca => {
-            let what = format!("there is no CA at {}", observed.ca_files.cert.display());
+            let what = format!("there is no CA at {}", facts.ca_files.cert.display());
             let fix = "name it: pki.ca in the cluster file";
             return Err(Refusal::new(RefusalId::CaUnusable, what, fix));
         }
         CaState::Absent if creates_ca => {
-            let ca = ca_issue(&request.spec, &observed.templates).map_err(unusable)?;
+            let ca = ca_issue(facts.ca_files.clone(), &facts.templates).map_err(unusable)?;
             steps.push(local_step(Action::MakeCa(ca)));
         }
         CaState::Absent | CaState::Ready | CaState::Unusable(_) => {}
     }
     let count = leaves.len();
-    steps.extend(writes(request, observed, leaves, targets));
-    let warnings = observed.warnings.iter().map(ToString::to_string);
+    steps.extend(writes(request, facts, leaves, targets));
+    let warnings = facts.warnings.iter().map(ToString::to_string);
     name_notes.dedup();
     let notes = warnings.chain(keys.into_lines()).chain(name_notes);
-    let notes = notes.chain(observed.ca_fallback_node.as_ref().map(ca_fallback_note));
-    let notes = notes.chain(missing_notes(request, observed)).collect();
+    let notes = notes.chain(facts.ca_fallback_node.as_ref().map(ca_fallback_note));
+    let notes = notes.chain(missing_notes(request, facts)).collect();
     let command = if request.existing.only_renews() {
         "certs renew"
     } else {
@@ -91,7 +93,7 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
             "issue {} of cluster {} for {}",
             counted(count, "certificate"),
             request.spec.name,
-            counted(observed.nodes.len(), "node"),
+            counted(facts.nodes.len(), "node"),
         ),
         steps,
         checked: Vec::new(),
@@ -102,8 +104,8 @@ pub fn plan(request: &CertsRequest, observed: &Observed) -> Result<Plan, Refusal
 
 /// Returns the steps that write the leaves, and the CAs that the nodes lack.
 fn writes(
-    request: &CertsRequest,
-    observed: &Observed,
+    request: &Planning<IssueRequest>,
+    facts: &Issuance,
     leaves: Vec<LeafIssue>,
     targets: Vec<CaTarget>,
 ) -> Vec<Step> {
@@ -114,7 +116,7 @@ fn writes(
     if !targets.is_empty() {
         steps.push(local_step(Action::InstallCa(InstallCa { targets })));
     }
-    for node in observed
+    for node in facts
         .nodes
         .iter()
         .filter(|_| !request.existing.only_renews())
@@ -126,12 +128,12 @@ fn writes(
 }
 
 /// A step on the machine this runs on.
-pub(crate) fn local_step(action: Action) -> Step {
+pub fn local_step(action: Action) -> Step {
     Step::new(Target::Operator, action)
 }
 
-fn ca_unusable(why: &str, observed: &Observed) -> Refusal {
-    let fix = if observed.has_ca_certificate {
+fn ca_unusable(why: &str, facts: &Issuance) -> Refusal {
+    let fix = if facts.has_ca_certificate {
         "put certificate and key of the CA in place, give its passphrase in \
          ETCDHA_CA_PASSPHRASE, or use `certs csr` and `certs sign`"
     } else {
@@ -147,11 +149,11 @@ fn unusable(error: impl std::fmt::Display) -> Refusal {
 
 /// Refuses a node that has another CA's certificate. If the CA is yet to be created, any existing
 /// one is foreign.
-fn ensure_no_foreign_ca(node: &NodeCerts, observed: &Observed) -> Result<(), Refusal> {
+fn ensure_no_foreign_ca(node: &NodeCerts, facts: &Issuance) -> Result<(), Refusal> {
     match &node.has_ca {
         Ok(_) => Ok(()),
         Err(why) => {
-            let fix = match observed.ca {
+            let fix = match facts.ca {
                 CaState::Absent => "adopt that CA (pki.ca in the cluster file), or move it away",
                 _ => {
                     "name the CA that signed there under pki.ca; if that is an intermediate CA, \
@@ -171,7 +173,7 @@ fn ensure_no_foreign_ca(node: &NodeCerts, observed: &Observed) -> Result<(), Ref
 /// Decides whether the key of a replaced pair is reused.
 fn decide_key_reuse(
     issue: &mut LeafIssue,
-    request: &CertsRequest,
+    request: &Planning<IssueRequest>,
     leaf: &LeafState,
     keys: &mut KeyNotes,
 ) {
@@ -189,8 +191,8 @@ fn decide_key_reuse(
     issue.expect.clone_from(&leaf.certificate);
 }
 
-fn missing_notes(request: &CertsRequest, observed: &Observed) -> Vec<String> {
-    let nodes = observed.nodes.iter().filter(|node| has_none(request, node));
+fn missing_notes(request: &Planning<IssueRequest>, facts: &Issuance) -> Vec<String> {
+    let nodes = facts.nodes.iter().filter(|node| has_none(request, node));
     let note = |node: &NodeCerts| {
         let node = &node.name;
         format!("{node} has none of these certificates: etcdha certs gen issues them.")
@@ -200,13 +202,13 @@ fn missing_notes(request: &CertsRequest, observed: &Observed) -> Vec<String> {
 
 /// Describes what happens to a certificate's names that are not in the cluster file.
 fn changed_names(
-    request: &CertsRequest,
-    observed: &Observed,
+    request: &Planning<IssueRequest>,
+    facts: &Issuance,
     node: &NodeCerts,
     leaf: &LeafState,
 ) -> Option<String> {
     let (spec, node) = (&request.spec, &node.name);
-    let declared = names_of(spec, &observed.templates, spec.member(node)?, leaf.kind).ok()?;
+    let declared = names_of(spec, &facts.templates, spec.member(node)?, leaf.kind).ok()?;
     let is_declared = |name: &str| {
         declared
             .iter()
@@ -232,7 +234,7 @@ fn changed_names(
 }
 
 /// True if certificates are being renewed and the node has none.
-fn has_none(request: &CertsRequest, node: &NodeCerts) -> bool {
+fn has_none(request: &Planning<IssueRequest>, node: &NodeCerts) -> bool {
     let is_missing = |leaf: &LeafState| leaf.state == PairState::Missing;
     request.existing.only_renews() && !node.leaves.is_empty() && node.leaves.iter().all(is_missing)
 }
@@ -249,8 +251,8 @@ fn should_issue(existing: Existing, leaf: &LeafState) -> Option<bool> {
 }
 
 fn issue(
-    request: &CertsRequest,
-    observed: &Observed,
+    request: &Planning<IssueRequest>,
+    facts: &Issuance,
     node: &NodeCerts,
     leaf: &LeafState,
     replace: bool,
@@ -266,11 +268,27 @@ fn issue(
     };
     leaf_issue(
         &request.spec,
-        &observed.templates,
+        &facts.templates,
         member,
         leaf.kind,
         place,
         &leaf.retained,
     )
     .map_err(unusable)
+}
+
+/// Describes the CA to create.
+///
+/// # Errors
+/// If the subject can't be encoded, or a lifetime is invalid.
+fn ca_issue(files: CaFiles, templates: &TemplateSet) -> Result<CaIssue, NameError> {
+    let request = CaRequest::from_template(&templates.ca)?;
+    Ok(CaIssue {
+        cert_path: files.cert,
+        key_path: files.key,
+        subject: request.subject.to_string(),
+        lifetime: format_lifetime(request.ca.expiry),
+        key_algorithm: templates.ca.key.unwrap_or_default(),
+        order: Transient::new(request),
+    })
 }

@@ -4,22 +4,20 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use etcdha_inventory::nodes::{
+    ClusterNodes, Model, NewHost, Newcomer, Newcomers, NodeFacts, is_node,
+};
 use etcdha_manifest::kubeadm::KubeadmApi;
 use etcdha_manifest::kubeadm::component::{
     Component, ComponentPod, Difference, FLEX_VOLUME_FLAG, HostChange, NotAdaptable,
     WRITABLE_FLEX_VOLUME_DIR,
 };
 use etcdha_manifest::proxy_variables::{bypass, is_proxy_variable};
-use etcdha_model::{ClusterSpec, Host, MemberSpec, RefusalId, Topology, counted};
+use etcdha_model::{ClusterSpec, Host, MemberSpec, Refusal, RefusalId, Topology, counted, some_of};
 use etcdha_plan::{Action, UpdateKubeadmConfig};
-use etcdha_planner::examine::control_plane::some_of;
 
-use super::host::NewHost;
-use super::model::Model;
-use super::{Newcomer, Newcomers, not_transferable};
-use crate::Refusal;
-use crate::apply::endpoint::shared_endpoint;
-use crate::apply::facts::{Facts, NodeFacts, is_node};
+use super::not_transferable;
+use crate::commands::apply::endpoint::shared_endpoint;
 
 /// One component of one new master.
 pub(super) struct Comparison<'a> {
@@ -92,7 +90,7 @@ pub(super) fn compare<'a>(
 
 /// Gives a new master the patches, and the images that they name.
 pub(super) fn give(
-    facts: &Facts,
+    facts: &ClusterNodes,
     host: &NewHost<'_>,
     pods: &[Comparison<'_>],
     newcomer: &mut Newcomer,
@@ -148,7 +146,7 @@ pub(super) fn flex_volume_warning(hosts: &[NewHost<'_>]) -> Option<String> {
 /// Plans the edit of kubeadm's configuration, and says what is carried over and what is not.
 pub(super) fn explain(
     spec: &ClusterSpec,
-    facts: &Facts,
+    facts: &ClusterNodes,
     model: &Model,
     pods: &[Comparison<'_>],
     newcomers: &mut Newcomers,
@@ -177,7 +175,7 @@ pub(super) fn explain(
 /// `kubeadm upgrade` writes all manifests again from its configuration.
 fn record(
     spec: &ClusterSpec,
-    facts: &Facts,
+    facts: &ClusterNodes,
     pods: &[Comparison<'_>],
     newcomers: &mut Newcomers,
 ) -> Result<(), String> {
@@ -263,7 +261,10 @@ fn dependencies(model: &Model) -> Vec<String> {
 
 /// An apiserver that calls a kubelet through an HTTP proxy usually can't serve its logs. The edit is
 /// left to the operator, because it restarts what may be the only apiserver.
-pub(super) fn ensure_reaches_new_kubelets(facts: &Facts, model: &Model) -> Result<(), Refusal> {
+pub(super) fn ensure_reaches_new_kubelets(
+    facts: &ClusterNodes,
+    model: &Model,
+) -> Result<(), Refusal> {
     let bare = facts.nodes.iter().filter(|node| !node.has_joined());
     let bare: Vec<_> = bare.map(|node| Host::Ip(node.member.address)).collect();
     let mut apiservers = model.apiservers.iter();

@@ -7,7 +7,7 @@ use etcdha_pki::inspect::{self, CertificateFacts};
 
 /// How a host's CA file relates to the cluster's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CaCopy {
+pub enum CaCopy {
     /// It has every CA of the cluster, in a certificate that lasts at least as long.
     Current,
     /// It has every CA of the cluster, but it has missed a renewal.
@@ -19,7 +19,7 @@ pub(crate) enum CaCopy {
 }
 
 impl CaCopy {
-    pub(crate) fn of(held: &[CertificateFacts], cluster: &[CertificateFacts]) -> Self {
+    pub fn of(held: &[CertificateFacts], cluster: &[CertificateFacts]) -> Self {
         let contains = |bundle: &[CertificateFacts], wanted: &CertificateFacts| {
             bundle.iter().any(|ca| ca.is_same_ca(wanted))
         };
@@ -41,7 +41,7 @@ impl CaCopy {
     }
 
     /// Compares two files. If the cluster's has no certificate, only an equal file matches it.
-    pub(crate) fn of_files(held: &[u8], cluster: &[u8]) -> Self {
+    pub fn of_files(held: &[u8], cluster: &[u8]) -> Self {
         if held.trim_ascii() == cluster.trim_ascii() {
             return Self::Current;
         }

@@ -1,0 +1,172 @@
+//! The files with the certificates of a whole cluster, and who reads each. They are never saved.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use etcdha_model::{ClusterSpec, Endpoint, NodeName, PkiLayout, PkiSpec, Refusal};
+use etcdha_pki::CertificateAuthority;
+use etcdha_pki::inspect::CertificateFacts;
+use etcdha_plan::certificate_file::Chain;
+use etcdha_plan::{Starter, Step};
+use jiff::{SignedDuration, Timestamp};
+
+use crate::{Certificates, EtcdSetup};
+
+/// New certificates are valid from this long ago, so clocks may differ by less.
+pub const BACKDATE: SignedDuration = Certificates::CLOCK_TOLERANCE;
+
+pub const ETCD: &str = "etcd";
+pub const APISERVER: &str = "kube-apiserver";
+pub const CONTROLLER_MANAGER: &str = "kube-controller-manager";
+pub const SCHEDULER: &str = "kube-scheduler";
+pub const KUBELET: &str = "kubelet";
+
+const KUBELET_PKI: &str = "/var/lib/kubelet/pki";
+
+/// The certificates of a cluster.
+#[derive(Clone, Debug, Default)]
+pub struct CertificateFiles {
+    /// The files that exist, each once.
+    pub files: Vec<CertificateFile>,
+    /// The nodes whose hosts can't be read.
+    pub unreachable: Vec<NodeName>,
+}
+
+/// A PEM file or a kubeconfig.
+#[derive(Clone, Debug)]
+pub struct CertificateFile {
+    /// Its node, or the operator's machine.
+    pub node: NodeName,
+    /// Its path there.
+    pub path: PathBuf,
+    /// Its path as messages show it, with its host.
+    pub shown: PathBuf,
+    pub chains: Vec<Chain>,
+    /// Why it has none.
+    pub damage: Option<String>,
+    /// False if it is for connections to Kubernetes, too.
+    pub is_for_etcd: bool,
+    pub readers: Vec<&'static str>,
+    /// The ports that present it, with their programs.
+    pub servers: Vec<(&'static str, Endpoint)>,
+}
+
+impl CertificateFile {
+    /// All of its certificates.
+    pub fn certificates(&self) -> impl Iterator<Item = &CertificateFacts> {
+        self.chains.iter().flatten()
+    }
+
+    /// True for a kubelet's own file while the kubelet is still expected to replace it, which it
+    /// does by 90 % of the lifetime.
+    pub fn is_rotated_by_kubelet(&self, now: Timestamp) -> bool {
+        let has_time = |it: &CertificateFacts| {
+            it.not_after.duration_since(now) > it.not_after.duration_since(it.not_before) / 10
+        };
+        self.is_kubelets_own() && self.certificates().all(has_time)
+    }
+
+    pub fn is_kubelets_own(&self) -> bool {
+        self.path.starts_with(KUBELET_PKI)
+    }
+}
+
+impl CertificateFiles {
+    pub fn on<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = &'a CertificateFile> {
+        self.files.iter().filter(move |it| it.node == *node)
+    }
+
+    pub fn certificates(&self) -> impl Iterator<Item = &CertificateFacts> {
+        self.files.iter().flat_map(CertificateFile::certificates)
+    }
+}
+
+/// kubeadm's directory of certificates. With another layout, the declared one is etcd's alone.
+pub fn kubernetes_dir(spec: &ClusterSpec) -> PathBuf {
+    match spec.pki.layout {
+        PkiLayout::Kubeadm => spec.pki.host_dir.clone(),
+        PkiLayout::Cfssl => PkiSpec::default().host_dir,
+    }
+}
+
+/// The certificates of a cluster, the keys that can sign them, and the programs that read them.
+#[derive(Debug)]
+pub struct CertificateUse {
+    pub now: Timestamp,
+    pub inventory: CertificateFiles,
+    /// The CAs whose keys were found.
+    pub authorities: Vec<CertificateAuthority>,
+    /// The certificates that an issuer has returned for the requests of `certs csr --all`.
+    pub returned: Vec<(PathBuf, CertificateFacts)>,
+    /// Why a key that exists can't be used.
+    pub key_errors: Vec<String>,
+    /// Why each host that is no worker was not reached.
+    pub unreached: Vec<(NodeName, Refusal)>,
+    /// What each node is set up to run.
+    pub programs: BTreeMap<(NodeName, &'static str), Program>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Program {
+    pub starter: Starter,
+    /// The ID and start time of each process.
+    pub processes: Vec<(u32, u64)>,
+    /// How long the oldest has run, in seconds.
+    pub age: u64,
+    /// True if a file with a CA has changed since the program read it.
+    pub has_outdated_ca: bool,
+    /// True if that holds for a file with its own certificate.
+    pub has_outdated_leaf: bool,
+    /// The files that start it, if it is etcd.
+    pub setup: Option<EtcdSetup>,
+}
+
+impl CertificateUse {
+    pub fn runs(&self, node: &NodeName, program: &'static str) -> bool {
+        self.programs
+            .get(&(node.clone(), program))
+            .is_some_and(|it| !it.processes.is_empty())
+    }
+
+    /// The key of a CA, if it was found.
+    pub fn authority(&self, ca: &CertificateFacts) -> Option<&CertificateAuthority> {
+        self.authorities.iter().find(|it| it.is_subject_of(ca))
+    }
+
+    /// The files on a node with a leaf that has expired, or with only CAs that have.
+    pub fn expired<'a>(&'a self, node: &'a NodeName) -> impl Iterator<Item = &'a CertificateFile> {
+        let is_over = |it: &CertificateFacts| it.not_after < self.now;
+        self.inventory.on(node).filter(move |file| {
+            file.chains.iter().any(|chain| {
+                chain.iter().all(is_over) || chain.iter().any(|it| !it.is_ca() && is_over(it))
+            })
+        })
+    }
+
+    /// True if an expiry has stopped a program of the node, as that of admin.conf does not.
+    pub fn is_out_of_service(&self, node: &NodeName) -> bool {
+        self.expired(node)
+            .any(|it| !it.readers.is_empty() || !it.servers.is_empty())
+    }
+}
+
+/// A rotation of etcd's CA that is under way, or is prepared.
+#[derive(Debug)]
+pub struct RotationState {
+    /// The new CA with its key.
+    pub authority: CertificateAuthority,
+    pub new: CertificateFacts,
+    pub old: CertificateFacts,
+    /// With these the last probe proves that the old CA is refused.
+    pub old_leaves: Vec<CertificateFacts>,
+    /// The step that stores this state. A rotation that is under way has none.
+    pub begin: Option<Step>,
+    /// The step that installs the new key, and a note for each key that it replaces.
+    pub install: (Step, Vec<String>),
+    /// The step that removes this state.
+    pub end: Step,
+    /// The clients of etcd that get no new certificates from etcdha.
+    pub other_clients: Vec<String>,
+    /// The certificate with which etcdha itself connects.
+    pub own_certificate: Option<CertificateFacts>,
+}

@@ -1,0 +1,121 @@
+//! Plans the step that spreads cluster DNS if all its pods are on one master, as they are after
+//! `kubeadm init`. Kubernetes would move them only five minutes after that master's death.
+
+use etcdha_inventory::kubernetes::ClusterDns;
+use etcdha_inventory::nodes::ClusterNodes;
+use etcdha_plan::{Action, Plan, SpreadDns, Step, Target};
+
+/// What the decision rests on.
+pub struct DnsFacts<'a> {
+    pub dns: ClusterDns,
+    /// The Nodes of the file's masters.
+    pub masters: Vec<&'a str>,
+    /// Some of the ready Nodes that take the pods of DNS.
+    pub suitable: Vec<String>,
+    /// True if a node has yet to join or to become ready.
+    pub expects_nodes: bool,
+    /// True if the pods may be waiting for a network plugin that this run installs.
+    pub expects_network: bool,
+}
+
+impl DnsFacts<'_> {
+    fn needs_step(&self) -> bool {
+        let mut remaining = self.dns.pods.iter().filter(|pod| !pod.is_terminating);
+        // A killed run has left this pod outside its ReplicaSet.
+        if remaining.any(|pod| pod.labels.contains_key(SpreadDns::RELEASED)) {
+            return true;
+        }
+        if self.dns.deployment.is_none() {
+            return false;
+        }
+        match self.dns.only_node() {
+            Some(only) => {
+                let has_other = self.suitable.iter().any(|node| node != only);
+                self.masters.contains(&only) && (has_other || self.expects_nodes)
+            }
+            None => self.dns.serving_nodes().is_empty() && self.expects_network,
+        }
+    }
+}
+
+pub fn plan(observed: &DnsFacts<'_>, facts: &ClusterNodes) -> Plan {
+    let mut plan = Plan::default();
+    if observed.needs_step() {
+        let api = facts.api.clone();
+        plan.steps.push(Step::new(
+            Target::Cluster,
+            Action::SpreadDns(SpreadDns { api }),
+        ));
+        if observed
+            .dns
+            .deployment
+            .as_ref()
+            .is_some_and(|deployment| deployment.replicas < 2)
+        {
+            plan.notes.push("CoreDNS gets a second replica.".to_owned());
+        }
+    }
+    plan
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_inventory::kubernetes::{DnsDeployment, Pod};
+
+    use super::*;
+
+    /// Three masters that all take pods, with a ready pod of DNS on each of `nodes`.
+    fn serving_on(nodes: &[&str]) -> DnsFacts<'static> {
+        let pod = |node: &&str| Pod {
+            node: Some((*node).to_owned()),
+            is_ready: true,
+            ..Pod::default()
+        };
+        DnsFacts {
+            dns: ClusterDns {
+                pods: nodes.iter().map(pod).collect(),
+                deployment: Some(DnsDeployment::default()),
+            },
+            masters: vec!["m1", "m2", "m3"],
+            suitable: vec!["m1".to_owned(), "m2".to_owned()],
+            expects_nodes: false,
+            expects_network: false,
+        }
+    }
+
+    #[test]
+    fn only_dns_on_a_single_master_is_spread() {
+        assert!(serving_on(&["m1", "m1"]).needs_step());
+        assert!(serving_on(&["m1"]).needs_step());
+        assert!(!serving_on(&["m1", "m2"]).needs_step());
+        assert!(!serving_on(&["w1", "w1"]).needs_step());
+    }
+
+    #[test]
+    fn the_step_is_predicted_for_nodes_that_have_yet_to_join() {
+        let mut observed = serving_on(&["m1", "m1"]);
+        observed.suitable.truncate(1);
+        assert!(!observed.needs_step());
+        observed.expects_nodes = true;
+        assert!(observed.needs_step());
+    }
+
+    #[test]
+    fn pods_that_can_run_nowhere_are_not_waited_for() {
+        let mut observed = serving_on(&[]);
+        observed.expects_nodes = true;
+        assert!(!observed.needs_step());
+        observed.expects_network = true;
+        assert!(observed.needs_step());
+        observed.dns.deployment = None;
+        assert!(!observed.needs_step());
+    }
+
+    #[test]
+    fn what_a_killed_run_has_left_is_finished() {
+        let mut observed = serving_on(&["m1", "m1", "m2"]);
+        let labels = &mut observed.dns.pods[0].labels;
+        labels.insert(SpreadDns::RELEASED.to_owned(), "abc".to_owned());
+        assert!(observed.needs_step());
+    }
+}

@@ -1,0 +1,111 @@
+//! Plans the edits that extend `NO_PROXY` for a kubelet.
+
+use etcdha_inventory::nodes::{ClusterNodes, NodeFacts};
+use etcdha_manifest::proxy_variables::Bypass;
+use etcdha_model::systemd::{Service, ServiceFile, variables};
+use etcdha_model::{ClusterSpec, Host};
+use etcdha_plan::{FileExpectation, WriteFile};
+
+use super::endpoint::shared_endpoint;
+use super::kubelet::{self, BYPASS_DROP_IN};
+
+/// The servers that a node's kubelet is going to call. A master's kubelet may use any apiserver for
+/// a while. A load balancer that the kubelet reaches already is left alone.
+pub fn direct_hosts(spec: &ClusterSpec, facts: &ClusterNodes, node: &NodeFacts) -> Vec<Host> {
+    let is_new =
+        |endpoint: &_| spec.frontend.vip.is_some() || node.kubelet_server() != Some(endpoint);
+    let endpoint = shared_endpoint(spec).filter(is_new);
+    let mut hosts = Vec::from_iter(endpoint.map(|endpoint| endpoint.host));
+    if !node.member.is_worker() && facts.masters().any(|master| !master.is_marked()) {
+        hosts.extend(spec.control_planes().map(|master| Host::Ip(master.address)));
+    }
+    hosts
+}
+
+/// An environment file takes precedence over every `Environment=`, so a drop-in can't help there.
+pub fn edit(service: &Service, change: &Bypass) -> WriteFile {
+    let sets_it = |file: &&ServiceFile| variables(&file.text).contains_key(change.variable);
+    let file = match service.files.iter().rfind(sets_it) {
+        Some(file) => {
+            let mut edited = file.clone();
+            edited.set(change.variable, &change.after);
+            WriteFile::replacing(file, edited.text)
+        }
+        None => edit_drop_in(service, change).unwrap_or_else(|| own_drop_in(service, change)),
+    };
+    WriteFile {
+        what: format!("the kubelet's {} to {}", change.variable, file.what),
+        ..file
+    }
+}
+
+/// Edits the operator's own file below `/etc`, if the unit then has the wanted value.
+fn edit_drop_in(service: &Service, change: &Bypass) -> Option<WriteFile> {
+    let old = format!("{}={}", change.variable, change.before);
+    let new = format!("{}={}", change.variable, change.after);
+    let has_it = |file: &ServiceFile| file.path.starts_with("/etc") && file.text.contains(&old);
+    let index = service.unit_files.iter().rposition(has_it)?;
+    let mut files = service.unit_files.clone();
+    let text = files[index].text.replace(&old, &new);
+    files[index].text.clone_from(&text);
+    let environment = Service::of_files(files, &service.specifiers).environment();
+    (environment.get(change.variable) == Some(&change.after))
+        .then(|| WriteFile::replacing(&service.unit_files[index], text))
+}
+
+fn own_drop_in(service: &Service, change: &Bypass) -> WriteFile {
+    let contents = kubelet::drop_in([(change.variable, change.after.as_str())]);
+    let mut files = service.unit_files.iter();
+    let existing = files.find(|file| file.path.as_os_str() == BYPASS_DROP_IN);
+    WriteFile {
+        what: "a drop-in".to_owned(),
+        path: BYPASS_DROP_IN.into(),
+        mode: 0o644,
+        contents,
+        expect: existing.map_or(FileExpectation::Absent, |file| {
+            FileExpectation::of_text(&file.text)
+        }),
+        starts: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_manifest::proxy_variables::bypass;
+    use etcdha_model::systemd::Specifiers;
+
+    use super::*;
+
+    #[test]
+    fn the_value_is_changed_where_it_takes_effect() {
+        let file = |path: &str, text: &str| ServiceFile {
+            path: path.into(),
+            mode: 0o644,
+            text: text.to_owned(),
+        };
+        let edited = |unit_path: &str, environment_file: &str| {
+            let unit = file(
+                unit_path,
+                "[Service]\nEnvironment=\"NO_PROXY=a\" HTTPS_PROXY=p\n",
+            );
+            let mut service = Service::of_files(vec![unit], &Specifiers::default());
+            service.files = vec![file("/etc/default/kubelet", environment_file)];
+            let change = bypass(&service.environment(), &["api".parse().unwrap()]).unwrap();
+            let step = edit(&service, &change);
+            format!("{}: {}", step.path.display(), step.contents)
+        };
+        let all = [
+            edited("/etc/proxy.conf", "NO_PROXY=b\n"),
+            edited("/etc/proxy.conf", "OTHER=b\n"),
+            edited("/usr/lib/proxy.conf", ""),
+        ];
+        insta::assert_snapshot!(all.concat(), @r#"
+        /etc/default/kubelet: NO_PROXY=b,api
+        /etc/proxy.conf: [Service]
+        Environment="NO_PROXY=a,api" HTTPS_PROXY=p
+        /etc/systemd/system/kubelet.service.d/zz-etcdha-no-proxy.conf: # Written by etcdha apply.
+        [Service]
+        Environment="NO_PROXY=a,api"
+        "#);
+    }
+}

@@ -1,0 +1,96 @@
+//! Refuses to remove a master through which the nodes reach the API.
+
+use etcdha_inventory::nodes::{ClusterNodes, NodeFacts, Resolved};
+use etcdha_manifest::kubeadm::kube_proxy::alias_of;
+use etcdha_model::{ClusterSpec, Endpoint, MemberSpec, Refusal, RefusalId, some_of};
+
+use super::endpoint::shared_endpoint;
+
+/// Which servers the nodes have when the masters leave.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Servers {
+    /// Those that they have now, as with `reset`.
+    Present,
+    /// The cluster file's endpoint, which `apply` gives them first.
+    Declared,
+}
+
+pub fn servers_of(
+    spec: &ClusterSpec,
+    facts: &ClusterNodes,
+    node: &NodeFacts,
+    which: Servers,
+) -> Vec<Endpoint> {
+    let mut servers = match shared_endpoint(spec).filter(|_| which == Servers::Declared) {
+        Some(_) if spec.frontend.vip.is_some() => Vec::new(),
+        Some(endpoint) => vec![endpoint],
+        None => {
+            let shared = facts.config_maps.iter().map(|map| &map.server);
+            shared.chain(node.kubelet_server()).cloned().collect()
+        }
+    };
+    servers.sort();
+    servers.dedup();
+    servers
+}
+
+/// kubeadm gives a cluster without an endpoint the first master's address, and many guides give it
+/// a name for that address.
+pub fn ensure_not_endpoint(
+    spec: &ClusterSpec,
+    facts: &ClusterNodes,
+    master: &MemberSpec,
+    ways: &[Resolved],
+) -> Result<(), Refusal> {
+    let name = &master.name;
+    let is_leaving = |way: &&Resolved| way.only_master(spec).is_some_and(|only| only.name == *name);
+    if let Some(way) = ways.iter().find(is_leaving) {
+        let (node, server) = (&way.node.name, &way.server);
+        let what =
+            format!("{node} uses {server}, which leads only to {name}, and would lose the API");
+        let fix = "give the cluster an endpoint first: etcdha apply";
+        return Err(Refusal::new(RefusalId::EndpointInUse, what, fix));
+    }
+    let endpoint = shared_endpoint(spec).map(|endpoint| endpoint.host.bare());
+    let fallback = endpoint.and_then(|name| alias_of(&facts.kube_proxy.daemon_set, &name));
+    if fallback == Some(master.address) && !facts.other_nodes.is_empty() {
+        let nodes = some_of(facts.other_nodes.iter().map(|node| node.name.as_str()));
+        let what = format!("apply has not reached {nodes}, which may still use {name}");
+        let fix = format!(
+            "make {nodes} reachable by ssh or give it state: absent, and run etcdha apply while \
+             {name} is still present"
+        );
+        return Err(Refusal::new(RefusalId::EndpointInUse, what, fix));
+    }
+    Ok(())
+}
+
+/// A name may have the addresses of several masters, all of which leave or have left.
+pub fn ensure_name_keeps_a_master(
+    spec: &ClusterSpec,
+    facts: &ClusterNodes,
+    master: &MemberSpec,
+    ways: &[Resolved],
+    servers: Servers,
+) -> Result<(), Refusal> {
+    // Only `apply` sets a bare master up before the others leave.
+    let bare = facts
+        .masters()
+        .filter(|node| servers == Servers::Present && !node.has_apiserver());
+    let gone = spec.absent.iter().chain(bare.map(|node| &node.member));
+    let gone: Vec<_> = gone.flat_map(MemberSpec::addresses).collect();
+    let is_stranded = |way: &&Resolved| {
+        master.addresses().any(|own| way.addresses.contains(&own))
+            && way.addresses.iter().all(|address| gone.contains(address))
+    };
+    let Some(way) = ways.iter().find(is_stranded) else {
+        return Ok(());
+    };
+    let (node, host) = (&way.node.name, &way.server.host);
+    let what = format!(
+        "{node} uses {host}, which leads to no master that stays, and would lose the API with {}",
+        master.name
+    );
+    let fix = format!("give the name {host} the address of a master that stays");
+    Err(Refusal::new(RefusalId::EndpointInUse, what, fix))
+}

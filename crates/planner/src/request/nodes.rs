@@ -1,0 +1,27 @@
+//! What `apply` needs beside the cluster file, to join nodes and to apply add-ons.
+
+use std::path::PathBuf;
+
+use etcdha_manifest::kubeadm::UserConfig;
+
+#[derive(Clone, Debug, Default)]
+pub struct NodesRequest {
+    pub inputs: Inputs,
+    /// The preflight checks of kubeadm whose errors are only warnings.
+    pub ignored_checks: Vec<String>,
+}
+
+/// The files `kubeadm.config` and `addons`.
+#[derive(Clone, Debug, Default)]
+pub struct Inputs {
+    pub kubeadm: UserConfig,
+    pub addons: Vec<Addon>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Addon {
+    /// Its file name, as a ConfigMap's key.
+    pub name: String,
+    pub path: PathBuf,
+    pub sha256: String,
+}
