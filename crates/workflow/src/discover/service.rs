@@ -62,7 +62,8 @@ pub(super) fn find(host: &Host) -> Result<Option<ServiceFacts>, InitError> {
         .map(Path::new);
     // It may be behind a shell.
     let binary = paths
-        .min_by_key(|it| !it.ends_with("etcd"))
+        .chain(found.program_behind_script.as_deref())
+        .min_by_key(|path| !path.ends_with("etcd"))
         .map_or(defaults.binary, Path::to_owned);
     Ok(Some(ServiceFacts {
         version: etcd_service::release(&node, &binary),

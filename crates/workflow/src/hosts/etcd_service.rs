@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use etcdha_host::files::{self, FileError};
 use etcdha_host::node::{FoundService, Node, find_service, service_file};
-use etcdha_host::program;
+use etcdha_host::{program, stat};
 use etcdha_manifest::{EtcdService, EtcdSettings};
 use etcdha_model::{EtcdVersion, ServiceSpec};
 
@@ -17,6 +17,8 @@ pub(crate) struct FoundEtcdService {
     pub(crate) etcd: EtcdService,
     /// The required environment files that do not exist.
     pub(crate) missing_files: Vec<String>,
+    /// The program that runs, if the unit starts it through a script.
+    pub(crate) program_behind_script: Option<PathBuf>,
 }
 
 impl FoundEtcdService {
@@ -42,8 +44,14 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<FoundEtcdServi
         service,
         config: None,
     };
+    let mut program_behind_script = None;
     if etcd.is_behind_script() {
-        let arguments = arguments_in_unit(node, &etcd.service.specifiers.unit)?;
+        let command = command_in_unit(node, &etcd.service.specifiers.unit)?;
+        let command = command.as_deref().and_then(<[String]>::split_first);
+        if let Some((program, _)) = command {
+            program_behind_script = locate(node, program)?;
+        }
+        let arguments = command.map(|(_, arguments)| arguments.to_vec());
         etcd.service.set_script_arguments(arguments);
     }
     if let Some(config) = etcd.config_path() {
@@ -53,11 +61,24 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<FoundEtcdServi
         path,
         etcd,
         missing_files,
+        program_behind_script,
     }))
 }
 
-/// Returns the arguments of the etcd that runs in a unit's control group, if there is one.
-fn arguments_in_unit(node: &Node, unit: &str) -> Result<Option<Vec<String>>, FileError> {
+/// Finds a program as a script under systemd does.
+fn locate(node: &Node, program: &str) -> Result<Option<PathBuf>, FileError> {
+    for directory in ["/usr/local/sbin", "/usr/local/bin", "/usr/sbin", "/usr/bin"] {
+        // An absolute path replaces the directory.
+        let path = Path::new(directory).join(program);
+        if if_readable(stat::exists(node.path(&path)))? == Some(true) {
+            return Ok(Some(path));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the command line of the etcd that runs in a unit's control group, if there is one.
+fn command_in_unit(node: &Node, unit: &str) -> Result<Option<Vec<String>>, FileError> {
     if !node.host.can_run() {
         return Ok(None);
     }
@@ -70,7 +91,7 @@ fn arguments_in_unit(node: &Node, unit: &str) -> Result<Option<Vec<String>>, Fil
             .any(|line| line.ends_with(&suffix))
         {
             tracing::debug!(node = %node.name, unit, "the flags are taken from the process");
-            return Ok(Some(process.argv.into_iter().skip(1).collect()));
+            return Ok(Some(process.argv));
         }
     }
     Ok(None)

@@ -58,9 +58,8 @@ pub(crate) fn find(node: &Node, declared: &Path) -> Result<Option<EtcdUnit>, Fil
     };
     // A mount may show only a part of the host.
     let program = program_of(&etcd).filter(|_| node.host.can_run());
-    let release = program
-        .as_ref()
-        .and_then(|it| etcd_service::release(node, it));
+    let running = found.program_behind_script.as_ref().or(program.as_ref());
+    let release = running.and_then(|path| etcd_service::release(node, path));
     if let Some(path) = program
         && is_missing(&path)?
     {
