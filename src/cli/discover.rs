@@ -104,6 +104,9 @@ pub(super) fn read(
             &overrides(&cluster),
         ))?;
     }
+    if cluster.pki.ca.pki_ca_key.is_some() {
+        reading.forget_ca_notes();
+    }
     let mut reading = finish(reading, None);
     let mut spec = cluster.apply_to(reading.spec.clone());
     // Without ssh there is no telling how a worker is reached, and commands that work on all nodes

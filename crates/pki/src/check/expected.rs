@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use etcdha_model::{ClusterSpec, MemberSpec};
+use etcdha_model::{ClusterSpec, Host, MemberSpec};
 
 use super::tree::{ExpectedPair, NodeTree, PairUse};
 use crate::{CertificateKind, PairPaths, ca_paths_of, file_in, kinds_of, leaf_paths_of};
@@ -23,7 +23,15 @@ pub fn member_tree(cluster: &ClusterSpec, member: &MemberSpec, dir: &Path) -> No
     };
     let leaves = kinds_of(cluster, member).into_iter().map(|kind| {
         let paths = leaf_paths_of(cluster, member, kind);
-        expected(kind.into(), paths, extra_names(cluster, member, kind))
+        let is_only_for_peers = kind == CertificateKind::Peer
+            && paths != leaf_paths_of(cluster, member, CertificateKind::Server);
+        // `extraNames` are what clients dial. Other installers leave them out of a peer's certificate.
+        let names = if is_only_for_peers {
+            member.peer_host.iter().map(Host::bare).collect()
+        } else {
+            extra_names(cluster, member, kind)
+        };
+        expected(kind.into(), paths, names)
     });
     let ca = cluster
         .etcd

@@ -59,6 +59,25 @@ pub(super) fn drop_names_of_others(spec: &mut ClusterSpec) {
     }
 }
 
+/// Moves the names that every member's certificate has, such as a load balancer's, to the cluster.
+/// A new member then gets them too.
+pub(super) fn share_common_names(spec: &mut ClusterSpec) {
+    let members: Vec<_> = spec.etcd_members().collect();
+    let [first, _, ..] = members.as_slice() else {
+        return;
+    };
+    let mut common = first.extra_names.clone();
+    common.retain(|name| {
+        members
+            .iter()
+            .all(|member| member.extra_names.contains(name))
+    });
+    for member in &mut spec.members {
+        member.extra_names.retain(|name| !common.contains(name));
+    }
+    spec.pki.extra_names.extend(common);
+}
+
 /// The CA that a host's etcd trusts.
 #[derive(Default)]
 pub(super) struct AdoptedCa {
@@ -146,4 +165,26 @@ pub(super) fn count_certificates(host: &Host, dir: &Path) -> Result<usize, InitE
         }
     }
     Ok(count)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_name_that_all_members_have_becomes_the_clusters() {
+        let mut spec = etcdha_examples::spec_of(3);
+        for member in &mut spec.members {
+            member.extra_names = vec!["etcd.test".to_owned(), format!("{}.test", member.name)];
+        }
+        let mut alone = spec.clone();
+        share_common_names(&mut spec);
+        assert_eq!(spec.pki.extra_names, ["etcd.test"]);
+        assert_eq!(spec.members[1].extra_names, ["m2.test"]);
+
+        // One member does not show which of its names are its own.
+        alone.members.truncate(1);
+        share_common_names(&mut alone);
+        assert!(alone.pki.extra_names.is_empty());
+    }
 }

@@ -12,7 +12,9 @@ use etcdha_pki::CertificateKind;
 use etcdha_plan::REMOVED;
 use etcdha_planner::credentials::ADMIN_CONF;
 
-use super::certificates::{adopt_ca, adopt_leaves, count_certificates, drop_names_of_others};
+use super::certificates::{
+    adopt_ca, adopt_leaves, count_certificates, drop_names_of_others, share_common_names,
+};
 use super::control_plane::{self, ControlPlaneFacts, ControlPlaneFiles, drop_default_sans};
 use super::error::InitError;
 use super::etcd_pod::{self, EtcdPodFacts};
@@ -131,11 +133,19 @@ pub fn read_hosts(hosts: &[Host], overrides: &Overrides) -> Result<HostReading, 
     merge(labelled.collect()).map_err(InitError::Disagree)
 }
 
+impl HostReading {
+    /// Drops the notes about the CA on the hosts, because the operator has named the one that signs.
+    pub fn forget_ca_notes(&mut self) {
+        self.ca_notes.clear();
+    }
+}
+
 /// Adds the settings and the notes that take all hosts together.
 #[must_use]
 pub fn finish(mut reading: HostReading, topology: Option<&str>) -> HostReading {
     let spec = &mut reading.spec;
     drop_names_of_others(spec);
+    share_common_names(spec);
     if spec.control_planes().next().is_none() && !spec.etcd.static_pod {
         use_defaults_without_kubernetes(spec);
     }

@@ -326,7 +326,7 @@ fn the_cluster_file_says_what_a_member_must_hold() {
         [
             "CA pki/ca.pem []",
             "server pki/server.pem [\"m2.example.com\", \"etcd.example.com\", \"10.0.0.10\"]",
-            "peer pki/peer2.pem [\"m2.example.com\", \"etcd.example.com\"]",
+            "peer pki/peer2.pem []",
             "client pki/client.pem []",
             "client pki/apiserver-etcd-client.pem []",
         ]
