@@ -7,6 +7,8 @@ pub mod cert_lifetime;
 mod defrag;
 pub mod enable_tls;
 pub mod issue;
+#[cfg(test)]
+mod refusal_tests;
 pub mod release;
 pub mod remove;
 pub mod replace;

@@ -573,3 +573,11 @@ fn lvs_is_refused_beside_kube_proxy_in_the_mode_ipvs() {
     let refusal = preflight::check(&spec, &facts, &[]).unwrap_err();
     assert!(refusal.fix.contains("haproxy or nginx"), "{refusal:?}");
 }
+
+#[test]
+fn a_master_that_is_to_join_must_be_reached() {
+    let mut facts = finished();
+    let absent = facts.nodes.remove(1).member;
+    let refusal = preflight::check(&spec(), &facts, &[absent]).unwrap_err();
+    assert_eq!(refusal.what, "m2 is to join, and can't be reached by ssh");
+}

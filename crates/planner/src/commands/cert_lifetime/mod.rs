@@ -11,6 +11,8 @@ pub mod renew;
 mod restarts;
 mod returned;
 pub mod rotate;
+#[cfg(test)]
+mod tests;
 
 use std::path::PathBuf;
 

@@ -1,6 +1,8 @@
 //! Plans `certs gen` and `certs renew`: which certificates are made, and in which order.
 
 mod keys;
+#[cfg(test)]
+mod tests;
 
 use etcdha_inventory::PairState;
 use etcdha_inventory::issuance::{CaState, Issuance, KeyState, LeafState, NodeCerts};

@@ -499,3 +499,28 @@ fn loopback_is_the_nodes_own_member() {
     let flags: EtcdFlags = found.settings.etcd.flags;
     assert_eq!(flags.servers[0], "https://127.0.0.1:2379");
 }
+
+#[test]
+fn a_server_that_is_not_a_url_is_refused() {
+    let refusal = refusal(|_, observed| {
+        desired_of(observed)
+            .settings
+            .unreadable
+            .push("m1".to_owned());
+    });
+    assert!(refusal.what.contains("is not a URL"), "{refusal:?}");
+}
+
+#[test]
+fn an_apiserver_without_a_member_beside_it_can_not_use_only_that() {
+    let request = request(ServerSelection::Local);
+    let current = manifest(&request, "m2", "https://10.0.0.11:2379");
+    let only_m1 = etcdha_examples::view(&[(1, true)]);
+    let m2 = member(&request, "m2");
+    let files = ["ca.crt", "client.crt", "client.key"].map(str::to_owned);
+    let edited = super::desired::text(&request, m2, &current, Some(&only_m1), files);
+    assert_eq!(
+        edited.unwrap_err().what,
+        "no voting member of etcd that stays runs on m2"
+    );
+}

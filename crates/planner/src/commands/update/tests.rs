@@ -5,9 +5,10 @@ use std::path::Path;
 use etcdha_examples::view;
 use etcdha_inventory::issuance::Retained;
 use etcdha_inventory::kubernetes::NodeState;
+use etcdha_inventory::lost_address::{LostAddress, Move};
 use etcdha_inventory::moving::MovedFiles;
 use etcdha_manifest::{EtcdAddresses, readdress};
-use etcdha_model::MemberSpec;
+use etcdha_model::{MemberId, MemberSpec};
 use etcdha_pki::CertificateKind;
 use etcdha_plan::{LeafIssue, Step};
 
@@ -227,4 +228,43 @@ fn a_restart_that_leaves_no_member_to_spare_needs_the_flag() {
             "{output}"
         );
     }
+}
+
+#[test]
+fn a_silent_address_and_a_member_that_is_down_are_refused_even_without_a_restart() {
+    let request = request("10.0.0.12");
+    let mut silent = facts(&request, &ALL, &["10.0.0.12"]);
+    silent.moving.address_error = Some("no route".to_owned());
+    assert_eq!(render(&request, &silent), "refused [host-unreachable]");
+
+    let m3_is_down = [(1, true), (2, true), (3, false)];
+    let mut restarted = facts(&request, &m3_is_down, &["10.0.0.22", "10.0.0.12"]);
+    restarted.moving.certificates.clear();
+    assert_eq!(render(&request, &restarted), "refused [member-unhealthy]");
+}
+
+#[test]
+fn a_lost_address_that_another_member_has_now_is_refused() {
+    let request = request("");
+    let moved = Move {
+        member: request.spec.members[1].clone(),
+        old: request.spec.members[2].address,
+        id: MemberId(2),
+        files: Vec::new(),
+        service: None,
+        certificates: Vec::new(),
+    };
+    let lost = LostAddress {
+        authority: None,
+        moves: vec![moved],
+        view: None,
+        has_unmoved: true,
+        nodes: Vec::new(),
+        unreachable: Vec::new(),
+    };
+    let refusal = address_gone::plan(&request, &lost).unwrap_err();
+    assert!(
+        refusal.what.starts_with("m3 has 10.0.0.13 now"),
+        "{refusal:?}"
+    );
 }

@@ -5,8 +5,10 @@ use std::collections::BTreeSet;
 use etcdha_inventory::PairState;
 use etcdha_inventory::etcd::{Alarm, ClusterError};
 use etcdha_inventory::joining::{
-    Account, CaFileState, ConsistencyError, DataDirState, JoiningService, Link, PortState,
+    Account, CaFileState, ConsistencyError, DataDirState, Inherited, JoiningService, Link,
+    PortState, SeparateLog,
 };
+use etcdha_manifest::EtcdService;
 use etcdha_model::{ClusterId, MemberId, Refusal, Topology};
 
 use super::fixtures::{CLUSTER, facts, member, request, unstarted};
@@ -308,5 +310,49 @@ fn an_etcd_that_would_fill_the_directory_again_is_to_be_stopped_first() {
     let fix = occupied.unwrap().fix;
     for words in ["etcdha node clean m2", "move etcd.yaml out"] {
         assert!(fix.contains(words), "{fix}");
+    }
+}
+
+/// Lets m2 take over a service from the running member.
+fn inheriting<'a>(request: &mut Planning<AddRequest>, facts: &'a mut Facts) -> &'a mut Inherited {
+    under_systemd(request, facts).inherited.insert(Inherited {
+        etcd: EtcdService::default(),
+        present: Vec::new(),
+        data_dir: "/var/lib/etcd".into(),
+        is_own: false,
+        runs_other: false,
+        separate_log: None,
+    })
+}
+
+#[test]
+fn guards_that_share_an_id_name_their_own_reasons() {
+    let cases: [Case; 4] = [
+        ("m2 can't reach m3", |request, facts| {
+            facts.joining.links.push(Link {
+                from: request.names[0].clone(),
+                to: request.names[1].clone(),
+                failure: Some("no route".to_owned()),
+                uncertified: None,
+                has_certificate: false,
+            });
+        }),
+        ("m2 has no /srv/log", |request, facts| {
+            inheriting(request, facts).separate_log = Some(SeparateLog {
+                path: "/srv/log/etcd".into(),
+                has_parent: false,
+                owner: None,
+            });
+        }),
+        ("a package starts it", |request, facts| {
+            inheriting(request, facts).runs_other = true;
+        }),
+        ("m1 runs, but etcd has too many requests", |_, facts| {
+            facts.view.members[0].read = Err("too many requests".to_owned());
+        }),
+    ];
+    for (reason, change) in cases {
+        let refusal = refusal(change).unwrap();
+        assert!(refusal.what.contains(reason), "{refusal:?}");
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use etcdha_inventory::nodes::{KubeletFacts, Missing};
-use etcdha_manifest::kubeadm::KubeletConfiguration;
 use etcdha_manifest::kubeadm::component::{Component, ComponentPod, flag_values};
+use etcdha_manifest::kubeadm::{ClusterConfiguration, KubeletConfiguration};
 use etcdha_model::systemd::{Service, Specifiers, Unit};
 use serde_json::{Value, json};
 
@@ -60,7 +60,14 @@ fn model() -> Model {
 
 /// Compares the model with m2 and m3. `change` edits the host m2.
 fn compared(model: &Model, change: impl Fn(&mut NewHost<'_>)) -> Result<Newcomers, Refusal> {
-    let facts = stock();
+    compared_in(&stock(), model, change)
+}
+
+fn compared_in(
+    facts: &ClusterNodes,
+    model: &Model,
+    change: impl Fn(&mut NewHost<'_>),
+) -> Result<Newcomers, Refusal> {
     let mut hosts = [1, 2].map(|index| {
         let node = &facts.nodes[index];
         let address = node.member.address;
@@ -75,7 +82,7 @@ fn compared(model: &Model, change: impl Fn(&mut NewHost<'_>)) -> Result<Newcomer
         }
     });
     change(&mut hosts[0]);
-    compare(&request(), &facts, model, &hosts)
+    compare(&request(), facts, model, &hosts)
 }
 
 fn given(newcomers: &Newcomers) -> [Newcomer; 2] {
@@ -327,4 +334,26 @@ fn an_apiserver_that_would_call_a_new_kubelet_through_its_proxy_is_refused() {
         );
     }
     with_lists(complete, complete).unwrap();
+}
+
+#[test]
+fn what_kubeadm_can_not_pass_on_is_refused() {
+    let mut spaced = model();
+    spaced.kubelet.flags = flag_values(["--provider-note=two words"]);
+    let refusal = compared(&spaced, |_| {}).unwrap_err();
+    assert!(refusal.what.contains("has a space"), "{refusal:?}");
+
+    let mut old = stock();
+    let config = "apiVersion: kubeadm.k8s.io/v1beta2\nkubernetesVersion: v1.21.14\n";
+    (old.kubeadm.config, old.kubeadm.api) = ClusterConfiguration::parse(config).unwrap();
+    let refusal = compared_in(&old, &model(), |host| host.moves_flex_volumes = true).unwrap_err();
+    assert!(
+        refusal.fix.contains("whose kubeadm takes patches"),
+        "{refusal:?}"
+    );
+
+    let mut edited = model();
+    edited.kubelet.config = KubeletConfiguration::parse("maxPods: 250").ok();
+    let refusal = compared_in(&old, &edited, |_| {}).unwrap_err();
+    assert!(refusal.what.contains("in maxPods"), "{refusal:?}");
 }
