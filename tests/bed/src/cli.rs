@@ -40,6 +40,8 @@ enum Command {
     BenchJoin(bench::Options),
     /// Benchmark etcdha on mounted root directories against etcdha over ssh
     BenchSsh(bench::SshOptions),
+    /// Measure the time and memory of doctor with 5, 10 and 100 hosts
+    BenchDoctor(bench::SshOptions),
     /// Benchmark apply against the kubeadm commands that it replaces
     BenchApply(bench::ApplyOptions),
     /// Benchmark defrag against etcdctl defrag --cluster
@@ -93,6 +95,7 @@ pub(crate) fn run(arguments: impl Iterator<Item = OsString>) -> u8 {
         Command::Idle => kubelet::idle(),
         Command::Demo(options) => demo::run(&options),
         Command::BenchJoin(options) => bench::run(&options),
+        Command::BenchDoctor(options) => bench::run_doctor(&options),
         Command::BenchSsh(options) => bench::run_by_ssh(&options),
         Command::BenchApply(options) => bench::run_apply(&options),
         Command::BenchDefrag(options) => bench::run_defrag(&options),

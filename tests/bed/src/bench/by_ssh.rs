@@ -44,7 +44,7 @@ pub(crate) struct SshOptions {
     etcdha: PathBuf,
     /// How often each variant is measured
     #[arg(long, value_name = "NUMBER", default_value = "3", value_parser = clap::value_parser!(u8).range(1..=20))]
-    rounds: u8,
+    pub(super) rounds: u8,
 }
 
 /// How a cluster file accesses its hosts.
@@ -58,7 +58,7 @@ impl Access {
     const BOTH: [Access; 2] = [Access::Mounts, Access::Ssh];
 
     /// Name of the cluster file with this many hosts. etcdha connects to every host in a file.
-    fn file(self, hosts: usize) -> String {
+    pub(super) fn file(self, hosts: usize) -> String {
         match self {
             Access::Mounts => format!("mounts-{hosts}.yaml"),
             Access::Ssh => format!("ssh-{hosts}.yaml"),
@@ -72,9 +72,9 @@ const FILES: [usize; 3] = [1, MEMBERS, HOSTS];
 /// Number of hosts that are or become members.
 const MEMBERS: usize = 3;
 
-struct Fixture {
-    etcdha: PathBuf,
-    dir: PathBuf,
+pub(super) struct Fixture {
+    pub(super) etcdha: PathBuf,
+    pub(super) dir: PathBuf,
     bed: Bed,
 }
 
@@ -84,7 +84,7 @@ struct Fixture {
 /// A command fails, or a limit is exceeded.
 pub(crate) fn run(options: &SshOptions) -> Result<()> {
     let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
-    let fixture = runtime.block_on(Fixture::new(options))?;
+    let fixture = runtime.block_on(Fixture::new::<HOSTS>(options, FILES))?;
     let grow = ["member", "add", "m2", "m3"];
     let (dry, yes) = (
         [&grow[..], &["--dry-run"]].concat(),
@@ -174,10 +174,14 @@ pub(super) fn median(mut times: Vec<Duration>) -> Duration {
 }
 
 impl Fixture {
-    async fn new(options: &SshOptions) -> Result<Self> {
+    /// Starts `N` hosts with one member, and writes a cluster file for each number of hosts in `files`.
+    pub(super) async fn new<const N: usize>(
+        options: &SshOptions,
+        files: [usize; 3],
+    ) -> Result<Self> {
         let etcdha = options.etcdha.canonicalize();
         let etcdha = etcdha.with_context(|| format!("find {}", options.etcdha.display()))?;
-        let names: [String; HOSTS] = std::array::from_fn(|index| format!("m{}", index + 1));
+        let names: [String; N] = std::array::from_fn(|index| format!("m{}", index + 1));
         let bed = BedConfig::new(Program::current());
         let bed = Bed::new(bed.hosts(names.each_ref().map(String::as_str)))?;
         let release = EtcdRelease::V3_5;
@@ -196,7 +200,7 @@ impl Fixture {
         set_up_ssh(&bed.hosts().iter().collect::<Vec<_>>(), &home)?;
         for (access, hosts) in Access::BOTH
             .into_iter()
-            .flat_map(|access| FILES.map(|hosts| (access, hosts)))
+            .flat_map(|access| files.map(|hosts| (access, hosts)))
         {
             let text = cluster_file(&bed, access, hosts);
             fs::write(dir.join(access.file(hosts)), text).context("write a file")?;
@@ -207,10 +211,17 @@ impl Fixture {
     /// Runs etcdha to completion and returns the elapsed time.
     fn time_command(&self, access: Access, hosts: usize, args: &[&str]) -> Result<Duration> {
         let mut command = Command::new(&self.etcdha);
+        command.args(["--config", &access.file(hosts)]).args(args);
+        self.as_operator(&mut command);
+        let begin = Instant::now();
+        exec::run(&mut command)?;
+        Ok(begin.elapsed())
+    }
+
+    /// Gives a command the operator's directory and ssh, and nothing of this environment.
+    pub(super) fn as_operator(&self, command: &mut Command) {
         let home = self.dir.join("home");
         command
-            .args(["--config", &access.file(hosts)])
-            .args(args)
             .env_clear()
             .env(
                 "PATH",
@@ -218,9 +229,6 @@ impl Fixture {
             )
             .env("ETCDHA_STATE_DIR", self.dir.join("state"))
             .current_dir(&self.dir);
-        let begin = Instant::now();
-        exec::run(&mut command)?;
-        Ok(begin.elapsed())
     }
 
     /// Logs in to this many hosts in parallel and returns the elapsed time.

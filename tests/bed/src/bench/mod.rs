@@ -1,10 +1,11 @@
-//! The benchmarks behind `benches/join`, `apply`, `defrag`, `members` and `ssh`. In the first, a
-//! master's etcd joins alternately through kubeadm's own phase and through etcdha, on one cluster
-//! with data and a writer.
+//! The benchmarks behind `benches/join`, `apply`, `defrag`, `doctor`, `members` and `ssh`. In the
+//! first, a master's etcd joins alternately through kubeadm's own phase and through etcdha, on one
+//! cluster with data and a writer.
 
 mod apply;
 mod by_ssh;
 mod defrag;
+mod doctor;
 mod fixture;
 mod latency;
 mod members;
@@ -16,6 +17,7 @@ mod tools;
 pub(crate) use apply::{ApplyOptions, run as run_apply};
 pub(crate) use by_ssh::{SshOptions, run as run_by_ssh};
 pub(crate) use defrag::{DefragOptions, run as run_defrag};
+pub(crate) use doctor::run as run_doctor;
 pub(crate) use members::{MembersOptions, run as run_members};
 pub(crate) use options::Options;
 pub(crate) use run::run;

@@ -1,0 +1,110 @@
+//! The benchmark behind `benches/doctor`: how the time and memory of `doctor` grow with the hosts.
+
+use std::fs;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+
+use super::by_ssh::{Access, Fixture, SshOptions, median};
+
+const MOST_HOSTS: usize = 100;
+const SIZES: [usize; 3] = [5, 10, MOST_HOSTS];
+
+/// The longest time for the smallest cluster.
+const TIME_LIMIT: Duration = Duration::from_secs(5);
+
+/// Ten times the hosts may take ten times the time and memory, and a fifth more for noise.
+const GROWTH_LIMIT: u32 = 12;
+
+/// The exit code of `doctor` if it has found problems.
+const PROBLEMS_FOUND: i32 = 5;
+
+#[derive(Clone, Copy)]
+struct Cost {
+    time: Duration,
+    kibibytes: u32,
+}
+
+/// Measures `doctor` on each size of cluster.
+///
+/// # Errors
+/// `doctor` fails, or a limit is exceeded.
+pub(crate) fn run(options: &SshOptions) -> Result<()> {
+    let runtime = tokio::runtime::Runtime::new().context("start the runtime")?;
+    let fixture = runtime.block_on(Fixture::new::<MOST_HOSTS>(options, SIZES))?;
+    let [small, medium, large] = SIZES.map(|hosts| measure(&fixture, hosts, options.rounds));
+    let (small, medium, large) = (small?, medium?, large?);
+    ensure!(
+        small.time <= TIME_LIMIT,
+        "five hosts take more than {TIME_LIMIT:?}"
+    );
+    ensure!(
+        large.time <= medium.time * GROWTH_LIMIT,
+        "the time grows faster than the number of hosts"
+    );
+    ensure!(
+        large.kibibytes <= medium.kibibytes * GROWTH_LIMIT,
+        "the memory grows faster than the number of hosts"
+    );
+    Ok(())
+}
+
+/// Prints and returns the median time and the highest memory of all rounds.
+fn measure(fixture: &Fixture, hosts: usize, rounds: u8) -> Result<Cost> {
+    let file = fixture.dir.join(Access::Ssh.file(hosts));
+    let mut text = fs::read_to_string(&file)?;
+    for number in 2..=hosts {
+        let name = format!("name: m{number},");
+        text = text.replace(&name, &format!("{name} roles: [worker],"));
+    }
+    fs::write(&file, text)?;
+    // The first run copies etcdha to the hosts.
+    examine(fixture, hosts)?;
+    let costs = (0..rounds).map(|_| examine(fixture, hosts));
+    let costs = costs.collect::<Result<Vec<_>>>()?;
+    let time = median(costs.iter().map(|cost| cost.time).collect());
+    let kibibytes = costs.iter().map(|cost| cost.kibibytes).max().unwrap_or(0);
+    println!(
+        "{hosts:>3} hosts  {:>5.2} s  {:>4} MiB",
+        time.as_secs_f64(),
+        kibibytes / 1024
+    );
+    Ok(Cost { time, kibibytes })
+}
+
+fn examine(fixture: &Fixture, hosts: usize) -> Result<Cost> {
+    let mut command = Command::new("/usr/bin/time");
+    command
+        .args(["--quiet", "--format=%M", "--output=memory"])
+        .arg(&fixture.etcdha)
+        .args([
+            "--config",
+            &Access::Ssh.file(hosts),
+            "doctor",
+            "--save",
+            "saved",
+        ]);
+    fixture.as_operator(&mut command);
+    let begin = Instant::now();
+    let output = command.output().context("run doctor under GNU time")?;
+    let time = begin.elapsed();
+    ensure!(
+        matches!(output.status.code(), Some(0 | PROBLEMS_FOUND)),
+        "doctor failed: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    // A run that skips hosts would be fast for the wrong reason.
+    let saved: serde_json::Value = serde_json::from_slice(&fs::read(fixture.dir.join("saved"))?)?;
+    let seen = saved["inventory"]["hosts"].as_array().into_iter().flatten();
+    let reached = seen.filter(|host| host["access"]["known"] == "ssh").count();
+    ensure!(
+        reached == hosts,
+        "doctor reached {reached} of {hosts} hosts"
+    );
+    fs::remove_file(fixture.dir.join("saved"))?;
+    let kibibytes = fs::read_to_string(fixture.dir.join("memory"))?
+        .trim()
+        .parse()?;
+    Ok(Cost { time, kibibytes })
+}
