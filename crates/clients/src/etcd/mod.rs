@@ -21,6 +21,7 @@ mod maintenance;
 mod member;
 mod member_list;
 mod observe;
+mod queries;
 mod quorum;
 mod rejection;
 mod snapshot;

@@ -12,6 +12,7 @@ pub mod diagnose;
 pub mod doctor;
 mod drift;
 mod member_problems;
+mod member_row;
 pub mod next_start;
 pub mod overview;
 pub mod pods;
