@@ -240,12 +240,7 @@ pub fn client_writes(node: &Node, log: &Path) -> Result<ClientWrites, StepError>
     let Some((host, log)) = log.remote() else {
         return Ok(read_client_writes(log.local()?)?);
     };
-    let request = DataRequest {
-        on: node.name.to_string(),
-        backup_dir: PathBuf::new(),
-        task: Task::ClientWrites(log.to_owned()),
-    };
-    call(host, &request, &[], &mut |_| true)
+    read_on_host(host, node, Task::ClientWrites(log.to_owned()))
 }
 
 /// Reads a member's keys of the v2 API on its host, given its directory `member/snap` and its log.
@@ -258,12 +253,11 @@ pub fn v2_keys(node: &Node, snap_dir: &Path, log: &Path) -> Result<Vec<String>, 
     let (Some((host, snap_dir)), Some((_, log))) = (snap_dir.remote(), log.remote()) else {
         return Ok(read_v2_keys(snap_dir.local()?, log.local()?)?);
     };
-    let request = DataRequest {
-        on: node.name.to_string(),
-        backup_dir: PathBuf::new(),
-        task: Task::V2Keys(snap_dir.to_owned(), log.to_owned()),
-    };
-    call(host, &request, &[], &mut |_| true)
+    read_on_host(
+        host,
+        node,
+        Task::V2Keys(snap_dir.to_owned(), log.to_owned()),
+    )
 }
 
 /// Looks for damage in the database and the log of a member that does not run, on its host.
@@ -276,10 +270,23 @@ pub fn data_damage(node: &Node, database: &Path, log: &Path) -> Result<Option<St
     let (Some((host, database)), Some((_, log))) = (database.remote(), log.remote()) else {
         return Ok(find_damage(database.local()?, log.local()?)?);
     };
+    read_on_host(
+        host,
+        node,
+        Task::Damage(database.to_owned(), log.to_owned()),
+    )
+}
+
+/// Runs a task that only reads, and so needs no directory for backups.
+fn read_on_host<T: DeserializeOwned>(
+    host: &RemoteHost,
+    node: &Node,
+    task: Task,
+) -> Result<T, StepError> {
     let request = DataRequest {
         on: node.name.to_string(),
         backup_dir: PathBuf::new(),
-        task: Task::Damage(database.to_owned(), log.to_owned()),
+        task,
     };
     call(host, &request, &[], &mut |_| true)
 }
