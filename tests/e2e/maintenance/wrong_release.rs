@@ -128,3 +128,46 @@ fn a_new_release_that_exits_is_quoted_at_once_and_its_files_are_kept() {
     );
     cluster.assert_word("first");
 }
+
+#[test]
+fn a_repair_spares_a_member_that_was_started_meanwhile_and_finishes_after_a_kill() {
+    let cluster = on_the_newest_3_5();
+    let hosts = &cluster.hosts;
+    let new = Binaries::find().new_etcd().unwrap();
+    let old = Binaries::find().debian_etcd(EtcdRelease::V3_4).unwrap();
+    let flags = install(hosts, &new);
+    for name in NAMES {
+        replace_program(hosts.host(name), &old);
+        restart_in_vain(hosts.host(name));
+    }
+    let upgrade = format!("upgrade {flags} --yes");
+    let arguments = Vec::from_iter(upgrade.split(' '));
+
+    let mut run = hosts.start(&arguments);
+    run.wait_for(false, &["restart", "e1"]);
+    run.while_suspended(|| {
+        let second = etcdha(hosts, 3, &format!("{upgrade} --state-dir second"));
+        assert_has(&second, "[locked]");
+    });
+    run.kill();
+
+    // Somebody repairs e3 by hand, after the next run has made its plan.
+    let e3 = hosts.host("e3");
+    let mut run = hosts.start(&arguments);
+    run.wait_for(false, &["restart", "e2"]);
+    run.while_suspended(|| {
+        replace_program(e3, &new);
+        shell(e3, "systemctl start --no-block etcd");
+        wait::until("etcd to run", TIMEOUT, || {
+            e3.check(&["pgrep", "-x", "etcd"])
+        })
+        .unwrap();
+    });
+    let (status, printed) = run.end();
+    assert!(!status.success(), "{printed}");
+    assert_has(&printed, "an etcd that keeps running");
+
+    etcdha(hosts, 0, &upgrade);
+    assert_runs(hosts, &flags);
+    cluster.assert_word("first");
+}

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use etcdha_clients::etcd::{ClusterView, MemberView, observe, observe_settled};
+use etcdha_clients::etcd::{ClusterView, observe, observe_settled};
 use etcdha_host::files;
 use etcdha_host::node::Node;
 use etcdha_host::systemd::{launch, property};
@@ -22,6 +22,9 @@ use crate::step::{Outcome, Reversibility, StepError};
 
 /// systemd kills a service that has not stopped after 90 s.
 const STOP_SECONDS: u64 = 120;
+
+/// A release that is too old for its data exits as soon as it has read that data.
+const EXIT_SECONDS: u64 = 20;
 
 /// A member and its new configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -98,7 +101,7 @@ impl Operation for RestartMember {
         progress: &dyn Fn(Progress),
     ) -> Result<Outcome, StepError> {
         if self.is_repair {
-            self.ensure_still_down(context, on).await?;
+            Self::ensure_still_down(context.node(on)?).await?;
         } else {
             let view = observe_settled(context.access()?).await?.ignoring_nospace();
             self.ensure_quorum_without(&view, on, self.spare)?;
@@ -140,10 +143,17 @@ impl Operation for RestartMember {
     async fn undo(&self, context: &Context, on: &str, outcome: &Outcome) -> Result<(), StepError> {
         let node = context.node(on)?;
         let found = node.read(&self.file.path)?;
-        if self.is_repair
-            || found.is_some_and(|found| FileExpectation::of(&found) == self.file.expect)
-        {
+        if self.is_repair {
             return Ok(());
+        }
+        if found.is_some_and(|found| FileExpectation::of(&found) == self.file.expect) {
+            // An earlier rollback may have been killed before it could put the new files back.
+            return match (&self.old_release, self.release_for_data(node)?) {
+                (Some(old), Some(needed)) if needed > old.minor() => {
+                    Err(data_is_upgraded(on, old, needed))
+                }
+                _ => Ok(()),
+            };
         }
         if self.old_release.is_some() {
             let view = observe(context.access()?).await.ok();
@@ -256,17 +266,29 @@ impl RestartMember {
         Ok(())
     }
 
-    /// Somebody may have repaired the member since the plan was made.
-    async fn ensure_still_down(&self, context: &Context, on: &str) -> Result<(), StepError> {
-        let view = observe(context.access()?).await;
-        let member = view.as_ref().ok().and_then(|view| view.member(self.id));
-        if !member.is_some_and(MemberView::is_healthy) {
-            return Ok(());
-        }
-        Err(StepError::PreconditionFailed {
-            what: on.to_owned(),
-            expected: "a member that is down".into(),
-            found: "one that serves".into(),
+    /// Somebody may have started the member since the plan was made. The host is asked instead of
+    /// etcd, because a member that does not answer may still vote.
+    async fn ensure_still_down(node: &Node) -> Result<(), StepError> {
+        let process_ids = || -> Result<Vec<_>, StepError> {
+            let processes = node.processes(static_pod::ETCD)?;
+            Ok(Vec::from_iter(processes.iter().map(|process| process.pid)))
+        };
+        // systemd and the kubelet start the wrong release again and again, so a process may show.
+        let first_ids = process_ids()?;
+        let has_exited = async || {
+            let still_runs = process_ids()?.iter().any(|id| first_ids.contains(id));
+            Ok((!still_runs).then_some(()).ok_or_else(String::new))
+        };
+        let waited = Poll::for_seconds(EXIT_SECONDS, INTERVAL)
+            .until("the exit of etcd", has_exited)
+            .await;
+        waited.map_err(|error| match error {
+            StepError::Timeout { .. } => StepError::PreconditionFailed {
+                what: node.name.to_string(),
+                expected: "a member that is down".into(),
+                found: "an etcd that keeps running".into(),
+            },
+            error => error,
         })
     }
 
@@ -344,7 +366,8 @@ impl RestartMember {
 
 fn data_is_upgraded(on: &str, old: &EtcdVersion, (major, minor): (u64, u64)) -> StepError {
     StepError::Missing(format!(
-        "the data of {on} needs etcd {major}.{minor}, so {old} can't start on it, and the new files stay"
+        "the data of {on} needs etcd {major}.{minor}, so {old} can't start on it; finish with \
+         etcdha resume"
     ))
 }
 
@@ -416,5 +439,13 @@ mod tests {
         step.old_release = Some(EtcdVersion::new(3, 5, 16));
         step.undo(&context, "m1", &outcome).await.unwrap();
         assert!(!is_written(), "a single member gets its old file back");
+
+        // A rollback was killed when it had restored the old file, whose release now exits.
+        files::write_atomic(root.path().join("etcd.yaml"), b"old", 0o600).unwrap();
+        step.file.expect = FileExpectation::of(b"old");
+        step.undo(&context, "m1", &outcome).await.unwrap();
+        step.old_release = Some(EtcdVersion::new(3, 4, 23));
+        let refused = step.undo(&context, "m1", &outcome).await.unwrap_err();
+        assert!(refused.to_string().ends_with("finish with etcdha resume"));
     }
 }

@@ -91,12 +91,15 @@ impl WaitRestarted {
     /// Copies the files with which the member has failed, and adds the copies to the error.
     fn keep_files(&self, context: &Context, on: &str, error: StepError) -> StepError {
         let copies = self.new_files.iter().filter_map(|path| {
-            let copy = back_up(context, on, path).ok()??.backup;
-            Some(format!(
-                "it has failed with this version of {}: {on}:{}",
-                path.display(),
-                copy.display()
-            ))
+            let failed = format!("it has failed with this version of {}", path.display());
+            match back_up(context, on, path) {
+                Ok(copy) => Some(format!("{failed}: {on}:{}", copy?.backup.display())),
+                Err(error) => Some(format!(
+                    "no copy of {} could be kept before the rollback: {}",
+                    path.display(),
+                    error_chain(&error)
+                )),
+            }
         });
         let copies: Vec<_> = copies.collect();
         match error {

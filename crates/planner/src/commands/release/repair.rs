@@ -223,3 +223,56 @@ fn ensure_quorum_returns(
     let fix = "repair the others first: etcdha status looks for the cause";
     Err(Refusal::new(RefusalId::NoQuorum, what, fix))
 }
+
+#[cfg(test)]
+mod tests {
+    use etcdha_examples::{inventory, spec_of, view};
+    use etcdha_inventory::Fact;
+    use etcdha_model::EtcdVersion;
+    use serde_json::json;
+
+    use super::*;
+    use crate::commands::enable_tls::tests::POD;
+
+    /// Returns a cluster in which the image of m1 is older than its data.
+    fn with_old_image(members: &[(u64, bool)]) -> Inventory {
+        let manifest = POD.replace("image: etcd", "image: registry.k8s.io/etcd:3.4.23-0");
+        let mut inventory = inventory(&spec_of(3), view(members), &manifest);
+        inventory.hosts[0].process = Fact::Absent;
+        inventory
+    }
+
+    fn repair(inventory: &Inventory) -> Result<Plan, Refusal> {
+        let request = ReleaseRequest {
+            to: EtcdVersion::new(3, 5, 30),
+            is_downgrade: false,
+            image: None,
+            binary: None,
+        };
+        plan(inventory, &request, &Options::default())
+    }
+
+    #[test]
+    fn the_quorum_is_counted_among_the_voters_of_raft() {
+        let mut inventory = with_old_image(&[(1, true), (2, true), (3, true)]);
+        inventory.etcd = Fact::Unreadable("no member answers".to_owned());
+        for host in &mut inventory.hosts[1..] {
+            host.process = Fact::Absent;
+            host.log_owner = Fact::Absent;
+        }
+        assert_eq!(repair(&inventory).unwrap_err().id, RefusalId::NoQuorum);
+
+        let database = inventory.hosts[0].database.known_mut().unwrap();
+        database.raft = Some(serde_json::from_value(json!({"voters": [1]})).unwrap());
+        assert!(is_repair(&repair(&inventory).unwrap()));
+    }
+
+    #[test]
+    fn members_that_deny_a_read_make_it_ask_for_the_user() {
+        let mut inventory = with_old_image(&[(1, false), (2, true), (3, true)]);
+        assert!(is_repair(&repair(&inventory).unwrap()));
+        inventory.etcd.known_mut().unwrap().members[1].read = Err("user name is empty".to_owned());
+        let refusal = repair(&inventory).unwrap_err();
+        assert!(refusal.fix.contains("ETCDHA_USER"), "{refusal:?}");
+    }
+}
