@@ -37,7 +37,7 @@ services:
   certs:
     <<: *ops
     networks: {etcd: {}}
-    command: [certs, gen, m1, --hosts, --yes]
+    command: [certs, gen, m1, --on, hosts, --yes]
 
   manifest:
     <<: *ops

@@ -14,7 +14,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.member }} has stopped all writes to {{ $labels.cluster }}"
-          description: "Run: etcdha alarm list"
+          description: "Run: etcdha status"
       - alert: EtcdhaMemberDown
         expr: etcdha_member_up == 0
         for: 5m

@@ -33,7 +33,7 @@ use super::undo::receipt_error;
 use super::{cluster_source, etcd};
 use crate::cli::member::change_request;
 
-/// Make the hosts agree with the cluster file: a new cluster, an endpoint, more nodes
+/// Make the hosts match the cluster file: create, grow or change a cluster
 ///
 /// On bare hosts it creates the cluster with kubeadm. It gives a cluster an endpoint that outlives
 /// any master, joins the masters and workers that are missing, and replaces a master that was
@@ -44,7 +44,7 @@ use crate::cli::member::change_request;
 /// The plan and the progress have one line for each phase. --verbose and -o wide show every step.
 ///
 /// Example:
-///   $ etcdha kubeadm discover m1 --member m2=10.0.0.12 --member m3=10.0.0.13
+///   $ etcdha discover m1 --member m2=10.0.0.12 --member m3=10.0.0.13
 ///   $ etcdha apply
 ///
 /// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 partly applied, 5 a problem remains

@@ -3,7 +3,7 @@
 //! Every flag also has an environment variable: `ETCDHA_` and its long name, see `command::tree`.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use etcdha_clients::etcd::Credentials;
 use etcdha_model::{ClientUrl, parse_duration};
 use zeroize::Zeroizing;
 
+use super::cluster_args::RootFlag;
 use super::output::Format;
 
 fn parse_ssh_timeout(text: &str) -> Result<Duration, String> {
@@ -21,6 +22,11 @@ fn parse_ssh_timeout(text: &str) -> Result<Duration, String> {
     } else {
         Err("expected 2s to 1h".to_owned())
     }
+}
+
+/// Returns true for `--out -`.
+pub(super) fn is_stdout(path: &Path) -> bool {
+    path == Path::new("-")
 }
 
 /// Flags shared by all commands.
@@ -76,6 +82,16 @@ pub struct GlobalArgs {
     #[arg(long, global = true, value_name = "TIME", default_value = "20s",
         value_parser = parse_ssh_timeout, help_heading = "Every command")]
     pub ssh_timeout: Duration,
+
+    /// Where a node's root directory is mounted on this machine, in place of ssh; may be repeated
+    #[arg(
+        long,
+        global = true,
+        value_name = "NODE=DIR",
+        hide_short_help = true,
+        help_heading = "Every command"
+    )]
+    pub member_root: Vec<RootFlag>,
 
     /// Colour the output: auto, always or never; auto honours NO_COLOR
     #[arg(

@@ -15,16 +15,24 @@ use etcdha_model::{
 /// The default cluster name, the same as kubeadm's.
 const DEFAULT_NAME: &str = "kubernetes";
 
+/// The heading of these flags in the help.
+pub(super) const HEADING: &str = "Cluster (in place of a cluster file, or over it)";
+
 /// A cluster described by flags. Every field overrides the cluster file.
 #[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Cluster (in place of a cluster file, or over it)")]
+#[command(next_help_heading = HEADING)]
 pub struct ClusterArgs {
     /// A node and its addresses, comma-separated; may be repeated
     #[arg(long, value_name = "NAME=ADDRESS", value_delimiter = ' ')]
     pub member: Vec<MemberFlag>,
 
-    /// Where that node's root directory is mounted here; may be repeated
-    #[arg(long, value_name = "NAME=DIR")]
+    /// Where a node's root directory is mounted on this machine, in place of ssh; may be repeated
+    #[arg(
+        long,
+        value_name = "NODE=DIR",
+        hide_short_help = true,
+        help_heading = "Every command"
+    )]
     pub member_root: Vec<RootFlag>,
 
     /// Name of the cluster [default: kubernetes]
@@ -66,7 +74,7 @@ pub struct ClusterArgs {
 
 /// Flags that locate a CA.
 #[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Cluster (in place of a cluster file, or over it)")]
+#[command(next_help_heading = HEADING)]
 pub struct CaArgs {
     /// Directory of the CA and of every node's files [default: pki]
     #[arg(long, value_name = "DIR")]
@@ -97,7 +105,7 @@ pub struct CaArgs {
 
 /// Flags about certificates.
 #[derive(Args, Clone, Debug, Default)]
-#[command(next_help_heading = "Cluster (in place of a cluster file, or over it)")]
+#[command(next_help_heading = HEADING)]
 pub struct PkiArgs {
     /// The CA.
     #[command(flatten)]
@@ -178,6 +186,20 @@ pub struct RootFlag {
     root: PathBuf,
 }
 
+impl RootFlag {
+    /// # Errors
+    /// The cluster has no node of that name.
+    pub(super) fn apply_to(&self, spec: &mut ClusterSpec) -> Result<(), String> {
+        let name = &self.name;
+        let member = spec.members.iter_mut().find(|member| member.name == *name);
+        let member =
+            member.ok_or_else(|| format!("--member-root {name}: there is no such member"))?;
+        member.root = Some(self.root.clone());
+        member.ssh = None;
+        Ok(())
+    }
+}
+
 impl FromStr for RootFlag {
     type Err = String;
 
@@ -216,12 +238,8 @@ impl ClusterArgs {
         for flag in &self.member {
             flag.apply_to(&mut spec);
         }
-        for RootFlag { name, root } in &self.member_root {
-            let mut members = spec.members.iter_mut();
-            let member = members.find(|member| member.name == *name);
-            let member =
-                member.ok_or_else(|| format!("--member-root {name}: there is no such member"))?;
-            (member.root, member.ssh) = (Some(root.clone()), None);
+        for flag in &self.member_root {
+            flag.apply_to(&mut spec)?;
         }
         Ok(spec)
     }

@@ -188,9 +188,7 @@ pub(super) fn load_offline(session: &Session, args: &ClusterArgs) -> Result<Clus
 fn or_flags(file: Option<ClusterSpec>, args: &ClusterArgs) -> Result<ClusterSpec, CliError> {
     match file {
         Some(spec) => with_flags(spec, args),
-        None if args.member.is_empty() => {
-            Err(no_file().fix("or name the nodes: --member m1=10.0.0.11 --member …"))
-        }
+        None if args.member.is_empty() => Err(no_file()),
         None => from_flags(args),
     }
 }
@@ -231,16 +229,28 @@ pub(super) fn load_pki(session: &Session, args: &CaArgs) -> Result<PkiSpec, CliE
     Ok(pki)
 }
 
-/// Reads the cluster file, if any, without applying flags.
+/// Reads the cluster file, if any. Of the flags, only `--member-root` is applied.
 pub(super) fn read(session: &Session) -> Result<Option<ClusterFile>, CliError> {
-    load_cluster_file(session.config.as_deref()).map_err(file_error)
+    let Some(mut file) = load_cluster_file(session.config.as_deref()).map_err(file_error)? else {
+        return Ok(None);
+    };
+    // A node that `--member` adds gets its root later, together with its address.
+    let has_more_nodes = session.run.request().has_option("member");
+    for flag in &session.member_root {
+        match flag.apply_to(&mut file.checked.spec) {
+            Err(why) if !has_more_nodes => return Err(CliError::usage(why)),
+            _ => {}
+        }
+    }
+    Ok(Some(file))
 }
 
 /// The error for when neither `./etcdha.yaml` nor `/etc/etcdha/etcdha.yaml` exists.
 pub(super) fn no_file() -> CliError {
     CliError::usage("there is no cluster file")
         .detail(format!("looked for {}", DEFAULT_PATHS.join(" and ")))
-        .fix("write one: etcdha init --from-host, or etcdha init --member m1=10.0.0.11")
+        .fix("write one for a running cluster: etcdha discover USER@HOST")
+        .fix("or for bare hosts: etcdha init --member m1=10.0.0.11")
 }
 
 /// Fails unless all of these nodes are in the cluster file.
@@ -267,9 +277,8 @@ pub(super) fn file_error(error: ClusterFileError) -> CliError {
     match &error {
         ClusterFileError::Invalid { path, error } => spec_error(Some(path), error),
         ClusterFileError::Unreadable(_) => CliError::from(error),
-        ClusterFileError::Missing { .. } => {
-            CliError::usage(error.to_string()).fix("write it: etcdha init")
-        }
+        ClusterFileError::Missing { .. } => CliError::usage(error.to_string())
+            .fix("write it: etcdha discover USER@HOST, with the same --config"),
         ClusterFileError::NotText { .. } => CliError::usage(error.to_string()),
     }
 }

@@ -10,12 +10,10 @@ use etcdha_model::{without_password, without_private_keys};
 use etcdha_plan::{Receipt, Request};
 
 use super::abandon::{self, AbandonArgs};
-use super::apiserver::{self, ApiserverArgs};
 use super::apply::{self, ApplyArgs};
 use super::args::GlobalArgs;
 use super::bundle::{self, BundleArgs};
 use super::certs::{self, CertsArgs};
-use super::cluster::{self, ClusterCommandArgs};
 use super::completions::{self, CompletionsArgs};
 use super::config::{self, ConfigArgs};
 use super::discover::{self, DiscoverArgs};
@@ -23,30 +21,33 @@ use super::doctor::{self, DoctorArgs};
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
 use super::exporter::{self, ExporterArgs};
+use super::former_commands::{self, FormerCommand};
 use super::frontend::{self, FrontendArgs};
+use super::help;
+use super::history::{self, HistoryArgs};
 use super::init::{self, InitArgs};
 use super::invocation;
-use super::kubeadm::{self, KubeadmArgs};
 use super::kubeconfig::{self, KubeconfigArgs};
-use super::maintenance::{alarm, compact, defrag, release};
+use super::lint::{self, LintArgs};
+use super::maintenance::{self, EtcdCommandArgs};
 use super::man::{self, ManArgs};
-use super::manifest::{self, ManifestArgs};
 use super::member::{self, MemberArgs};
 use super::node::{self, NodeArgs};
 use super::output::{Format, Output};
 use super::overview;
+use super::recover::{self, RecoverArgs};
+use super::render::{self, RenderArgs};
 use super::reset::{self, ResetArgs};
 use super::resume::{self, ResumeArgs};
 use super::session::Session;
-use super::snapshot::{self, SnapshotArgs};
+use super::snapshot::{self, RestoreClusterArgs, SnapshotArgs};
 use super::status::{self, StatusArgs};
 use super::suggestions;
 use super::supervised_child::{self, SupervisedChildArgs};
-use super::topology::{self, TopologyArgs};
 use super::undo::{self, UndoArgs};
 use super::version::{self, VersionArgs};
 
-/// Grows, certifies, protects and fronts the etcd of a self-hosted Kubernetes control plane
+/// Makes a self-hosted Kubernetes control plane highly available, and keeps it running
 #[derive(Debug, Parser)]
 #[command(name = "etcdha", version, max_term_width = 100)]
 pub struct CommandLine {
@@ -66,38 +67,36 @@ pub struct CommandLine {
 #[derive(Debug, Subcommand)]
 enum Command {
     Abandon(Box<AbandonArgs>),
-    Alarm(Box<alarm::AlarmArgs>),
-    Apiserver(ApiserverArgs),
     Apply(Box<ApplyArgs>),
     Bundle(BundleArgs),
     Certs(CertsArgs),
-    Cluster(ClusterCommandArgs),
-    Compact(Box<compact::CompactArgs>),
     Completions(CompletionsArgs),
     Config(Box<ConfigArgs>),
-    Defrag(Box<defrag::DefragArgs>),
     Discover(Box<DiscoverArgs>),
     Doctor(Box<DoctorArgs>),
-    Downgrade(Box<release::DowngradeArgs>),
+    Etcd(EtcdCommandArgs),
     Exporter(Box<ExporterArgs>),
     Frontend(FrontendArgs),
+    History(HistoryArgs),
     Init(Box<InitArgs>),
     #[command(hide = true)]
     KeptProgram(SupervisedChildArgs),
-    Kubeadm(KubeadmArgs),
     Kubeconfig(Box<KubeconfigArgs>),
+    Lint(LintArgs),
     Man(ManArgs),
-    Manifest(ManifestArgs),
     Member(MemberArgs),
     Node(NodeArgs),
+    Recover(Box<RecoverArgs>),
+    Render(RenderArgs),
     Reset(Box<ResetArgs>),
+    Restore(Box<RestoreClusterArgs>),
     Resume(ResumeArgs),
     Snapshot(SnapshotArgs),
     Status(StatusArgs),
-    Topology(TopologyArgs),
     Undo(Box<UndoArgs>),
-    Upgrade(Box<release::UpgradeArgs>),
     Version(VersionArgs),
+    #[command(flatten)]
+    Former(FormerCommand),
 }
 
 /// Runs the command.
@@ -151,36 +150,33 @@ fn run_in(
 fn dispatch(command: Command, session: &Session, output: &Output) -> Outcome {
     match command {
         Command::Abandon(args) => abandon::run(&args, session, output),
-        Command::Alarm(args) => alarm::run(&args, session, output),
-        Command::Apiserver(args) => apiserver::run(&args, session, output),
         Command::Apply(args) => apply::run(&args, session, output),
         Command::Bundle(args) => bundle::run(&args, session, output),
         Command::Certs(args) => certs::run(&args, session, output),
-        Command::Cluster(args) => cluster::run(&args, session, output),
-        Command::Compact(args) => compact::run(&args, session, output),
         Command::Completions(args) => completions::run(&args, output),
         Command::Config(args) => config::run(&args, session, output),
-        Command::Defrag(args) => defrag::run(&args, session, output),
         Command::Discover(args) => discover::run(&args, session, output),
         Command::Doctor(args) => doctor::run(&args, session, output),
-        Command::Downgrade(args) => release::downgrade(&args, session, output),
+        Command::Etcd(args) => maintenance::run(&args, session, output),
         Command::Exporter(args) => exporter::run(&args, session, output),
+        Command::Former(args) => former_commands::run(&args, session, output),
         Command::Frontend(args) => frontend::run(&args, session, output),
+        Command::History(args) => history::run(&args, session, output),
         Command::Init(args) => init::run(&args, session, output),
         Command::KeptProgram(args) => supervised_child::run(&args),
-        Command::Kubeadm(args) => kubeadm::run(&args, session, output),
         Command::Kubeconfig(args) => kubeconfig::run(&args, session, output),
+        Command::Lint(args) => lint::run(&args, session, output),
         Command::Man(args) => man::run(&args, output),
-        Command::Manifest(args) => manifest::run(&args, session, output),
         Command::Member(args) => member::run(&args, session, output),
         Command::Node(args) => node::run(&args, session, output),
+        Command::Recover(args) => recover::run(&args, session, output),
+        Command::Render(args) => render::run(&args, session, output),
         Command::Reset(args) => reset::run(&args, session, output),
+        Command::Restore(args) => snapshot::restore_cluster(&args, session, output),
         Command::Resume(args) => resume::run(&args, session, output),
         Command::Snapshot(args) => snapshot::run(&args, session, output),
         Command::Undo(args) => undo::run(&args, session, output),
         Command::Status(args) => status::run(&args, session, output),
-        Command::Topology(args) => topology::run(&args, session, output),
-        Command::Upgrade(args) => release::upgrade(&args, session, output),
         Command::Version(args) => version::run(&args, output),
     }
 }
@@ -202,7 +198,16 @@ impl CommandLine {
 /// # Errors
 /// The exit code, once help, version or a usage error has been printed.
 pub fn parse(argv: impl IntoIterator<Item = OsString>) -> Result<CommandLine, ExitCode> {
-    parse_with(tree(), argv)
+    let argv: Vec<_> = argv.into_iter().collect();
+    let tree = tree();
+    match help::topic(&argv, &tree) {
+        Some(topic) => Err(help::print(
+            topic,
+            &tree,
+            &Output::new(Format::Table, false, colour_choice(&argv)),
+        )),
+        None => parse_with(tree, argv),
+    }
 }
 
 /// Parses a recorded command line. Only per-invocation flags are read from the current environment.
@@ -228,14 +233,14 @@ fn parse_with(
         })
     });
     parsed.map_err(|mut clap_error| {
-        if let Some(suggestion) = suggestions::suggestion(&clap_error, &argv) {
+        if let Some(suggestion) = suggestions::suggestion(&clap_error, &tree, &argv) {
             let typed = invocation::redacted(&argv).join(" ");
             let error = CliError::usage(format!("there is no command etcdha {typed}"));
             let colour = colour_choice(&argv);
             Output::new(Format::Table, false, colour).error(&error.fix(suggestion));
             return ExitCode::Usage;
         }
-        suggestions::remove_unsafe_suggestions(&mut clap_error);
+        suggestions::remove_unsafe_suggestions(&mut clap_error, &tree, &argv);
         let clap_error = without_secrets(clap_error).format(&mut tree);
         let text = clap_error.to_string();
         if without_private_keys(&text) != text {
@@ -292,21 +297,27 @@ fn colour_choice(argv: &[OsString]) -> clap::ColorChoice {
 
 /// The whole tree, with an environment variable for every flag and the commands in groups.
 pub fn tree() -> clap::Command {
-    overview::with_groups(with_environment(CommandLine::command(), |_| true))
+    overview::for_help(with_environment(CommandLine::command(), |_| true))
 }
 
 fn with_environment(command: clap::Command, has_variable: fn(&str) -> bool) -> clap::Command {
     command
         .mut_args(|arg| match variable(&arg) {
             Some(name) if arg.get_long().is_some_and(has_variable) => with_variable(arg, name),
-            _ => arg,
+            _ => arg.env(None::<&str>),
         })
         .mut_subcommands(|child| with_environment(child, has_variable))
 }
 
 /// Returns `ETCDHA_DRY_RUN` for `--dry-run`. `--help` and `--version` have no variable.
-/// A renamed flag keeps the variable of its old name, if only that one is set.
+///
+/// A flag that got a common name such as `--force` declares the variable of its former name, so
+/// that `ETCDHA_FORCE` in a script does not reach more commands than before. Any other renamed flag
+/// has both variables.
 fn variable(arg: &Arg) -> Option<String> {
+    if let Some(declared) = arg.get_env() {
+        return Some(declared.to_string_lossy().into_owned());
+    }
     let long = arg.get_long()?;
     if matches!(long, "help" | "version") {
         return None;

@@ -1,6 +1,6 @@
 //! `etcdha completions`.
 
-use clap::{Args, Command};
+use clap::{Arg, Args, Command};
 use clap_complete::Shell;
 
 use super::command::tree;
@@ -33,14 +33,35 @@ pub(super) fn run(args: &CompletionsArgs, output: &Output) -> Outcome {
     Ok(ExitCode::Done)
 }
 
-/// Returns the tree without hidden commands, which the scripts would otherwise offer.
+/// Returns the tree without hidden commands and flags, which the scripts would otherwise offer.
 fn without_hidden(tree: &Command) -> Command {
     let visible = tree
         .get_subcommands()
         .filter(|command| !command.is_hide_set());
     Command::new(tree.get_name().to_owned())
-        .args(tree.get_arguments())
-        .subcommands(visible)
+        .about(tree.get_about().cloned().unwrap_or_default())
+        .args(
+            tree.get_arguments()
+                .filter(|flag| !flag.is_hide_set())
+                .map(without_rules),
+        )
+        .subcommands(visible.map(without_hidden))
+}
+
+/// Returns a flag without its relations to others, which may be hidden.
+fn without_rules(flag: &Arg) -> Arg {
+    let mut plain = Arg::new(flag.get_id())
+        .short(flag.get_short())
+        .action(flag.get_action().clone())
+        .global(flag.is_global_set())
+        .help(flag.get_help().cloned().unwrap_or_default());
+    if let Some(long) = flag.get_long() {
+        plain = plain.long(long.to_owned());
+    }
+    if flag.get_action().takes_values() {
+        plain = plain.value_parser(flag.get_value_parser().clone());
+    }
+    plain
 }
 
 #[cfg(test)]

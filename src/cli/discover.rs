@@ -21,7 +21,7 @@ use crate::cli::output::{Output, sanitize};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
-/// Read a running cluster into a cluster file, whoever has set it up
+/// Read a running cluster into a cluster file
 ///
 /// Reads etcd's static pod or systemd service, its certificates and the control plane's manifests.
 /// One host is enough: etcd names the other members, and they are read by ssh as the same user. A

@@ -76,7 +76,7 @@ impl CliError {
         Self::new(Kind::Warning, what)
     }
 
-    /// etcdha checked and decided not to act; `id` is documented in `docs/refusals.md`. Exit 3.
+    /// etcdha checked and decided not to act; `id` is documented in `docs/reference/refusals.md`. Exit 3.
     pub fn refused(id: RefusalId, why: impl Into<String>) -> Self {
         Self::new(Kind::Refused { id }, "nothing was changed").detail(why)
     }

@@ -98,7 +98,7 @@ pub(super) fn unanswered(error: &ClusterError) -> CliError {
     }
     let mentions = |text| tried.iter().any(|why| why.contains(text));
     if mentions(NO_CLIENT_CERTIFICATE) {
-        let fix = "etcd wants a client certificate: name one with --cert FILE --key FILE, or issue one: etcdha certs gen --hosts";
+        let fix = "etcd wants a client certificate: name one with --cert FILE --key FILE, or issue one: etcdha certs gen --on hosts";
         return with_etcdctl_hint(shown.fix(fix));
     }
     if mentions("certificate expired") {
@@ -113,7 +113,7 @@ pub(super) fn unanswered(error: &ClusterError) -> CliError {
     with_etcdctl_hint(
         shown
             .fix("start etcd there, or name running members: --endpoints https://HOST:2379,…")
-            .fix("if etcd does not start from its data: etcdha cluster recover rescued.db"),
+            .fix("if etcd does not start from its data: etcdha recover rescued.db"),
     )
 }
 

@@ -1,4 +1,4 @@
-//! Exit codes. `docs/exit-codes.md` is generated from this table.
+//! Exit codes. `docs/reference/exit-codes.md` is generated from this table.
 
 use std::fmt::Write as _;
 
@@ -78,7 +78,7 @@ impl ExitCode {
                 "The message names the receipt. Run the same command again to continue, or `etcdha undo`."
             }
             Self::Problems => {
-                "A check (`config check`, `certs check`, `manifest lint`, `status` …) found something, and \
+                "A check (`lint`, `certs check`, `status` …) found something, and \
                  printed it to stdout. Also: the snapshot to restore is damaged."
             }
             Self::Interrupted => {
@@ -87,7 +87,7 @@ impl ExitCode {
         }
     }
 
-    /// Renders `docs/exit-codes.md`.
+    /// Renders `docs/reference/exit-codes.md`.
     pub fn document() -> String {
         let mut text = String::from(
             "# Exit codes\n\nAll commands use the same exit codes. If whatever reads the output stops early\n\

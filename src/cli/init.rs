@@ -20,33 +20,24 @@ use super::output::json::v1;
 use super::output::{Output, Page, Report, sanitize};
 use super::session::Session;
 
-/// Write a commented cluster file
+/// Write a cluster file for hosts that have no cluster yet
 ///
-/// Examples:
-///   $ etcdha init --from-host
-///   $ etcdha init --from-host root@10.0.0.11
-///   $ etcdha init --from-host --root /mnt/m1 --name prod
+/// The file explains its keys in comments. An existing file is not replaced. For a cluster that
+/// runs already, use `etcdha discover`.
+///
+/// Example:
 ///   $ etcdha init --name prod --etcd-version 3.5.24 --member m1=10.0.0.11 --member m2=10.0.0.12
-///
-/// Uses flags, or reads a control plane node that kubeadm set up: the manifests of etcd and
-/// kube-apiserver, and the certificates. Flags override what was read and supply what is missing.
-/// An existing file is not replaced.
 ///
 /// Exit codes: 0 written, 2 too little is known, 3 refused because the file exists
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct InitArgs {
     /// Read this host's manifests and certificates, or those of another by ssh
-    #[arg(long, value_name = "HOST", num_args = 0..=1, help_heading = "Target")]
+    #[arg(long, value_name = "HOST", num_args = 0..=1, hide = true)]
     from_host: Option<Option<String>>,
 
     /// Root directory of the host to read [default: /]
-    #[arg(
-        long,
-        value_name = "DIR",
-        requires = "from_host",
-        help_heading = "Target"
-    )]
+    #[arg(long, value_name = "DIR", requires = "from_host", hide = true)]
     root: Option<PathBuf>,
 
     /// Overwrite an existing file
@@ -106,9 +97,9 @@ impl Report for InitReport {
             spec.kubernetes.version.is_some() && spec.members.iter().all(|it| it.ssh.is_some());
         let next = match spec.all_but_workers().count() {
             _ if spec.etcd.service != ServiceSpec::default() => "etcdha status",
-            1 => "add the other control plane nodes under members:, then etcdha config check",
+            1 => "add the other control plane nodes under members:, then etcdha lint",
             _ if is_for_apply => "etcdha apply",
-            _ => "etcdha config check",
+            _ => "etcdha lint",
         };
         page.hint(format!("Next: {next}"));
     }
@@ -191,9 +182,9 @@ impl InitArgs {
 pub(super) fn run(args: &InitArgs, session: &Session, output: &Output) -> Outcome {
     let is_read = !matches!(args.source(), Source::Flags);
     if !is_read && args.cluster.member.is_empty() {
-        return Err(CliError::usage("neither --from-host nor --member is given")
-            .fix("on a control plane node: etcdha init --from-host")
-            .fix("anywhere: etcdha init --member m1=10.0.0.11 --etcd-version 3.5.24"));
+        return Err(CliError::usage("no host is named")
+            .fix("for a running cluster: etcdha discover USER@HOST")
+            .fix("for bare hosts: etcdha init --member m1=10.0.0.11 --etcd-version 3.5.24"));
     }
     let file = session
         .config

@@ -71,12 +71,15 @@ pub(super) fn parse(args: &[OsString], tree: &Command, matches: &ArgMatches) -> 
     typed.splice(end..end, flags(&from_variables));
     let mut all = options(command, matches, ValueSource::CommandLine);
     all.extend(from_variables);
+    // Only with this flag does `frontend remove` do what was `frontend clean`.
+    names.extend(all.remove("this-host").map(|_| "--this-host"));
     let request = Request {
         command: names.join(" "),
         targets: operands.clone(),
         operands,
         options: Some(all),
-    };
+    }
+    .with_stored_name();
     let timeout = matches.try_get_one::<Duration>("timeout").ok().flatten();
     Parsed {
         invocation: Invocation {
@@ -189,6 +192,35 @@ mod tests {
         ] {
             assert_eq!(arguments(&request(typed)).join(" "), resolved);
             assert_eq!(request(resolved), request(typed));
+        }
+    }
+
+    #[test]
+    fn both_names_of_a_command_make_the_same_request() {
+        for (former, current) in [
+            (
+                "upgrade --binary /a/etcd --to 3.5.30",
+                "etcd upgrade --etcd-binary=/a/etcd --to=3.5.30",
+            ),
+            (
+                "snapshot restore --cluster a.db --without m2",
+                "restore a.db --without=m2",
+            ),
+            (
+                "cluster recover --etcd a r.db",
+                "recover r.db --etcd-binary=a",
+            ),
+            ("frontend install --remove w1", "frontend remove w1"),
+        ] {
+            assert_eq!(request(former), request(current));
+            assert_eq!(
+                arguments(&request(former).with_current_name()).join(" "),
+                current
+            );
+            assert_eq!(
+                request(&arguments(&request(current)).join(" ")),
+                request(current)
+            );
         }
     }
 

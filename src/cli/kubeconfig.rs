@@ -8,7 +8,7 @@ use etcdha_workflow::kubeadm::config::store_kubeadm_config;
 use etcdha_workflow::kubeadm::kubeconfig::admin_kubeconfig;
 use jiff::SignedDuration;
 
-use super::args::TimeoutArgs;
+use super::args::{TimeoutArgs, is_stdout};
 use super::cluster_source;
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
@@ -65,7 +65,7 @@ pub(super) fn run(args: &KubeconfigArgs, session: &Session, output: &Output) -> 
         args.timeout.timeout,
     );
     let config = block_on(Box::pin(issuing))??;
-    match &args.out {
+    match args.out.as_ref().filter(|path| !is_stdout(path)) {
         Some(path) => {
             store_kubeadm_config(path, &config.text, args.force).map_err(CliError::from)??;
         }

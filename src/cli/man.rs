@@ -16,12 +16,12 @@ use super::reference::visible_commands;
 ///
 /// Examples:
 ///   $ etcdha man | man -l -
-///   $ etcdha man --dir /usr/local/share/man/man1
+///   $ etcdha man --out /usr/local/share/man/man1
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct ManArgs {
     /// Write one page for each command into this directory
-    #[arg(long, value_name = "DIR")]
+    #[arg(long = "out", alias = "dir", env = "ETCDHA_DIR", value_name = "DIR")]
     dir: Option<PathBuf>,
 }
 

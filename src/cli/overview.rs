@@ -1,4 +1,4 @@
-//! The commands in groups, as `etcdha` alone and `etcdha --help` show them.
+//! What the help shows: the commands in groups, and for each command the flags that matter to it.
 //!
 //! Invariant: every visible command is in exactly one group (a test says which one is missing).
 
@@ -6,84 +6,78 @@ use std::fmt::Write as _;
 
 use clap::Command;
 
+use super::cluster_args::HEADING;
+
 /// The groups, in the order in which an operator needs them.
-const GROUPS: [(&str, &[&str]); 7] = [
+const GROUPS: [(&str, &[&str]); 6] = [
     (
-        "Set up",
-        &[
-            "discover",
-            "init",
-            "config",
-            "certs",
-            "manifest",
-            "kubeadm",
-            "kubeconfig",
-            "bundle",
-        ],
+        "Start",
+        &["discover", "init", "apply", "kubeconfig", "reset"],
     ),
-    (
-        "Change",
-        &[
-            "apply",
-            "reset",
-            "member",
-            "cluster",
-            "apiserver",
-            "topology",
-            "resume",
-            "undo",
-            "abandon",
-        ],
-    ),
-    ("Inspect", &["status", "doctor", "exporter"]),
+    ("Watch", &["status", "doctor", "exporter"]),
+    ("Emergency", &["restore", "recover"]),
+    ("Changes", &["history", "resume", "undo", "abandon"]),
     (
         "Maintain",
-        &["upgrade", "downgrade", "defrag", "compact", "alarm"],
+        &[
+            "member", "etcd", "certs", "snapshot", "frontend", "node", "bundle",
+        ],
     ),
-    ("Protect", &["snapshot"]),
-    ("Front end", &["frontend"]),
-    ("More", &["node", "completions", "man", "version", "help"]),
+    ("Files", &["lint", "render", "config"]),
 ];
 
+/// Commands about etcdha itself, which share one line.
+const OTHERS: [&str; 3] = ["completions", "man", "version"];
+
 const FOOTER: &str = "\
-Run 'etcdha COMMAND --help' for more about a command.
-Every flag can be set by a variable: --dry-run is ETCDHA_DRY_RUN. ETCDHA_LOG filters the logs.
+Run 'etcdha help COMMAND' for its flags, and 'etcdha help ID' for a refusal or a finding.
 Exit codes: 0 done, 1 failed, 2 wrong usage, 3 refused, 4 partly applied, 5 a check found problems.
 ";
 
 /// Gives the root command a help that shows its commands in groups.
-pub(super) fn with_groups(root: Command) -> Command {
+pub(super) fn for_help(root: Command) -> Command {
     let template = format!(
-        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{}Every command:\n{{options}}\n\n{FOOTER}",
-        groups(&root)
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{}More       {}\n\n{FOOTER}",
+        groups(&root),
+        OTHERS.join(", ")
     );
-    root.help_template(template)
+    hide_cluster_flags(root.help_template(template), "")
+}
+
+/// Many commands accept flags in place of a cluster file, because earlier releases did. The help
+/// shows them only where they are the ordinary way to work.
+fn hide_cluster_flags(command: Command, parents: &str) -> Command {
+    let path = format!("{parents} {}", command.get_name());
+    let is_shown = |long: &str| match path.trim_start_matches(" etcdha ") {
+        "init" | "discover" => true,
+        "certs gen" | "certs csr" | "certs sign" | "certs revoke" => {
+            !long.starts_with("etcd-") && !long.ends_with("-port") && long != "data-dir"
+        }
+        _ => false,
+    };
+    command
+        .mut_args(|flag| {
+            let is_hidden =
+                flag.get_help_heading() == Some(HEADING) && !flag.get_long().is_some_and(is_shown);
+            if is_hidden { flag.hide(true) } else { flag }
+        })
+        .mut_subcommands(|child| hide_cluster_flags(child, &path))
 }
 
 fn groups(root: &Command) -> String {
     let mut text = String::new();
     for (heading, names) in GROUPS {
-        let known: Vec<_> = names
-            .iter()
-            .filter_map(|name| Some((*name, about(root, name)?)))
-            .collect();
-        if known.is_empty() {
-            continue;
+        for (index, name) in names.iter().enumerate() {
+            let heading = if index == 0 { heading } else { "" };
+            let about = about(root, name).unwrap_or_default();
+            // Writing to a string does not fail.
+            let _ = writeln!(text, "{heading:<10} {name:<11} {about}");
         }
-        // Writing to a string does not fail.
-        let _ = writeln!(text, "{heading}:");
-        for (name, about) in known {
-            let _ = writeln!(text, "  {name:<12} {about}");
-        }
-        text.push('\n');
     }
     text
 }
 
 fn about(root: &Command, name: &str) -> Option<String> {
-    if name == "help" {
-        return Some("Print the help of a command".to_owned());
-    }
     let command = root.find_subcommand(name)?;
     Some(command.get_about()?.to_string())
 }
@@ -98,7 +92,7 @@ mod tests {
         for command in tree().get_subcommands() {
             let name = command.get_name();
             let groups = GROUPS.iter().filter(|(_, names)| names.contains(&name));
-            let expected = usize::from(!command.is_hide_set());
+            let expected = usize::from(!command.is_hide_set() && !OTHERS.contains(&name));
             assert_eq!(groups.count(), expected, "{name}");
         }
     }

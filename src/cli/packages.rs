@@ -12,7 +12,7 @@ use super::runtime::block_on;
 /// The packages to install.
 #[derive(Args, Debug)]
 pub(super) struct PackagesArgs {
-    /// Install programs, units and images from this archive of `etcdha bundle packages`
+    /// Install programs, units and images from this archive of `etcdha node packages`
     #[arg(long, value_name = "FILE|URL|DIR", help_heading = "Target")]
     packages: Option<Source>,
 

@@ -19,7 +19,7 @@ pub struct Page {
 /// A flag that this many commands have in common is described once, on a page of its own.
 const MIN_COMMANDS: usize = 5;
 
-/// The pages of `docs/commands`: every command in the order of the tree, then the shared flags.
+/// The pages of `docs/reference/commands`: every command in the order of the tree, then the shared flags.
 pub fn reference() -> Vec<Page> {
     let commands = visible_commands(&tree());
     let mut counts = BTreeMap::new();
@@ -120,7 +120,7 @@ fn page(path: &[String], command: Command, shared: &[&Flag]) -> Page {
 
 fn shared_page(shared: &[&Flag]) -> Page {
     let mut text =
-        "# Shared flags\n\nThe page of each command lists which of these it takes.\n".to_owned();
+        "# Shared flags\n\nThe page of each command lists which of these it takes. An environment variable can set\neach of them: `--dry-run` is `ETCDHA_DRY_RUN`. `ETCDHA_LOG` filters the logs.\n".to_owned();
     for group in shared.chunk_by(|a, b| a.heading == b.heading) {
         text += &format!(
             "\n## {}\n\n| Flag | Meaning |\n|---|---|\n",

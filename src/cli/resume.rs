@@ -42,7 +42,7 @@ pub(super) struct ResumeArgs {
 
 pub(super) fn run(args: &ResumeArgs, session: &Session, output: &Output) -> Outcome {
     let Some(FoundReceipt { path, receipt }) = find(args, session, output)? else {
-        return nothing_to_do("the latest plan has finished", output);
+        return nothing_to_do("no change is unfinished", output);
     };
     let unusable =
         |what: &str| CliError::usage(what).detail(format!("receipt: {}", path.display()));
@@ -58,8 +58,10 @@ pub(super) fn run(args: &ResumeArgs, session: &Session, output: &Output) -> Outc
         );
     }
     let unknown = || {
-        unusable("the receipt holds no command that this version can repeat")
-            .fix(format!("run `etcdha {}` again yourself", receipt.command()))
+        unusable("the receipt holds no command that this version can repeat").fix(format!(
+            "run `etcdha {}` again yourself",
+            receipt.command_to_type()
+        ))
     };
     let mut request = request_of(&receipt).ok_or_else(unknown)?;
     let options = request.options.get_or_insert_default();
@@ -87,7 +89,8 @@ pub(super) fn run(args: &ResumeArgs, session: &Session, output: &Output) -> Outc
     }
     set_consent(options, args.change);
     let arguments = invocation::arguments(&request);
-    let shown: Vec<_> = arguments.iter().map(shell_word).collect();
+    let shown = invocation::arguments(&request.with_current_name());
+    let shown: Vec<_> = shown.iter().map(shell_word).collect();
     output.note(sanitize(&format!("etcdha {}", shown.join(" "))));
     let line = parse_for(&receipt, &arguments).ok_or_else(unknown)?;
     command::run_resumed(line, receipt, session, output)

@@ -1,128 +1,189 @@
 //! Command suggestions for users who type commands of etcdctl, kubectl, kubeadm or k3s.
 //!
-//! Invariant: `undo` and `resume` are never suggested for another command. clap considers them
-//! similar to `update`, `remove` or `restore`.
+//! Invariant: a similar spelling never leads to a command that destroys something or takes it back.
+//! Only a word with the same meaning does, such as `delete` for `remove`.
 
 use std::ffi::OsString;
 
+use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-/// Sequences of arguments and the command to suggest for each. The first match wins, so longer
-/// sequences come before their prefixes.
-const SUGGESTIONS: &[(&[&str], &str)] = &[
-    (&["endpoint", "hashkv"], "etcdctl endpoint hashkv --cluster"),
-    (&["endpoint"], "etcdha status"),
-    (&["cluster-health"], "etcdha status"),
-    (&["health"], "etcdha status"),
-    (&["member", "delete"], "etcdha member remove MEMBER"),
+/// The beginning of a command line, and the command to suggest for it. The first match wins, so
+/// longer beginnings come before shorter ones.
+const SUGGESTIONS: &[(&str, &str)] = &[
+    ("endpoint hashkv", "etcdctl endpoint hashkv --cluster"),
+    ("endpoint", "etcdha status"),
+    ("cluster-health", "etcdha status"),
+    ("health", "etcdha status"),
+    ("member delete", "etcdha member remove NODE"),
+    ("member ls", "etcdha member list"),
+    ("member status", "etcdha status"),
+    ("members", "etcdha member list"),
+    ("move-leader", "etcdha member move-leader"),
+    ("restart", "etcdha member restart"),
+    ("compaction", "etcdha etcd compact"),
+    ("get", "etcdctl get KEY"),
+    ("put", "etcdctl put KEY VALUE"),
+    ("del", "etcdctl del KEY"),
+    ("txn", "etcdctl txn"),
+    ("watch", "etcdctl watch KEY"),
+    ("lease", "etcdctl lease"),
+    ("auth", "etcdctl auth"),
+    ("user", "etcdctl user"),
+    ("role", "etcdctl role"),
+    ("make-mirror", "etcdctl make-mirror DEST"),
+    ("check perf", "etcdctl check perf"),
+    ("check", "etcdha doctor"),
+    ("hashkv", "etcdha snapshot verify SNAPSHOT"),
+    ("certs check-expiration", "etcdha certs check"),
+    ("check-expiration", "etcdha certs check"),
+    ("certs certificate-key", "etcdha certs gen"),
+    ("certs generate-csr", "etcdha certs csr"),
+    ("certs list", "etcdha certs check"),
+    ("certs rotate", "etcdha certs renew"),
+    ("certificate rotate", "etcdha certs renew"),
+    ("certificate", "etcdha certs"),
+    ("renew", "etcdha certs renew"),
+    ("config view", "etcdha config show"),
+    ("config print", "etcdha config show"),
+    ("config validate", "etcdha lint"),
+    ("validate", "etcdha lint"),
+    ("snapshot check", "etcdha snapshot verify SNAPSHOT"),
+    ("snapshot ls", "etcdha snapshot list LOCATION"),
+    ("snapshot delete", "etcdha snapshot prune LOCATION"),
+    ("snapshot remove", "etcdha snapshot prune LOCATION"),
+    ("etcd-snapshot ls", "etcdha snapshot list LOCATION"),
+    ("etcd-snapshot prune", "etcdha snapshot prune LOCATION"),
+    ("etcd-snapshot", "etcdha snapshot save LOCATION"),
+    ("save", "etcdha snapshot save LOCATION"),
+    ("backup", "etcdha snapshot save LOCATION"),
+    ("schedule", "etcdha snapshot schedule"),
     (
-        &["member", "update"],
-        "etcdctl member update ID --peer-urls=URL",
+        "join",
+        "add the node to the cluster file, then: etcdha apply",
     ),
-    (&["member", "ls"], "etcdha member list"),
-    (&["member", "status"], "etcdha status"),
-    (&["members"], "etcdha member list"),
-    (&["move-leader"], "etcdha member move-leader"),
-    (&["compaction"], "etcdha compact"),
-    (&["get"], "etcdctl get KEY"),
-    (&["put"], "etcdctl put KEY VALUE"),
-    (&["del"], "etcdctl del KEY"),
-    (&["txn"], "etcdctl txn"),
-    (&["watch"], "etcdctl watch KEY"),
-    (&["lease"], "etcdctl lease"),
-    (&["auth"], "etcdctl auth"),
-    (&["user"], "etcdctl user"),
-    (&["role"], "etcdctl role"),
-    (&["make-mirror"], "etcdctl make-mirror DEST"),
-    (&["check", "perf"], "etcdctl check perf"),
-    (&["hashkv"], "etcdha snapshot hashkv SNAPSHOT"),
-    (&["certs", "check-expiration"], "etcdha certs check"),
-    (&["check-expiration"], "etcdha certs check"),
-    (&["certs", "certificate-key"], "etcdha certs gen"),
-    (&["certs", "generate-csr"], "etcdha certs csr"),
-    (&["certs", "list"], "etcdha certs check"),
-    (&["certs", "rotate"], "etcdha certs renew"),
-    (&["certificate", "rotate"], "etcdha certs renew"),
-    (&["certificate"], "etcdha certs"),
-    (&["renew"], "etcdha certs renew"),
-    (&["config", "view"], "etcdha config show"),
-    (&["config", "print"], "etcdha config show"),
-    (&["config", "validate"], "etcdha config check"),
-    (&["validate"], "etcdha config check"),
-    (&["snapshot", "check"], "etcdha snapshot verify SNAPSHOT"),
-    (&["snapshot", "ls"], "etcdha snapshot list LOCATION"),
-    (&["snapshot", "delete"], "etcdha snapshot prune LOCATION"),
-    (&["etcd-snapshot", "ls"], "etcdha snapshot list LOCATION"),
     (
-        &["etcd-snapshot", "prune"],
-        "etcdha snapshot prune LOCATION",
+        "add",
+        "add the node to the cluster file, then: etcdha apply",
     ),
-    (&["etcd-snapshot"], "etcdha snapshot save LOCATION"),
-    (&["save"], "etcdha snapshot save LOCATION"),
-    (&["backup"], "etcdha snapshot save LOCATION"),
-    (&["restore"], "etcdha snapshot restore --cluster SNAPSHOT"),
-    (&["join"], "etcdha member add NAME"),
-    (&["add"], "etcdha member add NAME"),
-    (&["remove"], "etcdha member remove MEMBER"),
-    (&["delete"], "etcdha member remove MEMBER"),
-    (&["replace"], "etcdha member replace NAME"),
-    (&["upgrade", "plan"], "kubeadm upgrade plan"),
-    (&["drain"], "etcdha frontend drain NODE"),
-    (&["undrain"], "etcdha frontend undrain NODE"),
-    (&["uncordon"], "etcdha frontend undrain NODE"),
-    (&["lint"], "etcdha manifest lint"),
-    (&["check"], "etcdha config check"),
+    (
+        "node add",
+        "add the node to the cluster file, then: etcdha apply",
+    ),
+    ("remove", "etcdha member remove NODE"),
+    ("delete", "etcdha member remove NODE"),
+    ("replace", "etcdha member replace NODE"),
+    ("upgrade plan", "kubeadm upgrade plan"),
+    ("drain", "etcdha frontend drain NODE"),
+    ("undrain", "etcdha frontend undrain NODE"),
+    ("uncordon", "etcdha frontend undrain NODE"),
 ];
 
-/// Commands that clap must never suggest.
-const NEVER_SUGGESTED: [&str; 2] = ["undo", "resume"];
+/// Commands that are never suggested because of their spelling.
+const NEVER_SUGGESTED: [&str; 14] = [
+    "abandon",
+    "clean",
+    "compact",
+    "disarm",
+    "downgrade",
+    "prune",
+    "recover",
+    "remove",
+    "replace",
+    "reset",
+    "restore",
+    "revoke",
+    "rotate-ca",
+    "undo",
+];
 
-/// Returns the command to use instead, if these arguments are a known command of another tool.
-pub(super) fn suggestion(error: &clap::Error, args: &[OsString]) -> Option<&'static str> {
-    if !matches!(
-        error.kind(),
-        ErrorKind::InvalidSubcommand | ErrorKind::UnknownArgument
-    ) {
-        return None;
+/// Returns the innermost command that the arguments name, and their words without leading flags.
+fn typed_command<'a>(tree: &'a Command, args: &[OsString]) -> (&'a Command, Vec<String>) {
+    let mut words = Vec::new();
+    let mut command = tree;
+    let mut args = args.iter().skip(1).map(|word| word.to_string_lossy());
+    while let Some(word) = args.next() {
+        if word.starts_with('-') && command.has_subcommands() {
+            let takes_value = tree.get_arguments().any(|flag| {
+                let is_long = word
+                    .strip_prefix("--")
+                    .is_some_and(|long| flag.get_long() == Some(long));
+                let is_short = flag
+                    .get_short()
+                    .is_some_and(|short| word == format!("-{short}"));
+                (is_long || is_short) && flag.get_action().takes_values()
+            });
+            if takes_value {
+                args.next();
+            }
+            continue;
+        }
+        words.push(word.to_string());
+        match command.find_subcommand(word.as_ref()) {
+            Some(inner) => command = inner,
+            None => break,
+        }
     }
-    let args: Vec<_> = args
-        .iter()
-        .skip(1)
-        .map(|word| word.to_string_lossy())
-        .collect();
-    let args: Vec<&str> = args.iter().map(AsRef::as_ref).collect();
-    let unknown = [ContextKind::InvalidSubcommand, ContextKind::InvalidArg];
-    let unknown = unknown.iter().find_map(|kind| match error.get(*kind) {
-        Some(ContextValue::String(word)) => Some(word.as_str()),
-        _ => None,
-    })?;
-    let position = args.iter().position(|word| *word == unknown)?;
-    let known = SUGGESTIONS.iter().find(|(typed, _)| {
-        // The pattern must end or begin with the unknown argument.
-        let ends = args[..=position].ends_with(typed);
-        ends || (typed.len() > 1 && args[position..].starts_with(typed))
-    });
-    known.map(|(_, suggestion)| *suggestion)
+    words.extend(args.map(String::from));
+    (command, words)
 }
 
-/// Removes clap's suggestions of commands that would undo or repeat an earlier change.
-pub(super) fn remove_unsafe_suggestions(error: &mut clap::Error) {
-    let suggested = match error.get(ContextKind::SuggestedSubcommand) {
-        Some(ContextValue::Strings(names)) => names.clone(),
-        Some(ContextValue::String(name)) => vec![name.clone()],
+/// Returns what to type instead, if these arguments are a known command of another tool.
+pub(super) fn suggestion(error: &clap::Error, tree: &Command, args: &[OsString]) -> Option<String> {
+    let unknown = match error.kind() {
+        ErrorKind::InvalidSubcommand => error.get(ContextKind::InvalidSubcommand)?,
+        ErrorKind::UnknownArgument => error.get(ContextKind::InvalidArg)?,
+        _ => return None,
+    };
+    let unknown = unknown.to_string();
+    let (command, words) = typed_command(tree, args);
+    let known = SUGGESTIONS.iter().find(|(typed, _)| {
+        let typed: Vec<_> = typed.split(' ').map(str::to_owned).collect();
+        words.starts_with(&typed) && typed.contains(&unknown)
+    });
+    match (known, command.get_name(), unknown.as_str()) {
+        (Some((_, suggestion)), ..) => Some((*suggestion).to_owned()),
+        (None, _, flag @ ("--json" | "--yaml")) => {
+            Some(format!("use -o {} in place of {flag}", &flag[2..]))
+        }
+        (None, name @ ("upgrade" | "downgrade"), release)
+            if release.parse::<etcdha_model::EtcdVersion>().is_ok() =>
+        {
+            Some(format!("etcdha etcd {name} --to {release}"))
+        }
+        _ => None,
+    }
+}
+
+/// Removes clap's suggestions of hidden commands, and of those that do harm if they are not meant.
+pub(super) fn remove_unsafe_suggestions(
+    error: &mut clap::Error,
+    tree: &Command,
+    args: &[OsString],
+) {
+    let mut names = match error.remove(ContextKind::SuggestedSubcommand) {
+        Some(ContextValue::Strings(names)) => names,
+        Some(ContextValue::String(name)) => vec![name],
         _ => return,
     };
-    let harmless = suggested
-        .iter()
-        .filter(|name| !NEVER_SUGGESTED.contains(&name.as_str()));
-    let harmless: Vec<_> = harmless.cloned().collect();
-    if harmless.len() == suggested.len() {
-        return;
-    }
-    error.remove(ContextKind::SuggestedSubcommand);
-    if !harmless.is_empty() {
-        let names = ContextValue::Strings(harmless);
-        error.insert(ContextKind::SuggestedSubcommand, names);
+    let typed = error
+        .get(ContextKind::InvalidSubcommand)
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    let (parent, _) = typed_command(tree, args);
+    names.retain(|name| {
+        let is_visible = parent
+            .get_subcommands()
+            .any(|command| command.get_name() == name && !command.is_hide_set());
+        // For clap, `resume` is also similar to `rescue` and `renew`.
+        let is_far_fetched = name == "resume" && strsim::damerau_levenshtein(&typed, name) > 1;
+        is_visible && !is_far_fetched && !NEVER_SUGGESTED.contains(&name.as_str())
+    });
+    if !names.is_empty() {
+        error.insert(
+            ContextKind::SuggestedSubcommand,
+            ContextValue::Strings(names),
+        );
     }
 }
 

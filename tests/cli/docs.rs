@@ -18,10 +18,13 @@ use crate::harness::check_document;
 fn the_command_reference_is_the_help_of_every_command() {
     let pages = reference();
     for page in &pages {
-        check_document(&format!("docs/commands/{}", page.name), &page.text);
+        check_document(
+            &format!("docs/reference/commands/{}", page.name),
+            &page.text,
+        );
     }
     let expected: BTreeSet<_> = pages.into_iter().map(|page| page.name).collect();
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/commands");
+    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/commands");
     let found = std::fs::read_dir(dir).unwrap();
     let found: BTreeSet<_> = found
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
@@ -33,13 +36,13 @@ fn the_command_reference_is_the_help_of_every_command() {
 fn the_cluster_file_is_documented_from_its_schema() {
     let schema = ClusterSpec::json_schema();
     let mut page = "# The cluster file\n\n\
-        Every key of `etcdha.yaml`. `etcdha init` and `etcdha kubeadm discover` write the file,\n\
-        `etcdha config check` checks it, and `etcdha config schema` prints the JSON schema from\n\
+        Every key of `etcdha.yaml`. `etcdha init` and `etcdha discover` write the file,\n\
+        `etcdha lint` checks it, and `etcdha config schema` prints the JSON schema from\n\
         which this page is generated.\n"
         .to_owned();
     document_section(&mut page, &schema, "", &schema);
     assert!(page.contains("## `members[]`") && page.contains("| `dataDir` |"));
-    check_document("docs/cluster-file.md", &page);
+    check_document("docs/reference/cluster-file.md", &page);
 }
 
 /// Follows references and optional values to the schema that describes a value.
@@ -110,7 +113,7 @@ fn document_section(page: &mut String, root: &Value, path: &str, schema: &Value)
 
 #[test]
 fn every_refusal_is_explained_once_and_no_other_is() {
-    let rows = include_str!("../../docs/refusals.md").lines();
+    let rows = include_str!("../../docs/reference/refusals.md").lines();
     let mut explained: Vec<_> = rows
         .filter_map(|row| Some(row.strip_prefix("| `")?.split_once("` |")?.0))
         .collect();
@@ -121,40 +124,46 @@ fn every_refusal_is_explained_once_and_no_other_is() {
 
 #[test]
 fn the_findings_are_documented() {
-    check_document("docs/findings.md", &FindingId::document());
+    check_document("docs/reference/findings.md", &FindingId::document());
 }
 
 #[test]
 fn the_exit_codes_are_documented() {
-    check_document("docs/exit-codes.md", &ExitCode::document());
+    check_document("docs/reference/exit-codes.md", &ExitCode::document());
 }
 
 #[test]
 fn the_rules_for_certificates_are_documented() {
-    check_document("docs/certificate-rules.md", &Rule::document());
+    check_document("docs/reference/certificate-rules.md", &Rule::document());
 }
 
 #[test]
 fn the_rules_for_snapshots_are_documented() {
-    check_document("docs/snapshot-rules.md", &verify::Rule::document());
+    check_document(
+        "docs/reference/snapshot-rules.md",
+        &verify::Rule::document(),
+    );
 }
 
 #[test]
 fn the_rules_for_manifests_are_documented() {
-    check_document("docs/lint-rules.md", &lint::document());
+    check_document("docs/reference/lint-rules.md", &lint::document());
 }
 
 #[test]
 fn the_rules_for_front_ends_are_documented() {
     check_document(
-        "docs/frontend-rules.md",
+        "docs/reference/frontend-rules.md",
         &etcdha_manifest::frontend::lint::document(),
     );
 }
 
 #[test]
 fn the_rules_for_hosts_are_documented() {
-    check_document("docs/node-rules.md", &node::check::Rule::document());
+    check_document(
+        "docs/reference/node-rules.md",
+        &node::check::Rule::document(),
+    );
 }
 
 #[test]

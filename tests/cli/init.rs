@@ -46,7 +46,7 @@ fn a_kubeadm_host_is_read_and_adopted() {
     --- stdout
     Read /etc/kubernetes/manifests/etcd.yaml, kube-apiserver.yaml and 4 certificates.
     Wrote etcdha.yaml: cluster "prod", 1 member (m1 10.0.0.11), etcd 3.4.13, stacked.
-    Next: add the other control plane nodes under members:, then etcdha config check
+    Next: add the other control plane nodes under members:, then etcdha lint
     --- stderr
     "#);
     insta::assert_snapshot!(sandbox.read("etcdha.yaml"));
@@ -158,7 +158,7 @@ fn flags_alone_make_a_file() {
     exit 0
     --- stdout
     Wrote etcdha.yaml: cluster "prod", 3 members, etcd 3.5.16, stacked.
-    Next: etcdha config check
+    Next: etcdha lint
     --- stderr
     "#);
     let shown = sandbox.run("config show -o json").stdout;

@@ -46,7 +46,7 @@ fn a_file_is_written_for_its_owner_and_not_over_another() {
     --- stdout
     --- stderr
     Wrote k.yaml.
-    It is for a new cluster. For a running one: etcdha kubeadm update
+    It is for a new cluster. For a running one: etcdha config upload
     ");
     assert_eq!(sandbox.mode("k.yaml"), 0o600);
     expect(0, sandbox.run("kubeadm config --out k.yaml"));

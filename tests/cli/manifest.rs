@@ -289,7 +289,7 @@ fn what_etcd_would_refuse_is_reported_up_front() {
         --- stderr
         error: which member is it for?
         expected: one of m1, m2, m3
-        fix: etcdha manifest etcd m1
+        fix: etcdha render static-pod m1
 
         exit 2
         --- stdout

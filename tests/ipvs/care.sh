@@ -192,6 +192,6 @@ end_care
 care_on m1 /tmp/four.yaml
 check 'care: a master reaches all of them, itself included' within 8000 tls_spread m1 $VIP:6443
 end_care
-on m1 etcdha frontend clean --vip $VIP --yes >/dev/null
+on m1 etcdha frontend remove --this-host --vip $VIP --yes >/dev/null
 front clean --vip $VIP --yes >/dev/null
 check 'care: what others own is as it was' holds "${FOREIGN:-}"

@@ -41,8 +41,8 @@ end_front() {
     case $system in
     etcdha*)
         end_care
-        on n1 etcdha frontend clean --config "$RACE/${system##*-}.yaml" --yes >/dev/null 2>&1 ||
-            on n1 etcdha frontend clean --config $RACE/ipvs.yaml --yes >/dev/null
+        on n1 etcdha frontend remove --this-host --config "$RACE/${system##*-}.yaml" --yes >/dev/null 2>&1 ||
+            on n1 etcdha frontend remove --this-host --config $RACE/ipvs.yaml --yes >/dev/null
         ip -n n1 route replace local $VIP dev lo table local src 10.0.0.21 proto static
         ;;
     *) end_stamped ;;

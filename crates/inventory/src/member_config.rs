@@ -26,7 +26,7 @@ pub struct MemberConfig {
     /// Its static pod, which restarts when its file changes. A service has none, and reads its files
     /// at the next start.
     pub pod: Option<EtcdSetup>,
-    /// The errors that `manifest lint` finds.
+    /// The errors that `lint` finds.
     pub errors: Vec<ConfigError>,
 }
 

@@ -3,6 +3,7 @@
 //! This crate does no I/O.
 
 mod as_text;
+mod command_names;
 mod counted;
 mod drains;
 mod duration;
@@ -37,6 +38,7 @@ mod virtual_service;
 pub mod yaml;
 
 use as_text::{serde_as_text, serialize_as_text};
+pub use command_names::{current_name, stored_name};
 pub use counted::{counted, some_of};
 pub use drains::{Drains, DrainsError};
 pub use duration::{DurationError, parse_duration};

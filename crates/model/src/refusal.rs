@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::RefusalId;
 
-/// A refusal with a stable id that `docs/refusals.md` explains.
+/// A refusal with a stable id that `docs/reference/refusals.md` explains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{what}")]
 pub struct Refusal {

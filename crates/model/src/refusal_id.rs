@@ -1,4 +1,4 @@
-//! The ids of all refusals. `docs/refusals.md` explains each of them.
+//! The ids of all refusals. `docs/reference/refusals.md` explains each of them.
 //!
 //! Scripts match on these ids, so an id that has been released is never renamed or removed.
 

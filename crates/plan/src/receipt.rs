@@ -12,7 +12,7 @@ use etcdha_host::HostPath;
 use etcdha_host::files::{self, FileError};
 use etcdha_host::machine;
 use etcdha_host::trust::{self, InsecurePermissions};
-use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_model::{ClusterSpec, NodeName, current_name, stored_name};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
@@ -87,6 +87,38 @@ pub struct Request {
 }
 
 impl Request {
+    /// Returns this request under the name that receipts have for its command.
+    #[must_use]
+    pub fn with_stored_name(mut self) -> Self {
+        let stored = stored_name(&self.command).to_owned();
+        let (command, flag) = stored.split_once(" --").unwrap_or((&stored, ""));
+        if !flag.is_empty() {
+            let options = self.options.get_or_insert_default();
+            options.insert(flag.to_owned(), Vec::new());
+        }
+        command.clone_into(&mut self.command);
+        self
+    }
+
+    /// Returns this request as a user types it today.
+    #[must_use]
+    pub fn with_current_name(mut self) -> Self {
+        let options = self.options.iter().flatten();
+        let renamed_with_flag = options.map(|(flag, _)| flag).find_map(|flag| {
+            let former = format!("{} --{flag}", self.command);
+            let current = current_name(&former);
+            (current != former).then(|| (flag.clone(), current.to_owned()))
+        });
+        match renamed_with_flag {
+            Some((flag, current)) => {
+                self.options.get_or_insert_default().remove(&flag);
+                self.command = current;
+            }
+            None => self.command = current_name(&self.command).to_owned(),
+        }
+        self
+    }
+
     /// True if the command was given this flag.
     pub fn has_option(&self, name: &str) -> bool {
         self.options
@@ -326,6 +358,14 @@ impl Receipt {
         self.request
             .as_ref()
             .map_or(&self.plan.command, |request| &request.command)
+    }
+
+    /// The same command under its current name, for messages.
+    pub fn command_to_type(&self) -> String {
+        match self.request.clone() {
+            Some(request) => request.with_current_name().command,
+            None => current_name(&self.plan.command).to_owned(),
+        }
     }
 
     /// The indices of the steps in the same phase as this one.

@@ -83,6 +83,6 @@ pub(crate) fn by_hand(why: &str) -> String {
 
 pub fn unread(why: &str) -> Refusal {
     let what = format!("the ConfigMap kubeadm-config can't be read: {why}");
-    let fix = "check the apiservers with etcdha apiserver status, or name a --kubeconfig";
+    let fix = "check the apiservers with etcdha status, or name a --kubeconfig";
     Refusal::new(RefusalId::KubeadmConfigUnread, what, fix)
 }

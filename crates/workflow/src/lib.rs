@@ -17,6 +17,7 @@ pub mod frontend;
 pub mod hosts;
 mod issuing_error;
 pub mod kubeadm;
+pub mod lint;
 pub mod maintenance;
 pub mod manifest;
 pub mod member;

@@ -1,4 +1,4 @@
-//! `etcdha apiserver repoint`.
+//! `etcdha etcd repoint`.
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -8,7 +8,7 @@ use etcdha_model::{ClientUrl, ClusterSpec};
 use etcdha_planner::request::{EtcdTlsFiles, ServerSelection};
 
 use super::roll::{RollArgs, roll};
-use crate::cli::error::Outcome;
+use crate::cli::error::{CliError, Outcome};
 use crate::cli::output::Output;
 use crate::cli::session::Session;
 
@@ -24,16 +24,17 @@ use crate::cli::session::Session;
 /// order. Stacked masters behind a load balancer do best with --servers local, as kubeadm has it.
 ///
 /// Example:
-///   $ etcdha apiserver repoint --dry-run
-///   $ etcdha apiserver repoint m2 --servers all
+///   $ etcdha etcd repoint --dry-run
+///   $ etcdha etcd repoint m2 --servers all
 ///
 /// Exit codes: 0 done, 1 failed and put back, 3 refused, 4 some nodes are repointed
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub(super) struct RepointArgs {
-    /// local (own member alone), all, local-first (all, the own one listed first), or URLs of etcd
-    /// servers, comma-separated [default: local-first when stacked, all when external]. Members
-    /// that are moving to another topology are left out
+pub(in crate::cli) struct RepointArgs {
+    /// local (own member alone), all, local-first (all, the own one listed first), previous (as
+    /// before each node's last repoint), or URLs of etcd servers, comma-separated [default:
+    /// local-first when stacked, all when external]. Members that are moving to another topology are
+    /// left out
     #[arg(long, value_name = "WHICH", help_heading = "Behaviour")]
     servers: Option<Servers>,
 
@@ -93,6 +94,7 @@ impl FromStr for Servers {
             "local-first" => ServerSelection::LocalFirst,
             "all" => ServerSelection::All,
             "local" => ServerSelection::Local,
+            "previous" => ServerSelection::Previous,
             urls if urls.contains("://") => {
                 let parsed = urls.split(',').map(|url| url.trim().parse::<ClientUrl>());
                 ServerSelection::Urls(
@@ -101,12 +103,23 @@ impl FromStr for Servers {
                         .map_err(|e| e.to_string())?,
                 )
             }
-            _ => return Err("expected local-first, all, local or https://HOST:2379,…".into()),
+            _ => {
+                return Err(
+                    "expected local-first, all, local, previous or https://HOST:2379,…".into(),
+                );
+            }
         }))
     }
 }
 
-pub(super) fn run(args: &RepointArgs, session: &Session, output: &Output) -> Outcome {
+pub(in crate::cli) fn run(args: &RepointArgs, session: &Session, output: &Output) -> Outcome {
+    let is_rollback = args.servers == Some(Servers(ServerSelection::Previous));
+    if is_rollback && args.files.options() != EtcdTlsFiles::default() {
+        return Err(
+            CliError::usage("--servers previous also restores the previous files")
+                .fix("leave out --etcd-cafile, --etcd-certfile and --etcd-keyfile"),
+        );
+    }
     let target = |spec: &ClusterSpec| match &args.servers {
         Some(Servers(target)) => target.clone(),
         None => ServerSelection::of(spec.topology),

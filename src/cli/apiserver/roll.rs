@@ -34,7 +34,7 @@ use crate::cli::{cluster_source, etcd};
 #[derive(Args, Debug)]
 pub(super) struct RollArgs {
     /// Nodes whose apiservers to change, in this order; default: all in the cluster file
-    #[arg(value_name = "NAME", value_delimiter = ',')]
+    #[arg(value_name = "NODE", value_delimiter = ',')]
     names: Vec<NodeName>,
 
     /// How long to wait for an apiserver to restart and be ready before its old manifest is put
@@ -133,7 +133,7 @@ impl Report for RollReport {
             return;
         }
         page.hint(
-            "Next: check it with etcdha apiserver status; to revert: etcdha apiserver rollback",
+            "Next: check it with etcdha status; to revert: etcdha etcd repoint --servers previous",
         );
         if let Some(receipt) = &self.receipt {
             page.hint(format!("Receipt: {receipt}"));

@@ -31,7 +31,7 @@ use crate::cli::{cluster_source, etcd};
 /// Exit codes: 0 nothing is wrong, 5 something is wrong
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub(super) struct StatusArgs {
+pub(in crate::cli) struct StatusArgs {
     /// Kubeconfig of an administrator [default: the nodes' /etc/kubernetes/admin.conf]
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     kubeconfig: Option<PathBuf>,
@@ -184,7 +184,7 @@ pub(in crate::cli) fn json_lease(row: &LeaseRow) -> v1::Leader {
     }
 }
 
-pub(super) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outcome {
+pub(in crate::cli) fn run(args: &StatusArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.cluster)?;
     let access = etcd::access(&args.etcd, Some(&spec))?;
     let kubeconfig = args

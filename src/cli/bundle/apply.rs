@@ -32,7 +32,12 @@ pub(super) struct ApplyArgs {
     source: SourceArgs,
 
     /// Replace files and certificates that differ from the bundle's; copies are kept
-    #[arg(long, help_heading = "Behaviour")]
+    #[arg(
+        long = "force",
+        alias = "replace",
+        env = "ETCDHA_REPLACE",
+        help_heading = "Behaviour"
+    )]
     replace: bool,
 
     #[command(flatten)]

@@ -61,7 +61,9 @@ pub(super) struct CreateArgs {
 
     /// Directory for the bundles
     #[arg(
-        long,
+        long = "out",
+        alias = "dir",
+        env = "ETCDHA_DIR",
         value_name = "DIR",
         default_value = "bundles",
         help_heading = "Output"

@@ -1,17 +1,17 @@
-//! `etcdha bundle`: files for hosts that can't be reached from here, or have no network.
+//! `etcdha bundle`: files for hosts that can't be reached from here.
 
 mod apply;
 mod create;
 mod inspect;
-mod packages;
 
 use clap::{Args, Subcommand};
 
 use super::error::Outcome;
+use super::node::packages;
 use super::output::Output;
 use super::session::Session;
 
-/// Carry files to hosts without ssh or without a network
+/// Carry files to hosts that ssh can't reach
 #[derive(Args, Debug)]
 pub(super) struct BundleArgs {
     #[command(subcommand)]
@@ -23,6 +23,8 @@ enum BundleCommand {
     Create(create::CreateArgs),
     Inspect(inspect::InspectArgs),
     Apply(apply::ApplyArgs),
+    /// Now: etcdha node packages
+    #[command(hide = true)]
     Packages(packages::PackagesArgs),
 }
 

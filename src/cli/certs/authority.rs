@@ -11,6 +11,7 @@ use jiff::SignedDuration;
 use super::issue::absolute;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
+use crate::cli::maintenance::Results;
 use crate::cli::maintenance::{Maintenance, RollingArgs};
 use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
@@ -92,15 +93,21 @@ pub(super) fn observe(spec: &Cluster) -> Result<CertificateUse, ObserveError> {
 pub(super) fn renew(args: &RenewCaArgs, session: &Session, output: &Output) -> Outcome {
     let command = connect(&args.rolling, session, output)?;
     let request = args.rolling.request(&command.spec, session);
-    command.run("no CA would last longer", async {
-        cert_lifetime::renew_authorities(
-            &request,
-            &observe(&request.spec)?,
-            args.validity,
-            &command.access,
-        )
-        .await
-    })
+    command.run(
+        Results {
+            done: "The CAs are renewed, with the same keys.",
+            unneeded: "no CA would last longer",
+        },
+        async {
+            cert_lifetime::renew_authorities(
+                &request,
+                &observe(&request.spec)?,
+                args.validity,
+                &command.access,
+            )
+            .await
+        },
+    )
 }
 
 pub(super) fn rotate(args: &RotateCaArgs, session: &Session, output: &Output) -> Outcome {
@@ -118,7 +125,16 @@ pub(super) fn rotate(args: &RotateCaArgs, session: &Session, output: &Output) ->
         };
         let (planned, access) = Box::pin(planning).await.map_err(etcd::observe_error)?;
         command.access = access;
-        Box::pin(command.apply(planned.plan, "the new CA is in place")).await?;
+        let done = if planned.is_last {
+            "The CA is replaced, and the members no longer trust the old one."
+        } else {
+            "The members have certificates of the new CA."
+        };
+        let results = Results {
+            done,
+            unneeded: "the new CA is in place",
+        };
+        Box::pin(command.apply(planned.plan, results)).await?;
         if planned.is_last || args.rolling.common.change.dry_run {
             return Ok(ExitCode::Done);
         }

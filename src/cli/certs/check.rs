@@ -42,7 +42,7 @@ use crate::cli::session::Session;
 ///   $ etcdha certs check -o json | jq '.findings[].rule'
 ///
 /// Exit codes: 0 nothing is wrong, or warnings that can wait, 1 the directory cannot be read, 3 a
-/// mounted root is another host's, 5 an error, or a certificate expires within --warn-days. With
+/// mounted root is another host's, 5 an error, or a certificate expires in the time of --within. With
 /// --strict every warning exits with 5, with --errors-only none does
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
@@ -52,7 +52,7 @@ pub(super) struct CheckArgs {
     dir: Option<PathBuf>,
 
     /// Member it belongs to, or the only one to check
-    #[arg(long, value_name = "NAME", help_heading = "Target")]
+    #[arg(long, value_name = "NODE", help_heading = "Target")]
     node: Option<NodeName>,
 
     /// CA certificates that must have signed all certificates (PEM) [default: the cluster's own, or
@@ -60,12 +60,11 @@ pub(super) struct CheckArgs {
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     cacert: Option<PathBuf>,
 
-    /// Report certificates that expire within this many days
-    #[arg(
-        long,
+    /// Report certificates that expire within this time, such as 90d
+    #[arg(long = "within", alias = "warn-days", env = "ETCDHA_WARN_DAYS",
         value_name = "DAYS",
         default_value_t = WARN_DAYS,
-        value_parser = clap::value_parser!(i64).range(0..36_500),
+        value_parser = super::expiring::parse_coming_days,
         help_heading = "Behaviour"
     )]
     warn_days: i64,

@@ -10,6 +10,7 @@ use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest};
 use jiff::Timestamp;
 use serde::Serialize;
 
+use super::Location;
 use super::expiring::ExpiringArgs;
 use super::issue::{absolute, ensure_certificate_nodes, observe_error};
 use super::renew::parse_kind;
@@ -28,7 +29,7 @@ use crate::cli::session::Session;
 ///
 /// Creates private keys and signing requests. The CA's key is not needed. Existing keys are never
 /// replaced: a key without a certificate is used as it is. Each .csr file is written beside its
-/// key, to pki/nodes/NAME or, with --hosts, directly to the hosts. Sign the requests with
+/// key, to pki/nodes/NAME or, with --on hosts, directly to the hosts. Sign the requests with
 /// `etcdha certs sign`.
 ///
 /// With --all, the requests are for the renewal of a running cluster whose CA is kept elsewhere.
@@ -37,7 +38,7 @@ use crate::cli::session::Session;
 /// Example:
 ///   $ etcdha certs csr
 ///   $ etcdha certs csr --all
-///   $ etcdha certs csr --hosts --member m1=10.0.0.11
+///   $ etcdha certs csr --on hosts --member m1=10.0.0.11
 ///
 /// Exit codes: 0 nothing is missing, 3 refused, 5 an existing certificate is invalid
 #[derive(Args, Debug)]
@@ -48,23 +49,39 @@ pub(super) struct CsrArgs {
     nodes: Vec<NodeName>,
 
     /// Request a successor for every certificate in use whose CA's key is not at hand
-    #[arg(long, conflicts_with_all = ["kind", "replace", "hosts", "strict"], help_heading = "Behaviour")]
+    #[arg(long, conflicts_with_all = ["kind", "replace", "hosts", "on", "strict"], help_heading = "Behaviour")]
     all: bool,
 
     /// Only requests of this kind: server, peer, healthcheck-client, apiserver-etcd-client
     #[arg(long, value_name = "KIND", value_parser = parse_kind, help_heading = "Behaviour")]
     kind: Vec<CertificateKind>,
 
-    /// Also make requests for certificates that are invalid or expire within --expiring days; their
+    /// Also make requests for certificates that are invalid or expire within the time of --within; their
     /// keys are kept
-    #[arg(long, help_heading = "Behaviour")]
+    #[arg(
+        long = "force",
+        alias = "replace",
+        env = "ETCDHA_REPLACE",
+        help_heading = "Behaviour"
+    )]
     replace: bool,
 
     #[command(flatten)]
     expiring: ExpiringArgs,
 
-    /// Write directly to the hosts (this one, or those with root: or ssh: in the cluster file)
-    #[arg(long, help_heading = "Behaviour")]
+    /// Where the files are written: operator (pki/nodes on this machine) or hosts [default: operator]
+    #[arg(
+        long,
+        value_enum,
+        value_name = "WHERE",
+        hide_possible_values = true,
+        conflicts_with = "hosts",
+        help_heading = "Target"
+    )]
+    on: Option<Location>,
+
+    /// The former spelling of --on hosts
+    #[arg(long, hide = true)]
     hosts: bool,
 
     /// Treat template problems that cfssl ignores as errors
@@ -178,7 +195,7 @@ impl Report for CsrReport {
             }
         }
         if !self.is_valid() {
-            page.hint("fix: --replace makes new requests for those, with their existing keys");
+            page.hint("fix: --force makes new requests for those, with their existing keys");
         }
         let counts = ["made", "waiting", "certified"].map(|word| (self.count(word), word));
         let counts = counts.iter().filter(|(count, _)| *count > 0);
@@ -235,7 +252,7 @@ pub(super) fn run(args: &CsrArgs, session: &Session, output: &Output) -> Outcome
 fn request(args: &CsrArgs, session: &Session) -> Result<CertsRequest, CliError> {
     let spec = absolute(cluster_source::load(session, &args.cluster)?);
     ensure_certificate_nodes(&args.nodes, &spec)?;
-    let place = if args.hosts {
+    let place = if args.hosts || args.on == Some(Location::Hosts) {
         CertsDestination::Hosts
     } else {
         CertsDestination::Operator {

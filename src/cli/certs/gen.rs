@@ -6,6 +6,7 @@ use etcdha_pki::Strictness;
 use etcdha_planner::request::Existing;
 use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest};
 
+use super::Location;
 use super::expiring::ExpiringArgs;
 use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
 use crate::cli::args::ChangeArgs;
@@ -19,8 +20,8 @@ use crate::cli::{cluster_source, secrets};
 /// Issue the missing certificates of every node, and the CA if there is none
 ///
 /// Uses an existing CA or creates one. Keeps valid certificates. Reports invalid ones, and replaces
-/// them only with --replace. Files are written to pki/nodes/NAME, for you to copy to the nodes, or
-/// with --hosts directly to the hosts. The CA's key is not copied. Set the passphrase of an
+/// them only with --force. Files are written to pki/nodes/NAME, for you to copy to the nodes, or
+/// with --on hosts directly to the hosts. The CA's key is not copied. Set the passphrase of an
 /// encrypted CA key in ETCDHA_CA_PASSPHRASE or CFSSL_CA_PK_PASSWORD.
 ///
 /// Example:
@@ -35,20 +36,36 @@ pub(super) struct GenArgs {
     #[arg(value_name = "NODE", value_delimiter = ',')]
     nodes: Vec<NodeName>,
 
-    /// Replace certificates that are invalid or expire within --expiring days; keys are kept as in
+    /// Replace certificates that are invalid or expire within the time of --within; keys are kept as in
     /// `certs renew`
-    #[arg(long, help_heading = "Behaviour")]
+    #[arg(
+        long = "force",
+        alias = "replace",
+        env = "ETCDHA_REPLACE",
+        help_heading = "Behaviour"
+    )]
     replace: bool,
 
-    /// With --replace: make new private keys for them, too
+    /// With --force: make new private keys for them, too
     #[arg(long, requires = "replace", help_heading = "Behaviour")]
     new_key: bool,
 
     #[command(flatten)]
     expiring: ExpiringArgs,
 
-    /// Write directly to the hosts (this one, or those with root: or ssh: in the cluster file)
-    #[arg(long, help_heading = "Behaviour")]
+    /// Where the files are written: operator (pki/nodes on this machine) or hosts [default: operator]
+    #[arg(
+        long,
+        value_enum,
+        value_name = "WHERE",
+        hide_possible_values = true,
+        conflicts_with = "hosts",
+        help_heading = "Target"
+    )]
+    on: Option<Location>,
+
+    /// The former spelling of --on hosts
+    #[arg(long, hide = true)]
     hosts: bool,
 
     /// Treat template problems that cfssl ignores as errors
@@ -66,7 +83,7 @@ pub(super) struct GenArgs {
 pub(super) fn run(args: &GenArgs, session: &Session, output: &Output) -> Outcome {
     let spec = absolute(cluster_source::load(session, &args.cluster)?);
     ensure_certificate_nodes(&args.nodes, &spec)?;
-    let place = if args.hosts {
+    let place = if args.hosts || args.on == Some(Location::Hosts) {
         CertsDestination::Hosts
     } else {
         CertsDestination::Operator {

@@ -138,11 +138,11 @@ impl Report for IssueReport {
         let problems = self.rows.iter().filter(|row| !row.problems.is_empty());
         let (kept, new): (Vec<&Row>, Vec<&Row>) = problems.partition(|row| row.result == "kept");
         if !kept.is_empty() {
-            page.hint("fix: --replace reissues those");
+            page.hint("fix: --force reissues those");
         }
         if !new.is_empty() {
             page.hint(
-                "fix: correct the profile or the request in the templates, then run it with --replace",
+                "fix: correct the profile or the request in the templates, then run it with --force",
             );
         }
         let (kept, issued, renewed) = (

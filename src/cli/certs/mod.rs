@@ -42,6 +42,13 @@ enum CertsCommand {
     Sign(Box<sign::SignArgs>),
 }
 
+/// The value of `--on`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+enum Location {
+    Operator,
+    Hosts,
+}
+
 pub(super) fn run(args: &CertsArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
         CertsCommand::Check(args) => check::run(args, session, output),

@@ -10,10 +10,12 @@ use etcdha_workflow::certs::generate::{CertsDestination, CertsRequest};
 use etcdha_workflow::certs::on_host::ExpiryThreshold;
 use etcdha_workflow::hosts::files_in_use::with_files_in_use;
 
+use super::Location;
 use super::issue::{Issue, absolute, ensure_certificate_nodes, run as issue};
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::{self, ThisHost, load_or_read_host};
 use crate::cli::error::{CliError, Outcome};
+use crate::cli::maintenance::Results;
 use crate::cli::maintenance::{Maintenance, RollingArgs};
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -21,7 +23,7 @@ use crate::cli::{etcd, secrets};
 
 /// Renew certificates in place, with the same CA and the names from the cluster file
 ///
-/// Works on the hosts' own files, or with --operator on those in pki/nodes. Nothing has to be
+/// Works on the hosts' own files, or with --on operator on those in pki/nodes. Nothing has to be
 /// restarted: etcd and kube-apiserver read certificate and key for each new connection.
 ///
 /// On hosts, a certificate also keeps the names and addresses that the host's etcd or apiserver
@@ -44,7 +46,7 @@ use crate::cli::{etcd, secrets};
 /// Example:
 ///   $ etcdha certs renew --all
 ///   $ etcdha certs renew m1 --kind server
-///   $ etcdha certs renew --within 90
+///   $ etcdha certs renew --within 90d
 ///
 /// Exit codes: 0 renewed, 3 refused, 4 partly applied, 5 the hosts have no certificates, or invalid
 /// ones
@@ -59,21 +61,32 @@ pub(super) struct RenewArgs {
     #[arg(long, value_name = "KIND", value_parser = parse_kind, help_heading = "Behaviour")]
     kind: Vec<CertificateKind>,
 
-    /// Only certificates that are invalid or expire within this many days
-    #[arg(long, value_name = "DAYS", help_heading = "Behaviour")]
+    /// Only certificates that are invalid or expire within this time, such as 90d
+    #[arg(long, value_name = "DAYS", value_parser = super::expiring::parse_days, help_heading = "Behaviour")]
     within: Option<i64>,
 
     /// Replace the private keys too, for example after a theft or to change their type
     #[arg(long, help_heading = "Behaviour")]
     new_key: bool,
 
-    /// Renew the files in the operator's directory instead of those on the hosts
-    #[arg(long, help_heading = "Behaviour")]
+    /// Where the files are renewed: operator (pki/nodes on this machine) or hosts [default: hosts]
+    #[arg(
+        long,
+        value_enum,
+        value_name = "WHERE",
+        hide_possible_values = true,
+        conflicts_with = "operator",
+        help_heading = "Target"
+    )]
+    on: Option<Location>,
+
+    /// The former spelling of --on operator
+    #[arg(long, hide = true)]
     operator: bool,
 
-    /// Also renew Kubernetes' certificates, kubeconfigs and CAs that have expired, and restart what
-    /// needs it
-    #[arg(long, conflicts_with_all = ["kind", "new_key", "operator"], help_heading = "Behaviour")]
+    /// Also renew the certificates and kubeconfigs of Kubernetes, and restart what needs it. A CA
+    /// is renewed only if it has expired
+    #[arg(long, conflicts_with_all = ["kind", "new_key", "operator", "on"], help_heading = "Behaviour")]
     all: bool,
 
     #[command(flatten)]
@@ -105,7 +118,8 @@ pub(super) fn run(args: &RenewArgs, session: &Session, output: &Output) -> Outco
         return all(args, with_files_in_use(spec), session, output);
     }
     ensure_certificate_nodes(&args.nodes, &spec)?;
-    let place = if args.operator {
+    let is_local = args.operator || args.on == Some(Location::Operator);
+    let place = if is_local {
         CertsDestination::Operator {
             directory: spec.pki.dir.clone(),
         }
@@ -113,7 +127,7 @@ pub(super) fn run(args: &RenewArgs, session: &Session, output: &Output) -> Outco
         CertsDestination::Hosts
     };
     let request = CertsRequest {
-        spec: if args.operator {
+        spec: if is_local {
             spec
         } else {
             with_files_in_use(spec)
@@ -145,16 +159,22 @@ fn all(args: &RenewArgs, spec: Cluster, session: &Session, output: &Output) -> O
     let (request, common) = (args.rolling.request(&spec, session), &args.rolling.common);
     let access = etcd::access(&common.etcd, Some(&spec))?;
     let command = Maintenance::new(spec, access, common.change, session, output);
-    command.run("no certificate would last longer", async {
-        let observed = super::authority::observe(&request.spec)?;
-        renew_all(
-            &request,
-            &observed,
-            &args.nodes,
-            args.within,
-            &command.access,
-            &session.run,
-        )
-        .await
-    })
+    command.run(
+        Results {
+            done: "The certificates are renewed, and their programs use them.",
+            unneeded: "no certificate would last longer",
+        },
+        async {
+            let observed = super::authority::observe(&request.spec)?;
+            renew_all(
+                &request,
+                &observed,
+                &args.nodes,
+                args.within,
+                &command.access,
+                &session.run,
+            )
+            .await
+        },
+    )
 }

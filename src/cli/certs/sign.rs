@@ -69,7 +69,12 @@ pub(super) struct SignArgs {
     names: Vec<San>,
 
     /// Replace existing certificates
-    #[arg(long, help_heading = "Behaviour")]
+    #[arg(
+        long = "force",
+        alias = "replace",
+        env = "ETCDHA_REPLACE",
+        help_heading = "Behaviour"
+    )]
     replace: bool,
 
     #[command(flatten)]
@@ -170,7 +175,7 @@ impl Report for SignReport {
             }
         }
         if !self.is_valid() {
-            page.hint("fix: --replace signs those requests again");
+            page.hint("fix: --force signs those requests again");
         }
         let counts = ["signed", "replaced", "kept"].map(|word| (self.count(word), word));
         let counts = counts.iter().filter(|(count, _)| *count > 0);

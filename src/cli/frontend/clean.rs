@@ -1,4 +1,4 @@
-//! `etcdha frontend clean`.
+//! `etcdha frontend remove --this-host`.
 
 use clap::Args;
 use etcdha_plan::Context;
@@ -21,28 +21,14 @@ use crate::cli::output::{Output, Page, Report};
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
-/// Remove the front end from this node
-///
-/// Removes the static pod or unit, the block in /etc/hosts, virtual services, routes, the nftables
-/// table, the boot settings, the node's file and its state. Connections through the virtual address
-/// end. Nothing that belongs to others is changed. Kernel parameters keep their present values,
-/// because others may rely on them. Stop a `frontend run` that you started by hand first: the
-/// command refuses to run beside it.
-///
-/// Examples:
-///   $ etcdha frontend clean --dry-run
-///   $ etcdha frontend clean --vip 169.254.247.1 --yes
-///
-/// Exit codes: 0 nothing is left, 1 failed, 3 refused
 #[derive(Args, Debug)]
-#[command(verbatim_doc_comment)]
 pub(super) struct CleanArgs {
     #[command(flatten)]
-    target: TargetArgs,
+    pub(super) target: TargetArgs,
     #[command(flatten)]
-    change: ChangeArgs,
+    pub(super) change: ChangeArgs,
     #[command(flatten)]
-    state: StateArgs,
+    pub(super) state: StateArgs,
 }
 
 struct CleanReport {

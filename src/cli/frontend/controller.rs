@@ -32,7 +32,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Deletes an apiserver that does not answer, which resets its connections. Sends no new
 /// connections to one that is not ready. If none is ready, tries those that answer, or else all.
 /// Repairs changes made by others. Loads a changed file, replaced certificates and `frontend drain`
-/// without a restart, also on SIGHUP. On SIGTERM the rules stay in the kernel; `frontend clean`
+/// without a restart, also on SIGHUP. On SIGTERM the rules stay in the kernel; `frontend remove`
 /// removes them. Serves a status page, /metrics, /status.json and /healthz on this host.
 ///
 /// Example:
@@ -249,7 +249,7 @@ impl Watcher<'_> {
         let frontend = self.args.target.resolve(self.session)?.frontend;
         if frontend.services.is_empty() {
             return Err(CliError::usage("there is nothing to balance")
-                .fix("to end it: etcdha frontend clean"));
+                .fix("to end it: etcdha frontend remove --this-host"));
         }
         // Watch the new files even if they don't exist yet.
         self.declared

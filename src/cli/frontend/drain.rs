@@ -10,7 +10,7 @@ use etcdha_balancer::controller::report::{ControllerReport, ServerReport};
 use etcdha_balancer::dataplane::plan::Operation;
 use etcdha_host::lock::RunLock;
 use etcdha_host::tcp::TcpProbeResult;
-use etcdha_model::{Drains, Frontend, counted};
+use etcdha_model::{Drains, Frontend, NodeName, counted};
 use etcdha_workflow::frontend::local::{
     KernelChange, apply, ensure_server_remains, load_drains, matching_servers, plan_drains,
     probe_servers, servers, store_drains,
@@ -23,6 +23,7 @@ use super::frontend_error;
 use super::plan::document as operation_document;
 use super::target::{TargetArgs, parse_optional_port};
 use crate::cli::args::{ChangeArgs, TimeoutArgs};
+use crate::cli::cluster_source::{known_node, load_optional_offline};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
@@ -68,9 +69,9 @@ pub(super) struct UndrainArgs {
 
 #[derive(Args, Debug)]
 struct SelectionArgs {
-    /// Apiservers, such as 10.0.0.11 or 10.0.0.11:6443
-    #[arg(required = true, value_name = "ADDRESS", value_parser = parse_optional_port)]
-    address: Vec<(IpAddr, Option<u16>)>,
+    /// Apiservers, as nodes of the cluster file or as addresses, such as m1 or 10.0.0.11:6443
+    #[arg(required = true, value_name = "NODE", value_parser = parse_apiserver)]
+    address: Vec<Apiserver>,
 
     #[command(flatten)]
     target: TargetArgs,
@@ -80,6 +81,43 @@ struct SelectionArgs {
     care: ControllerClientArgs,
     #[command(flatten)]
     change: ChangeArgs,
+}
+
+#[derive(Clone, Debug)]
+enum Apiserver {
+    At((IpAddr, Option<u16>)),
+    On(NodeName),
+}
+
+fn parse_apiserver(text: &str) -> Result<Apiserver, String> {
+    parse_optional_port(text).map(Apiserver::At).or_else(|why| {
+        let name = text
+            .parse()
+            .ok()
+            .filter(|_| text.contains(char::is_alphabetic));
+        name.map(Apiserver::On).ok_or(why)
+    })
+}
+
+impl Apiserver {
+    fn address(&self, session: &Session) -> Result<(IpAddr, Option<u16>), CliError> {
+        match self {
+            Self::At(address) => Ok(*address),
+            Self::On(name) => {
+                // --config may name the front end's own file, which has no names.
+                let spec = load_optional_offline(session)
+                    .ok()
+                    .flatten()
+                    .ok_or_else(|| {
+                        CliError::usage(format!(
+                            "no cluster file on this host says where {name} is"
+                        ))
+                        .fix("give its address instead; etcdha frontend status lists them")
+                    })?;
+                Ok((known_node(name, &spec)?.address, None))
+            }
+        }
+    }
 }
 
 /// Whether to drain or undrain the servers.
@@ -227,7 +265,7 @@ fn run(args: &SelectionArgs, action: DrainAction, session: &Session, output: &Ou
         )?)
     };
     let mut drains = load_drains(&file).map_err(CliError::from)?;
-    let named = resolve_servers(args, action, &frontend, &drains)?;
+    let named = resolve_servers(args, action, &frontend, &drains, session)?;
     let now = Timestamp::now();
     let changed: Vec<_> = named
         .iter()
@@ -287,6 +325,7 @@ fn resolve_servers(
     action: DrainAction,
     frontend: &Frontend,
     drains: &Drains,
+    session: &Session,
 ) -> Result<Vec<SocketAddr>, CliError> {
     let mut known = servers(frontend);
     if action == DrainAction::Undrain {
@@ -294,7 +333,7 @@ fn resolve_servers(
     }
     let mut all = BTreeSet::new();
     for address in &args.address {
-        all.extend(matching_servers(&known, *address).map_err(CliError::refusal)?);
+        all.extend(matching_servers(&known, address.address(session)?).map_err(CliError::refusal)?);
     }
     Ok(all.into_iter().collect())
 }

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use etcdha_host::Host;
-use etcdha_model::NodeName;
 use etcdha_plan::Context;
 use etcdha_workflow::frontend::files::FrontendKind;
 use etcdha_workflow::frontend::install::{
@@ -15,6 +14,7 @@ use etcdha_workflow::frontend::local::{drains_file, load_drains};
 use etcdha_workflow::hosts::identity;
 
 use super::frontend_error;
+use super::on_nodes::NodeSelection;
 use crate::cli::args::ChangeArgs;
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_source;
@@ -24,37 +24,30 @@ use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
-/// Install the front end on the nodes of the cluster file, or remove it
+/// Install the front end on the nodes of the cluster file
 ///
 /// On a worker, it writes the configuration, the CA, kernel settings, the endpoint's name in
 /// /etc/hosts, and the static pod or unit that runs the front end. On a control plane node, the
 /// endpoint's name resolves to the node itself. Run it before `kubeadm join`, and again when
 /// control plane nodes are added or removed. It reaches the nodes by their ssh: or root: in the
-/// cluster file. Each node keeps its pod or unit unless --by names another; the old one is then
+/// cluster file. Each node keeps its pod or unit unless --as names another; the old one is then
 /// removed after the new one runs.
 ///
 /// Examples:
-///   $ etcdha frontend install --by unit --dry-run
-///   $ etcdha frontend install --nodes w1,w2
-///   $ etcdha frontend install --remove
+///   $ etcdha frontend install --as systemd --dry-run
+///   $ etcdha frontend install w1 w2
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct InstallArgs {
-    /// How the front end runs: unit (recommended), pod or privileged-pod [default: what the node
-    /// has, else what the other nodes have, else pod]
-    #[arg(long, value_name = "KIND", value_parser = kind, help_heading = "Target")]
+    /// How the front end runs: systemd (recommended), static-pod or privileged-pod [default: what
+    /// the node has, else what the other nodes have, else static-pod]
+    #[arg(long = "as", alias = "by", env = "ETCDHA_BY", value_name = "KIND", value_parser = kind, help_heading = "Target")]
     by: Option<FrontendKind>,
 
-    /// Only these nodes of the cluster file, comma-separated
-    #[arg(
-        long,
-        value_name = "NAMES",
-        value_delimiter = ',',
-        help_heading = "Target"
-    )]
-    nodes: Vec<NodeName>,
+    #[command(flatten)]
+    nodes: NodeSelection,
 
     /// Image of the pod [default: the one in use, else the one that scripts/image builds]
     #[arg(long, value_name = "IMAGE", help_heading = "Target")]
@@ -70,8 +63,8 @@ pub(super) struct InstallArgs {
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     ca: Option<PathBuf>,
 
-    /// Remove the front end from the nodes
-    #[arg(long, help_heading = "Behaviour")]
+    /// The former spelling of `frontend remove`
+    #[arg(long, hide = true)]
     remove: bool,
 
     #[command(flatten)]
@@ -80,10 +73,27 @@ pub(super) struct InstallArgs {
     state: StateArgs,
 }
 
+impl InstallArgs {
+    pub(super) fn removal(nodes: NodeSelection, change: ChangeArgs, state: StateArgs) -> Self {
+        Self {
+            by: None,
+            nodes,
+            image: None,
+            binary: None,
+            ca: None,
+            remove: true,
+            change,
+            state,
+        }
+    }
+}
+
 pub(in crate::cli) fn kind(text: &str) -> Result<FrontendKind, String> {
-    let known = FrontendKind::ALL.into_iter().find(|it| it.as_str() == text);
+    let known = FrontendKind::ALL
+        .into_iter()
+        .find(|kind| [kind.flag_value(), kind.as_str()].contains(&text));
     known.ok_or_else(|| {
-        let names = FrontendKind::ALL.map(FrontendKind::as_str);
+        let names = FrontendKind::ALL.map(FrontendKind::flag_value);
         format!("expected one of {}", names.join(", "))
     })
 }
@@ -92,16 +102,17 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     let Some(spec) = cluster_source::load_optional(session)? else {
         return Err(cluster_source::no_file());
     };
-    cluster_source::ensure_known_nodes(&args.nodes, &spec)?;
+    let names = args.nodes.names();
+    cluster_source::ensure_known_nodes(&names, &spec)?;
     let request = InstallRequest {
-        nodes: args.nodes.clone(),
+        nodes: names.clone(),
         kind: args.by,
         default_kind: None,
         image: args.image.clone(),
         binary: args.binary.clone(),
         spec,
     };
-    let named = |name| args.nodes.is_empty() || args.nodes.contains(name);
+    let named = |name| names.is_empty() || names.contains(name);
     let selected = request.spec.members.iter().filter(|it| named(&it.name));
     identity::ensure(&request.spec, selected)?;
     let mut nodes = observe(&request).map_err(CliError::from)?;
@@ -128,7 +139,7 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     let next = if args.remove {
         "Nothing of the front end is left on these nodes."
     } else {
-        "Next: etcdha frontend status"
+        "The front end is installed.\nNext: etcdha frontend status"
     };
     match block_on(change.run_and_report(context, output))?? {
         Changed::DryRun => {}
@@ -145,7 +156,7 @@ fn observe_local_kernel(
     nodes: &mut [ObservedNode],
 ) -> Result<(), CliError> {
     let is_selected =
-        |node: &ObservedNode| args.nodes.is_empty() || args.nodes.contains(&node.name);
+        |node: &ObservedNode| request.nodes.is_empty() || request.nodes.contains(&node.name);
     let frontend = request.spec.node_frontend();
     let here = nodes
         .iter_mut()

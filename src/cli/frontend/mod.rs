@@ -6,15 +6,14 @@ mod controller;
 mod controller_client;
 mod drain;
 mod install;
-mod lint;
 mod log;
 mod on_nodes;
 mod once;
 mod plan;
 mod probe;
+mod remove;
 mod status;
 mod target;
-mod write;
 
 use clap::{Args, Subcommand};
 use etcdha_workflow::frontend::local::FrontendError;
@@ -23,8 +22,9 @@ pub(super) use install::kind as parse_kind;
 use super::error::{CliError, Outcome};
 use super::output::Output;
 use super::session::Session;
+use super::{lint, render};
 
-/// Balance one virtual address over the apiservers, in this node's kernel
+/// Give the nodes one address for all apiservers
 #[derive(Args, Debug)]
 pub(super) struct FrontendArgs {
     #[command(subcommand)]
@@ -33,19 +33,26 @@ pub(super) struct FrontendArgs {
 
 #[derive(Debug, Subcommand)]
 enum FrontendCommand {
-    Check(Box<check::CheckArgs>),
-    Clean(Box<clean::CleanArgs>),
-    Drain(Box<drain::DrainArgs>),
     Install(Box<install::InstallArgs>),
-    Lint(lint::LintArgs),
-    Once(Box<once::OnceArgs>),
-    Probe(Box<probe::ProbeArgs>),
+    Remove(Box<remove::RemoveArgs>),
+    Status(Box<status::StatusArgs>),
+    Check(Box<check::CheckArgs>),
+    Drain(Box<drain::DrainArgs>),
+    Undrain(Box<drain::UndrainArgs>),
     // Installed units and pods use the old name.
     #[command(alias = "care")]
     Run(Box<controller::ControllerArgs>),
-    Status(Box<status::StatusArgs>),
-    Undrain(Box<drain::UndrainArgs>),
-    Write(Box<write::WriteArgs>),
+    Once(Box<once::OnceArgs>),
+    Probe(Box<probe::ProbeArgs>),
+    /// Now: etcdha frontend remove --this-host
+    #[command(hide = true)]
+    Clean(Box<clean::CleanArgs>),
+    /// Now: etcdha lint
+    #[command(hide = true)]
+    Lint(lint::proxies::LintArgs),
+    /// Now: etcdha render frontend
+    #[command(hide = true)]
+    Write(Box<render::frontend::WriteArgs>),
 }
 
 pub(super) fn run(args: &FrontendArgs, session: &Session, output: &Output) -> Outcome {
@@ -54,13 +61,14 @@ pub(super) fn run(args: &FrontendArgs, session: &Session, output: &Output) -> Ou
         FrontendCommand::Clean(args) => clean::run(args, session, output),
         FrontendCommand::Drain(args) => drain::drain(args, session, output),
         FrontendCommand::Install(args) => install::run(args, session, output),
-        FrontendCommand::Lint(args) => lint::run(args, session, output),
+        FrontendCommand::Lint(args) => lint::proxies::run(args, session, output),
         FrontendCommand::Once(args) => once::run(args, session, output),
         FrontendCommand::Probe(args) => probe::run(args, output),
         FrontendCommand::Run(args) => controller::run(args, session, output),
         FrontendCommand::Status(args) => status::run(args, session, output),
         FrontendCommand::Undrain(args) => drain::undrain(args, session, output),
-        FrontendCommand::Write(args) => write::run(args, session, output),
+        FrontendCommand::Write(args) => render::frontend::run(args, session, output),
+        FrontendCommand::Remove(args) => remove::run(args, session, output),
     }
 }
 

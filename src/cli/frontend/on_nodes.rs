@@ -17,18 +17,36 @@ use crate::cli::output::json::v1;
 use crate::cli::output::{Format, Output, Page, Report, Style, sanitize};
 use crate::cli::session::Session;
 
+/// The nodes that a command works on.
+#[derive(Args, Clone, Debug)]
+pub(super) struct NodeSelection {
+    /// Nodes of the cluster file [default: all]
+    #[arg(value_name = "NODE", value_delimiter = ',')]
+    names: Vec<NodeName>,
+
+    /// The former spelling of NODE
+    #[arg(long, value_delimiter = ',', hide = true)]
+    nodes: Vec<NodeName>,
+}
+
+impl NodeSelection {
+    pub(super) fn names(&self) -> Vec<NodeName> {
+        [self.names.as_slice(), &self.nodes].concat()
+    }
+}
+
 /// The nodes to ask.
 #[derive(Args, Debug)]
+#[command(mut_arg("nodes", not_for_this_host), mut_arg("names", |names| {
+    not_for_this_host(names).help("Nodes of the cluster file to ask by ssh [default: this host if it is a node, else all]")
+}))]
 pub(super) struct NodesArgs {
-    /// Ask these nodes of the cluster file by ssh, comma-separated
-    #[arg(
-        long,
-        value_name = "NAMES",
-        value_delimiter = ',',
-        conflicts_with_all = ["vip", "plane", "scheduler"],
-        help_heading = "Target"
-    )]
-    nodes: Vec<NodeName>,
+    #[command(flatten)]
+    selection: NodeSelection,
+}
+
+fn not_for_this_host(nodes: clap::Arg) -> clap::Arg {
+    nodes.conflicts_with_all(["vip", "plane", "scheduler"])
 }
 
 impl NodesArgs {
@@ -41,11 +59,12 @@ impl NodesArgs {
         // A file that is invalid, or is a node's own, is left to the local command.
         let is_remote =
             || matches!(load_optional_offline(session), Ok(Some(it)) if is_outside(&it));
-        if self.nodes.is_empty() && (target.has_flags() || !is_remote()) {
+        let names = self.selection.names();
+        if names.is_empty() && (target.has_flags() || !is_remote()) {
             return Ok(None);
         }
         let cluster = load_optional(session)?.ok_or_else(no_file)?;
-        ensure_known_nodes(&self.nodes, &cluster)?;
+        ensure_known_nodes(&names, &cluster)?;
         Ok(Some(cluster))
     }
 }
@@ -113,7 +132,7 @@ pub(super) fn run(
         Format::Json | Format::Yaml => "--output=json",
     };
     let command = [command, &[format]].concat();
-    let report = NodesReport(run_on_nodes(cluster, &args.nodes, &command));
+    let report = NodesReport(run_on_nodes(cluster, &args.selection.names(), &command));
     if report.0.is_empty() {
         return Err(
             CliError::usage("no node of the cluster file has a front end")

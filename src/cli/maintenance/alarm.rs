@@ -1,11 +1,11 @@
-//! `etcdha alarm`.
+//! `etcdha etcd disarm`, and the list of alarms.
 
-use clap::{Args, Subcommand};
+use clap::Args;
 use etcdha_planner::guards::health::alarm_fix;
 use etcdha_workflow::maintenance::alarm::{observe, plan_disarm};
 use serde::Serialize;
 
-use super::flow::MaintenanceArgs;
+use super::flow::{MaintenanceArgs, Results};
 use crate::cli::args::EtcdArgs;
 use crate::cli::error::Outcome;
 use crate::cli::exit_code::ExitCode;
@@ -15,19 +15,6 @@ use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
 
-/// Show and clear the alarms with which etcd stops writes
-#[derive(Args, Debug)]
-pub(in crate::cli) struct AlarmArgs {
-    #[command(subcommand)]
-    command: AlarmCommand,
-}
-
-#[derive(Debug, Subcommand)]
-enum AlarmCommand {
-    Disarm(DisarmArgs),
-    List(ListArgs),
-}
-
 /// List the raised alarms, and what ends them
 ///
 /// Example:
@@ -36,7 +23,7 @@ enum AlarmCommand {
 /// Exit codes: 0 there is none, 1 failed, 3 there is no quorum, 5 an alarm is raised
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-struct ListArgs {
+pub(in crate::cli) struct ListArgs {
     #[command(flatten)]
     etcd: EtcdArgs,
 }
@@ -44,15 +31,15 @@ struct ListArgs {
 /// Clear all alarms, and verify that the members accept writes
 ///
 /// CORRUPT is cleared only if the members that answer hold the same data. For NOSPACE,
-/// `defrag --nospace` also makes room.
+/// `etcd defrag --nospace` also makes room.
 ///
 /// Example:
-///   $ etcdha alarm disarm
+///   $ etcdha etcd disarm
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed, 3 refused
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-struct DisarmArgs {
+pub(in crate::cli) struct DisarmArgs {
     #[command(flatten)]
     common: MaintenanceArgs,
 }
@@ -81,20 +68,16 @@ impl Report for v1::AlarmList {
     }
 }
 
-pub(in crate::cli) fn run(args: &AlarmArgs, session: &Session, output: &Output) -> Outcome {
-    match &args.command {
-        AlarmCommand::List(args) => list(args, session, output),
-        AlarmCommand::Disarm(args) => {
-            let command = args.common.connect(&[], session, output)?;
-            command.run(
-                "no alarm is raised",
-                plan_disarm(&command.spec, &command.access),
-            )
-        }
-    }
+pub(in crate::cli) fn disarm(args: &DisarmArgs, session: &Session, output: &Output) -> Outcome {
+    let command = args.common.connect(&[], session, output)?;
+    let results = Results {
+        done: "The alarms are cleared, and the members accept writes.",
+        unneeded: "no alarm is raised",
+    };
+    command.run(results, plan_disarm(&command.spec, &command.access))
 }
 
-fn list(args: &ListArgs, session: &Session, output: &Output) -> Outcome {
+pub(in crate::cli) fn list(args: &ListArgs, session: &Session, output: &Output) -> Outcome {
     let access = etcd::access(&args.etcd, cluster_source::load_optional(session)?.as_ref())?;
     let mut view = block_on(observe(&access))?.map_err(etcd::observe_error)?;
     view.alarms.sort_by_key(|it| (it.kind.clone(), it.member));

@@ -1,10 +1,10 @@
-//! `etcdha compact`.
+//! `etcdha etcd compact`.
 
 use clap::Args;
 use etcdha_planner::request::Compaction;
 use etcdha_workflow::maintenance::compact::plan;
 
-use super::flow::MaintenanceArgs;
+use super::flow::{MaintenanceArgs, Results};
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -14,8 +14,8 @@ use crate::cli::session::Session;
 /// The current value of every key stays. Kubernetes does this by itself every five minutes.
 ///
 /// Examples:
-///   $ etcdha compact
-///   $ etcdha compact --keep-revisions 0
+///   $ etcdha etcd compact
+///   $ etcdha etcd compact --keep-revisions 0
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
@@ -44,5 +44,11 @@ pub(in crate::cli) fn run(args: &CompactArgs, session: &Session, output: &Output
     let kept = Compaction::Keep(args.keep_revisions);
     let compaction = args.revision.map_or(kept, Compaction::To);
     let planning = plan(&command.spec, &command.access, compaction);
-    command.run("there is no older history", planning)
+    command.run(
+        Results {
+            done: "The old revisions are dropped. To shrink the files: etcdha etcd defrag",
+            unneeded: "there is no older history",
+        },
+        planning,
+    )
 }

@@ -1,4 +1,4 @@
-//! `etcdha defrag`.
+//! `etcdha etcd defrag`.
 
 use clap::Args;
 use etcdha_clients::etcd::observe_settled;
@@ -6,7 +6,7 @@ use etcdha_model::{ClusterSpec, NodeName};
 use etcdha_planner::Request;
 use etcdha_workflow::discover::cluster_of_members;
 
-use super::flow::RollingArgs;
+use super::flow::{Results, RollingArgs};
 use crate::cli::args::EtcdArgs;
 use crate::cli::cluster_source::{self, ThisHost, file_or_this_host, no_file};
 use crate::cli::error::Outcome;
@@ -21,19 +21,24 @@ use crate::cli::session::Session;
 /// leader last. A member serves nothing meanwhile, so its apiserver is drained in the front ends.
 ///
 /// Examples:
-///   $ etcdha defrag
-///   $ etcdha defrag --nospace
+///   $ etcdha etcd defrag
+///   $ etcdha etcd defrag --nospace
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(in crate::cli) struct DefragArgs {
     /// Members, by their names in the cluster file [default: all]
-    #[arg(value_name = "MEMBER")]
+    #[arg(value_name = "NODE")]
     names: Vec<NodeName>,
 
     /// Also defragment members that have little to gain
-    #[arg(long, help_heading = "Behaviour")]
+    #[arg(
+        long = "force",
+        alias = "always",
+        env = "ETCDHA_ALWAYS",
+        help_heading = "Behaviour"
+    )]
     always: bool,
 
     /// If NOSPACE is raised: drop all history, defragment every member, and disarm the alarm
@@ -66,11 +71,25 @@ pub(in crate::cli) fn run(args: &DefragArgs, session: &Session, output: &Output)
         .common
         .connect_to(spec, &args.names, session, output)?;
     if args.nospace {
-        return command.roll(&args.rolling, "NOSPACE is not raised", &Request::EndNospace);
+        return command.roll(
+            &args.rolling,
+            Results {
+                done: "NOSPACE has ended, and the members accept writes again.",
+                unneeded: "NOSPACE is not raised",
+            },
+            &Request::EndNospace,
+        );
     }
     let request = Request::Defragment {
         names: args.names.clone(),
         always: args.always,
     };
-    command.roll(&args.rolling, "there is little to gain", &request)
+    command.roll(
+        &args.rolling,
+        Results {
+            done: "The members' databases are defragmented.",
+            unneeded: "there is little to gain",
+        },
+        &request,
+    )
 }

@@ -50,6 +50,15 @@ pub(in crate::cli) struct RollingArgs {
     kubernetes: KubeconfigArgs,
 }
 
+/// The sentences with which a command ends.
+#[derive(Clone, Copy)]
+pub(in crate::cli) struct Results<'a> {
+    /// What is true when the plan has been applied.
+    pub(in crate::cli) done: &'a str,
+    /// Why a plan has no steps, to follow "Nothing to do:".
+    pub(in crate::cli) unneeded: &'a str,
+}
+
 /// A command that has connected to its cluster.
 pub(in crate::cli) struct Maintenance<'a> {
     pub(in crate::cli) spec: Cluster,
@@ -126,25 +135,25 @@ impl<'a> Maintenance<'a> {
     pub(in crate::cli) fn roll(
         &self,
         args: &RollingArgs,
-        unneeded: &str,
+        results: Results<'_>,
         request: &Request,
     ) -> Outcome {
         let rolling = args.request(&self.spec, self.session);
         self.run(
-            unneeded,
+            results,
             maintenance::plan(request, &rolling, Some(&self.file), &self.access),
         )
     }
 
-    /// Plans, asks and applies. `unneeded` says what a plan without steps means.
+    /// Plans, asks and applies.
     pub(in crate::cli) fn run(
         &self,
-        unneeded: &str,
+        results: Results<'_>,
         planning: impl Future<Output = Result<Plan, ObserveError>>,
     ) -> Outcome {
         block_on(async {
             let plan = self.check(planning).await?;
-            Box::pin(self.apply(plan, unneeded)).await
+            Box::pin(self.apply(plan, results)).await
         })?
     }
 
@@ -153,7 +162,7 @@ impl<'a> Maintenance<'a> {
     pub(in crate::cli) fn change_release(
         &self,
         args: &RollingArgs,
-        unneeded: &str,
+        results: Results<'_>,
         request: &Request,
     ) -> Outcome {
         let mut rolling = args.request(&self.spec, self.session);
@@ -163,9 +172,9 @@ impl<'a> Maintenance<'a> {
                 .check(maintenance::plan(request, &rolling, file, &self.access))
                 .await?;
             if !is_repair(&first) {
-                return Box::pin(self.apply(first, unneeded)).await;
+                return Box::pin(self.apply(first, results)).await;
             }
-            let Some(receipt) = Box::pin(self.carry_out(first, unneeded)).await? else {
+            let Some(receipt) = Box::pin(self.carry_out(first, results)).await? else {
                 return Ok(ExitCode::Done);
             };
             rolling.interrupted = None;
@@ -175,8 +184,8 @@ impl<'a> Maintenance<'a> {
             match rest
                 .map_err(|error| error.after("the members that were down serve again", &receipt))?
             {
-                rest if rest.is_empty() => self.report(&receipt),
-                rest => Box::pin(self.apply(rest, unneeded)).await,
+                rest if rest.is_empty() => self.report(&receipt, results),
+                rest => Box::pin(self.apply(rest, results)).await,
             }
         })?
     }
@@ -193,19 +202,24 @@ impl<'a> Maintenance<'a> {
         plan.map_err(etcd::observe_error)
     }
 
-    pub(in crate::cli) async fn apply(&self, plan: Plan, unneeded: &str) -> Outcome {
-        let receipt = self.carry_out(plan, unneeded).await?;
-        receipt.map_or(Ok(ExitCode::Done), |receipt| self.report(&receipt))
+    pub(in crate::cli) async fn apply(&self, plan: Plan, results: Results<'_>) -> Outcome {
+        let receipt = self.carry_out(plan, results).await?;
+        receipt.map_or(Ok(ExitCode::Done), |receipt| self.report(&receipt, results))
     }
 
-    fn report(&self, receipt: &Path) -> Outcome {
+    fn report(&self, receipt: &Path, results: Results<'_>) -> Outcome {
         self.output.emit(&ChangeResult::Applied(receipt))?;
+        self.output.note(results.done);
         self.output.note(format!("Receipt: {}", receipt.display()));
         Ok(ExitCode::Done)
     }
 
     /// Asks and applies. Returns the path of the receipt, if anything was changed.
-    async fn carry_out(&self, plan: Plan, unneeded: &str) -> Result<Option<PathBuf>, CliError> {
+    async fn carry_out(
+        &self,
+        plan: Plan,
+        results: Results<'_>,
+    ) -> Result<Option<PathBuf>, CliError> {
         let (spec, output) = (&self.spec, self.output);
         let context = Context {
             access: Some(self.access.clone()),
@@ -225,7 +239,7 @@ impl<'a> Maintenance<'a> {
         match change.confirm(output)? {
             Some(Changed::Nothing) if !self.change.dry_run => {
                 change.plan.notes.iter().for_each(|note| output.note(note));
-                return nothing_to_do(unneeded, output).map(|_| None);
+                return nothing_to_do(results.unneeded, output).map(|_| None);
             }
             Some(_) => return Ok(None),
             None => {}

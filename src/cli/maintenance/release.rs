@@ -1,11 +1,11 @@
-//! `etcdha upgrade` and `etcdha downgrade`.
+//! `etcdha etcd upgrade` and `etcdha etcd downgrade`.
 
 use clap::Args;
 use etcdha_model::EtcdVersion;
 use etcdha_planner::{ReleaseRequest, Request};
 
 use super::SnapshotFirst;
-use super::flow::RollingArgs;
+use super::flow::{Results, RollingArgs};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -19,8 +19,8 @@ use crate::cli::session::Session;
 /// It also brings back members whose program is older than their data, even if all are down.
 ///
 /// Examples:
-///   $ etcdha upgrade --to 3.5.30
-///   $ etcdha upgrade --to 3.6.5 --binary /opt/etcd-3.6.5/etcd
+///   $ etcdha etcd upgrade --to 3.5.30
+///   $ etcdha etcd upgrade --to 3.6.5 --etcd-binary /opt/etcd-3.6.5/etcd
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
@@ -32,12 +32,12 @@ pub(in crate::cli) struct UpgradeArgs {
 
 /// Take etcd back to an earlier patch release, or by one minor release
 ///
-/// Works like `upgrade`, and keeps all data. It also takes back an upgrade that has stopped half
+/// Works like `etcd upgrade`, and keeps all data. It also takes back an upgrade that has stopped half
 /// way, and brings back a member that a newer program has stopped. Once all members have run 3.5,
 /// they can't be downgraded to 3.4.
 ///
 /// Example:
-///   $ etcdha downgrade --to 3.5.30
+///   $ etcdha etcd downgrade --to 3.5.30
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
@@ -58,7 +58,7 @@ struct ReleaseArgs {
     image: Option<String>,
 
     /// Its path on the hosts, for services [default: the program that the unit starts]
-    #[arg(long, value_name = "PATH", value_parser = parse_binary)]
+    #[arg(long = "etcd-binary", alias = "binary", env = "ETCDHA_BINARY", value_name = "PATH", value_parser = parse_binary)]
     binary: Option<String>,
 
     #[command(flatten)]
@@ -120,5 +120,10 @@ fn run(args: &ReleaseArgs, is_downgrade: bool, session: &Session, output: &Outpu
         binary: args.binary.clone(),
     };
     let unneeded = format!("the members run etcd {}", args.to);
-    command.change_release(&args.rolling, &unneeded, &Request::ChangeRelease(request))
+    let done = format!("All members run etcd {}.", args.to);
+    let results = Results {
+        done: &done,
+        unneeded: &unneeded,
+    };
+    command.change_release(&args.rolling, results, &Request::ChangeRelease(request))
 }

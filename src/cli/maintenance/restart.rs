@@ -4,7 +4,7 @@ use clap::Args;
 use etcdha_model::NodeName;
 use etcdha_planner::Request;
 
-use super::flow::RollingArgs;
+use super::flow::{Results, RollingArgs};
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -24,7 +24,7 @@ use crate::cli::session::Session;
 #[command(verbatim_doc_comment)]
 pub(in crate::cli) struct RestartArgs {
     /// Members, by their names in the cluster file [default: all]
-    #[arg(value_name = "MEMBER")]
+    #[arg(value_name = "NODE")]
     names: Vec<NodeName>,
 
     /// Give them etcd.extraArgs and the quota of the cluster file, and restart only those that run
@@ -46,7 +46,10 @@ pub(in crate::cli) fn run(args: &RestartArgs, session: &Session, output: &Output
     };
     command.roll(
         &args.rolling,
-        "the members run with their settings",
+        Results {
+            done: "The members have restarted, and hold the same data.",
+            unneeded: "the members run with their settings",
+        },
         &request,
     )
 }

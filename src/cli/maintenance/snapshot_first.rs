@@ -16,7 +16,9 @@ use crate::cli::snapshot::save_unreported;
 pub(in crate::cli) struct SnapshotFirst {
     /// The directory for the snapshot that is saved before etcd changes its release
     #[arg(
-        long,
+        long = "snapshot",
+        alias = "snapshot-dir",
+        env = "ETCDHA_SNAPSHOT_DIR",
         value_name = "DIR",
         default_value = ".",
         help_heading = "Behaviour"

@@ -43,7 +43,7 @@ pub(in crate::cli) const MAX_LAG: u64 = 1000;
 #[command(verbatim_doc_comment)]
 pub(super) struct AddArgs {
     /// Members of the cluster file to add, in this order; all that are missing by default
-    #[arg(value_name = "NAME", value_delimiter = ',')]
+    #[arg(value_name = "NODE", value_delimiter = ',')]
     pub(super) names: Vec<NodeName>,
 
     /// Promote a learner only if it is at most this many raft entries behind
@@ -220,8 +220,8 @@ fn next(spec: &ClusterSpec) -> &'static str {
     if spec.control_planes().next().is_none() {
         "Next: add the new member to your clients' endpoints, then etcdha status"
     } else if spec.topology == Topology::Stacked && spec.control_plane_endpoint().is_some() {
-        "Next: etcdha status; if an apiserver uses other members: etcdha apiserver repoint --servers local"
+        "Next: etcdha status; if an apiserver uses other members: etcdha etcd repoint --servers local"
     } else {
-        "Next: etcdha apiserver repoint, then etcdha status"
+        "Next: etcdha etcd repoint, then etcdha status"
     }
 }

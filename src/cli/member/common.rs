@@ -93,7 +93,7 @@ pub(in crate::cli) fn change_request<R>(
 /// Which errors in the manifests of running members are accepted.
 #[derive(Args, Clone, Debug)]
 pub(in crate::cli) struct LintArgs {
-    /// Go on although `manifest lint` finds this error on a running member, such as M069
+    /// Go on although `lint` finds this error on a running member, such as M069
     #[arg(long, value_name = "RULE", value_delimiter = ',', value_parser = lint_rule,
         help_heading = "Behaviour")]
     pub(super) ignore_lint: Vec<String>,

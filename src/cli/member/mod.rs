@@ -23,7 +23,7 @@ use super::maintenance::restart;
 use super::output::Output;
 use super::session::Session;
 
-/// Show and change the members of a cluster
+/// List, add, remove, replace and restart etcd's members
 #[derive(Args, Debug)]
 pub(super) struct MemberArgs {
     #[command(subcommand)]
@@ -32,14 +32,14 @@ pub(super) struct MemberArgs {
 
 #[derive(Debug, Subcommand)]
 enum MemberCommand {
-    Add(Box<add::AddArgs>),
     List(list::ListArgs),
-    MoveLeader(Box<roles::MoveLeaderArgs>),
-    Promote(Box<roles::PromoteArgs>),
+    Add(Box<add::AddArgs>),
     Remove(Box<remove::RemoveArgs>),
     Replace(Box<replace::ReplaceArgs>),
     Restart(Box<restart::RestartArgs>),
     Update(Box<update::UpdateArgs>),
+    Promote(Box<roles::PromoteArgs>),
+    MoveLeader(Box<roles::MoveLeaderArgs>),
 }
 
 pub(super) fn run(args: &MemberArgs, session: &Session, output: &Output) -> Outcome {

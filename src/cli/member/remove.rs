@@ -36,9 +36,10 @@ use crate::cli::session::Session;
 /// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
+#[command(mut_arg("stop_wait", |flag| flag.long("wait").alias("stop-wait").env("ETCDHA_STOP_WAIT").hide(false)))]
 pub(super) struct RemoveArgs {
     /// The member: its node in the cluster file, its own name, or its id as member list shows it
-    #[arg(value_name = "MEMBER")]
+    #[arg(value_name = "NODE")]
     pub(super) who: String,
 
     #[command(flatten)]
@@ -60,7 +61,7 @@ pub(in crate::cli) struct RemovalFlags {
 
     /// How long to wait for the member's etcd to stop, and for each apiserver to be ready
     #[arg(long, value_name = "DURATION", default_value = "3m", value_parser = parse_wait,
-        help_heading = "Behaviour")]
+        hide = true, help_heading = "Behaviour")]
     pub(super) stop_wait: Duration,
 }
 

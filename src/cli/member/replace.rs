@@ -34,11 +34,11 @@ use crate::cli::session::Session;
 #[command(verbatim_doc_comment)]
 pub(super) struct ReplaceArgs {
     /// The member's node in the cluster file
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NODE")]
     who: NodeName,
 
     /// Node of the cluster file that takes its place [default: the same one]
-    #[arg(long, value_name = "NAME", help_heading = "Behaviour")]
+    #[arg(long, value_name = "NODE", help_heading = "Behaviour")]
     with: Option<NodeName>,
 
     /// How long to wait for the new member to start, and for progress while it catches up

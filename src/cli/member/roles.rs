@@ -35,7 +35,7 @@ use crate::cli::{cluster_source, etcd};
 #[command(verbatim_doc_comment)]
 pub(super) struct MoveLeaderArgs {
     /// The new leader [default: the most up-to-date follower]
-    #[arg(value_name = "MEMBER")]
+    #[arg(value_name = "NODE")]
     who: Option<String>,
 
     #[command(flatten)]
@@ -55,7 +55,7 @@ pub(super) struct MoveLeaderArgs {
 #[command(verbatim_doc_comment)]
 pub(super) struct PromoteArgs {
     /// The learner: its node in the cluster file, its own name, or its id as member list shows it
-    #[arg(value_name = "MEMBER")]
+    #[arg(value_name = "NODE")]
     who: String,
 
     /// Promote it only if it is at most this many raft entries behind

@@ -23,10 +23,10 @@ use super::add::etcd_member;
 use super::common::{CommonArgs, LintArgs};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::change::{Change, Changed, Scope};
-use crate::cli::cluster::recover_all;
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
+use crate::cli::recover::recover_all;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
@@ -42,7 +42,7 @@ use crate::cli::{cluster_source, etcd};
 /// If the old address is gone already, write the new one into the cluster file, also under ssh:, and
 /// run this without --address. Then the apiserver, the kubelets and the kubeconfigs move too, and so
 /// does every other member whose address is gone. If that is all of them, the cluster is rebuilt from
-/// their disks, as by `cluster recover`.
+/// their disks, as by `recover`.
 ///
 /// Examples:
 ///   $ etcdha member update m2 --address 10.0.0.22
@@ -90,8 +90,13 @@ pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outc
     let after = |error: CliError| error.after("correct the members' files", &receipt);
     let moved = request(args, &spec, false, session)?.spec;
     recover_all(moved, &args.common, args.wait, session, output).map_err(|error| {
-        let error = error.fix("for the flags of a recovery, run it by itself first: etcdha cluster recover rescued.db");
-        if args.common.change.dry_run { error } else { after(error) }
+        let error = error
+            .fix("for the flags of a recovery, run it by itself first: etcdha recover rescued.db");
+        if args.common.change.dry_run {
+            error
+        } else {
+            after(error)
+        }
     })?;
     if !args.common.change.dry_run
         && update(args, &spec, session, output)

@@ -38,7 +38,7 @@ use crate::cli::undo::receipt_error;
 #[command(verbatim_doc_comment)]
 pub(super) struct CleanArgs {
     /// Members, or names that ssh knows [default: all members with ssh: in the cluster file]
-    #[arg(value_name = "HOST")]
+    #[arg(value_name = "NODE")]
     hosts: Vec<String>,
 
     /// Keep the front end and the changes of node prepare, for hosts that are yet to join

@@ -2,6 +2,7 @@
 
 mod check;
 mod clean;
+pub(super) mod packages;
 mod prepare;
 
 use std::path::PathBuf;
@@ -26,6 +27,7 @@ enum NodeCommand {
     Check(check::CheckArgs),
     Prepare(prepare::PrepareArgs),
     Clean(Box<clean::CleanArgs>),
+    Packages(packages::PackagesArgs),
     /// Run as the agent of an etcdha on another machine; for internal use
     #[command(hide = true)]
     Serve,
@@ -51,6 +53,7 @@ pub(super) fn run(args: &NodeArgs, session: &Session, output: &Output) -> Outcom
         NodeCommand::Check(args) => return check::run(args, session, output),
         NodeCommand::Prepare(args) => return prepare::run(args, session, output),
         NodeCommand::Clean(args) => return clean::run(args, session, output),
+        NodeCommand::Packages(args) => return packages::run(args, session, output),
         NodeCommand::Serve => node::serve::serve().map_err(CliError::from)?,
         NodeCommand::Arrived { proof } => {
             ssh::verify_upload(proof).map_err(CliError::from)?;

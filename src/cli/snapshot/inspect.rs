@@ -11,7 +11,7 @@ use crate::cli::error::Outcome;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Table, bytes, count, counted};
 
-/// Show what is in a snapshot: buckets, keys by prefix, the largest keys, leases, alarms, members
+/// Show what is in a snapshot: its keys, leases, alarms and members
 ///
 /// Shows names and sizes, never a value: a snapshot holds every Secret of the cluster.
 ///

@@ -19,7 +19,9 @@ use etcdha_model::{RefusalId, shell_word};
 use etcdha_workflow::Refusal;
 use etcdha_workflow::snapshot::inspect::SnapshotReadError;
 use etcdha_workflow::snapshot::source::Source;
-pub(super) use restore::{ClusterRestore, ensure_members_remain};
+pub(super) use restore::{
+    ClusterRestore, RestoreClusterArgs, ensure_members_remain, restore_cluster,
+};
 pub(super) use save::{SavedReport, save_unreported};
 use source::SourceArgs;
 
@@ -28,7 +30,7 @@ use super::exit_code::ExitCode;
 use super::output::{Output, Report};
 use super::session::Session;
 
-/// Save snapshots, verify them, restore members from them
+/// Save, verify and schedule backups
 #[derive(Args, Debug)]
 pub(super) struct SnapshotArgs {
     #[command(subcommand)]
@@ -37,16 +39,20 @@ pub(super) struct SnapshotArgs {
 
 #[derive(Debug, Subcommand)]
 enum SnapshotCommand {
-    Drill(Box<drill::DrillArgs>),
-    Hashkv(hashkv::HashkvArgs),
-    Inspect(inspect::InspectArgs),
-    List(list::ListArgs),
-    Prune(prune::PruneArgs),
-    Restore(Box<restore::RestoreArgs>),
     Save(Box<save::SaveArgs>),
-    Schedule(schedule::ScheduleArgs),
-    Status(status::StatusArgs),
+    List(list::ListArgs),
+    Inspect(inspect::InspectArgs),
     Verify(verify::VerifyArgs),
+    Drill(Box<drill::DrillArgs>),
+    Prune(prune::PruneArgs),
+    Schedule(schedule::ScheduleArgs),
+    Restore(Box<restore::RestoreArgs>),
+    /// Now: etcdha snapshot verify
+    #[command(hide = true)]
+    Hashkv(hashkv::HashkvArgs),
+    /// Now: etcdha snapshot inspect
+    #[command(hide = true)]
+    Status(status::StatusArgs),
 }
 
 pub(super) fn run(args: &SnapshotArgs, session: &Session, output: &Output) -> Outcome {

@@ -22,7 +22,7 @@ use crate::cli::output::{Output, Page, Report, Style, bytes, count, counted, san
 /// Check whether a snapshot is intact and can be restored
 ///
 /// Checks the SHA-256, every page, the order of every tree, every revision, lease, member and meta
-/// entry. Names the offset of each defect. The rules are listed in docs/snapshot-rules.md.
+/// entry. Names the offset of each defect. The rules are listed in docs/reference/snapshot-rules.md.
 ///
 /// Examples:
 ///   $ etcdha snapshot verify backup.db

@@ -1,4 +1,4 @@
-//! `etcdha snapshot restore --cluster` without a server: refusals and dry runs.
+//! `etcdha restore` without a server: refusals and dry runs.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! kubeadm reads what `etcdha kubeadm config` writes, and produces the same result as etcdha.
+//! kubeadm reads what `etcdha render kubeadm` writes, and produces the same result as etcdha.
 
 use super::master::{Masters, flag, flags, pod};
 

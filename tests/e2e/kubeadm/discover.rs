@@ -1,4 +1,4 @@
-//! `etcdha kubeadm discover` reads back what kubeadm created from a cluster file.
+//! `etcdha discover` reads back what kubeadm created from a cluster file.
 
 use serde_json::Value;
 

@@ -132,7 +132,7 @@ async fn a_masters_etcd_moves_to_hosts_of_its_own_and_back() {
 
     let early = masters.run_expecting(3, &["apiserver", "repoint", "--yes"]);
     assert!(
-        early.stderr.contains("etcdha topology move"),
+        early.stderr.contains("etcdha etcd move"),
         "{}",
         early.stderr
     );

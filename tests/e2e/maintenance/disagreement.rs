@@ -106,7 +106,7 @@ fn a_member_is_rebuilt_for_damaged_files_and_never_for_a_denial() {
     ] {
         let answer = etcdha(hosts, code, command);
         assert!(
-            answer.contains("ETCDHA_USER") && !answer.contains("etcdha cluster recover"),
+            answer.contains("ETCDHA_USER") && !answer.contains("etcdha recover"),
             "{answer}"
         );
     }

@@ -147,7 +147,7 @@ fn faults_are_ranked_and_an_alert_fires() {
     );
     assert_has(
         &fs::read_to_string(hosts.file("page.html")).unwrap(),
-        "<code>etcdha defrag --nospace</code>",
+        "<code>etcdha etcd defrag --nospace</code>",
     );
     for name in ["e2", "e3"] {
         shell(hosts.host(name), "systemctl stop etcd");

@@ -38,7 +38,7 @@ fn it_recovers_from_nospace_and_gets_new_certificates_and_a_new_release() {
     fill(masters);
     assert_has(
         &etcdha(masters, 5, "doctor"),
-        "fix: etcdha defrag --nospace",
+        "fix: etcdha etcd defrag --nospace",
     );
     etcdha(masters, 0, "defrag --nospace --yes");
     assert_writable(masters, "defragmented");
@@ -106,7 +106,7 @@ fn an_image_that_is_older_than_the_data_is_replaced_and_one_that_exits_is_rolled
         let status = capture(&mut masters.etcdha(&["status"]))?.stderr;
         let advice = status
             .lines()
-            .find_map(|line| line.strip_prefix("fix: etcdha upgrade "));
+            .find_map(|line| line.strip_prefix("fix: etcdha etcd upgrade "));
         advice
             .map(str::to_owned)
             .ok_or_else(|| anyhow::anyhow!("{status}"))

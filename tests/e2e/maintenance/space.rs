@@ -62,7 +62,7 @@ async fn a_database_shrinks_and_a_full_one_writes_again() {
             .run_expecting(5, &["alarm", "list", "-o", "json"])
             .stdout,
     );
-    assert_eq!(listed["alarms"][0]["fix"], "etcdha defrag --nospace");
+    assert_eq!(listed["alarms"][0]["fix"], "etcdha etcd defrag --nospace");
     assert_has(&etcdha(hosts, 3, "defrag --yes"), "[alarm-raised]");
     with_kills(hosts, "defrag --nospace");
     cluster.etcdctl("e3", "put word second");

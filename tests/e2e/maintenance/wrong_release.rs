@@ -51,7 +51,7 @@ fn members_with_a_program_that_is_older_than_their_data_come_back() {
     let hosts = &cluster.hosts;
     let new = Binaries::find().new_etcd().unwrap();
     let old = Binaries::find().debian_etcd(EtcdRelease::V3_4).unwrap();
-    let advice = format!("etcdha upgrade --to {}", etcd_version(&new).unwrap());
+    let advice = format!("etcdha etcd upgrade --to {}", etcd_version(&new).unwrap());
     let flags = install(hosts, &new);
     let e1 = hosts.host("e1");
 

@@ -1,4 +1,4 @@
-//! The fixture for `etcdha snapshot restore --cluster`: three members with data, a snapshot, later
+//! The fixture for `etcdha restore`: three members with data, a snapshot, later
 //! changes, and a disaster.
 
 use std::fs;

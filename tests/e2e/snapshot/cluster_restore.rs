@@ -1,4 +1,4 @@
-//! `etcdha snapshot restore --cluster` on real members: after a disaster, after kills, and when it
+//! `etcdha restore` on real members: after a disaster, after kills, and when it
 //! fails.
 
 use std::collections::BTreeSet;

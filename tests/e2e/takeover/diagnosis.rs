@@ -163,7 +163,7 @@ fn an_alarm_leaves_the_roles(cluster: &Installed) {
     );
     let put = "/usr/local/bin/etcdctl --endpoints https://127.0.0.1:2379 --cacert ca.pem --cert admin-e1.pem --key admin-e1-key.pem put a b";
     shell(e1, &format!("cd {CERTIFICATES}; ! {put}"));
-    diagnosed(cluster, " leader ", "etcdha defrag --nospace");
+    diagnosed(cluster, " leader ", "etcdha etcd defrag --nospace");
     shell(e1, "sed -i /QUOTA/d /etc/etcd.env; systemctl restart etcd");
     follow(cluster, "NOSPACE", "defrag --nospace");
 }

@@ -49,11 +49,11 @@ fn main_job(masters: &Masters) {
     let readme = |line| follow(masters, "README.md", line);
     let manifest = masters.host("m1").manifest_path("kube-apiserver.yaml");
     let before = fs::read(&manifest).unwrap();
-    readme("etcdha kubeadm discover root@10.0.0.11 --member m2=10.0.0.12 --member m3=10.0.0.13");
+    readme("etcdha discover root@10.0.0.11 --member m2=10.0.0.12 --member m3=10.0.0.13");
     let output = readme("etcdha member add m2 m3").stderr;
     assert!(output.contains("restart its apiserver"), "{output}");
     assert_eq!(fs::read(&manifest).unwrap(), before);
-    readme("etcdha apiserver repoint m1");
+    readme("etcdha etcd repoint m1");
     readme("etcdha status");
     masters.add_apiservers(&NAMES[1..]);
     masters.wait_healthy();
@@ -79,7 +79,7 @@ fn damaged_data_is_restored(masters: &Masters) -> u64 {
         overwrite(&host.path("/var/lib/etcd/member/snap/db"));
     });
     let start = Instant::now();
-    let restore = "etcdha snapshot restore --cluster backups/";
+    let restore = "etcdha restore backups/";
     follow(masters, "README.md", restore);
     let took = served_by_all(masters, "saved", start);
     assert!(!has(masters, "m1", "unsaved"));
@@ -98,7 +98,7 @@ fn one_good_disk_is_recovered(masters: &Masters) -> u64 {
         }
     });
     let start = Instant::now();
-    let recover = "etcdha cluster recover rescued.db";
+    let recover = "etcdha recover rescued.db";
     let output = follow(masters, "docs/restore.md", recover).stderr;
     // The two lost disks were a majority, and may have had more.
     assert!(output.contains("may be missing"), "{output}");

@@ -31,8 +31,8 @@ pub(super) enum Remedy {
 }
 
 /// The commands that change something. Those that only show more are no way out.
-const COMMAND: &str = "etcdha ((?:member (?:add|remove|replace|promote)|node clean|cluster recover\
-    |snapshot restore --cluster|certs gen|resume|undo|abandon)(?: (?:m[0-9]|[0-9a-f]{12,16})\\b)*)";
+const COMMAND: &str = "etcdha ((?:member (?:add|remove|replace|promote)|node clean|recover\
+    |restore|certs gen|resume|undo|abandon)(?: (?:m[0-9]|[0-9a-f]{12,16})\\b)*)";
 
 /// A member's name, or its id if it has never started.
 const MEMBER: &str = "\\b(m[0-9]|[0-9a-f]{12,16})\\b";

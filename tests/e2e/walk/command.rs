@@ -1,7 +1,7 @@
 //! Runs one command as the present operator, and checks what holds for every run.
 //!
 //! Invariant: a run neither hangs nor panics, one that exits with 1, 2 or 3 leaves the member
-//! list as it was, and a refused one has run no step (`docs/exit-codes.md`).
+//! list as it was, and a refused one has run no step (`docs/reference/exit-codes.md`).
 
 use std::fmt;
 

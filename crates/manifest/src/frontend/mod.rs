@@ -25,7 +25,7 @@ pub use unit::render_proxy_unit;
 
 /// The first line of every file.
 pub const MARK: &str =
-    "# Written by etcdha frontend write; changes are lost when it is run again.\n";
+    "# Written by etcdha render frontend; changes are lost when it is run again.\n";
 
 /// True if etcdha generated this text.
 pub fn is_ours(text: &str) -> bool {

@@ -16,7 +16,7 @@ use crate::flags::escaped;
 use crate::yaml::{Yaml, write};
 
 /// The first line of every manifest.
-const MARK: &str = "# Written by etcdha frontend write; changes are lost when it is run again.\n";
+const MARK: &str = "# Written by etcdha render frontend; changes are lost when it is run again.\n";
 
 /// Listening on a lower port requires a capability.
 const FIRST_UNPRIVILEGED_PORT: u16 = 1024;

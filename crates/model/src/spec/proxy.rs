@@ -261,7 +261,7 @@ fn is_hash(text: &str) -> bool {
 pub(super) fn render(text: &mut Text, proxy: &ProxySpec) {
     let defaults = ProxySpec::default();
     let comment_prefix = if *proxy == defaults { "# " } else { "" };
-    text.note("For haproxy, keepalived and nginx instead: etcdha frontend write.");
+    text.note("For haproxy, keepalived and nginx instead: etcdha render frontend.");
     text.line(format_args!("  {comment_prefix}proxy:"));
     let mut field = |key: &str, value: Option<String>, example: &str| match value {
         Some(value) => text.line(format_args!("    {key}: {value}")),

@@ -15,9 +15,7 @@ impl ClusterSpec {
     /// Renders the spec as a commented cluster file.
     pub fn render(&self) -> String {
         let mut text = Text::default();
-        text.line(
-            "# What etcdha manages. etcdha config check checks this file, etcdha config schema",
-        );
+        text.line("# What etcdha manages. etcdha lint checks this file, etcdha config schema");
         text.line("# describes every field. Commented lines show defaults.");
         text.line(format!("apiVersion: {API_VERSION}"));
         text.line(format!("kind: {KIND}"));

@@ -6,7 +6,7 @@ use super::render::{Text, list, scalar};
 
 pub(super) fn kubernetes(text: &mut Text, spec: &ClusterSpec) {
     let kubernetes = &spec.kubernetes;
-    text.heading("Kubernetes around this etcd, for etcdha kubeadm config.");
+    text.heading("Kubernetes around this etcd, for etcdha render kubeadm.");
     text.line("kubernetes:");
     text.note("The release that runs.");
     text.optional("version", kubernetes.version.as_ref(), "v1.31.2");

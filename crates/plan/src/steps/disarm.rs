@@ -60,7 +60,7 @@ impl Operation for Disarm {
                 return Err(StepError::Missing(format!(
                     "{url} is still over its quota, with {} in use of {}. If most is in use, delete keys, \
                      or raise etcd.quotaBackendBytes and run etcdha member restart --settings. Then: \
-                     etcdha defrag --nospace",
+                     etcdha etcd defrag --nospace",
                     bytes(status.db_in_use),
                     bytes(status.db_size)
                 )));

@@ -51,7 +51,7 @@ impl Operation for VerifyWriteThrough {
         if self.is_same_manifest {
             Reversibility::Irreversible("it is left to run")
         } else {
-            Reversibility::Irreversible("etcdha apiserver rollback")
+            Reversibility::Irreversible("etcdha etcd repoint --servers previous")
         }
     }
 

@@ -18,7 +18,7 @@ pub(super) fn plan(inventory: &Inventory, compaction: Compaction) -> Result<Plan
         return Err(Refusal::new(
             RefusalId::RevisionAhead,
             format!("found revision {revision}, expected at most the cluster's, {current}"),
-            "to drop all history: etcdha compact --keep-revisions 0",
+            "to drop all history: etcdha etcd compact --keep-revisions 0",
         ));
     }
     let mut plan = Plan {
@@ -34,7 +34,7 @@ pub(super) fn plan(inventory: &Inventory, compaction: Compaction) -> Result<Plan
         plan.steps.push(Step::new(Target::Cluster, action));
         plan.notes.push(
             "Watchers that are further behind have to list again. The files shrink only with \
-             etcdha defrag."
+             etcdha etcd defrag."
                 .to_owned(),
         );
     }

@@ -29,7 +29,7 @@ pub(super) fn plan(
         return Err(Refusal::new(
             RefusalId::AlarmRaised,
             what,
-            "etcdha defrag --nospace",
+            "etcdha etcd defrag --nospace",
         ));
     }
     let mut rolling = cluster.rolling()?;
@@ -116,7 +116,7 @@ fn step(
         return Err(Refusal::new(
             RefusalId::DefragUnsafe,
             what,
-            "first: etcdha upgrade --to VERSION, with a late 3.5",
+            "first: etcdha etcd upgrade --to VERSION, with a late 3.5",
         ));
     }
     let needed = status.db_in_use.saturating_add(SPARE_BYTES);
@@ -131,7 +131,7 @@ fn step(
             return Err(Refusal::new(
                 RefusalId::DiskSpace,
                 what,
-                "free up space there, or drop the history first: etcdha compact --keep-revisions 0",
+                "free up space there, or drop the history first: etcdha etcd compact --keep-revisions 0",
             ));
         }
         Some(_) => {}

@@ -73,7 +73,7 @@ pub(crate) fn plan_settings(cluster: &RollingCluster, names: &[NodeName]) -> Res
                 && host.setup.service.is_none()
             {
                 rolling.note(
-                    "So that kubeadm upgrade keeps these flags, then run: etcdha kubeadm update",
+                    "So that kubeadm upgrade keeps these flags, then run: etcdha config upload",
                 );
             }
             let edit = MemberEdit {

@@ -29,7 +29,7 @@ pub(super) fn outdated_file(spec: &ClusterSpec, view: &ClusterView) -> Option<Fi
         ""
     };
     let upgrade = if declared > newest {
-        format!("; or upgrade them: etcdha upgrade --to {declared}")
+        format!("; or upgrade them: etcdha etcd upgrade --to {declared}")
     } else {
         String::new()
     };

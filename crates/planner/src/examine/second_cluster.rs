@@ -81,7 +81,7 @@ pub fn advice(strays: &[Stray], has_quorum: bool) -> Option<Fix> {
     if !has_quorum {
         return Some(Fix::action(format!(
             "On {} now: move etcd's manifest away and restart the kubelet, or stop etcd's unit. \
-             Then start the members that are down; if their data is lost: etcdha cluster recover",
+             Then start the members that are down; if their data is lost: etcdha recover",
             names(|_| true).join(", ")
         )));
     }

@@ -190,7 +190,7 @@ impl ClusterStatus {
             return None;
         }
         if self.is_outvoted_by_leftovers() {
-            let fix = Fix::action("etcdha cluster recover rescued.db");
+            let fix = Fix::action("etcdha recover rescued.db");
             return Some(fix.when("Because the entries without a process leave no majority"));
         }
         let first = down.first()?;
@@ -206,11 +206,11 @@ impl ClusterStatus {
                 Fix::request(replacement).when(is_lost)
             }
             (true, ..) => Fix::request(Request::Remove(RemoveRequest::new(who))).when(is_lost),
-            (false, 1, _) if !first.started => Fix::action(format!(
-                "etcdha cluster recover rescued.db --without {name}"
-            ))
-            .when(format!("If {name} never starts")),
-            (false, ..) => Fix::action("etcdha cluster recover")
+            (false, 1, _) if !first.started => {
+                Fix::action(format!("etcdha recover rescued.db --without {name}"))
+                    .when(format!("If {name} never starts"))
+            }
+            (false, ..) => Fix::action("etcdha recover")
                 .when("If the members that are down have lost their data"),
         })
     }
@@ -451,7 +451,7 @@ mod tests {
                 "m3 is a learner: it does not vote yet; if no run is adding it: etcdha member promote m3",
                 "the certificate of m4 expired 3 days ago; fix: etcdha certs renew",
                 "m4 is 9990 raft entries behind the leader",
-                "the alarm stops all writes; fix: etcdha defrag --nospace",
+                "the alarm stops all writes; fix: etcdha etcd defrag --nospace",
             ]
         );
         let status = cluster_status(None, &view, &BTreeMap::new(), &PendingRemovals::default());

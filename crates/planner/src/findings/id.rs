@@ -10,7 +10,7 @@ use etcdha_pki::check::Rule as CertificateRule;
 
 use super::{Area, Danger};
 
-/// Declares the enum from a table. The comment of each row is its line in `docs/findings.md`.
+/// Declares the enum from a table. The comment of each row is its line in `docs/reference/findings.md`.
 macro_rules! finding_ids {
     ($($(#[doc = $summary:literal])+ $variant:ident $text:literal $area:ident $danger:ident;)+) => {
         /// The kind of a finding.

@@ -11,8 +11,8 @@ use super::releases::releases;
 const SEE_STATUS: &str = "end that first: etcdha status names the cause and the command";
 
 /// A restore writes a new member list.
-const RESTORE: &str = "stop the clients, then: etcdha snapshot save etcd.db, then: etcdha snapshot \
-    restore --cluster etcd.db --replace-running";
+const RESTORE: &str = "stop the clients, then: etcdha snapshot save etcd.db, then: etcdha \
+    restore etcd.db --replace-running";
 
 /// Describes how a member's idea of the cluster differs from the view.
 pub(crate) fn describe_dissent(view: &ClusterView, member: &MemberView) -> String {

@@ -94,7 +94,7 @@ pub fn no_quorum(quorum_status: QuorumStatus) -> Refusal {
         quorum_status.voters,
         quorum_status.quorum().needed()
     );
-    let fix = "start the missing members; if their data is lost: etcdha cluster recover";
+    let fix = "start the missing members; if their data is lost: etcdha recover";
     Refusal::new(RefusalId::NoQuorum, what, fix)
 }
 
@@ -125,16 +125,14 @@ pub fn alarm_fix(view: &ClusterView, alarm: &Alarm) -> String {
         .member(alarm.member)
         .map(|member| member.info.display_name())
     {
-        _ if alarm.kind == NOSPACE => "etcdha defrag --nospace".to_owned(),
+        _ if alarm.kind == NOSPACE => "etcdha etcd defrag --nospace".to_owned(),
         Some(name) => format!(
-            "its data is damaged: stop the etcd on {name}, run `etcdha alarm disarm`, then \
+            "its data is damaged: stop the etcd on {name}, run `etcdha etcd disarm`, then \
              etcdha member replace {name}"
         ),
-        None => {
-            "if that member was replaced already: `etcdha alarm disarm`; else etcd's log names \
+        None => "if that member was replaced already: `etcdha etcd disarm`; else etcd's log names \
              the damaged one"
-                .to_owned()
-        }
+            .to_owned(),
     }
 }
 

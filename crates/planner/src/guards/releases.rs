@@ -60,7 +60,9 @@ pub(crate) fn ensure_same_release_starts(
             };
             refuse(
                 format!("{name} runs etcd {running}, but a restart would start {installed}"),
-                format!("install {running} on {name} again, or: etcdha {command} --to {installed}"),
+                format!(
+                    "install {running} on {name} again, or: etcdha etcd {command} --to {installed}"
+                ),
             )
         }
         _ => Ok(()),
@@ -75,7 +77,7 @@ pub fn pending_downgrade(view: &ClusterView) -> Option<&str> {
 
 /// The two ways out of a pending downgrade.
 pub const END_DOWNGRADE: &str =
-    "finish it with `etcdha downgrade --to VERSION`, or run `etcdctl downgrade cancel`";
+    "finish it with `etcdha etcd downgrade --to VERSION`, or run `etcdctl downgrade cancel`";
 
 /// Describes the known fault `id`, if a member runs a release that has it.
 pub fn fault_of(view: &ClusterView, id: &str) -> Option<String> {

@@ -44,16 +44,16 @@ impl CertificateRequest {
         match self {
             Self::Issue { names, request } => {
                 let (verb, flags) = match request.existing {
-                    Existing::Keep => ("gen", " --hosts"),
-                    Existing::ReplaceInvalid => ("gen", " --hosts --replace"),
+                    Existing::Keep => ("gen", " --on hosts"),
+                    Existing::ReplaceInvalid => ("gen", " --on hosts --force"),
                     Existing::Renew => ("renew", ""),
-                    Existing::RenewInvalid => ("renew", " --within 0"),
+                    Existing::RenewInvalid => ("renew", " --within 0d"),
                 };
                 let new_key = flag(request.new_keys, " --new-key");
                 format!("certs {verb}{}{flags}{new_key}", listed(names))
             }
             Self::RenewAll { names, within } => {
-                let within = within.map(|days| format!(" --within {days}"));
+                let within = within.map(|days| format!(" --within {days}d"));
                 format!(
                     "certs renew --all{}{}",
                     listed(names),

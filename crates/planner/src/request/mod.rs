@@ -220,17 +220,17 @@ impl Request {
             Self::Defragment {
                 names,
                 always: true,
-            } => with_names("defrag --always", names),
-            Self::Defragment { names, .. } => with_names("defrag", names),
-            Self::EndNospace => with_names("defrag --nospace", &[]),
+            } => with_names("etcd defrag --force", names),
+            Self::Defragment { names, .. } => with_names("etcd defrag", names),
+            Self::EndNospace => with_names("etcd defrag --nospace", &[]),
             Self::Compact(Compaction::To(revision)) => {
-                with_names(&format!("compact {revision}"), &[])
+                with_names(&format!("etcd compact {revision}"), &[])
             }
             Self::Compact(Compaction::Keep(count)) => {
-                with_names(&format!("compact --keep-revisions {count}"), &[])
+                with_names(&format!("etcd compact --keep-revisions {count}"), &[])
             }
             Self::Certificates(request) => with_names(&request.command_line(), &[]),
-            Self::Disarm => with_names("alarm disarm", &[]),
+            Self::Disarm => with_names("etcd disarm", &[]),
             Self::MoveLeader { to } => {
                 let mut words: Vec<String> = with_names("member move-leader", &[]);
                 words.extend(to.clone());
@@ -256,7 +256,10 @@ impl Request {
                 }
                 words
             }
-            Self::Repoint(repoint) => with_names(repoint.selection.command(), &repoint.names),
+            Self::Repoint(repoint) => with_names(
+                etcdha_model::current_name(repoint.selection.command()),
+                &repoint.names,
+            ),
             Self::Promote(promote) => {
                 let mut words: Vec<String> = with_names("member promote", &[]);
                 words.push(promote.who.clone());
@@ -277,11 +280,11 @@ impl Request {
 
 impl ReleaseRequest {
     fn arguments(&self) -> Vec<String> {
-        let mut words = vec![self.command().to_owned()];
+        let mut words = vec!["etcd".to_owned(), self.command().to_owned()];
         let flags = [
             ("--to", Some(self.to.to_string())),
             ("--image", self.image.clone()),
-            ("--binary", self.binary.clone()),
+            ("--etcd-binary", self.binary.clone()),
         ];
         for (flag, value) in flags {
             words.extend(value.into_iter().flat_map(|value| [flag.to_owned(), value]));

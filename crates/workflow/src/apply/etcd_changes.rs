@@ -45,7 +45,7 @@ pub(super) async fn plan(
             // The turns of the other members could only be planned after this phase.
             let what = "members are down because of their etcd release";
             let fix = format!(
-                "first bring them back: etcdha upgrade --to {}",
+                "first bring them back: etcdha etcd upgrade --to {}",
                 etcd.version
             );
             return Err(Refusal::new(RefusalId::VersionMismatch, what, fix).into());

@@ -144,7 +144,7 @@ fn certificates(
         match state {
             PairState::Valid if found.as_ref() == Some(&cert.contents) => {}
             PairState::Valid if !replace => notes.push(format!(
-                "The {kind} certificate here is valid, and is kept without --replace."
+                "The {kind} certificate here is valid, and is kept without --force."
             )),
             PairState::Invalid(why) if !replace => {
                 return Err(
@@ -189,7 +189,7 @@ fn ensure_names_stay(
     );
     let fix = format!(
         "correct the address or extraNames of {node} in the cluster file, then: \
-         etcdha certs renew {node} --operator; etcdha bundle create {node}"
+         etcdha certs renew {node} --on operator; etcdha bundle create {node}"
     );
     Err(Refusal::new(RefusalId::NameDropped, what, fix))
 }
@@ -203,6 +203,6 @@ fn exists(path: &Path, how: &str) -> Refusal {
     Refusal::new(
         RefusalId::FileExists,
         what,
-        "--replace writes the bundle's, and keeps a copy",
+        "--force writes the bundle's, and keeps a copy",
     )
 }

@@ -61,12 +61,12 @@ pub fn make(request: &CreateRequest<'_>, member: &MemberSpec) -> Result<Bundle, 
         Refusal::new(
             RefusalId::ManifestImpossible,
             why,
-            "correct the cluster file: etcdha config check",
+            "correct the cluster file: etcdha lint",
         )
     })?;
     if spec.control_planes().any(|it| it.name == member.name) {
         bundle.next.push(format!(
-            "etcdha apiserver repoint {}  # once all members vote",
+            "etcdha etcd repoint {}  # once all members vote",
             member.name
         ));
     }
@@ -168,12 +168,12 @@ fn frontend(
         .map(|image| format!(" --image {}", shell_word(image)));
     let (name, kind, image) = (
         &member.name,
-        options.kind.as_str(),
+        options.kind.flag_value(),
         image.unwrap_or_default(),
     );
-    bundle.next.push(format!(
-        "etcdha frontend install --nodes {name} --by {kind}{image}"
-    ));
+    bundle
+        .next
+        .push(format!("etcdha frontend install {name} --as {kind}{image}"));
     Ok(())
 }
 

@@ -87,7 +87,7 @@ fn ensure_valid(bundle: &Bundle, spec: &ClusterSpec, member: &MemberSpec) -> Res
         };
         let name = &member.name;
         let what = format!("the {kind} certificate of {name}: {why}");
-        let fix = format!("etcdha certs gen {name} --replace, then etcdha bundle create {name}");
+        let fix = format!("etcdha certs gen {name} --force, then etcdha bundle create {name}");
         return Err(Refusal::new(RefusalId::CertificateInvalid, what, fix));
     }
     Ok(())

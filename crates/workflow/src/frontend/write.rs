@@ -314,6 +314,6 @@ fn foreign(path: &HostPath) -> Refusal {
     Refusal::new(
         RefusalId::FileExists,
         format!("{path} already exists, and was not written by etcdha"),
-        "check it with etcdha frontend lint and move it away, or name another directory: --dir DIR",
+        "check it with etcdha lint and move it away, or name another directory: --out DIR",
     )
 }

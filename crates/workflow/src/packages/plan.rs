@@ -127,7 +127,7 @@ pub(crate) fn ensure_images(
     let (name, missing) = (&host.name, missing.join("\n"));
     let what = format!("neither {name} nor the packages have these images:\n{missing}");
     let fix = "correct the versions in the cluster file, or add each to the packages: etcdha \
-               bundle packages --image NAME";
+               node packages --image NAME";
     Err(Refusal::new(RefusalId::ImageMissing, what, fix))
 }
 

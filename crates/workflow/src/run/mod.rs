@@ -113,6 +113,11 @@ impl Run {
         run
     }
 
+    /// What the command was asked to do.
+    pub fn request(&self) -> &Request {
+        &self.invocation.request
+    }
+
     /// Begins a run of the same command that keeps its receipts apart.
     pub fn with_state(&self, state: PathBuf) -> Self {
         Self::new(self.invocation.clone(), state)
@@ -253,7 +258,7 @@ impl Run {
         );
         let fix = format!(
             "run `etcdha {}` again yourself, with the cluster file of {other}",
-            receipt.command()
+            receipt.command_to_type()
         );
         Err(Refusal::new(RefusalId::OtherCluster, what, fix))
     }

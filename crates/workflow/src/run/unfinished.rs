@@ -126,7 +126,7 @@ impl fmt::Display for Unfinished {
             (_, Some(_)) => "is unfinished: it stopped",
         };
         let step = receipt.steps.iter().rposition(|it| it.state.has_begun());
-        write!(f, "`etcdha {}`", receipt.command())?;
+        write!(f, "`etcdha {}`", receipt.command_to_type())?;
         write!(
             f,
             " ({}, started {:.0}",

@@ -20,7 +20,7 @@ pub const COPY_LACKS: &str = "it ends without a digest, as the copy of a member'
 
 /// The recommended alternative to such a copy.
 pub const COPY_INSTEAD: &str = "save from a running member: etcdha snapshot save FILE; where none is left, from the whole data \
-     directory: etcdha cluster recover FILE --save-only";
+     directory: etcdha recover FILE --save-only";
 
 /// True for a copy of a member's database, and for a truncated snapshot.
 ///

@@ -1,4 +1,4 @@
-//! Generates `docs/json-schema.json`, and checks that it accepts what earlier releases have printed.
+//! Generates `docs/reference/json-schema.json`, and checks that it accepts what earlier releases have printed.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -38,7 +38,7 @@ fn schema() -> Value {
         SnapshotHashKv SnapshotInspection SnapshotList SnapshotPruning
         SnapshotRestore SnapshotSavePlan SnapshotSaved SnapshotStatus
         SnapshotVerification SystemdUnit TopologyMoveResult UndoPlan
-        Version
+        Version History Lint
     ];
     kinds.push(("Plan", generator.subschema_for::<v1::PhasedPlan>()));
     let documents = kinds
@@ -79,7 +79,7 @@ fn alternatives(schema: &Value) -> impl Iterator<Item = &Value> {
 #[test]
 fn the_published_schema_is_current_and_has_every_kind() {
     let schema = schema();
-    let path = root().join("docs/json-schema.json");
+    let path = root().join("docs/reference/json-schema.json");
     let text = format!("{schema:#}\n");
     if std::env::var_os("ETCDHA_BLESS").is_some() {
         etcdha_host::files::write_atomic(&path, text.as_bytes(), 0o644).unwrap();

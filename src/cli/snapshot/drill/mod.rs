@@ -27,7 +27,7 @@ use crate::cli::exit_code::ExitCode;
 use crate::cli::output::{Output, Progress, sanitize};
 use crate::cli::runtime::block_on;
 
-/// Verify that a snapshot works: restore it, boot a real etcd from it, compare, throw it away
+/// Prove that a snapshot works, by starting a temporary etcd from it
 ///
 /// Restores the newest snapshot of a directory, or the one that you name, below --scratch (mode
 /// 0700). Starts a real etcd on it, on a loopback port that only this run can use. Compares HashKV,
@@ -59,7 +59,13 @@ pub(super) struct DrillArgs {
     identity: Option<PathBuf>,
 
     /// The etcd to boot [default: the first one in PATH]
-    #[arg(long, value_name = "FILE", help_heading = "Target")]
+    #[arg(
+        long = "etcd-binary",
+        alias = "etcd",
+        env = "ETCDHA_ETCD",
+        value_name = "FILE",
+        help_heading = "Target"
+    )]
     etcd: Option<PathBuf>,
 
     /// Directory to restore in. Use a disk like etcd's to get a realistic recovery time
@@ -77,7 +83,7 @@ pub(super) struct DrillArgs {
     spot_key: Vec<SpotKey>,
 
     /// Time limit for the whole drill, such as 90s or 30m
-    #[arg(long, value_name = "DURATION", default_value = "30m", value_parser = parse_deadline,
+    #[arg(long = "wait", alias = "deadline", env = "ETCDHA_DEADLINE", value_name = "DURATION", default_value = "30m", value_parser = parse_deadline,
         help_heading = "Behaviour")]
     deadline: Duration,
 
@@ -228,9 +234,9 @@ fn drill(plan: &DrillPlan, output: &Output) -> Result<DrillResult, CliError> {
     drilled.map_err(|error| {
         let shown = CliError::failed(format!("{} was not proven: {error}", plan.stored.location));
         let fix = match &error {
-            DrillError::TimedOut(_) => "give it more time: --deadline DURATION",
+            DrillError::TimedOut(_) => "give it more time: --wait DURATION",
             DrillError::Server(_) => {
-                "see what it says above; --etcd PATH names another etcd, -v logs more"
+                "see what it says above; --etcd-binary PATH names another etcd, -v logs more"
             }
             DrillError::Restore(_) | DrillError::File(_) => {
                 "check the scratch directory's disk, or name another: --scratch DIR"

@@ -1,4 +1,4 @@
-//! `etcdha snapshot restore --cluster`.
+//! `etcdha restore`.
 
 use etcdha_clients::etcd::ClusterAccess;
 use etcdha_model::{ClusterSpec, NodeName, RefusalId};
@@ -14,7 +14,7 @@ use etcdha_workflow::{Cluster, Refusal};
 use super::super::source;
 use super::cluster_report::ClusterRestoreReport;
 use super::request::{absolute, absolute_location};
-use super::{RestoreArgs, read_with_progress, refused};
+use super::{CommonArgs, read_with_progress, refused};
 use crate::cli::args::{ChangeArgs, EtcdArgs};
 use crate::cli::change::{Change, Changed, Scope, backups};
 use crate::cli::error::{CliError, Outcome};
@@ -24,7 +24,7 @@ use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 use crate::cli::{cluster_source, etcd};
 
-pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Outcome {
+pub(super) fn run(args: &CommonArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load_optional(session)?.ok_or_else(cluster_source::no_file)?;
     let mut request = request(args, spec)?;
     let source = match source::open(&args.source, output) {
@@ -181,11 +181,11 @@ pub(in crate::cli) fn ensure_members_remain(
     Ok(())
 }
 
-fn request(args: &RestoreArgs, spec: Cluster) -> Result<ClusterRestoreRequest, CliError> {
+fn request(args: &CommonArgs, spec: Cluster) -> Result<ClusterRestoreRequest, CliError> {
     ensure_members_remain(&spec, &args.without)?;
     let kubeconfig = args.kubeconfig.as_deref().map(absolute).transpose()?;
     Ok(ClusterRestoreRequest {
-        snapshot: args.snapshot()?,
+        snapshot: absolute_location(&args.source.file)?,
         opened: None,
         without: args.without.clone(),
         bump: args.bump_revision.unwrap_or(DEFAULT_BUMP),

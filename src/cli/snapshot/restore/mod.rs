@@ -1,4 +1,4 @@
-//! `etcdha snapshot restore`.
+//! `etcdha restore` for a cluster, and `etcdha snapshot restore` for one member.
 
 mod cluster;
 mod cluster_report;
@@ -8,7 +8,7 @@ mod request;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Arg, Args};
 use etcdha_model::{EtcdVersion, NodeName, PeerUrl};
 use etcdha_plan::Context;
 use etcdha_workflow::snapshot::restore::{
@@ -30,18 +30,13 @@ use crate::cli::output::Output;
 use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
-/// Make the data directory of one member from a snapshot, or restore a whole cluster
+/// Make the data directory of one member from a snapshot, as etcdutl does
 ///
-/// With --cluster, restores every member in the cluster file: writes new data beside the old on
-/// every host, stops apiservers and etcd, swaps the data, starts etcd, compares each member's
-/// HashKV with the snapshot, and starts the apiservers one at a time. Revisions increase by
-/// 1000000000, so that existing watches fail and clients list again. Until the HashKV is confirmed,
-/// any failure puts everything back. The old data is kept. If it is interrupted, run it again. See
-/// docs/restore.md.
+/// To restore a whole cluster, use `etcdha restore` instead.
 ///
-/// Without --cluster, creates the data directory of one member. The whole file is checked first. A
-/// directory that contains anything is never touched. Keys with all revisions, leases, users and
-/// roles are kept; members and alarms of the old cluster are dropped.
+/// The whole file is checked first. A directory that contains anything is never touched. Keys with
+/// all revisions, leases, users and roles are kept; members and alarms of the old cluster are
+/// dropped.
 ///
 /// Never restore a single member of a running cluster: a restore creates a new cluster. Restore
 /// every member from the same file, with the same flags except --name. Members restored from
@@ -51,46 +46,29 @@ use crate::cli::session::Session;
 /// Names, peer URLs and directories come from the cluster file where there is one.
 ///
 /// Examples:
-///   $ etcdha snapshot restore --cluster /backup/          # the newest one there
-///   $ etcdha snapshot restore --cluster etcd.db --without m3
 ///   $ etcdha snapshot restore etcd.db --name m1
 ///   $ etcdha snapshot restore etcd.db --name m1 --bump-revision 1000000000 --mark-compacted
 ///   $ etcdha snapshot restore etcd.db --name m1 --initial-cluster m1=https://10.0.0.11:2380 \
 ///       --data-dir /var/lib/etcd
 ///
-/// Exit codes: 0 restored, now or before; 1 failed and rolled back; 3 refused; 4 failed after
-/// the point of no return, run it again; 5 the snapshot is damaged
+/// Exit codes: 0 restored, now or before; 1 failed and rolled back; 3 refused; 5 the snapshot is
+/// damaged
 #[derive(Args, Debug)]
-#[command(verbatim_doc_comment)]
+#[command(verbatim_doc_comment, mut_args(hide_flags_for_clusters))]
 pub(super) struct RestoreArgs {
-    #[command(flatten)]
-    source: SourceArgs,
-
-    /// Restore every member of the cluster file
+    /// The former spelling of `etcdha restore`
     #[arg(
         long,
         conflicts_with_all = [
             "name", "initial_cluster", "initial_cluster_token", "initial_advertise_peer_urls",
             "data_dir", "wal_dir", "owner", "etcd_version",
         ],
-        help_heading = "Target"
+        hide = true
     )]
     cluster: bool,
 
-    /// Members that are lost for good, comma-separated; the new cluster won't have them
-    #[arg(
-        long,
-        value_name = "NAME",
-        value_delimiter = ',',
-        requires = "cluster",
-        help_heading = "Target"
-    )]
-    without: Vec<NodeName>,
-
-    /// Kubeconfig of an administrator, for --cluster [default: the nodes'
-    /// /etc/kubernetes/admin.conf]
-    #[arg(long, value_name = "FILE", help_heading = "Target")]
-    kubeconfig: Option<PathBuf>,
+    #[command(flatten)]
+    common: CommonArgs,
 
     /// Name of the member [default: the cluster file's only member, else default]
     #[arg(long, value_name = "NAME", help_heading = "Target")]
@@ -137,9 +115,31 @@ pub(super) struct RestoreArgs {
     /// cluster file's]
     #[arg(long, value_name = "VERSION", help_heading = "Target")]
     etcd_version: Option<EtcdVersion>,
+}
 
-    /// Increase the revision, so that no revision is used twice [default with --cluster:
-    /// 1000000000, which is plenty]
+/// The flags of both ways to restore.
+#[derive(Args, Debug)]
+#[group(id = "restore")]
+struct CommonArgs {
+    #[command(flatten)]
+    source: SourceArgs,
+
+    /// Members that are lost for good, comma-separated; the new cluster won't have them
+    #[arg(
+        long,
+        value_name = "NAME",
+        value_delimiter = ',',
+        help_heading = "Target"
+    )]
+    without: Vec<NodeName>,
+
+    /// Kubeconfig of an administrator [default: the nodes'
+    /// /etc/kubernetes/admin.conf]
+    #[arg(long, value_name = "FILE", help_heading = "Target")]
+    kubeconfig: Option<PathBuf>,
+
+    /// Increase the revision, so that no revision is used twice [default for a whole cluster:
+    /// 1000000000]
     #[arg(
         long,
         value_name = "N",
@@ -174,15 +174,10 @@ pub(super) struct RestoreArgs {
     allow_newer: bool,
 
     /// Replace a cluster that still has a quorum; everything written since the snapshot is lost
-    #[arg(
-        long,
-        alias = "replace-living",
-        requires = "cluster",
-        help_heading = "Behaviour"
-    )]
+    #[arg(long, alias = "replace-living", help_heading = "Behaviour")]
     replace_running: bool,
 
-    /// With --cluster: how long to wait for programs to stop, for members to serve and for each
+    /// How long to wait for programs to stop, for members to serve and for each
     /// apiserver
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = parse_wait,
         help_heading = "Behaviour")]
@@ -196,12 +191,54 @@ pub(super) struct RestoreArgs {
     etcd: EtcdArgs,
 }
 
+/// Hides the flags that `snapshot restore` only takes together with `--cluster`.
+fn hide_flags_for_clusters(flag: Arg) -> Arg {
+    match flag.get_id().as_str() {
+        "without" | "replace_running" => flag.hide(true).requires("cluster"),
+        "kubeconfig" | "wait" | "endpoints" | "cacert" | "cert" | "key" | "user" | "timeout" => {
+            flag.hide(true)
+        }
+        _ => flag,
+    }
+}
+
+/// Restore every member of the cluster from a snapshot
+///
+/// Writes the new data beside the old on every host, stops the apiservers and etcd, and swaps the
+/// data. Then it starts etcd, compares each member with the snapshot, and starts the apiservers one
+/// at a time. Until all members have been compared, any failure puts everything back. The old data
+/// is kept. If the command is interrupted, run it again.
+///
+/// Everything that was written after the snapshot is lost. If a member's disk is left, `etcdha
+/// recover` may lose nothing.
+///
+/// Examples:
+///   $ etcdha restore /var/backups/etcd/
+///   $ etcdha restore etcd.db --without m3
+///
+/// Exit codes: 0 restored, now or before; 1 failed and rolled back; 3 refused; 4 failed after
+/// the point of no return, run it again; 5 the snapshot is damaged
+#[derive(Args, Debug)]
+#[command(verbatim_doc_comment)]
+pub(in crate::cli) struct RestoreClusterArgs {
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+pub(in crate::cli) fn restore_cluster(
+    args: &RestoreClusterArgs,
+    session: &Session,
+    output: &Output,
+) -> Outcome {
+    cluster::run(&args.common, session, output)
+}
+
 pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Outcome {
     if args.cluster {
-        return cluster::run(args, session, output);
+        return cluster::run(&args.common, session, output);
     }
     let mut request = args.request(session, output)?;
-    let source = match source::open(&args.source, output) {
+    let source = match source::open(&args.common.source, output) {
         Ok(source) => source,
         Err(open_error) => return open_error.end(output),
     };
@@ -218,7 +255,7 @@ pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Out
     };
     let report = RestoreReport::new(&params, &observed, &request)?;
     if is_done(&request, &observed, &context)? {
-        if !args.change.dry_run {
+        if !args.common.change.dry_run {
             context.clean_up_restore(&node, &params)?;
         }
         output.emit(&report.unchanged())?;
@@ -227,7 +264,7 @@ pub(super) fn run(args: &RestoreArgs, session: &Session, output: &Output) -> Out
     let plan = plan(&request, &observed).map_err(refused)?;
     let change = Change {
         plan,
-        args: args.change,
+        args: args.common.change,
         run: &session.run,
         scope: Scope::initial_cluster(&params).and(report.lock_name()),
     };

@@ -86,8 +86,9 @@ impl RestoreArgs {
         let on_own_host = spec
             .as_ref()
             .zip(member.filter(|_| self.data_dir.is_none()));
-        let supervisor = on_own_host
-            .and_then(|(spec, member)| supervisor_of(spec, member, &backups(&self.state.dir())));
+        let supervisor = on_own_host.and_then(|(spec, member)| {
+            supervisor_of(spec, member, &backups(&self.common.state.dir()))
+        });
         if let Some(supervisor) = &supervisor {
             warn_of_other_urls(&name, &members, supervisor, output);
         }
@@ -115,17 +116,17 @@ impl RestoreArgs {
             token: self.initial_cluster_token.clone(),
             data_dir,
             wal_dir,
-            bump: self.bump_revision,
-            skip_hash_check: self.skip_hash_check,
+            bump: self.common.bump_revision,
+            skip_hash_check: self.common.skip_hash_check,
             version: self.etcd_version.clone().or(version),
-            allow_newer: self.allow_newer,
+            allow_newer: self.common.allow_newer,
             owner: self.owner(member.and(spec.as_deref()))?,
         })
     }
 
     /// Returns the snapshot argument as an absolute path or URL.
     pub(super) fn snapshot(&self) -> Result<PathBuf, CliError> {
-        absolute_location(&self.source.file)
+        absolute_location(&self.common.source.file)
     }
 
     /// Finds the member in the cluster file. `None` if `--initial-cluster` is given and the file

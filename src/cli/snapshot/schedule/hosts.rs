@@ -47,7 +47,7 @@ pub(super) fn choose(nodes: &[NodeName], session: &Session) -> Result<Option<Mem
         spec.etcd_members().find(is_here).into_iter().collect()
     };
     identity::ensure_running(&spec, chosen.iter().copied()).map_err(|refusal| {
-        CliError::refusal(refusal).fix("or install it on the other hosts only: --nodes NAMES")
+        CliError::refusal(refusal).fix("or install it on the other hosts only: --node NODE")
     })?;
     let chosen: Vec<_> = chosen.into_iter().cloned().collect();
     Ok((!chosen.is_empty()).then_some(Members { spec, chosen }))

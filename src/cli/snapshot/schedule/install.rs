@@ -18,7 +18,7 @@ use etcdha_workflow::snapshot::schedule::{
 
 use super::hosts::{self, Members};
 use super::job::JobArgs;
-use crate::cli::args::ChangeArgs;
+use crate::cli::args::{ChangeArgs, is_stdout};
 use crate::cli::change::{Change, Changed, Scope};
 use crate::cli::cluster_source;
 use crate::cli::error::{CliError, Outcome};
@@ -43,7 +43,7 @@ const METRICS_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOS
 /// --s3-credentials. `etcdha undo` reverts it.
 ///
 /// Examples:
-///   $ etcdha snapshot schedule install --as systemd /var/backups/etcd --every 6h --keep-last 28
+///   $ etcdha snapshot schedule install /var/backups/etcd --every 6h --keep-last 28
 ///   $ etcdha snapshot schedule install --as cronjob s3://etcd-backups/prod \
 ///       --image REGISTRY/etcdha --secret etcdha-s3 --compress zstd --recipient age1…
 ///
@@ -57,6 +57,7 @@ pub(super) struct InstallArgs {
         value_enum,
         value_name = "KIND",
         hide_possible_values = true,
+        default_value = "systemd",
         help_heading = "Target"
     )]
     kind: Kind,
@@ -70,10 +71,11 @@ pub(super) struct InstallArgs {
 
     /// Only these nodes of the cluster file, comma-separated
     #[arg(
-        long,
-        value_name = "NAMES",
+        long = "node",
+        alias = "nodes",
+        env = "ETCDHA_NODES",
+        value_name = "NODE",
         value_delimiter = ',',
-        conflicts_with = "dir",
         help_heading = "Target"
     )]
     nodes: Vec<NodeName>,
@@ -84,9 +86,15 @@ pub(super) struct InstallArgs {
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     binary: Option<String>,
 
-    /// Write the files to this directory of this machine, not to the members [default:
-    /// /etc/systemd/system, the current one, or /etc/kubernetes/manifests]
-    #[arg(long, value_name = "DIR", help_heading = "Target")]
+    /// Write the files to this directory of this machine instead of installing them on the
+    /// members, or print them with -
+    #[arg(
+        long = "out",
+        alias = "dir",
+        env = "ETCDHA_DIR",
+        value_name = "DIR",
+        help_heading = "Target"
+    )]
     dir: Option<PathBuf>,
 
     /// File with the store's credentials, for systemd: AWS_ACCESS_KEY_ID=… on a line; mode 0600
@@ -101,8 +109,8 @@ pub(super) struct InstallArgs {
     #[arg(long, value_name = "ADDRESS", default_value_t = METRICS_LISTEN, help_heading = "Output")]
     metrics_listen: SocketAddr,
 
-    /// Print the files and stop
-    #[arg(long, help_heading = "Output")]
+    /// The former spelling of --out -
+    #[arg(long, hide = true)]
     print: bool,
 
     /// Longest wait for the first snapshot on each host
@@ -128,6 +136,14 @@ struct Member<'a> {
 }
 
 impl InstallArgs {
+    fn prints(&self) -> bool {
+        self.print || self.dir.as_deref().is_some_and(is_stdout)
+    }
+
+    fn directory(&self) -> Option<&Path> {
+        self.dir.as_deref().filter(|path| !is_stdout(path))
+    }
+
     /// Rejects invalid flags before any host is contacted, and warns about those without effect.
     fn check(&self, output: &Output) -> Result<(), CliError> {
         self.job.cadence()?;
@@ -140,8 +156,14 @@ impl InstallArgs {
         }
         if kind == Kind::Cronjob && !self.nodes.is_empty() {
             return Err(
-                CliError::usage("--nodes: a CronJob runs on any control plane node")
+                CliError::usage("--node: a CronJob runs on any control plane node")
                     .fix("leave it out, or use --as systemd"),
+            );
+        }
+        if self.directory().is_some() && !self.nodes.is_empty() {
+            return Err(
+                CliError::usage("--out writes to this machine, and --node to the members")
+                    .fix("leave out one of them"),
             );
         }
         let names_environment = self.environment_file != Path::new(ENVIRONMENT_FILE);
@@ -247,8 +269,7 @@ impl InstallArgs {
                 limits: ResourceList::default(),
             },
             directory: absolute(
-                self.dir
-                    .as_deref()
+                self.directory()
                     .unwrap_or(file.default_directory().as_ref()),
             )?,
             copies,
@@ -309,7 +330,7 @@ fn absolute(path: &Path) -> Result<PathBuf, CliError> {
 
 pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Outcome {
     args.check(output)?;
-    let members = if args.kind == Kind::Cronjob || args.dir.is_some() {
+    let members = if args.kind == Kind::Cronjob || args.directory().is_some() {
         None
     } else {
         hosts::choose(&args.nodes, session)?
@@ -317,7 +338,7 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     let requests = args.requests(members.as_ref(), session)?;
     let texts = requests.iter().map(rendered).collect::<Result<Vec<_>, _>>();
     let texts = texts.map_err(|error| CliError::usage(error.to_string()))?;
-    if args.print {
+    if args.prints() {
         let texts: Vec<_> = texts.into_iter().flatten().map(|(_, text)| text).collect();
         output.raw(&texts.join("---\n"))?;
         return Ok(ExitCode::Done);
@@ -342,7 +363,16 @@ pub(super) fn run(args: &InstallArgs, session: &Session, output: &Output) -> Out
     match block_on(change.run_and_report(context, output))?? {
         Changed::DryRun => {}
         Changed::Nothing => output.note("It is in place already."),
-        Changed::Applied(_) => output.note(format!("Next: {}", next_commands(&hosts))),
+        Changed::Applied(_) => {
+            output.note(
+                if args.kind == Kind::Cronjob || args.directory().is_some() {
+                    "The files of the schedule are written."
+                } else {
+                    "The schedule is installed."
+                },
+            );
+            output.note(format!("Next: {}", next_commands(&hosts)));
+        }
     }
     Ok(ExitCode::Done)
 }

@@ -20,7 +20,7 @@ const NODES: [&str; 4] = ["m1", "m2", "m3", "w1"];
 const ENDPOINT_BY_HAND: &str = r#"set -e
 sed -i 's/^apiserver:.*/apiserver: {controlPlaneEndpoint: "api.internal:6443"}/
     s/^frontend:.*/frontend: {vip: 169.254.247.1}/' etcdha.yaml
-etcdha kubeadm update --yes
+etcdha config upload --yes
 ssh m1 sudo sh -e <<'END'
 export KUBECONFIG=/etc/kubernetes/admin.conf
 kubectl -n kube-system get configmap kubeadm-config -o jsonpath='{.data.ClusterConfiguration}' >/root/cluster.yaml
@@ -131,7 +131,7 @@ impl Hosts {
     fn discover(&self) -> Result<()> {
         let [m2, m3] = ["m2", "m3"].map(|name| self.bed.host(name).address());
         self.shell(&format!(
-            "etcdha kubeadm discover m1 --member m2={m2} --member m3={m3}"
+            "etcdha discover m1 --member m2={m2} --member m3={m3}"
         ))
     }
 }

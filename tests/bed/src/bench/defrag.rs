@@ -54,12 +54,12 @@ async fn compare(hosts: &Hosts) -> Result<()> {
     fill(&client, "/kept/", 512 << 20).await?;
     println!("TOOL     LONGEST GAP  FAILED WRITES");
     let mut gaps = Vec::new();
-    for (name, command) in [("etcdctl", &*peer), ("etcdha", "etcdha defrag --yes")] {
+    for (name, command) in [("etcdctl", &*peer), ("etcdha", "etcdha etcd defrag --yes")] {
         fill(&client, "/dropped/", 1 << 30).await?;
         client
             .delete("/dropped/", Some(DeleteOptions::new().with_prefix()))
             .await?;
-        hosts.shell("etcdha compact --keep-revisions 0 --yes")?;
+        hosts.shell("etcdha etcd compact --keep-revisions 0 --yes")?;
         wait::until("a healthy cluster", DEADLINE, || {
             hosts.shell("etcdha status")
         })?;

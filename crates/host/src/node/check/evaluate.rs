@@ -166,7 +166,7 @@ impl Findings<'_> {
         if let Some(member) = &facts.leftovers {
             let what = format!("data of member {member} is there, and no etcd runs");
             let fix = "if the other members work: etcdha member replace, which sets that data aside; \
-                       if none does: etcdha cluster recover rescued.db";
+                       if none does: etcdha recover rescued.db";
             self.warn(Rule::Leftovers, what, fix);
         }
         if !node.roles.pods {

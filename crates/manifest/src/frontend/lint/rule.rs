@@ -45,10 +45,10 @@ rules! {
         "list every control plane node";
     SERVER_MISSING "F003" "apiserver-missing" Error
         "a control plane node in the cluster file gets no connections, so it can't take over when others fail"
-        "add the node, or write the file again: etcdha frontend write";
+        "add the node, or write the file again: etcdha render frontend";
     SERVER_UNKNOWN "F004" "apiserver-unknown" Error
         "a server is not a control plane node in the cluster file: it was removed or belongs to others, and connections to it hang or reach the wrong host"
-        "remove the server, or write the file again: etcdha frontend write";
+        "remove the server, or write the file again: etcdha render frontend";
     PORT_CLASH "F005" "port-clash" Warning
         "on a control plane node, the apiserver uses this port on every address, so whichever of the two starts second fails"
         "use another port for the proxy, such as 8443, in the control plane's endpoint too; or a host without an apiserver";
@@ -156,13 +156,13 @@ rules! {
         "set --goaway-chance=0.001 if there is more than one apiserver";
     CERTIFICATE_NAMES "F062" "certificate-names" Error
         "clients that use the virtual address or the endpoint's name reject a certificate without it"
-        "issue the apiservers' certificates again with it: kubeadm's apiServer.certSANs, as etcdha kubeadm config writes them";
+        "issue the apiservers' certificates again with it: kubeadm's apiServer.certSANs, as etcdha render kubeadm writes them";
 }
 
-/// Generates `docs/frontend-rules.md`.
+/// Generates `docs/reference/frontend-rules.md`.
 pub fn document() -> String {
     let mut text = String::from(
-        "# Findings of `etcdha frontend lint`\n\nIds are stable. F003, F004 and F060 to F062 need the cluster file.\n\n\
+        "# Findings of `etcdha lint`\n\nIds are stable. F003, F004 and F060 to F062 need the cluster file.\n\n\
          - **error**: clients are sent to an apiserver that does not answer, or are cut off from all of\n  them\n\
          - **warning**: it works, but fails worse than necessary in a foreseeable case\n\
          - **info**: good to know\n\n| Id | Name | Severity | Why | Fix |\n|---|---|---|---|---|\n",

@@ -85,7 +85,7 @@ pub(super) const RULES: &[Rule] = &[
         severity: Severity::Info,
         why: "kubeadm's default for stacked etcd: this apiserver is down whenever its own member \
               is, even if the cluster is not",
-        fix: "fine behind a load balancer; otherwise: etcdha apiserver repoint",
+        fix: "fine behind a load balancer; otherwise: etcdha etcd repoint",
         check: Check::CrossFile(local_member_only),
     },
     Rule {
@@ -333,7 +333,7 @@ fn local_member_only(file_set: &FileSet<'_>, sink: &mut Sink) {
             && server.scheme == Scheme::Https
         {
             let message = format!("only the local member is used, of {size}");
-            let fix = "fine behind a load balancer; otherwise: etcdha apiserver repoint";
+            let fix = "fine behind a load balancer; otherwise: etcdha etcd repoint";
             sink.report_in(apiserver.index, apiserver.at(SERVERS), message, fix);
         }
     }

@@ -43,10 +43,10 @@ pub fn all_rules() -> impl Iterator<Item = &'static Rule> {
     RULES.iter().copied().flatten()
 }
 
-/// Generates `docs/lint-rules.md`.
+/// Generates `docs/reference/lint-rules.md`.
 pub fn document() -> String {
     let mut text = String::from(
-        "# Findings of `etcdha manifest lint`\n\nIds are stable. Rules that need files of the host are \
+        "# Findings of `etcdha lint`\n\nIds are stable. Rules that need files of the host are \
          skipped if these can't be read.\n\n\
          - **error**: the pod does not start, does not join the cluster, loses data or is open to anyone\n\
          - **warning**: it runs, but is unsafe or will fail in a foreseeable case\n\

@@ -277,7 +277,7 @@ impl<'a> Builder<'a> {
         self.trust_peer_ca(&mut config.etcd);
         let render = |config: &EtcdPodConfig| {
             manifest::render(config).map_err(|error| {
-                let fix = "correct the cluster file: etcdha config check";
+                let fix = "correct the cluster file: etcdha lint";
                 Refusal::new(RefusalId::ManifestImpossible, error.to_string(), fix)
             })
         };

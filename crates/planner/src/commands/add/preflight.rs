@@ -19,7 +19,7 @@ use crate::guards::health::{
 use crate::guards::next_start::ensure_no_lint_errors;
 use crate::request::AddRequest;
 
-/// Every refusal of this command; `docs/refusals.md` explains each.
+/// Every refusal of this command; `docs/reference/refusals.md` explains each.
 #[cfg(test)]
 pub(crate) const REFUSALS: [&str; 29] = [
     "no-quorum",

@@ -109,7 +109,7 @@ pub(crate) fn check_can_join(
         let rendered = render_unit(&unit_config(spec, member, alone, state));
         rendered.err().map(|error| error.to_string())
     };
-    let fix = "correct the cluster file: etcdha config check";
+    let fix = "correct the cluster file: etcdha lint";
     error.map_or(Ok(()), |what| {
         Err(Refusal::new(RefusalId::ManifestImpossible, what, fix))
     })
@@ -146,7 +146,7 @@ fn check_compatible(
                 format!("the cluster runs etcd {cluster}, but {name} has etcd {joining}"),
                 format!(
                     "install etcd {cluster} on {name}. If it is a member and has its data, it needs \
-                     no replacement, only: etcdha upgrade --to {cluster}"
+                     no replacement, only: etcdha etcd upgrade --to {cluster}"
                 ),
             ),
             JoiningRelease::Declared(_) => (

@@ -131,7 +131,7 @@ impl Builder<'_> {
         let mut config = unit_config(cluster, spec, members, manifest::ClusterState::Existing);
         self.trust_peer_ca(&mut config.etcd);
         let files = manifest::render_unit(&config).map_err(|error| {
-            let fix = "correct the cluster file: etcdha config check";
+            let fix = "correct the cluster file: etcdha lint";
             Refusal::new(RefusalId::ManifestImpossible, error.to_string(), fix)
         })?;
         if let Some(inherited) = target.inherited() {

@@ -76,7 +76,7 @@ pub fn first_member(
 }
 
 pub(super) fn unrenderable(error: impl std::fmt::Display) -> Refusal {
-    let fix = "correct the cluster file: etcdha config check";
+    let fix = "correct the cluster file: etcdha lint";
     Refusal::new(RefusalId::ManifestImpossible, error.to_string(), fix)
 }
 

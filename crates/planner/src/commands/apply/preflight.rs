@@ -160,7 +160,7 @@ fn check_endpoint(spec: &ClusterSpec, facts: &ClusterNodes) -> Result<(), Refusa
     };
     let what = format!("the cluster's endpoint is {live}, and the cluster file does not say so");
     let fix = "set apiserver.controlPlaneEndpoint to that; to give the cluster another one, set \
-               that and run etcdha kubeadm update first";
+               that and run etcdha config upload first";
     Err(Refusal::new(RefusalId::EndpointDiffers, what, fix))
 }
 

@@ -312,7 +312,7 @@ impl Planner<'_> {
                 Refusal::new(
                     RefusalId::CertificateUnreadable,
                     format!("{} has no certificate to probe {url} with", member.name),
-                    "etcdha certs gen --hosts",
+                    "etcdha certs gen --on hosts",
                 )
             })?;
             let mut chain = self.successor(&chain)?;

@@ -86,7 +86,7 @@ fn ensure_members_work(facts: &Facts) -> Result<(), Refusal> {
     let cluster = &facts.cluster;
     if cluster.is_full {
         let what = "the alarm NOSPACE is raised";
-        let fix = "etcdha defrag --nospace";
+        let fix = "etcdha etcd defrag --nospace";
         return Err(Refusal::new(RefusalId::AlarmRaised, what, fix));
     }
     // The rounds are planned from what each port answers, so a member that is down would be put
@@ -109,7 +109,7 @@ fn ensure_no_apiserver_is_cut_off(facts: &Facts, close_plain: bool) -> Result<()
         return Err(Refusal::new(
             RefusalId::AddressInUse,
             format!("the apiserver of {node} reaches etcd without TLS"),
-            "first: etcdha certs enable-tls, then etcdha apiserver repoint",
+            "first: etcdha certs enable-tls, then etcdha etcd repoint",
         ));
     }
     Ok(())

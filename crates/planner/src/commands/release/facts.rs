@@ -168,7 +168,7 @@ pub(super) fn source(
             });
             let fix = format!(
                 "put it on every host beside the old one, and name it for upgrade or \
-                 downgrade: --binary /opt/etcd-{to}/etcd"
+                 downgrade: --etcd-binary /opt/etcd-{to}/etcd"
             );
             Err(Refusal::new(
                 RefusalId::ReleaseDiffers,

@@ -190,7 +190,7 @@ fn point_of_no_return(last: &Member, to: &EtcdVersion) -> Option<String> {
         ""
     };
     Some(format!(
-        "The restart of {name} is the point of no return. Until then, `etcdha downgrade --to \
+        "The restart of {name} is the point of no return. Until then, `etcdha etcd downgrade --to \
          {old}` only restarts members; afterwards {later}.{advice}"
     ))
 }

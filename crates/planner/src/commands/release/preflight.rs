@@ -50,7 +50,7 @@ pub(crate) fn check_releases(request: &ReleaseRequest, view: &ClusterView) -> Re
             let what = format!("etcd can't skip a minor release, as from {release} to {to}");
             return refuse(
                 what,
-                &format!("first: etcdha {command} --to VERSION, with a late 3.{next}"),
+                &format!("first: etcdha etcd {command} --to VERSION, with a late 3.{next}"),
             );
         }
     }
@@ -61,7 +61,7 @@ pub(crate) fn check_releases(request: &ReleaseRequest, view: &ClusterView) -> Re
             let command = if goes_down { "downgrade" } else { "upgrade" };
             refuse(
                 format!("members run etcd {release}"),
-                &format!("etcdha {command} --to {to}"),
+                &format!("etcdha etcd {command} --to {to}"),
             )
         }
         _ => Ok(()),
@@ -115,7 +115,7 @@ pub(super) fn check_stored(
                 "a start of every member repairs that: etcdha member restart".to_owned()
             } else {
                 format!(
-                    "first: etcdha upgrade --to VERSION, with {major}.{minor}.{patch} or a \
+                    "first: etcdha etcd upgrade --to VERSION, with {major}.{minor}.{patch} or a \
                      later 3.5"
                 )
             };

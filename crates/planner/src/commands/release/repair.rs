@@ -61,7 +61,7 @@ pub fn is_repair_due(
         } else if let Some(why) = releases.too_old() {
             let (major, minor) = needed;
             let fix = format!(
-                "first bring it back: etcdha upgrade --to VERSION, with a late {major}.{minor}"
+                "first bring it back: etcdha etcd upgrade --to VERSION, with a late {major}.{minor}"
             );
             return Err(Refusal::new(
                 RefusalId::VersionMismatch,

@@ -98,7 +98,7 @@ fn no_voters_refusal(spec: &ClusterSpec) -> Refusal {
         Some(_) => {
             let topology = spec.topology.as_str();
             let what = format!("no {topology} member of the cluster file votes yet");
-            Refusal::new(id, what, "add them in the same plan: etcdha topology move")
+            Refusal::new(id, what, "add them in the same plan: etcdha etcd move")
         }
     }
 }

@@ -7,7 +7,7 @@ use etcdha_model::{ClusterId, Refusal, RefusalId};
 use crate::Planning;
 use crate::request::RepointRequest;
 
-/// Every refusal of these commands; `docs/refusals.md` explains each.
+/// Every refusal of these commands; `docs/reference/refusals.md` explains each.
 #[cfg(test)]
 pub(crate) const REFUSALS: [&str; 15] = [
     "apiserver-manifest-missing",
@@ -80,7 +80,7 @@ fn ensure_single_manifest(node: &RepointedNode) -> Result<(), Refusal> {
         }
         FoundManifest::Unreadable(path, why) => {
             let what = format!("{} on {name} can't be read: {why}", path.display());
-            let fix = "correct it first: etcdha manifest lint shows its lines";
+            let fix = "correct it first: etcdha lint shows its lines";
             Err(Refusal::new(RefusalId::ManifestNotEditable, what, fix))
         }
     }

@@ -194,10 +194,10 @@ fn one_node_is_verified_before_the_next_is_started() {
 
     write kube-apiserver.yaml (etcd: m1 m2)                  m1  exact
     wait until the new apiserver is ready (≤ 3m)             m1  -
-    verify: a write through it is in etcd, others' are seen  m1  none: etcdha apiserver rollback
+    verify: a write through it is in etcd, others' are seen  m1  none: etcdha etcd repoint --servers previous
     write kube-apiserver.yaml (etcd: m2 m1)                  m2  exact
     wait until the new apiserver is ready (≤ 3m)             m2  -
-    verify: a write through it is in etcd, others' are seen  m2  none: etcdha apiserver rollback
+    verify: a write through it is in etcd, others' are seen  m2  none: etcdha etcd repoint --servers previous
 
     Left out, since they do not vote yet: m3.
 
@@ -405,7 +405,7 @@ fn each_refusal_says_what_was_found() {
     [apiserver-manifest-foreign] /a.yaml under the root of m2 advertises 10.0.0.11
       say how to reach each host: ssh: or root: in the cluster file, or --member-root NAME=DIR; or name only the nodes that are here
     [manifest-not-editable] /a.yaml on m2 can't be read: no pod
-      correct it first: etcdha manifest lint shows its lines
+      correct it first: etcdha lint shows its lines
     [manifest-changed] changed since
       fix it
     [file-not-in-pod] --etcd-cafile=/x: m2 has no such file

@@ -163,7 +163,7 @@ fn notes(observed: &LostAddress) -> Vec<String> {
     notes
         .push("Correct DNS, load balancers and the clients on other machines yourself.".to_owned());
     if observed.needs_recovery() {
-        notes.push("All members have moved, so none finds another. This plan corrects their files. Two more follow: the cluster is rebuilt from their disks, as by etcdha cluster recover, and Kubernetes gets the new addresses.".to_owned());
+        notes.push("All members have moved, so none finds another. This plan corrects their files. Two more follow: the cluster is rebuilt from their disks, as by etcdha recover, and Kubernetes gets the new addresses.".to_owned());
     }
     notes
 }

@@ -171,7 +171,7 @@ fn check_addresses(request: &Planning<UpdateRequest>, facts: &Facts) -> Result<(
         return Err(Refusal::new(
             RefusalId::AddressInUse,
             what,
-            "first: etcdha apiserver repoint",
+            "first: etcdha etcd repoint",
         ));
     }
     Ok(())

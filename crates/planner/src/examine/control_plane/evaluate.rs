@@ -206,7 +206,7 @@ impl Evaluation<'_> {
             {
                 "bring back or replace the members that are down"
             } else {
-                "etcdha cluster grow --to 3"
+                "list three members in the cluster file, then: etcdha member add"
             };
             self.add(FindingId::EtcdQuorum, message, fix);
         }
@@ -303,7 +303,7 @@ impl Evaluation<'_> {
             self.add(
                 FindingId::ConfigMap,
                 message.to_owned(),
-                "etcdha kubeadm update",
+                "etcdha config upload",
             );
         }
         for ((client, server, route), nodes) in groups {
@@ -376,7 +376,7 @@ impl Evaluation<'_> {
             }
             Client::ConfigMap(map) => {
                 let fix = match map {
-                    ConfigMap::KubeadmConfig => "etcdha kubeadm update".to_owned(),
+                    ConfigMap::KubeadmConfig => "etcdha config upload".to_owned(),
                     ConfigMap::ClusterInfo => set,
                     ConfigMap::KubeProxy => format!("{set}, and restart kube-proxy"),
                 };
@@ -422,7 +422,8 @@ impl Evaluation<'_> {
                     "the apiserver's certificate on {} lacks {host}",
                     some_of(names)
                 );
-                let fix = "etcdha kubeadm update, then issue it again: kubeadm init phase certs apiserver";
+                let fix =
+                    "etcdha config upload, then issue it again: kubeadm init phase certs apiserver";
                 self.add(FindingId::ApiserverCertificate, message, fix);
             }
         }

@@ -349,7 +349,7 @@ mod tests {
                 facts.lacks_signing_key = lacks_signing_key;
             })
         };
-        assert_eq!(with(false), "etcdha certs gen m1 --hosts --replace");
+        assert_eq!(with(false), "etcdha certs gen m1 --on hosts --force");
         assert_eq!(with(true), "on m1, put the certificates back from a backup");
     }
 

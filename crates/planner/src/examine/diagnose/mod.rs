@@ -52,7 +52,7 @@ impl fmt::Display for Diagnosis {
 }
 
 /// The last resort for a cluster without a quorum.
-const RECOVER: &str = "if no majority of the members comes back: etcdha cluster recover rescued.db";
+const RECOVER: &str = "if no majority of the members comes back: etcdha recover rescued.db";
 
 /// Diagnoses all members, if none of them has given a member list.
 pub fn diagnose_outage(inventory: &Inventory) -> Vec<Diagnosis> {

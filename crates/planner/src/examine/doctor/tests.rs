@@ -232,7 +232,9 @@ fn the_only_member_is_advised_the_flag_that_it_needs() {
         .iter()
         .find(|found| found.id == FindingId::ReleaseFaults);
     let advice = faults.unwrap().advice().unwrap();
-    assert!(advice.starts_with("when clients can bear a short pause: etcdha upgrade --to 3.5."));
+    assert!(
+        advice.starts_with("when clients can bear a short pause: etcdha etcd upgrade --to 3.5.")
+    );
     assert!(advice.ends_with(" --allow-quorum-risk"), "{advice}");
 }
 
@@ -244,7 +246,7 @@ fn sound_data_is_not_offered_for_replacement_once_the_cause_is_known() {
         severity: etcdha_model::Severity::Warning,
         location: etcdha_examples::name(3),
         message: "data is there, and no etcd runs".to_owned(),
-        fix: "etcdha cluster recover rescued.db".to_owned(),
+        fix: "etcdha recover rescued.db".to_owned(),
     };
     inventory.host_check = Fact::Known(NodeCheckReport {
         nodes: Vec::new(),

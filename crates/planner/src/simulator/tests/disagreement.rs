@@ -115,7 +115,7 @@ fn a_quorum_that_entries_without_a_process_have_taken_needs_a_recovery() {
         advice
             .unwrap()
             .to_string()
-            .ends_with("etcdha cluster recover rescued.db")
+            .ends_with("etcdha recover rescued.db")
     );
 }
 

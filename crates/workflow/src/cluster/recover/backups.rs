@@ -34,7 +34,7 @@ impl Backup {
 
     /// How to restore it.
     pub fn advice(&self) -> String {
-        let restore = "etcdha snapshot restore --cluster";
+        let restore = "etcdha restore";
         match self.on {
             Some(_) => format!("copy it to this machine, then: {restore} FILE"),
             None => format!("{restore} {}", shell_word(&self.path)),

@@ -1,4 +1,4 @@
-//! `cluster recover`: rebuilds a cluster that has permanently lost its quorum from what is left on
+//! `recover`: rebuilds a cluster that has permanently lost its quorum from what is left on
 //! the members' disks, which may be damaged, and reports whether the result is complete.
 //!
 //! Every disk is copied to this machine and examined (`disk`). A history is an intact database

@@ -161,7 +161,7 @@ pub(super) fn nothing_left(why: &[String], backup: Option<&Backup>) -> Refusal {
     }
     let fix = match backup {
         Some(backup) => format!("restore {}: {}", backup.describe(), backup.advice()),
-        None => "restore the newest snapshot: etcdha snapshot restore --cluster FILE".to_owned(),
+        None => "restore the newest snapshot: etcdha restore FILE".to_owned(),
     };
     Refusal::new(RefusalId::NothingLeft, what, fix)
 }

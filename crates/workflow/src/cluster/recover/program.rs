@@ -90,7 +90,7 @@ pub(super) fn choose_program(
         ))
     };
     if let Some(named) = named {
-        let fix = format!("leave out --etcd to use the members' own, or name an {required}");
+        let fix = format!("leave out --etcd-binary to use the members' own, or name an {required}");
         let fitting = check(named.clone(), false);
         let fitting =
             fitting.map_err(|what| Refusal::new(RefusalId::EtcdReleaseDiffers, what, fix))?;
@@ -117,7 +117,7 @@ pub(super) fn choose_program(
         tried.join("\n")
     );
     let fix = format!(
-        "download {required} from https://github.com/etcd-io/etcd/releases, and name it: --etcd FILE"
+        "download {required} from https://github.com/etcd-io/etcd/releases, and name it: --etcd-binary FILE"
     );
     Err(Refusal::new(RefusalId::EtcdMissing, what, fix))
 }

@@ -1,4 +1,4 @@
-//! `snapshot restore --cluster`: restores every member of a cluster from one snapshot, in one plan.
+//! `restore`: restores every member of a cluster from one snapshot, in one plan.
 //!
 //! `observe.rs` and `running.rs` collect facts, `preflight.rs` has the refusals, `stages.rs` defines
 //! what is built on each host, and `plan.rs` orders the steps.

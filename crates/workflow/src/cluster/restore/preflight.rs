@@ -93,7 +93,7 @@ fn member(request: &ClusterRestoreRequest, member: &ObservedMember) -> Result<()
         MemberSupervisor::Service { unit, .. } => {
             let what = format!("{name} has no unit {unit}.service, or it is masked");
             let fix = format!(
-                "put it back, or write one: etcdha manifest systemd {name}; or leave {name} out: \
+                "put it back, or write one: etcdha render systemd {name}; or leave {name} out: \
                  --without {name}"
             );
             return Err(Refusal::new(RefusalId::EtcdManifestMissing, what, fix));
@@ -102,7 +102,7 @@ fn member(request: &ClusterRestoreRequest, member: &ObservedMember) -> Result<()
         MemberSupervisor::Pod(FoundEtcd::None) => {
             let what = format!("{name} has no manifest of etcd in /etc/kubernetes/manifests");
             let fix = format!(
-                "put it back there, or write one: etcdha manifest etcd {name}; or leave {name} out: \
+                "put it back there, or write one: etcdha render static-pod {name}; or leave {name} out: \
                  --without {name}"
             );
             return Err(Refusal::new(RefusalId::EtcdManifestMissing, what, fix));
@@ -259,7 +259,7 @@ pub(super) fn ensure_not_restored_before(
         fix = format!("{fix}; to keep it: let the other members run, then {replace}");
     } else if lost.len() < observed.members.len() {
         // The others have no quorum to replace anybody with.
-        fix = format!("{fix}; to keep it: etcdha cluster recover FILE");
+        fix = format!("{fix}; to keep it: etcdha recover FILE");
     }
     Err(Refusal::new(RefusalId::RestoredBefore, what, fix))
 }

@@ -223,7 +223,7 @@ fn after_verification(request: &ClusterRestoreRequest) -> Observed {
     observed
 }
 
-/// `cluster recover` applies the same steps, with the snapshot that it has built.
+/// `recover` applies the same steps, with the snapshot that it has built.
 #[test]
 fn the_plan_for_three_masters_is_unchanged() {
     let request = request();

@@ -269,8 +269,7 @@ impl Observer<'_> {
                 "{} on {name} was changed after the last repoint",
                 current.path.display()
             );
-            let fix =
-                "point it where you want it instead: etcdha apiserver repoint --servers URL,…";
+            let fix = "point it where you want it instead: etcdha etcd repoint --servers URL,…";
             return Ok(Some(Err(Refusal::new(
                 RefusalId::ManifestChanged,
                 what,
@@ -284,8 +283,7 @@ impl Observer<'_> {
                 "the copy of {name}'s old manifest is gone: {}",
                 copy.display()
             );
-            let fix =
-                "point it where you want it instead: etcdha apiserver repoint --servers URL,…";
+            let fix = "point it where you want it instead: etcdha etcd repoint --servers URL,…";
             return Ok(Some(Err(Refusal::new(
                 RefusalId::ManifestChanged,
                 what,

@@ -59,7 +59,16 @@ impl FrontendKind {
     /// All, in the order in which they are offered.
     pub const ALL: [Self; 3] = [Self::Pod, Self::PrivilegedPod, Self::Unit];
 
-    /// The name in flags.
+    /// The value of `--as`.
+    pub fn flag_value(self) -> &'static str {
+        match self {
+            Self::Pod => "static-pod",
+            Self::PrivilegedPod => "privileged-pod",
+            Self::Unit => "systemd",
+        }
+    }
+
+    /// The name in sentences and in stored files.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Pod => "pod",

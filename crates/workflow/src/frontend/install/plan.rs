@@ -454,7 +454,8 @@ impl NodePlanner<'_> {
             let kind = self.deployment.kind.as_str();
             notes.push(format!(
                 "{name} keeps its old front end for now: once the {kind} runs there, run this \
-                 again with --by {kind}"
+                 again with --as {}",
+                self.deployment.kind.flag_value()
             ));
         }
         let program = self.program().filter(|_| self.role.balances);
@@ -573,7 +574,7 @@ pub(super) fn ensure_distinct_roots(
         if let Some((other, _)) = earlier {
             let what = format!("{} and {} have one root directory", other.name, node.name);
             let fix = format!(
-                "root: at each, or the one that is this host: --nodes {}",
+                "root: at each, or the one that is this host: etcdha frontend install {}",
                 node.name
             );
             return Err(Refusal::new(RefusalId::HostsShareRoot, what, fix));

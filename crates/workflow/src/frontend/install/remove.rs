@@ -37,7 +37,7 @@ pub fn plan(request: &InstallRequest, nodes: &[ObservedNode]) -> Result<Plan, Re
             // Its file is gone by then, and with IPVS nothing else shows which services are ours.
             let services = with_own_file(&declared, node).services.into_keys();
             let clean: Vec<_> = services
-                .map(|key| format!("etcdha frontend clean --vip {key}"))
+                .map(|key| format!("etcdha frontend remove --this-host --vip {key}"))
                 .collect();
             notes.push(format!(
                 "{} is another host: its kernel goes on balancing until a reboot, or there: {}",

@@ -223,7 +223,7 @@ fn a_unit_takes_the_pod_s_place_and_a_person_starts_it() {
     insta::assert_snapshot!(shown(&first), @r"
     w1 write etcdha-frontend.service
     w1 start: systemctl daemon-reload && systemctl enable --now etcdha-frontend
-    ! w1 keeps its old front end for now: once the unit runs there, run this again with --by unit
+    ! w1 keeps its old front end for now: once the unit runs there, run this again with --as systemd
     ! w1: /usr/local/bin/etcdha is missing: copy etcdha there before you start the unit
     ");
     apply(&first, &mut nodes);

@@ -1,4 +1,4 @@
-//! `manifest lint`: reads manifests and the host files that they refer to, and runs the rules.
+//! `lint`: reads manifests and the host files that they refer to, and runs the rules.
 //!
 //! Invariant: nothing is written, and what can't be read counts as unknown, never as wrong.
 

@@ -112,7 +112,7 @@ pub fn plan(
 /// Replaces the advice of a restore, whose override flags would defeat the purpose of a drill.
 fn with_drill_advice(refusal: Refusal) -> Refusal {
     let fix = match refusal.id {
-        RefusalId::SnapshotNewer => "name an etcd of the snapshot's release: --etcd PATH",
+        RefusalId::SnapshotNewer => "name an etcd of the snapshot's release: --etcd-binary PATH",
         RefusalId::DigestMissing | RefusalId::DigestMismatch | RefusalId::SnapshotDamaged => {
             "save another one now; etcdha snapshot verify shows all that is wrong"
         }
@@ -181,7 +181,7 @@ fn check_release(
          release apart"
     );
     let fix = format!(
-        "name an etcd {major}.{minor} or {major}.{}: --etcd PATH",
+        "name an etcd {major}.{minor} or {major}.{}: --etcd-binary PATH",
         minor + 1
     );
     Err(Refusal::new(RefusalId::EtcdTooNew, what, fix))

@@ -17,9 +17,9 @@ const VERSION: &str = "etcd Version: ";
 
 /// Advice on how to get etcd. Installing Debian's package starts a service, so it suggests
 /// unpacking.
-const INSTALL_ADVICE: &str = "name one: --etcd PATH. Debian's package is etcd-server; without installing it (which \
+const INSTALL_ADVICE: &str = "name one: --etcd-binary PATH. Debian's package is etcd-server; without installing it (which \
                        starts a service): apt-get download etcd-server && dpkg -x etcd-server_*.deb DIR, then \
-                       --etcd DIR/usr/bin/etcd";
+                       --etcd-binary DIR/usr/bin/etcd";
 
 /// An etcd that can be run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,11 +57,14 @@ pub fn find_program(named: Option<&Path>, search: Option<&OsStr>) -> Result<Etcd
 fn existing(path: &Path) -> Result<PathBuf, Refusal> {
     let missing = |what: String| Refusal::new(RefusalId::EtcdMissing, what, INSTALL_ADVICE);
     let path = std::path::absolute(path)
-        .map_err(|error| missing(format!("--etcd {}: {error}", path.display())))?;
+        .map_err(|error| missing(format!("--etcd-binary {}: {error}", path.display())))?;
     if path.is_file() {
         Ok(path)
     } else {
-        Err(missing(format!("--etcd {}: no such file", path.display())))
+        Err(missing(format!(
+            "--etcd-binary {}: no such file",
+            path.display()
+        )))
     }
 }
 

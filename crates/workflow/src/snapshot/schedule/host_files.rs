@@ -83,7 +83,7 @@ impl<'a> HostFiles<'a> {
             self.node.name,
             missing.unwrap_or(ca).display()
         );
-        let fix = "name only hosts that run a member: --nodes NAMES; or name the files that the \
+        let fix = "name only hosts that run a member: --node NODE; or name the files that the \
                    hosts have: --cacert FILE --cert FILE --key FILE";
         Err(refused(what, fix))
     }

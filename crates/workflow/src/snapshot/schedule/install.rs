@@ -253,7 +253,7 @@ fn foreign(path: &HostPath) -> Refusal {
     Refusal::new(
         RefusalId::FileExists,
         format!("{path} already exists, and was not written by etcdha"),
-        "move it away, or name another directory: --dir DIR",
+        "move it away, or name another directory: --out DIR",
     )
 }
 

@@ -1,4 +1,4 @@
-//! `etcdha alarm list`.
+//! `etcdha status`.
 
 use serde::Serialize;
 

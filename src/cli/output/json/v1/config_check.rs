@@ -1,4 +1,4 @@
-//! `etcdha config check`.
+//! `etcdha lint`.
 
 use serde::Serialize;
 

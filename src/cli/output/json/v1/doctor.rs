@@ -38,7 +38,7 @@ pub struct DoctorReport<'a> {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct DoctorFinding<'a> {
-    /// Its kind; `docs/findings.md` lists them.
+    /// Its kind; `docs/reference/findings.md` lists them.
     pub id: &'a str,
     /// `critical`, `warning` or `notice`.
     pub danger: &'a str,

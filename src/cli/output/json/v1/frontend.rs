@@ -242,7 +242,7 @@ pub struct FrontendFinding<'a> {
     pub fix: &'a str,
 }
 
-/// What `frontend lint` found.
+/// What `lint` found.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]

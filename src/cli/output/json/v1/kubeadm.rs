@@ -1,4 +1,4 @@
-//! `etcdha kubeadm config`.
+//! `etcdha render kubeadm`.
 
 use serde::Serialize;
 

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-/// `etcdha manifest lint`.
+/// `etcdha lint`.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -59,7 +59,7 @@ pub struct UncheckedRule {
     pub missing: &'static str,
 }
 
-/// `etcdha manifest systemd`.
+/// `etcdha render systemd`.
 #[derive(Debug, Serialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]

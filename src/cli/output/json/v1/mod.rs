@@ -10,7 +10,9 @@ mod cluster_file;
 mod config_check;
 mod doctor;
 mod frontend;
+mod history;
 mod kubeadm;
+mod lint;
 mod manifest;
 mod node;
 mod plan;
@@ -45,7 +47,9 @@ pub use frontend::{
     FrontendNode, FrontendNodes, FrontendOperation, FrontendPlan, FrontendRemoval, FrontendServer,
     FrontendService, FrontendSetup, FrontendStatus,
 };
+pub use history::{History, RecordedChange};
 pub use kubeadm::KubeadmConfig;
+pub use lint::Lint;
 pub use manifest::{ManifestFinding, ManifestLint, SystemdUnit, UncheckedRule};
 pub(in crate::cli) use node::{CheckedNode, CleanedHost, NodeCheck, NodeCleaning, NodeFinding};
 pub use plan::{ChangeResult, PhasedPlan, Plan, PlanPhase, PlanStep, UndoPlan};

@@ -42,7 +42,7 @@ pub struct SnapshotSaved {
     pub transfer_seconds: f64,
     /// True if every member that could be compared, and at least one, has the snapshot's HashKV.
     pub proven: bool,
-    /// For `cluster recover`: whether it is certain to contain every acknowledged write.
+    /// For `recover`: whether it is certain to contain every acknowledged write.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub complete: Option<bool>,
     /// Members with a different HashKV.

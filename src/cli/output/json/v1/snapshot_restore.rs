@@ -62,7 +62,7 @@ pub struct SnapshotClusterRestore<'a> {
     pub revision: i64,
     /// The HashKV at that revision, the same on all members.
     pub hash_kv: u32,
-    /// For `cluster recover`: whether it is certain to contain every acknowledged write.
+    /// For `recover`: whether it is certain to contain every acknowledged write.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub complete: Option<bool>,
     /// The members.

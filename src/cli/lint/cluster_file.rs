@@ -1,38 +1,28 @@
-//! `etcdha config check`.
+//! The part of `lint` for cluster files and the files of front ends.
 
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use etcdha_model::{ClusterSpec, Diagnostic, counted};
+use etcdha_model::{ClusterSpec, Diagnostic, Severity, counted};
 use etcdha_workflow::config::file::{ClusterFileError, load_cluster_file, release_diagnostics};
 use etcdha_workflow::frontend;
 use serde::Serialize;
 
 use crate::cli::cluster_source::{diagnostic_error, file_error, no_file};
 use crate::cli::error::{CliError, Outcome};
-use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, sanitize};
 use crate::cli::session::Session;
 
-/// Check the cluster file
-///
-/// Example:
-///   $ etcdha config check etcdha.yaml
-///
-/// Reports all errors at once, each with line, column, the wrong value and what is expected. A
-/// file of the kind Frontend is checked as such.
-///
-/// Exit codes: 0 no errors (there may be warnings), 5 errors, 2 no file
+/// The arguments of the former command for this part.
 #[derive(Args, Debug)]
-#[command(verbatim_doc_comment)]
-pub(super) struct CheckArgs {
+pub(in crate::cli) struct CheckArgs {
     /// The cluster file; the same as --config
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 }
 
-struct ConfigCheck {
+pub(super) struct ConfigCheck {
     path: PathBuf,
     cluster: Option<String>,
     /// What the file declares, if it has no errors.
@@ -40,15 +30,30 @@ struct ConfigCheck {
     diagnostics: Vec<Diagnostic>,
 }
 
-impl Report for ConfigCheck {
-    const KIND: &'static str = "ConfigCheck";
+impl ConfigCheck {
+    pub(super) fn has_failed(&self, is_strict: bool) -> bool {
+        self.summary.is_none() || (is_strict && !self.diagnostics.is_empty())
+    }
 
-    fn document(&self) -> impl Serialize {
+    pub(super) fn keep_only_errors(&mut self) {
+        self.diagnostics
+            .retain(|diagnostic| diagnostic.severity == Severity::Error);
+    }
+
+    pub(super) fn json(&self) -> v1::ConfigCheck {
         v1::ConfigCheck {
             file: self.path.display().to_string(),
             cluster: self.cluster.clone(),
             findings: self.diagnostics.iter().map(finding).collect(),
         }
+    }
+}
+
+impl Report for ConfigCheck {
+    const KIND: &'static str = "ConfigCheck";
+
+    fn document(&self) -> impl Serialize {
+        self.json()
     }
 
     fn page(&self, page: &mut Page) {
@@ -119,9 +124,14 @@ fn check_either_kind(path: &Path) -> Result<ConfigCheck, CliError> {
     })
 }
 
-pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outcome {
-    let named = args.file.as_deref().or(session.config.as_deref());
-    let report = match load_cluster_file(named) {
+pub(in crate::cli) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outcome {
+    let report = check(args.file.as_deref().or(session.config.as_deref()))?;
+    output.emit(&report)?;
+    Ok(super::exit_code(report.has_failed(false)))
+}
+
+pub(super) fn check(named: Option<&Path>) -> Result<ConfigCheck, CliError> {
+    Ok(match load_cluster_file(named) {
         Ok(Some(file)) => {
             let mut diagnostics = release_diagnostics(&file.checked.spec);
             let spec = diagnostics.is_empty().then_some(file.checked.spec);
@@ -136,10 +146,5 @@ pub(super) fn run(args: &CheckArgs, session: &Session, output: &Output) -> Outco
         Ok(None) => return Err(no_file()),
         Err(ClusterFileError::Invalid { path, .. }) => check_either_kind(&path)?,
         Err(error) => return Err(file_error(error)),
-    };
-    output.emit(&report)?;
-    match report.summary {
-        Some(_) => Ok(ExitCode::Done),
-        None => Ok(ExitCode::Problems),
-    }
+    })
 }

@@ -1,4 +1,4 @@
-//! `etcdha manifest systemd`.
+//! `etcdha render systemd`.
 
 use std::path::{Path, PathBuf};
 
@@ -9,6 +9,7 @@ use etcdha_workflow::manifest::render::{UnitRequest, render_service, store_unit}
 use serde::Serialize;
 
 use super::member::MemberChoice;
+use crate::cli::args::is_stdout;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
@@ -23,13 +24,13 @@ use crate::cli::session::Session;
 /// environment file.
 ///
 /// Examples:
-///   $ etcdha manifest systemd e1
-///   $ etcdha manifest systemd e2 --cluster-state existing --initial-members e1,e2 --out-dir e2
+///   $ etcdha render systemd e1
+///   $ etcdha render systemd e2 --cluster-state existing --initial-members e1,e2 --out e2
 ///
 /// Exit codes: 0 printed or written, 2 etcd would not start with this, 3 different files exist
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub(super) struct SystemdArgs {
+pub(in crate::cli) struct SystemdArgs {
     #[command(flatten)]
     choice: MemberChoice,
 
@@ -48,7 +49,13 @@ pub(super) struct SystemdArgs {
     environment_file: Option<PathBuf>,
 
     /// Directory to write etcd.service and the environment file into, instead of printing
-    #[arg(long, value_name = "DIR", help_heading = "Output")]
+    #[arg(
+        long = "out",
+        alias = "out-dir",
+        env = "ETCDHA_OUT_DIR",
+        value_name = "DIR",
+        help_heading = "Output"
+    )]
     out_dir: Option<PathBuf>,
 
     /// Overwrite existing files that differ
@@ -86,9 +93,9 @@ impl Report for UnitReport {
     }
 }
 
-pub(super) fn run(args: &SystemdArgs, session: &Session, output: &Output) -> Outcome {
+pub(in crate::cli) fn run(args: &SystemdArgs, session: &Session, output: &Output) -> Outcome {
     let spec = load_offline(session, &args.cluster)?;
-    let member = args.choice.resolve(&spec, "manifest systemd")?;
+    let member = args.choice.resolve(&spec, "render systemd")?;
     let name = member.member.name.to_string();
     let service = args.apply_to(spec.etcd.service.clone());
     let request = UnitRequest {
@@ -96,7 +103,7 @@ pub(super) fn run(args: &SystemdArgs, session: &Session, output: &Output) -> Out
         service: &service,
     };
     let files = render_service(&request).map_err(|error| CliError::usage(error.to_string()))?;
-    let Some(dir) = &args.out_dir else {
+    let Some(dir) = args.out_dir.as_ref().filter(|path| !is_stdout(path)) else {
         output.emit(&UnitReport {
             member: name,
             service,

@@ -1,4 +1,4 @@
-//! `etcdha frontend lint`.
+//! The part of `lint` for configurations of haproxy, keepalived, nginx and kube-proxy.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -9,32 +9,15 @@ use etcdha_model::counted;
 use etcdha_workflow::frontend::lint::lint_files;
 use serde::Serialize;
 
-use crate::cli::cluster_source::load_optional;
+use crate::cli::cluster_source::load_optional_offline;
 use crate::cli::error::{CliError, Outcome};
-use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, sanitize};
 use crate::cli::session::Session;
 
-/// Find known problems in configurations of haproxy, keepalived, nginx and kube-proxy
-///
-/// Finds health checks that a dead apiserver passes, timeouts that cut watches, and more. Compares
-/// the files of several hosts with each other, and with the cluster file: removed control plane
-/// nodes that still get connections, new ones that get none, and kube-proxy's excludeCIDRs. Also
-/// pass an apiserver's manifest and certificate, to check --goaway-chance and the names that
-/// clients use.
-///
-/// Examples:
-///   $ etcdha frontend lint /etc/haproxy/haproxy.cfg /etc/keepalived/keepalived.conf
-///   $ etcdha frontend lint lb1/keepalived.conf lb2/keepalived.conf -c etcdha.yaml
-///
-/// Check scripts beside a keepalived.conf are read too. The last lines say what was checked, and
-/// name files that could not be. The rules are in docs/frontend-rules.md.
-///
-/// Exit codes: 0 no errors, 1 a file cannot be read, 5 errors
+/// The arguments of the former command for this part.
 #[derive(Args, Debug)]
-#[command(verbatim_doc_comment)]
-pub(super) struct LintArgs {
+pub(in crate::cli) struct LintArgs {
     /// Configurations, apiservers' manifests and certificates, of one host or of several
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
@@ -47,12 +30,56 @@ pub(super) struct LintArgs {
 /// The most unchecked files to list by name; the JSON has all of them.
 const MAX_LISTED: usize = 5;
 
-struct Linted {
+pub(super) struct Linted {
     report: LintReport,
     files: usize,
 }
 
 impl Linted {
+    pub(super) fn has_failed(&self, is_strict: bool) -> bool {
+        self.count(Severity::Error) > 0 || (is_strict && self.count(Severity::Warning) > 0)
+    }
+
+    pub(super) fn keep_only_errors(&mut self) {
+        self.report
+            .findings
+            .retain(|found| found.rule.severity == Severity::Error);
+    }
+
+    pub(super) fn json(&self) -> v1::FrontendLint<'_> {
+        let report = &self.report;
+        let findings = report.findings.iter().map(|found| v1::FrontendLintFinding {
+            rule: found.rule.id,
+            name: found.rule.name,
+            severity: found.rule.severity.as_str(),
+            path: &found.location.file,
+            line: found.location.line,
+            message: &found.message,
+            why: found.rule.why,
+            fix: found.rule.fix,
+        });
+        let checked = report.checked.iter().map(|it| v1::FrontendLintChecked {
+            path: &it.file,
+            kind: it.kind,
+            servers: it.servers,
+            instances: it.instances,
+        });
+        let unchecked = report.unchecked.iter();
+        let unchecked = unchecked.map(|it| v1::FrontendLintUnchecked {
+            path: &it.file,
+            reason: it.reason,
+        });
+        v1::FrontendLint {
+            healthy: self.count(Severity::Error) == 0,
+            errors: self.count(Severity::Error),
+            warnings: self.count(Severity::Warning),
+            files: self.files,
+            checked: checked.collect(),
+            unchecked: unchecked.collect(),
+            findings: findings.collect(),
+        }
+    }
+
     fn count(&self, severity: Severity) -> usize {
         let found = self.report.findings.iter();
         found.filter(|it| it.rule.severity == severity).count()
@@ -101,37 +128,7 @@ impl Report for Linted {
     const KIND: &'static str = "FrontendLint";
 
     fn document(&self) -> impl Serialize {
-        let report = &self.report;
-        let findings = report.findings.iter().map(|found| v1::FrontendLintFinding {
-            rule: found.rule.id,
-            name: found.rule.name,
-            severity: found.rule.severity.as_str(),
-            path: &found.location.file,
-            line: found.location.line,
-            message: &found.message,
-            why: found.rule.why,
-            fix: found.rule.fix,
-        });
-        let checked = report.checked.iter().map(|it| v1::FrontendLintChecked {
-            path: &it.file,
-            kind: it.kind,
-            servers: it.servers,
-            instances: it.instances,
-        });
-        let unchecked = report.unchecked.iter();
-        let unchecked = unchecked.map(|it| v1::FrontendLintUnchecked {
-            path: &it.file,
-            reason: it.reason,
-        });
-        v1::FrontendLint {
-            healthy: self.count(Severity::Error) == 0,
-            errors: self.count(Severity::Error),
-            warnings: self.count(Severity::Warning),
-            files: self.files,
-            checked: checked.collect(),
-            unchecked: unchecked.collect(),
-            findings: findings.collect(),
-        }
+        self.json()
     }
 
     fn page(&self, page: &mut Page) {
@@ -164,22 +161,16 @@ fn print_finding(page: &mut Page, found: &Finding) {
     page.line(format!("    {} {}", Style::Good.paint("fix:"), rule.fix));
 }
 
-pub(super) fn run(args: &LintArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = load_optional(session)?;
-    let report = lint_files(&args.files, spec.as_deref()).map_err(CliError::from)?;
-    let report = Linted {
-        report,
-        files: args.files.len(),
-    };
-    let warnings = if args.strict {
-        report.count(Severity::Warning)
-    } else {
-        0
-    };
-    let failures = report.count(Severity::Error) + warnings;
+pub(in crate::cli) fn run(args: &LintArgs, session: &Session, output: &Output) -> Outcome {
+    let report = check(&args.files, session)?;
     output.emit(&report)?;
-    Ok(match failures {
-        0 => ExitCode::Done,
-        _ => ExitCode::Problems,
+    Ok(super::exit_code(report.has_failed(args.strict)))
+}
+
+pub(super) fn check(files: &[PathBuf], session: &Session) -> Result<Linted, CliError> {
+    let spec = load_optional_offline(session)?;
+    Ok(Linted {
+        report: lint_files(files, spec.as_ref()).map_err(CliError::from)?,
+        files: files.len(),
     })
 }

@@ -1,4 +1,4 @@
-//! `etcdha kubeadm update`.
+//! `etcdha config upload`.
 
 use clap::Args;
 use etcdha_plan::Context;
@@ -22,13 +22,13 @@ use crate::cli::session::Session;
 /// restarted.
 ///
 /// Examples:
-///   $ etcdha kubeadm update --dry-run
-///   $ etcdha kubeadm update
+///   $ etcdha config upload --dry-run
+///   $ etcdha config upload
 ///
 /// Exit codes: 0 done, or nothing to do, 1 failed and undone, 3 refused
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub(super) struct UpdateArgs {
+pub(in crate::cli) struct UpdateArgs {
     #[command(flatten)]
     kubeconfig: KubeconfigArgs,
     #[command(flatten)]
@@ -39,7 +39,7 @@ pub(super) struct UpdateArgs {
     state: StateArgs,
 }
 
-pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outcome {
+pub(in crate::cli) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outcome {
     let spec = load_optional(session)?.ok_or_else(no_file)?;
     let kubeconfig = args.kubeconfig.kubeconfig.as_deref();
     let observed = block_on(observe(&spec, kubeconfig, args.timeout.timeout))??;
@@ -61,7 +61,7 @@ pub(super) fn run(args: &UpdateArgs, session: &Session, output: &Output) -> Outc
             notes.iter().for_each(|note| output.warn(note));
             output.note("Nothing to do.");
         }
-        Changed::Applied(_) => output.note("Next: kubeadm upgrade diff shows the effect on a node"),
+        Changed::Applied(_) => output.note("kubeadm's configuration agrees with the cluster file.\nNext: kubeadm upgrade diff shows the effect on a node"),
         Changed::Nothing | Changed::DryRun => {}
     }
     Ok(ExitCode::Done)

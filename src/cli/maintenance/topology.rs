@@ -1,4 +1,4 @@
-//! `etcdha topology move`.
+//! `etcdha etcd move`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -30,7 +30,7 @@ use crate::cli::session::Session;
 use crate::cli::undo::receipt_error;
 use crate::cli::{cluster_source, etcd};
 
-/// Move etcd between stacked and external, and repoint the apiservers
+/// Move etcd between the masters and hosts of its own
 ///
 /// Set topology: at the top of the cluster file to the target, stacked or external. Give each old
 /// member a topology: of its own. The plan adds the new members, checks that all hold the same
@@ -38,13 +38,13 @@ use crate::cli::{cluster_source, etcd};
 /// them (docs/topology.md).
 ///
 /// Example:
-///   $ etcdha topology move --dry-run
-///   $ etcdha topology move
+///   $ etcdha etcd move --dry-run
+///   $ etcdha etcd move
 ///
 /// Exit codes: 0 done, 1 failed and undone, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub(super) struct MoveArgs {
+pub(in crate::cli) struct MoveArgs {
     /// Promote a learner only if it is at most this many raft entries behind
     #[arg(
         long,
@@ -62,7 +62,7 @@ pub(super) struct MoveArgs {
     /// How long to wait for an apiserver to restart and be ready before its old manifest is put
     /// back
     #[arg(long, value_name = "DURATION", default_value = "3m", value_parser = parse_wait,
-        help_heading = "Behaviour")]
+        hide = true)]
     apiserver_wait: Duration,
 
     /// Kubeconfig of an administrator [default: the nodes' /etc/kubernetes/admin.conf]
@@ -141,7 +141,7 @@ impl Report for MoveReport {
     }
 }
 
-pub(super) fn run(args: &MoveArgs, session: &Session, output: &Output) -> Outcome {
+pub(in crate::cli) fn run(args: &MoveArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load(session, &args.cluster)?;
     if spec.leaving_members().next().is_none() {
         return Err(nothing_moves(&spec));

@@ -1,4 +1,4 @@
-//! `etcdha manifest lint`.
+//! The part of `lint` for manifests of etcd and kube-apiserver.
 
 use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
@@ -11,32 +11,23 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::cli::error::{CliError, Outcome};
-use crate::cli::exit_code::ExitCode;
 use crate::cli::output::json::v1;
 use crate::cli::output::{Output, Page, Report, Style, sanitize};
 
-/// Find what would fail or be unsafe in manifests of etcd and kube-apiserver
-///
-/// Also reads the certificates and directories that the manifests name, if they are on this
-/// machine, and compares the manifests of several nodes. For a directory, reads all manifests in
-/// it.
-///
-/// Examples:
-///   $ etcdha manifest lint /etc/kubernetes/manifests
-///   $ etcdha manifest lint m1/etcd.yaml m2/etcd.yaml m3/etcd.yaml
-///   $ etcdha manifest lint etcd.yaml --root /mnt/m2
-///
-/// Every rule is explained in docs/lint-rules.md.
-///
-/// Exit codes: 0 no errors, 1 a file cannot be read, 5 errors
+/// The arguments of the former command for this part.
 #[derive(Args, Debug)]
-#[command(verbatim_doc_comment)]
-pub(super) struct LintArgs {
+pub(in crate::cli) struct LintArgs {
     /// Manifests, and directories of manifests
     #[arg(value_name = "FILE", required = true)]
     files: Vec<PathBuf>,
 
-    /// Root directory of the host they are for [default: taken from their path, else /]
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Args, Debug)]
+pub(super) struct Options {
+    /// Root directory of the host that manifests are for [default: taken from their path, else /]
     #[arg(long, value_name = "DIR", help_heading = "Target")]
     root: Option<PathBuf>,
 
@@ -46,19 +37,21 @@ pub(super) struct LintArgs {
 
     /// Count warnings as errors
     #[arg(long, help_heading = "Behaviour")]
-    strict: bool,
+    pub(super) strict: bool,
 
     /// Leave out warnings and remarks
     #[arg(long, conflicts_with = "strict", help_heading = "Behaviour")]
-    errors_only: bool,
+    pub(super) errors_only: bool,
 }
 
-struct LintDocument(LintReport);
+pub(super) struct LintDocument(LintReport);
 
-impl Report for LintDocument {
-    const KIND: &'static str = "ManifestLint";
+impl LintDocument {
+    pub(super) fn has_failed(&self, is_strict: bool) -> bool {
+        self.0.count(Severity::Error) > 0 || (is_strict && self.0.count(Severity::Warning) > 0)
+    }
 
-    fn document(&self) -> impl Serialize {
+    pub(super) fn json(&self) -> v1::ManifestLint {
         let report = &self.0;
         v1::ManifestLint {
             healthy: report.count(Severity::Error) == 0,
@@ -68,6 +61,14 @@ impl Report for LintDocument {
             findings: report.findings.iter().map(finding).collect(),
             unchecked: report.unchecked.iter().map(unchecked).collect(),
         }
+    }
+}
+
+impl Report for LintDocument {
+    const KIND: &'static str = "ManifestLint";
+
+    fn document(&self) -> impl Serialize {
+        self.json()
     }
 
     fn page(&self, page: &mut Page) {
@@ -191,34 +192,30 @@ fn unchecked_hint(report: &LintReport, missing: Missing) -> Option<String> {
     })
 }
 
-pub(super) fn run(args: &LintArgs, output: &Output) -> Outcome {
-    let host_files = match (&args.root, args.no_host_files) {
+pub(in crate::cli) fn run(args: &LintArgs, output: &Output) -> Outcome {
+    let report = check(&args.files, &args.options)?;
+    output.emit(&report)?;
+    Ok(super::exit_code(report.has_failed(args.options.strict)))
+}
+
+pub(super) fn check(files: &[PathBuf], options: &Options) -> Result<LintDocument, CliError> {
+    let host_files = match (&options.root, options.no_host_files) {
         (_, true) => HostFiles::Ignore,
         (Some(root), _) => HostFiles::Root(root.clone()),
         (None, false) => HostFiles::Guess,
     };
     let request = LintRequest {
-        paths: args.files.clone(),
+        paths: files.to_vec(),
         host_files,
         now: Timestamp::now(),
     };
     let mut report = lint_manifests(&request).map_err(lint_error)?;
-    if args.errors_only {
+    if options.errors_only {
         report
             .findings
             .retain(|found| found.severity == Severity::Error);
     }
-    let failures = report.count(Severity::Error)
-        + if args.strict {
-            report.count(Severity::Warning)
-        } else {
-            0
-        };
-    output.emit(&LintDocument(report))?;
-    Ok(match failures {
-        0 => ExitCode::Done,
-        _ => ExitCode::Problems,
-    })
+    Ok(LintDocument(report))
 }
 
 fn lint_error(error: LintError) -> CliError {

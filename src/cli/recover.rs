@@ -1,4 +1,4 @@
-//! `etcdha cluster recover`.
+//! `etcdha recover`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -36,30 +36,36 @@ use crate::cli::{cluster_source, etcd};
 const SCRATCH: &str = "/var/tmp";
 const BACKUPS: &str = "/var/backups/etcd";
 
-/// Bring a cluster back from the disks that are left when its quorum is lost for good
+/// Bring back a cluster without a quorum from its members' disks
 ///
 /// Copies every member's data to this machine, and combines what is intact: a database, and the
 /// log entries that follow it, from any of the disks. A real etcd replays them, and a snapshot is
 /// saved from there. The command says whether every acknowledged write is in it. Then the cluster
-/// is restored from it, as by `snapshot restore --cluster`; until then nothing changes on the
+/// is restored from it, as by `restore`; until then nothing changes on the
 /// hosts. Hosts that have neither etcd's data nor its manifest are left out. The old data is kept.
 /// If the command is interrupted, run it again.
 ///
 /// Examples:
-///   $ etcdha cluster recover rescued.db
-///   $ etcdha cluster recover rescued.db --without m2,m3
+///   $ etcdha recover
+///   $ etcdha recover --without m2,m3
 ///
 /// Exit codes: 0 done, 1 failed, 3 refused, 4 partly applied
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub(super) struct RecoverArgs {
     /// Where to save the snapshot; if the file exists, the name gets a number
-    #[arg(value_name = "FILE")]
+    #[arg(value_name = "FILE", default_value = "rescued.db")]
     file: PathBuf,
 
     /// An etcd of the members' minor release [default: the one in PATH, or else a copy of a
     /// member's]
-    #[arg(long = "etcd", value_name = "FILE", help_heading = "Target")]
+    #[arg(
+        long = "etcd-binary",
+        alias = "etcd",
+        env = "ETCDHA_ETCD",
+        value_name = "FILE",
+        help_heading = "Target"
+    )]
     program: Option<PathBuf>,
 
     /// Directory for the copies of the data
@@ -289,8 +295,7 @@ impl Recovery<'_> {
         let is_complete = Some(rescued.is_complete);
         self.output.emit(&SavedReport { saved, is_complete })?;
         let shown = shell_word(&rescued.file);
-        self.output
-            .note(format!("Next: etcdha snapshot restore --cluster {shown}"));
+        self.output.note(format!("Next: etcdha restore {shown}"));
         Ok(ExitCode::Done)
     }
 

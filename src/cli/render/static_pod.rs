@@ -1,4 +1,4 @@
-//! `etcdha manifest etcd`.
+//! `etcdha render static-pod`.
 
 use std::path::PathBuf;
 
@@ -6,6 +6,7 @@ use clap::Args;
 use etcdha_workflow::manifest::render::{render_pod, store_pod};
 
 use super::member::MemberChoice;
+use crate::cli::args::is_stdout;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
@@ -19,14 +20,14 @@ use crate::cli::session::Session;
 /// cluster file always gives the same output, so etcd restarts only if something has changed.
 ///
 /// Examples:
-///   $ etcdha manifest etcd m1
-///   $ etcdha manifest etcd m2 --cluster-state existing --initial-members m1,m2
-///   $ etcdha manifest etcd --member m1=10.0.0.11 --etcd-version 3.5.24 --out etcd.yaml
+///   $ etcdha render static-pod m1
+///   $ etcdha render static-pod m2 --cluster-state existing --initial-members m1,m2
+///   $ etcdha render static-pod --member m1=10.0.0.11 --etcd-version 3.5.24 --out etcd.yaml
 ///
 /// Exit codes: 0 printed or written, 2 etcd would not start with this, 3 a different file exists
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub(super) struct EtcdArgs {
+pub(in crate::cli) struct EtcdArgs {
     #[command(flatten)]
     choice: MemberChoice,
 
@@ -46,12 +47,12 @@ pub(super) struct EtcdArgs {
     cluster: ClusterArgs,
 }
 
-pub(super) fn run(args: &EtcdArgs, session: &Session, output: &Output) -> Outcome {
+pub(in crate::cli) fn run(args: &EtcdArgs, session: &Session, output: &Output) -> Outcome {
     let spec = load_offline(session, &args.cluster)?;
-    let request = args.choice.resolve(&spec, "manifest etcd")?;
+    let request = args.choice.resolve(&spec, "render static-pod")?;
     let text =
         render_pod(&request, args.attempt).map_err(|error| CliError::usage(error.to_string()))?;
-    if let Some(path) = &args.out {
+    if let Some(path) = args.out.as_ref().filter(|path| !is_stdout(path)) {
         store_pod(path, &text, args.force)?.map_err(CliError::refusal)?;
         output.note(format!("Wrote {}.", path.display()));
         return Ok(ExitCode::Done);

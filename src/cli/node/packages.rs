@@ -1,4 +1,4 @@
-//! `etcdha bundle packages`.
+//! `etcdha node packages`.
 
 use std::path::{Path, PathBuf};
 
@@ -26,13 +26,13 @@ use crate::cli::session::Session;
 /// with --packages.
 ///
 /// Examples:
-///   $ etcdha bundle packages --from m1 --image docker.io/flannel/flannel:v0.27.4
-///   $ etcdha bundle packages --from-dir offline kubernetes.tar.gz
+///   $ etcdha node packages --from m1 --image docker.io/flannel/flannel:v0.27.4
+///   $ etcdha node packages --from-dir offline kubernetes.tar.gz
 ///
 /// Exit codes: 0 written, 1 failed, 3 refused
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub(super) struct PackagesArgs {
+pub(in crate::cli) struct PackagesArgs {
     /// The archive to write [default: kubernetes-RELEASE-ARCHITECTURE.tar.gz]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
@@ -102,7 +102,7 @@ impl Report for v1::Packages {
     }
 }
 
-pub(super) fn run(args: &PackagesArgs, session: &Session, output: &Output) -> Outcome {
+pub(in crate::cli) fn run(args: &PackagesArgs, session: &Session, output: &Output) -> Outcome {
     // Before the minutes that collecting takes.
     if let Some(file) = &args.file {
         ensure_absent(file)?;

@@ -1,4 +1,4 @@
-//! `etcdha frontend write`.
+//! `etcdha render frontend`.
 
 use std::path::{Path, PathBuf};
 
@@ -12,7 +12,7 @@ use etcdha_workflow::frontend::write::{
 use etcdha_workflow::hosts::files::operator_node;
 use etcdha_workflow::hosts::identity;
 
-use crate::cli::args::ChangeArgs;
+use crate::cli::args::{ChangeArgs, is_stdout};
 use crate::cli::change::{Change, Changed, Scope, StateArgs};
 use crate::cli::cluster_source::{load_optional, no_file};
 use crate::cli::error::{CliError, Outcome};
@@ -24,34 +24,34 @@ use crate::cli::session::Session;
 
 /// Write the files of a node's front end, of the kind you name
 ///
-/// pod, privileged-pod and unit run the front end in the kernel; hosts is its block in /etc/hosts.
+/// systemd, static-pod and privileged-pod run the front end; hosts is its block in /etc/hosts.
 /// haproxy, keepalived (VRRP, beside haproxy), keepalived-lvs (IPVS on each node) and nginx are
 /// alternatives, as configuration of the distribution's service or, with --image, of a static pod.
 /// docs/frontend-proxies.md helps to choose. Only files written by etcdha are replaced.
 /// `etcdha undo` reverts it.
 ///
 /// Examples:
-///   $ etcdha frontend write haproxy --node m1 --stdout
-///   $ etcdha frontend write keepalived --node m1 --image REGISTRY/keepalived:2.2.8
+///   $ etcdha render frontend haproxy --node m1 --out -
+///   $ etcdha render frontend keepalived --node m1 --image REGISTRY/keepalived:2.2.8
 ///
 /// Exit codes: 0 written, or nothing to do; 2 wrong usage; 3 refused: a different file exists
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub(super) struct WriteArgs {
-    /// pod, privileged-pod, unit, hosts, haproxy, keepalived, keepalived-lvs or nginx
+pub(in crate::cli) struct WriteArgs {
+    /// systemd, static-pod, privileged-pod, hosts, haproxy, keepalived, keepalived-lvs or nginx
     #[arg(value_enum, value_name = "KIND", hide_possible_values = true)]
     kind: Kind,
 
     /// The node, as the cluster file names it [default: the only one]
-    #[arg(long, value_name = "NAME", help_heading = "Target")]
+    #[arg(long, value_name = "NODE", help_heading = "Target")]
     node: Option<NodeName>,
 
-    /// Image of the static pod [default: for pod and privileged-pod the one that scripts/image
+    /// Image of the static pod [default: for static-pod and privileged-pod the one that scripts/image
     /// makes, for the others no pod]
     #[arg(long, value_name = "IMAGE", help_heading = "Target")]
     image: Option<String>,
 
-    /// etcdha on the node, for unit and keepalived
+    /// etcdha on the node, for systemd and keepalived
     #[arg(
         long,
         value_name = "FILE",
@@ -60,22 +60,24 @@ pub(super) struct WriteArgs {
     )]
     binary: PathBuf,
 
-    /// The apiservers' CA, for pod, unit and haproxy [default: the node's
+    /// The apiservers' CA, for the front end and haproxy [default: the node's
     /// /etc/kubernetes/pki/ca.crt]
     #[arg(long, value_name = "FILE", help_heading = "Target")]
     ca: Option<PathBuf>,
 
-    /// One directory for all files [default: each file's path on the node]
+    /// One directory for all files, or - to print them [default: each file's path on the node]
     #[arg(
-        long,
+        long = "out",
+        alias = "dir",
+        env = "ETCDHA_DIR",
         value_name = "DIR",
         conflicts_with = "stdout",
         help_heading = "Output"
     )]
     dir: Option<PathBuf>,
 
-    /// Print the files and stop
-    #[arg(long, help_heading = "Output")]
+    /// The former spelling of --out -
+    #[arg(long, hide = true)]
     stdout: bool,
 
     #[command(flatten)]
@@ -87,8 +89,10 @@ pub(super) struct WriteArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Kind {
+    #[value(name = "static-pod", alias = "pod")]
     Pod,
     PrivilegedPod,
+    #[value(name = "systemd", alias = "unit")]
     Unit,
     Hosts,
     Haproxy,
@@ -112,8 +116,9 @@ impl Kind {
     }
 }
 
-pub(super) fn run(args: &WriteArgs, session: &Session, output: &Output) -> Outcome {
+pub(in crate::cli) fn run(args: &WriteArgs, session: &Session, output: &Output) -> Outcome {
     let spec = load_optional(session)?.ok_or_else(no_file)?;
+    let prints = args.stdout || args.dir.as_deref().is_some_and(is_stdout);
     let request = WriteRequest {
         spec: &spec,
         member: node(&spec, args.node.as_ref())?,
@@ -121,18 +126,16 @@ pub(super) fn run(args: &WriteArgs, session: &Session, output: &Output) -> Outco
         image: args.image.as_deref(),
         binary: absolute(&args.binary)?,
         ca: args.ca.as_deref(),
-        directory: args.dir.as_deref(),
+        directory: args.dir.as_deref().filter(|path| !is_stdout(path)),
     };
-    if args.dir.is_none() && !args.stdout {
+    if args.dir.is_none() && !prints {
         identity::ensure(&spec, [request.member])?;
     }
     let files = rendered(&request).map_err(write_error)?;
-    if !args.stdout
-        && let Some(obstacle) = obstacle(&request)?
-    {
+    if !prints && let Some(obstacle) = obstacle(&request)? {
         output.warn(obstacle);
     }
-    if args.stdout {
+    if prints {
         let one = files.len() == 1;
         for file in &files {
             if !one {

@@ -11,7 +11,7 @@ use crate::cli::error::CliError;
 #[derive(Args, Clone, Debug)]
 pub(super) struct MemberChoice {
     /// Member of the cluster file; the only one if there is one
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NODE")]
     member_name: Option<NodeName>,
 
     /// Start a new cluster, or join one that runs

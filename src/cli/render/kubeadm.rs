@@ -1,4 +1,4 @@
-//! `etcdha kubeadm config`.
+//! `etcdha render kubeadm`.
 
 use std::path::PathBuf;
 
@@ -11,6 +11,7 @@ use etcdha_workflow::kubeadm::config::{
 };
 use serde::Serialize;
 
+use crate::cli::args::is_stdout;
 use crate::cli::cluster_args::ClusterArgs;
 use crate::cli::cluster_source::load_offline;
 use crate::cli::error::{CliError, Outcome};
@@ -27,18 +28,18 @@ use crate::cli::session::Session;
 /// same output.
 ///
 /// Do not upload it to a running cluster: that drops every setting which the cluster file lacks,
-/// such as extra volumes. Use `etcdha kubeadm update` there.
+/// such as extra volumes. Use `etcdha config upload` there.
 ///
 /// Examples:
-///   $ etcdha kubeadm config --out kubeadm.yaml && kubeadm init --config kubeadm.yaml
-///   $ etcdha kubeadm config --kind join --node m2
-///   $ etcdha kubeadm config --kind cluster --api v1beta3
+///   $ etcdha render kubeadm --out kubeadm.yaml && kubeadm init --config kubeadm.yaml
+///   $ etcdha render kubeadm --kind join --node m2
+///   $ etcdha render kubeadm --kind cluster --api v1beta3
 ///
 /// Exit codes: 0 printed or written, 2 kubeadm's format can't express this, 3 a different file
 /// exists
 #[derive(Args, Debug)]
 #[command(verbatim_doc_comment)]
-pub(super) struct ConfigArgs {
+pub(in crate::cli) struct ConfigArgs {
     /// The file: cluster (what all nodes share), init (that, and the first node's own part) or join
     #[arg(
         long,
@@ -51,7 +52,7 @@ pub(super) struct ConfigArgs {
     kind: Kind,
 
     /// Control plane node the file is for [default for init: the first]
-    #[arg(long, value_name = "NAME", help_heading = "Target")]
+    #[arg(long, value_name = "NODE", help_heading = "Target")]
     node: Option<NodeName>,
 
     /// Form of the file: v1beta2, v1beta3, v1beta4 [default: the newest that kubernetes.version
@@ -113,7 +114,7 @@ impl Report for ConfigReport {
     }
 }
 
-pub(super) fn run(args: &ConfigArgs, session: &Session, output: &Output) -> Outcome {
+pub(in crate::cli) fn run(args: &ConfigArgs, session: &Session, output: &Output) -> Outcome {
     let spec = load_offline(session, &args.cluster)?;
     let request = KubeadmRequest {
         spec: &spec,
@@ -122,11 +123,11 @@ pub(super) fn run(args: &ConfigArgs, session: &Session, output: &Output) -> Outc
         node: args.node.as_ref(),
     };
     let rendered = render_kubeadm_config(&request).map_err(|error| config_error(&error))?;
-    if let Some(path) = &args.out {
+    if let Some(path) = args.out.as_ref().filter(|path| !is_stdout(path)) {
         store_kubeadm_config(path, &rendered.text, args.force)?.map_err(CliError::refusal)?;
         output.note(format!("Wrote {}.", path.display()));
         if request.kind != KubeadmKind::Join {
-            output.note("It is for a new cluster. For a running one: etcdha kubeadm update");
+            output.note("It is for a new cluster. For a running one: etcdha config upload");
         }
         return Ok(ExitCode::Done);
     }
@@ -158,7 +159,7 @@ fn config_error(error: &KubeadmConfigError) -> CliError {
         }
         KubeadmConfigError::WhichNode { known } => {
             let last = known.last().map_or("NAME", NodeName::as_str);
-            let fix = format!("etcdha kubeadm config --kind join --node {last}");
+            let fix = format!("etcdha render kubeadm --kind join --node {last}");
             usage.expected(one_of(known)).fix(fix)
         }
         KubeadmConfigError::NoControlPlane => {

@@ -1,0 +1,114 @@
+//! Decides which rules of `lint` apply to which file.
+//!
+//! Only the text is searched, because a file that does not parse still needs the right message.
+
+use std::path::PathBuf;
+
+use etcdha_host::files::{self, FileError};
+use etcdha_model::decode_text;
+
+/// A file names its kind near its start, and the rules have their own limits for its size.
+const HEAD_BYTES: usize = 256 * 1024;
+
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct FilesByKind {
+    /// Cluster files, and files of front ends.
+    pub cluster_files: Vec<PathBuf>,
+    /// Manifests, and directories of them.
+    pub manifests: Vec<PathBuf>,
+    pub load_balancers: Vec<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    ClusterFile,
+    Manifest,
+    /// It is a manifest, and also says how the apiserver treats a load balancer's connections.
+    ApiserverManifest,
+    /// The rules for load balancers also report a file that is of no known kind.
+    Other,
+}
+
+/// # Errors
+/// A file can't be read.
+pub fn sort_by_kind(paths: &[PathBuf]) -> Result<FilesByKind, FileError> {
+    let mut sorted = FilesByKind::default();
+    let mut apiservers = Vec::new();
+    for path in paths {
+        let kind = if path.is_dir() {
+            Kind::Manifest
+        } else {
+            let head = files::read_part(path, 0, HEAD_BYTES)?;
+            let text = decode_text(&head).map(|text| text.to_string());
+            kind_of(&text.unwrap_or_else(|_| String::from_utf8_lossy(&head).into_owned()))
+        };
+        apiservers.extend((kind == Kind::ApiserverManifest).then(|| path.clone()));
+        match kind {
+            Kind::ClusterFile => sorted.cluster_files.push(path.clone()),
+            Kind::Manifest | Kind::ApiserverManifest => sorted.manifests.push(path.clone()),
+            Kind::Other => sorted.load_balancers.push(path.clone()),
+        }
+    }
+    if !sorted.load_balancers.is_empty() {
+        sorted.load_balancers.append(&mut apiservers);
+    }
+    Ok(sorted)
+}
+
+fn kind_of(text: &str) -> Kind {
+    let lines = text
+        .lines()
+        .filter(|line| !line.trim_start().starts_with('#'));
+    let mut bare = String::from_iter(lines.flat_map(|line| [line, "\n"]));
+    bare.retain(|character| !matches!(character, '"' | '\'' | ' ' | '\t'));
+    let has_any = |parts: &[&str]| parts.iter().any(|part| bare.contains(part));
+    if has_any(&["KubeProxyConfiguration"]) {
+        Kind::Other
+    } else if has_any(&["kind:Pod", "containers:"]) {
+        if has_any(&["--etcd-servers"]) {
+            Kind::ApiserverManifest
+        } else {
+            Kind::Manifest
+        }
+    } else if has_any(&[
+        "apiVersion:etcdha.dev/",
+        "kind:Cluster\n",
+        "kind:Frontend\n",
+        "members:",
+    ]) {
+        Kind::ClusterFile
+    } else {
+        Kind::Other
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_is_recognized_even_if_it_is_broken() {
+        for (text, kind) in [
+            (
+                "apiVersion: etcdha.dev/v1alpha1\nname: [",
+                Kind::ClusterFile,
+            ),
+            ("members:\n- name: m1", Kind::ClusterFile),
+            (
+                r#"{"kind": "Pod", "etcdha.dev/attempt": "1"}"#,
+                Kind::Manifest,
+            ),
+            (
+                "kind: Pod\n- --etcd-servers=https://a:2379",
+                Kind::ApiserverManifest,
+            ),
+            ("# kind: Pod, with members:\nglobal\n", Kind::Other),
+            (
+                "kind: ClusterConfiguration\n---\nkind: KubeProxyConfiguration\n",
+                Kind::Other,
+            ),
+        ] {
+            assert_eq!(kind_of(text), kind, "{text}");
+        }
+    }
+}

@@ -1,0 +1,200 @@
+//! `etcdha help ID` and `etcdha help --all`. The help of a command comes from clap.
+//!
+//! An id is looked up in the tables of the reference, so that the help and the manual agree.
+
+use std::ffi::OsString;
+use std::fmt::Write as _;
+
+use clap::Command;
+use etcdha_planner::findings::FindingId;
+
+use super::error::CliError;
+use super::exit_code::ExitCode;
+use super::output::{Output, sanitize, wrapped};
+
+const REFUSALS: &str = include_str!("../../docs/reference/refusals.md");
+
+/// How the description of a former command begins.
+const FORMER: &str = "Now: ";
+
+/// Returns the word after `help`, unless it is one that clap answers.
+pub(super) fn topic<'a>(argv: &'a [OsString], tree: &Command) -> Option<&'a str> {
+    let [_, help, topic] = argv else { return None };
+    let topic = topic.to_str().filter(|_| help == "help")?;
+    let is_for_clap =
+        ["help", "--help", "-h"].contains(&topic) || tree.find_subcommand(topic).is_some();
+    (!is_for_clap).then_some(topic)
+}
+
+pub(super) fn print(topic: &str, tree: &Command, output: &Output) -> ExitCode {
+    let text = if topic == "--all" {
+        all_commands(tree)
+    } else {
+        explanations(topic)
+    };
+    let printed = if text.is_empty() {
+        Err(CliError::usage(format!(
+            "{} is neither a command nor an id",
+            sanitize(topic)
+        ))
+        .expected("a command, or an id from a message, such as no-quorum or M012")
+        .fix("etcdha help lists the commands"))
+    } else {
+        output.raw(&text)
+    };
+    printed.map_or_else(
+        |error| {
+            output.error(&error);
+            error.exit_code()
+        },
+        |()| ExitCode::Done,
+    )
+}
+
+fn all_commands(tree: &Command) -> String {
+    let mut commands = Vec::new();
+    list_commands(tree, "", &mut commands);
+    let (former, current): (Vec<_>, Vec<_>) = commands
+        .into_iter()
+        .partition(|(_, about)| about.starts_with(FORMER));
+    let mut text = String::new();
+    for (heading, commands) in [
+        ("Commands:", current),
+        ("\nFormer commands, which keep working:", former),
+    ] {
+        // Writing to a string does not fail.
+        let _ = writeln!(text, "{heading}");
+        for (path, about) in commands {
+            let _ = writeln!(text, " {path:<26} {about}");
+        }
+    }
+    text
+}
+
+/// Adds the path and the description of each command, except those that only etcdha itself calls.
+fn list_commands(parent: &Command, path: &str, found: &mut Vec<(String, String)>) {
+    for command in parent.get_subcommands() {
+        let path = format!("{path} {}", command.get_name());
+        let about = command
+            .get_about()
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        if command.has_subcommands() {
+            list_commands(command, &path, found);
+        } else if !command.is_hide_set() || about.starts_with(FORMER) {
+            found.push((path, about));
+        }
+    }
+}
+
+/// Returns every explanation of an id. A refusal and a finding may share one.
+fn explanations(id: &str) -> String {
+    let pages = [
+        (
+            "a refusal: etcdha has checked first, and has changed nothing",
+            REFUSALS.to_owned(),
+        ),
+        ("a finding of etcdha doctor", FindingId::document()),
+        (
+            "a rule of etcdha certs check",
+            etcdha_pki::check::Rule::document(),
+        ),
+        (
+            "a rule of etcdha node check",
+            etcdha_host::node::check::Rule::document(),
+        ),
+        (
+            "a rule of etcdha snapshot verify",
+            etcdha_formats::snapshot::verify::Rule::document(),
+        ),
+        (
+            "a rule of etcdha lint for manifests",
+            etcdha_manifest::lint::document(),
+        ),
+        (
+            "a rule of etcdha lint for load balancers",
+            etcdha_manifest::frontend::lint::document(),
+        ),
+    ];
+    let id = id.trim_matches(['[', ']', ':']);
+    let found = pages
+        .iter()
+        .filter_map(|(kind, page)| explanation(id, kind, page));
+    found.collect::<Vec<_>>().join("\n")
+}
+
+/// Formats the row of a Markdown table that has this id or name.
+fn explanation(id: &str, kind: &str, page: &str) -> Option<String> {
+    let mut headers = Vec::new();
+    for line in page.lines().filter(|line| line.starts_with("| ")) {
+        let cells: Vec<_> = line.trim_matches('|').split(" | ").map(str::trim).collect();
+        if cells[0] == "Id" {
+            headers = cells;
+            continue;
+        }
+        let is_named = headers.iter().zip(&cells).any(|(header, cell)| {
+            matches!(*header, "Id" | "Name") && cell.trim_matches('`').eq_ignore_ascii_case(id)
+        });
+        if is_named {
+            let mut text = format!("{} is {kind}.\n\n", cells[0].trim_matches('`'));
+            for (header, cell) in headers.iter().zip(&cells).skip(1) {
+                text += &wrapped(&format!("{header}: {}", without_links(cell)));
+                text.push('\n');
+            }
+            return Some(text);
+        }
+    }
+    None
+}
+
+/// Replaces each Markdown link by its text.
+fn without_links(cell: &str) -> String {
+    let mut text = cell.replace("\\|", "|");
+    while let Some(middle) = text.find("](")
+        && let Some(start) = text[..middle].rfind('[')
+        && let Some(length) = text[middle..].find(')')
+    {
+        text.replace_range(middle..=middle + length, "\" in the manual");
+        text.replace_range(start..=start, "\"");
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use etcdha_model::RefusalId;
+
+    use super::*;
+
+    #[test]
+    fn every_refusal_is_explained_without_markdown_links() {
+        for id in RefusalId::ALL.iter().map(|id| id.as_str()) {
+            let text = explanations(id);
+            assert!(
+                text.starts_with(&format!("{id} is a refusal")),
+                "{id}: {text}"
+            );
+            assert!(
+                text.contains("\nWhat to do: ") && !text.contains("]("),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn findings_and_rules_are_found_by_id_and_by_name() {
+        for id in [
+            "run-unfinished",
+            "P001",
+            "N002",
+            "swap-on",
+            "m002",
+            "F000",
+            "[locked]",
+        ] {
+            assert_ne!(explanations(id), "", "{id}");
+        }
+        assert_eq!(explanations("Id"), "");
+        assert_eq!(explanations("error"), "");
+    }
+}

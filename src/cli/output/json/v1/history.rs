@@ -1,0 +1,29 @@
+//! The document of `history`.
+
+use serde::Serialize;
+
+/// The changes of a cluster, oldest first.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct History {
+    pub changes: Vec<RecordedChange>,
+}
+
+/// One run of a command, as its receipt records it.
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct RecordedChange {
+    pub started_at: String,
+    /// Such as `member add`.
+    pub command: String,
+    /// The headline of its plan.
+    pub summary: String,
+    /// `unfinished`, or the `result` of the receipt.
+    pub result: &'static str,
+    /// Where it was started, if the receipt says so.
+    pub machine: Option<String>,
+    /// The path of the receipt on this machine.
+    pub receipt: String,
+}
