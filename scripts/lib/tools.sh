@@ -20,7 +20,6 @@ unshare util-linux
 ps procps
 curl curl
 nft nftables
-chromium chromium
 openssl openssl
 systemd-analyze systemd
 age age
