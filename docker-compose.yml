@@ -6,7 +6,7 @@
 #   scripts/images                 builds the images from Debian packages, without a registry
 #   docker-compose up -d           one member runs, four hosts wait
 #   docker-compose exec ops etcdha member add m2 m3 --yes
-#   docker-compose exec ops etcdha cluster grow --to 5 --yes
+#   docker-compose exec ops etcdha member add m4 m5 --yes
 #   docker-compose exec ops etcdha status
 #   docker-compose down -v         then remove compose-data yourself
 #

@@ -1,4 +1,4 @@
-# Prometheus rules for the metrics of `etcdha exporter`. See docs/monitoring.md.
+# Prometheus rules for the metrics of `etcdha exporter`. See docs/guides/monitoring.md.
 groups:
   - name: etcdha
     rules:

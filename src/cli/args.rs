@@ -150,7 +150,7 @@ fn parse_timeout(text: &str) -> Result<Duration, String> {
 pub struct EtcdArgs {
     /// Client URLs of members, comma-separated [default: the cluster file's members]
     #[arg(long, value_name = "URL", value_delimiter = ',', value_parser = parse_endpoint)]
-    pub endpoints: Vec<ClientUrl>,
+    pub endpoints: Vec<EndpointArg>,
 
     /// CA certificates to verify the servers with (PEM)
     #[arg(long, value_name = "FILE")]
@@ -174,15 +174,34 @@ pub struct EtcdArgs {
     pub timeout: TimeoutArgs,
 }
 
-/// Parses a client URL. A bare `host:port`, which etcdctl also accepts, means https.
-fn parse_endpoint(text: &str) -> Result<ClientUrl, String> {
-    let full = if text.contains("://") {
+/// A client URL as given with `--endpoints`.
+#[derive(Clone, Debug)]
+pub struct EndpointArg {
+    pub url: ClientUrl,
+    /// False for a bare `host:port`, which means https if there is a CA to verify it with.
+    pub has_scheme: bool,
+}
+
+impl From<ClientUrl> for EndpointArg {
+    fn from(url: ClientUrl) -> Self {
+        Self {
+            url,
+            has_scheme: true,
+        }
+    }
+}
+
+fn parse_endpoint(text: &str) -> Result<EndpointArg, String> {
+    let has_scheme = text.contains("://");
+    let full = if has_scheme {
         text.to_owned()
     } else {
         format!("https://{text}")
     };
-    full.parse()
-        .map_err(|error: etcdha_model::UrlError| error.to_string())
+    let url = full
+        .parse()
+        .map_err(|error: etcdha_model::UrlError| error.to_string())?;
+    Ok(EndpointArg { url, has_scheme })
 }
 
 /// `NAME:PASSWORD` as given with `--user`. Its `Debug` shows the name only.
@@ -226,7 +245,7 @@ mod tests {
     #[test]
     fn endpoints_may_leave_out_the_scheme() {
         assert_eq!(
-            parse_endpoint("[fd00::1]:2379").unwrap().to_string(),
+            parse_endpoint("[fd00::1]:2379").unwrap().url.to_string(),
             "https://[fd00::1]:2379"
         );
         assert!(parse_endpoint("10.0.0.1").is_err());

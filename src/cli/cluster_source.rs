@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::Once;
 
+use etcdha_clients::etcd::observe_settled;
 use etcdha_host::{Host, Hosts, parallel_map};
 use etcdha_model::{
     ClusterSpec, Diagnostic, MemberSpec, NodeName, PkiSpec, SSH_DESTINATION_FORMS, Severity,
@@ -12,11 +13,15 @@ use etcdha_workflow::Cluster;
 use etcdha_workflow::config::file::{
     ClusterFile, ClusterFileError, DEFAULT_PATHS, load_cluster_file,
 };
-use etcdha_workflow::discover::{InitError, Overrides, add_other_members, read_damaged_host};
+use etcdha_workflow::discover::{
+    InitError, Overrides, add_other_members, cluster_of_members, read_damaged_host,
+};
 use etcdha_workflow::ssh::{SshError, named_target};
 
+use super::args::EtcdArgs;
 use super::cluster_args::{CaArgs, ClusterArgs};
 use super::error::CliError;
+use super::etcd;
 use super::output::sanitize;
 use super::runtime::block_on;
 use super::session::Session;
@@ -133,6 +138,30 @@ pub(super) fn file_or_this_host(
         Some(spec) => Ok(spec),
         None => read_this_host(session, needed)?.ok_or_else(no_file),
     }
+}
+
+/// Loads the cluster for a command that needs no login, so that endpoints can take the place of a
+/// cluster file.
+///
+/// # Errors
+/// As [`file_or_this_host`], or no member answers.
+pub(super) fn load_without_login(
+    args: &EtcdArgs,
+    session: &Session,
+) -> Result<ClusterSpec, CliError> {
+    if !etcd::names_endpoints(args) || read(session)?.is_some() {
+        return file_or_this_host(session, ThisHost::OnlyMember);
+    }
+    let access = etcd::access(args, None)?;
+    let view =
+        block_on(observe_settled(&access))?.map_err(|error| etcd::observe_error(error.into()))?;
+    let spec = cluster_of_members(&view).ok_or_else(|| {
+        no_file().detail("a member has not started, or its address can't be resolved here")
+    })?;
+    session.output().note(
+        "There is no cluster file, so etcdha works only through etcd, and drains no apiserver.",
+    );
+    Ok(spec)
 }
 
 /// Reads the cluster from this host's manifests or units. Returns `None` if it runs no etcd.

@@ -1,8 +1,10 @@
 //! Builds the etcd connection settings from flags and the cluster file.
 
 use etcdha_clients::etcd::{ClusterAccess, ClusterError, NO_CLIENT_CERTIFICATE, Rejection};
-use etcdha_model::{ClientUrl, ClusterId, RefusalId};
+use etcdha_host::{Host, Hosts};
+use etcdha_model::{ClientUrl, ClusterId, RefusalId, Scheme};
 use etcdha_planner::guards::health::rejected_by;
+use etcdha_workflow::discover::read_damaged_host;
 use etcdha_workflow::hosts::etcd_access::{AccessError, AccessRequest, cluster_access};
 use etcdha_workflow::{Cluster, ObserveError};
 
@@ -16,13 +18,55 @@ use super::etcdctl;
 /// # Errors
 /// A named file that can't be read, or no CA to verify servers with.
 pub(super) fn access(args: &EtcdArgs, spec: Option<&Cluster>) -> Result<ClusterAccess, CliError> {
-    cluster_access(request(args, spec)?, spec).map_err(access_error)
+    let mut request = request(args, spec)?;
+    let found = cluster_access(request.clone(), spec);
+    // A password is never sent in the clear unless the operator has typed http://.
+    let may_be_plain = !args.endpoints.is_empty()
+        && args.endpoints.iter().all(|endpoint| !endpoint.has_scheme)
+        && request.identity.is_none()
+        && request.credentials.is_none();
+    let found = match found {
+        Err(AccessError::NoCa { .. }) if may_be_plain => {
+            for url in &mut request.endpoints {
+                url.0.scheme = Scheme::Http;
+            }
+            cluster_access(request, spec)
+        }
+        found => found,
+    };
+    found.map_err(|error| access_error(error, spec))
+}
+
+/// Like [`access`], but if nothing says where etcd is, it reads this host's manifest or unit.
+///
+/// # Errors
+/// As [`access`].
+pub(super) fn access_or_this_host(
+    args: &EtcdArgs,
+    spec: Option<&Cluster>,
+) -> Result<ClusterAccess, CliError> {
+    access(args, spec).or_else(|error| {
+        let is_unsaid = spec.is_none() && !names_endpoints(args) && args.cacert.is_none();
+        match is_unsaid.then(|| read_damaged_host(&Host::Local)) {
+            Some(Ok(reading)) => access(args, Some(&Cluster::new(reading.spec, Hosts::default()))),
+            _ => Err(error),
+        }
+    })
+}
+
+/// Returns true if a flag or etcdctl's variable says where the members are.
+pub(super) fn names_endpoints(args: &EtcdArgs) -> bool {
+    !args.endpoints.is_empty() || etcdctl::variable(etcdctl::ENDPOINTS).is_some()
 }
 
 /// The options from which [`access`] makes the settings.
 pub(super) fn request(args: &EtcdArgs, spec: Option<&Cluster>) -> Result<AccessRequest, CliError> {
     let mut request = AccessRequest {
-        endpoints: args.endpoints.clone(),
+        endpoints: args
+            .endpoints
+            .iter()
+            .map(|endpoint| endpoint.url.clone())
+            .collect(),
         cacert: args.cacert.clone(),
         identity: args.cert.clone().zip(args.key.clone()),
         credentials: args.user.as_ref().map(|user| user.0.clone()),
@@ -35,14 +79,27 @@ pub(super) fn request(args: &EtcdArgs, spec: Option<&Cluster>) -> Result<AccessR
     Ok(request)
 }
 
-fn access_error(error: AccessError) -> CliError {
-    match &error {
-        AccessError::NoCa { .. } => with_etcdctl_hint(CliError::usage(error.to_string()).fix(
-            "name it: --cacert FILE (and --cert FILE --key FILE), or run it on a member's host; an etcd without \
-             TLS is at --endpoints http://HOST:2379",
-        )),
-        AccessError::File(_) => CliError::from(error),
+fn access_error(error: AccessError, spec: Option<&Cluster>) -> CliError {
+    if matches!(error, AccessError::File(_)) {
+        return CliError::from(error);
     }
+    let is_cut_off = |spec: &Cluster| {
+        spec.etcd_members()
+            .all(|member| spec.host(member).login_error().is_some())
+    };
+    let shown = CliError::usage(error.to_string());
+    let shown = match spec {
+        None => shown.fix("if you have no cluster file, write one: etcdha discover USER@HOST"),
+        Some(spec) if is_cut_off(spec) => {
+            return shown
+                .detail("the members' hosts have it, but ssh reaches none of them")
+                .fix("bring back a host or the way to it, and run this again");
+        }
+        Some(_) => shown,
+    };
+    with_etcdctl_hint(shown.fix(
+        "name the CA: --cacert FILE (and --cert FILE --key FILE); an etcd without TLS is at --endpoints http://HOST:2379",
+    ))
 }
 
 /// Adds a hint about etcdctl's variables if they are set but were ignored.
@@ -126,7 +183,7 @@ pub(super) fn not_asked() -> CliError {
 pub(super) fn observe_error(error: ObserveError) -> CliError {
     match error {
         ObserveError::Cluster(error) => cluster_error(&error),
-        ObserveError::Access(error) => access_error(error),
+        ObserveError::Access(error) => access_error(error, None),
         ObserveError::Refused(refusal) => CliError::refusal(refusal),
         error => CliError::from(error),
     }

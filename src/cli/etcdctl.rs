@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 use super::error::CliError;
 
-const ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
+pub(super) const ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
 const CACERT: &str = "ETCDCTL_CACERT";
 const CERT: &str = "ETCDCTL_CERT";
 const KEY: &str = "ETCDCTL_KEY";

@@ -67,8 +67,14 @@ pub(super) fn run(args: &ExporterArgs, session: &Session, output: &Output) -> Ou
             Ok(ExitCode::Failed)
         })?
     });
-    while !server.is_finished() {
-        block_on(async { tokio::time::sleep(args.interval).await })?;
+    while !server.is_finished() || etcdha_host::interrupt::is_requested() {
+        let slept = block_on(async { tokio::time::sleep(args.interval).await });
+        // A signal is the ordinary way to stop a server.
+        if etcdha_host::interrupt::is_requested() {
+            output.note("The exporter has stopped.");
+            return Ok(ExitCode::Done);
+        }
+        slept?;
         match collect() {
             Ok(text) => *locked(&latest) = text,
             // The timestamp shows that the old result stays.

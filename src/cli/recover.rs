@@ -309,8 +309,7 @@ impl Recovery<'_> {
         self.restore(rescued, without)
             .map_err(|error| match error.exit_code() {
                 ExitCode::Refused => error.detail(format!(
-                    "the snapshot is kept; to restore it with other flags: etcdha snapshot restore \
-                     --cluster {shown}"
+                    "the snapshot is kept; to restore it with other flags: etcdha restore {shown}"
                 )),
                 _ => error,
             })

@@ -220,7 +220,14 @@ mod tests {
                 targets: request.targets.clone(),
                 ..repeated.into_request()
             };
-            assert_eq!(repeated, request);
+            // A flag that was renamed since is recorded under its current name.
+            let options = request.options.clone().unwrap_or_default().into_iter();
+            let renamed = options.map(|(flag, values)| match flag.as_str() {
+                "always" => ("force".to_owned(), values),
+                _ => (flag, values),
+            });
+            let options = Some(renamed.collect());
+            assert_eq!(repeated, Request { options, ..request });
         }
     }
 

@@ -235,7 +235,7 @@ fn report(
 ) -> Outcome {
     let inspected = spec.map(Cluster::for_inspection);
     let spec = inspected.as_ref();
-    let access = etcd::access(&args.etcd, spec)?;
+    let access = etcd::access_or_this_host(&args.etcd, spec)?;
     let mut parts = Overview::needs();
     parts.push(Part::Schedules);
     // --endpoints may name other members than the file's.

@@ -54,7 +54,7 @@ fn command_line_errors_are_reported() {
     let run = expect(2, sandbox.run("apiserver repoint --servers some"));
     assert!(
         run.stderr
-            .contains("expected local-first, all, local or https://HOST:2379"),
+            .contains("expected local-first, all, local, previous or https://HOST:2379"),
         "{}",
         run.stderr
     );

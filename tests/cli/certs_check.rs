@@ -401,8 +401,8 @@ fn wrong_usage_says_what_to_type() {
     --- stderr
     error: there is no cluster file
       looked for etcdha.yaml and /etc/etcdha/etcdha.yaml
-    fix: write one: etcdha init --from-host, or etcdha init --member m1=10.0.0.11
-    fix: or name the nodes: --member m1=10.0.0.11 --member …
+    fix: write one for a running cluster: etcdha discover USER@HOST
+    fix: or for bare hosts: etcdha init --member m1=10.0.0.11
     fix: or name a directory: etcdha certs check DIR
     ");
     insta::assert_snapshot!(sandbox.run("certs check nowhere").all(), @r"

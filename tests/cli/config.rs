@@ -155,14 +155,15 @@ fn a_missing_file_is_reported_with_a_fix() {
     --- stderr
     error: there is no cluster file
       looked for etcdha.yaml and /etc/etcdha/etcdha.yaml
-    fix: write one: etcdha init --from-host, or etcdha init --member m1=10.0.0.11
+    fix: write one for a running cluster: etcdha discover USER@HOST
+    fix: or for bare hosts: etcdha init --member m1=10.0.0.11
     ");
     insta::assert_snapshot!(sandbox.run("config check -c other.yaml").all(), @r"
     exit 2
     --- stdout
     --- stderr
     error: other.yaml does not exist
-    fix: write it: etcdha init
+    fix: write it: etcdha discover USER@HOST, with the same --config
     ");
     insta::assert_snapshot!(sandbox.run("config show").all(), @r"
     exit 2
@@ -170,8 +171,8 @@ fn a_missing_file_is_reported_with_a_fix() {
     --- stderr
     error: there is no cluster file
       looked for etcdha.yaml and /etc/etcdha/etcdha.yaml
-    fix: write one: etcdha init --from-host, or etcdha init --member m1=10.0.0.11
-    fix: or name the nodes: --member m1=10.0.0.11 --member …
+    fix: write one for a running cluster: etcdha discover USER@HOST
+    fix: or for bare hosts: etcdha init --member m1=10.0.0.11
     ");
 }
 

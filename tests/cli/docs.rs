@@ -13,6 +13,7 @@ use etcdha_planner::findings::FindingId;
 use serde_json::Value;
 
 use crate::harness::check_document;
+use crate::manual::manual;
 
 #[test]
 fn the_command_reference_is_the_help_of_every_command() {
@@ -179,13 +180,8 @@ fn help_lines_fit_on_the_screen() {
 #[test]
 fn pages_wrap_at_100_columns() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let directories = ["", "docs", "benches", "pki-templates"].map(|dir| root.join(dir));
-    let pages: Vec<_> = directories
-        .iter()
-        .flat_map(|dir| std::fs::read_dir(dir).unwrap())
-        .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|it| it == "md") && !path.ends_with("demo.md"))
-        .collect();
+    let mut pages = manual();
+    pages.retain(|page| !page.ends_with("demo.md"));
     assert!(pages.contains(&root.join("README.md")), "{pages:?}");
     for page in pages {
         let text = std::fs::read_to_string(&page).unwrap();

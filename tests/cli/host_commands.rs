@@ -35,8 +35,8 @@ use HostCheck::{Local, Passes, Refuses};
 const COMMANDS: &[(&str, HostCheck)] = &[
     ("abandon", Passes("abandon --yes")),
     (
-        "apiserver repoint",
-        Refuses(&["apiserver repoint m2 --yes --servers URL"]),
+        "etcd repoint",
+        Refuses(&["etcd repoint m2 --yes --servers URL"]),
     ),
     (
         "apiserver rollback",
@@ -50,7 +50,7 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("bundle apply", Local),
     ("bundle create", Passes("bundle create m2")),
     ("bundle inspect", Local),
-    ("bundle packages", Local),
+    ("node packages", Local),
     ("discover", Local),
     (
         "certs enable-tls",
@@ -74,8 +74,8 @@ const COMMANDS: &[(&str, HostCheck)] = &[
         Passes("cluster grow --to 3 --yes --endpoints URL --timeout 1s"),
     ),
     (
-        "cluster recover",
-        Passes("cluster recover x.db --yes --endpoints URL --timeout 1s"),
+        "recover",
+        Passes("recover x.db --yes --endpoints URL --timeout 1s"),
     ),
     (
         "cluster shrink",
@@ -102,29 +102,26 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("frontend status", Passes("frontend status --nodes m2")),
     ("frontend undrain", Local),
     (
-        "frontend write",
+        "render frontend",
         Refuses(&[
-            "frontend write hosts --node m2 --yes",
-            "frontend write hosts --node m2 --stdout",
+            "render frontend hosts --node m2 --yes",
+            "render frontend hosts --node m2 --stdout",
         ]),
     ),
     ("init", Local),
     ("kept-program", Local),
     (
-        "kubeadm config",
-        Passes("kubeadm config --kind join --node m2"),
+        "render kubeadm",
+        Passes("render kubeadm --kind join --node m2"),
     ),
     ("kubeadm discover", Local),
-    (
-        "kubeadm update",
-        Passes("kubeadm update --yes --timeout 1s"),
-    ),
+    ("config upload", Passes("config upload --yes --timeout 1s")),
     ("kubeconfig", Passes("kubeconfig --timeout 1s")),
     ("man", Local),
     ("reset", Refuses(&["reset m2 --yes"])),
-    ("manifest etcd", Passes("manifest etcd m2")),
+    ("render static-pod", Passes("render static-pod m2")),
     ("manifest lint", Local),
-    ("manifest systemd", Passes("manifest systemd m2")),
+    ("render systemd", Passes("render systemd m2")),
     ("certs renew-ca", Refuses(&["certs renew-ca --yes"])),
     ("certs rotate-ca", Refuses(&["certs rotate-ca --yes"])),
     ("doctor", Passes("doctor --endpoints URL --timeout 1s")),
@@ -140,24 +137,24 @@ const COMMANDS: &[(&str, HostCheck)] = &[
         Passes("member add m2 --yes --endpoints URL --timeout 1s"),
     ),
     (
-        "alarm disarm",
-        Passes("alarm disarm --yes --endpoints URL --timeout 1s"),
+        "etcd disarm",
+        Passes("etcd disarm --yes --endpoints URL --timeout 1s"),
     ),
     (
-        "compact",
-        Passes("compact --yes --endpoints URL --timeout 1s"),
+        "etcd compact",
+        Passes("etcd compact --yes --endpoints URL --timeout 1s"),
     ),
     (
-        "defrag",
-        Passes("defrag --yes --endpoints URL --timeout 1s"),
+        "etcd defrag",
+        Passes("etcd defrag --yes --endpoints URL --timeout 1s"),
     ),
     (
-        "downgrade",
-        Passes("downgrade --to 3.5.9 --yes --endpoints URL --timeout 1s"),
+        "etcd downgrade",
+        Passes("etcd downgrade --to 3.5.9 --yes --endpoints URL --timeout 1s"),
     ),
     (
-        "upgrade",
-        Passes("upgrade --to 3.5.30 --yes --endpoints URL --timeout 1s"),
+        "etcd upgrade",
+        Passes("etcd upgrade --to 3.5.30 --yes --endpoints URL --timeout 1s"),
     ),
     (
         "member restart",
@@ -223,11 +220,36 @@ const COMMANDS: &[(&str, HostCheck)] = &[
     ("snapshot verify", Local),
     ("status", Passes("status --endpoints URL --timeout 1s")),
     (
-        "topology move",
-        Passes("topology move --yes --endpoints URL --timeout 1s"),
+        "etcd move",
+        Passes("etcd move --yes --endpoints URL --timeout 1s"),
     ),
     ("undo", Refuses(&["undo --yes"])),
     ("version", Local),
+    ("history", Passes("history")),
+    ("lint", Passes("lint")),
+    ("frontend remove", Refuses(&["frontend remove m2 --yes"])),
+    (
+        "restore",
+        Refuses(&["restore s.db --yes --timeout 1s --without m1"]),
+    ),
+];
+
+/// Former names that take the same arguments, and run the same function, as a command above.
+const ALIASES: [&str; 14] = [
+    "alarm disarm",
+    "apiserver repoint",
+    "bundle packages",
+    "cluster recover",
+    "compact",
+    "defrag",
+    "downgrade",
+    "frontend write",
+    "kubeadm config",
+    "kubeadm update",
+    "manifest etcd",
+    "manifest systemd",
+    "topology move",
+    "upgrade",
 ];
 
 fn leaves(command: &clap::Command, path: &str, found: &mut BTreeSet<String>) {
@@ -247,7 +269,9 @@ fn every_command_declares_its_host_check() {
     leaves(&tree(), "", &mut all);
     let listed: BTreeSet<_> = COMMANDS
         .iter()
-        .map(|(name, _)| (*name).to_owned())
+        .map(|(name, _)| *name)
+        .chain(ALIASES)
+        .map(str::to_owned)
         .collect();
     let missing: Vec<_> = all.symmetric_difference(&listed).collect();
     assert_eq!(missing, [""; 0], "put them into COMMANDS");

@@ -169,9 +169,9 @@ fn flags_alone_make_a_file() {
     exit 2
     --- stdout
     --- stderr
-    error: neither --from-host nor --member is given
-    fix: on a control plane node: etcdha init --from-host
-    fix: anywhere: etcdha init --member m1=10.0.0.11 --etcd-version 3.5.24
+    error: no host is named
+    fix: for a running cluster: etcdha discover USER@HOST
+    fix: for bare hosts: etcdha init --member m1=10.0.0.11 --etcd-version 3.5.24
     ");
     insta::assert_snapshot!(sandbox.run("init --member m1=10.0.0.256").all(), @r#"
     exit 2

@@ -26,6 +26,8 @@ mod init_hosts;
 mod kubeadm;
 mod manifest;
 mod manifest_vs_etcd;
+mod manual;
+mod new_names;
 mod old_paths;
 mod openssl;
 mod packages;

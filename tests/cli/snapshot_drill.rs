@@ -219,7 +219,7 @@ fn an_etcd_that_never_answers_is_ended_with_the_deadline() {
     let (sandbox, pid) = hanging_etcd();
     let run = expect(1, drill(&sandbox, "--deadline 5s"));
     assert!(run.stderr.contains("longer than 5s"), "{}", run.stderr);
-    assert!(run.stderr.contains("--deadline"), "{}", run.stderr);
+    assert!(run.stderr.contains("--wait"), "{}", run.stderr);
     assert!(is_gone(pid_of(&pid)));
     assert!(leftovers(&sandbox).is_empty());
 }

@@ -12,14 +12,17 @@ fn commands_of_other_tools_get_a_suggestion() {
         ("endpoint status", "etcdha status"),
         ("endpoint status --cluster -w table", "etcdha status"),
         ("endpoint health", "etcdha status"),
-        ("member delete m2", "etcdha member remove MEMBER"),
+        ("member delete m2", "etcdha member remove NODE"),
         ("move-leader m2", "etcdha member move-leader"),
         ("compaction", "etcdha etcd compact"),
         ("certs check-expiration", "etcdha certs check"),
         ("config view", "etcdha config show"),
         ("config validate", "etcdha lint"),
-        ("restore etcd.db", "etcdha snapshot restore"),
-        ("remove m2", "etcdha member remove MEMBER"),
+        ("restart", "etcdha member restart"),
+        ("-c a.yaml check", "etcdha doctor"),
+        ("etcd upgrade 3.5.30", "etcdha etcd upgrade --to 3.5.30"),
+        ("status --json", "use -o json"),
+        ("remove m2", "etcdha member remove NODE"),
         ("del /registry/x", "etcdctl del KEY"),
         ("snapshot check s.db", "etcdha snapshot verify"),
     ] {
@@ -30,6 +33,32 @@ fn commands_of_other_tools_get_a_suggestion() {
             assert!(!run.stderr.contains(never), "{typed}: {}", run.stderr);
         }
     }
+}
+
+#[test]
+fn a_typo_leads_neither_to_a_destructive_command_nor_to_a_hidden_one() {
+    let sandbox = Sandbox::new();
+    for typed in [
+        "resett",
+        "resme",
+        "restor",
+        "certs delete",
+        "snapshot remove x",
+        "member remov",
+        "clustr",
+    ] {
+        let said = expect(2, sandbox.run(typed)).stderr;
+        for never in [
+            "'reset'",
+            "'restore'",
+            "'remove'",
+            "member remove",
+            "'cluster'",
+        ] {
+            assert!(!said.contains(never), "{typed}: {said}");
+        }
+    }
+    assert!(sandbox.run("resme").stderr.contains("'resume'"));
 }
 
 #[test]

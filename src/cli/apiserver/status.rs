@@ -76,9 +76,9 @@ impl Report for StatusReport {
                 sanitize(&status.unused.join(" "))
             ));
             page.hint(if status.unused_are_leaving {
-                "Next: remove them (docs/topology.md)"
+                "Next: remove them (docs/guides/topology.md)"
             } else {
-                "Next: etcdha apiserver repoint"
+                "Next: etcdha etcd repoint"
             });
         }
         if !status.problems.is_empty() {

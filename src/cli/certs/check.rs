@@ -37,7 +37,7 @@ use crate::cli::session::Session;
 ///
 /// Examples:
 ///   $ etcdha certs check
-///   $ etcdha certs check /etc/kubernetes/pki --member m1=10.0.0.11
+///   $ etcdha certs check /etc/kubernetes/pki --node m1
 ///   $ etcdha certs check root@10.0.0.11:/etc/kubernetes/pki
 ///   $ etcdha certs check -o json | jq '.findings[].rule'
 ///

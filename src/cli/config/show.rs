@@ -13,7 +13,7 @@ use crate::cli::session::Session;
 ///
 /// Examples:
 ///   $ etcdha config show
-///   $ etcdha config show --member m1=10.0.0.11 --member m2=10.0.0.12,fd00::12 -o json
+///   $ etcdha config show -o json
 ///
 /// Shows all defaults, with resolved paths and with the given flags applied. The output is itself a
 /// valid cluster file.

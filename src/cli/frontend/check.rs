@@ -29,7 +29,7 @@ use crate::cli::session::Session;
 ///
 /// Examples:
 ///   $ etcdha frontend check
-///   $ etcdha frontend check --nodes w1,w2
+///   $ etcdha frontend check w1 w2
 ///
 /// Exit codes: 0 no errors, 1 failed, 3 refused, 5 errors were found
 #[derive(Args, Debug)]

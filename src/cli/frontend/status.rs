@@ -29,7 +29,7 @@ use crate::cli::session::Session;
 ///
 /// Examples:
 ///   $ etcdha frontend status -o wide
-///   $ etcdha frontend status --nodes w1
+///   $ etcdha frontend status w1
 ///
 /// Exit codes: 0 the kernel's table is as it should be; 1 failed; 5 the table differs, clients do
 /// not get through, no apiserver is ready, a changed file was not loaded, or the controller does

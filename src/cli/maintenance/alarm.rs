@@ -69,7 +69,8 @@ impl Report for v1::AlarmList {
 }
 
 pub(in crate::cli) fn disarm(args: &DisarmArgs, session: &Session, output: &Output) -> Outcome {
-    let command = args.common.connect(&[], session, output)?;
+    let spec = cluster_source::load_without_login(&args.common.etcd, session)?;
+    let command = args.common.connect_to(spec, &[], session, output)?;
     let results = Results {
         done: "The alarms are cleared, and the members accept writes.",
         unneeded: "no alarm is raised",

@@ -5,6 +5,7 @@ use etcdha_planner::request::Compaction;
 use etcdha_workflow::maintenance::compact::plan;
 
 use super::flow::{MaintenanceArgs, Results};
+use crate::cli::cluster_source;
 use crate::cli::error::Outcome;
 use crate::cli::output::Output;
 use crate::cli::session::Session;
@@ -40,7 +41,8 @@ pub(in crate::cli) struct CompactArgs {
 }
 
 pub(in crate::cli) fn run(args: &CompactArgs, session: &Session, output: &Output) -> Outcome {
-    let command = args.common.connect(&[], session, output)?;
+    let spec = cluster_source::load_without_login(&args.common.etcd, session)?;
+    let command = args.common.connect_to(spec, &[], session, output)?;
     let kept = Compaction::Keep(args.keep_revisions);
     let compaction = args.revision.map_or(kept, Compaction::To);
     let planning = plan(&command.spec, &command.access, compaction);

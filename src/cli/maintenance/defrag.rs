@@ -1,18 +1,13 @@
 //! `etcdha etcd defrag`.
 
 use clap::Args;
-use etcdha_clients::etcd::observe_settled;
-use etcdha_model::{ClusterSpec, NodeName};
+use etcdha_model::NodeName;
 use etcdha_planner::Request;
-use etcdha_workflow::discover::cluster_of_members;
 
 use super::flow::{Results, RollingArgs};
-use crate::cli::args::EtcdArgs;
-use crate::cli::cluster_source::{self, ThisHost, file_or_this_host, no_file};
+use crate::cli::cluster_source;
 use crate::cli::error::Outcome;
-use crate::cli::etcd;
 use crate::cli::output::Output;
-use crate::cli::runtime::block_on;
 use crate::cli::session::Session;
 
 /// Shrink the members' database files, or get a full cluster to write again
@@ -49,23 +44,8 @@ pub(in crate::cli) struct DefragArgs {
     rolling: RollingArgs,
 }
 
-/// Defragmenting needs no login, so endpoints can take the place of a cluster file.
-fn cluster(args: &EtcdArgs, session: &Session, output: &Output) -> Outcome<ClusterSpec> {
-    if args.endpoints.is_empty() || cluster_source::read(session)?.is_some() {
-        return file_or_this_host(session, ThisHost::OnlyMember);
-    }
-    let access = etcd::access(args, None)?;
-    let view =
-        block_on(observe_settled(&access))?.map_err(|error| etcd::observe_error(error.into()))?;
-    let spec = cluster_of_members(&view).ok_or_else(|| {
-        no_file().detail("a member has not started, or its address can't be resolved here")
-    })?;
-    output.note("There is no cluster file, so no apiserver is drained while its member pauses.");
-    Ok(spec)
-}
-
 pub(in crate::cli) fn run(args: &DefragArgs, session: &Session, output: &Output) -> Outcome {
-    let spec = cluster(&args.rolling.common.etcd, session, output)?;
+    let spec = cluster_source::load_without_login(&args.rolling.common.etcd, session)?;
     let command = args
         .rolling
         .common

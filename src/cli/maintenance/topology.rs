@@ -35,7 +35,7 @@ use crate::cli::{cluster_source, etcd};
 /// Set topology: at the top of the cluster file to the target, stacked or external. Give each old
 /// member a topology: of its own. The plan adds the new members, checks that all hold the same
 /// data, and repoints the apiservers one at a time. The old members keep voting until you remove
-/// them (docs/topology.md).
+/// them (docs/guides/topology.md).
 ///
 /// Example:
 ///   $ etcdha etcd move --dry-run
@@ -131,7 +131,7 @@ impl Report for MoveReport {
             page.hint("Next: check it with etcdha status");
         } else {
             page.hint(format!(
-                "Next: remove {}, one after the other (docs/topology.md)",
+                "Next: remove {}, one after the other (docs/guides/topology.md)",
                 self.still_voting.join(", ")
             ));
         }

@@ -113,8 +113,8 @@ pub(in crate::cli) struct ExistingArgs {
     #[arg(long, help_heading = "Behaviour")]
     pub(in crate::cli) replace_certificates: bool,
 
-    /// Don't restart a member that would bootstrap a second cluster on an empty disk. `status`
-    /// warns until `member add` has run without this flag
+    /// Don't restart a member that would bootstrap a second cluster on an empty disk; `status`
+    /// warns until that is done. In `apply`, repointing, upgrades and new settings wait too
     #[arg(long, help_heading = "Behaviour")]
     no_restart: bool,
 

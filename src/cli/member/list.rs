@@ -73,7 +73,7 @@ impl Report for MemberList {
 
 pub(super) fn run(args: &ListArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load_optional(session)?;
-    let access = etcd::access(&args.etcd, spec.as_ref())?;
+    let access = etcd::access_or_this_host(&args.etcd, spec.as_ref())?;
     let sources = Sources {
         run: Some(&session.run),
         kubeconfig: args.kubernetes.kubeconfig.as_deref(),

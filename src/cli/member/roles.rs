@@ -169,7 +169,13 @@ fn run(
     session: &Session,
     output: &Output,
 ) -> Outcome {
-    let spec = cluster_source::load(session, &args.cluster)?;
+    // The leadership moves without a login, but a promotion reads the hosts and says so.
+    let spec = if args.cluster.member.is_empty() {
+        let found = cluster_source::load_without_login(&args.etcd, session)?;
+        cluster_source::connect(cluster_source::with_flags(found, &args.cluster)?, session)
+    } else {
+        cluster_source::load(session, &args.cluster)?
+    };
     let access = etcd::access(&args.etcd, Some(&spec))?;
     block_on(async {
         let sources = Sources {

@@ -22,7 +22,7 @@ use crate::cli::session::Session;
 /// Examples:
 ///   $ etcdha render static-pod m1
 ///   $ etcdha render static-pod m2 --cluster-state existing --initial-members m1,m2
-///   $ etcdha render static-pod --member m1=10.0.0.11 --etcd-version 3.5.24 --out etcd.yaml
+///   $ etcdha render static-pod m1 --out etcd.yaml
 ///
 /// Exit codes: 0 printed or written, 2 etcd would not start with this, 3 a different file exists
 #[derive(Args, Debug)]

@@ -36,7 +36,7 @@ use crate::cli::session::Session;
 /// the file get its name, mode 0600, because it contains every Secret of the cluster. The record
 /// beside it (FILE.json) describes it. With compression or encryption, the plain data never has a
 /// file name on disk. In an S3 store, the object appears when it is complete and checked. See
-/// docs/backups.md.
+/// docs/guides/backups.md.
 ///
 /// Examples:
 ///   $ etcdha snapshot save /var/backups/etcd/          # etcd-20260203T040506Z.db
@@ -77,7 +77,7 @@ pub(super) struct SaveArgs {
 
 pub(super) fn run(args: &SaveArgs, session: &Session, output: &Output) -> Outcome {
     let spec = cluster_source::load_optional(session)?;
-    let mut access = etcd::access(&args.etcd, spec.as_ref())?;
+    let mut access = etcd::access_or_this_host(&args.etcd, spec.as_ref())?;
     if let (Some(endpoint), true) = (&args.endpoint, args.etcd.endpoints.is_empty()) {
         // If the given endpoint is reachable, it also provides the list of the other members.
         access.endpoints.insert(0, endpoint.clone());

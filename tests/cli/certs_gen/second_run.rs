@@ -166,7 +166,7 @@ fn named_then_replaced(sandbox: &Sandbox, said: &str, replaced: &[&str]) {
         named.iter().any(|line| line.contains(said)),
         "no {said:?} in {named:?}"
     );
-    assert!(run.stdout.contains("fix: --replace"), "{}", run.stdout);
+    assert!(run.stdout.contains("fix: --force"), "{}", run.stdout);
 
     // Without a terminal a replacement is a change that needs --yes.
     let run = expect(2, generate(sandbox, "--replace"));

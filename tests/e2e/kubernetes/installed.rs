@@ -57,7 +57,7 @@ fn balances_by(worker: &Host, form: &str) {
 fn on_kubernetes_the_front_end_changes_its_form_and_the_snapshot_pod_saves() {
     let masters = cluster();
     let worker = masters.host("w1");
-    for command in Guide::read("frontend-install.md").commands("frontend install") {
+    for command in Guide::read("guides/endpoint.md").commands("frontend install") {
         etcdha(&masters, 0, &command);
     }
     balances_by(worker, UNIT);

@@ -109,7 +109,7 @@ impl Masters {
         masters
     }
 
-    /// Turns these workers into masters as docs/kubeadm.md describes, except for the restart of m1.
+    /// Turns these workers into masters as docs/guides/kubeadm.md describes, except for the restart of m1.
     pub(crate) fn grow(&self, names: &[&str]) {
         let mut add = vec!["member", "add", "--yes", "--no-restart"];
         add.extend(names);

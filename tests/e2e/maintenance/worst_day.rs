@@ -25,7 +25,7 @@ fn stop_after_first_turn(hosts: &Masters, line: &str) {
     run.kill();
 }
 
-/// Follows docs/certificates.md for a host that is lost, and then reinstalled.
+/// Follows docs/guides/certificates.md for a host that is lost, and then reinstalled.
 fn rotate_without(hosts: &Masters, lost: &str, exit_codes: &[i32]) {
     let declared = fs::read_to_string(hosts.file("etcdha.yaml")).unwrap();
     let advice = format!("etcdha abandon, then etcdha member remove {lost}");

@@ -87,7 +87,7 @@ fn members_with_a_program_that_is_older_than_their_data_come_back() {
     for (command, code) in [("status", 1), ("doctor", 5)] {
         let report = etcdha(hosts, code, command);
         assert!(
-            report.contains(&advice) && !report.contains("cluster recover"),
+            report.contains(&advice) && !report.contains("etcdha recover"),
             "{report}"
         );
     }

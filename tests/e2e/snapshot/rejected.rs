@@ -74,7 +74,7 @@ fn a_foreign_certificate_is_named(cluster: &Cluster) {
             text.contains("does not accept the client certificate"),
             "{text}"
         );
-        assert!(!text.contains("cluster recover"), "{text}");
+        assert!(!text.contains("etcdha recover"), "{text}");
     }
 }
 

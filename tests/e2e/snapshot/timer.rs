@@ -1,4 +1,4 @@
-//! The schedules of docs/backups.md and the drill of docs/drill.md, under a real systemd.
+//! The schedules and the drill of docs/guides/backups.md, under a real systemd.
 //!
 //! The commands and units are taken from the pages, and an operator who is not root runs them.
 
@@ -117,7 +117,7 @@ fn miss_a_run(host: &Host) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_schedules_of_the_guide_run_and_status_watches_them() {
     let cluster = cluster().await;
-    let commands = Guide::read("backups.md").commands("snapshot schedule install");
+    let commands = Guide::read("guides/backups.md").commands("snapshot schedule install");
     let [to_disks, to_store] = &commands[..] else {
         panic!("{commands:?}");
     };
@@ -149,7 +149,7 @@ fn a_job_that_fails_on_one_host_is_installed_nowhere(cluster: &Masters, install:
 }
 
 fn the_drill_of_the_guide_passes(host: &Host) {
-    let guide = Guide::read("drill.md");
+    let guide = Guide::read("guides/backups.md");
     for (name, section) in [("service", "[Service]"), ("timer", "[Timer]")] {
         let path = format!("/etc/systemd/system/etcdha-drill.{name}");
         host.write(&path, guide.block(section)).unwrap();

@@ -12,9 +12,9 @@ use crate::kubernetes::masters::Masters;
 use crate::member_remove::run_with_kills;
 use crate::support::json;
 
-/// Runs a command as docs/existing-clusters.md prints it.
+/// Runs a command as docs/start/existing-etcd.md prints it.
 fn documented(hosts: &Masters, command: &str) -> String {
-    let line = Guide::read("existing-clusters.md")
+    let line = Guide::read("start/existing-etcd.md")
         .commands(command)
         .remove(0);
     let asks = !["status", "certs check", "snapshot save"].contains(&command);
@@ -61,13 +61,13 @@ fn live_through(layout: Layout) {
     documented(hosts, "snapshot save");
     the_other_commands_work(&cluster);
     cluster.etcdctl("e3", "put word second");
-    documented(hosts, "snapshot restore");
+    documented(hosts, "restore");
     cluster.assert_word("first");
 
     cluster.etcdctl("e3", "put word third");
     cluster.lose_data("e1");
     cluster.lose_data("e2");
-    documented(hosts, "cluster recover");
+    documented(hosts, "recover");
     hosts.host("e3").reboot().unwrap();
     cluster.assert_word("third");
     a_member_gets_another_address(&cluster);

@@ -263,7 +263,7 @@ pub(super) fn interrupt_every_step(masters: &Masters, command: &str, fault: Faul
     assert!(seen.len() > 15, "{seen:?}");
 }
 
-/// The cluster, and the file that the first command of docs/apply.md writes.
+/// The cluster, and the file that the first command of docs/start/one-to-three.md writes.
 fn stock(names: &[&str]) -> Masters {
     let mut masters = Masters::booted(BedConfig::new(PROGRAM).systemd_hosts(names));
     let m1 = masters.host("m1");
@@ -285,8 +285,8 @@ fn stock(names: &[&str]) -> Masters {
 }
 
 pub(super) fn discover_as_documented(masters: &Masters) {
-    let mut line = Guide::read("apply.md")
-        .commands("kubeadm discover")
+    let mut line = Guide::read("start/one-to-three.md")
+        .commands("discover")
         .remove(0);
     for (number, name) in (11..).zip(NAMES) {
         let address = masters.host(name).address().to_string();

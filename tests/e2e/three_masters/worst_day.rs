@@ -1,4 +1,4 @@
-//! The README's main job and then three disasters, with the commands that the documents print.
+//! The growth of etcd and then three disasters, with the commands that the documents print.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
@@ -37,7 +37,7 @@ fn follow(masters: &Masters, page: &str, line: &str) -> Output {
     let asks = [
         "add", "repoint", "restore", "recover", "replace", "schedule",
     ];
-    if args.get(1).is_some_and(|verb| asks.contains(verb)) {
+    if args.iter().take(2).any(|verb| asks.contains(verb)) {
         args.push("--yes");
     }
     masters.run_expecting(0, &args)
@@ -46,23 +46,22 @@ fn follow(masters: &Masters, page: &str, line: &str) -> Output {
 fn main_job(masters: &Masters) {
     let workers = [masters.host("m2"), masters.host("m3")];
     masters.join().workers(&workers).unwrap();
-    let readme = |line| follow(masters, "README.md", line);
+    let guide = |line| follow(masters, "docs/guides/members.md", line);
     let manifest = masters.host("m1").manifest_path("kube-apiserver.yaml");
     let before = fs::read(&manifest).unwrap();
-    readme("etcdha discover root@10.0.0.11 --member m2=10.0.0.12 --member m3=10.0.0.13");
-    let output = readme("etcdha member add m2 m3").stderr;
+    guide("etcdha discover root@10.0.0.11 --member m2=10.0.0.12 --member m3=10.0.0.13");
+    let output = guide("etcdha member add m2 m3").stderr;
     assert!(output.contains("restart its apiserver"), "{output}");
     assert_eq!(fs::read(&manifest).unwrap(), before);
-    readme("etcdha etcd repoint m1");
-    readme("etcdha status");
+    guide("etcdha etcd repoint m1");
+    guide("etcdha status");
     masters.add_apiservers(&NAMES[1..]);
     masters.wait_healthy();
 }
 
 fn the_timer_saves(masters: &Masters) {
-    let line =
-        "etcdha snapshot schedule install --as systemd /var/backups/etcd --every 6h --keep-last 28";
-    follow(masters, "docs/backups.md", line);
+    let line = "etcdha snapshot schedule install /var/backups/etcd --every 6h --keep-last 28";
+    follow(masters, "docs/guides/backups.md", line);
     for host in NAMES.map(|name| masters.host(name)) {
         host.check(&["systemctl", "is-active", "etcdha-snapshot.timer"])
             .unwrap();
@@ -73,14 +72,18 @@ fn the_timer_saves(masters: &Masters) {
 
 fn damaged_data_is_restored(masters: &Masters) -> u64 {
     create(masters, "saved");
-    follow(masters, "README.md", "etcdha snapshot save backups/");
+    follow(
+        masters,
+        "docs/guides/backups.md",
+        "etcdha snapshot save backups/",
+    );
     create(masters, "unsaved");
     power_cut(masters, &NAMES, |host| {
         overwrite(&host.path("/var/lib/etcd/member/snap/db"));
     });
     let start = Instant::now();
     let restore = "etcdha restore backups/";
-    follow(masters, "README.md", restore);
+    follow(masters, "docs/emergency/restore.md", restore);
     let took = served_by_all(masters, "saved", start);
     assert!(!has(masters, "m1", "unsaved"));
     took
@@ -98,8 +101,8 @@ fn one_good_disk_is_recovered(masters: &Masters) -> u64 {
         }
     });
     let start = Instant::now();
-    let recover = "etcdha recover rescued.db";
-    let output = follow(masters, "docs/restore.md", recover).stderr;
+    let recover = "etcdha recover";
+    let output = follow(masters, "docs/emergency/quorum-lost.md", recover).stderr;
     // The two lost disks were a majority, and may have had more.
     assert!(output.contains("may be missing"), "{output}");
     served_by_all(masters, "late", start)

@@ -111,7 +111,7 @@ impl Clients {
     /// Notes the loss that a command was asked for, or has warned of.
     pub(super) fn note_accepted_loss(&mut self, line: &str, outcome: &Outcome) {
         let warning = Regex::new("Writes after revision ([0-9,]+) may be missing").unwrap();
-        let restored = |it: &(String, _)| line.contains(&format!("restore --cluster {}", it.0));
+        let restored = |it: &(String, _)| line.contains(&format!("restore {}", it.0));
         if let Some(index) = self.snapshots.iter().position(restored) {
             self.accepted = Some(AcceptedLoss::Restore(index));
         } else if let Some(found) = warning.captures(&outcome.unwrapped()) {

@@ -277,8 +277,8 @@ impl Walk<'_> {
     /// Adds the arguments that a message leaves to the reader, if there are any to add.
     fn complete(&self, line: &str) -> Option<String> {
         let argument = match line {
-            "cluster recover" => "rescued.db".to_owned(),
-            "snapshot restore --cluster" => self.clients.snapshots().pop()?,
+            "recover" => "rescued.db".to_owned(),
+            "restore" => self.clients.snapshots().pop()?,
             "member add" => (*self.view.non_members().first()?).to_owned(),
             "member remove" | "member replace" | "member promote" => {
                 let mut members = self.view.members.keys();

@@ -69,9 +69,7 @@ impl Walk<'_> {
             }
             ["cluster", "grow", _, to, ..] => voters.len() >= to.parse().unwrap(),
             ["cluster", "shrink", _, to, ..] => voters.len() <= to.parse().unwrap(),
-            ["snapshot", "restore", ..]
-            | ["cluster", "recover", ..]
-            | ["restore" | "recover", ..] => {
+            ["restore" | "recover", ..] => {
                 // A restore that was undone and is repeated makes the cluster that was last seen.
                 let has_made_it = outcome
                     .text

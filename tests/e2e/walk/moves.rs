@@ -124,7 +124,7 @@ impl Walk<'_> {
             }
             Kind::Restore => {
                 let file = self.random.pick(&self.clients.snapshots())?;
-                let line = format!("snapshot restore --cluster {file}");
+                let line = format!("restore {file}");
                 (line, vec![], 4 * voters.len() + 2)
             }
             Kind::Clean => {

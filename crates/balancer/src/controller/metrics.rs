@@ -1,4 +1,4 @@
-//! Prometheus metrics of the controller; they are listed in `docs/frontend.md`.
+//! Prometheus metrics of the controller; they are listed in `docs/reference/frontend.md`.
 
 use etcdha_model::{MetricFamily, MetricKind, Sample};
 use jiff::Timestamp;

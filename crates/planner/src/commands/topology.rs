@@ -75,7 +75,7 @@ fn remaining_note(left: &[String]) -> Option<String> {
     };
     let names = left.join(", ");
     Some(format!(
-        "The plan ends there: {names} {verb} voting until you remove {them} (docs/topology.md)."
+        "The plan ends there: {names} {verb} voting until you remove {them} (docs/guides/topology.md)."
     ))
 }
 
@@ -156,7 +156,7 @@ members:
     what member add checks, what apiserver repoint checks
     A note of member add.
     A note of apiserver repoint.
-    The plan ends there: m1 keeps voting until you remove it (docs/topology.md).
+    The plan ends there: m1 keeps voting until you remove it (docs/guides/topology.md).
     ");
         // A part with no steps left contributes no checks.
         assert_eq!(plan(0, 3, &[]).checked, ["what apiserver repoint checks"]);

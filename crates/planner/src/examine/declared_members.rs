@@ -14,8 +14,8 @@ use crate::request::AddRequest;
 /// Only the operator can tell whether the cluster file is wrong, or the cluster has split.
 const MERGE_CLUSTERS: &str = "take the other clusters' hosts out of the cluster file. If they are meant to \
     be one cluster, each has writes that the others lack: save each with etcdha snapshot save FILE \
-    --endpoints URL, stop etcd where the data is not wanted, then run etcdha snapshot restore \
-    --cluster FILE --replace-running with the snapshot that is to stay";
+    --endpoints URL, stop etcd where the data is not wanted, then run etcdha \
+                 restore FILE --replace-running with the snapshot that is to stay";
 
 /// The differences between the cluster file and the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -1,10 +1,8 @@
 //! `status` and `member list`: the state of the cluster, and what is wrong with it.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use etcdha_inventory::etcd::{ClusterView, MemberView, Quorum, Rejection};
-use etcdha_inventory::kubernetes::NodeState;
 use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{Inventory, Part, PendingRemovals};
 use etcdha_model::{ClusterId, ClusterSpec, MemberId, MemberSpec, NodeName, Revision, shell_word};
@@ -14,7 +12,7 @@ use super::diagnose::diagnose;
 use super::member_row::row;
 pub use super::member_row::{LiveMember, MemberRole, MemberRow};
 use super::release_notes::{next_releases, outdated_file, release_notes};
-use super::remarks::{Remark, remark};
+use super::remarks::remark;
 use super::second_cluster::{self, Stray};
 use super::{advice, agreement, drift, member_problems, next_start};
 use crate::Request;
@@ -311,6 +309,8 @@ fn seen_elsewhere(member: &MemberView) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use etcdha_inventory::etcd::{Alarm, MemberInfo, MemberStatus, OtherCluster};
 
     use super::*;

@@ -288,7 +288,7 @@ impl FindingId {
     pub fn document() -> String {
         let mut page = "# Findings
 
-Every finding of [`etcdha doctor`](monitoring.md) has one of these ids, or the id of a rule of
+Every finding of [`etcdha doctor`](../guides/monitoring.md) has one of these ids, or the id of a rule of
 [`certs check`](certificate-rules.md) or [`node check`](node-rules.md). `doctor --ignore ID` accepts
 a finding. The danger below is the usual one; it is higher where a fault stops the whole cluster.
 

@@ -48,7 +48,7 @@ pub(super) async fn are_checks_refused(request: &ApplyRequest) -> Result<bool, O
 
 /// The warning that goes with [`Defaults::accept`].
 pub(super) const BLIND_CHECKS: &str = "The apiservers refuse anonymous requests, so the front ends count any that answers as ready. \
-     For better checks, see client.crt in docs/frontend-install.md.";
+     For better checks, see client.crt in docs/guides/endpoint.md.";
 
 /// Gives `spec` the defaults that it needs, and returns the same edit of its file at `path`.
 pub(super) fn defaults(

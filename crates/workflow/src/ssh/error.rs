@@ -108,6 +108,16 @@ impl SshError {
                 "raise the hard limit of open files (ulimit -Hn), or name fewer hosts".to_owned()
             }
             Self::Local(_) => "correct that on this machine".to_owned(),
+            Self::Failed { destination, .. }
+                if self.says("Host key verification failed")
+                    && !self.says("has changed")
+                    && !self.says("HAS CHANGED") =>
+            {
+                format!(
+                    "check its key and accept it: ssh {}; or trust new hosts unchecked: --accept-new",
+                    shell_word(destination)
+                )
+            }
             Self::Failed { destination, .. } => {
                 format!("try it by hand: ssh {}", shell_word(destination))
             }

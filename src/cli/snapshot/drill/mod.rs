@@ -34,16 +34,16 @@ use crate::cli::runtime::block_on;
 /// revision, keys, leases, users, roles, alarms and the spot keys with the file. Then deletes
 /// everything and prints how long the recovery took. No cluster is touched.
 ///
-/// etcd is the program named with --etcd, or the first one in PATH. It must be of the release that
+/// etcd is the program named with --etcd-binary, or the first in PATH. It must be of the release that
 /// wrote the snapshot, or of the next minor release. It ends with etcdha, even if that is killed.
 ///
 /// Examples:
 ///   $ etcdha snapshot drill /var/backups/etcd --spot-key /registry/namespaces/default
-///   $ etcdha snapshot drill etcd.db --etcd /opt/etcd/usr/bin/etcd -o json | jq .recoverySeconds
+///   $ etcdha snapshot drill etcd.db --etcd-binary /opt/etcd/etcd -o json | jq .recoverySeconds
 ///   $ etcdha snapshot drill /var/backups/etcd \
 ///       --metrics-file /var/lib/prometheus/node-exporter/etcdha-drill.prom
 ///
-/// docs/drill.md has a systemd timer for it.
+/// docs/guides/backups.md has a systemd timer for it.
 ///
 /// Exit codes: 0 the backup works; 1 the drill could not run; 3 refused; 5 the backup does not
 /// work: the snapshot is damaged, the server's data differs, or a spot key is missing or wrong

@@ -46,7 +46,7 @@ fn warn_of_other_urls(
     if !stated.is_empty() && !stated.iter().any(is_written) {
         output.warn(format!(
             "{name} advertises {}, which the restored data will not list: name every member's \
-             peer URLs in --initial-cluster, or use --cluster",
+             peer URLs in --initial-cluster, or use etcdha restore",
             stated.join(",")
         ));
     }

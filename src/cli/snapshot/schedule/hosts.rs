@@ -67,9 +67,16 @@ pub(super) fn adapt(
     let needs_credentials = job.uses_store() && job.store.s3_credentials.is_none();
     let etcd = &mut job.etcd;
     if etcd.endpoints.is_empty() {
-        etcd.endpoints = spec.etcd_members().map(|it| spec.client_url(it)).collect();
+        etcd.endpoints = spec
+            .etcd_members()
+            .map(|it| spec.client_url(it).into())
+            .collect();
     }
-    if etcd.endpoints.iter().any(|it| it.0.scheme == Scheme::Https) {
+    if etcd
+        .endpoints
+        .iter()
+        .any(|it| it.url.0.scheme == Scheme::Https)
+    {
         let pair = etcd.cert.take().zip(etcd.key.take());
         let found = files.etcd_tls(spec, etcd.cacert.take(), pair);
         [etcd.cacert, etcd.cert, etcd.key] = found.map_err(error)?.map(Some);

@@ -163,7 +163,7 @@ impl JobArgs {
             .etcd
             .endpoints
             .iter()
-            .map(ToString::to_string)
+            .map(|endpoint| endpoint.url.to_string())
             .collect();
         args.flag(
             "--endpoints",

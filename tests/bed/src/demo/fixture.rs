@@ -120,7 +120,7 @@ impl<B> Fixture<B> {
     pub(super) async fn discover(&self, more: &str) -> Result<()> {
         let member = |name: &&str| format!("--member {name}={}", self.host(name).address());
         let members: Vec<_> = HOSTS[1..].iter().map(member).collect();
-        let args = format!("kubeadm discover m1 {}", members.join(" "));
+        let args = format!("discover m1 {}", members.join(" "));
         let typed = format!("etcdha {args} \\\n    {more}");
         let mut command = self.etcdha_command(&format!("{args} {more}"))?;
         self.run(0, &typed, &mut command).await?;

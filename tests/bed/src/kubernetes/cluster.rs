@@ -109,7 +109,7 @@ impl JoinCommand {
     }
 
     /// Turns a worker that already has its etcd member into a master, with the two commands of
-    /// docs/kubeadm.md. Its apiserver starts afterwards.
+    /// docs/guides/kubeadm.md. Its apiserver starts afterwards.
     ///
     /// # Errors
     /// kubeadm fails.

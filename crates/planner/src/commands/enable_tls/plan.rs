@@ -13,7 +13,7 @@ use crate::member_files::{chown_files, pod_config};
 use crate::rolling::{ApiPause, Restart, Rolling};
 
 const GATEWAY_NOTE: &str = "Clients that send a password over HTTP, such as Patroni and APISIX, need \
-    a client certificate without a common name. etcd rejects all others. See docs/existing-clusters.md.";
+    a client certificate without a common name. etcd rejects all others. See docs/start/existing-etcd.md.";
 
 /// Adds the restarts to `plan`, which issues the missing certificates. With `close_plain`, the members
 /// stop serving clients without TLS.
@@ -50,7 +50,7 @@ pub fn plan(facts: &Facts, close_plain: bool, mut plan: Plan) -> Result<Plan, Re
     }
     if close_plain && !serves_both {
         plan.notes.push(
-            "Clients lose etcd until you move them to https; for apiservers: etcdha apiserver \
+            "Clients lose etcd until you move them to https; for apiservers: etcdha etcd \
              repoint"
                 .to_owned(),
         );

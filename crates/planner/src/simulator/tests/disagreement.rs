@@ -242,7 +242,7 @@ fn a_member_without_a_vote_is_not_counted_on_and_joins_again() {
 #[test]
 fn a_member_with_its_own_list_goes_back_to_3_5_or_gets_new_data() {
     for (others, expected) in [
-        ("3.5.16", "downgrade --to 3.5.16"),
+        ("3.5.16", "etcd downgrade --to 3.5.16"),
         ("3.6.5", "member replace m3"),
     ] {
         let mut view = three();

@@ -71,7 +71,8 @@ pub(super) fn observe(request: &ApplyRequest) -> Result<Bare, ObserveError> {
     let first = spec.control_planes().next().ok_or_else(|| {
         let (what, fix) = (
             "the cluster file has no master",
-            "give a member the role control-plane",
+            "for an etcd without Kubernetes: etcdha member add; for a control plane, give a member the \
+             role control-plane",
         );
         Refusal::new(RefusalId::NoControlPlaneMembers, what, fix)
     })?;

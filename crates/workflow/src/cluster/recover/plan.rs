@@ -108,7 +108,7 @@ pub fn ensure_no_v2_keys(keys: &[String]) -> Result<(), Refusal> {
         "the disks hold {}, which the recovered cluster would not have",
         v2_keys::describe(keys)
     );
-    let fix = "add --drop-v2-keys; the old data is kept, and docs/restore.md shows how to copy the \
+    let fix = "add --drop-v2-keys; the old data is kept, and docs/reference/restore.md shows how to copy the \
                keys from there";
     Err(Refusal::new(RefusalId::V2Data, what, fix))
 }

@@ -7,6 +7,7 @@ use serde::Serialize;
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct History {
+    /// One entry for each receipt.
     pub changes: Vec<RecordedChange>,
 }
 
@@ -15,6 +16,7 @@ pub struct History {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct RecordedChange {
+    /// When it began.
     pub started_at: String,
     /// Such as `member add`.
     pub command: String,

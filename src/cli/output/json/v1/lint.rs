@@ -11,7 +11,10 @@ use super::{ConfigCheck, FrontendLint, ManifestLint};
 pub struct Lint<'a> {
     /// True if the exit code is 0.
     pub healthy: bool,
+    /// Cluster files, and files of front ends.
     pub cluster_files: Vec<ConfigCheck>,
+    /// Manifests of etcd and kube-apiserver.
     pub manifests: Option<ManifestLint>,
+    /// Files of haproxy, keepalived, nginx and kube-proxy.
     pub load_balancers: Option<FrontendLint<'a>>,
 }

@@ -31,9 +31,7 @@ pub(super) async fn all_lost(fixture: &mut Fixture) -> Result<()> {
         fs::remove_dir_all(&member).with_context(|| format!("remove {}", member.display()))?;
         fixture.host(name).start()?;
     }
-    fixture
-        .etcdha(0, "snapshot restore --cluster etcd.db --yes")
-        .await?;
+    fixture.etcdha(0, "restore etcd.db --yes").await?;
 
     // Verification reads at the newest write's revision, which must be later than the restore's
     // compaction.

@@ -9,7 +9,7 @@ pub(super) async fn cluster_file(fixture: &mut Fixture) -> Result<()> {
         .show
         .headline("The cluster file, read from that host");
     fixture.discover("--name prod --topology stacked").await?;
-    fixture.etcdha(0, "config check").await?;
+    fixture.etcdha(0, "lint").await?;
     fixture
         .etcdha(0, "certs check m1:/etc/kubernetes/pki")
         .await?;

@@ -9,7 +9,7 @@ pub(super) async fn cluster_file(fixture: &mut Fixture) -> Result<()> {
         .show
         .headline("The cluster file, read from that master");
     fixture.discover("--name prod").await?;
-    fixture.etcdha(0, "config check").await?;
+    fixture.etcdha(0, "lint").await?;
     fixture.show.verified("etcdha knows the cluster");
     Ok(())
 }
