@@ -213,6 +213,10 @@ const COMMANDS: &[(&str, HostCheck)] = &[
         Refuses(&["snapshot schedule install --as systemd backups --nodes m2 --yes"]),
     ),
     (
+        "snapshot schedule remove",
+        Refuses(&["snapshot schedule remove m2 --yes"]),
+    ),
+    (
         "snapshot schedule run",
         Passes("snapshot schedule run backups --once --endpoints URL --timeout 1s"),
     ),

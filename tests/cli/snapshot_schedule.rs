@@ -231,3 +231,55 @@ fn a_job_that_fails_before_it_connects_records_why() {
         "{record}"
     );
 }
+
+#[test]
+fn a_schedule_is_removed_with_its_credentials_and_undo_puts_it_back() {
+    let sandbox = members();
+    expect(0, sandbox.run("certs gen m2 --on hosts --yes"));
+    sandbox.file("s3.env", "AWS_SECRET_ACCESS_KEY=hush\n");
+    sandbox.file("m1/var/backups/etcd/old.db", "a snapshot");
+    let install = "snapshot schedule install /var/backups/etcd --to s3://etcd-backups/prod \
+                   --environment-file s3.env --node m1,m2 --yes";
+    expect(0, sandbox.run(install));
+    let installed = |node: &str| {
+        let files = [
+            "etc/systemd/system/etcdha-snapshot.service",
+            "etc/systemd/system/etcdha-snapshot.timer",
+            "etc/etcdha/snapshot/environment",
+        ];
+        let files = files.iter();
+        files
+            .filter(|file| sandbox.has(&format!("{node}/{file}")))
+            .count()
+    };
+    let remove = |more: &str| expect(0, sandbox.run(&format!("snapshot schedule remove {more}")));
+    let plan = remove("m1 m2 --dry-run").all();
+    assert!(plan.contains("schedule from m1, m2"), "{plan}");
+    assert_eq!(["m1", "m2"].map(installed), [3, 3]);
+
+    let done = remove("m1 m2 m1 --yes").all();
+    assert!(
+        done.contains("is removed") && !done.contains("hush"),
+        "{done}"
+    );
+    assert_eq!(["m1", "m2"].map(installed), [0, 0]);
+    assert!(sandbox.has("m1/var/backups/etcd/old.db"));
+    let again = remove("m1 m2 --yes").all();
+    assert!(again.contains("no schedule was found"), "{again}");
+
+    expect(0, sandbox.run("undo --yes"));
+    assert_eq!(["m1", "m2"].map(installed), [3, 3]);
+    assert_eq!(sandbox.mode("m2/etc/etcdha/snapshot/environment"), 0o600);
+    let plan = remove("--dry-run").all();
+    assert!(plan.contains("schedule from m1, m2"), "{plan}");
+
+    let file = sandbox.read("etcdha.yaml");
+    sandbox.file(
+        "etcdha.yaml",
+        &file.replace("root: m2", "root: m2, state: absent"),
+    );
+    let done = remove("m2 --yes").all();
+    assert!(done.contains("without state: absent"), "{done}");
+    assert_eq!(["m1", "m2"].map(installed), [3, 0]);
+    expect(2, sandbox.run("snapshot schedule remove m1,m2 --yes"));
+}

@@ -135,6 +135,7 @@ async fn the_schedules_of_the_guide_run_and_status_watches_them() {
     a_store_gets_a_snapshot_of_each_host(&cluster, to_store);
     root_installs_it_without_a_cluster_file(cluster.host("e1"));
     the_timer_saves_and_status_reports_when_it_does_not(&cluster);
+    a_failing_schedule_is_removed_and_its_snapshots_stay(&cluster);
 }
 
 fn a_job_that_fails_on_one_host_is_installed_nowhere(cluster: &Masters, install: &str) {
@@ -240,4 +241,31 @@ fn the_timer_saves_and_status_reports_when_it_does_not(cluster: &Masters) {
     shell(host, &format!("systemctl stop {TIMER}"));
     let printed = problem(cluster);
     assert!(printed.contains("enabled but stopped"), "{printed}");
+}
+
+fn a_failing_schedule_is_removed_and_its_snapshots_stay(cluster: &Masters) {
+    let hosts = MEMBERS.map(|name| cluster.host(name));
+    let before = hosts.map(snapshots);
+    let is_removed = |host: &Host| {
+        let says = |what| host.check(&["systemctl", what, TIMER]).is_ok();
+        !host.path(SERVICE).exists() && !says("is-enabled") && !says("is-active")
+    };
+    let copy = "/etc/etcdha/snapshot/environment";
+    hosts[0].write(copy, "AWS_REGION=a\n").unwrap();
+    etcdha(cluster, 0, "snapshot schedule remove --yes");
+    assert!(hosts.into_iter().all(is_removed) && !hosts[0].path(copy).exists());
+    assert_eq!(hosts.map(snapshots), before);
+    etcdha(cluster, 0, "status");
+
+    etcdha(cluster, 0, "undo --yes");
+    assert!(hosts.into_iter().all(timer_is_on) && hosts[0].path(copy).exists());
+
+    // A host that the cluster file no longer has is named as for ssh.
+    let file = fs::read_to_string(cluster.file("etcdha.yaml")).unwrap();
+    let (without_e3, _) = file.split_once("- {name: e3").unwrap();
+    cluster.operator().write("etcdha.yaml", without_e3).unwrap();
+    etcdha(cluster, 0, "snapshot schedule remove e3 --yes");
+    assert_eq!(hosts.map(is_removed), [false, false, true]);
+    let again = etcdha(cluster, 0, "snapshot schedule remove e3 --yes");
+    assert!(again.contains("no schedule was found"), "{again}");
 }

@@ -9,10 +9,7 @@ use etcdha_host::{stat, systemd};
 use etcdha_inventory::{MANIFEST_DIR, Schedule};
 use etcdha_manifest::snapshot_job::status_file_in;
 
-use crate::snapshot::schedule::{JobFile, POD, SERVICE, TIMER};
-
-/// Where the Debian package has its units.
-const PACKAGED_UNITS: &str = "/lib/systemd/system";
+use crate::snapshot::schedule::{JobFile, PACKAGED_UNITS, POD, SERVICE, TIMER, timer_link};
 
 /// Returns true if a schedule is installed on the host.
 pub(crate) fn has_schedule(node: &Node) -> Result<bool, FileError> {
@@ -20,9 +17,7 @@ pub(crate) fn has_schedule(node: &Node) -> Result<bool, FileError> {
 }
 
 pub(super) fn has_timer(node: &Node) -> Result<bool, FileError> {
-    let units = Path::new(JobFile::Systemd.default_directory());
-    let link = node.path(units.join("timers.target.wants")).join(TIMER);
-    Ok(stat::link_at(&link)?.is_some())
+    Ok(stat::link_at(node.path(timer_link()))?.is_some())
 }
 
 pub(super) fn observe(node: &Node) -> Result<Vec<Schedule>, FileError> {

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use etcdha_model::{ClusterSpec, MemberSpec, NodeName, Scheme};
 use etcdha_workflow::Cluster;
 use etcdha_workflow::hosts::identity;
-use etcdha_workflow::snapshot::schedule::{HostFiles, HostFilesError};
+use etcdha_workflow::snapshot::schedule::{COPIED_NAMES, HostFiles, HostFilesError};
 
 use super::job::JobArgs;
 use crate::cli::cluster_source;
@@ -81,9 +81,10 @@ pub(super) fn adapt(
         let found = files.etcd_tls(spec, etcd.cacert.take(), pair);
         [etcd.cacert, etcd.cert, etcd.key] = found.map_err(error)?.map(Some);
     }
+    let [ca_name, credentials_name, environment_name] = COPIED_NAMES;
     for (path, name) in [
-        (&mut job.store.s3_ca, "s3-ca.crt"),
-        (&mut job.store.s3_credentials, "s3-credentials"),
+        (&mut job.store.s3_ca, ca_name),
+        (&mut job.store.s3_credentials, credentials_name),
     ] {
         if let Some(path) = path {
             let provided = files.provide(path, name, "name a file that exists");
@@ -93,7 +94,7 @@ pub(super) fn adapt(
     if let Some(path) = environment {
         let fix = "give the job its credentials in a file on this machine, which is copied to the \
                    hosts: --s3-credentials FILE, or --environment-file FILE";
-        match files.provide(path, "environment", fix) {
+        match files.provide(path, environment_name, fix) {
             Ok(provided) => *path = provided,
             Err(HostFilesError::Refused(_)) if !needs_credentials => {}
             Err(other) => return Err(error(other)),

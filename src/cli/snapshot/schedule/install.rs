@@ -40,7 +40,7 @@ const METRICS_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOS
 /// All of them run `etcdha snapshot schedule run` with these flags, and create missing directories.
 /// The store's credentials are not written to any of these files: systemd reads them from
 /// --environment-file or --s3-credentials, a CronJob from --secret, a static pod from
-/// --s3-credentials. `etcdha undo` reverts it.
+/// --s3-credentials. `etcdha snapshot schedule remove` takes the schedule away again.
 ///
 /// Examples:
 ///   $ etcdha snapshot schedule install /var/backups/etcd --every 6h --keep-last 28

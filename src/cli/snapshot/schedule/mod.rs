@@ -3,6 +3,7 @@
 mod hosts;
 mod install;
 mod job;
+mod remove;
 mod run;
 
 use clap::{Args, Subcommand};
@@ -21,12 +22,14 @@ pub(super) struct ScheduleArgs {
 #[derive(Debug, Subcommand)]
 enum ScheduleCommand {
     Install(Box<install::InstallArgs>),
+    Remove(remove::RemoveArgs),
     Run(Box<run::RunArgs>),
 }
 
 pub(super) fn run(args: &ScheduleArgs, session: &Session, output: &Output) -> Outcome {
     match &args.command {
         ScheduleCommand::Install(args) => install::run(args, session, output),
+        ScheduleCommand::Remove(args) => remove::run(args, session, output),
         ScheduleCommand::Run(args) => run::run(args, session, output),
     }
 }

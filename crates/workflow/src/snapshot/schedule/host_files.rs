@@ -16,7 +16,10 @@ use crate::Refusal;
 use crate::hosts::etcd_access::CLIENT_KINDS;
 
 /// The directory on the host for copied files.
-const COPIES: &str = "/etc/etcdha/snapshot";
+pub(super) const COPIES: &str = "/etc/etcdha/snapshot";
+
+/// The names of the copies there: the store's CA, its credentials, and a unit's variables.
+pub const COPIED_NAMES: [&str; 3] = ["s3-ca.crt", "s3-credentials", "environment"];
 
 /// Why a job would lack a file.
 #[derive(Debug, thiserror::Error)]

@@ -28,6 +28,24 @@ pub(crate) const SERVICE: &str = "etcdha-snapshot.service";
 pub(crate) const TIMER: &str = Schedule::TIMER;
 pub(crate) const POD: &str = "etcdha-snapshot.yaml";
 
+/// Where the Debian package has its units.
+pub(crate) const PACKAGED_UNITS: &str = "/lib/systemd/system";
+
+/// Returns the link by which the timer is enabled.
+pub(crate) fn timer_link() -> PathBuf {
+    let units = Path::new(JobFile::Systemd.default_directory());
+    units.join("timers.target.wants").join(TIMER)
+}
+
+/// Returns how a plan's sentences name a host.
+pub(super) fn host_label(name: &str) -> &str {
+    if Target::from(name) == Target::Operator {
+        "this machine"
+    } else {
+        name
+    }
+}
+
 /// How the scheduled job is run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum JobFile {
@@ -112,11 +130,7 @@ pub fn plan(hosts: &[ScheduleHost], wait: Duration) -> Result<Plan, Refusal> {
     for host in hosts {
         let (request, _, observed) = host;
         let name = request.node.name.as_str();
-        let label = if Target::from(name) == Target::Operator {
-            "this machine"
-        } else {
-            name
-        };
+        let label = host_label(name);
         let actions = actions(host, wait)?;
         if !actions.is_empty() {
             let program = observed.program.as_ref();

@@ -177,3 +177,47 @@ fn a_file_is_copied_only_to_a_host_that_lacks_it_and_stays_out_of_the_plan() {
     put(node.path(&named).local().unwrap());
     assert_eq!(provide().unwrap(), (named.clone(), Vec::new()));
 }
+
+#[test]
+fn a_removal_stops_the_job_before_it_takes_its_files() {
+    let root = tempfile::tempdir().unwrap();
+    let node = node("m1", root.path());
+    let put = |path: &Path, text: &str| {
+        files::ensure_dir(node.path(path.parent().unwrap()), 0o755).unwrap();
+        files::write_atomic(node.path(path), text.as_bytes(), 0o600).unwrap();
+    };
+    assert!(
+        plan_removal(&[find_installed(&node).unwrap()])
+            .unwrap()
+            .is_empty()
+    );
+    for kind in [JobFile::Systemd, JobFile::StaticPod] {
+        let (request, texts, _) = host("m1", kind);
+        for (name, text) in texts {
+            put(&request.directory.join(name), &text);
+        }
+    }
+    put(Path::new("/etc/etcdha/snapshot/environment"), "hush");
+    put(Path::new("/etc/etcdha/snapshot/of-the-operator"), "");
+    let found = InstalledSchedule {
+        is_controllable: true,
+        timer_is_enabled: true,
+        running: vec![SERVICE],
+        ..find_installed(&node).unwrap()
+    };
+    let plan = plan_removal(&[found]).unwrap();
+    let steps: Vec<_> = plan.steps.iter().map(|it| it.action.to_string()).collect();
+    insta::assert_snapshot!(steps.join("\n"), @r"
+    stop and disable etcdha-snapshot.timer
+    stop etcdha-snapshot.service
+    remove /etc/systemd/system/etcdha-snapshot.timer
+    remove /etc/systemd/system/etcdha-snapshot.service
+    remove /etc/kubernetes/manifests/etcdha-snapshot.yaml
+    remove /etc/etcdha/snapshot/environment
+    ");
+    assert!(!serde_json::to_string(&plan).unwrap().contains("hush"));
+
+    put(&Path::new("/etc/systemd/system").join(TIMER), "[Timer]\n");
+    let refusal = plan_removal(&[find_installed(&node).unwrap()]).unwrap_err();
+    assert_eq!(refusal.id.as_str(), "file-exists");
+}

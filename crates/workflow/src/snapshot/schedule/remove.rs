@@ -1,0 +1,143 @@
+//! Finds a schedule on its hosts, and plans its removal.
+//!
+//! Invariant: snapshots, and files that `snapshot schedule install` did not write, are never
+//! removed. The record of the last run stays too, because a job may write it until it has stopped.
+
+use std::path::{Path, PathBuf};
+
+use etcdha_host::files::{self, FileError};
+use etcdha_host::node::Node;
+use etcdha_host::{stat, systemd};
+use etcdha_manifest::snapshot_job::is_ours;
+use etcdha_model::{NodeName, RefusalId};
+use etcdha_plan::{Action, Plan, SetService, Step, StopService};
+
+use super::host_files::{COPIED_NAMES, COPIES};
+use super::install::{JobFile, PACKAGED_UNITS, POD, SERVICE, TIMER, host_label, timer_link};
+use crate::Refusal;
+use crate::hosts::files::removal;
+
+/// What one host has of a schedule.
+#[derive(Clone, Debug)]
+pub struct InstalledSchedule {
+    pub(super) name: NodeName,
+    /// True if etcdha can control systemd there.
+    pub(super) is_controllable: bool,
+    /// True if the timer starts at boot.
+    pub(super) timer_is_enabled: bool,
+    /// The units that run or are being started.
+    pub(super) running: Vec<&'static str>,
+    /// The steps that remove the units and the manifest which etcdha has written.
+    pub(super) job_files: Vec<Action>,
+    /// The steps that remove the files which were copied for the job.
+    pub(super) copies: Vec<Action>,
+    /// A file that has the name of one of the job's, but was written by somebody else.
+    pub(super) foreign: Option<PathBuf>,
+}
+
+/// Observes a host. It changes nothing.
+///
+/// # Errors
+/// A file or systemd's state can't be read.
+pub fn find_installed(node: &Node) -> Result<InstalledSchedule, FileError> {
+    let units = Path::new(JobFile::Systemd.default_directory());
+    let manifests = Path::new(JobFile::StaticPod.default_directory());
+    let mut found = InstalledSchedule {
+        name: node.name.clone(),
+        is_controllable: systemd::is_controllable(&node.host)?,
+        timer_is_enabled: false,
+        running: Vec::new(),
+        job_files: Vec::new(),
+        copies: Vec::new(),
+        foreign: None,
+    };
+    for unit in [TIMER, SERVICE] {
+        // systemctl can't stop a unit that has no file.
+        let is_packaged = stat::exists(node.path(PACKAGED_UNITS).join(unit))?;
+        if !is_packaged && !stat::exists(node.path(units).join(unit))? {
+            continue;
+        }
+        if unit == TIMER {
+            found.timer_is_enabled = stat::link_at(node.path(timer_link()))?.is_some();
+        }
+        if found.is_controllable && !systemd::unit_state(&node.host, unit)?.is_idle() {
+            found.running.push(unit);
+        }
+    }
+    for path in [units.join(TIMER), units.join(SERVICE), manifests.join(POD)] {
+        match files::read_optional(node.path(&path))? {
+            Some(bytes) if is_ours(&String::from_utf8_lossy(&bytes)) => {
+                found.job_files.extend(removal(node, &path)?);
+            }
+            Some(_) => found.foreign = Some(path),
+            None => {}
+        }
+    }
+    for name in COPIED_NAMES {
+        let path = Path::new(COPIES).join(name);
+        found.copies.extend(removal(node, &path)?);
+    }
+    Ok(found)
+}
+
+/// Plans the removal of what was found. It is a pure function.
+///
+/// # Errors
+/// `file-exists` if a unit or the manifest was not written by etcdha.
+pub fn plan_removal(hosts: &[InstalledSchedule]) -> Result<Plan, Refusal> {
+    let mut plan = Plan {
+        command: "snapshot schedule remove".to_owned(),
+        ..Plan::default()
+    };
+    let mut changed = Vec::new();
+    for host in hosts {
+        let label = host_label(host.name.as_str());
+        if let Some(path) = &host.foreign {
+            let what = format!("{label}: {} was not written by etcdha", path.display());
+            let fix = "stop and remove that job yourself, or name only the other nodes";
+            return Err(Refusal::new(RefusalId::FileExists, what, fix));
+        }
+        // The credentials go last, so that no job is left that fails for lack of them.
+        let actions = [stops(host), host.job_files.clone(), host.copies.clone()].concat();
+        changed.extend((!actions.is_empty()).then_some(label));
+        let steps = actions.into_iter().map(|it| Step::new(&host.name, it));
+        plan.steps.extend(steps);
+    }
+    plan.headline = if changed.is_empty() {
+        "remove the snapshot schedule".to_owned()
+    } else {
+        format!("remove the snapshot schedule from {}", changed.join(", "))
+    };
+    if hosts.iter().any(|host| !host.copies.is_empty()) {
+        plan.notes.push(
+            "For etcdha undo, each host keeps a backup of the removed credentials, which only root \
+             can read. Revoke them at the store if they must stop working."
+                .to_owned(),
+        );
+    }
+    Ok(plan)
+}
+
+/// Returns the steps that stop the timer, and then a run that is under way.
+fn stops(host: &InstalledSchedule) -> Vec<Action> {
+    if !host.is_controllable {
+        // The operator runs these when the units are gone, and `systemctl disable` no longer works.
+        let commands = vec![
+            format!("systemctl stop {TIMER}"),
+            format!("rm -f {}", timer_link().display()),
+            "systemctl daemon-reload".to_owned(),
+        ];
+        let stop = Action::StopService(StopService { commands });
+        return Vec::from_iter(host.timer_is_enabled.then_some(stop));
+    }
+    let units = [(TIMER, host.timer_is_enabled), (SERVICE, false)].into_iter();
+    let due = units.filter(|(unit, is_enabled)| *is_enabled || host.running.contains(unit));
+    let stop = |(unit, at_boot): (&str, bool)| {
+        Action::SetService(SetService {
+            unit: unit.to_owned(),
+            runs: false,
+            at_boot,
+        })
+    };
+    due.map(stop).collect()
+}
