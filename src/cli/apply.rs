@@ -17,7 +17,7 @@ use super::apiserver::parse_wait;
 use super::args::{ChangeArgs, EtcdArgs};
 use super::change::{
     Change, Changed, Detail, Scope, StateArgs, ensure_unlocked, events_of_phases, idle_sentence,
-    run_error,
+    is_reviewed, run_error,
 };
 use super::error::{CliError, Outcome};
 use super::exit_code::ExitCode;
@@ -152,6 +152,7 @@ pub(super) fn run(args: &ApplyArgs, session: &Session, output: &Output) -> Outco
         ..args.existing.request()
     };
     request.remove.allow_quorum_risk = args.allow_quorum_risk;
+    request.is_reviewed = is_reviewed(args.change, output);
     let is_continued = request.is_continued;
     // While another run changes the hosts, their state would lead to misleading refusals.
     let scope = Scope::cluster(&request.spec).and("frontend").and("nodes");
@@ -242,6 +243,7 @@ pub(super) fn request(
         access: etcd::request(etcd, Some(&spec))?,
         ignored_checks: Vec::new(),
         are_absent_named: false,
+        is_reviewed: false,
         is_continued: run.interrupted().is_some(),
         interrupted: run
             .interrupted()

@@ -51,6 +51,7 @@ impl<R> ChangeRequest<R> {
     pub fn options(&self) -> Options {
         Options {
             allow_quorum_risk: self.allow_quorum_risk,
+            is_reviewed: false,
             wait_seconds: self.wait_seconds,
             interrupted: None,
         }

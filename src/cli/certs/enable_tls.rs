@@ -16,7 +16,7 @@ use jiff::Timestamp;
 use super::issue::{absolute, observe_error};
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs};
-use crate::cli::change::{Change, Changed, Scope, StateArgs};
+use crate::cli::change::{Change, Changed, Scope, StateArgs, is_reviewed};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -84,6 +84,7 @@ pub(super) fn run(args: &EnableTlsArgs, session: &Session, output: &Output) -> O
     let rolling = RollingRequest {
         spec: spec.clone(),
         allow_quorum_risk: args.allow_quorum_risk,
+        is_reviewed: is_reviewed(args.change, output),
         wait_seconds: args.wait.as_secs(),
         kubeconfig: None,
         interrupted: session.run.interrupted().cloned().map(Box::new),

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 pub(super) use aftermath::still_in_effect;
 pub(super) use error::{insecure_state_error, run_error, ways_out, with_ways_out};
 use etcdha_plan::{Applied, Context, Plan};
+use etcdha_planner::rolling::needs_consent_to_pause;
 use etcdha_workflow::receipts::store::remove_temp_files;
 pub(super) use etcdha_workflow::run::Scope;
 use etcdha_workflow::run::{ActiveRun, Run};
@@ -100,9 +101,14 @@ impl<'a> Change<'a> {
     }
 
     fn question(&self) -> String {
-        match self.plan.steps.len() {
-            1 => "Apply this step?".to_owned(),
-            steps => format!("Apply these {steps} steps?"),
+        let question = match self.plan.steps.len() {
+            1 => "Apply this step".to_owned(),
+            steps => format!("Apply these {steps} steps"),
+        };
+        if needs_consent_to_pause(&self.plan) {
+            format!("{question}, although the cluster pauses meanwhile?")
+        } else {
+            format!("{question}?")
         }
     }
 
@@ -207,6 +213,11 @@ impl<'a> Change<'a> {
         };
         Ok((active, guard))
     }
+}
+
+/// True if the plan is only shown, or if a person at a terminal is asked about it.
+pub(super) fn is_reviewed(args: ChangeArgs, output: &Output) -> bool {
+    args.dry_run || (!args.yes && output.is_interactive())
 }
 
 /// Refuses a change while another run holds its lock. A dry run needs no lock.

@@ -15,7 +15,9 @@ use etcdha_workflow::{Cluster, ObserveError};
 use super::SnapshotFirst;
 use crate::cli::apiserver::parse_wait;
 use crate::cli::args::{ChangeArgs, EtcdArgs, KubeconfigArgs};
-use crate::cli::change::{Change, ChangeResult, Changed, Scope, StateArgs, nothing_to_do};
+use crate::cli::change::{
+    Change, ChangeResult, Changed, Scope, StateArgs, is_reviewed, nothing_to_do,
+};
 use crate::cli::error::{CliError, Outcome};
 use crate::cli::exit_code::ExitCode;
 use crate::cli::output::Output;
@@ -105,6 +107,7 @@ impl RollingArgs {
         RollingRequest {
             spec: spec.clone(),
             allow_quorum_risk: self.allow_quorum_risk,
+            is_reviewed: is_reviewed(self.common.change, &session.output()),
             wait_seconds: self.wait.as_secs(),
             kubeconfig: self.kubernetes.kubeconfig.clone(),
             interrupted: session.run.interrupted().cloned().map(Box::new),

@@ -56,3 +56,25 @@ fn the_only_member_undoes_a_renewal_without_a_cluster_file() {
     shell(e1, "cd /root; etcdha undo --yes");
     assert!(certificate() == before);
 }
+
+#[test]
+fn the_pause_of_the_only_member_is_part_of_the_question() {
+    let cluster = Installed::new(Layout::Etcdadm, 1);
+    let e1 = cluster.hosts.host("e1");
+    fs::copy(BINARY, e1.path("/usr/local/bin/etcdha")).unwrap();
+    let run = |line: &str| {
+        let line = format!("cd /root; {line} 2>&1 || echo exit $?");
+        e1.check(&["sh", "-c", &line]).unwrap().stdout
+    };
+    let defrag = "etcdha etcd defrag --force";
+    for unasked in ["--yes", "</dev/null"] {
+        let refused = run(&format!("{defrag} {unasked}"));
+        assert_has(&refused, "[quorum-at-risk]");
+        assert_has(&refused, "exit 3");
+    }
+    assert_has(&run(&format!("{defrag} --dry-run")), "writes pause");
+    // util-linux's script gives the command a terminal.
+    let asked = run(&format!("echo y | script -qec '{defrag}' /dev/null"));
+    assert_has(&asked, "although the cluster pauses meanwhile?");
+    assert_has(&asked, "are defragmented");
+}

@@ -15,7 +15,7 @@ use super::add::tests::fixtures;
 use super::enable_tls::tests::{POD, enable_tls};
 use super::{add, update};
 use crate::guards::next_start::FORCE_RULE;
-use crate::rolling::Surroundings;
+use crate::rolling::{Surroundings, needs_consent_to_pause};
 use crate::{Options, ReleaseRequest, Request, commands};
 
 /// A cluster of five, in which every command would restart m1, the leader.
@@ -31,6 +31,7 @@ struct Scene {
     /// Whether m1 has a copy of its manifest in the same directory.
     has_copy: bool,
     allow_quorum_risk: bool,
+    is_reviewed: bool,
     ignore_lint: Vec<String>,
 }
 
@@ -83,6 +84,7 @@ impl Scene {
             manifest: POD.replace("image: etcd", "image: registry.k8s.io/etcd:3.5.16-0"),
             has_copy: false,
             allow_quorum_risk: false,
+            is_reviewed: false,
             ignore_lint: Vec::new(),
         }
     }
@@ -118,6 +120,7 @@ impl Scene {
     fn plan(&self, request: &Request, inventory: &Inventory) -> Result<Plan, Refusal> {
         let options = Options {
             allow_quorum_risk: self.allow_quorum_risk,
+            is_reviewed: self.is_reviewed,
             ..Options::default()
         };
         commands::plan(request, &options, inventory)
@@ -352,6 +355,32 @@ fn a_pause_of_writes_needs_the_flag() {
         assert!(notes.contains("writes pause"), "{command}: {notes}");
     }
     assert!(scene.add().unwrap().is_empty());
+}
+
+#[test]
+fn only_the_pause_of_a_single_master_is_left_to_the_question() {
+    let outcome = |members, allow_quorum_risk, is_reviewed| {
+        let mut scene = Scene {
+            apiservers: 1,
+            allow_quorum_risk,
+            is_reviewed,
+            ..Scene::new()
+        };
+        scene.view.members.truncate(members);
+        [Scene::restart, Scene::restart_with_settings, Scene::upgrade].map(|plan| {
+            match plan(&scene) {
+                Err(refusal) => refusal.id.as_str(),
+                Ok(plan) if needs_consent_to_pause(&plan) => "asks",
+                Ok(_) => "accepted",
+            }
+        })
+    };
+    assert_eq!(outcome(1, false, true), ["asks"; 3]);
+    assert_eq!(outcome(1, true, true), ["accepted"; 3]);
+    assert_eq!(outcome(1, false, false), ["quorum-at-risk"; 3]);
+    assert_eq!(outcome(2, false, true), ["quorum-at-risk"; 3]);
+    // The other masters' apiservers could be repaired first.
+    assert_eq!(outcome(5, false, true), ["quorum-at-risk"; 3]);
 }
 
 #[test]

@@ -160,6 +160,9 @@ impl PromoteRequest {
 pub struct Options {
     /// Go on although writes or the API pause, or another node is about to fail.
     pub allow_quorum_risk: bool,
+    /// The operator reads the plan before anything is applied. A pause that a single master can't
+    /// avoid is then part of the question, and no refusal.
+    pub is_reviewed: bool,
     /// How long a member or an apiserver may take to serve again.
     pub wait_seconds: u64,
     /// The run that is continued.

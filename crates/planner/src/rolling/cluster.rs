@@ -146,6 +146,7 @@ impl RollingCluster {
         };
         let policy = Policy {
             allow_quorum_risk: self.options.allow_quorum_risk,
+            is_reviewed: self.options.is_reviewed,
             api_pause,
             ..Policy::default()
         };

@@ -7,6 +7,7 @@ use etcdha_inventory::matching::is_listed_as;
 use etcdha_inventory::{EtcdSetup, MANIFEST_DIR, Releases};
 use etcdha_manifest::bootstrap::FORCE_FLAG;
 use etcdha_model::{NodeName, Refusal, RefusalId};
+use etcdha_plan::Plan;
 
 use super::{ApiPause, Restart, Rolling};
 use crate::guards::health::at_risk_refusal;
@@ -15,6 +16,15 @@ use crate::request::abandon_first;
 
 /// With fewer voters than this, the others are no majority while one has its turn.
 pub(super) const VOTERS_FOR_A_TURN: usize = 3;
+
+/// The note of a plan whose pause the operator has yet to accept.
+const UNAVOIDABLE_PAUSE: &str = "A single master or member can't avoid a pause. To accept it \
+                                 together with --yes, add --allow-quorum-risk.";
+
+/// True if the question about this plan has to name a pause.
+pub fn needs_consent_to_pause(plan: &Plan) -> bool {
+    plan.notes.iter().any(|note| note == UNAVOIDABLE_PAUSE)
+}
 
 impl Rolling<'_> {
     /// Refuses a restart if it is not certain that the same member comes back.
@@ -58,6 +68,7 @@ impl Rolling<'_> {
         if self.quorum.voters < VOTERS_FOR_A_TURN {
             return self.accept_pause(
                 "writes pause during each turn, because fewer than three members vote",
+                self.quorum.voters == 1,
             );
         }
         // The turn of a member that is down already takes nothing away.
@@ -158,21 +169,30 @@ impl Rolling<'_> {
     pub(super) fn accept_api_pause(&mut self, name: &NodeName) -> Result<(), Refusal> {
         let what =
             format!("the API pauses during the turn of {name}, which has the only ready apiserver");
+        // The cluster file may already list masters that have yet to join.
+        let is_single =
+            self.quorum.voters == 1 || self.situation.spec.control_planes().count() == 1;
         match self.policy.api_pause {
-            ApiPause::Refuse => self.accept_pause(&what)?,
+            ApiPause::Refuse => self.accept_pause(&what, is_single)?,
             ApiPause::Announce => self.note(format!("Note that {what}.")),
             ApiPause::LeaveToCaller => {}
         }
         Ok(())
     }
 
-    /// Refuses downtime unless the operator has allowed it, or NOSPACE already blocks writes.
-    fn accept_pause(&mut self, what: &str) -> Result<(), Refusal> {
-        if !self.policy.allow_quorum_risk && !self.situation.is_full {
+    /// Refuses downtime unless the operator has allowed it, NOSPACE already blocks writes, or it is
+    /// unavoidable and the operator will be asked.
+    fn accept_pause(&mut self, what: &str, is_unavoidable: bool) -> Result<(), Refusal> {
+        let is_accepted = self.policy.allow_quorum_risk || self.situation.is_full;
+        let is_asked = is_unavoidable && self.policy.is_reviewed;
+        if !is_accepted && !is_asked {
             let fix = "accept that with --allow-quorum-risk";
             return Err(Refusal::new(RefusalId::QuorumAtRisk, what, fix));
         }
         self.note(format!("Note that {what}."));
+        if !is_accepted {
+            self.note(UNAVOIDABLE_PAUSE);
+        }
         Ok(())
     }
 }

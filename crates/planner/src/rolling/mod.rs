@@ -18,7 +18,7 @@ use etcdha_model::{ClusterSpec, MemberId, Refusal};
 pub use cluster::{Member, MemberHost, RollingCluster};
 pub use edit::MemberEdit;
 pub(crate) use guards::ensure_one_manifest;
-pub use guards::member_unhealthy;
+pub use guards::{member_unhealthy, needs_consent_to_pause};
 pub use restart::Restart;
 pub(crate) use restart::start_with_release;
 pub use surroundings::{Apiserver, Surroundings};
@@ -61,6 +61,8 @@ impl<'a> Situation<'a> {
 pub struct Policy {
     /// The operator has passed `--allow-quorum-risk`.
     pub allow_quorum_risk: bool,
+    /// The operator is asked about a pause that a single master can't avoid.
+    pub is_reviewed: bool,
     /// The cluster must also survive another failure during the turn.
     pub needs_spare_member: bool,
     /// The operator has accepted `--force-new-cluster` with `--ignore-lint`.

@@ -21,6 +21,7 @@ impl ApplyRequest {
         RollingRequest {
             spec: self.spec.clone(),
             allow_quorum_risk: self.remove.allow_quorum_risk,
+            is_reviewed: self.is_reviewed,
             wait_seconds: self.add.wait_seconds,
             kubeconfig: None,
             interrupted: self.interrupted.clone(),

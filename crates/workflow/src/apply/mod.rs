@@ -82,6 +82,8 @@ pub struct ApplyRequest {
     /// True if the operator has just named the absent nodes, as with `reset`. Their hosts are then
     /// known to be theirs, whatever their Nodes are called.
     pub are_absent_named: bool,
+    /// True if the operator reads the plan before anything is applied.
+    pub is_reviewed: bool,
     /// True if an interrupted run is continued, whose last steps may still be taking effect.
     pub is_continued: bool,
     /// The run that is continued, if it was restarting members in turn.

@@ -29,6 +29,8 @@ pub struct RollingRequest {
     pub spec: Cluster,
     /// Go on although writes or the API pause, or another node is about to fail.
     pub allow_quorum_risk: bool,
+    /// The operator reads the plan before anything is applied.
+    pub is_reviewed: bool,
     /// Timeout for a member or an apiserver to serve again, in seconds.
     pub wait_seconds: u64,
     /// The operator's own kubeconfig.
@@ -41,6 +43,7 @@ impl RollingRequest {
     pub fn options(&self) -> Options {
         Options {
             allow_quorum_risk: self.allow_quorum_risk,
+            is_reviewed: self.is_reviewed,
             wait_seconds: self.wait_seconds,
             interrupted: self.interrupted.clone(),
         }

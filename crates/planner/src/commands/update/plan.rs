@@ -138,6 +138,7 @@ fn restart(
     check_addresses(request, facts)?;
     let policy = Policy {
         allow_quorum_risk: request.allow_quorum_risk,
+        is_reviewed: false,
         // If the new address does not work, the member stays down until the rollback.
         needs_spare_member: true,
         accepts_force_flag: request.ignore_lint.iter().any(|rule| rule == FORCE_RULE),
