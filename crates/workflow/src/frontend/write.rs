@@ -86,6 +86,7 @@ pub fn rendered(request: &WriteRequest<'_>) -> Result<Vec<NodeFile>, WriteError>
                 ca: &ca,
                 has_client: has(request, &Path::new(CONFIG_DIR).join("client.crt"))?,
                 has_ip_vs: None,
+                installed: None,
             })?)
         }
         WriteKind::Hosts => {

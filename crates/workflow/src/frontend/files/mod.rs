@@ -124,6 +124,8 @@ pub struct NodeRequest<'a> {
     pub has_client: bool,
     /// Whether the node's kernel has the IPVS module; `None` if unknown.
     pub has_ip_vs: Option<bool>,
+    /// The node's present file, whose own settings are kept.
+    pub installed: Option<Frontend>,
 }
 
 /// The front end of a node, with the paths that it has there.
@@ -135,7 +137,32 @@ pub(crate) fn node_frontend(request: &NodeRequest<'_>) -> Frontend {
     trust.identity = request
         .has_client
         .then(|| (config_path("client.crt"), config_path("client.key")));
+    if let Some(installed) = &request.installed {
+        keep_own_settings(&mut frontend, installed);
+    }
     frontend
+}
+
+/// Takes over the settings that only a node's file has, because no cluster file can declare them.
+fn keep_own_settings(frontend: &mut Frontend, installed: &Frontend) {
+    frontend.drain = installed.drain;
+    let (probe, own) = (&mut frontend.probe, &installed.probe);
+    (probe.interval, probe.timeout, probe.fall) = (own.interval, own.timeout, own.fall);
+    // These two paths follow the release of Kubernetes in the cluster file.
+    if !["/readyz", "/healthz"].contains(&own.path.as_str()) {
+        probe.path.clone_from(&own.path);
+    }
+    for (key, service) in &mut frontend.services {
+        let Some(own) = installed.services.get(key) else {
+            continue;
+        };
+        for (address, server) in &mut service.servers {
+            server.weight = own
+                .servers
+                .get(address)
+                .map_or(server.weight, |it| it.weight);
+        }
+    }
 }
 
 /// Returns a node's files in write order; the manifest or unit that starts the controller comes

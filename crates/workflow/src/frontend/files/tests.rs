@@ -25,6 +25,7 @@ fn request(spec: &ClusterSpec, kind: FrontendKind) -> NodeRequest<'_> {
         ca: "PEM\n",
         has_client: false,
         has_ip_vs: None,
+        installed: None,
     }
 }
 

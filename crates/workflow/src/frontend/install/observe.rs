@@ -207,13 +207,17 @@ pub fn observe_kernel_for_removal(
 /// was dropped from the cluster file is still in the kernel.
 pub fn with_own_file(declared: &Frontend, node: &ObservedNode) -> Frontend {
     let mut all = declared.clone();
-    let file = node.files.get(&Path::new(CONFIG_DIR).join(CONFIG_FILE));
-    let text = file.and_then(|found| std::str::from_utf8(&found.bytes).ok());
-    let own = text.and_then(|text| Frontend::parse(text).ok());
-    for (key, service) in own.into_iter().flat_map(|own| own.frontend.services) {
+    for (key, service) in own_file(node).into_iter().flat_map(|own| own.services) {
         all.services.entry(key).or_insert(service);
     }
     all
+}
+
+/// Returns what the node's own file says, if it has a valid one.
+pub(super) fn own_file(node: &ObservedNode) -> Option<Frontend> {
+    let found = node.files.get(&Path::new(CONFIG_DIR).join(CONFIG_FILE))?;
+    let checked = Frontend::parse(std::str::from_utf8(&found.bytes).ok()?).ok()?;
+    Some(checked.frontend)
 }
 
 /// Returns what `changes` remove, as a front end that would set it up again.

@@ -14,7 +14,7 @@ use etcdha_plan::{
 
 use super::InstallRequest;
 use super::deployment::Deployment;
-use super::observe::{ObservedNode, UNIT, UnitFacts, is_hosts_file, selected_nodes};
+use super::observe::{ObservedNode, UNIT, UnitFacts, is_hosts_file, own_file, selected_nodes};
 use crate::frontend::files::{
     BINARY_IN_IMAGE, CONFIG_DIR, CONFIG_FILE, FrontendKind, HOSTS, NodeFile, NodeRequest,
     is_first_master, pod_path, resolves_to_self, unit_path,
@@ -268,6 +268,7 @@ impl NodePlanner<'_> {
             ca: self.ca,
             has_client: self.node.has_client,
             has_ip_vs: self.node.has_ip_vs,
+            installed: own_file(self.node),
         }
     }
 

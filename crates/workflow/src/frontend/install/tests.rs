@@ -444,3 +444,31 @@ fn what_stands_in_the_way_is_refused() {
         assert_eq!(refused.id.as_str(), id, "{refused}");
     }
 }
+
+#[test]
+fn a_node_keeps_its_weights_and_times_when_the_masters_change() {
+    let mut request = request();
+    let mut nodes = nodes(&request);
+    apply(&plan(&request, &nodes, None).unwrap(), &mut nodes);
+    let mut own = observe::own_file(&nodes[3]).unwrap();
+    own.drain *= 2;
+    own.probe.interval *= 3;
+    own.probe.timeout *= 2;
+    (own.probe.fall, own.probe.path) = (5, "/livez".to_owned());
+    let service = own.services.values_mut().next().unwrap();
+    service.servers.first_entry().unwrap().get_mut().weight = 7;
+    let path = crate::frontend::files::config_path();
+    nodes[3].files.insert(path, found(&own.render()));
+    let again = plan(&request, &nodes, None).unwrap();
+    assert!(again.is_empty(), "{}", shown(&again));
+
+    let moved = CLUSTER.replace("10.0.0.13", "10.0.0.14");
+    request.spec = ClusterSpec::parse(&moved).unwrap().spec.into();
+    apply(&plan(&request, &nodes, None).unwrap(), &mut nodes);
+    let now = observe::own_file(&nodes[3]).unwrap();
+    let servers = now.services.values().flat_map(|service| &service.servers);
+    let weights = servers.map(|(address, server)| format!("{} {}", address.ip(), server.weight));
+    let expected = ["10.0.0.11 7", "10.0.0.12 1", "10.0.0.14 1"];
+    assert_eq!(Vec::from_iter(weights), expected);
+    assert_eq!((now.drain, now.probe), (own.drain, own.probe));
+}
