@@ -16,6 +16,7 @@ use etcdha_workflow::cluster::recover::{
 use etcdha_workflow::cluster::restore::{
     ClusterRestoreRequest, DEFAULT_BUMP, LastWrites, last_writes,
 };
+use etcdha_workflow::hosts::etcd_access::without_members;
 use etcdha_workflow::snapshot::drill::{EtcdProgram, find_program};
 use etcdha_workflow::snapshot::save::{SaveRequest, Saved};
 
@@ -173,7 +174,7 @@ fn recover(
     output: &Output,
 ) -> Outcome {
     cluster_source::ensure_known_nodes(&args.started_empty, &spec)?;
-    let access = etcd::access(&args.etcd, Some(&spec))?;
+    let access = access(args, &spec, output)?;
     let (run, backups) = (&session.run, session.run.backups());
     run.fetch_receipts().map_err(receipt_error)?;
     let earlier = EarlierRecovery::read(&spec, &run.receipts()).map_err(receipt_error)?;
@@ -232,6 +233,17 @@ fn recover(
             }
         }
     }
+}
+
+/// Copies of data directories come without certificates, and a snapshot can be saved without them.
+fn access(args: &RecoverArgs, spec: &Cluster, output: &Output) -> Result<ClusterAccess, CliError> {
+    if args.save_only
+        && let Some(access) = without_members(etcd::request(&args.etcd, Some(spec))?, spec)
+    {
+        output.note("etcd's CA was not found, so no member is asked whether it still serves.");
+        return Ok(access);
+    }
+    etcd::access(&args.etcd, Some(spec))
 }
 
 /// One run of the command.

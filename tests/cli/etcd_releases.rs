@@ -185,6 +185,20 @@ fn a_member_is_recovered_from_its_database_or_its_log_alone() {
 }
 
 #[test]
+fn a_copy_of_a_data_directory_is_saved_without_certificates() {
+    let (sandbox, facts) = survivor("3.6.14");
+    pose_as(&sandbox, "3.6.14");
+    shell(&sandbox, "rm -rf pki host/etc");
+    let recover = "recover s.db --etcd-binary ./etcd --scratch . --backups none";
+    let refused = expect(2, sandbox.run(&format!("{recover} --yes")));
+    assert_says(&refused, "no CA certificate");
+    let saved = expect(0, sandbox.run(&format!("{recover} --save-only")));
+    assert_says(&saved, "no member is asked");
+    let hash = json(sandbox.run("snapshot hashkv s.db -o json"));
+    assert_eq!(hash["hash"], facts["hash_kv"]);
+}
+
+#[test]
 fn a_host_of_3_7_is_managed_and_a_newer_one_is_only_read() {
     let lint = format!("manifest lint --no-host-files {MANIFEST}");
     let sandbox = host("3.7.1", "--corrupt-check-time=1h");

@@ -78,6 +78,24 @@ pub fn cluster_access(
     })
 }
 
+/// Returns settings with which no member is asked, for work on files that needs no running one.
+/// Returns `None` if the operator has named members, or if there is a CA to verify them with.
+pub fn without_members(request: AccessRequest, spec: &Cluster) -> Option<ClusterAccess> {
+    let access = ClusterAccess {
+        endpoints: Vec::new(),
+        tls: None,
+        credentials: None,
+        hosts: spec.hosts.clone(),
+        timeout: request.timeout,
+    };
+    let lacks_ca = request.endpoints.is_empty()
+        && matches!(
+            cluster_access(request, Some(spec)),
+            Err(AccessError::NoCa { .. })
+        );
+    lacks_ca.then_some(access)
+}
+
 fn endpoints(named: Vec<ClientUrl>, spec: Option<&Cluster>) -> Vec<ClientUrl> {
     if !named.is_empty() {
         // An operator who names a loopback address means this machine, for example a tunnel.
