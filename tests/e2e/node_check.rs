@@ -181,6 +181,14 @@ fn only_a_host_that_has_left_is_cleaned(bed: &Bed, dir: &Path) {
         operator::run_expecting(dir, 0, &[["node", "clean"], words].concat());
         assert_eq!(forwarding(m2), "1");
     }
+    // Another operator has no receipts, and those of the preparation are no longer the newest.
+    fs::remove_dir_all(dir.join("state")).unwrap();
+    for host in [m1, m2] {
+        for second in 10..50 {
+            let name = format!("2999-01-01T00-00-{second}.000Z-later.json");
+            fs::write(host.path("/var/lib/etcdha/receipts").join(name), "").unwrap();
+        }
+    }
     let cleaned = operator::run_expecting(dir, 0, &["node", "clean", "--yes"]);
     assert!(
         cleaned.stdout.contains("m1 still has Kubernetes"),

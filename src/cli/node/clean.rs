@@ -130,7 +130,7 @@ fn fetch_receipts(
     session
         .run
         .attach(&Cluster::connect(spec.clone(), ssh, hosts.clone()));
-    session.run.fetch_receipts().map_err(receipt_error)?;
+    session.run.fetch_all_receipts().map_err(receipt_error)?;
     if args.common.change.dry_run {
         return Ok(Vec::new());
     }

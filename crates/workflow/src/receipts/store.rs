@@ -11,8 +11,8 @@ use etcdha_host::records::digests;
 use etcdha_host::{Host, HostPath, Hosts, files, machine, parallel_map, trust};
 use etcdha_plan::{Receipt, ReceiptError, StepRecord, Target};
 
-/// How many of a host's newest receipts are fetched. Nobody undoes older ones.
-const MAX_FETCHED: usize = 30;
+/// How many of a host's newest receipts are usually fetched. Nobody undoes older ones.
+pub const MAX_FETCHED: usize = 30;
 
 /// A receipt and where it was found.
 #[derive(Clone, Debug, PartialEq)]
@@ -86,11 +86,11 @@ pub fn on_hosts(hosts: &Hosts) -> Vec<(HostPath, Digests)> {
 }
 
 /// Fetches the receipts of runs from other machines into `directory`, from the copies that the
-/// hosts keep. Returns the files that were written.
+/// hosts keep: the `newest` ones of each host. Returns the files that were written.
 ///
 /// # Errors
 /// The directory can't be read or written.
-pub fn fetch(hosts: &Hosts, directory: &Path) -> Result<Vec<PathBuf>, ReceiptError> {
+pub fn fetch(hosts: &Hosts, directory: &Path, newest: usize) -> Result<Vec<PathBuf>, ReceiptError> {
     let remote = on_hosts(hosts);
     if remote.is_empty() {
         return Ok(Vec::new());
@@ -98,7 +98,7 @@ pub fn fetch(hosts: &Hosts, directory: &Path) -> Result<Vec<PathBuf>, ReceiptErr
     let mut known = digests(directory)?;
     let mut written = Vec::new();
     for (remote_dir, found) in remote {
-        for (name, digest) in found.into_iter().rev().take(MAX_FETCHED) {
+        for (name, digest) in found.into_iter().rev().take(newest) {
             if known.get(&name) == Some(&digest) {
                 continue;
             }

@@ -162,7 +162,20 @@ impl Run {
     /// # Errors
     /// The state directory can't be read or written.
     pub fn fetch_receipts(&self) -> Result<(), ReceiptError> {
-        let written = store::fetch(&self.hosts(), &self.receipts())?;
+        self.fetch_newest_receipts(store::MAX_FETCHED)
+    }
+
+    /// As [`Run::fetch_receipts`], but also the oldest ones, for a command that reverts a change
+    /// which may be years old.
+    ///
+    /// # Errors
+    /// As there.
+    pub fn fetch_all_receipts(&self) -> Result<(), ReceiptError> {
+        self.fetch_newest_receipts(usize::MAX)
+    }
+
+    fn fetch_newest_receipts(&self, count: usize) -> Result<(), ReceiptError> {
+        let written = store::fetch(&self.hosts(), &self.receipts(), count)?;
         locked(&self.baseline).accept(&written);
         Ok(())
     }
